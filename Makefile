@@ -8,7 +8,7 @@ DISTRIBUTION = $(or $(CARGO_TARGET_DIR),target)/distribution
 
 # Options for `conclave dev`, as in: make dev DEV="--fresh --nodes 5"
 DEV ?=
-# Arguments for `cargo nextest run`, as in: make test TEST="--test product first_path::" or TEST="-p conclave-cluster --lib"
+# Arguments for `cargo nextest run`, as in: make test TEST="--test product smoke::" or TEST="-p conclave-cluster --lib"
 TEST ?=
 # Options for `conclave-jepsen run` and `soak`, as in: make jepsen JEPSEN="--seed 7 --nodes 5 --mixed"
 JEPSEN ?=

@@ -5,7 +5,7 @@
 //! `main`, so such a binary executes itself once more with the variable set.
 
 use crate::reexec::reexec;
-use conclave_cli::Failure;
+use conclave_cli::CliError;
 use std::env;
 
 const COMPILER_FLAG: &str = "-DMI_DEFAULT_ARENA_MAX_OBJECT_SIZE=";
@@ -14,13 +14,13 @@ const LIMIT_KIB: u32 = 256;
 
 /// Replaces this process with one that has the limit, unless the build or the environment has set one. Call it before
 /// any thread is started or any input is read.
-pub fn ensure_arena_limit() -> Result<(), Failure> {
+pub fn ensure_arena_limit() -> Result<(), CliError> {
     if has_limit(option_env!("CFLAGS"), env::var_os(VARIABLE).is_some()) {
         return Ok(());
     }
     let limit = format!("{LIMIT_KIB}KiB");
     let error = reexec(&[(VARIABLE, limit.as_str())]);
-    Err(Failure::Other(format!(
+    Err(CliError::Other(format!(
         "cannot restart with the allocator's settings: {error}; set {VARIABLE}={limit} and start again"
     )))
 }

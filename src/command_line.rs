@@ -2,8 +2,8 @@
 
 use crate::server_command::Server;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
-use conclave_cli::{Failure, output::Format};
-use conclave_process::{hardening::hide_memory, telemetry};
+use conclave_cli::{CliError, output::Format};
+use conclave_process::{hardening::protect_memory, telemetry};
 use std::{ffi::OsString, process::ExitCode};
 
 /// Conclave, a replicated secrets cluster: server, client and tools
@@ -34,8 +34,8 @@ impl CommandLine {
         let arguments: Vec<OsString> = std::env::args_os().collect();
         match Self::read(&arguments) {
             Ok(line) => line.run(),
-            Err(refused) if wants_json(&arguments) && is_complaint(&refused) => {
-                report(&Failure::Usage(sentence(&refused)), Format::Json)
+            Err(refused) if wants_json(&arguments) && is_usage_error(&refused) => {
+                report(&CliError::Usage(one_line_message(&refused)), Format::Json)
             }
             // clap prints help and version to standard output, and errors to standard error.
             Err(answered) => answered.exit(),
@@ -50,7 +50,7 @@ impl CommandLine {
     fn run(self) -> ExitCode {
         let format = if self.json { Format::Json } else { Format::Text };
         // A node repeats this and logs any failure.
-        let _ = hide_memory();
+        let _ = protect_memory();
         let result = match self.command {
             Command::Server(command) => command.run(),
             Command::Other(command) => command.run(format, || with_exit_codes(Self::command())),
@@ -59,22 +59,22 @@ impl CommandLine {
             Ok(()) => ExitCode::SUCCESS,
             Err(failure) => {
                 // Flush first, because a full log queue would drop the error message.
-                telemetry::finish();
+                telemetry::flush_before_exit();
                 report(&failure, format)
             }
         };
-        telemetry::finish();
+        telemetry::flush_before_exit();
         code
     }
 }
 
 /// Prints the error to standard error, and returns its exit code.
-fn report(failure: &Failure, format: Format) -> ExitCode {
+fn report(failure: &CliError, format: Format) -> ExitCode {
     match format {
-        Format::Text => format.say(&format!("conclave: {failure}")),
+        Format::Text => format.print_stderr(&format!("conclave: {failure}")),
         Format::Json => {
             let error = serde_json::json!({"code": failure.code(), "message": failure.to_string()});
-            format.say(&serde_json::json!({"error": error}).to_string());
+            format.print_stderr(&serde_json::json!({"error": error}).to_string());
         }
     }
     failure.exit_code()
@@ -91,12 +91,12 @@ fn wants_json(arguments: &[OsString]) -> bool {
     options.any(|argument| argument == "--json")
 }
 
-fn is_complaint(error: &clap::Error) -> bool {
+fn is_usage_error(error: &clap::Error) -> bool {
     !matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion)
 }
 
 /// clap's error message on one line, without the usage text.
-fn sentence(error: &clap::Error) -> String {
+fn one_line_message(error: &clap::Error) -> String {
     let without_command = [
         ErrorKind::MissingSubcommand,
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand,
@@ -158,13 +158,13 @@ mod tests {
         ] {
             let line = arguments(words);
             let error = CommandLine::read(&line).expect_err("it is wrong");
-            assert!(wants_json(&line) && is_complaint(&error));
-            let said = sentence(&error);
+            assert!(wants_json(&line) && is_usage_error(&error));
+            let said = one_line_message(&error);
             assert!(said.contains(part) && !said.contains("Usage"), "{said}");
         }
         assert!(!wants_json(&arguments(&["conclave", "get", "--", "--json"])));
         let help = CommandLine::read(&arguments(&["conclave", "--json", "get", "--help"]));
-        assert!(!is_complaint(&help.expect_err("help")));
+        assert!(!is_usage_error(&help.expect_err("help")));
     }
 
     #[test]

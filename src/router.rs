@@ -14,43 +14,43 @@
 use crate::backends::BACKENDS;
 use axum::{Router, extract::State, routing::any};
 use conclave_api::{
-    Answer, Edge,
-    entering::{Entered, Entering, Refuse},
-    nested::Nested,
+    ApiResponse, AppState,
+    middleware::{GuardedHandler, MiddlewareSettings, RejectionRenderer},
+    nested::NestedRouter,
 };
 use conclave_api_crud as crud;
 use conclave_api_native as native;
 use conclave_api_scaleway as scaleway;
 use conclave_api_setec as setec;
 use conclave_api_tailscale as tailscale;
-use conclave_server::Asked;
-use conclave_service::operations::Dialect;
+use conclave_server::RouteLabels;
+use conclave_service::operations::ApiKind;
 use conclave_vault::backend::Backends;
 use hyper::{Method, StatusCode};
 use std::sync::Arc;
 
 /// Routes requests to all APIs.
-pub fn router(edge: Arc<Edge>) -> Router {
+pub fn router(edge: Arc<AppState>) -> Router {
     router_with(edge, BACKENDS)
 }
 
 /// Like [`router`], with these secrets engines and auth methods.
-pub(crate) fn router_with(edge: Arc<Edge>, backends: Backends) -> Router {
-    let vault = Nested {
-        entering: entering(Dialect::Vault.as_str(), None, conclave_vault::refuse),
-        is_by_any_name: conclave_vault_sys::asks_for_health,
+pub(crate) fn router_with(edge: Arc<AppState>, backends: Backends) -> Router {
+    let vault = NestedRouter {
+        entering: middleware_settings(ApiKind::Vault.as_str(), None, conclave_vault::error_response),
+        is_by_any_name: conclave_vault_sys::is_health_check,
         router: conclave_vault_sys::router(edge.clone(), backends),
     };
-    let at_root = Entered {
-        entering: Entering {
+    let at_root = GuardedHandler {
+        entering: MiddlewareSettings {
             by_any_name: true,
-            ..entering(Dialect::Conclave.as_str(), Some("health"), Answer::text)
+            ..middleware_settings(ApiKind::Conclave.as_str(), Some("health"), ApiResponse::text)
         },
-        handler: at_root,
+        handler: serve_root,
     };
-    let elsewhere = Entered {
-        entering: entering("none", None, Answer::text),
-        handler: async || nothing_here(),
+    let elsewhere = GuardedHandler {
+        entering: middleware_settings("none", None, ApiResponse::text),
+        handler: async || not_found(),
     };
     Router::new()
         .merge(setec::router())
@@ -64,13 +64,17 @@ pub(crate) fn router_with(edge: Arc<Edge>, backends: Backends) -> Router {
         .with_state(edge)
 }
 
-fn entering(api: &'static str, counted: Option<&'static str>, refuse: Refuse) -> Entering {
-    let asked = Asked {
+fn middleware_settings(
+    api: &'static str,
+    counted: Option<&'static str>,
+    refuse: RejectionRenderer,
+) -> MiddlewareSettings {
+    let asked = RouteLabels {
         api,
         counted,
         action: None,
     };
-    Entering {
+    MiddlewareSettings {
         asked,
         refuse,
         by_any_name: false,
@@ -78,10 +82,10 @@ fn entering(api: &'static str, counted: Option<&'static str>, refuse: Refuse) ->
 }
 
 /// Serves `/`, which load balancers check by default.
-async fn at_root(State(edge): State<Arc<Edge>>, method: Method) -> Answer {
-    native::answer_at_root(&edge, &method).unwrap_or_else(nothing_here)
+async fn serve_root(State(edge): State<Arc<AppState>>, method: Method) -> ApiResponse {
+    native::root_health_response(&edge, &method).unwrap_or_else(not_found)
 }
 
-fn nothing_here() -> Answer {
-    Answer::text(StatusCode::NOT_FOUND, "not found")
+fn not_found() -> ApiResponse {
+    ApiResponse::text(StatusCode::NOT_FOUND, "not found")
 }

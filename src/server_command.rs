@@ -6,7 +6,7 @@ use crate::{
     reexec::reexec,
 };
 use clap::Args;
-use conclave_cli::{Failure, config::Source};
+use conclave_cli::{CliError, config::ConfigOptions};
 use conclave_process::telemetry;
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 use std::{num::NonZero, thread::available_parallelism, time::Duration};
@@ -23,7 +23,7 @@ const STACK_BYTES: usize = 8 << 20;
 #[derive(Args, Debug)]
 pub struct Server {
     #[command(flatten)]
-    source: Source,
+    source: ConfigOptions,
     /// Scan all stored data first, and start only if it is intact. Also works on a data directory that was
     /// marked as corrupt
     #[arg(long)]
@@ -34,7 +34,7 @@ pub struct Server {
 }
 
 impl Server {
-    pub fn run(self) -> Result<(), Failure> {
+    pub fn run(self) -> Result<(), CliError> {
         allocator::ensure_arena_limit()?;
         if let Some(parent) = self.exit_with_parent {
             exit_with_parent(parent)?;
@@ -55,37 +55,37 @@ impl Server {
         requests.shutdown_timeout(Duration::from_secs(1));
         raft.shutdown_timeout(Duration::from_secs(1));
         result.map_err(|error| match error {
-            RunError::Configuration { .. } => Failure::Invalid(error.to_string()),
+            RunError::Configuration { .. } => CliError::Invalid(error.to_string()),
             // The disk is known to be outdated, so the node can rejoin without an operator.
-            RunError::Reverted(reason) => start_over(&reason),
-            _ => Failure::Other(error.to_string()),
+            RunError::Reverted(reason) => restart(&reason),
+            _ => CliError::Other(error.to_string()),
         })
     }
 }
 
-fn runtime(builder: &mut Builder, thread_name: &'static str) -> Result<Runtime, Failure> {
+fn runtime(builder: &mut Builder, thread_name: &'static str) -> Result<Runtime, CliError> {
     let built = builder
         .thread_name(thread_name)
         .thread_stack_size(STACK_BYTES)
         .enable_all()
         .build();
-    built.map_err(|error| Failure::Other(format!("cannot start the {thread_name} threads: {error}")))
+    built.map_err(|error| CliError::Other(format!("cannot start the {thread_name} threads: {error}")))
 }
 
 /// Re-executes this binary with the same arguments. Returns only if that fails.
-fn start_over(reason: &str) -> Failure {
+fn restart(reason: &str) -> CliError {
     tracing::warn!(target: LOG_TARGET, reason, "restarting as a new incarnation");
-    telemetry::finish();
+    telemetry::flush_before_exit();
     let error = reexec(&[]);
-    Failure::Other(format!("{reason}; restarting failed: {error}"))
+    CliError::Other(format!("{reason}; restarting failed: {error}"))
 }
 
-fn exit_with_parent(parent: i32) -> Result<(), Failure> {
+fn exit_with_parent(parent: i32) -> Result<(), CliError> {
     set_parent_process_death_signal(Some(Signal::TERM))
-        .map_err(|error| Failure::Other(format!("cannot watch the parent process: {error}")))?;
+        .map_err(|error| CliError::Other(format!("cannot watch the parent process: {error}")))?;
     // The parent may have exited before the signal was set up.
     if getppid() != Pid::from_raw(parent) {
-        return Err(Failure::Other("the parent process has exited".into()));
+        return Err(CliError::Other("the parent process has exited".into()));
     }
     Ok(())
 }

@@ -8,14 +8,14 @@
 //! the state machine version. Use `valgrind --tool=callgrind` to count instructions.
 
 use conclave_cluster::{
-    apply::NEWEST_RULES,
+    apply::NEWEST_STATE_MACHINE_VERSION,
     command::{
-        Activation, Command, Create, Entry, EntryResponse, Expected, Grant, NumberChoice, Operation, Outcome,
-        Precondition, Proposal, Put, SameValue, Stamp, Step, Which,
+        Activation, Command, Create, Entry, EntryResponse, Grant, NumberChoice, Operation, Outcome,
+        Precondition, Proposal, Put, SameValue, SecretRef, Stamp, Step, VersionRef,
     },
     model::{
-        Action, AuditStub, LeaseId, Place, ProposalId, Sealed, SecretId, SecretSettings, Token, ValueDigest,
-        ValueId,
+        Action, AuditStub, Ciphertext, LeaseId, NameHmac, NameKey, ProposalId, SecretId, SecretSettings,
+        ValueDigest, ValueId,
     },
     state::Store,
 };
@@ -37,7 +37,7 @@ const MS_PER_ENTRY: u64 = 600;
 const VALUE_BYTES: usize = 272;
 const RECORD_BYTES: usize = 330;
 
-const COUNTED: [(PerfMetric, &str); 6] = [
+const PERF_COUNTERS: [(PerfMetric, &str); 6] = [
     (PerfMetric::GetFromMemtableCount, "gets from memtables"),
     (PerfMetric::BlockReadCount, "blocks read"),
     (PerfMetric::SeekOnMemtableCount, "seeks"),
@@ -56,11 +56,11 @@ enum Kind {
 }
 
 impl Kind {
-    fn keeps_ten(self) -> bool {
+    fn retains_ten_versions(self) -> bool {
         matches!(self, Self::KeptPut | Self::KvPut)
     }
 
-    fn is_by_token(self) -> bool {
+    fn uses_token(self) -> bool {
         matches!(self, Self::KvPut | Self::KvGet)
     }
 }
@@ -81,24 +81,32 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     let folder = tempfile::tempdir()?;
     let mut node = Node::new(Store::open(folder.path())?);
-    node.prepare(kind, secrets, u32::try_from(number(3, NEWEST_RULES.into())?)?)?;
+    node.prepare(
+        kind,
+        secrets,
+        u32::try_from(number(3, NEWEST_STATE_MACHINE_VERSION.into())?)?,
+    )?;
     // Warm up until every secret is at its version limit and the retry window is full.
-    let warm_up = if kind.keeps_ten() { 12 * secrets } else { secrets };
+    let warm_up = if kind.retains_ten_versions() {
+        12 * secrets
+    } else {
+        secrets
+    };
     node.perform(kind, secrets, warm_up.max(commands / 4))?;
 
     set_perf_stats(PerfStatsLevel::EnableCount);
     let mut context = PerfContext::default();
     context.reset();
-    let (began, processor_us) = (Instant::now(), processor_us()?);
+    let (began, processor_us) = (Instant::now(), cpu_time_us()?);
     let applying_us = node.perform(kind, secrets, commands)?;
     let per_command = |figure: f64| figure / commands as f64;
     println!(
         "per command: {:.2} µs of CPU in apply, {:.2} µs including setup, {:.2} µs elapsed",
         per_command(applying_us),
-        per_command(self::processor_us()? - processor_us),
+        per_command(self::cpu_time_us()? - processor_us),
         per_command(began.elapsed().as_secs_f64() * 1e6),
     );
-    for (metric, name) in COUNTED {
+    for (metric, name) in PERF_COUNTERS {
         println!("{:8.2} {name}", per_command(context.metric(metric) as f64));
     }
     Ok(())
@@ -127,20 +135,20 @@ impl Node {
             let proposal = self.proposal(Operation::RaiseRules { version }, None, Vec::new());
             self.apply(vec![vec![proposal]])?;
         }
-        if kind.is_by_token() {
+        if kind.uses_token() {
             let grant = Operation::Grant(Grant {
                 lease: LEASE,
-                store: Token([6; 16]),
-                handle: Token([7; 16]),
+                store: NameHmac([6; 16]),
+                handle: NameHmac([7; 16]),
                 parent: None,
                 lifetime_ms: Some(u64::MAX / 2),
                 last_ms: None,
                 uses: None,
-                content: self.sealed(300),
+                content: self.ciphertext(300),
                 sealed_at_index: self.index - 1,
             });
             let grant = self.proposal(grant, Some(Action::Grant), Vec::new());
-            let rights = self.put(kind, RIGHTS, true);
+            let rights = self.put(kind, PERMISSIONS, true);
             self.apply(vec![vec![grant, rights]])?;
         }
         for first in (0..secrets).step_by(100) {
@@ -190,9 +198,9 @@ impl Node {
             }
         });
         let entries = entries.collect();
-        let before_us = processor_us()?;
+        let before_us = cpu_time_us()?;
         let responses = self.store.apply(entries)?;
-        let applying_us = processor_us()? - before_us;
+        let applying_us = cpu_time_us()? - before_us;
         for response in responses {
             let response: EntryResponse = codec::decode(&response)?;
             let refused = |outcome: &&Outcome| matches!(outcome, Outcome::Refused { .. });
@@ -204,16 +212,16 @@ impl Node {
     }
 
     fn put(&mut self, kind: Kind, secret: u64, is_new: bool) -> Proposal {
-        let keeps_ten = kind.keeps_ten();
+        let keeps_ten = kind.retains_ten_versions();
         let settings = SecretSettings {
             keep_versions: keeps_ten.then_some(10),
             ..SecretSettings::default()
         };
-        let (name, value) = (self.sealed(60), self.sealed(VALUE_BYTES));
+        let (name, value) = (self.ciphertext(60), self.ciphertext(VALUE_BYTES));
         let mut mac = [0; 32];
         self.random.fill_bytes(&mut mac);
         let operation = Operation::Put(Put {
-            place: place(secret),
+            place: name_key(secret),
             secret: id(secret),
             create: is_new.then_some(Create {
                 name,
@@ -239,24 +247,28 @@ impl Node {
             disclosures: None,
             on_end: None,
         });
-        let judged = if is_new { Vec::new() } else { judged(kind) };
+        let judged = if is_new {
+            Vec::new()
+        } else {
+            authz_preconditions(kind)
+        };
         self.proposal(operation, Some(Action::Put), judged)
     }
 
     fn get(&mut self, kind: Kind, secret: u64) -> Proposal {
-        let at = Expected::At(place(secret));
+        let at = SecretRef::At(name_key(secret));
         let operation = match kind {
             Kind::KvGet => Operation::Fetch {
                 at,
-                which: Which::Active,
+                which: VersionRef::Active,
             },
             _ => Operation::Disclose {
                 at,
-                which: Which::Active,
+                which: VersionRef::Active,
                 unless_active_is: None,
             },
         };
-        self.proposal(operation, Some(Action::Get), judged(kind))
+        self.proposal(operation, Some(Action::Get), authz_preconditions(kind))
     }
 
     fn proposal(
@@ -267,9 +279,9 @@ impl Node {
     ) -> Proposal {
         let audit = action.map(|action| AuditStub {
             action,
-            principal: Token([3; 16]),
+            principal: NameHmac([3; 16]),
             commitment: [8; 32],
-            sealed: self.sealed(RECORD_BYTES),
+            sealed: self.ciphertext(RECORD_BYTES),
         });
         let step = Step {
             preconditions,
@@ -288,10 +300,10 @@ impl Node {
         }
     }
 
-    fn sealed(&mut self, bytes: usize) -> Sealed {
+    fn ciphertext(&mut self, bytes: usize) -> Ciphertext {
         let mut ciphertext = vec![0; bytes];
         self.random.fill_bytes(&mut ciphertext);
-        Sealed {
+        Ciphertext {
             key_term: 1,
             value_id: ValueId(self.random.random()),
             nonce: self.random.random(),
@@ -302,27 +314,27 @@ impl Node {
 
 const LEASE: LeaseId = LeaseId([5; 16]);
 /// Stands in for the record that counts permission changes.
-const RIGHTS: u64 = u64::MAX;
+const PERMISSIONS: u64 = u64::MAX;
 
 /// The authorization preconditions of a request with a Vault token.
-fn judged(kind: Kind) -> Vec<Precondition> {
-    if !kind.is_by_token() {
+fn authz_preconditions(kind: Kind) -> Vec<Precondition> {
+    if !kind.uses_token() {
         return Vec::new();
     }
     vec![
         Precondition::Living { lease: LEASE },
         Precondition::Unchanged {
-            secret: id(RIGHTS),
+            secret: id(PERMISSIONS),
             revision: 1,
         },
     ]
 }
 
-fn place(secret: u64) -> Place {
-    Place {
-        namespace: Token([1; 16]),
-        store: Token([2; 16]),
-        name: Token(id(secret).0),
+fn name_key(secret: u64) -> NameKey {
+    NameKey {
+        namespace: NameHmac([1; 16]),
+        store: NameHmac([2; 16]),
+        name: NameHmac(id(secret).0),
     }
 }
 
@@ -332,7 +344,7 @@ fn id(secret: u64) -> SecretId {
 }
 
 /// CPU time of this thread since it started.
-fn processor_us() -> Result<f64, Box<dyn Error>> {
+fn cpu_time_us() -> Result<f64, Box<dyn Error>> {
     let figures = fs::read_to_string("/proc/thread-self/schedstat")?;
     let running_ns: f64 = figures.split(' ').next().unwrap_or_default().parse()?;
     Ok(running_ns / 1000.0)

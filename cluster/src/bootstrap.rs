@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 /// How long a new cluster holds back commands for a founder that has not reported its version. The wait must
 /// end: a founder that lost its disk never responds, and replacing it takes commands.
-pub(crate) const FOUNDERS_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const INITIAL_NODES_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long one step may take to be applied.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -64,18 +64,18 @@ fn raise_proposal(raft: &RaftNode, version: u32) -> Proposal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::apply::NEWEST_RULES;
+    use crate::apply::NEWEST_STATE_MACHINE_VERSION;
 
     /// Otherwise a failover during a rolling upgrade would wait for the node that is being upgraded.
     #[test]
-    fn only_a_cluster_without_audit_entries_waits_for_its_founders() {
+    fn only_a_cluster_without_audit_entries_waits_for_its_initial_nodes() {
         let mut meta = Meta::default();
-        assert!(is_pending(&meta, NEWEST_RULES));
-        meta.rules_version = NEWEST_RULES;
-        assert!(!is_pending(&meta, NEWEST_RULES));
-        meta.rules_version = NEWEST_RULES - 1;
-        assert!(is_pending(&meta, NEWEST_RULES));
+        assert!(is_pending(&meta, NEWEST_STATE_MACHINE_VERSION));
+        meta.rules_version = NEWEST_STATE_MACHINE_VERSION;
+        assert!(!is_pending(&meta, NEWEST_STATE_MACHINE_VERSION));
+        meta.rules_version = NEWEST_STATE_MACHINE_VERSION - 1;
+        assert!(is_pending(&meta, NEWEST_STATE_MACHINE_VERSION));
         meta.audit.records = 1;
-        assert!(!is_pending(&meta, NEWEST_RULES));
+        assert!(!is_pending(&meta, NEWEST_STATE_MACHINE_VERSION));
     }
 }

@@ -26,7 +26,7 @@
 //! | in names | meaning |
 //! |---|---|
 //! | place | a name key: the HMACs of a secret's namespace, mount and name |
-//! | `Token` | one such HMAC, not a Vault token |
+//! | `NameHmac` | one such HMAC, not a Vault token |
 //! | store | a KV mount, or the kind and scope of a lease; `Store` is the state's database |
 //! | sealed | encrypted |
 //! | disclosure, look | a read of a value, a read of metadata |
@@ -43,7 +43,7 @@ pub mod audit;
 pub mod backup;
 mod bootstrap;
 pub mod command;
-pub mod founding;
+pub mod disaster_recovery;
 pub mod metric_definitions;
 pub mod model;
 pub mod node;
@@ -51,3 +51,7 @@ mod propose;
 mod read;
 pub mod state;
 pub mod time;
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::disaster_recovery as founding;

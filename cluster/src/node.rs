@@ -2,16 +2,16 @@
 //! the local state. Callers need not know which node is the leader.
 
 mod change_records;
+mod dependencies;
 #[cfg(test)]
 mod fuzz;
 mod gauges;
 mod joins;
 mod leadership;
-mod map_places;
 mod members;
+mod name_key_map;
 mod operations;
 mod options;
-mod parts;
 pub(crate) mod peer_message;
 mod peer_service;
 mod start;
@@ -20,24 +20,24 @@ mod tasks;
 mod types;
 mod upkeep;
 
+pub use dependencies::ClusterDependencies;
 pub(crate) use leadership::Leadership;
-pub use options::{ClusterOptions, Rejoin, StartError};
-pub use parts::ClusterParts;
+pub use options::{ClusterOptions, RejoinPolicy, StartError};
 pub use types::{
-    Answer, Change, ClusterStatus, Freshness, MemberStanding, NodeVerification, OperateError, ProposeError,
-    ScanProgress, ScannedDigest, Verification,
+    Change, ClusterStatus, CommandResponse, Freshness, MemberStatus, NodeVerification, OperateError,
+    ProposeError, ScanProgress, ScannedDigest, Verification,
 };
 
 use crate::{
-    agreement::{Scrub, retry_on_corruption},
+    agreement::{Scrubber, retry_on_corruption},
     backup::Backup,
     command::{Command, LeaseView, Operation, Step},
-    founding::{read_note, remove_note},
-    model::{AuditKey, LeaseId, Token},
+    disaster_recovery::{read_note, remove_note},
+    model::{AuditKey, LeaseId, NameHmac},
     propose::Proposer,
     read::Barriers,
     state::{StateView, Store},
-    time::{ClockReport, Clocks, LeaderClock, Noted},
+    time::{ClockReading, ClockReport, Clocks, LeaderClock},
 };
 use change_records::ChangeAuthorizations;
 use conclave_raft::{
@@ -71,12 +71,12 @@ impl Cluster {
     /// Opens the data directory, starts the node and returns immediately. The node bootstraps or joins the
     /// cluster in the background (see [`Self::status`]).
     pub async fn start(options: ClusterOptions) -> Result<Self, StartError> {
-        let parts = ClusterParts::system(&options)?;
+        let parts = ClusterDependencies::system(&options)?;
         Self::start_with(options, parts).await
     }
 
     /// Like [`Self::start`], with injected dependencies, for tests and the simulation.
-    pub async fn start_with(options: ClusterOptions, parts: ClusterParts) -> Result<Self, StartError> {
+    pub async fn start_with(options: ClusterOptions, parts: ClusterDependencies) -> Result<Self, StartError> {
         Ok(Self {
             inner: start::start(options, parts).await?,
         })
@@ -93,16 +93,20 @@ impl Cluster {
 
     /// Proposes a command, through the leader wherever it is, and returns its outcome. Retries with
     /// the same proposal id until the deadline; the command is applied at most once.
-    pub async fn propose(&self, command: Command, deadline: Instant) -> Result<Answer, ProposeError> {
+    pub async fn propose(
+        &self,
+        command: Command,
+        deadline: Instant,
+    ) -> Result<CommandResponse, ProposeError> {
         let is_asked = |step: &Step| step.operation == Operation::KeepRoots;
         if command.guards.iter().chain(&command.steps).any(is_asked) {
             // Boxed, because few commands take this branch.
-            Box::pin(self.inner.map_places(deadline)).await;
+            Box::pin(self.inner.update_name_key_map(deadline)).await;
         }
         let answer = self.inner.proposer.propose(&command, deadline).await?;
         let mut steps = command.guards.iter().chain(&command.steps);
         if steps.any(|step| step.operation.changes_a_secret()) {
-            self.inner.barriers.changed(answer.index);
+            self.inner.barriers.record_write(answer.index);
         }
         Ok(answer)
     }
@@ -114,7 +118,7 @@ impl Cluster {
         command: Command,
         copies: usize,
         deadline: Instant,
-    ) -> Vec<Result<Answer, ProposeError>> {
+    ) -> Vec<Result<CommandResponse, ProposeError>> {
         self.inner
             .proposer
             .propose_copies(&command, copies, deadline)
@@ -133,13 +137,13 @@ impl Cluster {
     }
 
     /// The current time, by the clocks that [polls](Self::poll_barrier) use.
-    pub fn note_time(&self) -> Noted {
-        self.inner.clocks.note()
+    pub fn read_clocks(&self) -> ClockReading {
+        self.inner.clocks.read_both()
     }
 
     /// An upper bound on the time since `noted`, including time in suspend.
-    pub fn longest_since(&self, noted: Noted) -> Duration {
-        self.inner.clocks.longest_since(noted)
+    pub fn longest_since(&self, noted: ClockReading) -> Duration {
+        self.inner.clocks.elapsed_upper_bound(noted)
     }
 
     /// Waits until this node has applied `index`. Returns false if the deadline passes first.
@@ -161,7 +165,7 @@ impl Cluster {
         {
             let raft = self.inner.raft.clone();
             let reason = format!("{what} cannot be read: {error}");
-            Runtime::spawn(async move { raft.halt_for_good(reason, Evidence::OwnLook).await });
+            Runtime::spawn(async move { raft.halt_and_mark(reason, Evidence::OwnLook).await });
         }
         read
     }
@@ -173,7 +177,12 @@ impl Cluster {
     }
 
     /// Like [`Self::lease`], by store and handle.
-    pub fn lease_by_handle(&self, store: Token, handle: Token, now_ms: u64) -> io::Result<Option<LeaseView>> {
+    pub fn lease_by_handle(
+        &self,
+        store: NameHmac,
+        handle: NameHmac,
+        now_ms: u64,
+    ) -> io::Result<Option<LeaseView>> {
         self.read("a lease", |view| view.lease_by_handle(store, handle, now_ms))
     }
 
@@ -181,8 +190,8 @@ impl Cluster {
     /// large, and is empty at the end.
     pub fn leases_of(
         &self,
-        store: Token,
-        after: Option<Token>,
+        store: NameHmac,
+        after: Option<NameHmac>,
         limit: usize,
         now_ms: u64,
     ) -> io::Result<Vec<LeaseView>> {
@@ -190,8 +199,8 @@ impl Cluster {
     }
 
     /// The state machine version that this node has applied. It never decreases.
-    /// [`crate::apply::first_rules`] tells which version an operation needs.
-    pub fn rules_in_force(&self) -> u32 {
+    /// [`crate::apply::min_version_of_operation`] tells which version an operation needs.
+    pub fn state_machine_version(&self) -> u32 {
         self.view().meta().rules_version
     }
 
@@ -216,12 +225,12 @@ impl Cluster {
     }
 
     /// The description of a restore or recovery that the API layer still has to write to the audit log.
-    pub fn founding_to_record(&self) -> io::Result<Option<String>> {
+    pub fn unaudited_restore(&self) -> io::Result<Option<String>> {
         read_note(&self.inner.options.data_dir)
     }
 
     /// Marks the restore or recovery as audited.
-    pub fn founding_is_recorded(&self) -> io::Result<()> {
+    pub fn mark_restore_audited(&self) -> io::Result<()> {
         remove_note(&self.inner.options.data_dir)
     }
 
@@ -241,10 +250,10 @@ impl Cluster {
     }
 
     /// This node's current status, which reflects every write that it has acknowledged.
-    pub fn present_status(&self) -> ClusterStatus {
+    pub fn current_status(&self) -> ClusterStatus {
         let raft = self.inner.raft.status().borrow().clone();
         // The status publisher handles read errors.
-        let present = self.inner.present_status(raft);
+        let present = self.inner.current_status(raft);
         present.unwrap_or_else(|_| self.inner.status.borrow().clone())
     }
 
@@ -280,7 +289,7 @@ impl Cluster {
 
     /// The key of the audit entry of a single-step command, once it is applied here. `None` if the response
     /// came from the retry window: the audit entry is then at the position of an earlier attempt.
-    pub fn record_of(&self, answer: &Answer) -> io::Result<Option<AuditKey>> {
+    pub fn record_of(&self, answer: &CommandResponse) -> io::Result<Option<AuditKey>> {
         let key = AuditKey {
             index: answer.index,
             position: answer.position,
@@ -369,8 +378,8 @@ impl Cluster {
     ///
     /// # Errors
     /// [`OperateError::NoLeader`]: no leader responded in time, or its build does not support the request.
-    pub async fn members_standing(&self, deadline: Instant) -> Result<Vec<MemberStanding>, OperateError> {
-        self.inner.members_standing(deadline).await
+    pub async fn member_status(&self, deadline: Instant) -> Result<Vec<MemberStatus>, OperateError> {
+        self.inner.member_status(deadline).await
     }
 
     /// Has every node rescan its stored state, and compares the digests.
@@ -408,6 +417,42 @@ impl Cluster {
     pub async fn shutdown(&self, grace: Duration) {
         self.inner.shutdown(grace).await;
     }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `read_clocks`")]
+    pub fn note_time(&self) -> ClockReading {
+        self.read_clocks()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `state_machine_version`")]
+    pub fn rules_in_force(&self) -> u32 {
+        self.state_machine_version()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `unaudited_restore`")]
+    pub fn founding_to_record(&self) -> io::Result<Option<String>> {
+        self.unaudited_restore()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `mark_restore_audited`")]
+    pub fn founding_is_recorded(&self) -> io::Result<()> {
+        self.mark_restore_audited()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `current_status`")]
+    pub fn present_status(&self) -> ClusterStatus {
+        self.current_status()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `member_status`")]
+    pub async fn members_standing(&self, deadline: Instant) -> Result<Vec<MemberStatus>, OperateError> {
+        self.member_status(deadline).await
+    }
 }
 
 /// The components of a running node.
@@ -424,7 +469,7 @@ pub(crate) struct Inner {
     /// Limits the queued bytes of proposals that other nodes forwarded.
     forwarded_admission: Arc<Semaphore>,
     barriers: Barriers,
-    scrub: Arc<Scrub>,
+    scrub: Arc<Scrubber>,
     joins: Joins,
     change_records: ChangeAuthorizations,
     space: Arc<dyn SpaceProbe>,
@@ -434,3 +479,10 @@ pub(crate) struct Inner {
     /// Dropped last, which unlocks the data directory.
     _directory: DirectoryLock,
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{
+    ClusterDependencies as ClusterParts, CommandResponse as Answer, MemberStatus as MemberStanding,
+    RejoinPolicy as Rejoin,
+};

@@ -39,7 +39,7 @@ pub struct HarnessError(pub String);
 
 impl HarnessError {
     /// Builds the error `what: error`.
-    pub fn about(what: impl std::fmt::Display, error: impl std::fmt::Display) -> Self {
+    pub fn with_context(what: impl std::fmt::Display, error: impl std::fmt::Display) -> Self {
         Self(format!("{what}: {error}"))
     }
 }

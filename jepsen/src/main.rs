@@ -132,15 +132,15 @@ fn main() -> ExitCode {
             }
             None => cluster::sweep_all().map(|()| Verdict::Valid),
         },
-        Command::SlowLinks { links } => cluster::slow_links(&links).map(|()| Verdict::Valid),
-        Command::Check { folder } => run::judge_again(&folder).map(|checks| {
-            print!("{}", report::checks_for_people(&checks));
+        Command::SlowLinks { links } => cluster::run_proxy(&links).map(|()| Verdict::Valid),
+        Command::Check { folder } => run::recheck_saved_run(&folder).map(|checks| {
+            print!("{}", report::format_checks(&checks));
             let worst = checks.iter().map(|check| check.verdict).max();
             worst.unwrap_or(Verdict::Unknown)
         }),
-        Command::Run(run) => one(&run),
-        Command::Planted(planted) => plant(&planted),
-        Command::Soak(soak) => many(&soak),
+        Command::Run(run) => run_once(&run),
+        Command::Planted(planted) => run_planted_faults(&planted),
+        Command::Soak(soak) => run_soak(&soak),
     };
     match result {
         Ok(Verdict::Valid) => ExitCode::SUCCESS,
@@ -153,16 +153,16 @@ fn main() -> ExitCode {
     }
 }
 
-fn one(run: &Run) -> Result<Verdict, HarnessError> {
+fn run_once(run: &Run) -> Result<Verdict, HarnessError> {
     cluster::enter_private_mounts()?;
-    let seed = run.seed.unwrap_or_else(seed_of_now);
+    let seed = run.seed.unwrap_or_else(seed_from_clock);
     let options = options(&run.shared, usize::from(run.nodes), run.seconds, seed, run.mixed)?;
-    carry_out(&options).map(|summary| summary.verdict)
+    execute_run(&options).map(|summary| summary.verdict)
 }
 
-fn many(soak: &Soak) -> Result<Verdict, HarnessError> {
+fn run_soak(soak: &Soak) -> Result<Verdict, HarnessError> {
     cluster::enter_private_mounts()?;
-    let first = soak.seed.unwrap_or_else(seed_of_now);
+    let first = soak.seed.unwrap_or_else(seed_from_clock);
     let end = Instant::now() + Duration::from_secs_f64(soak.hours * 3_600.0);
     let mut verdicts = Vec::new();
     for seed in first.. {
@@ -172,7 +172,7 @@ fn many(soak: &Soak) -> Result<Verdict, HarnessError> {
             (5, seed % 4 == 1)
         };
         let options = options(&soak.shared, nodes, soak.seconds, seed, mixed)?;
-        verdicts.push((seed, nodes, mixed, carry_out(&options)?.verdict));
+        verdicts.push((seed, nodes, mixed, execute_run(&options)?.verdict));
         if Instant::now() >= end {
             break;
         }
@@ -186,7 +186,7 @@ fn many(soak: &Soak) -> Result<Verdict, HarnessError> {
     Ok(worst.unwrap_or(Verdict::Unknown))
 }
 
-fn plant(planted: &Planted) -> Result<Verdict, HarnessError> {
+fn run_planted_faults(planted: &Planted) -> Result<Verdict, HarnessError> {
     cluster::enter_private_mounts()?;
     let mut lines = Vec::new();
     let mut all_caught = true;
@@ -201,7 +201,7 @@ fn plant(planted: &Planted) -> Result<Verdict, HarnessError> {
         let mut options = options(&shared, 3, fault.seconds, planted.seed, false)?;
         options.planted = Some(fault.name);
         options.output = planted.shared.output.join(format!("planted-{}", fault.name));
-        let summary = carry_out(&options)?;
+        let summary = execute_run(&options)?;
         let failed = summary
             .checks
             .iter()
@@ -220,17 +220,18 @@ fn plant(planted: &Planted) -> Result<Verdict, HarnessError> {
     })
 }
 
-fn carry_out(options: &RunOptions) -> Result<Summary, HarnessError> {
+fn execute_run(options: &RunOptions) -> Result<Summary, HarnessError> {
     if options.output.exists() {
         let removed = std::fs::remove_dir_all(&options.output);
-        removed.map_err(|error| HarnessError::about(options.output.display(), error))?;
+        removed.map_err(|error| HarnessError::with_context(options.output.display(), error))?;
     }
     // Nodes exit with the thread that started them, so they must be started from this one.
-    let runtime = tokio::runtime::Runtime::new().map_err(|error| HarnessError::about("tokio", error))?;
+    let runtime =
+        tokio::runtime::Runtime::new().map_err(|error| HarnessError::with_context("tokio", error))?;
     let summary = runtime.block_on(run::run(options))?;
     println!(
         "{}{}",
-        summary.for_people(),
+        summary.to_text(),
         options.output.join("report.html").display()
     );
     Ok(summary)
@@ -260,12 +261,12 @@ fn options(
     let program = match &shared.program.conclave {
         Some(program) => program.clone(),
         None => std::env::current_exe()
-            .map_err(|error| HarnessError::about("this program", error))?
+            .map_err(|error| HarnessError::with_context("this program", error))?
             .with_file_name("conclave"),
     };
     let program = program
         .canonicalize()
-        .map_err(|error| HarnessError::about(program.display(), error))?;
+        .map_err(|error| HarnessError::with_context(program.display(), error))?;
     let output = shared.program.output.join(format!("seed-{seed}"));
     let mut command = format!("conclave-jepsen run --nodes {nodes} --seconds {seconds} --seed {seed}");
     if mixed {
@@ -295,7 +296,7 @@ fn options(
     })
 }
 
-fn seed_of_now() -> u64 {
+fn seed_from_clock() -> u64 {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .map_or(1, |time| time.as_secs())

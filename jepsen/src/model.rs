@@ -3,12 +3,12 @@
 //!
 //! Invariant: a version number is never reused, even after a deletion.
 
-use crate::history::{Answer, Call};
+use crate::history::{Call, NodeResponse};
 use std::collections::BTreeMap;
 
 /// A secret that Vault's API created retains the versions among this many highest numbers, including deleted
 /// ones in the count.
-const VERSIONS_KEPT: usize = 10;
+const RETAINED_VERSIONS: usize = 10;
 
 /// A secret's state. The representation is canonical, so that a search can memoize states.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -23,7 +23,7 @@ pub struct Secret {
 
 impl Secret {
     /// Returns a call's response, and the next state if it differs.
-    pub fn apply(&self, call: &Call) -> (Answer, Option<Self>) {
+    pub fn apply(&self, call: &Call) -> (NodeResponse, Option<Self>) {
         match call {
             Call::Put { value } => self.put(*value),
             Call::CreateVersion { version, value } => self.create_version(*version, *value),
@@ -34,17 +34,17 @@ impl Secret {
                     used: self.used.clone(),
                     ..Self::default()
                 };
-                (Answer::Done, (deleted != *self).then_some(deleted))
+                (NodeResponse::Done, (deleted != *self).then_some(deleted))
             }
             Call::Get => (self.value(self.active), None),
             Call::GetVersion { version } => (self.value(*version), None),
-            Call::Poll { version } if *version == self.active => (Answer::NotModified, None),
+            Call::Poll { version } if *version == self.active => (NodeResponse::NotModified, None),
             Call::Poll { .. } => (self.value(self.active), None),
-            Call::Info if self.versions.is_empty() => (Answer::NotFound, None),
+            Call::Info if self.versions.is_empty() => (NodeResponse::NotFound, None),
             Call::Info => {
                 let versions = self.versions.keys().copied().collect();
                 let active = self.active;
-                (Answer::Versions { versions, active }, None)
+                (NodeResponse::Versions { versions, active }, None)
             }
             Call::CheckAndSet { version, value } => self.check_and_set(*version, *value),
             // `checker::linearizability` splits listings up first. Audit and token calls never reach the
@@ -57,33 +57,33 @@ impl Secret {
             | Call::MakeTokenBelow { .. }
             | Call::UseToken { .. }
             | Call::RenewToken { .. }
-            | Call::RevokeToken { .. } => (Answer::Listing { secrets: Vec::new() }, None),
+            | Call::RevokeToken { .. } => (NodeResponse::Listing { secrets: Vec::new() }, None),
         }
     }
 
-    fn check_and_set(&self, active: u32, value: u64) -> (Answer, Option<Self>) {
+    fn check_and_set(&self, active: u32, value: u64) -> (NodeResponse, Option<Self>) {
         if self.active != active {
-            return (Answer::AnotherVersion, None);
+            return (NodeResponse::AnotherVersion, None);
         }
         let version = self.next_version();
         let mut next = self.with(version, value);
         next.active = version;
         let mut numbers = next.used.iter().rev().flat_map(|&(from, to)| (from..=to).rev());
-        if let Some(highest_gone) = numbers.nth(VERSIONS_KEPT) {
+        if let Some(highest_gone) = numbers.nth(RETAINED_VERSIONS) {
             next.versions.retain(|&number, _| number > highest_gone);
         }
-        (Answer::Version { version }, Some(next))
+        (NodeResponse::Version { version }, Some(next))
     }
 
     fn next_version(&self) -> u32 {
         self.used.last().map_or(1, |(_, highest)| highest + 1)
     }
 
-    fn put(&self, value: u64) -> (Answer, Option<Self>) {
+    fn put(&self, value: u64) -> (NodeResponse, Option<Self>) {
         let latest = self.versions.last_key_value().map(|(version, _)| *version);
         for version in [Some(self.active), latest].into_iter().flatten() {
             if self.versions.get(&version) == Some(&value) {
-                return (Answer::Version { version }, None);
+                return (NodeResponse::Version { version }, None);
             }
         }
         let version = self.next_version();
@@ -91,50 +91,50 @@ impl Secret {
         if self.active == 0 {
             next.active = version;
         }
-        (Answer::Version { version }, Some(next))
+        (NodeResponse::Version { version }, Some(next))
     }
 
-    fn create_version(&self, version: u32, value: u64) -> (Answer, Option<Self>) {
+    fn create_version(&self, version: u32, value: u64) -> (NodeResponse, Option<Self>) {
         if self
             .used
             .iter()
             .any(|(from, to)| (*from..=*to).contains(&version))
         {
-            return (Answer::VersionUsed, None);
+            return (NodeResponse::VersionUsed, None);
         }
         let mut next = self.with(version, value);
         next.active = version;
-        (Answer::Done, Some(next))
+        (NodeResponse::Done, Some(next))
     }
 
-    fn activate(&self, version: u32) -> (Answer, Option<Self>) {
+    fn activate(&self, version: u32) -> (NodeResponse, Option<Self>) {
         if !self.versions.contains_key(&version) {
-            return (Answer::NotFound, None);
+            return (NodeResponse::NotFound, None);
         }
         let mut next = self.clone();
         next.active = version;
-        (Answer::Done, (next != *self).then_some(next))
+        (NodeResponse::Done, (next != *self).then_some(next))
     }
 
-    fn delete_version(&self, version: u32) -> (Answer, Option<Self>) {
+    fn delete_version(&self, version: u32) -> (NodeResponse, Option<Self>) {
         if !self.versions.contains_key(&version) {
-            return (Answer::NotFound, None);
+            return (NodeResponse::NotFound, None);
         }
         if version == self.active {
-            return (Answer::ActiveVersion, None);
+            return (NodeResponse::ActiveVersion, None);
         }
         let mut next = self.clone();
         next.versions.remove(&version);
-        (Answer::Done, Some(next))
+        (NodeResponse::Done, Some(next))
     }
 
-    fn value(&self, version: u32) -> Answer {
+    fn value(&self, version: u32) -> NodeResponse {
         match self.versions.get(&version) {
-            Some(value) => Answer::Value {
+            Some(value) => NodeResponse::Value {
                 version,
                 value: *value,
             },
-            None => Answer::NotFound,
+            None => NodeResponse::NotFound,
         }
     }
 
@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     /// Applies calls in order and returns their responses.
-    fn answers(calls: &[Call]) -> Vec<Answer> {
+    fn apply_all(calls: &[Call]) -> Vec<NodeResponse> {
         let mut secret = Secret::default();
         let mut answers = Vec::new();
         for call in calls {
@@ -172,12 +172,12 @@ mod tests {
         answers
     }
 
-    fn version(version: u32) -> Answer {
-        Answer::Version { version }
+    fn version(version: u32) -> NodeResponse {
+        NodeResponse::Version { version }
     }
 
-    fn value(version: u32, value: u64) -> Answer {
-        Answer::Value { version, value }
+    fn value(version: u32, value: u64) -> NodeResponse {
+        NodeResponse::Value { version, value }
     }
 
     #[test]
@@ -193,23 +193,23 @@ mod tests {
             Call::Activate { version: 3 },
         ];
         let expected = [
-            Answer::NotFound,
+            NodeResponse::NotFound,
             version(1),
             version(2),
             value(1, 7),
-            Answer::Done,
+            NodeResponse::Done,
             value(2, 8),
-            Answer::NotModified,
-            Answer::NotFound,
+            NodeResponse::NotModified,
+            NodeResponse::NotFound,
         ];
-        assert_eq!(answers(&calls), expected);
+        assert_eq!(apply_all(&calls), expected);
     }
 
     #[test]
     fn a_value_of_the_active_or_the_latest_version_is_not_stored_again() {
         let calls = [7, 8, 9, 7, 9, 8].map(|value| Call::Put { value });
         let expected = [1, 2, 3, 1, 3, 4].map(version);
-        assert_eq!(answers(&calls), expected);
+        assert_eq!(apply_all(&calls), expected);
     }
 
     #[test]
@@ -217,25 +217,31 @@ mod tests {
         let write = |version| Call::CheckAndSet { version, value: 7 };
         let calls = [write(1), write(0), write(0), write(1), Call::Get];
         let expected = [
-            Answer::AnotherVersion,
+            NodeResponse::AnotherVersion,
             version(1),
-            Answer::AnotherVersion,
+            NodeResponse::AnotherVersion,
             version(2),
             value(2, 7),
         ];
-        assert_eq!(answers(&calls), expected);
+        assert_eq!(apply_all(&calls), expected);
         let mut calls: Vec<Call> = (0..12).map(write).collect();
         calls.push(Call::Info);
         let (versions, active) = ((3..=12).collect(), 12);
-        assert_eq!(answers(&calls).pop(), Some(Answer::Versions { versions, active }));
+        assert_eq!(
+            apply_all(&calls).pop(),
+            Some(NodeResponse::Versions { versions, active })
+        );
         // A deleted version still counts toward the limit, so no older one is retained instead.
         calls.extend([Call::DeleteVersion { version: 5 }, write(12), Call::Info]);
         let (versions, active) = ([4].into_iter().chain(6..=13).collect(), 13);
-        assert_eq!(answers(&calls).pop(), Some(Answer::Versions { versions, active }));
+        assert_eq!(
+            apply_all(&calls).pop(),
+            Some(NodeResponse::Versions { versions, active })
+        );
     }
 
     #[test]
-    fn numbers_are_never_used_twice() {
+    fn version_numbers_are_never_reused() {
         let create = |version| Call::CreateVersion { version, value: 5 };
         let calls = [
             Call::Put { value: 7 },
@@ -254,19 +260,19 @@ mod tests {
         let (versions, active) = (vec![5], 5);
         let expected = [
             version(1),
-            Answer::Done,
-            Answer::Done,
-            Answer::Done,
-            Answer::VersionUsed,
-            Answer::ActiveVersion,
-            Answer::Done,
-            Answer::Done,
-            Answer::NotFound,
-            Answer::VersionUsed,
+            NodeResponse::Done,
+            NodeResponse::Done,
+            NodeResponse::Done,
+            NodeResponse::VersionUsed,
+            NodeResponse::ActiveVersion,
+            NodeResponse::Done,
+            NodeResponse::Done,
+            NodeResponse::NotFound,
+            NodeResponse::VersionUsed,
             version(5),
-            Answer::Versions { versions, active },
+            NodeResponse::Versions { versions, active },
         ];
-        assert_eq!(answers(&calls), expected);
+        assert_eq!(apply_all(&calls), expected);
         let secret = Secret::default().with(1, 7).with(4, 7).with(3, 7);
         assert_eq!(secret.used, [(1, 1), (3, 4)]);
         assert_eq!(secret.with(2, 7).used, [(1, 4)]);

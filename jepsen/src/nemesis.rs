@@ -4,9 +4,9 @@
 
 use crate::{
     HarnessError,
-    cluster::{Cluster, Links, Pace},
+    cluster::{Cluster, LinkSpeed, Links},
     history::{Operation, Recorder},
-    schedule::{Direction, FLIPPED_BYTE, Fault, Region, Schedule, Strike, Who, pick},
+    schedule::{Direction, DiskRegion, FLIPPED_BYTE, Fault, FaultTarget, Schedule, ScheduledFault, pick},
 };
 use conclave_client::Client;
 use conclave_proto::messages::TransferLeadership;
@@ -20,7 +20,7 @@ use tokio::{sync::watch, task::JoinHandle};
 
 /// A fault that was injected.
 #[derive(Clone, Debug, Serialize)]
-pub struct Done {
+pub struct InjectedFault {
     /// The fault's name.
     pub fault: String,
     /// The indexes of the affected nodes.
@@ -34,9 +34,9 @@ pub struct Done {
     pub notes: Vec<String>,
 }
 
-impl Done {
+impl InjectedFault {
     /// Whether this fault had corrupted the files of the operation's node while the operation ran.
-    pub fn damaged_for(&self, operation: &Operation) -> bool {
+    pub fn corrupted_node_during(&self, operation: &Operation) -> bool {
         let until_ns = self.ended_ns.unwrap_or(u64::MAX);
         self.fault.starts_with(FLIPPED_BYTE)
             && self.nodes.contains(&operation.node)
@@ -49,7 +49,7 @@ impl Done {
 pub struct Nemesis {
     recorder: Arc<Recorder>,
     leader: watch::Receiver<Option<usize>>,
-    done: Vec<Done>,
+    done: Vec<InjectedFault>,
     /// The link faults in effect, by index in `done`.
     cuts: BTreeMap<usize, Links>,
     drifts: BTreeMap<usize, JoinHandle<()>>,
@@ -128,7 +128,7 @@ impl Nemesis {
             while self.recorder.elapsed() < at {
                 let left = at.saturating_sub(self.recorder.elapsed());
                 tokio::time::sleep(left.min(POLL_INTERVAL)).await;
-                self.look_for_ends(cluster);
+                self.record_unexpected_exits(cluster);
             }
             let strike = &schedule.strikes[number];
             if ends {
@@ -138,7 +138,7 @@ impl Nemesis {
             } else if let Some(position) = self.begin(cluster, strike).await? {
                 under_way.insert(number, position);
             }
-            began += self.recorder.elapsed().saturating_sub(at + LATE);
+            began += self.recorder.elapsed().saturating_sub(at + MAX_STEP_DELAY);
         }
         Ok(())
     }
@@ -148,15 +148,15 @@ impl Nemesis {
     /// # Errors
     /// Fails if the harness does.
     pub async fn heal(&mut self, cluster: &mut Cluster) -> Result<(), HarnessError> {
-        self.look_for_ends(cluster);
+        self.record_unexpected_exits(cluster);
         self.cuts.clear();
         for (_, task) in std::mem::take(&mut self.drifts) {
-            end_task(task).await;
+            abort_task(task).await;
         }
         for (_, task) in std::mem::take(&mut self.transfers) {
-            end_task(task).await;
+            abort_task(task).await;
         }
-        cluster.set_links(Links::open(cluster.len()))?;
+        cluster.set_links(Links::healthy(cluster.len()))?;
         for node in 0..cluster.len() {
             cluster.set_clock_offset_ms(node, 0);
             cluster.resume(node);
@@ -164,10 +164,10 @@ impl Nemesis {
             cluster.start_node(node)?;
         }
         for node in 0..cluster.len() {
-            cluster.give_seal_key_back(node).await?;
+            cluster.restore_seal_key(node).await?;
         }
         for _ in 0..HEAL_TRIES {
-            self.bring_back(cluster).await?;
+            self.restore_membership(cluster).await?;
             if self.removed.is_empty() && self.learners.is_empty() && self.unreplaced.is_empty() {
                 break;
             }
@@ -177,18 +177,18 @@ impl Nemesis {
     }
 
     /// Returns the faults injected so far.
-    pub fn done(&self) -> &[Done] {
+    pub fn injected_faults(&self) -> &[InjectedFault] {
         &self.done
     }
 
     /// Returns descriptions of the nodes that exited unexpectedly.
-    pub fn ended_by_themselves(&self) -> &[String] {
+    pub fn unexpected_exits(&self) -> &[String] {
         &self.ended_by_themselves
     }
 
     /// Records the nodes that exited on their own. They stay down until the cluster is healed.
-    pub fn look_for_ends(&mut self, cluster: &mut Cluster) {
-        for (node, how) in cluster.ended_by_themselves() {
+    pub fn record_unexpected_exits(&mut self, cluster: &mut Cluster) {
+        for (node, how) in cluster.unexpected_exits() {
             let at_s = self.recorder.elapsed().as_secs_f64();
             let ended = format!("node {} {how} after {at_s:.1} s", node + 1);
             let Some(damaged) = self.damaged.get(&node) else {
@@ -197,7 +197,7 @@ impl Nemesis {
             };
             let position = damaged.position;
             // A corrupt node may exit, but its log must name the file or the data directory.
-            let said = cluster.said_since(node, damaged.said_bytes);
+            let said = cluster.log_since(node, damaged.said_bytes);
             let data_dir = cluster.data_dir(node).to_string_lossy();
             let reason = said
                 .lines()
@@ -205,11 +205,11 @@ impl Nemesis {
                 .find(|line| line.contains(&damaged.file) || line.contains(&*data_dir));
             match reason {
                 Some(reason) => {
-                    let note = format!("{ended}, and logged: {}", shortened(reason));
-                    self.note(position, note);
+                    let note = format!("{ended}, and logged: {}", truncate_line(reason));
+                    self.add_note(position, note);
                 }
                 None => {
-                    let last = shortened(said.lines().last().unwrap_or_default());
+                    let last = truncate_line(said.lines().last().unwrap_or_default());
                     let file = &damaged.file;
                     self.ended_by_themselves.push(format!(
                         "{ended}, with a flipped byte in {file}, but its log does not name that file: {last}"
@@ -220,13 +220,17 @@ impl Nemesis {
     }
 
     /// Starts a fault and returns its index in `done`, or `None` if it must be skipped.
-    async fn begin(&mut self, cluster: &mut Cluster, strike: &Strike) -> Result<Option<usize>, HarnessError> {
+    async fn begin(
+        &mut self,
+        cluster: &mut Cluster,
+        strike: &ScheduledFault,
+    ) -> Result<Option<usize>, HarnessError> {
         if strike.fault.loses_a_disk() && self.disk_lost {
-            self.bring_back(cluster).await?;
-            self.disk_lost = cluster.wait_until_whole(POLL_INTERVAL).await.is_err();
+            self.restore_membership(cluster).await?;
+            self.disk_lost = cluster.wait_until_healthy(POLL_INTERVAL).await.is_err();
             return Ok(None);
         }
-        cluster.tidy_disks();
+        cluster.prune_deleted_files();
         let position = self.done.len();
         let known_leader = *self.leader.borrow();
         let leader = known_leader.unwrap_or_else(|| pick(strike.draw, cluster.len()));
@@ -235,7 +239,7 @@ impl Nemesis {
         let shown: Vec<usize> = nodes.iter().map(|node| node + 1).collect();
         let at_s = self.recorder.elapsed().as_secs_f64();
         eprintln!("{at_s:7.1} s  {name}, nodes {shown:?}");
-        self.done.push(Done {
+        self.done.push(InjectedFault {
             fault: name,
             nodes: nodes.clone(),
             leader: known_leader,
@@ -247,7 +251,7 @@ impl Nemesis {
             Fault::Kill { .. } => cluster.kill(&nodes).await,
             Fault::PowerCut { .. } => {
                 let lost = cluster.cut_power(&nodes).await;
-                self.note(
+                self.add_note(
                     position,
                     format!("{lost} files and directory entries lost unsynced changes"),
                 );
@@ -272,10 +276,10 @@ impl Nemesis {
                 let operator = cluster.operator().clone();
                 self.transfers.insert(position, tokio::spawn(transfer(operator)));
             }
-            Fault::RollingRestart => self.restart_in_turn(cluster, position).await?,
+            Fault::RollingRestart => self.rolling_restart(cluster, position).await?,
             Fault::SealKeyLoss { .. } => {
                 for node in &nodes {
-                    cluster.take_seal_key(*node)?;
+                    cluster.remove_seal_key(*node)?;
                     cluster.kill(&[*node]).await;
                     cluster.start_node(*node)?;
                 }
@@ -289,7 +293,7 @@ impl Nemesis {
             }
             Fault::WipeBesideStale => {
                 let wiped = self.leave_stale_and_wiped(cluster, nodes[0], leader).await?;
-                self.note(position, format!("node {} lost its disk", wiped + 1));
+                self.add_note(position, format!("node {} lost its disk", wiped + 1));
                 self.done[position].nodes = vec![wiped];
                 self.disk_lost = true;
             }
@@ -312,7 +316,7 @@ impl Nemesis {
             Fault::OldDisk { .. } => {
                 cluster.kill(&nodes).await;
                 for node in &nodes {
-                    cluster.keep_copy_of_disk(*node);
+                    cluster.save_disk_copy(*node);
                     cluster.start_node(*node)?;
                 }
                 self.disk_lost = true;
@@ -321,7 +325,7 @@ impl Nemesis {
                 for node in &nodes {
                     // The removal may have succeeded despite the error.
                     if let Err(reason) = cluster.remove_member(*node).await {
-                        self.note(position, format!("the removal may have failed: {reason}"));
+                        self.add_note(position, format!("the removal may have failed: {reason}"));
                     }
                     self.disk_lost = true;
                     self.removed.push(*node);
@@ -332,7 +336,7 @@ impl Nemesis {
                 for node in &nodes {
                     let joined = self.join_as_learner(cluster, *node).await?;
                     if let Err(reason) = joined {
-                        self.note(position, format!("adding the learner may have failed: {reason}"));
+                        self.add_note(position, format!("adding the learner may have failed: {reason}"));
                     }
                 }
             }
@@ -343,7 +347,7 @@ impl Nemesis {
     async fn end(
         &mut self,
         cluster: &mut Cluster,
-        strike: &Strike,
+        strike: &ScheduledFault,
         position: usize,
     ) -> Result<(), HarnessError> {
         let nodes = self.done[position].nodes.clone();
@@ -364,7 +368,7 @@ impl Nemesis {
                 ) {
                     for node in &nodes {
                         if let Some(behind) = cluster.bytes_behind(*node).await {
-                            self.note(position, format!("node {} was {behind} bytes behind", node + 1));
+                            self.add_note(position, format!("node {} was {behind} bytes behind", node + 1));
                         }
                     }
                 }
@@ -376,7 +380,7 @@ impl Nemesis {
                 .for_each(|node| cluster.set_clock_offset_ms(*node, 0)),
             Fault::ClockDrift { .. } => {
                 if let Some(drift) = self.drifts.remove(&position) {
-                    end_task(drift).await;
+                    abort_task(drift).await;
                 }
                 nodes
                     .iter()
@@ -384,7 +388,7 @@ impl Nemesis {
             }
             Fault::Transfers => {
                 if let Some(transfers) = self.transfers.remove(&position) {
-                    end_task(transfers).await;
+                    abort_task(transfers).await;
                 }
             }
             Fault::RollingRestart => {}
@@ -395,37 +399,38 @@ impl Nemesis {
             }
             Fault::SealKeyLoss { .. } => {
                 for node in &nodes {
-                    cluster.give_seal_key_back(*node).await?;
+                    cluster.restore_seal_key(*node).await?;
                 }
             }
             Fault::Wipe { .. } => {
                 for node in &nodes {
                     cluster.start_node(*node)?;
                 }
-                self.wait_for_return(cluster, position, &nodes).await?;
+                self.wait_for_rejoin(cluster, position, &nodes).await?;
             }
             Fault::WipeBesideStale => {
                 for node in 0..cluster.len() {
                     cluster.start_node(node)?;
                 }
-                self.wait_for_return(cluster, position, &nodes).await?;
+                self.wait_for_rejoin(cluster, position, &nodes).await?;
             }
             Fault::FlippedByte { .. } => {
                 for node in &nodes {
-                    self.take_damaged_disk_out(cluster, position, *node).await?;
+                    self.verify_and_wipe_corrupt_node(cluster, position, *node)
+                        .await?;
                 }
-                self.wait_for_return(cluster, position, &nodes).await?;
+                self.wait_for_rejoin(cluster, position, &nodes).await?;
             }
             Fault::OldDisk { .. } => {
                 cluster.kill(&nodes).await;
                 for node in &nodes {
-                    cluster.put_kept_disk_back(*node)?;
+                    cluster.restore_disk_copy(*node)?;
                     cluster.start_node(*node)?;
                 }
-                self.wait_for_return(cluster, position, &nodes).await?;
+                self.wait_for_rejoin(cluster, position, &nodes).await?;
             }
             Fault::Removal { .. } | Fault::Learner { .. } => {
-                self.bring_back(cluster).await?;
+                self.restore_membership(cluster).await?;
                 self.wait_for_voters(cluster, position).await;
             }
         }
@@ -434,7 +439,7 @@ impl Nemesis {
     }
 
     /// Waits until these nodes, which lost acknowledged data, are voters again under new Raft IDs.
-    async fn wait_for_return(
+    async fn wait_for_rejoin(
         &mut self,
         cluster: &mut Cluster,
         position: usize,
@@ -448,21 +453,21 @@ impl Nemesis {
                 });
             }
         }
-        self.bring_back(cluster).await?;
+        self.restore_membership(cluster).await?;
         self.wait_for_voters(cluster, position).await;
         Ok(())
     }
 
     async fn wait_for_voters(&mut self, cluster: &Cluster, position: usize) {
-        match cluster.wait_until_whole(REJOIN_TIMEOUT).await {
+        match cluster.wait_until_healthy(REJOIN_TIMEOUT).await {
             Ok(()) => self.disk_lost = false,
-            Err(lacking) => self.note(position, format!("not all nodes are voters yet: {lacking}")),
+            Err(lacking) => self.add_note(position, format!("not all nodes are voters yet: {lacking}")),
         }
     }
 
     /// Returns removed, unpromoted and wiped nodes to the cluster as voters. Steps that fail are retried on
     /// the next call.
-    async fn bring_back(&mut self, cluster: &mut Cluster) -> Result<(), HarnessError> {
+    async fn restore_membership(&mut self, cluster: &mut Cluster) -> Result<(), HarnessError> {
         for node in std::mem::take(&mut self.removed) {
             match cluster.is_member(node).await {
                 Some(false) => {
@@ -485,12 +490,12 @@ impl Nemesis {
                     None => *lost.incarnation.insert(cluster.member_id(lost.node).await?),
                 };
                 // An earlier attempt may have succeeded after it timed out.
-                if cluster.votes_anew(lost.node, lost_id).await {
+                if cluster.is_voter_with_new_id(lost.node, lost_id).await {
                     return Ok(());
                 }
                 cluster.replace_member(lost.node).await?;
                 // The replacement may have been a learner whose disk was wiped a moment ago.
-                match cluster.votes_anew(lost.node, lost_id).await {
+                match cluster.is_voter_with_new_id(lost.node, lost_id).await {
                     true => Ok(()),
                     false => Err("a different incarnation replaced the member".to_owned()),
                 }
@@ -541,8 +546,8 @@ impl Nemesis {
             .take((count - 1) / 2)
             .collect();
         cluster.kill(&stale).await;
-        tokio::time::sleep(ACKNOWLEDGED_WITHOUT_THEM).await;
-        self.look_for_ends(cluster);
+        tokio::time::sleep(MISSED_WRITES_PERIOD).await;
+        self.record_unexpected_exits(cluster);
         let others: Vec<usize> = (0..count).filter(|node| !stale.contains(node)).collect();
         cluster.kill(&others).await;
         cluster.wipe(wiped)?;
@@ -557,14 +562,14 @@ impl Nemesis {
         cluster: &mut Cluster,
         position: usize,
         node: usize,
-        (region, draw): (Region, u64),
+        (region, draw): (DiskRegion, u64),
     ) -> Result<(), HarnessError> {
         let Some(flipped) = cluster.flip_a_byte(node, region, draw)? else {
-            self.note(position, format!("node {} has no such file yet", node + 1));
+            self.add_note(position, format!("node {} has no such file yet", node + 1));
             return Ok(());
         };
         let (file, at, of) = (flipped.file.display(), flipped.at, flipped.of);
-        self.note(
+        self.add_note(
             position,
             format!("node {}: byte {at} of {of} of {file}", node + 1),
         );
@@ -572,29 +577,29 @@ impl Nemesis {
         let damaged = CorruptNode {
             position,
             file: file.to_string_lossy().into_owned(),
-            said_bytes: cluster.said_bytes(node),
+            said_bytes: cluster.log_size_bytes(node),
         };
         self.damaged.insert(node, damaged);
         Ok(())
     }
 
     /// Acts as an operator would: runs `cluster verify`, then wipes the corrupt node whatever the result.
-    async fn take_damaged_disk_out(
+    async fn verify_and_wipe_corrupt_node(
         &mut self,
         cluster: &mut Cluster,
         position: usize,
         node: usize,
     ) -> Result<(), HarnessError> {
-        self.look_for_ends(cluster);
-        if cluster.runs(node) {
+        self.record_unexpected_exits(cluster);
+        if cluster.is_running(node) {
             let operator = cluster.operator().with_timeout(VERIFY_TIMEOUT);
             let found = match operator.verify().await {
                 Ok(verification) if verification.agreed => "agreed with the others",
                 Ok(_) => "did not agree with the others",
                 Err(_) => "could not be compared with the others",
             };
-            self.note(position, format!("node {} kept running, and {found}", node + 1));
-            self.look_for_ends(cluster);
+            self.add_note(position, format!("node {} kept running, and {found}", node + 1));
+            self.record_unexpected_exits(cluster);
         }
         if cluster.has_set_its_data_aside(node) {
             self.came_back.insert(node);
@@ -604,10 +609,10 @@ impl Nemesis {
         Ok(())
     }
 
-    async fn restart_in_turn(&mut self, cluster: &mut Cluster, position: usize) -> Result<(), HarnessError> {
+    async fn rolling_restart(&mut self, cluster: &mut Cluster, position: usize) -> Result<(), HarnessError> {
         for node in 0..cluster.len() {
             if !cluster.stop(node).await {
-                self.note(
+                self.add_note(
                     position,
                     format!("node {} did not stop with exit code 0", node + 1),
                 );
@@ -625,18 +630,18 @@ impl Nemesis {
     }
 
     fn apply_links(&self, cluster: &mut Cluster) -> Result<(), HarnessError> {
-        let mut all = Links::open(cluster.len());
+        let mut all = Links::healthy(cluster.len());
         self.cuts.values().for_each(|cuts| all.add(cuts));
         cluster.set_links(all)
     }
 
-    fn note(&mut self, position: usize, note: String) {
+    fn add_note(&mut self, position: usize, note: String) {
         self.done[position].notes.push(note);
     }
 }
 
 /// A step may run this late without shifting the schedule.
-const LATE: Duration = Duration::from_millis(500);
+const MAX_STEP_DELAY: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a membership change is retried, in addition to the duration of one attempt.
 const RETRY_PERIOD: Duration = Duration::from_secs(10);
@@ -644,7 +649,7 @@ const RETRY_PERIOD: Duration = Duration::from_secs(10);
 const HEAL_TRIES: usize = 100;
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the other nodes acknowledge writes that the stopped followers miss.
-const ACKNOWLEDGED_WITHOUT_THEM: Duration = Duration::from_millis(2_500);
+const MISSED_WRITES_PERIOD: Duration = Duration::from_millis(2_500);
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(20);
 /// The maximum length of a log line that is quoted in a note.
 const NOTE_CHARACTERS: usize = 500;
@@ -669,7 +674,7 @@ async fn retry(mut attempt: impl AsyncFnMut() -> Result<(), String>) -> Result<(
     }
 }
 
-fn shortened(line: &str) -> String {
+fn truncate_line(line: &str) -> String {
     line.chars().take(NOTE_CHARACTERS).collect()
 }
 
@@ -684,23 +689,23 @@ fn targets(fault: &Fault, cluster: &mut Cluster, leader: usize, draw: u64) -> Ve
         | Fault::OldDisk { who }
         | Fault::Removal { who }
         | Fault::Learner { who } => {
-            let mut nodes = who.among(count, leader, draw);
-            nodes.retain(|node| cluster.runs(*node));
+            let mut nodes = who.select_nodes(count, leader, draw);
+            nodes.retain(|node| cluster.is_running(*node));
             nodes
         }
         Fault::FlippedByte { .. } => {
-            let mut nodes = Who::Follower.among(count, leader, draw);
-            nodes.retain(|node| cluster.runs(*node));
+            let mut nodes = FaultTarget::Follower.select_nodes(count, leader, draw);
+            nodes.retain(|node| cluster.is_running(*node));
             nodes
         }
         // Any node can be wiped, including the leader.
-        Fault::WipeBesideStale => Who::One.among(count, leader, draw),
+        Fault::WipeBesideStale => FaultTarget::One.select_nodes(count, leader, draw),
         Fault::Pause { who, .. }
         | Fault::OneWay { who, .. }
         | Fault::FullDisk { who, .. }
         | Fault::ClockJump { who, .. }
-        | Fault::ClockDrift { who, .. } => who.among(count, leader, draw),
-        Fault::Slow { who, .. } => who.among(count, leader, draw),
+        | Fault::ClockDrift { who, .. } => who.select_nodes(count, leader, draw),
+        Fault::Slow { who, .. } => who.select_nodes(count, leader, draw),
         Fault::Partition { .. } | Fault::Lossy { .. } | Fault::Transfers | Fault::RollingRestart => {
             (0..count).collect()
         }
@@ -708,7 +713,7 @@ fn targets(fault: &Fault, cluster: &mut Cluster, leader: usize, draw: u64) -> Ve
 }
 
 fn links(fault: &Fault, nodes: usize, leader: usize, draw: u64) -> Links {
-    let mut links = Links::open(nodes);
+    let mut links = Links::healthy(nodes);
     match fault {
         Fault::Partition { between } => {
             for (from, to) in between.cuts(nodes, leader, draw) {
@@ -716,7 +721,7 @@ fn links(fault: &Fault, nodes: usize, leader: usize, draw: u64) -> Links {
             }
         }
         Fault::OneWay { who, direction } => {
-            for one in who.among(nodes, leader, draw) {
+            for one in who.select_nodes(nodes, leader, draw) {
                 for other in (0..nodes).filter(|other| *other != one) {
                     match direction {
                         Direction::HearsNothing => links.cut(other, one),
@@ -728,7 +733,7 @@ fn links(fault: &Fault, nodes: usize, leader: usize, draw: u64) -> Links {
         Fault::Lossy { percent } => {
             for from in 0..nodes {
                 for to in (0..nodes).filter(|to| *to != from) {
-                    links.lose(from, to, f64::from(*percent) / 100.0);
+                    links.set_loss(from, to, f64::from(*percent) / 100.0);
                 }
             }
         }
@@ -737,11 +742,11 @@ fn links(fault: &Fault, nodes: usize, leader: usize, draw: u64) -> Links {
             delay_ms,
             kib_per_s,
         } => {
-            let pace = Pace {
+            let pace = LinkSpeed {
                 delay_ms: *delay_ms,
                 kib_per_s: *kib_per_s,
             };
-            for one in who.among(nodes, leader, draw) {
+            for one in who.select_nodes(nodes, leader, draw) {
                 for other in (0..nodes).filter(|other| *other != one) {
                     links.slow(one, other, pace);
                     links.slow(other, one, pace);
@@ -754,7 +759,7 @@ fn links(fault: &Fault, nodes: usize, leader: usize, draw: u64) -> Links {
 }
 
 /// Aborts a task and waits until it has stopped.
-async fn end_task(task: JoinHandle<()>) {
+async fn abort_task(task: JoinHandle<()>) {
     task.abort();
     let _ = task.await;
 }
@@ -788,18 +793,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_follower_is_far_or_narrow_and_the_others_are_not() {
+    fn only_one_follower_gets_high_latency_or_low_bandwidth() {
         for kib_per_s in [None, Some(8)] {
             let fault = Fault::Slow {
-                who: Who::Follower,
+                who: FaultTarget::Follower,
                 delay_ms: 75,
                 kib_per_s,
             };
-            let pace = Pace {
+            let pace = LinkSpeed {
                 delay_ms: 75,
                 kib_per_s,
             };
-            let mut expected = Links::open(3);
+            let mut expected = Links::healthy(3);
             for other in [0, 1] {
                 expected.slow(other, 2, pace);
                 expected.slow(2, other, pace);

@@ -22,7 +22,7 @@ pub struct PlantedFault {
 /// The environment variable that `conclave_raft::planted` reads.
 pub const VARIABLE: &str = "CONCLAVE_PLANTED_FAULT";
 /// The warning that a node with planted faults logs at startup.
-pub const CONFESSION: &str = "THIS BUILD HAS PLANTED FAULTS";
+pub const STARTUP_WARNING: &str = "THIS BUILD HAS PLANTED FAULTS";
 
 /// All planted faults.
 pub const PLANTED_FAULTS: [PlantedFault; 16] = [

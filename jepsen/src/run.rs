@@ -6,12 +6,12 @@ use crate::{
     checker::{self, Check, Finding, Verdict},
     client::{CALL_TIMEOUT, Caller, CallerOptions, Credentials, INTERNAL_ERROR},
     cluster::{ClientAccount, Cluster, ClusterOptions, free_bytes},
-    history::{Answer, Call, History, Operation, Outcome, Recorder},
+    history::{Call, History, NodeResponse, Operation, Outcome, Recorder},
     nemesis::Nemesis,
     planted,
     report::{Report, Summary},
     schedule::{Fault, Schedule},
-    workload::{Pool, Shared, Workload},
+    workload::{Pool, SharedState, Workload},
 };
 use conclave_client::{Client, Settings};
 use conclave_proto::messages::{AuditCheckpointRequest, AuditEntry, AuditListRequest};
@@ -51,21 +51,21 @@ pub struct RunOptions {
 /// Fails if the harness does. A violated guarantee is a verdict, not an error.
 pub async fn run(options: &RunOptions) -> Result<Summary, HarnessError> {
     let folder = options.output.join("cluster");
-    let about_folder = |error| HarnessError::about(folder.display(), error);
+    let about_folder = |error| HarnessError::with_context(folder.display(), error);
     fs::create_dir_all(&folder).map_err(about_folder)?;
     let folder = folder.canonicalize().map_err(about_folder)?;
     tokio::select! {
         ended = run_in(&folder, options) => ended,
         full = below_reserve(&folder) => {
             let disks = folder.join("disks");
-            fs::remove_dir_all(&disks).map_err(|error| HarnessError::about(disks.display(), error))?;
+            fs::remove_dir_all(&disks).map_err(|error| HarnessError::with_context(disks.display(), error))?;
             Err(full)
         }
     }
 }
 
 async fn run_in(folder: &Path, options: &RunOptions) -> Result<Summary, HarnessError> {
-    let schedule = Schedule::draw(options.seed, options.time, &options.faults, options.mixed);
+    let schedule = Schedule::generate(options.seed, options.time, &options.faults, options.mixed);
     let accounts = accounts(&options.workloads);
     let mut cluster = Cluster::start(&ClusterOptions {
         program: &options.program,
@@ -76,16 +76,16 @@ async fn run_in(folder: &Path, options: &RunOptions) -> Result<Summary, HarnessE
         operator: &operator(),
     })?;
     cluster
-        .wait_until_whole(HEALTHY_TIMEOUT)
+        .wait_until_healthy(HEALTHY_TIMEOUT)
         .await
-        .map_err(|lacking| HarnessError::about("the cluster did not form", lacking))?;
+        .map_err(|lacking| HarnessError::with_context("the cluster did not form", lacking))?;
     if options.planted.is_some() && !has_planted_faults(folder) {
         return Err(HarnessError(
             "the program was built without the feature planted-faults".to_owned(),
         ));
     }
     wait_for_audit_tree(cluster.operator()).await?;
-    let credentials = Arc::new(Credentials::first(&settings(&cluster, &administrator())).await?);
+    let credentials = Arc::new(Credentials::create(&settings(&cluster, &administrator())).await?);
     eprintln!(
         "{} nodes are ready; seed {}, {} faults",
         options.nodes,
@@ -97,18 +97,18 @@ async fn run_in(folder: &Path, options: &RunOptions) -> Result<Summary, HarnessE
     let (leader_sender, leader) = watch::channel(None);
     let mut watcher = JoinSet::new();
     watcher.spawn(watch_leader(cluster.operator().clone(), leader_sender));
-    let shared = Arc::new(Shared::new(leader.clone()));
+    let shared = Arc::new(SharedState::new(leader.clone()));
     let (clients, pools) = start_clients(&cluster, options, &recorder, &shared, &credentials)?;
 
     let mut nemesis = Nemesis::new(recorder.clone(), leader);
     nemesis.run(&mut cluster, &schedule).await?;
     nemesis.heal(&mut cluster).await?;
     let load = recorder.elapsed();
-    let whole = cluster.wait_until_whole(HEALTHY_TIMEOUT).await;
-    nemesis.look_for_ends(&mut cluster);
+    let whole = cluster.wait_until_healthy(HEALTHY_TIMEOUT).await;
+    nemesis.record_unexpected_exits(&mut cluster);
     let healed = recorder.elapsed();
     // Keep the clients running, to show that the healed cluster really serves requests.
-    tokio::time::sleep(AFTER_HEALING).await;
+    tokio::time::sleep(SETTLE_TIME_AFTER_HEALING).await;
     let end_ns = recorder.now_ns();
     shared.stop();
     clients.join_all().await;
@@ -136,8 +136,8 @@ async fn run_in(folder: &Path, options: &RunOptions) -> Result<Summary, HarnessE
     let history = recorder.history();
     let operations = &history.operations;
     let names: Vec<&str> = options.workloads.iter().map(|workload| workload.name()).collect();
-    let mut checks = vec![checker::enough::check(operations, load, &names)];
-    checks.extend(judge(&history, audit.as_deref()));
+    let mut checks = vec![checker::success_rate::check(operations, load, &names)];
+    checks.extend(check_history(&history, audit.as_deref()));
     checks.push(digests);
     checks.push(nodes_check(
         &nemesis,
@@ -148,7 +148,11 @@ async fn run_in(folder: &Path, options: &RunOptions) -> Result<Summary, HarnessE
         stopped,
         options.nodes,
     ));
-    checks.push(checker::availability::check(operations, nemesis.done(), end_ns));
+    checks.push(checker::availability::check(
+        operations,
+        nemesis.injected_faults(),
+        end_ns,
+    ));
 
     let summary = Summary {
         verdict: checks
@@ -168,7 +172,7 @@ async fn run_in(folder: &Path, options: &RunOptions) -> Result<Summary, HarnessE
     let report = Report {
         history: &history,
         schedule: &schedule,
-        done: nemesis.done(),
+        done: nemesis.injected_faults(),
         audit: audit.as_deref().unwrap_or_default(),
         summary,
     };
@@ -176,7 +180,7 @@ async fn run_in(folder: &Path, options: &RunOptions) -> Result<Summary, HarnessE
     if report.summary.verdict == Verdict::Valid {
         // The disks of a valid run are not needed.
         let disks = folder.join("disks");
-        fs::remove_dir_all(&disks).map_err(|error| HarnessError::about(disks.display(), error))?;
+        fs::remove_dir_all(&disks).map_err(|error| HarnessError::with_context(disks.display(), error))?;
     }
     Ok(report.summary)
 }
@@ -190,7 +194,10 @@ async fn wait_for_audit_tree(operator: &Client) -> Result<(), HarnessError> {
         .await
     {
         if Instant::now() >= deadline {
-            return Err(HarnessError::about("the audit log has no Merkle tree", error));
+            return Err(HarnessError::with_context(
+                "the audit log has no Merkle tree",
+                error,
+            ));
         }
     }
     Ok(())
@@ -212,9 +219,9 @@ async fn below_reserve(folder: &Path) -> HarnessError {
                     left_bytes >> 20,
                     DISK_RESERVE_BYTES >> 20
                 );
-                return HarnessError::about(folder.display(), what);
+                return HarnessError::with_context(folder.display(), what);
             }
-            Err(error) => return HarnessError::about(folder.display(), error),
+            Err(error) => return HarnessError::with_context(folder.display(), error),
         }
         tokio::time::sleep(DISK_POLL_INTERVAL).await;
     }
@@ -224,7 +231,7 @@ async fn below_reserve(folder: &Path) -> HarnessError {
 const HEALTHY_TIMEOUT: Duration = Duration::from_secs(120);
 /// The default of `cluster.staleness_bound_ms`.
 const STALENESS_BOUND: Duration = Duration::from_millis(2_000);
-const AFTER_HEALING: Duration = Duration::from_secs(4);
+const SETTLE_TIME_AFTER_HEALING: Duration = Duration::from_secs(4);
 /// The number of clients that read everything at the end.
 const READERS: u64 = 6;
 const WATCH_PERIOD: Duration = Duration::from_millis(250);
@@ -263,7 +270,7 @@ fn accounts(workloads: &[Workload]) -> Vec<ClientAccount> {
 fn settings(cluster: &Cluster, account: &ClientAccount) -> Settings {
     Settings {
         addresses: (0..cluster.len()).map(|node| cluster.api(node)).collect(),
-        authority: cluster.files().authority(),
+        authority: cluster.files().ca_file(),
         identity: Some(cluster.files().identity(account)),
         timeout: Duration::from_secs(30),
     }
@@ -275,7 +282,7 @@ fn start_clients(
     cluster: &Cluster,
     options: &RunOptions,
     recorder: &Arc<Recorder>,
-    shared: &Arc<Shared>,
+    shared: &Arc<SharedState>,
     credentials: &Arc<Credentials>,
 ) -> Result<(JoinSet<()>, Pools), HarnessError> {
     let mut clients = JoinSet::new();
@@ -362,7 +369,7 @@ async fn read_everything(
                 position: first + reader,
                 clients: first + READERS,
                 principal: account.principal(),
-                workload: READ_AT_THE_END.to_owned(),
+                workload: FINAL_READ_WORKLOAD.to_owned(),
                 apis: (0..cluster.len()).map(|node| cluster.api(node)).collect(),
                 credentials: credentials.clone(),
                 timeout: CALL_TIMEOUT,
@@ -374,7 +381,7 @@ async fn read_everything(
     Ok(names.lock().unwrap_or_else(PoisonError::into_inner).len())
 }
 
-const READ_AT_THE_END: &str = "final";
+const FINAL_READ_WORKLOAD: &str = "final";
 const FINAL_READ_TRIES: usize = 5;
 /// Many times what the final reads take on a healthy cluster.
 const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(300);
@@ -387,7 +394,7 @@ async fn read_secrets(mut caller: Caller, names: Arc<Mutex<Vec<(Workload, String
     {
         turn += 1;
         let versions = match read_once(&mut caller, turn, &name, Call::Info).await {
-            Some(Answer::Versions { versions, .. }) => versions,
+            Some(NodeResponse::Versions { versions, .. }) => versions,
             _ => continue,
         };
         read_once(&mut caller, turn, &name, Call::Get).await;
@@ -399,7 +406,7 @@ async fn read_secrets(mut caller: Caller, names: Arc<Mutex<Vec<(Workload, String
 }
 
 /// Tries a read on one node after another until it gets a response.
-async fn read_once(caller: &mut Caller, turn: usize, name: &str, call: Call) -> Option<Answer> {
+async fn read_once(caller: &mut Caller, turn: usize, name: &str, call: Call) -> Option<NodeResponse> {
     for attempt in 0..FINAL_READ_TRIES {
         let node = (turn + attempt) % caller.nodes();
         if let Outcome::Ok { answer } = caller.call(node, Some(name), call.clone()).await {
@@ -492,7 +499,7 @@ fn nodes_check(
     nodes: usize,
 ) -> Check {
     let mut findings: Vec<Finding> = nemesis
-        .ended_by_themselves()
+        .unexpected_exits()
         .iter()
         .cloned()
         .chain(stopped)
@@ -506,7 +513,10 @@ fn nodes_check(
     for operation in history {
         if let Outcome::Info { reason } = &operation.outcome
             && reason.starts_with(INTERNAL_ERROR)
-            && !nemesis.done().iter().any(|fault| fault.damaged_for(operation))
+            && !nemesis
+                .injected_faults()
+                .iter()
+                .any(|fault| fault.corrupted_node_during(operation))
         {
             findings.push(Finding {
                 secret: operation.secret.clone(),
@@ -531,7 +541,7 @@ fn nodes_check(
 /// Whether the first node logged that it was built with planted faults.
 fn has_planted_faults(folder: &Path) -> bool {
     let log = fs::read_to_string(folder.join("logs").join("node-1.log"));
-    log.is_ok_and(|log| log.contains(planted::CONFESSION))
+    log.is_ok_and(|log| log.contains(planted::STARTUP_WARNING))
 }
 
 fn finding(text: String) -> Finding {
@@ -551,7 +561,7 @@ fn version(program: &Path) -> String {
 }
 
 /// Runs the checkers that need only the history and the audit log.
-fn judge(history: &History, audit: Result<&[AuditEntry], &String>) -> Vec<Check> {
+fn check_history(history: &History, audit: Result<&[AuditEntry], &String>) -> Vec<Check> {
     let operations = &history.operations;
     let denied = Workload::Denied.accounts();
     let denied: Vec<String> = denied.iter().map(ClientAccount::principal).collect();
@@ -581,12 +591,12 @@ fn judge(history: &History, audit: Result<&[AuditEntry], &String>) -> Vec<Check>
 ///
 /// # Errors
 /// Fails if they cannot be read.
-pub fn judge_again(folder: &Path) -> Result<Vec<Check>, HarnessError> {
+pub fn recheck_saved_run(folder: &Path) -> Result<Vec<Check>, HarnessError> {
     let read = |name: &str| {
         let path = folder.join(name);
-        fs::read_to_string(&path).map_err(|error| HarnessError::about(path.display(), error))
+        fs::read_to_string(&path).map_err(|error| HarnessError::with_context(path.display(), error))
     };
-    let malformed = |error: serde_json::Error| HarnessError::about(folder.display(), error);
+    let malformed = |error: serde_json::Error| HarnessError::with_context(folder.display(), error);
     let history = History::read_json_lines(&read("history.jsonl")?).map_err(malformed)?;
     let audit = read("audit.jsonl")?;
     let audit: Vec<AuditEntry> = audit
@@ -594,5 +604,5 @@ pub fn judge_again(folder: &Path) -> Result<Vec<Check>, HarnessError> {
         .map(serde_json::from_str)
         .collect::<Result<_, _>>()
         .map_err(malformed)?;
-    Ok(judge(&history, Ok(&audit)))
+    Ok(check_history(&history, Ok(&audit)))
 }

@@ -1,6 +1,6 @@
 //! Tests that `conclave-jepsen check` rechecks a saved run and reports the verdict in its exit code.
 
-use conclave_jepsen::history::{Answer, Call, History, KeyCall, Operation, Outcome};
+use conclave_jepsen::history::{Call, History, KeyCall, NodeResponse, Operation, Outcome};
 use std::{
     fs,
     process::{Command, Output},
@@ -24,12 +24,12 @@ fn check_finds_a_single_access_version_that_was_read_twice() {
     let lost = Outcome::Info {
         reason: "timed out".to_owned(),
     };
-    let judged = judge(vec![asked(0, lost)]);
+    let judged = run_check(vec![asked(0, lost)]);
     assert_eq!(judged.status.code(), Some(0), "{judged:?}");
 
-    let answer = Answer::Value { version: 3, value: 7 };
+    let answer = NodeResponse::Value { version: 3, value: 7 };
     let read = Outcome::Ok { answer };
-    let judged = judge(vec![asked(0, read.clone()), asked(1, read)]);
+    let judged = run_check(vec![asked(0, read.clone()), asked(1, read)]);
     assert_eq!(judged.status.code(), Some(1), "{judged:?}");
     let said = String::from_utf8_lossy(&judged.stdout);
     assert!(
@@ -38,7 +38,7 @@ fn check_finds_a_single_access_version_that_was_read_twice() {
     );
 }
 
-fn judge(operations: Vec<Operation>) -> Output {
+fn run_check(operations: Vec<Operation>) -> Output {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let mut lines = Vec::new();
     let history = History { operations };

@@ -24,7 +24,7 @@ const SHORT_RECORD_BYTES: usize = 64 * 1024;
 const SHORT_RECORD_LIMIT_BYTES: usize = 16 * SHORT_RECORD_BYTES;
 
 /// An initial buffer capacity that fits most records.
-const MOST_RECORDS_BYTES: usize = 512;
+const INITIAL_CAPACITY_BYTES: usize = 512;
 
 /// Why a record could not be decoded.
 #[derive(Debug, thiserror::Error)]
@@ -45,7 +45,7 @@ pub enum CodecError {
 
 /// Encodes a record with its format version in front.
 pub fn encode<T: Serialize + ?Sized>(record: &T) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(MOST_RECORDS_BYTES);
+    let mut bytes = Vec::with_capacity(INITIAL_CAPACITY_BYTES);
     encode_into(record, &mut bytes);
     bytes
 }
@@ -63,7 +63,7 @@ pub fn encode_into<T: Serialize + ?Sized>(record: &T, bytes: &mut Vec<u8>) {
 /// The input is not exactly one record of this type. A value can have several valid encodings; [`encode`]
 /// writes the shortest.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
-    let (record, length) = decode_beginning(bytes)?;
+    let (record, length) = decode_prefix(bytes)?;
     match bytes.len() - length {
         0 => Ok(record),
         trailing => Err(CodecError::Trailing(trailing)),
@@ -74,7 +74,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
 ///
 /// # Errors
 /// The record does not begin with these fields.
-pub fn decode_beginning<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, usize), CodecError> {
+pub fn decode_prefix<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, usize), CodecError> {
     let (&format, body) = bytes.split_first().ok_or(CodecError::Empty)?;
     if format != FORMAT_BINCODE_2 {
         return Err(CodecError::UnknownFormat(format));
@@ -98,6 +98,10 @@ fn configuration<const LIMIT_BYTES: usize>() -> Configuration<LittleEndian, Vari
     bincode::config::standard().with_limit::<LIMIT_BYTES>()
 }
 
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::decode_prefix as decode_beginning;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -113,14 +117,14 @@ mod tests {
     }
 
     #[test]
-    fn unknown_formats_and_trailing_bytes_are_refused() {
+    fn unknown_formats_and_trailing_bytes_are_rejected() {
         assert!(matches!(decode::<u8>(&[]), Err(CodecError::Empty)));
         assert!(matches!(decode::<u8>(&[9, 1]), Err(CodecError::UnknownFormat(9))));
         assert!(matches!(decode::<u8>(&[1, 1, 1]), Err(CodecError::Trailing(1))));
     }
 
     #[test]
-    fn a_length_that_is_only_claimed_takes_no_memory() {
+    fn a_claimed_length_allocates_no_memory() {
         // Claims 48 MiB of bytes, text or list elements, with no data following.
         let claimed = [&[1, 252][..], &(48_u32 << 20).to_le_bytes()].concat();
         conclave_fuzz::in_bounded_memory(claimed.len(), || {

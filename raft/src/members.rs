@@ -1,7 +1,7 @@
 //! The identity of a peer node, and the trait that handles peers' requests other than Raft's own.
 
 use crate::{
-    formation::messages::{JoinGrant, JoinRefusal},
+    formation::messages::{JoinGrant, JoinRejection},
     identity::RaftId,
 };
 use bytes::Bytes;
@@ -28,7 +28,7 @@ pub trait PeerService: Send + Sync + 'static {
     /// Handles a join request from a configured node with an empty data directory: allocates an unused Raft
     /// ID through the log, and adds the node as a learner. Only the leader does so, and the node must
     /// authenticate to it directly.
-    fn join(self: Arc<Self>, from: Peer) -> BoxFuture<'static, Result<JoinGrant, JoinRefusal>> {
+    fn join(self: Arc<Self>, from: Peer) -> BoxFuture<'static, Result<JoinGrant, JoinRejection>> {
         let reason = format!("this node does not accept the join request of node {}", from.name);
         Box::pin(std::future::ready(Err(reason.into())))
     }

@@ -51,7 +51,7 @@ pub const SNAPSHOT_SENT_BYTES: &str = "conclave_raft_snapshot_sent_bytes_total";
 /// Bytes of snapshots that were received.
 pub const SNAPSHOT_RECEIVED_BYTES: &str = "conclave_raft_snapshot_received_bytes_total";
 /// Received snapshots that were rejected: for lack of space, corrupted in transit, or invalid.
-pub const SNAPSHOTS_REFUSED: &str = "conclave_raft_snapshots_refused_total";
+pub const SNAPSHOTS_REJECTED: &str = "conclave_raft_snapshots_refused_total";
 /// Bytes of entries that were sent to followers.
 pub const APPEND_SENT_BYTES: &str = "conclave_raft_append_sent_bytes_total";
 /// Connections to other nodes that were made.
@@ -67,7 +67,7 @@ pub const SPACE_RESERVE_BYTES: &str = "conclave_raft_space_reserve_bytes";
 /// Whether free space is below the reserve.
 pub const SPACE_BELOW_RESERVE: &str = "conclave_raft_space_below_reserve";
 /// Proposals and appends that were rejected for lack of space.
-pub const SPACE_REFUSALS: &str = "conclave_raft_space_refusals_total";
+pub const SPACE_REJECTIONS: &str = "conclave_raft_space_refusals_total";
 /// Entries that were applied.
 pub const APPLIED_ENTRIES: &str = "conclave_raft_applied_entries_total";
 /// How long one batch took to apply.
@@ -211,7 +211,7 @@ pub fn describe() {
         "Bytes of snapshots received from other nodes."
     );
     describe_counter!(
-        SNAPSHOTS_REFUSED,
+        SNAPSHOTS_REJECTED,
         Unit::Count,
         "Snapshots from other nodes that were rejected: for lack of space, corrupted in transit, or \
          invalid."
@@ -252,7 +252,7 @@ pub fn describe() {
         "1 while free space is below the reserve, otherwise 0."
     );
     describe_counter!(
-        SPACE_REFUSALS,
+        SPACE_REJECTIONS,
         Unit::Count,
         "Proposals and appends rejected for lack of disk space."
     );
@@ -302,12 +302,12 @@ pub fn describe() {
         SNAPSHOTS_INSTALLED,
         SNAPSHOT_SENT_BYTES,
         SNAPSHOT_RECEIVED_BYTES,
-        SNAPSHOTS_REFUSED,
+        SNAPSHOTS_REJECTED,
         APPEND_SENT_BYTES,
         CONNECTIONS_MADE,
         RECONNECTS,
         CONNECTIONS_FAILED,
-        SPACE_REFUSALS,
+        SPACE_REJECTIONS,
         APPLIED_ENTRIES,
     ] {
         counter!(name).increment(0);
@@ -404,8 +404,8 @@ pub(crate) fn snapshot_installed(took: Duration) {
     histogram!(SNAPSHOT_INSTALL_SECONDS).record(took.as_secs_f64());
 }
 
-pub(crate) fn snapshot_refused() {
-    counter!(SNAPSHOTS_REFUSED).increment(1);
+pub(crate) fn snapshot_rejected() {
+    counter!(SNAPSHOTS_REJECTED).increment(1);
 }
 
 pub(crate) fn snapshot_sent_bytes(bytes: usize) {
@@ -418,8 +418,8 @@ pub(crate) fn snapshot_received_bytes(bytes: usize) {
 
 pub(crate) fn append_sent_bytes(bytes: usize) {
     /// Cached, because the registry lookup costs more than the increment.
-    static KEPT: LazyLock<Counter> = LazyLock::new(|| counter!(APPEND_SENT_BYTES));
-    KEPT.increment(bytes as u64);
+    static CACHED_COUNTER: LazyLock<Counter> = LazyLock::new(|| counter!(APPEND_SENT_BYTES));
+    CACHED_COUNTER.increment(bytes as u64);
 }
 
 pub(crate) fn connected(again: bool) {
@@ -439,6 +439,10 @@ pub(crate) fn space(free_bytes: u64, reserve_bytes: u64, below_reserve: bool) {
     gauge!(SPACE_BELOW_RESERVE).set(f64::from(u8::from(below_reserve)));
 }
 
-pub(crate) fn space_refused() {
-    counter!(SPACE_REFUSALS).increment(1);
+pub(crate) fn space_rejected() {
+    counter!(SPACE_REJECTIONS).increment(1);
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{SNAPSHOTS_REJECTED as SNAPSHOTS_REFUSED, SPACE_REJECTIONS as SPACE_REFUSALS};

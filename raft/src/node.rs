@@ -2,6 +2,7 @@
 
 mod config;
 pub(crate) mod core;
+mod dependencies;
 mod disproof;
 mod gauges;
 mod life;
@@ -9,7 +10,6 @@ mod life;
 pub(crate) mod lone;
 mod membership;
 mod options;
-mod parts;
 mod peer_rtt;
 mod peer_space;
 mod proposing;
@@ -19,12 +19,13 @@ mod types;
 pub use crate::{
     members::{Peer, PeerService},
     storage::identity_store::Evidence,
-    transport::snapshots_sent::SnapshotProgress,
+    transport::snapshot_transfers::SnapshotProgress,
 };
+pub use dependencies::NodeDependencies;
 pub use options::{RaftOptions, StartError};
-pub use parts::NodeParts;
 pub use types::{
-    Applied, CallError, Member, MemberDisk, MembershipChange, MembershipError, ProposeError, RaftStatus, Role,
+    CallError, Member, MemberDisk, MembershipChange, MembershipError, ProposalResult, ProposeError,
+    RaftStatus, Role,
 };
 
 use self::core::Core;
@@ -36,7 +37,7 @@ use crate::{
         Target, Transport,
         greeting::Lane,
         host::Host,
-        messages::{Question, Reply},
+        messages::{RequestMessage, ResponseMessage},
         multiplexed::{self, LinkError},
     },
     types::Raft,
@@ -73,7 +74,7 @@ struct Inner {
 
 impl RaftNode {
     /// The maximum number of concurrent [`Self::call`]s to one node. More fail with [`CallError::Busy`].
-    pub const CALLS_IN_FLIGHT: usize = multiplexed::QUESTIONS;
+    pub const CALLS_IN_FLIGHT: usize = multiplexed::PENDING_REQUESTS_MAX;
 
     /// Opens the data directory and starts the node. Bootstrapping or joining the cluster happens in the
     /// background; see [`Self::status`].
@@ -84,12 +85,12 @@ impl RaftNode {
     /// A file or certificate is unusable, or the directory belongs to another cluster or node.
     pub async fn start(
         options: RaftOptions,
-        parts: NodeParts,
+        parts: NodeDependencies,
         state_machine: Arc<dyn StateMachine>,
         service: Arc<dyn PeerService>,
     ) -> Result<Self, StartError> {
         let (core, transport) = life::start(options, parts, state_machine, service).await?;
-        let (proposals, queue) = mpsc::channel(proposing::QUEUE);
+        let (proposals, queue) = mpsc::channel(proposing::QUEUE_CAPACITY);
         let proposing = proposing::run(Arc::clone(&core), queue);
         transport.spawn(Arc::clone(&core).supervise("hands proposals to Raft", proposing));
         Ok(Self {
@@ -112,7 +113,7 @@ impl RaftNode {
         &self,
         term: u64,
         payload: Bytes,
-    ) -> impl Future<Output = Result<Applied, ProposeError>> + Send + 'static {
+    ) -> impl Future<Output = Result<ProposalResult, ProposeError>> + Send + 'static {
         let queued = self.queue(term, payload);
         async move { queued?.await }
     }
@@ -135,7 +136,7 @@ impl RaftNode {
             tokio::select! {
                 biased;
                 confirmed = raft.get_read_linearizer(ReadPolicy::ReadIndex) => Some(confirmed),
-                () = self.inner.core.retired() => None,
+                () = self.inner.core.wait_retired() => None,
             }
         };
         let Ok(Some(confirmed)) = timeout_at(deadline, confirming).await else {
@@ -183,9 +184,9 @@ impl RaftNode {
         };
         let to = record.name;
         let link = self.inner.transport.link(&target, Lane::Service);
-        match link.ask(Question::Service, request, deadline).await {
-            Ok((Reply::Service, answer)) => Ok(answer),
-            Ok((Reply::Refused(refusal), _)) => Err(CallError::Unreachable {
+        match link.request(RequestMessage::Service, request, deadline).await {
+            Ok((ResponseMessage::Service, answer)) => Ok(answer),
+            Ok((ResponseMessage::Refused(refusal), _)) => Err(CallError::Unreachable {
                 to,
                 reason: refusal.to_string(),
             }),
@@ -208,7 +209,7 @@ impl RaftNode {
     pub fn disks(&self) -> BTreeMap<RaftId, MemberDisk> {
         let core = &self.inner.core;
         let status = core.status.borrow();
-        let Ok(opened) = core.opened() else {
+        let Ok(opened) = core.resources() else {
             return BTreeMap::new();
         };
         if status.role != Role::Leader {
@@ -242,7 +243,7 @@ impl RaftNode {
 
     /// The round-trip time to the farthest voter that this node depends on, capped at 400 ms.
     pub fn farthest_round_trip(&self) -> Duration {
-        peer_rtt::to_farthest_voter(&self.inner.core)
+        peer_rtt::farthest_voter_round_trip(&self.inner.core)
     }
 
     /// The round-trip time to each other member.
@@ -254,21 +255,21 @@ impl RaftNode {
     pub fn show_metrics(&self) {
         let Inner { core, transport, .. } = &*self.inner;
         let status = core.status.borrow().clone();
-        self.inner.figures.show(&status);
+        self.inner.figures.update(&status);
         let round_trips = core.distances.round_trips();
-        self.inner.figures.show_distances(&status, &round_trips);
+        self.inner.figures.update_round_trips(&status, &round_trips);
         metric_definitions::election_timeout(core.election_timeout());
         if let Some(expires) = transport.network.expires() {
             metric_definitions::certificate_expires(expires);
         }
-        if let Ok(opened) = core.opened() {
+        if let Ok(opened) = core.resources() {
             opened.engine.show_metrics();
         }
     }
 
     /// Subscribes to the number of times that a member rejected this node's snapshot as invalid. An increase
     /// means that the local state may be corrupt and should be scanned.
-    pub fn doubts(&self) -> watch::Receiver<u64> {
+    pub fn snapshot_rejections(&self) -> watch::Receiver<u64> {
         self.inner.core.doubts.subscribe()
     }
 
@@ -338,21 +339,21 @@ impl RaftNode {
     /// the log, and the process is expected to exit.
     pub fn halt(&self, reason: String) {
         self.inner.core.halt(reason);
-        self.inner.transport.cut();
+        self.inner.transport.close_connections();
     }
 
     /// Like [`Self::halt`], for a node whose state is corrupt or has diverged. It first marks the data
     /// directory, so that the node cannot start on it again. The marker is omitted if only this node saw the
     /// problem and the other responding voters are not a quorum. The operation continues if the future is
     /// dropped.
-    pub async fn halt_for_good(&self, reason: String, evidence: Evidence) {
-        disproof::halt_for_good(&self.inner.core, &self.inner.transport, reason, evidence).await;
+    pub async fn halt_and_mark(&self, reason: String, evidence: Evidence) {
+        disproof::halt_and_mark(&self.inner.core, &self.inner.transport, reason, evidence).await;
     }
 
     /// Shuts the node down. A leader first transfers leadership, if another voter responds and `grace` is not
     /// zero. Afterwards the data directory can be opened again.
     pub async fn shutdown(&self, grace: Duration) {
-        life::hand_over(&self.inner.core, &self.inner.transport, grace).await;
+        life::transfer_before_shutdown(&self.inner.core, &self.inner.transport, grace).await;
         life::stop(&self.inner.core, &self.inner.transport).await;
     }
 
@@ -360,8 +361,10 @@ impl RaftNode {
         &self,
         term: u64,
         payload: Bytes,
-    ) -> Result<impl Future<Output = Result<Applied, ProposeError>> + Send + 'static + use<>, ProposeError>
-    {
+    ) -> Result<
+        impl Future<Output = Result<ProposalResult, ProposeError>> + Send + 'static + use<>,
+        ProposeError,
+    > {
         let core = &self.inner.core;
         if payload.len() > RaftOptions::PROPOSAL_LIMIT_BYTES {
             return Err(ProposeError::TooLarge {
@@ -387,4 +390,20 @@ impl RaftNode {
         let not_leader = ProposeError::NotLeader { leader: None };
         self.inner.core.running().ok_or(not_leader)
     }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `snapshot_rejections`")]
+    pub fn doubts(&self) -> watch::Receiver<u64> {
+        self.snapshot_rejections()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `halt_and_mark`")]
+    pub async fn halt_for_good(&self, reason: String, evidence: Evidence) {
+        self.halt_and_mark(reason, evidence).await
+    }
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{NodeDependencies as NodeParts, ProposalResult as Applied};

@@ -1,5 +1,5 @@
 //! The async runtime of a node and of openraft: tokio, with randomness and threads that a simulator can take
-//! over, and a clock for openraft that can be slowed down ([`Pace`]).
+//! over, and a clock for openraft that can be slowed down ([`ScaledClock`]).
 //!
 //! Election timeouts, jitter and random IDs are drawn from the runtime. Normally they come from the operating
 //! system. Inside a [`Runtime::seeded`] scope they follow from the seed and the order of the tasks, so a run
@@ -10,10 +10,10 @@
 //! nodes in a process share a sequence. No thread is started inside a scope. Nothing in this crate or above
 //! it bypasses the runtime to spawn a task, start a thread or draw a random number.
 
-mod pace;
+mod scaled_clock;
 
 pub use openraft::AsyncRuntime;
-pub use pace::{Pace, PacedInstant};
+pub use scaled_clock::{ScaledClock, ScaledInstant};
 
 use openraft::{
     OptionalSend,
@@ -39,14 +39,14 @@ struct Scope {
     /// The random seed; `None` to use the operating system's randomness.
     seed: Option<Cell<u64>>,
     /// The clock that openraft reads; `None` for tokio's.
-    pace: Option<Pace>,
+    pace: Option<ScaledClock>,
 }
 
 impl Scope {
     /// The scope for a task that is spawned now; `None` if there is nothing to inherit.
     fn inherited() -> Option<Self> {
-        let seed = draw_seed().map(|seed| Cell::new(mix(seed, OF_A_CHILD)));
-        let pace = Pace::present();
+        let seed = draw_seed().map(|seed| Cell::new(mix(seed, CHILD_STEP)));
+        let pace = ScaledClock::current();
         (seed.is_some() || pace.is_some()).then_some(Self { seed, pace })
     }
 }
@@ -57,16 +57,16 @@ impl Runtime {
     pub async fn seeded<F: Future>(seed: u64, future: F) -> F::Output {
         let scope = Scope {
             seed: Some(Cell::new(seed)),
-            pace: Pace::present(),
+            pace: ScaledClock::current(),
         };
         SCOPE.scope(scope, future).await
     }
 
     /// Runs `future` so that openraft reads this clock, in it and in every task that it spawns through the
     /// runtime.
-    pub async fn paced<F: Future>(pace: Pace, future: F) -> F::Output {
+    pub async fn paced<F: Future>(pace: ScaledClock, future: F) -> F::Output {
         let scope = Scope {
-            seed: draw_seed().map(|seed| Cell::new(mix(seed, OF_A_CHILD))),
+            seed: draw_seed().map(|seed| Cell::new(mix(seed, CHILD_STEP))),
             pace: Some(pace),
         };
         SCOPE.scope(scope, future).await
@@ -176,7 +176,7 @@ impl AsyncRuntime for Runtime {
     type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
     type Sleep = <TokioRuntime as AsyncRuntime>::Sleep;
-    type Instant = PacedInstant;
+    type Instant = ScaledInstant;
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
     type ThreadLocalRng = Randomness;
@@ -197,25 +197,25 @@ impl AsyncRuntime for Runtime {
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
-        tokio::time::sleep(Pace::here().stretch(duration))
+        tokio::time::sleep(ScaledClock::here().stretch(duration))
     }
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        tokio::time::sleep_until(Pace::here().when(deadline))
+        tokio::time::sleep_until(ScaledClock::here().real_time_of(deadline))
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        tokio::time::timeout(Pace::here().stretch(duration), future)
+        tokio::time::timeout(ScaledClock::here().stretch(duration), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
         deadline: Self::Instant,
         future: F,
     ) -> Self::Timeout<R, F> {
-        tokio::time::timeout_at(Pace::here().when(deadline), future)
+        tokio::time::timeout_at(ScaledClock::here().real_time_of(deadline), future)
     }
 
     fn select2<A, B>(a: A, b: B) -> impl Future<Output = Select2<A::Output, B::Output>> + OptionalSend
@@ -302,15 +302,15 @@ fn draw_seed() -> Option<u64> {
     let drawn = SCOPE.try_with(|scope| {
         let seed = scope.seed.as_ref()?;
         let drawn = seed.get();
-        seed.set(mix(drawn, OF_THE_NEXT_DRAW));
+        seed.set(mix(drawn, NEXT_DRAW_STEP));
         Some(drawn)
     });
     drawn.ok().flatten()
 }
 
 /// Two different odd steps, so that a child's sequence and its parent's never coincide.
-const OF_A_CHILD: u64 = 0x9e37_79b9_7f4a_7c15;
-const OF_THE_NEXT_DRAW: u64 = 0xd1b5_4a32_d192_ed03;
+const CHILD_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+const NEXT_DRAW_STEP: u64 = 0xd1b5_4a32_d192_ed03;
 
 /// SplitMix64 (Steele, Lea, Flood 2014): a bijection in which each bit of the input affects half
 /// of the output.
@@ -320,6 +320,10 @@ fn mix(seed: u64, step: u64) -> u64 {
     mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     mixed ^ (mixed >> 31)
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{ScaledClock as Pace, ScaledInstant as PacedInstant};
 
 #[cfg(test)]
 mod tests {
@@ -349,7 +353,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_a_seed_the_system_is_asked() {
+    async fn without_a_seed_system_randomness_is_used() {
         assert!(matches!(Runtime::thread_rng(), Randomness::System(_)));
         let spawned = Runtime::spawn(async { matches!(Runtime::thread_rng(), Randomness::System(_)) });
         assert!(spawned.await.unwrap());

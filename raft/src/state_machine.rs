@@ -92,12 +92,12 @@ pub trait StateMachine: Send + Sync + 'static {
     fn checkpoint(&self, directory: PathBuf) -> io::Result<Checkpoint>;
 
     /// Verifies a received checkpoint: its position, its membership and its digest. Changes nothing, and may
-    /// run concurrently with any other call. It must call `go_on` periodically, and stop if that returns
+    /// run concurrently with any other call. It must call `check_may_continue` periodically, and stop if that returns
     /// false.
     ///
     /// # Errors
     /// `InvalidData` if the checkpoint is not what it claims to be; that is reported to the sender. Any other
-    /// error, including cancellation by `go_on`, is local.
+    /// error, including cancellation by `check_may_continue`, is local.
     fn verify(&self, checkpoint: &Checkpoint, go_on: &dyn Fn() -> bool) -> io::Result<()>;
 
     /// Atomically replaces the state with a verified checkpoint: a crash leaves either the old state or the

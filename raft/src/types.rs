@@ -136,10 +136,14 @@ pub fn stored_membership(known: Option<&(LogPosition, Bytes)>) -> Result<StoredM
 }
 
 /// The inverse of [`stored_membership`].
-pub fn known_membership(stored: &StoredMembership) -> Option<(LogPosition, Bytes)> {
+pub fn encode_stored_membership(stored: &StoredMembership) -> Option<(LogPosition, Bytes)> {
     let log_id = stored.log_id().as_ref()?;
     Some(((*log_id).into(), encode_membership(stored.membership())))
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::encode_stored_membership as known_membership;
 
 #[cfg(test)]
 mod tests {
@@ -184,14 +188,14 @@ mod tests {
             encode_membership(&membership()),
         ));
         assert_eq!(
-            known_membership(&stored_membership(known.as_ref()).unwrap()),
+            encode_stored_membership(&stored_membership(known.as_ref()).unwrap()),
             known
         );
-        assert_eq!(known_membership(&stored_membership(None).unwrap()), None);
+        assert_eq!(encode_stored_membership(&stored_membership(None).unwrap()), None);
     }
 
     #[test]
-    fn contents_are_never_shown() {
+    fn debug_output_omits_contents() {
         let proposal = Proposal(Bytes::from_static(b"hidden"));
         assert_eq!(format!("{proposal} {proposal:?}"), "6 bytes Proposal(6 bytes)");
         assert_eq!(format!("{:?}", Response(proposal.0)), "Response(6 bytes)");

@@ -4,7 +4,7 @@
 //! Invariant: each membership change that the leader observed is logged once, as soon as the leader is
 //! unsealed.
 
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_raft::{
     identity::RaftId,
     node::{Member, Role},
@@ -19,14 +19,14 @@ type Members = BTreeMap<RaftId, Member>;
 const PENDING_CHANGES_MAX: usize = 64;
 
 /// Audits an action of this node, with the digest of the grants in effect.
-pub(super) fn record(edge: &Edge, what: &str) {
+pub(super) fn record(edge: &AppState, what: &str) {
     let caller = Caller::node_itself(&edge.cluster_name, &edge.node_name);
     let what = format!("{what}, grants {}", edge.grants.status().digest);
     edge.operations.record_own(&caller, &what);
 }
 
 /// Audits each unsealing, because from then on the node can decrypt everything.
-pub(super) async fn record_unsealing(edge: Arc<Edge>, stop: CancellationToken) {
+pub(super) async fn record_unsealing(edge: Arc<AppState>, stop: CancellationToken) {
     let (mut seal, mut was_sealed) = (edge.sealer.status(), true);
     loop {
         let is_sealed = seal.borrow_and_update().sealed.is_some();
@@ -45,7 +45,7 @@ pub(super) async fn record_unsealing(edge: Arc<Edge>, stop: CancellationToken) {
 }
 
 /// Audits membership changes while this node is the leader.
-pub(super) async fn record_membership(edge: Arc<Edge>) {
+pub(super) async fn record_membership(edge: Arc<AppState>) {
     let (mut status, mut seal) = (edge.cluster.status(), edge.sealer.status());
     let (mut known, mut pending) = (Members::new(), Vec::new());
     loop {

@@ -1,11 +1,11 @@
 //! A node serves a secrets engine that only this file defines.
 
 use super::{ConfigSource, Node};
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_catalog::registry::Record;
 use conclave_client::KeyedClient;
-use conclave_cluster::{apply::NEWEST_RULES, model::Action};
-use conclave_dev::{Folder, Layout, LayoutOptions, PortChoice, Ports, Seal, wait_until_serving};
+use conclave_cluster::{apply::NEWEST_STATE_MACHINE_VERSION, model::Action};
+use conclave_dev::{ClusterDirectory, Layout, LayoutOptions, PortChoice, Ports, Seal, wait_until_ready};
 use conclave_service::{
     mounts::{Engine, EngineType, Mount, Namespace},
     operations::{Caller, OperationError, Operations},
@@ -16,11 +16,11 @@ use conclave_vault::{
     body::Body,
     call::Call,
     envelope,
-    errors::Refusal,
+    errors::VaultError,
     fields::{Fields, Kind, field},
     logins::records,
-    paths::Rest,
-    routes::At,
+    paths::PathParameter,
+    routes::RouteSpec,
 };
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
@@ -38,7 +38,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 static NOTES_TYPE: EngineType = EngineType {
     name: "notes",
     is_login: false,
-    min_rules_version: NEWEST_RULES,
+    min_rules_version: NEWEST_STATE_MACHINE_VERSION,
     clean_up: Some(clean_up),
 };
 static NOTES: Backend = Backend::new(Engine::Registered(&NOTES_TYPE), "notes", routes);
@@ -47,7 +47,7 @@ static NOTES: Backend = Backend::new(Engine::Registered(&NOTES_TYPE), "notes", r
 static PREMATURE_TYPE: EngineType = EngineType {
     name: "premature",
     is_login: false,
-    min_rules_version: NEWEST_RULES + 1,
+    min_rules_version: NEWEST_STATE_MACHINE_VERSION + 1,
     clean_up: None,
 };
 static PREMATURE: Backend = Backend::new(Engine::Registered(&PREMATURE_TYPE), "premature", Vec::new);
@@ -80,23 +80,23 @@ impl Record for Note {
     }
 }
 
-fn routes() -> Vec<(&'static str, At)> {
-    let note = At::new("A note.")
+fn routes() -> Vec<(&'static str, RouteSpec)> {
+    let note = RouteSpec::new("A note.")
         .read(Action::Info, read)
         .write(Action::Put, write)
         .fields(&[field("text", Kind::Text, "The text of the note.")]);
     vec![("/notes/note/{name}", note)]
 }
 
-async fn read(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let note = records::look::<Note>(&call, name.as_str()).await?;
-    Ok(envelope::answer(&call.caller, &json!({ "text": note.0 })))
+async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    let note = records::audited_read::<Note>(&call, name.as_str()).await?;
+    Ok(envelope::ok(&call.caller, &json!({ "text": note.0 })))
 }
 
-async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let text = Fields::read(&body)?.string("text")?.unwrap_or_default();
     records::change::<Note>(&call, name.as_str(), |_| Ok(Note(text.to_string()))).await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
 fn clean_up<'a>(
@@ -122,7 +122,7 @@ struct TestNode {
 impl TestNode {
     async fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let folder = Folder::open(directory.path()).unwrap();
+        let folder = ClusterDirectory::open(directory.path()).unwrap();
         let ports = Ports::choose(PortChoice::Free, 1).unwrap();
         let options = LayoutOptions {
             nodes: 1,
@@ -140,7 +140,7 @@ impl TestNode {
         let node = Box::pin(Node::start(&runtime, source, config.unwrap(), BACKENDS))
             .await
             .unwrap();
-        wait_until_serving(&layout, TIMEOUT).await.unwrap();
+        wait_until_ready(&layout, TIMEOUT).await.unwrap();
         Self {
             node,
             layout,
@@ -151,7 +151,7 @@ impl TestNode {
 
     /// A client with the root token. It retries a 503 until `timeout` has passed.
     fn client(&self, timeout: Duration) -> KeyedClient {
-        let (address, authority) = (self.layout.nodes()[0].api(), self.layout.authority());
+        let (address, authority) = (self.layout.nodes()[0].api(), self.layout.ca_certificate());
         let client = KeyedClient::of_server(&address, Some(authority.as_path()), false, timeout).unwrap();
         client
             .presenting("x-vault-token", &self.layout.root_token().unwrap())
@@ -226,11 +226,15 @@ async fn a_registered_engine_is_mounted_routed_tuned_and_cleaned_up() {
         .await
         .unwrap();
     assert_eq!(test.get("team/notes/note/a").await.0, 404);
-    let before = registry.look::<Note>(&root.home, &record, edge.deadline()).await;
+    let before = registry
+        .lookup::<Note>(&root.home, &record, edge.deadline())
+        .await;
     assert!(before.unwrap().record.is_some());
     mounts.destroy_due(&operator, Duration::ZERO).await.unwrap();
     assert_eq!(*CLEANED_UP.lock().unwrap(), [accessor]);
-    let after = registry.look::<Note>(&root.home, &record, edge.deadline()).await;
+    let after = registry
+        .lookup::<Note>(&root.home, &record, edge.deadline())
+        .await;
     assert!(after.unwrap().record.is_none());
 
     test.node.stop().await;

@@ -1,8 +1,8 @@
 //! The plain HTTP listener that serves `GET /metrics` to Prometheus, on loopback by default.
 
 use bytes::Bytes;
-use conclave_api::Edge;
-use conclave_server::Entrance;
+use conclave_api::AppState;
+use conclave_server::RequestGuard;
 use http_body_util::Full;
 use hyper::{
     Method, Request, Response, StatusCode, body::Incoming, header, http::request::Parts, service::service_fn,
@@ -17,15 +17,20 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 /// The maximum number of open connections. Further ones wait in the kernel's accept queue.
-const CONNECTIONS: usize = 16;
+const CONNECTIONS_MAX: usize = 16;
 /// The maximum lifetime of a connection.
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(60);
 /// The timeout for reading a request's headers.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves until `stop` is cancelled.
-pub(super) async fn serve(socket: TcpListener, edge: Arc<Edge>, entrance: Entrance, stop: CancellationToken) {
-    let slots = Arc::new(Semaphore::new(CONNECTIONS));
+pub(super) async fn serve(
+    socket: TcpListener,
+    edge: Arc<AppState>,
+    entrance: RequestGuard,
+    stop: CancellationToken,
+) {
+    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let entrance = Arc::new(entrance);
     loop {
         let accepted = async {
@@ -51,7 +56,7 @@ pub(super) async fn serve(socket: TcpListener, edge: Arc<Edge>, entrance: Entran
                 let (edge, entrance) = (edge.clone(), entrance.clone());
                 // A scrape has no body.
                 let (request, _) = request.into_parts();
-                async move { Ok::<_, Infallible>(answer(&request, &edge, &entrance, local.ip()).await) }
+                async move { Ok::<_, Infallible>(handle_request(&request, &edge, &entrance, local.ip()).await) }
             });
             let connection = hyper::server::conn::http1::Builder::new()
                 .timer(TokioTimer::new())
@@ -66,10 +71,10 @@ pub(super) async fn serve(socket: TcpListener, edge: Arc<Edge>, entrance: Entran
     }
 }
 
-async fn answer(
+async fn handle_request(
     request: &Parts,
-    edge: &Arc<Edge>,
-    entrance: &Entrance,
+    edge: &Arc<AppState>,
+    entrance: &RequestGuard,
     local: IpAddr,
 ) -> Response<Full<Bytes>> {
     let text = |status: StatusCode, text: String| {
@@ -79,7 +84,12 @@ async fn answer(
         response.headers_mut().insert(header::CONTENT_TYPE, plain);
         response
     };
-    if let Err(refused) = entrance.check(&request.uri, &request.headers, local, &edge.exposition.names()) {
+    if let Err(refused) = entrance.check(
+        &request.uri,
+        &request.headers,
+        local,
+        &edge.exposition.certificate_names(),
+    ) {
         return text(refused.status(), format!("{}\n", refused.message()));
     }
     match (&request.method, request.uri.path()) {

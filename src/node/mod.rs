@@ -25,20 +25,20 @@ pub use config_source::ConfigSource;
 pub use runtime_file::RuntimeFile;
 
 use crate::{backends::BACKENDS, router::router_with};
-use conclave_api::{Edge, Exposition, Guesses, NotReloaded};
+use conclave_api::{AppState, FailedAuthLimiter, MetricsRenderer, ReloadErrors};
 use conclave_cluster::{
     command::AuditRetention,
-    node::{Cluster, ClusterOptions, Rejoin, StartError},
+    node::{Cluster, ClusterOptions, RejoinPolicy, StartError},
 };
-use conclave_config::{self as config, Config, make_data_dir};
+use conclave_config::{self as config, Config, create_data_dir};
 use conclave_config_check::{self as config_check, Finding, Severity};
-use conclave_identity::{CrudSettings, Development, Identifier, Revocations, Tailscale};
+use conclave_identity::{Authenticator, CrudSettings, DevelopmentMode, Revocations, Tailscale};
 use conclave_process::{hardening, telemetry};
 use conclave_raft::transport::{certificates::Certificates, tls::Revocations as NodeRevocations};
-use conclave_seal::{HeldByPeople, KeyFiles, SealOptions, SealSource, Sealer};
-use conclave_server::{ApiAuthorities, Entrance, Listener, Slots, Tls};
+use conclave_seal::{KeyFiles, SealOptions, SealSource, Sealer, ShamirSealSource};
+use conclave_server::{ApiCaFiles, Listener, RequestGuard, Slots, Tls};
 use conclave_service::{
-    devices::{self, DeviceAuthority, DeviceCallers, DeviceSettings, Devices},
+    devices::{self, DeviceAuthenticator, DeviceCa, DeviceSettings, Devices},
     leases::Leases,
     metric_definitions as metrics,
     mounts::{Mounts, sweep},
@@ -131,7 +131,7 @@ pub async fn run_with_raft_on(raft: Handle, source: ConfigSource, rescan: bool) 
     for warning in hardening::harden() {
         tracing::warn!(target: LOG_TARGET, "{warning}");
     }
-    open_files::provide(&config).map_err(RunError::Start)?;
+    open_files::ensure_limit(&config).map_err(RunError::Start)?;
     let mut signals = Signals::register().map_err(|error| RunError::Start(error.to_string()))?;
     if rescan {
         tracing::info!(target: LOG_TARGET, "scanning the stored data for corruption");
@@ -146,7 +146,7 @@ pub async fn run_with_raft_on(raft: Handle, source: ConfigSource, rescan: bool) 
 /// A running node.
 struct Node {
     config: Config,
-    edge: Arc<Edge>,
+    edge: Arc<AppState>,
     reloader: Arc<Reloader>,
     /// Stops the listeners and the streams.
     stop: CancellationToken,
@@ -162,7 +162,7 @@ impl Node {
     ) -> Result<Self, RunError> {
         backends.register();
         let start = |what: String| move |error: io::Error| RunError::Start(format!("{what}: {error}"));
-        make_data_dir(&config).map_err(start(config.data_dir.display().to_string()))?;
+        create_data_dir(&config).map_err(start(config.data_dir.display().to_string()))?;
         let prometheus = metrics::install().map_err(|error| RunError::Start(error.to_string()))?;
         let certificates = Arc::new(Certificates::default());
         let tls = Tls::load(&config.tls, certificates.clone()).map_err(RunError::Start)?;
@@ -198,7 +198,7 @@ impl Node {
             .map_err(start("cannot load the revoked certificates".to_owned()))?;
         let key_files = Arc::new(KeyFiles::new(config.seal.key_file.clone()));
         let seal_source: Arc<dyn SealSource> = if config.seal.shares {
-            Arc::new(HeldByPeople)
+            Arc::new(ShamirSealSource)
         } else {
             key_files.clone()
         };
@@ -218,7 +218,7 @@ impl Node {
             tokio::spawn(archiver.run());
         }
         let grants = Arc::new(ConfiguredGrants::new(config.grants.read_table()));
-        let development = Development::from_config(&config);
+        let development = DevelopmentMode::from_config(&config);
         if development.is_allowed() {
             tokio::spawn(watch_development_mark(cluster.clone(), development.mark()));
         }
@@ -231,13 +231,13 @@ impl Node {
         let leases = Leases::new(cluster.clone(), sealer.clone(), operations.clone(), keys_max);
         let leases = Arc::new(leases);
         let keeper: Weak<Leases> = Arc::downgrade(&leases);
-        sealer.forget_with(keeper);
+        sealer.register_cache(keeper);
         let devices = Arc::new(Devices::new(
             cluster.clone(),
             sealer.clone(),
             operations.clone(),
             leases.clone(),
-            DeviceAuthority::new(config.cluster_name.clone(), certificates.clone()),
+            DeviceCa::new(config.cluster_name.clone(), certificates.clone()),
             DeviceSettings {
                 needs_approval: config.tailnet.device_approval,
                 most: config.limits.devices,
@@ -246,8 +246,10 @@ impl Node {
         ));
         let (cluster_name, node_name) = (config.cluster_name.clone(), config.node_name.clone());
         tokio::spawn(devices::sweep(Arc::downgrade(&devices), cluster_name, node_name));
-        let identifier = Identifier::new(grants.clone(), certificates, tailscale, development)
-            .knowing(Arc::new(DeviceCallers::new(devices.clone(), grants.clone())));
+        let identifier =
+            Authenticator::new(grants.clone(), certificates, tailscale, development).with_device_registry(
+                Arc::new(DeviceAuthenticator::new(devices.clone(), grants.clone())),
+            );
         let identifier = Arc::new(identifier);
         let streams = Streams::new(
             cluster.clone(),
@@ -263,11 +265,11 @@ impl Node {
             operations.clone(),
             leases.clone(),
         );
-        mounts.forget_also(conclave_vault::identity::alias_clean_up(operations.clone()));
+        mounts.forget_also(conclave_vault::identity::alias_cleanup_hook(operations.clone()));
         let mounts = Arc::new(mounts);
         let keeper: Weak<Mounts> = Arc::downgrade(&mounts);
-        sealer.forget_with(keeper);
-        tls.ask_roles(mounts.clone());
+        sealer.register_cache(keeper);
+        tls.set_cert_roles(mounts.clone());
         let (cluster_name, node_name) = (config.cluster_name.clone(), config.node_name.clone());
         tokio::spawn(sweep(Arc::downgrade(&mounts), cluster_name, node_name));
         let scaleway = Arc::new(config.scaleway.clone());
@@ -283,7 +285,7 @@ impl Node {
             scaleway: scaleway.clone(),
             patience: Duration::from_millis(config.limits.request_timeout_ms),
         };
-        let edge = Arc::new(Edge {
+        let edge = Arc::new(AppState {
             leases,
             devices,
             mounts,
@@ -294,14 +296,14 @@ impl Node {
             sealer,
             key_files,
             grants,
-            not_reloaded: NotReloaded::default(),
+            not_reloaded: ReloadErrors::default(),
             identifier,
             revocations,
             slots: Slots::new(&config.limits),
-            guesses: Guesses::new(config.limits.unknown_keys_per_s_per_source),
-            api_authorities: ApiAuthorities::new(&config.tls),
+            guesses: FailedAuthLimiter::new(config.limits.unknown_keys_per_s_per_source),
+            api_authorities: ApiCaFiles::new(&config.tls),
             allowed_origins: config.api.allowed_origins.clone(),
-            exposition: Exposition::new(prometheus, tls.clone()),
+            exposition: MetricsRenderer::new(prometheus, tls.clone()),
             scaleway,
             limits: config.limits.clone(),
             crud: CrudSettings::of(&config).map_err(|fault| RunError::Start(fault.to_string()))?,
@@ -309,20 +311,20 @@ impl Node {
             node_name: config.node_name.clone(),
             cluster_name: config.cluster_name.clone(),
         });
-        metrics::show_grants(&edge.grants.status());
+        metrics::set_grants_gauges(&edge.grants.status());
         let reloader = Arc::new(Reloader::new(source, config.clone(), edge.clone(), tls.clone()));
 
         let listeners = tokio_util::task::TaskTracker::new();
         let router = router_with(edge.clone(), backends);
-        listeners.spawn(listener.serve(router, entrance(&config), stop.clone()));
+        listeners.spawn(listener.serve(router, request_guard(&config), stop.clone()));
         listeners.spawn(metrics_listener::serve(
             metrics_socket,
             edge.clone(),
-            entrance(&config),
+            request_guard(&config),
             stop.clone(),
         ));
         let (measured, stopped) = (edge.clone(), stop.clone());
-        listeners.spawn(async move { measured.exposition.keep_small(stopped).await });
+        listeners.spawn(async move { measured.exposition.run_upkeep(stopped).await });
         listeners.spawn(audit_events::record_unsealing(edge.clone(), stop.clone()));
         listeners.spawn(reloader.clone().follow_grants(stop.clone()));
         listeners.close();
@@ -424,7 +426,7 @@ async fn watch_development_mark(cluster: Cluster, mark: Arc<AtomicBool>) {
     }
 }
 
-fn entrance(config: &Config) -> Entrance {
+fn request_guard(config: &Config) -> RequestGuard {
     let mut hosts: Vec<String> = config
         .api
         .allowed_hosts
@@ -434,7 +436,7 @@ fn entrance(config: &Config) -> Entrance {
     if config.dev {
         hosts.push("localhost".to_owned());
     }
-    Entrance {
+    RequestGuard {
         hosts,
         origins: config.api.allowed_origins.clone(),
     }
@@ -462,8 +464,8 @@ fn cluster_options(config: &Config, certificates: Arc<Certificates>) -> ClusterO
         },
         dev: config.dev,
         rejoin: match cluster.rejoin {
-            config::RejoinMode::Automatic => Rejoin::Automatic,
-            config::RejoinMode::Manual => Rejoin::Manual,
+            config::RejoinMode::Automatic => RejoinPolicy::Automatic,
+            config::RejoinMode::Manual => RejoinPolicy::Manual,
         },
         staleness_bound: Duration::from_millis(cluster.staleness_bound_ms),
         clock_skew_bound: Duration::from_millis(cluster.clock_skew_bound_ms),

@@ -15,7 +15,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 const NODE_DESCRIPTORS: u64 = 3 * 512 + 256 + 768;
 
 /// Raises the limit, and fails if it is too low for the configuration.
-pub(super) fn provide(config: &Config) -> Result<(), String> {
+pub(super) fn ensure_limit(config: &Config) -> Result<(), String> {
     let connections = u64::try_from(config.limits.connections).unwrap_or(u64::MAX);
     // Each connection may also need one to tailscaled.
     let files_each = if config.tailscale.enabled { 2 } else { 1 };

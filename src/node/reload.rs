@@ -4,7 +4,7 @@
 //! `conclave status` and a metric report the error.
 
 use super::{ConfigSource, audit_events};
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_config::{self as config, Config};
 use conclave_config_check::{self as config_check, Severity};
 use conclave_server::Tls;
@@ -21,7 +21,7 @@ pub(super) struct Reloader {
     source: ConfigSource,
     /// The configuration at startup. Certificate paths change only with a restart.
     config: Config,
-    edge: Arc<Edge>,
+    edge: Arc<AppState>,
     tls: Arc<Tls>,
 }
 
@@ -29,7 +29,7 @@ pub(super) struct Reloader {
 const GRANTS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Reloader {
-    pub(super) fn new(source: ConfigSource, config: Config, edge: Arc<Edge>, tls: Arc<Tls>) -> Self {
+    pub(super) fn new(source: ConfigSource, config: Config, edge: Arc<AppState>, tls: Arc<Tls>) -> Self {
         Self {
             source,
             config,
@@ -74,7 +74,7 @@ impl Reloader {
                 () = sleep(GRANTS_POLL_INTERVAL) => {}
             }
             let were_missing = self.edge.grants.are_missing();
-            let present = self.config.grants.file.as_deref().and_then(stamp);
+            let present = self.config.grants.file.as_deref().and_then(file_state);
             if present == read && !were_missing {
                 continue;
             }
@@ -114,7 +114,7 @@ impl Reloader {
             Err(_) => self.config.grants.read_table(),
         };
         let status = self.edge.grants.reload(table);
-        metrics::show_grants(&status);
+        metrics::set_grants_gauges(&status);
         if let Some(warning) = &status.warning {
             tracing::warn!(target: LOG_TARGET, "{warning}");
         }
@@ -131,7 +131,7 @@ impl Reloader {
             tracing::warn!(target: LOG_TARGET, "{warning}");
         }
         // If the node and client CAs overlap, neither bundle is reloaded. The API certificate is unaffected.
-        let separate = config::check_authorities(&self.config.tls);
+        let separate = config::check_ca_separation(&self.config.tls);
         let check = |part: &str| {
             let mut errors = findings
                 .iter()
@@ -142,7 +142,7 @@ impl Reloader {
         let results = [
             (
                 "the API's certificate and key",
-                check("tls.api_").and_then(|()| self.tls.reload_own()),
+                check("tls.api_").and_then(|()| self.tls.reload_server_certificate()),
             ),
             (
                 "the node's certificates",
@@ -160,7 +160,7 @@ impl Reloader {
 }
 
 /// A file's inode and modification time, for detecting changes.
-fn stamp(file: &Path) -> Option<(u64, i64, i64)> {
+fn file_state(file: &Path) -> Option<(u64, i64, i64)> {
     let metadata = fs::metadata(file).ok()?;
     Some((metadata.ino(), metadata.mtime(), metadata.mtime_nsec()))
 }

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn runtime_file_round_trips() {
         let folder = tempfile::tempdir().unwrap();
         let address = "127.0.0.1:1".parse().unwrap();
         let file = RuntimeFile {

@@ -3,7 +3,7 @@
 //! continue, and the state machine's time, which drives all expiry, does not run ahead.
 
 use conclave_proto::messages::HealthState;
-use conclave_testkit::{PATIENCE, TestCluster, eventually};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const HOUR_MS: i64 = 3_600_000;
@@ -21,7 +21,7 @@ async fn two_nodes_clocks_an_hour_apart() {
     cluster.set_clock_offset_ms(bad, HOUR_MS);
     eventually(
         "the node with the wrong clock transfers leadership",
-        PATIENCE,
+        TIMEOUT,
         async || {
             let status = cluster.status(bad).await.ok_or("the node does not respond")?;
             let other_leads = status.leader_id.is_some() && status.leader_id != status.node_id;
@@ -57,7 +57,7 @@ async fn two_nodes_clocks_an_hour_apart() {
 
     // Once its clock is corrected, it may lead again.
     cluster.set_clock_offset_ms(bad, 0);
-    eventually("its clock is right again", PATIENCE, async || {
+    eventually("its clock is right again", TIMEOUT, async || {
         let status = cluster.status(bad).await.ok_or("the node does not respond")?;
         if status.clock_refuses_lead {
             Err(format!("{status:?}"))
@@ -75,7 +75,7 @@ async fn a_node_with_a_wrong_clock_is_not_elected_after_a_failover() {
     let leader = cluster.leader().await;
     let (bad, good) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.set_clock_offset_ms(bad, HOUR_MS);
-    eventually("the wrong clock is noticed", PATIENCE, async || {
+    eventually("the wrong clock is noticed", TIMEOUT, async || {
         match cluster.status(bad).await {
             Some(status) if status.clock_refuses_lead => Ok(()),
             other => Err(format!("{other:?}")),
@@ -95,18 +95,14 @@ async fn a_node_with_a_wrong_clock_is_not_elected_after_a_failover() {
     assert_time_is_right(&cluster).await;
     cluster.restart(leader).await;
     // A majority agrees again.
-    eventually(
-        "a node with a correct clock is the leader",
-        PATIENCE,
-        async || {
-            let leads = cluster.leader().await;
-            if leads == leader || leads == good {
-                Ok(())
-            } else {
-                Err(format!("node {leads} leads"))
-            }
-        },
-    )
+    eventually("a node with a correct clock is the leader", TIMEOUT, async || {
+        let leads = cluster.leader().await;
+        if leads == leader || leads == good {
+            Ok(())
+        } else {
+            Err(format!("node {leads} leads"))
+        }
+    })
     .await;
     client.put("app/key", b"after").await.expect("writes continue");
     assert_time_is_right(&cluster).await;

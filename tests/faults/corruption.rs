@@ -2,7 +2,7 @@
 //! `conclave cluster verify` finds a single changed byte in a row that is never read.
 
 use conclave_fault_layer::{copy_directory, files_below};
-use conclave_testkit::{PATIENCE, PROGRAM, TestCluster, eventually, load::Load};
+use conclave_testkit::{BINARY, TIMEOUT, TestCluster, eventually, load::Load};
 use rocksdb::{DB, IteratorMode, Options};
 use std::{
     fs::{self, OpenOptions},
@@ -16,7 +16,7 @@ const SNAPSHOT_LOG_BYTES: &str = "1048576";
 
 #[tokio::test]
 async fn corrupt_files_are_detected_and_named() {
-    let mut cluster = with_snapshots().await;
+    let mut cluster = start_with_snapshots().await;
     let load = Load::start(&cluster, 4);
     load.wait_for_more(100).await;
     let ledger = load.stop().await;
@@ -31,49 +31,49 @@ async fn corrupt_files_are_detected_and_named() {
     for (what, file, damage) in [
         (
             "a flipped bit in the log",
-            largest(&data_dir, "log/", "segment"),
-            Damage::FlipEarly,
+            largest_file(&data_dir, "log/", "segment"),
+            Corruption::FlipEarly,
         ),
         (
             "a flipped bit in what the log is",
             data_dir.join("log/CURRENT"),
-            Damage::FlipEarly,
+            Corruption::FlipEarly,
         ),
         (
             "a lost log",
-            largest(&data_dir, "log/", "segment"),
-            Damage::Remove,
+            largest_file(&data_dir, "log/", "segment"),
+            Corruption::Remove,
         ),
         (
             "a flipped bit in the state's manifest",
-            largest(&data_dir, "state/generation", "MANIFEST"),
-            Damage::FlipEarly,
+            largest_file(&data_dir, "state/generation", "MANIFEST"),
+            Corruption::FlipEarly,
         ),
         (
             "a cut table of the state",
-            largest(&data_dir, "state/generation", "sst"),
-            Damage::CutHalf,
+            largest_file(&data_dir, "state/generation", "sst"),
+            Corruption::CutHalf,
         ),
         (
             "a lost table of the state",
-            largest(&data_dir, "state/generation", "sst"),
-            Damage::Remove,
+            largest_file(&data_dir, "state/generation", "sst"),
+            Corruption::Remove,
         ),
         (
             "a lost pointer to the state",
             data_dir.join("state/current"),
-            Damage::Remove,
+            Corruption::Remove,
         ),
     ] {
-        damage.inflict(&file);
+        damage.apply(&file);
         let before = log_of(&cluster, node).len();
         cluster.spawn(node);
-        let ended = cluster.wait_for_end(node).await;
+        let ended = cluster.wait_for_exit(node).await;
         assert!(!ended.success(), "{what}: the node exited successfully");
         let said = log_of(&cluster, node).split_off(before);
         let name = file.file_name().and_then(|name| name.to_str()).expect("a name");
         // For a missing file, the error may name the directory instead.
-        let lost = matches!(damage, Damage::Remove) && said.contains(&*data_dir.to_string_lossy());
+        let lost = matches!(damage, Corruption::Remove) && said.contains(&*data_dir.to_string_lossy());
         assert!(said.contains(name) || lost, "{what}: {name} is not named: {said}");
         eprintln!("{what}: rejected, naming {name}");
         fs::remove_dir_all(&data_dir).expect("the corrupt disk is removed");
@@ -103,13 +103,13 @@ async fn corrupt_files_are_detected_and_named() {
     assert!(found, "the truncation of {name} was not logged");
 
     // No acknowledged write was lost.
-    ledger.assert_kept(&cluster.client()).await;
+    ledger.assert_nothing_lost(&cluster.client()).await;
     cluster.assert_digests_agree().await;
 }
 
 #[tokio::test]
 async fn a_corrupt_snapshot_is_never_used() {
-    let mut cluster = with_snapshots().await;
+    let mut cluster = start_with_snapshots().await;
     let leader = cluster.leader().await;
 
     // A node names and discards its own corrupt snapshot, and takes a new one later.
@@ -117,7 +117,7 @@ async fn a_corrupt_snapshot_is_never_used() {
         (
             (leader + 1) % 3,
             ("snapshots/current", ""),
-            Damage::FlipEarly,
+            Corruption::FlipEarly,
             "the record of the snapshot",
         ),
         // Table files are hard links shared with the database, but the manifest belongs to the snapshot
@@ -125,13 +125,13 @@ async fn a_corrupt_snapshot_is_never_used() {
         (
             (leader + 2) % 3,
             ("snapshots/snapshot", "MANIFEST"),
-            Damage::CutHalf,
+            Corruption::CutHalf,
             "should have",
         ),
     ] {
         cluster.kill(node).await;
-        let file = largest(&cluster.node(node).data_dir, begins, contains);
-        damage.inflict(&file);
+        let file = largest_file(&cluster.node(node).data_dir, begins, contains);
+        damage.apply(&file);
         cluster.restart(node).await;
         let said = log_of(&cluster, node);
         let found = said
@@ -144,8 +144,8 @@ async fn a_corrupt_snapshot_is_never_used() {
     let leader = cluster.leader().await;
     let node = (leader + 1) % 3;
     let snapshots = cluster.node(leader).data_dir.clone();
-    let file = largest(&snapshots, "snapshots/", "MANIFEST");
-    Damage::FlipEarly.inflict(&file);
+    let file = largest_file(&snapshots, "snapshots/", "MANIFEST");
+    Corruption::FlipEarly.apply(&file);
     cluster.kill(node).await;
     fs::remove_dir_all(&cluster.node(node).data_dir).expect("the disk is wiped");
     cluster.restart(node).await;
@@ -160,28 +160,28 @@ async fn a_corrupt_snapshot_is_never_used() {
 
 #[tokio::test]
 async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
-    let mut cluster = with_snapshots().await;
+    let mut cluster = start_with_snapshots().await;
     assert_eq!(verify(&cluster), Ok(()));
     let leader = cluster.leader().await;
 
     // Simulate a disk error: change a byte in the middle of a value in a table file.
     let node = (leader + 1) % 3;
     cluster.kill(node).await;
-    let file = change_a_byte_of_a_value(&cluster.node(node).data_dir, Value::Cold).remove(0);
+    let file = corrupt_values_in_table_files(&cluster.node(node).data_dir, Value::Cold).remove(0);
     cluster.restart(node).await;
     let said = verify(&cluster).expect_err("the changed byte is found");
     let name = file.file_name().and_then(|name| name.to_str()).expect("a name");
     assert!(said.contains(name), "{name} is not named: {said}");
     assert!(said.contains(&cluster.node(node).name));
     assert!(
-        !cluster.wait_for_end(node).await.success(),
+        !cluster.wait_for_exit(node).await.success(),
         "a corrupt node keeps running"
     );
     fs::remove_dir_all(&cluster.node(node).data_dir).expect("the corrupt disk is removed");
     cluster.restart(node).await;
     // Wait until this node votes again. Until then the quorum needs the next node, which would keep serving
     // despite corruption.
-    eventually("all members are scanned and agree", PATIENCE, async || {
+    eventually("all members are scanned and agree", TIMEOUT, async || {
         verify(&cluster)
     })
     .await;
@@ -189,12 +189,12 @@ async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
     // Simulate a bug: change a value through RocksDB, so that the checksums are valid.
     let node = (leader + 2) % 3;
     cluster.kill(node).await;
-    change_a_value(&cluster.node(node).data_dir);
+    corrupt_stored_value(&cluster.node(node).data_dir);
     cluster.restart(node).await;
     let said = verify(&cluster).expect_err("the changed row is found");
     assert!(said.contains(&cluster.node(node).name), "{said}");
     assert!(
-        !cluster.wait_for_end(node).await.success(),
+        !cluster.wait_for_exit(node).await.success(),
         "a corrupt node keeps running"
     );
     assert!(log_of(&cluster, node).contains("is not what was written"));
@@ -202,13 +202,13 @@ async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
     let before = log_of(&cluster, node).len();
     cluster.spawn(node);
     assert!(
-        !cluster.wait_for_end(node).await.success(),
+        !cluster.wait_for_exit(node).await.success(),
         "the node serves data that it knows to be corrupt"
     );
     let said = log_of(&cluster, node).split_off(before);
     assert!(said.contains("conclave cluster replace"), "{said}");
     // A full rescan does not clear the halt either.
-    let rescan = Command::new(*PROGRAM)
+    let rescan = Command::new(*BINARY)
         .args(["server", "--rescan", "--config"])
         .arg(&cluster.node(node).config)
         .output()
@@ -222,7 +222,7 @@ async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
     cluster.restart(node).await;
     cluster.assert_digests_agree().await;
     // The node's old incarnation cannot be scanned, and stays a member until the membership change completes.
-    eventually("all members are scanned and agree", PATIENCE, async || {
+    eventually("all members are scanned and agree", TIMEOUT, async || {
         verify(&cluster)
     })
     .await;
@@ -231,14 +231,14 @@ async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
 /// Every node reads the keyring at startup, and could never unseal without it.
 #[tokio::test]
 async fn a_node_with_a_corrupt_keyring_halts() {
-    let mut cluster = with_snapshots().await;
+    let mut cluster = start_with_snapshots().await;
     let node = (cluster.leader().await + 1) % 3;
     cluster.kill(node).await;
-    let files = change_a_byte_of_a_value(&cluster.node(node).data_dir, Value::Keyring);
+    let files = corrupt_values_in_table_files(&cluster.node(node).data_dir, Value::Keyring);
     let before = log_of(&cluster, node).len();
     cluster.spawn(node);
     assert!(
-        !cluster.wait_for_end(node).await.success(),
+        !cluster.wait_for_exit(node).await.success(),
         "a corrupt node keeps running"
     );
     let said = log_of(&cluster, node).split_off(before);
@@ -253,14 +253,14 @@ async fn a_node_with_a_corrupt_keyring_halts() {
 
 /// A way to corrupt a file.
 #[derive(Clone, Copy)]
-enum Damage {
+enum Corruption {
     FlipEarly,
     CutHalf,
     Remove,
 }
 
-impl Damage {
-    fn inflict(self, path: &Path) {
+impl Corruption {
+    fn apply(self, path: &Path) {
         if matches!(self, Self::Remove) {
             return fs::remove_file(path).expect("the file exists");
         }
@@ -285,7 +285,7 @@ impl Damage {
 }
 
 /// Starts a cluster with large values, in which every node has taken a snapshot.
-async fn with_snapshots() -> TestCluster {
+async fn start_with_snapshots() -> TestCluster {
     let cluster = TestCluster::builder()
         .nodes(3)
         .setting("cluster.snapshot_log_bytes", SNAPSHOT_LOG_BYTES)
@@ -297,7 +297,7 @@ async fn with_snapshots() -> TestCluster {
         let value = vec![u8::try_from(number).expect("few values"); 64 << 10];
         client.put(&format!("cold/{number}"), &value).await.expect("put");
     }
-    eventually("every node has taken a snapshot", PATIENCE, async || {
+    eventually("every node has taken a snapshot", TIMEOUT, async || {
         for node in 0..3 {
             let status = cluster.status(node).await.ok_or("the node does not respond")?;
             if status.purged_index.is_none() {
@@ -311,7 +311,7 @@ async fn with_snapshots() -> TestCluster {
 }
 
 /// The largest file whose path in the data directory starts with `begins` and whose name contains `contains`.
-fn largest(data_dir: &Path, begins: &str, contains: &str) -> PathBuf {
+fn largest_file(data_dir: &Path, begins: &str, contains: &str) -> PathBuf {
     let files = files_below(data_dir).expect("the data directory");
     let found = files.into_iter().filter(|file| {
         let within = file
@@ -356,7 +356,7 @@ enum Value {
 }
 
 /// Changes one byte of each selected value directly in its table file, and returns the changed files.
-fn change_a_byte_of_a_value(data_dir: &Path, value: Value) -> Vec<PathBuf> {
+fn corrupt_values_in_table_files(data_dir: &Path, value: Value) -> Vec<PathBuf> {
     let generation = fs::read_to_string(data_dir.join("state/current")).expect("the pointer");
     let directory = data_dir.join("state").join(generation.trim());
     let options = Options::default();
@@ -410,7 +410,7 @@ fn change_a_byte_of_a_value(data_dir: &Path, value: Value) -> Vec<PathBuf> {
 }
 
 /// Changes one byte of one stored value, leaving everything else as it is.
-fn change_a_value(data_dir: &Path) {
+fn corrupt_stored_value(data_dir: &Path) {
     let generation = fs::read_to_string(data_dir.join("state/current")).expect("the pointer");
     let directory = data_dir.join("state").join(generation.trim());
     let families = DB::list_cf(&Options::default(), &directory).expect("the column families");

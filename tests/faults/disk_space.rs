@@ -6,13 +6,13 @@
 
 use conclave_client::ClientError;
 use conclave_proto::messages::HealthState;
-use conclave_testkit::{PATIENCE, TestCluster, eventually};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually};
 use std::{fs, path::PathBuf, time::Duration};
 
 /// The free bytes of a healthy disk. Test nodes read their free space from a file: see [`FreeSpace`].
-use conclave_raft::storage::space::FIGURE_FILE_VARIABLE;
+use conclave_raft::storage::space::FREE_BYTES_FILE_VARIABLE;
 
-const PLENTY: u64 = 10 << 30;
+const AMPLE_FREE_BYTES: u64 = 10 << 30;
 /// Below `cluster.reserve_bytes` (64 MiB in test clusters), by less than a third of the distance to
 /// `cluster.last_reserve_bytes` (16 MiB).
 const BELOW_RESERVE: u64 = 56 << 20;
@@ -22,7 +22,7 @@ async fn low_disk_space_is_handled_and_recovered_from() {
     let figures = FreeSpace::new();
     let mut builder = TestCluster::builder().nodes(3);
     for node in 0..3 {
-        builder = builder.environment_of(node, FIGURE_FILE_VARIABLE, figures.file(node));
+        builder = builder.environment_of(node, FREE_BYTES_FILE_VARIABLE, figures.file(node));
     }
     let mut cluster = builder.start().await;
     let client = cluster.client();
@@ -33,7 +33,7 @@ async fn low_disk_space_is_handled_and_recovered_from() {
     figures.set(full, BELOW_RESERVE);
     eventually(
         "the node with the full disk transfers leadership",
-        PATIENCE,
+        TIMEOUT,
         async || {
             let status = cluster.status(full).await.ok_or("the node does not respond")?;
             let other_leads = status.leader_id.is_some() && status.leader_id != status.node_id;
@@ -66,8 +66,8 @@ async fn low_disk_space_is_handled_and_recovered_from() {
     );
 
     // The node resumes automatically.
-    figures.set(full, PLENTY);
-    eventually("the node resumes", PATIENCE, async || {
+    figures.set(full, AMPLE_FREE_BYTES);
+    eventually("the node resumes", TIMEOUT, async || {
         let status = cluster.status(full).await.ok_or("the node does not respond")?;
         if status.out_of_space {
             Err(format!("{status:?}"))
@@ -85,7 +85,7 @@ async fn low_disk_space_is_handled_and_recovered_from() {
         put.expect("there is space");
     }
     (0..3).for_each(|node| figures.set(node, BELOW_RESERVE));
-    eventually("every node is out of space", PATIENCE, async || {
+    eventually("every node is out of space", TIMEOUT, async || {
         for node in 0..3 {
             let health = cluster.client_of(node).health().await;
             let health = health.map_err(|error| error.to_string())?;
@@ -113,8 +113,8 @@ async fn low_disk_space_is_handled_and_recovered_from() {
     let said = cluster.succeed(&["pki", "revoke", "--fingerprint", &"5f".repeat(32)]);
     assert!(said.contains("is revoked"), "{said}");
     client.delete("app/key").await.expect("a deletion succeeds");
-    (0..3).for_each(|node| figures.set(node, PLENTY));
-    eventually("the cluster accepts writes again", PATIENCE, async || {
+    (0..3).for_each(|node| figures.set(node, AMPLE_FREE_BYTES));
+    eventually("the cluster accepts writes again", TIMEOUT, async || {
         client
             .put("app/after", b"there is space")
             .await
@@ -146,7 +146,7 @@ async fn space_is_freed_despite_an_uncommitted_entry(cluster: &mut TestCluster, 
     for node in followers {
         cluster.spawn(node);
     }
-    eventually("a deletion succeeds", PATIENCE, async || {
+    eventually("a deletion succeeds", TIMEOUT, async || {
         client.delete("app/goes").await.map_err(|error| error.to_string())
     })
     .await;
@@ -154,8 +154,8 @@ async fn space_is_freed_despite_an_uncommitted_entry(cluster: &mut TestCluster, 
     let hasty = cluster.client().with_timeout(Duration::from_secs(1));
     let refused = hasty.put("app/too-much", b"no space").await;
     assert!(refused.is_err(), "{refused:?}");
-    (0..3).for_each(|node| figures.set(node, PLENTY));
-    eventually("the cluster accepts writes again", PATIENCE, async || {
+    (0..3).for_each(|node| figures.set(node, AMPLE_FREE_BYTES));
+    eventually("the cluster accepts writes again", TIMEOUT, async || {
         client
             .put("app/resumed", b"there is space")
             .await
@@ -175,7 +175,7 @@ struct FreeSpace(tempfile::TempDir);
 impl FreeSpace {
     fn new() -> Self {
         let figures = Self(tempfile::tempdir().expect("a temporary directory"));
-        (0..3).for_each(|node| figures.set(node, PLENTY));
+        (0..3).for_each(|node| figures.set(node, AMPLE_FREE_BYTES));
         figures
     }
 

@@ -3,7 +3,7 @@
 
 use conclave_fault_layer::copy_directory;
 use conclave_proto::messages::{HealthState, NodeRole};
-use conclave_testkit::{PATIENCE, TestCluster, eventually, load::Load};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, load::Load};
 use std::{
     collections::BTreeSet,
     fs,
@@ -40,7 +40,7 @@ async fn wiped_and_stale_disks_rejoin_as_new_incarnations() {
         .and_then(|status| status.committed_index);
     // The leader must have seen the acknowledgement, or it could not detect that the entries are gone.
     let name = cluster.node(old).name.clone();
-    eventually("the node has acknowledged more", PATIENCE, async || {
+    eventually("the node has acknowledged more", TIMEOUT, async || {
         let known = cluster.client_of(leader).members().await;
         let members = known.map_err(|error| error.to_string())?.members;
         let member = members.iter().find(|member| member.name == name);
@@ -64,7 +64,7 @@ async fn wiped_and_stale_disks_rejoin_as_new_incarnations() {
 
     let ledger = load.stop().await;
     assert_eq!(ledger.failed, Vec::<String>::new());
-    ledger.assert_kept(&cluster.client()).await;
+    ledger.assert_nothing_lost(&cluster.client()).await;
     cluster.assert_digests_agree().await;
 }
 
@@ -86,7 +86,7 @@ async fn a_disk_of_another_cluster_is_rejected() {
     fs::rename(&data_dir, &aside).expect("the node's own disk is removed");
     copy_directory(&other.node(follower).data_dir, &data_dir);
     cluster.spawn(follower);
-    eventually("the foreign disk is rejected", PATIENCE, async || {
+    eventually("the foreign disk is rejected", TIMEOUT, async || {
         let log = fs::read_to_string(&cluster.node(follower).log).unwrap_or_default();
         if log.contains("a disk of another cluster") {
             Ok(())
@@ -117,7 +117,7 @@ async fn a_disk_of_another_cluster_is_rejected() {
     fs::remove_dir_all(&data_dir).expect("the node's own disk is removed");
     copy_directory(&neighbour, &data_dir);
     cluster.spawn(follower);
-    assert!(!cluster.wait_for_end(follower).await.success());
+    assert!(!cluster.wait_for_exit(follower).await.success());
     let log = fs::read_to_string(&cluster.node(follower).log).expect("its log");
     assert!(
         log.contains("use this node's own data directory"),
@@ -143,7 +143,7 @@ async fn two_wipes_lose_nothing() {
     cluster.spawn(third);
 
     let client = cluster.client().with_timeout(Duration::from_secs(1));
-    eventually("both run again", PATIENCE, async || {
+    eventually("both run again", TIMEOUT, async || {
         let both = (cluster.status(second).await, cluster.status(third).await);
         match both {
             (Some(_), Some(_)) => Ok(()),
@@ -183,7 +183,7 @@ async fn ids(cluster: &TestCluster) -> BTreeSet<u64> {
 /// Waits until a node has replaced its old incarnation as a voter, under an ID that was never used before.
 async fn wait_until_rejoined(cluster: &TestCluster, node: usize, used: &mut BTreeSet<u64>) {
     let name = &cluster.node(node).name;
-    let id = eventually("the node replaces its old incarnation", PATIENCE, async || {
+    let id = eventually("the node replaces its old incarnation", TIMEOUT, async || {
         let members = cluster
             .client()
             .members()
@@ -202,7 +202,7 @@ async fn wait_until_rejoined(cluster: &TestCluster, node: usize, used: &mut BTre
     .await;
     assert!(used.iter().all(|used| *used < id), "{id} after {used:?}");
     used.insert(id);
-    eventually("the node serves requests", PATIENCE, async || {
+    eventually("the node serves requests", TIMEOUT, async || {
         match cluster.status(node).await {
             Some(status) if status.node_id == Some(id) && status.leader_id.is_some() && !status.sealed => {
                 Ok(())

@@ -5,9 +5,9 @@
 use crate::guessing;
 use conclave_client::Client;
 use conclave_testkit::{
-    Identity, PATIENCE, TestCluster, eventually,
-    setec::Answer,
-    tailscale::{Machine, Tailnet, id, refused, secret},
+    Identity, TIMEOUT, TestCluster, eventually,
+    setec::TestResponse,
+    tailscale::{Tailnet, TestDevice, assert_error, id, secret},
 };
 use futures::future::join_all;
 use rcgen::{CertificateParams, KeyPair};
@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 const NAME: &str = "app/key";
 const JOINERS: usize = 64;
 /// `cluster.staleness_bound_ms`'s default.
-pub const BOUND: Duration = Duration::from_secs(2);
+pub const STALENESS_BOUND: Duration = Duration::from_secs(2);
 /// Allowance for the delivery of a response that was decided within the bound.
 const DELIVERY_MARGIN: Duration = Duration::from_millis(500);
 const HOUR_MS: i64 = 3_600_000;
@@ -46,7 +46,7 @@ async fn keys_and_devices_survive_faults() {
     guessing::guessing_does_not_affect_other_clients(&cluster, &tailnet).await;
     a_partitioned_node_rejects_deleted_devices(&cluster, &tailnet).await;
     keys_and_devices_survive_maintenance(&mut cluster, &tailnet).await;
-    a_sealed_node_says_so(&mut cluster, &tailnet).await;
+    a_sealed_node_reports_that_it_is_sealed(&mut cluster, &tailnet).await;
 }
 
 /// Many devices race for a single-use key, and the leader is killed midway.
@@ -57,8 +57,8 @@ async fn a_single_use_key_admits_one_device(cluster: &mut TestCluster, tailnet: 
     for number in 0..JOINERS {
         let (tailnet, key) = (tailnet.clone(), secret(&key).to_owned());
         joiners.spawn(async move {
-            let machine = Machine::new(&format!("joiner-{number}"));
-            let answer = until_answered(&tailnet, &key, &machine).await;
+            let machine = TestDevice::new(&format!("joiner-{number}"));
+            let answer = join_at_any_node(&tailnet, &key, &machine).await;
             (machine, answer)
         });
     }
@@ -90,7 +90,7 @@ async fn a_single_use_key_admits_one_device(cluster: &mut TestCluster, tailnet: 
 /// The node that admitted a device is killed before the device receives the response.
 async fn a_lost_join_response_can_be_fetched_again(cluster: &mut TestCluster, tailnet: &Tailnet) {
     let key = tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await;
-    let (machine, edge, other) = (Machine::new("unheard"), 1, 2);
+    let (machine, edge, other) = (TestDevice::new("unheard"), 1, 2);
     let asking = {
         let (request, tailnet, key) = (machine.request(), tailnet.at(edge), secret(&key).to_owned());
         tokio::spawn(async move {
@@ -98,7 +98,7 @@ async fn a_lost_join_response_can_be_fetched_again(cluster: &mut TestCluster, ta
             tailnet.try_to_join(body).await
         })
     };
-    eventually("another node knows the device", PATIENCE, async || {
+    eventually("another node knows the device", TIMEOUT, async || {
         let devices = tailnet.at(other).devices().await;
         let is_there = devices.iter().any(|device| device["hostname"] == "unheard");
         is_there.then_some(()).ok_or_else(|| format!("{devices:?}"))
@@ -106,10 +106,10 @@ async fn a_lost_join_response_can_be_fetched_again(cluster: &mut TestCluster, ta
     .await;
     cluster.kill(edge).await;
     let heard = asking.await.expect("it finishes");
-    let joined = until_answered(&tailnet.at(other), secret(&key), &machine)
+    let joined = join_at_any_node(&tailnet.at(other), secret(&key), &machine)
         .await
         .expect(200);
-    let again = until_answered(&tailnet.at(0), secret(&key), &machine)
+    let again = join_at_any_node(&tailnet.at(0), secret(&key), &machine)
         .await
         .expect(200);
     assert_eq!(certificate(&joined), certificate(&again));
@@ -125,19 +125,19 @@ async fn a_partitioned_node_rejects_deleted_devices(cluster: &TestCluster, tailn
         tailnet.auth_key(json!({})).await,
         tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await,
     );
-    let machine = Machine::new("cut-off");
+    let machine = TestDevice::new("cut-off");
     let joined = tailnet.join(secret(&key), &machine).await.expect(200);
     let identity = machine.identity(cluster, &joined);
     let cut = (cluster.leader().await + 1) % 3;
     let there = (cut + 1) % 3;
     for node in 0..cluster.len() {
-        assert!(unchanged(&device_at(cluster, &identity, node)).await);
+        assert!(poll_is_not_modified(&device_at(cluster, &identity, node)).await);
     }
 
-    cluster.network().cut_off(&[cut]);
+    cluster.network().partition(&[cut]);
     let deleting = async {
         let answer = tailnet.at(cut).delete(&path_of(&kept)).await;
-        refused(&answer, 503, "");
+        assert_error(&answer, 503, "");
     };
     let served = async {
         let device = format!("device/{}", device(&joined));
@@ -145,12 +145,12 @@ async fn a_partitioned_node_rejects_deleted_devices(cluster: &TestCluster, tailn
         let deleted = Instant::now();
         let asked = device_at(cluster, &identity, cut);
         let mut polls = 0;
-        while deleted.elapsed() < BOUND * 2 {
-            if unchanged(&asked.with_timeout(Duration::from_millis(500))).await {
+        while deleted.elapsed() < STALENESS_BOUND * 2 {
+            if poll_is_not_modified(&asked.with_timeout(Duration::from_millis(500))).await {
                 polls += 1;
                 let after = deleted.elapsed();
                 assert!(
-                    after <= BOUND + DELIVERY_MARGIN,
+                    after <= STALENESS_BOUND + DELIVERY_MARGIN,
                     "a poll was answered after {after:?}"
                 );
             }
@@ -165,7 +165,7 @@ async fn a_partitioned_node_rejects_deleted_devices(cluster: &TestCluster, tailn
     cluster.network().heal();
     eventually(
         "the node has rejoined and rejects the device",
-        PATIENCE,
+        TIMEOUT,
         async || {
             let shown = tailnet.at(cut).get(&path_of(&kept)).await;
             match (
@@ -190,14 +190,14 @@ async fn keys_and_devices_survive_maintenance(cluster: &mut TestCluster, tailnet
         .auth_key(json!({ "reusable": true, "tags": ["tag:ci"] }))
         .await;
     let used = tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await;
-    let machine = Machine::new("lasting");
+    let machine = TestDevice::new("lasting");
     let joined = tailnet.join(secret(&used), &machine).await.expect(200);
     let identity = machine.identity(cluster, &joined);
     // By the wrong clock, both would have expired.
     let body = json!({ "capabilities": { "devices": {} }, "expirySeconds": 1800 });
     let short = tailnet.post("tailnet/-/keys", body).await.expect(200).json();
     let ephemeral = tailnet.auth_key(json!({ "ephemeral": true })).await;
-    let brief = Machine::new("ephemeral");
+    let brief = TestDevice::new("ephemeral");
     tailnet.join(secret(&ephemeral), &brief).await.expect(200);
     let seen = async |node: usize| {
         let at = tailnet.at(node);
@@ -222,38 +222,41 @@ async fn keys_and_devices_survive_maintenance(cluster: &mut TestCluster, tailnet
     // The leader timestamps the writes.
     let wrong = cluster.leader().await;
     cluster.set_clock_offset_ms(wrong, HOUR_MS);
-    cluster.wait_until_another_leads(wrong).await;
+    cluster.wait_for_new_leader(wrong).await;
     for node in 0..cluster.len() {
         cluster.stop(node).await;
         cluster.restart(node).await;
     }
     eventually(
         "the wrong clock is noticed again",
-        PATIENCE,
+        TIMEOUT,
         async || match cluster.status(wrong).await {
             Some(status) if status.clock_refuses_lead => Ok(()),
             other => Err(format!("{other:?}")),
         },
     )
     .await;
-    cluster.wait_until_equal().await;
+    cluster.wait_until_converged().await;
     for node in 0..cluster.len() {
         assert_eq!(seen(node).await, before, "at node {node}");
         let value = device_at(cluster, &identity, node).get(NAME, None).await;
         assert_eq!(value.expect("a value").version, 1);
     }
-    let (at, in_time) = (tailnet.at(wrong), Machine::new("in-time"));
+    let (at, in_time) = (tailnet.at(wrong), TestDevice::new("in-time"));
     at.join(secret(&short), &in_time).await.expect(200);
     cluster.set_clock_offset_ms(wrong, 0);
     tailnet
-        .join(secret(&used), &Machine::new("late"))
+        .join(secret(&used), &TestDevice::new("late"))
         .await
         .expect(409);
     for (key, name) in [(&unused, "late-1"), (&reusable, "late-2"), (&reusable, "late-3")] {
-        tailnet.join(secret(key), &Machine::new(name)).await.expect(200);
+        tailnet
+            .join(secret(key), &TestDevice::new(name))
+            .await
+            .expect(200);
     }
     tailnet
-        .join(secret(&unused), &Machine::new("too-late"))
+        .join(secret(&unused), &TestDevice::new("too-late"))
         .await
         .expect(409);
 }
@@ -264,7 +267,7 @@ async fn force_snapshot_catch_up(cluster: &mut TestCluster, node: usize) {
     cluster.kill(node).await;
     let others: Vec<usize> = (0..cluster.len()).filter(|other| *other != node).collect();
     let mut round = 0_u8;
-    eventually("the others' logs begin later", PATIENCE, async || {
+    eventually("the others' logs begin later", TIMEOUT, async || {
         // Write more than the log retains for a lagging follower, which is four times the sum of the
         // settings.
         for _ in 0..40 {
@@ -302,13 +305,13 @@ async fn a_device_cannot_impersonate_a_stopped_node(
     let request = request.expect("a request").pem().expect("by PEM");
     let auth = tailnet.at(asked).auth_key(json!({})).await;
     let body = json!({ "key": secret(&auth), "csr": request, "name": "posing" });
-    let refused = tailnet.at(asked).ask_to_join(body).await.expect(400);
+    let refused = tailnet.at(asked).send_join(body).await.expect(400);
     assert!(refused.text().contains("node's public key"), "{}", refused.text());
 }
 
-async fn a_sealed_node_says_so(cluster: &mut TestCluster, tailnet: &Tailnet) {
+async fn a_sealed_node_reports_that_it_is_sealed(cluster: &mut TestCluster, tailnet: &Tailnet) {
     let key = tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await;
-    let machine = Machine::new("elsewhere");
+    let machine = TestDevice::new("elsewhere");
     let joined = tailnet.join(secret(&key), &machine).await.expect(200);
     let identity = machine.identity(cluster, &joined);
     let sealed = 2;
@@ -326,7 +329,7 @@ async fn a_sealed_node_says_so(cluster: &mut TestCluster, tailnet: &Tailnet) {
     cluster.spawn(sealed);
     eventually(
         "the node says that it is sealed",
-        PATIENCE,
+        TIMEOUT,
         async || match cluster.status(sealed).await {
             Some(status) if status.sealed => Ok(()),
             other => Err(format!("{other:?}")),
@@ -340,7 +343,7 @@ async fn a_sealed_node_says_so(cluster: &mut TestCluster, tailnet: &Tailnet) {
         at.post("tailnet/-/keys", json!({ "capabilities": { "devices": {} } }))
             .await,
     ] {
-        refused(&answer, 503, "sealed");
+        assert_error(&answer, 503, "sealed");
     }
     let joining = at.join(secret(&key), &machine).await.expect(503);
     assert!(joining.text().contains("sealed"), "{}", joining.text());
@@ -357,8 +360,8 @@ async fn a_sealed_node_says_so(cluster: &mut TestCluster, tailnet: &Tailnet) {
 }
 
 /// Tries each node in turn until one admits or rejects the device.
-async fn until_answered(tailnet: &Tailnet, key: &str, machine: &Machine) -> Answer {
-    let deadline = Instant::now() + PATIENCE;
+async fn join_at_any_node(tailnet: &Tailnet, key: &str, machine: &TestDevice) -> TestResponse {
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let body = json!({ "key": key, "csr": machine.request(), "name": machine.name });
         match tailnet.try_to_join(body).await {
@@ -369,19 +372,22 @@ async fn until_answered(tailnet: &Tailnet, key: &str, machine: &Machine) -> Answ
 }
 
 pub fn device_at(cluster: &TestCluster, identity: &Identity, node: usize) -> Client {
-    cluster.client_as(Some(identity)).at(node).with_timeout(BOUND * 5)
+    cluster
+        .client_as(Some(identity))
+        .at(node)
+        .with_timeout(STALENESS_BOUND * 5)
 }
 
 /// Whether a poll returns "not modified".
-pub async fn unchanged(client: &Client) -> bool {
+pub async fn poll_is_not_modified(client: &Client) -> bool {
     matches!(client.get_if_changed(NAME, 1).await, Ok(None))
 }
 
-pub fn certificate(joined: &Answer) -> Value {
+pub fn certificate(joined: &TestResponse) -> Value {
     joined.json()["certificate"].clone()
 }
 
-fn device(joined: &Answer) -> String {
+fn device(joined: &TestResponse) -> String {
     joined.json()["device"].as_str().expect("an id").to_owned()
 }
 

@@ -41,7 +41,7 @@ async fn a_rolling_restart_fails_no_write() {
         eprintln!("write gap when the leader is stopped: {} ms", gap.as_millis());
         assert!(gap < LONGEST_GAP, "no write for {gap:?}");
     }
-    ledger.assert_kept(&cluster.client()).await;
+    ledger.assert_nothing_lost(&cluster.client()).await;
     cluster.assert_digests_agree().await;
 
     // Stop the whole cluster in turn. The last nodes have no node to transfer leadership to.

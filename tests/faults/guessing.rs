@@ -1,9 +1,9 @@
 //! Rate limiting of key guessing, on every route that accepts a key.
 
-use crate::enrolment::{BOUND, certificate, device_at, unchanged};
+use crate::enrolment::{STALENESS_BOUND, certificate, device_at, poll_is_not_modified};
 use conclave_testkit::{
-    PATIENCE, TestCluster, hammering_time,
-    tailscale::{Machine, Tailnet, secret},
+    TIMEOUT, TestCluster, stress_duration,
+    tailscale::{Tailnet, TestDevice, secret},
 };
 use futures::future::join_all;
 use reqwest::{RequestBuilder, StatusCode, header::CONTENT_TYPE};
@@ -40,7 +40,10 @@ const GUESSERS: [Guesser; 3] = [
         route: "/conclave/v1/join",
         from: [127, 66, 0, 3],
         guess: |request, secret| {
-            let (key, csr) = (format!("tskey-auth-{secret}"), Machine::new("guesser").request());
+            let (key, csr) = (
+                format!("tskey-auth-{secret}"),
+                TestDevice::new("guesser").request(),
+            );
             request.body(json!({ "key": key, "csr": csr, "name": "guesser" }).to_string())
         },
     },
@@ -54,7 +57,7 @@ const GUESS_INTERVAL: Duration = Duration::from_millis(10);
 /// delay.
 pub async fn guessing_does_not_affect_other_clients(cluster: &TestCluster, tailnet: &Tailnet) {
     let key = tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await;
-    let machine = Machine::new("honest");
+    let machine = TestDevice::new("honest");
     let joined = tailnet.join(secret(&key), &machine).await.expect(200);
     let reader = device_at(cluster, &machine.identity(cluster, &joined), 0);
     let index = async || {
@@ -62,7 +65,7 @@ pub async fn guessing_does_not_affect_other_clients(cluster: &TestCluster, tailn
         status.committed_index.expect("an index")
     };
     let (before, began) = (index().await, Instant::now());
-    let until = began + hammering_time(5);
+    let until = began + stress_duration(5);
     let honest = async {
         let (mut calls, mut longest) = (0, Duration::ZERO);
         while Instant::now() < until {
@@ -70,12 +73,12 @@ pub async fn guessing_does_not_affect_other_clients(cluster: &TestCluster, tailn
             // Neither a repeated join nor a poll writes to the Raft log.
             let again = tailnet.at(0).join(secret(&key), &machine).await.expect(200);
             assert_eq!(certificate(&again), certificate(&joined));
-            assert!(unchanged(&reader).await);
+            assert!(poll_is_not_modified(&reader).await);
             (calls, longest) = (calls + 1, longest.max(began.elapsed()));
         }
         (calls, longest)
     };
-    let guessing = join_all(GUESSERS.map(async |way| way.go_on(cluster, until).await));
+    let guessing = join_all(GUESSERS.map(async |way| way.guess_until(cluster, until).await));
     let ((calls, longest), guessed) = tokio::join!(honest, guessing);
     let allowed = MISSES_PER_S * (began.elapsed().as_secs() + 1 + 10);
     let written = index().await - before;
@@ -86,7 +89,7 @@ pub async fn guessing_does_not_affect_other_clients(cluster: &TestCluster, tailn
     for (refused, slowed_down) in guessed {
         assert!(refused <= allowed && slowed_down > 0, "{refused}, {slowed_down}");
     }
-    assert!(calls > 0 && longest < BOUND, "{calls}, {longest:?}");
+    assert!(calls > 0 && longest < STALENESS_BOUND, "{calls}, {longest:?}");
     // Allow for the nodes' own occasional entries.
     assert!(written < 30, "{written} entries");
 }
@@ -94,15 +97,15 @@ pub async fn guessing_does_not_affect_other_clients(cluster: &TestCluster, tailn
 impl Guesser {
     /// Guesses until `until` has passed and the rate limit has applied. Returns how many guesses were
     /// rejected as wrong and how many were rate-limited.
-    async fn go_on(&self, cluster: &TestCluster, until: Instant) -> (u64, u64) {
+    async fn guess_until(&self, cluster: &TestCluster, until: Instant) -> (u64, u64) {
         let (http, url) = (
-            from(cluster, self.from.into()),
+            client_with_source_address(cluster, self.from.into()),
             format!("{}{}", cluster.api(0), self.route),
         );
         let (mut refused, mut slowed_down) = (0, 0);
         let mut pace = tokio::time::interval(GUESS_INTERVAL);
         while Instant::now() < until || slowed_down == 0 {
-            assert!(Instant::now() < until + PATIENCE, "{}: {refused}", self.route);
+            assert!(Instant::now() < until + TIMEOUT, "{}: {refused}", self.route);
             pace.tick().await;
             let number = refused + slowed_down;
             let request = match self.route.ends_with("/keys") {
@@ -125,7 +128,7 @@ impl Guesser {
 }
 
 /// An HTTP client with the given loopback source address.
-fn from(cluster: &TestCluster, address: IpAddr) -> reqwest::Client {
+fn client_with_source_address(cluster: &TestCluster, address: IpAddr) -> reqwest::Client {
     let client = reqwest::Client::builder();
     let tls = cluster
         .settings(None)

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 const LEADERS_KILLED: usize = 3;
 
 /// Writes should resume within a second. A busy host may miss that, but not on every attempt.
-const PROMISED_GAP: Duration = Duration::from_secs(1);
+const TARGET_GAP: Duration = Duration::from_secs(1);
 
 /// The limit for every attempt.
 const LONGEST_GAP: Duration = Duration::from_secs(3);
@@ -60,12 +60,12 @@ async fn nothing_acknowledged_is_lost_when_nodes_are_killed() {
         .collect();
     eprintln!("write gaps when the leader is killed: {gaps:?}");
     assert!(gaps.iter().all(|gap| *gap < LONGEST_GAP), "{gaps:?}");
-    assert!(gaps.iter().any(|gap| *gap < PROMISED_GAP), "{gaps:?}");
+    assert!(gaps.iter().any(|gap| *gap < TARGET_GAP), "{gaps:?}");
     let (before, after) = follower_killed;
     let gap = ledger.longest_gap(before, after);
     eprintln!("write gap when a follower is killed: {} ms", gap.as_millis());
     assert_eq!(ledger.failed, Vec::<String>::new());
-    ledger.assert_kept(&cluster.client()).await;
+    ledger.assert_nothing_lost(&cluster.client()).await;
     cluster.assert_digests_agree().await;
     assert!(cluster.client().verify().await.expect("verified").agreed);
 }

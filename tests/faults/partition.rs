@@ -3,12 +3,12 @@
 
 use conclave_client::Client;
 use conclave_proto::messages::HealthState;
-use conclave_testkit::{PATIENCE, TestCluster, eventually};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually};
 use std::time::{Duration, Instant};
 
 const NAME: &str = "app/key";
 /// `cluster.staleness_bound_ms`'s default.
-const BOUND: Duration = Duration::from_secs(2);
+const STALENESS_BOUND: Duration = Duration::from_secs(2);
 /// Allowance for the delivery of a response that was decided within the bound.
 const DELIVERY_MARGIN: Duration = Duration::from_millis(250);
 /// Long enough for several elections.
@@ -33,10 +33,10 @@ async fn partition_the_leader(nodes: usize, followers: usize) {
     let term = cluster.status(leader).await.expect("the node responds").term;
     for node in &minority {
         // Refresh the node's confirmation from the leader, so that it can answer polls for a while.
-        assert!(unchanged(&cluster.client_of(*node)).await);
+        assert!(poll_is_not_modified(&cluster.client_of(*node)).await);
     }
 
-    cluster.network().cut_off(&minority);
+    cluster.network().partition(&minority);
     let cut = Instant::now();
     let watched = minority
         .iter()
@@ -59,7 +59,7 @@ async fn partition_the_leader(nodes: usize, followers: usize) {
     let returned = Instant::now();
     eventually(
         "the partitioned nodes follow the new leader",
-        PATIENCE,
+        TIMEOUT,
         async || {
             let new = cluster.status(next).await.and_then(|status| status.node_id);
             for node in &minority {
@@ -91,17 +91,17 @@ async fn partition_the_leader(nodes: usize, followers: usize) {
 /// Sends reads, writes and polls to a partitioned node until well after the staleness bound. Returns how many
 /// polls it answered.
 async fn probe_partitioned_node(client: Client, cut: Instant) -> usize {
-    let patient = client.with_timeout(BOUND * 3);
+    let patient = client.with_timeout(STALENESS_BOUND * 3);
     let disclosure = patient.get(NAME, None);
     let write = patient.put("app/cut-off", b"never acknowledged");
     let polls = async {
         let impatient = client.with_timeout(Duration::from_millis(500));
         let mut answered = 0;
-        while cut.elapsed() < BOUND * 2 {
-            if unchanged(&impatient).await {
+        while cut.elapsed() < STALENESS_BOUND * 2 {
+            if poll_is_not_modified(&impatient).await {
                 let after = cut.elapsed();
                 assert!(
-                    after <= BOUND + DELIVERY_MARGIN,
+                    after <= STALENESS_BOUND + DELIVERY_MARGIN,
                     "a poll was answered after {after:?}"
                 );
                 answered += 1;
@@ -120,7 +120,7 @@ async fn probe_partitioned_node(client: Client, cut: Instant) -> usize {
 }
 
 /// Whether a poll returns "not modified".
-async fn unchanged(client: &Client) -> bool {
+async fn poll_is_not_modified(client: &Client) -> bool {
     match client.get_if_changed(NAME, 1).await {
         Ok(None) => true,
         Ok(Some(_)) => panic!("a changed value was returned"),
@@ -129,7 +129,7 @@ async fn unchanged(client: &Client) -> bool {
 }
 
 async fn leader_among(cluster: &TestCluster, nodes: &[usize]) -> (usize, u64) {
-    eventually("the majority has a leader", PATIENCE, async || {
+    eventually("the majority has a leader", TIMEOUT, async || {
         for node in nodes {
             let status = cluster.status(*node).await.ok_or("the node does not respond")?;
             if status.leader_id.is_some() && status.leader_id == status.node_id {

@@ -2,7 +2,7 @@
 //! are discarded, yet no acknowledged write is lost. As a control, the same check fails when syncing is
 //! disabled.
 
-use conclave_fault_layer::{FaultLayer, Lost};
+use conclave_fault_layer::{FaultLayer, LostChange};
 use conclave_testkit::{
     TestCluster, eventually,
     load::{Ledger, Load},
@@ -44,7 +44,7 @@ async fn nothing_acknowledged_is_lost_when_the_power_is_cut() {
 
     let ledger = load.stop().await;
     assert_eq!(ledger.failed, Vec::<String>::new());
-    ledger.assert_kept(&cluster.client()).await;
+    ledger.assert_nothing_lost(&cluster.client()).await;
     cluster.assert_digests_agree().await;
     assert!(cluster.client().verify().await.expect("verified").agreed);
 }
@@ -93,9 +93,10 @@ fn the_fault_layer_reverts_unsynced_directory_entries() {
         .envs(layer.environment())
         .status();
     assert!(shell.expect("a shell runs").success());
-    let mut lost = layer.lose_what_was_not_synced(&data);
+    let mut lost = layer.discard_unsynced(&data);
     lost.sort_by_key(|lost| format!("{lost:?}"));
-    let [name, removal] = [Lost::Name, Lost::Removal].map(|kind| move |path: &str| kind(path.into()));
+    let [name, removal] =
+        [LostChange::Name, LostChange::Removal].map(|kind| move |path: &str| kind(path.into()));
     let expected = [
         name("elsewhere"),
         name("new"),
@@ -112,7 +113,7 @@ fn the_fault_layer_reverts_unsynced_directory_entries() {
         ("12\n".into(), "8\n".into())
     );
     // What survived one power cut is durable, so a second one loses nothing.
-    assert_eq!(layer.lose_what_was_not_synced(&data), []);
+    assert_eq!(layer.discard_unsynced(&data), []);
 }
 
 /// The fault layer restores the bytes that were overwritten since the file's last sync.
@@ -141,19 +142,19 @@ os.pwrite(file, b'2nd-third', 6)";
     assert!(python.expect("python3 runs").success());
     let file = || "file".into();
     let expected = [
-        Lost::Bytes {
+        LostChange::Bytes {
             file: file(),
             bytes: 3,
         },
-        Lost::Overwritten {
+        LostChange::Overwritten {
             file: file(),
             bytes: 9,
         },
     ];
-    assert_eq!(layer.lose_what_was_not_synced(&data), expected);
+    assert_eq!(layer.discard_unsynced(&data), expected);
     let left = std::fs::read(data.join("file")).expect("a file");
     assert_eq!(String::from_utf8_lossy(&left), "FIRST-second");
-    assert_eq!(layer.lose_what_was_not_synced(&data), []);
+    assert_eq!(layer.discard_unsynced(&data), []);
 }
 
 /// A control: the nodes depend on directory syncs, and lose their files without them.
@@ -167,7 +168,7 @@ async fn without_syncing_directories_a_power_cut_loses_what_was_acknowledged() {
         .await;
     cluster.client().put("a", b"value").await.expect("a put");
     let lost = cluster.cut_power(&[0]).await;
-    assert!(lost.contains(&Lost::Name("log".into())), "{lost:?}");
+    assert!(lost.contains(&LostChange::Name("log".into())), "{lost:?}");
 }
 
 /// Returns the lost writes once the cluster is ready. If a node refuses to start, all writes are lost.
@@ -177,7 +178,7 @@ async fn lost_writes_after_restart(cluster: &mut TestCluster, ledger: &Ledger) -
         "the cluster is ready, or a node refuses to start",
         Duration::from_secs(30),
         async || {
-            if (0..cluster.len()).any(|node| !cluster.runs(node)) {
+            if (0..cluster.len()).any(|node| !cluster.is_running(node)) {
                 return Ok(None);
             }
             client
@@ -188,7 +189,7 @@ async fn lost_writes_after_restart(cluster: &mut TestCluster, ledger: &Ledger) -
         },
     );
     match put.await {
-        Some(_) => ledger.lost(&client).await,
+        Some(_) => ledger.lost_puts(&client).await,
         None => vec!["a node refuses its disk".to_owned()],
     }
 }

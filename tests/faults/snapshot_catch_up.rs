@@ -2,7 +2,7 @@
 //! in-memory indexes.
 
 use conclave_client::Client;
-use conclave_testkit::{PATIENCE, TestCluster, eventually};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_lists_new_secrets_after_installing_a_snapshot() {
@@ -18,9 +18,9 @@ async fn a_follower_lists_new_secrets_after_installing_a_snapshot() {
     let client = cluster.client_of(leader);
     client.put("before", b"value").await.expect("put");
     // Make the follower build its name index now. Its keys do not change afterwards.
-    assert_eq!(listed(&cluster.client_of(behind)).await, ["before"]);
+    assert_eq!(list_names(&cluster.client_of(behind)).await, ["before"]);
 
-    cluster.network().cut_off(&[behind]);
+    cluster.network().partition(&[behind]);
     client.put("first", b"missed").await.expect("put");
     let missed = cluster
         .status(leader)
@@ -38,7 +38,7 @@ async fn a_follower_lists_new_secrets_after_installing_a_snapshot() {
             .expect("put");
         expected.push(name);
     }
-    eventually("the others' logs begin later", PATIENCE, async || {
+    eventually("the others' logs begin later", TIMEOUT, async || {
         for node in (0..3).filter(|&node| node != behind) {
             let status = cluster.status(node).await.ok_or("the node does not respond")?;
             if status.purged_index < missed {
@@ -50,19 +50,21 @@ async fn a_follower_lists_new_secrets_after_installing_a_snapshot() {
     .await;
 
     cluster.network().heal();
-    eventually("a snapshot is installed", PATIENCE, async || {
-        match installed(&cluster, behind).await {
+    eventually(
+        "a snapshot is installed",
+        TIMEOUT,
+        async || match installed_snapshots(&cluster, behind).await {
             0.0 => Err(format!("none yet: {:?}", cluster.status(behind).await)),
             _ => Ok(()),
-        }
-    })
+        },
+    )
     .await;
-    assert_eq!(listed(&cluster.client_of(behind)).await, expected);
+    assert_eq!(list_names(&cluster.client_of(behind)).await, expected);
 }
 
 /// Waits until listing succeeds, and returns the names.
-async fn listed(client: &Client) -> Vec<String> {
-    let infos = eventually("the node lists secrets", PATIENCE, async || {
+async fn list_names(client: &Client) -> Vec<String> {
+    let infos = eventually("the node lists secrets", TIMEOUT, async || {
         client.list().await.map_err(|error| error.to_string())
     })
     .await;
@@ -70,7 +72,7 @@ async fn listed(client: &Client) -> Vec<String> {
 }
 
 /// The number of snapshots that a node has installed.
-async fn installed(cluster: &TestCluster, node: usize) -> f64 {
+async fn installed_snapshots(cluster: &TestCluster, node: usize) -> f64 {
     let url = format!("http://127.0.0.1:{}/metrics", cluster.node(node).ports.metrics);
     let scraped = cluster.http(None).get(url).send().await.expect("scraped");
     let text = scraped.text().await.expect("a text");

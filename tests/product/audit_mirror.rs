@@ -100,7 +100,7 @@ async fn any_node_serves_tiles_and_their_reads_are_aggregated() {
         .await;
     let administrator = Setec::administrator(&cluster);
     let path = |below: &str| format!("/conclave/v1/audit/{below}");
-    let get = |caller: &Setec, below: &str| send(caller.bare(Method::GET, &path(below)));
+    let get = |caller: &Setec, below: &str| send(caller.bare_request(Method::GET, &path(below)));
     let mut tiles = Vec::new();
     for signer in 0..cluster.len() {
         let note = get(&administrator.at(signer), "checkpoint").await.expect(200);

@@ -3,7 +3,7 @@
 
 use conclave_fault_layer::copy_directory;
 use conclave_proto::messages::AuditListRequest;
-use conclave_testkit::{PATIENCE, TestCluster, eventually, go::GoModule, skip};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, go::GoModule, skip};
 use serde_json::{Value, json};
 use std::{
     fs,
@@ -32,10 +32,10 @@ struct Bundle {
 async fn an_export_is_verified_and_tampering_is_reported() {
     let auditor = Auditor::with_history().await;
     let all = auditor.export("all", &[]);
-    let records = all.records().len();
+    let records = all.entries().len();
     assert!(records > 20, "{records} records");
     assert_eq!(
-        all.records()[0]["leaf"],
+        all.entries()[0]["leaf"],
         0,
         "the new cluster's first entry is included"
     );
@@ -49,7 +49,7 @@ async fn an_export_is_verified_and_tampering_is_reported() {
     };
     // Entry 0 is on the line after the header.
     let put = 1 + all
-        .records()
+        .entries()
         .iter()
         .position(|record| record["action"] == "put")
         .expect("a put");
@@ -93,7 +93,7 @@ async fn an_export_is_verified_and_tampering_is_reported() {
         cut_off,
         [
             "the bundle was cut off".to_owned(),
-            format!("records 19 to {} are missing", all.records().len() - 1)
+            format!("records 19 to {} are missing", all.entries().len() - 1)
         ]
     );
 
@@ -112,7 +112,7 @@ async fn a_bundle_about_one_secret_has_all_of_it_and_nothing_else() {
     let about = auditor.export("one", &["--secret", "prod/db"]);
     assert_eq!(auditor.verify(&about, &[]), Vec::<String>::new());
     let actions: Vec<&str> = about
-        .records()
+        .entries()
         .iter()
         .filter_map(|record| record["action"].as_str())
         .collect();
@@ -187,10 +187,10 @@ async fn a_later_log_continues_an_earlier_checkpoint() {
     assert_eq!(auditor.verify(&later, &option), Vec::<String>::new());
     let in_python = |bundle: &Bundle| auditor.verify_in_python_with(bundle, &option).0;
     assert!(!has_python() || in_python(&later));
-    let since = later.records()[100]["time_ms"].as_u64().expect("a time");
+    let since = later.entries()[100]["time_ms"].as_u64().expect("a time");
     let times = auditor.export("times", &["--since", &time(since), "--until", &time(since + 1)]);
     assert_eq!(auditor.verify(&times, &[]), Vec::<String>::new());
-    assert!(times.records().len() < later.records().len());
+    assert!(times.entries().len() < later.entries().len());
     // Verification fails without the consistency proof, and for a different history.
     let without = auditor.export("without", &[]);
     let faults = auditor.verify(&without, &option);
@@ -215,12 +215,12 @@ async fn every_node_signs_and_a_majority_is_enough() {
     let names: Vec<String> = (0..3)
         .map(|node| auditor.cluster.node(node).name.clone())
         .collect();
-    auditor.signed_by_all_but(&[]).await;
+    auditor.wait_for_checkpoint_without(&[]).await;
 
     let away = (auditor.cluster.leader().await + 1) % 3;
     let old_key = auditor.key_of(&names[away]);
     auditor.cluster.kill(away).await;
-    auditor.signed_by_all_but(&[&names[away]]).await;
+    auditor.wait_for_checkpoint_without(&[&names[away]]).await;
     let without = auditor.export("without", &[]);
     assert_eq!(auditor.verify(&without, &[]), Vec::<String>::new());
 
@@ -228,7 +228,7 @@ async fn every_node_signs_and_a_majority_is_enough() {
     let data_dir = auditor.cluster.node(away).data_dir.clone();
     fs::remove_dir_all(data_dir).expect("the disk is wiped");
     auditor.cluster.spawn(away);
-    let new_key = eventually("the node has a new key", PATIENCE, async || {
+    let new_key = eventually("the node has a new key", TIMEOUT, async || {
         match auditor.key_of(&names[away]) {
             key if key == old_key => Err(key),
             key => Ok(key),
@@ -237,7 +237,7 @@ async fn every_node_signs_and_a_majority_is_enough() {
     .await;
     // The leader audits the automatic rejoin.
     let joined = format!("{} joined as member 4", names[away]);
-    eventually(&joined, PATIENCE, async || {
+    eventually(&joined, TIMEOUT, async || {
         let operations = AuditListRequest {
             action: Some("operate".to_owned()),
             ..AuditListRequest::default()
@@ -270,7 +270,7 @@ async fn a_node_does_not_sign_a_conflicting_history() {
     copy_directory(&data_dir, &yesterday);
     auditor.cluster.restart(0).await;
     auditor.cluster.client().put("a", b"one").await.expect("a put");
-    auditor.signed_by_all_but(&[]).await;
+    auditor.wait_for_checkpoint_without(&[]).await;
 
     // Roll the data back to an old copy, and append different entries.
     auditor.cluster.stop(0).await;
@@ -303,7 +303,7 @@ async fn a_node_does_not_sign_a_conflicting_history() {
 
     // The node signs again with a new key, which a verifier with the old key rejects.
     fs::remove_file(data_dir.join("audit.key")).expect("the key is removed");
-    auditor.signed_by_all_but(&[]).await;
+    auditor.wait_for_checkpoint_without(&[]).await;
     let bundle = auditor.export("new", &[]);
     let refused = auditor
         .cluster
@@ -317,7 +317,7 @@ async fn the_go_note_package_verifies_checkpoints() {
         return;
     };
     let auditor = Auditor::new(3).await;
-    auditor.signed_by_all_but(&[]).await;
+    auditor.wait_for_checkpoint_without(&[]).await;
     let path = auditor.cluster.path().join("checkpoint");
     fs::write(&path, auditor.cluster.succeed(&["audit", "checkpoint"])).expect("it is written");
     let keys: Vec<&str> = auditor.keys.lines().collect();
@@ -377,7 +377,7 @@ async fn an_archive_has_each_entry_once_despite_kills_and_pruning() {
         .start()
         .await;
     let metrics = format!("http://127.0.0.1:{}/metrics", cluster.node(0).ports.metrics);
-    eventually("the new cluster has this audit retention", PATIENCE, async || {
+    eventually("the new cluster has this audit retention", TIMEOUT, async || {
         let scraped = cluster
             .http(None)
             .get(&metrics)
@@ -415,7 +415,7 @@ async fn an_archive_has_each_entry_once_despite_kills_and_pruning() {
         let leader = auditor.cluster.leader().await;
         auditor.cluster.kill(leader).await;
         let before = files(&folder, "bundle").len();
-        eventually("archiving continues without that node", PATIENCE, async || {
+        eventually("archiving continues without that node", TIMEOUT, async || {
             let bundles = files(&folder, "bundle").len();
             if bundles > before {
                 Ok(())
@@ -425,7 +425,7 @@ async fn an_archive_has_each_entry_once_despite_kills_and_pruning() {
         })
         .await;
         auditor.cluster.restart(leader).await;
-        eventually("the archiver is writing", PATIENCE, async || {
+        eventually("the archiver is writing", TIMEOUT, async || {
             let unfinished = files(&folder, "unfinished").len();
             if unfinished > abandoned {
                 Ok(())
@@ -461,7 +461,7 @@ async fn an_archive_has_each_entry_once_despite_kills_and_pruning() {
         limited,
         "65536 bytes, then prune-archived; no record longer than 30 days\n"
     );
-    eventually("the audit log is small", PATIENCE, async || {
+    eventually("the audit log is small", TIMEOUT, async || {
         let status = auditor
             .cluster
             .status(0)
@@ -495,7 +495,7 @@ async fn an_archive_has_each_entry_once_despite_kills_and_pruning() {
     let lost = Bundle::read(bundles[1].clone()).lines[0]["leaves"].clone();
     fs::remove_file(&bundles[1]).expect("it is removed");
     let (first, last) = (&lost["start"], lost["end"].as_u64().expect("a number") - 1);
-    let faults = auditor.faults_of(&folder, &[]);
+    let faults = auditor.verification_problems(&folder, &[]);
     assert!(
         faults.contains(&format!("records {first} to {last} are missing")),
         "{faults:?}"
@@ -521,7 +521,10 @@ async fn the_content_of_an_archive_directory_is_not_trusted() {
     auditor.cluster.succeed(&archive);
     let records = auditor.verify_archive(&folder);
     let option = ["--previous", previous.to_str().expect("a path in UTF-8")];
-    assert_eq!(auditor.faults_of(&folder, &option), Vec::<String>::new());
+    assert_eq!(
+        auditor.verification_problems(&folder, &option),
+        Vec::<String>::new()
+    );
 
     let last = Bundle::read(files(&folder, "bundle").pop().expect("there are two"));
     let mut forged = last.clone();
@@ -546,7 +549,7 @@ async fn the_content_of_an_archive_directory_is_not_trusted() {
     less.lines[0]["leaves"]["end"] = (records - 1).into();
     less.write();
     assert_eq!(
-        auditor.faults_of(&folder, &[]),
+        auditor.verification_problems(&folder, &[]),
         [format!(
             "record {} is missing: not archived yet, or removed",
             records - 1
@@ -556,7 +559,7 @@ async fn the_content_of_an_archive_directory_is_not_trusted() {
     other.lines[0]["leaves"]["start"] = 1.into();
     other.lines.remove(1);
     other.write();
-    let faults = auditor.faults_of(&folder, &option);
+    let faults = auditor.verification_problems(&folder, &option);
     assert!(
         faults
             .iter()
@@ -572,7 +575,7 @@ async fn pruned_entries_are_distinguished_from_omitted_ones() {
         .setting("audit.limit_bytes", "65536")
         .start()
         .await;
-    cluster.keeps_audit_bytes(65_536).await;
+    cluster.wait_for_audit_limit(65_536).await;
     let auditor = Auditor::of(cluster).await;
     let client = auditor.cluster.client();
     client.put("prod/db", b"value").await.expect("a put");
@@ -597,10 +600,10 @@ async fn pruned_entries_are_distinguished_from_omitted_ones() {
     }
 
     // The range after the pruned entries is complete.
-    let first = about.records()[0].clone();
+    let first = about.entries()[0].clone();
     let since = time(first["time_ms"].as_u64().expect("a time"));
     let since = auditor.export("since", &["--secret", "prod/db", "--since", &since]);
-    assert_eq!(since.records()[0]["leaf"], first["leaf"]);
+    assert_eq!(since.entries()[0]["leaf"], first["leaf"]);
     assert_eq!(auditor.verify(&since, &[]), Vec::<String>::new());
 
     for left_out in [1, 5] {
@@ -632,9 +635,9 @@ async fn nodes_archive_automatically_and_fail_over() {
         .start()
         .await;
     let has_puts = async |puts: usize| {
-        eventually("the puts are archived", PATIENCE, async || {
+        eventually("the puts are archived", TIMEOUT, async || {
             let bundles = files(&folder, "bundle").into_iter().map(Bundle::read);
-            let records: Vec<Value> = bundles.flat_map(|bundle| bundle.records().to_vec()).collect();
+            let records: Vec<Value> = bundles.flat_map(|bundle| bundle.entries().to_vec()).collect();
             // Exclude the puts that the nodes do themselves.
             let is_ours = |record: &&Value| {
                 let plain = record["opening"]["plain"].as_str();
@@ -669,7 +672,7 @@ async fn nodes_archive_automatically_and_fail_over() {
     cluster.restart(without_disk).await;
     let status = cluster.status(without_disk).await.expect("the node responds");
     cluster.succeed(&["cluster", "transfer", &status.node_name]);
-    cluster.wait_until_leads(without_disk).await;
+    cluster.wait_until_leader(without_disk).await;
     cluster.client().put("prod/db", &[3]).await.expect("a put");
     has_puts(3).await;
     assert_eq!(files(&unmounted, "bundle"), Vec::<PathBuf>::new());
@@ -689,7 +692,7 @@ impl Auditor {
             cluster,
             keys: String::new(),
         };
-        auditor.keys = eventually("every node has a key", PATIENCE, async || {
+        auditor.keys = eventually("every node has a key", TIMEOUT, async || {
             let keys = auditor.cluster.succeed(&["audit", "key"]);
             match keys.lines().count() {
                 // One key per node, plus the log's shared key.
@@ -720,21 +723,21 @@ impl Auditor {
 
     /// Checks that an archive has every entry from the first one, and returns their number.
     fn verify_archive(&self, folder: &Path) -> u64 {
-        assert_eq!(self.faults_of(folder, &[]), Vec::<String>::new());
+        assert_eq!(self.verification_problems(folder, &[]), Vec::<String>::new());
         let mut next = 0;
         for bundle in files(folder, "bundle") {
             let bundle = Bundle::read(bundle);
             assert_eq!(self.verify(&bundle, &[]), Vec::<String>::new());
             assert_eq!(bundle.lines[0]["leaves"]["start"], next, "{:?}", bundle.path);
-            next += bundle.records().len() as u64;
+            next += bundle.entries().len() as u64;
             assert_eq!(bundle.lines[0]["leaves"]["end"], next, "{:?}", bundle.path);
         }
         next
     }
 
     /// Waits for a checkpoint signed by all nodes except `away`.
-    async fn signed_by_all_but(&self, away: &[&str]) {
-        eventually("the nodes sign", PATIENCE, async || {
+    async fn wait_for_checkpoint_without(&self, away: &[&str]) {
+        eventually("the nodes sign", TIMEOUT, async || {
             let made = self.cluster.run(&["--json", "audit", "checkpoint"]);
             let made: Value = serde_json::from_slice(&made.stdout).map_err(|_| format!("{made:?}"))?;
             let note = made["checkpoint"].as_str().expect("a note");
@@ -766,7 +769,7 @@ impl Auditor {
 
     /// Verifies a bundle offline, and returns the problems found.
     fn verify(&self, bundle: &Bundle, options: &[&str]) -> Vec<String> {
-        self.faults_of(&bundle.path, options)
+        self.verification_problems(&bundle.path, options)
     }
 
     /// Runs `docs/verify_audit.py`. Returns whether it accepts the bundle, and its output.
@@ -787,7 +790,7 @@ impl Auditor {
         )
     }
 
-    fn faults_of(&self, path: &Path, options: &[&str]) -> Vec<String> {
+    fn verification_problems(&self, path: &Path, options: &[&str]) -> Vec<String> {
         let name = path.to_str().expect("a path in UTF-8");
         let arguments = [&["--json", "audit", "verify", name, "--key", &self.keys], options].concat();
         let output = self.cluster.run(&arguments);
@@ -817,7 +820,7 @@ impl Bundle {
         Self { lines, path }
     }
 
-    fn records(&self) -> &[Value] {
+    fn entries(&self) -> &[Value] {
         &self.lines[1..self.lines.len() - 1]
     }
 

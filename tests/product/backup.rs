@@ -1,7 +1,7 @@
 //! Backup and disaster recovery: taking a backup under load, detecting a corrupt one, restoring it, and
 //! recovering a cluster from its last node.
 
-use conclave_testkit::{PATIENCE, TestCluster, eventually, load::Load};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, load::Load};
 use serde_json::Value;
 use std::{
     fs,
@@ -13,7 +13,7 @@ use std::{
 async fn a_backup_taken_under_load_is_verified_and_restored() {
     let mut cluster = TestCluster::builder().start().await;
     // Use the log's shared key. The nodes lose their own keys below, with their disks.
-    let keys = text(done(run(&cluster, &["audit", "key"]).await));
+    let keys = text(assert_success(run(&cluster, &["audit", "key"]).await));
     let key = keys.lines().next().expect("the log's key");
     let file = |name: &str| {
         cluster
@@ -24,7 +24,7 @@ async fn a_backup_taken_under_load_is_verified_and_restored() {
             .to_owned()
     };
     let (backup, earlier, bundle) = (file("backup"), file("checkpoint"), file("bundle"));
-    let checkpoint = text(done(run(&cluster, &["audit", "checkpoint"]).await));
+    let checkpoint = text(assert_success(run(&cluster, &["audit", "checkpoint"]).await));
     fs::write(&earlier, checkpoint).expect("a file");
 
     let load = Load::start(&cluster, 4);
@@ -41,7 +41,7 @@ async fn a_backup_taken_under_load_is_verified_and_restored() {
     assert_eq!(ledger.failed, Vec::<String>::new(), "writes continued");
     // A stream consumer receives entries that the restore will discard.
     fs::write(&place, "1\n").expect("a file");
-    let told = text(done(
+    let told = text(assert_success(
         run(&cluster, &follow("0s").each_ref().map(String::as_str)).await,
     ));
     let lost = told
@@ -59,7 +59,7 @@ async fn a_backup_taken_under_load_is_verified_and_restored() {
     );
     let other =
         "conclave/00000000000000000000000000000000+00000000+AQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
-    refused(
+    assert_failure(
         run(&cluster, &["backup", "verify", &backup, "--key", other]).await,
         5,
         "none of the given keys",
@@ -69,13 +69,13 @@ async fn a_backup_taken_under_load_is_verified_and_restored() {
     let mut bytes = whole.clone();
     bytes[whole.len() / 2] ^= 1;
     fs::write(&altered, bytes).expect("a file");
-    refused(
+    assert_failure(
         run(&cluster, &["backup", "verify", &altered]).await,
         5,
         "is damaged: its checksum",
     );
     fs::write(&altered, &whole[..whole.len() / 2]).expect("a file");
-    refused(
+    assert_failure(
         run(&cluster, &["backup", "verify", &altered]).await,
         5,
         "it was cut off after",
@@ -88,7 +88,7 @@ async fn a_backup_taken_under_load_is_verified_and_restored() {
         .expect("a path in UTF-8")
         .to_owned();
     let restore = ["--json", "restore", &backup, "--key", key, "--config", &config];
-    refused(
+    assert_failure(
         run(&cluster, &restore).await,
         1,
         "another process uses this data directory",
@@ -96,11 +96,11 @@ async fn a_backup_taken_under_load_is_verified_and_restored() {
     for node in 0..3 {
         cluster.kill(node).await;
     }
-    refused(run(&cluster, &restore).await, 1, "belongs to cluster");
+    assert_failure(run(&cluster, &restore).await, 1, "belongs to cluster");
     for node in 0..3 {
         fs::remove_dir_all(&cluster.node(node).data_dir).expect("the disk is wiped");
     }
-    refused(
+    assert_failure(
         run(&cluster, &["restore", &altered, "--config", &config]).await,
         5,
         "it was cut off after",
@@ -114,8 +114,8 @@ async fn a_backup_taken_under_load_is_verified_and_restored() {
 
     // The same seal key unseals the restored node, and the audit log continues.
     cluster.restart(0).await;
-    ledger.assert_kept(&cluster.client_of(0)).await;
-    wait_for_record(
+    ledger.assert_nothing_lost(&cluster.client_of(0)).await;
+    wait_for_audit_entry(
         &cluster,
         &format!(
             "restore of cluster {}",
@@ -124,7 +124,7 @@ async fn a_backup_taken_under_load_is_verified_and_restored() {
     )
     .await;
     // The consumer then receives every entry after the backup, with the restored log's numbers.
-    let told = text(done(
+    let told = text(assert_success(
         run(&cluster, &follow("0s").each_ref().map(String::as_str)).await,
     ));
     let number = |event: &str| {
@@ -140,7 +140,7 @@ async fn a_backup_taken_under_load_is_verified_and_restored() {
     let leaf = |event: &str| serde_json::from_str::<Value>(event).expect("an event")["data"]["leaf"].as_u64();
     assert!(leaf(first) <= leaf(&lost), "{lost}\n{first}");
 
-    done(
+    assert_success(
         run(
             &cluster,
             &["audit", "export", "-o", &bundle, "--previous", &earlier],
@@ -148,14 +148,14 @@ async fn a_backup_taken_under_load_is_verified_and_restored() {
         .await,
     );
     // The restored log has a new name, so that witnesses do not see a fork of the old one.
-    let after = text(done(run(&cluster, &["audit", "checkpoint"]).await));
+    let after = text(assert_success(run(&cluster, &["audit", "checkpoint"]).await));
     let before = fs::read_to_string(&earlier).expect("a file");
     assert_ne!(after.lines().next(), before.lines().next());
-    let new_keys = text(done(run(&cluster, &["audit", "key"]).await));
+    let new_keys = text(assert_success(run(&cluster, &["audit", "key"]).await));
     let keys = format!("{keys}\n{new_keys}");
     let verify = ["audit", "verify", &bundle, "--key", &keys, "--previous", &earlier];
-    done(run(&cluster, &verify).await);
-    refused(
+    assert_success(run(&cluster, &verify).await);
+    assert_failure(
         run(&cluster, &["audit", "verify", &bundle, "--key", key]).await,
         5,
         "after a restore a log has a new name",
@@ -163,13 +163,13 @@ async fn a_backup_taken_under_load_is_verified_and_restored() {
 
     for node in ["node-2", "node-3"] {
         cluster.spawn(if node == "node-2" { 1 } else { 2 });
-        done(run(&cluster, &["cluster", "add", node]).await);
-        done(run(&cluster, &["cluster", "promote", node]).await);
+        assert_success(run(&cluster, &["cluster", "add", node]).await);
+        assert_success(run(&cluster, &["cluster", "promote", node]).await);
     }
     cluster.wait_until_serving().await;
-    done(run(&cluster, &["cluster", "verify"]).await);
+    assert_success(run(&cluster, &["cluster", "verify"]).await);
     cluster.kill(0).await;
-    ledger.assert_kept(&cluster.client()).await;
+    ledger.assert_nothing_lost(&cluster.client()).await;
 }
 
 #[tokio::test]
@@ -179,7 +179,7 @@ async fn a_cluster_is_recovered_from_its_last_node_and_rejects_old_members() {
     load.wait_for_more(200).await;
     let ledger = load.stop().await;
     // Make sure that the last node has every acknowledged write.
-    cluster.wait_until_equal().await;
+    cluster.wait_until_converged().await;
     for node in 0..3 {
         cluster.kill(node).await;
     }
@@ -192,17 +192,17 @@ async fn a_cluster_is_recovered_from_its_last_node_and_rejects_old_members() {
         .expect("a path in UTF-8")
         .to_owned();
     let recover = ["--json", "cluster", "recover", "--config", &config];
-    refused(run(&cluster, &recover).await, 2, "add --yes");
+    assert_failure(run(&cluster, &recover).await, 2, "add --yes");
     let recovered = json(run(&cluster, &[&recover[..], &["--yes"]].concat()).await);
     let set_aside = recovered["set_aside"].as_str().expect("its old data");
     assert!(fs::exists(format!("{set_aside}/log")).expect("a directory"));
     cluster.restart(2).await;
-    ledger.assert_kept(&cluster.client_of(2)).await;
-    wait_for_record(&cluster, "recovery of cluster").await;
+    ledger.assert_nothing_lost(&cluster.client_of(2)).await;
+    wait_for_audit_entry(&cluster, "recovery of cluster").await;
 
     // Start a node of the old cluster with its data.
     cluster.spawn(1);
-    eventually("the old cluster's node is rejected", PATIENCE, async || {
+    eventually("the old cluster's node is rejected", TIMEOUT, async || {
         let log = fs::read_to_string(&cluster.node(2).log).map_err(|error| error.to_string())?;
         let refused = log.contains("a disk of another cluster");
         refused.then_some(()).ok_or_else(|| "not yet".to_owned())
@@ -214,8 +214,8 @@ async fn a_cluster_is_recovered_from_its_last_node_and_rejects_old_members() {
     cluster.kill(1).await;
     fs::remove_dir_all(&cluster.node(1).data_dir).expect("the disk is wiped");
     cluster.spawn(1);
-    done(run(&cluster, &["cluster", "add", "node-2"]).await);
-    eventually("all replicas are equal", PATIENCE, async || {
+    assert_success(run(&cluster, &["cluster", "add", "node-2"]).await);
+    eventually("all replicas are equal", TIMEOUT, async || {
         let verified = run(&cluster, &["cluster", "verify"]).await;
         let is_equal = verified.status.success();
         is_equal.then_some(()).ok_or_else(|| format!("{verified:?}"))
@@ -227,8 +227,8 @@ async fn a_cluster_is_recovered_from_its_last_node_and_rejects_old_members() {
 /// start.
 #[tokio::test]
 async fn unseal_keys_work_after_recovery_and_restore() {
-    let mut cluster = TestCluster::builder().nodes(1).sealed_by_shares().launch();
-    let shares = cluster.open_with_shares().await;
+    let mut cluster = TestCluster::builder().nodes(1).with_shamir_seal().launch();
+    let shares = cluster.unseal().await;
     let put = async |cluster: &TestCluster, value: &str| {
         let put = cluster.client().put("app", value.as_bytes()).await;
         put.expect("the node is unsealed");
@@ -236,31 +236,31 @@ async fn unseal_keys_work_after_recovery_and_restore() {
     put(&cluster, "in the backup").await;
     let path = |path: &std::path::Path| path.to_str().expect("a path in UTF-8").to_owned();
     let backup = path(&cluster.path().join("backup"));
-    done(run(&cluster, &["backup", &backup]).await);
+    assert_success(run(&cluster, &["backup", &backup]).await);
     put(&cluster, "after it").await;
     let config = path(&cluster.node(0).config);
 
     cluster.kill(0).await;
-    done(run(&cluster, &["cluster", "recover", "--yes", "--config", &config]).await);
+    assert_success(run(&cluster, &["cluster", "recover", "--yes", "--config", &config]).await);
     cluster.spawn(0);
-    assert_eq!(cluster.open_with_shares().await, shares);
-    wait_for_record(&cluster, "recovery of cluster").await;
+    assert_eq!(cluster.unseal().await, shares);
+    wait_for_audit_entry(&cluster, "recovery of cluster").await;
     let versions = cluster.client().info("app").await.expect("it exists").versions;
     assert_eq!(versions.len(), 2);
 
     cluster.kill(0).await;
     fs::remove_dir_all(&cluster.node(0).data_dir).expect("the disk is wiped");
-    done(run(&cluster, &["restore", &backup, "--config", &config]).await);
+    assert_success(run(&cluster, &["restore", &backup, "--config", &config]).await);
     cluster.spawn(0);
-    assert_eq!(cluster.open_with_shares().await, shares);
+    assert_eq!(cluster.unseal().await, shares);
     let value = cluster.client().get("app", None).await.expect("it exists").value;
     assert_eq!(*value, b"in the backup");
 }
 
 /// Waits for the audit entry of a restore or recovery, which is written once the node is unsealed.
-async fn wait_for_record(cluster: &TestCluster, detail: &str) {
-    eventually("the restore or recovery is audited", PATIENCE, async || {
-        let listed = text(done(
+async fn wait_for_audit_entry(cluster: &TestCluster, detail: &str) {
+    eventually("the restore or recovery is audited", TIMEOUT, async || {
+        let listed = text(assert_success(
             run(cluster, &["audit", "list", "--action", "operate", "--limit", "0"]).await,
         ));
         let recorded = listed.contains(detail);
@@ -273,20 +273,20 @@ async fn wait_for_record(cluster: &TestCluster, detail: &str) {
 async fn run(cluster: &TestCluster, arguments: &[&str]) -> Output {
     let mut command = tokio::process::Command::from(cluster.command());
     command.args(arguments).stdin(Stdio::null());
-    tokio::time::timeout(2 * PATIENCE, command.output())
+    tokio::time::timeout(2 * TIMEOUT, command.output())
         .await
         .expect("the command exits")
         .expect("the command starts")
 }
 
 #[track_caller]
-fn done(output: Output) -> Output {
+fn assert_success(output: Output) -> Output {
     assert!(output.status.success(), "{output:?}");
     output
 }
 
 #[track_caller]
-fn refused(output: Output, code: i32, reason: &str) {
+fn assert_failure(output: Output, code: i32, reason: &str) {
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(code), "{said}");
     assert!(said.contains(reason), "{said}");
@@ -298,5 +298,5 @@ fn text(output: Output) -> String {
 
 #[track_caller]
 fn json(output: Output) -> Value {
-    serde_json::from_slice(&done(output).stdout).expect("one JSON value")
+    serde_json::from_slice(&assert_success(output).stdout).expect("one JSON value")
 }

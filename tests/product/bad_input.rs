@@ -2,11 +2,12 @@
 //! names the problem, and leaves the node unharmed.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use conclave_pki::{Authority, AuthorityKind, ClientName, Issued, Validity};
+use conclave_pki::{CaKind, CertificateAuthority, ClientName, IssuedCertificate, Validity};
 use conclave_proto::messages::{AuditEntry, AuditListRequest};
 use conclave_testkit::{
-    Identity, PATIENCE, TestCluster, eventually, hammering_time,
-    setec::{Answer, Setec, send},
+    Identity, TIMEOUT, TestCluster, eventually,
+    setec::{Setec, TestResponse, send},
+    stress_duration,
 };
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, SanType};
 use rustls_pki_types::ServerName;
@@ -29,17 +30,17 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 #[tokio::test]
 async fn invalid_bodies_are_rejected() {
-    assert_harmless(async |_, setec| bodies(setec).await).await;
+    assert_harmless(async |_, setec| check_bodies(setec).await).await;
 }
 
 #[tokio::test]
 async fn invalid_names_are_rejected() {
-    assert_harmless(async |_, setec| names(setec).await).await;
+    assert_harmless(async |_, setec| check_names(setec).await).await;
 }
 
 #[tokio::test]
 async fn oversized_requests_are_rejected() {
-    assert_harmless(sizes).await;
+    assert_harmless(check_sizes).await;
 }
 
 #[tokio::test]
@@ -61,7 +62,7 @@ async fn invalid_http_is_rejected() {
 async fn invalid_handshakes_and_certificates_are_rejected() {
     assert_harmless(async |cluster, _| {
         invalid_tls(cluster).await;
-        certificates(cluster).await;
+        check_certificates(cluster).await;
     })
     .await;
 }
@@ -73,7 +74,7 @@ async fn the_cluster_port_rejects_what_is_not_a_node() {
 
 #[tokio::test]
 async fn foreign_hosts_and_origins_are_rejected() {
-    assert_harmless(async |cluster, _| hosts_and_origins(cluster).await).await;
+    assert_harmless(async |cluster, _| check_hosts_and_origins(cluster).await).await;
 }
 
 /// Runs a scenario on a node with one secret, and checks that it leaves no audit entry and that the node still serves.
@@ -89,17 +90,17 @@ async fn assert_harmless(scenario: impl AsyncFnOnce(&TestCluster, &Setec)) {
         .await;
     let setec = Setec::administrator(&cluster);
     setec.put("example", b"value").await;
-    let entries = recorded(&cluster).await;
+    let entries = audit_entry_count(&cluster).await;
 
     scenario(&cluster, &setec).await;
 
     // Nothing was audited, and the node is unchanged.
-    let ours = recorded(&cluster).await - entries;
+    let ours = audit_entry_count(&cluster).await - entries;
     assert_eq!(ours, 0, "malformed requests are not audited");
-    unharmed(&mut cluster, &setec).await;
+    assert_healthy(&mut cluster, &setec).await;
 }
 
-async fn bodies(setec: &Setec) {
+async fn check_bodies(setec: &Setec) {
     for (method, body, named) in [
         ("get", "", "empty"),
         ("get", "{", "line 1 column 1"),
@@ -178,7 +179,7 @@ async fn bodies(setec: &Setec) {
             "Version must be",
         ),
     ] {
-        assert_refused(&setec.call(method, body).await, 400, named, body);
+        assert_rejected(&setec.call(method, body).await, 400, named, body);
     }
     // Invalid UTF-8 in a name, in an ignored field, and as the whole body.
     for body in [
@@ -187,15 +188,15 @@ async fn bodies(setec: &Setec) {
         b"\xff",
     ] {
         let answer = setec.call("get", body.to_vec()).await;
-        assert_refused(&answer, 400, "UTF-8", "invalid UTF-8");
+        assert_rejected(&answer, 400, "UTF-8", "invalid UTF-8");
     }
     // Deep nesting, which would overflow a recursive parser's stack.
     let (open, close) = ("[".repeat(200_000), "]".repeat(200_000));
     let deep = format!(r#"{{"x":{open}1{close},"Name":""}}"#);
-    assert_refused(&setec.call("get", deep).await, 400, "Name", "200,000 arrays");
+    assert_rejected(&setec.call("get", deep).await, 400, "Name", "200,000 arrays");
 }
 
-async fn names(setec: &Setec) {
+async fn check_names(setec: &Setec) {
     let too_long = "n".repeat(1025);
     let too_many_bytes = "é".repeat(513);
     for (name, named) in [
@@ -219,17 +220,17 @@ async fn names(setec: &Setec) {
             let answer = setec
                 .json(method, json!({"Name": name, "Version": 1, "Value": "aGk="}))
                 .await;
-            assert_refused(&answer, 400, named, method);
+            assert_rejected(&answer, 400, named, method);
         }
     }
 }
 
-async fn sizes(cluster: &TestCluster, setec: &Setec) {
+async fn check_sizes(cluster: &TestCluster, setec: &Setec) {
     let too_large = STANDARD.encode(vec![0; (1 << 20) + 1]);
     for method in ["put", "create-version"] {
         let body = json!({"Name": "example", "Version": 9, "Value": too_large});
         let answer = setec.json(method, body).await;
-        assert_refused(&answer, 400, "1048577 bytes; at most 1048576", method);
+        assert_rejected(&answer, 400, "1048577 bytes; at most 1048576", method);
     }
     // An oversized body is rejected by its Content-Length, or as soon as the received bytes exceed the limit.
     let limit = 2 << 20;
@@ -291,7 +292,7 @@ async fn invalid_native_requests(setec: &Setec) {
         ),
     ] {
         let request = setec
-            .bare(reqwest::Method::POST, &format!("/conclave/v1/{path}"))
+            .bare_request(reqwest::Method::POST, &format!("/conclave/v1/{path}"))
             .body(body);
         let answer = send(request).await;
         assert_eq!(answer.status, 400, "{path} {body}: {}", answer.text());
@@ -308,7 +309,7 @@ async fn invalid_native_requests(setec: &Setec) {
         (reqwest::Method::GET, "/conclave/v1/audit/list"),
         (reqwest::Method::DELETE, "/conclave/v1/health"),
     ] {
-        let answer = send(setec.bare(method, path)).await;
+        let answer = send(setec.bare_request(method, path)).await;
         assert_eq!(
             (answer.status, &answer.json()["error"]["code"]),
             (405, &json!("method_not_allowed"))
@@ -322,7 +323,7 @@ async fn invalid_native_requests(setec: &Setec) {
         "/%2e%2e/nothing",
     ] {
         assert_eq!(
-            send(setec.bare(reqwest::Method::GET, path)).await.status,
+            send(setec.bare_request(reqwest::Method::GET, path)).await.status,
             404,
             "{path}"
         );
@@ -355,7 +356,7 @@ async fn slow_and_half_sent_requests(cluster: &TestCluster) {
         }
     };
     let answer = tokio::select! {
-        answer = read_answer(&mut from) => answer,
+        answer = read_response(&mut from) => answer,
         () = dripping => unreachable!("it never ends"),
     };
     assert_eq!(answer.expect("a response").0, 408);
@@ -435,7 +436,7 @@ async fn invalid_tls(cluster: &TestCluster) {
         .write_all(b"POST /api/get HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n{}")
         .await
         .expect("sent");
-    let (status, _, text) = read_answer(&mut plain).await.expect("a response");
+    let (status, _, text) = read_response(&mut plain).await.expect("a response");
     assert_eq!((status, text.contains("use https")), (400, true), "{text}");
     // The node closes the connection after silence, a partial handshake or garbage.
     for start in [&b""[..], b"\x16\x03\x01\x02\x00\x01\x00", &[0x7f; 300]] {
@@ -445,7 +446,7 @@ async fn invalid_tls(cluster: &TestCluster) {
     }
 }
 
-async fn certificates(cluster: &TestCluster) {
+async fn check_certificates(cluster: &TestCluster) {
     let hour = Duration::from_secs(3600);
     let now = SystemTime::now();
     let (expired, early) = (
@@ -459,11 +460,11 @@ async fn certificates(cluster: &TestCluster) {
         },
     );
     let folder = tempfile::tempdir().expect("a temporary directory");
-    let write = |issued: Issued| write_identity(folder.path(), &issued);
+    let write = |issued: IssuedCertificate| write_identity(folder.path(), &issued);
     let (certificate, key) = cluster.layout().client_authority();
-    let clients = Authority::load(AuthorityKind::Clients, &certificate, &key).expect("the client CA");
-    let other = Authority::generate(AuthorityKind::Clients, "other", Validity::days(1)).expect("a CA");
-    let posing_ca = Authority::generate(AuthorityKind::Clients, "dev", Validity::days(1)).expect("a CA");
+    let clients = CertificateAuthority::load(CaKind::Clients, &certificate, &key).expect("the client CA");
+    let other = CertificateAuthority::generate(CaKind::Clients, "other", Validity::days(1)).expect("a CA");
+    let posing_ca = CertificateAuthority::generate(CaKind::Clients, "dev", Validity::days(1)).expect("a CA");
     let app = ClientName::parse("uri:app").expect("a principal");
     let own = cluster
         .node(0)
@@ -488,7 +489,7 @@ async fn certificates(cluster: &TestCluster) {
             .collect();
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         let key = KeyPair::generate().expect("a key");
-        write(Issued {
+        write(IssuedCertificate {
             certificate_pem: params.signed_by(&key, &issuer).expect("signed").pem(),
             private_key_pem: key.serialize_pem().into(),
         })
@@ -537,7 +538,7 @@ async fn certificates(cluster: &TestCluster) {
         let error = match connect(cluster, Some(&identity)).await {
             Err(error) => error,
             // In TLS 1.3 the client sees the alert on its first read.
-            Ok(mut stream) => read_answer(&mut stream).await.expect_err(what),
+            Ok(mut stream) => read_response(&mut stream).await.expect_err(what),
         };
         assert!(error.to_string().contains(alert), "{what}: {error}");
     }
@@ -573,7 +574,7 @@ async fn invalid_cluster_traffic(cluster: &TestCluster) {
             assert_closes(stream).await;
         }
     }
-    eventually("the log has the message", PATIENCE, async || {
+    eventually("the log has the message", TIMEOUT, async || {
         (logged() > 0).then_some(()).ok_or("not yet".to_owned())
     })
     .await;
@@ -584,7 +585,7 @@ async fn invalid_cluster_traffic(cluster: &TestCluster) {
     );
 }
 
-async fn hosts_and_origins(cluster: &TestCluster) {
+async fn check_hosts_and_origins(cluster: &TestCluster) {
     let evil_host = "Host: secrets.evil.example\r\n";
     let local = "Host: localhost\r\n";
     for (headers, status, named) in [
@@ -618,7 +619,7 @@ async fn hosts_and_origins(cluster: &TestCluster) {
                 );
                 let mut stream = connect(cluster, identity).await.expect("TLS");
                 stream.write_all(request.as_bytes()).await.expect("sent");
-                let (found, _, text) = read_answer(&mut stream).await.expect("a response");
+                let (found, _, text) = read_response(&mut stream).await.expect("a response");
                 let is_told = status == 421 && ["GET /conclave/v1/health", "GET /"].contains(&start);
                 let (status, named) = if is_told { (200, "leader") } else { (status, named) };
                 assert_eq!(found, status, "{start} with {headers:?}: {text}");
@@ -631,7 +632,7 @@ async fn hosts_and_origins(cluster: &TestCluster) {
             .expect("a connection");
         let request = format!("GET /metrics HTTP/1.1\r\n{headers}\r\n");
         metrics.write_all(request.as_bytes()).await.expect("sent");
-        let (found, _, text) = read_answer(&mut metrics).await.expect("a response");
+        let (found, _, text) = read_response(&mut metrics).await.expect("a response");
         assert_eq!(found, status, "metrics with {headers:?}: {text}");
     }
     // Same-origin requests and the node's own host names are accepted.
@@ -646,11 +647,11 @@ async fn hosts_and_origins(cluster: &TestCluster) {
 }
 
 /// Asserts that the node runs, logged no panic, leaked no connection, and serves requests.
-async fn unharmed(cluster: &mut TestCluster, setec: &Setec) {
-    assert!(cluster.runs(0));
+async fn assert_healthy(cluster: &mut TestCluster, setec: &Setec) {
+    assert!(cluster.is_running(0));
     let log = std::fs::read_to_string(&cluster.node(0).log).expect("the node's log");
     assert!(!log.contains("panicked"), "{log}");
-    eventually("the connections are gone", PATIENCE, async || {
+    eventually("the connections are gone", TIMEOUT, async || {
         let open = metric(cluster, 0, "conclave_open_connections").await;
         if open <= 4.0 {
             Ok(())
@@ -675,7 +676,7 @@ async fn unharmed(cluster: &mut TestCluster, setec: &Setec) {
 }
 
 /// The default is short. `CONCLAVE_HAMMER_SECONDS` lets the test span several windows in which denials are aggregated.
-const HAMMERED_S: u64 = 2;
+const STRESS_DURATION_S: u64 = 2;
 
 /// The pause between the authorized client's requests, which keeps it far below the rate limit.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
@@ -726,13 +727,13 @@ async fn a_flood_of_denied_requests_does_not_affect_other_callers() {
 
     let mut calls = 0_u64;
     let has_enough = |count: &AtomicU64| count.load(Ordering::Relaxed) > 100;
-    while began.elapsed() < hammering_time(HAMMERED_S)
+    while began.elapsed() < stress_duration(STRESS_DURATION_S)
         || calls <= 50
         || !has_enough(&denied)
         || !has_enough(&unknown)
     {
         assert!(
-            began.elapsed() < hammering_time(HAMMERED_S) + PATIENCE,
+            began.elapsed() < stress_duration(STRESS_DURATION_S) + TIMEOUT,
             "{calls} {denied:?} {unknown:?}"
         );
         // A request that is held up beyond the node's request timeout fails.
@@ -749,7 +750,7 @@ async fn a_flood_of_denied_requests_does_not_affect_other_callers() {
     let [denied, limited, unknown] = [denied, limited, unknown].map(|count| count.load(Ordering::Relaxed));
 
     // Once the last aggregation window ends, a few entries account for all denials.
-    let records = eventually("all denials are in the audit log", PATIENCE, async || {
+    let records = eventually("all denials are in the audit log", TIMEOUT, async || {
         let request = AuditListRequest {
             principal: Some("uri:intruder".into()),
             limit: Some(1000),
@@ -821,7 +822,7 @@ async fn a_flood_of_denied_requests_does_not_affect_other_callers() {
 
 /// Asserts a short plain-text error that names the problem and does not echo the request.
 #[track_caller]
-fn assert_refused(answer: &Answer, status: u16, named: &str, what: &str) {
+fn assert_rejected(answer: &TestResponse, status: u16, named: &str, what: &str) {
     let text = answer.text();
     assert_eq!(answer.status, status, "{what}: {text}");
     assert!(text.contains(named), "{what}: {named:?} is not in {text:?}");
@@ -854,7 +855,7 @@ async fn exchange(cluster: &TestCluster, request: &[u8]) -> (u16, String, String
         std::future::pending::<()>().await;
     };
     tokio::select! {
-        answer = read_answer(&mut from) => answer.expect("a response"),
+        answer = read_response(&mut from) => answer.expect("a response"),
         () = sending => unreachable!("it never ends"),
     }
 }
@@ -875,7 +876,7 @@ async fn connect_with(cluster: &TestCluster, tls: rustls::ClientConfig) -> io::R
 }
 
 /// Reads one response: status, lower-cased headers, body.
-async fn read_answer(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<(u16, String, String)> {
+async fn read_response(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<(u16, String, String)> {
     let mut bytes = Vec::new();
     let reading = async {
         loop {
@@ -896,7 +897,7 @@ async fn read_answer(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<(u16, 
             }
         }
     };
-    timeout(PATIENCE, reading).await.expect("a response in time")
+    timeout(TIMEOUT, reading).await.expect("a response in time")
 }
 
 /// Waits until the node closes a connection.
@@ -912,7 +913,7 @@ async fn assert_closes(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
 }
 
 /// The number of audit entries for the administrator's operations on secrets.
-async fn recorded(cluster: &TestCluster) -> usize {
+async fn audit_entry_count(cluster: &TestCluster) -> usize {
     let request = AuditListRequest {
         principal: Some("uri:conclave-dev://client".into()),
         limit: Some(1000),
@@ -943,7 +944,7 @@ async fn metric(cluster: &TestCluster, node: usize, name: &str) -> f64 {
         .sum()
 }
 
-fn write_identity(folder: &Path, issued: &Issued) -> Identity {
+fn write_identity(folder: &Path, issued: &IssuedCertificate) -> Identity {
     let number = std::fs::read_dir(folder).expect("the directory").count();
     let identity = Identity {
         certificate: folder.join(format!("{number}.pem")),

@@ -2,10 +2,10 @@
 //! the leader's pod is labelled.
 
 use conclave_testkit::{
-    PATIENCE, PROGRAM, TestCluster,
+    BINARY, TIMEOUT, TestCluster,
     go::GoModule,
-    programs::succeeded,
-    stand_in::{Question, Reply, StandIn},
+    programs::assert_succeeded,
+    stand_in::{MockProviderServer, ProviderRequest, Reply},
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
@@ -28,10 +28,10 @@ async fn the_chart_renders_valid_manifests_and_node_configuration() {
     let mut environment = Command::new("true");
     environment.env("CONFIGURATIONS", folder.path());
     let tried = module.go(&environment, &["test", "-count=1", "./..."]).await;
-    succeeded("the chart", &tried);
+    assert_succeeded("the chart", &tried);
 
     // Create the keys as docs/install.md describes.
-    let program = Path::new(*PROGRAM).parent().expect("a directory");
+    let program = Path::new(*BINARY).parent().expect("a directory");
     let path = env::join_paths(
         [program.to_owned()]
             .into_iter()
@@ -43,7 +43,7 @@ async fn the_chart_renders_valid_manifests_and_node_configuration() {
         .env("PATH", path.expect("a path"))
         .env("NODES", "conclave-0 conclave-1 conclave-2")
         .env("HOSTS", "conclave.secrets.svc");
-    succeeded("make-keys", &make_keys.output().expect("it runs"));
+    assert_succeeded("make-keys", &make_keys.output().expect("it runs"));
     // A second run renews the nodes' certificates, issues no further operator certificate, and names only paths that exist.
     let certificates = || {
         ["conclave-0/node.pem", "client/client.pem"]
@@ -51,7 +51,7 @@ async fn the_chart_renders_valid_manifests_and_node_configuration() {
     };
     let [node, operator] = certificates();
     let renewed = make_keys.output().expect("it runs");
-    succeeded("make-keys", &renewed);
+    assert_succeeded("make-keys", &renewed);
     let [renewed_node, renewed_operator] = certificates();
     assert!(node != renewed_node && operator == renewed_operator);
     for line in String::from_utf8_lossy(&renewed.stdout).lines() {
@@ -68,13 +68,13 @@ async fn the_chart_renders_valid_manifests_and_node_configuration() {
             copy(&keys, &etc.join("keys"));
         }
         copy(&keys, &etc.join("seal"));
-        let checked = Command::new(*PROGRAM)
+        let checked = Command::new(*BINARY)
             .args(["config", "check", "--config"])
             .arg(etc.join("node.toml"))
             .env("CONCLAVE_NODE_NAME", "conclave-1")
             .env("CONCLAVE_DATA_DIR", folder.path().join("data"))
             .output();
-        succeeded(kind, &checked.expect("it runs"));
+        assert_succeeded(kind, &checked.expect("it runs"));
     }
 }
 
@@ -90,7 +90,7 @@ fn copy(from: &Path, to: &Path) {
 async fn the_pod_of_the_leader_has_its_label() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let (told, mut labels) = mpsc::unbounded_channel();
-    let kubernetes = StandIn::start_with_tls(move |question: Question| {
+    let kubernetes = MockProviderServer::start_with_tls(move |question: ProviderRequest| {
         let told = told.clone();
         async move {
             assert_eq!(question.authorization, "Bearer a-token");
@@ -128,7 +128,7 @@ async fn the_pod_of_the_leader_has_its_label() {
             .env("CONCLAVE_ADDRESSES", cluster.api(node))
             .stderr(Stdio::null());
         let mut labelling = command.spawn().expect("it runs");
-        let label = timeout(PATIENCE, labels.recv()).await.expect("it is labelled");
+        let label = timeout(TIMEOUT, labels.recv()).await.expect("it is labelled");
         let wanted = format!(r#"{{"metadata":{{"labels":{{"conclave/role":"{role}"}}}}}}"#);
         assert_eq!(label, Some(wanted));
         // Kubernetes stops the sidecar with SIGTERM, and would wait 30 s if it ignored that.

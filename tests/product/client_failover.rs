@@ -2,7 +2,9 @@
 //! mocks that send scripted responses over real TLS.
 
 use conclave_client::{Client, ClientError, Settings};
-use conclave_pki::{Authority, AuthorityKind, ClientName, Validity, write_certificate, write_private_key};
+use conclave_pki::{
+    CaKind, CertificateAuthority, ClientName, Validity, write_certificate, write_private_key,
+};
 use conclave_proto::events::StreamRequest;
 use rustls::{RootCertStore, server::WebPkiClientVerifier};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
@@ -37,17 +39,17 @@ const SILENT: &str = "silent";
 async fn the_client_skips_nodes_that_are_down_or_sealed() {
     let world = MockCluster::new();
     let (sealed, serving) = (world.node(SEALED).await, world.node(VALUE).await);
-    let client = world.client(&[world.nobody().await, sealed.address, serving.address]);
+    let client = world.client(&[world.unused_address().await, sealed.address, serving.address]);
     assert_eq!(
         client.get("a", None).await.ok().map(|value| value.version),
         Some(3)
     );
-    assert_eq!((sealed.asked(), serving.asked()), (1, 1));
+    assert_eq!((sealed.request_count(), serving.request_count()), (1, 1));
     // The client now tries the node that responded first.
     assert!(client.get("a", None).await.is_ok());
-    assert_eq!((sealed.asked(), serving.asked()), (1, 2));
+    assert_eq!((sealed.request_count(), serving.request_count()), (1, 2));
     // A non-idempotent request also fails over, because neither node executed it.
-    let client = world.client(&[world.nobody().await, sealed.address, serving.address]);
+    let client = world.client(&[world.unused_address().await, sealed.address, serving.address]);
     assert_eq!(client.create_version("a", 1, b"value").await, Ok(()));
 }
 
@@ -58,7 +60,7 @@ async fn a_request_with_an_unknown_outcome_is_retried_only_if_idempotent() {
         let (first, second) = (world.node(uncertain).await, world.node(VALUE).await);
         let addresses = [first.address, second.address];
         assert!(world.client(&addresses).get("a", None).await.is_ok());
-        assert_eq!((first.asked(), second.asked()), (1, 1));
+        assert_eq!((first.request_count(), second.request_count()), (1, 1));
         for answer in [
             world.client(&addresses).create_version("a", 1, b"value").await,
             world.client(&addresses).delete_version("a", 1).await,
@@ -68,7 +70,7 @@ async fn a_request_with_an_unknown_outcome_is_retried_only_if_idempotent() {
                 "{answer:?}"
             );
         }
-        assert_eq!((first.asked(), second.asked()), (3, 1));
+        assert_eq!((first.request_count(), second.request_count()), (3, 1));
     }
 }
 
@@ -100,7 +102,7 @@ async fn a_definite_error_is_not_retried() {
             .await
             .err();
         assert_eq!(got, Some(expected));
-        assert_eq!(second.asked(), 0);
+        assert_eq!(second.request_count(), 0);
     }
     let (first, second) = (world.node(BROKEN).await, world.node(VALUE).await);
     let got = world
@@ -109,13 +111,13 @@ async fn a_definite_error_is_not_retried() {
         .await
         .err();
     assert!(matches!(got, Some(ClientError::Other(_))), "{got:?}");
-    assert_eq!(second.asked(), 0);
+    assert_eq!(second.request_count(), 0);
 }
 
 #[tokio::test]
 async fn a_timeout_reports_the_error_of_every_node() {
     let world = MockCluster::new();
-    let (sealed, nobody) = (world.node(SEALED).await, world.nobody().await);
+    let (sealed, nobody) = (world.node(SEALED).await, world.unused_address().await);
     let client = world
         .client(&[sealed.address, nobody])
         .with_timeout(Duration::from_millis(300));
@@ -150,7 +152,7 @@ async fn an_earlier_error_is_reported_if_the_last_attempt_times_out() {
         }
         other => panic!("{other:?}"),
     }
-    assert_eq!(node.asked(), 2);
+    assert_eq!(node.request_count(), 2);
 }
 
 #[tokio::test]
@@ -164,15 +166,18 @@ async fn a_node_with_an_untrusted_certificate_gets_no_request() {
         Some(ClientError::Unavailable(reason)) => assert!(reason.contains("another CA"), "{reason}"),
         other => panic!("{other:?}"),
     }
-    assert_eq!(node.asked(), 0);
+    assert_eq!(node.request_count(), 0);
 }
 
 /// During a client CA rotation, one node may trust the new CA while another does not yet.
 #[tokio::test]
 async fn a_certificate_error_is_final_only_if_every_node_rejects_it() {
     let world = MockCluster::new();
-    let (refusing, too) = (world.node_that_refuses().await, world.node_that_refuses().await);
-    let everywhere = world.known_client(&[refusing.address, too.address]);
+    let (refusing, too) = (
+        world.node_with_other_client_ca().await,
+        world.node_with_other_client_ca().await,
+    );
+    let everywhere = world.client_with_certificate(&[refusing.address, too.address]);
     let refused = everywhere.get("a", None).await.err();
     assert!(matches!(refused, Some(ClientError::Denied(_))), "{refused:?}");
     let refused = everywhere
@@ -184,11 +189,11 @@ async fn a_certificate_error_is_final_only_if_every_node_rejects_it() {
 
     // The second node is down until the client has been rejected by the first.
     for is_stream in [false, true] {
-        let refusing = world.node_that_refuses().await;
+        let refusing = world.node_with_other_client_ca().await;
         let socket = TcpSocket::new_v4().expect("a socket");
         socket.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
         let away = socket.local_addr().expect("an address");
-        let client = world.known_client(&[away, refusing.address]);
+        let client = world.client_with_certificate(&[away, refusing.address]);
         let asking = async {
             if is_stream {
                 let next = client.follow_events(StreamRequest::default()).next().await;
@@ -212,7 +217,7 @@ async fn a_certificate_error_is_final_only_if_every_node_rejects_it() {
 /// A CA, and a factory of mock nodes with its certificates.
 struct MockCluster {
     folder: tempfile::TempDir,
-    authority: Authority,
+    authority: CertificateAuthority,
 }
 
 struct Node {
@@ -225,7 +230,8 @@ struct Node {
 impl MockCluster {
     fn new() -> Self {
         let folder = tempfile::tempdir().expect("a temporary directory");
-        let authority = Authority::generate(AuthorityKind::Nodes, "test", Validity::days(1)).expect("a CA");
+        let authority =
+            CertificateAuthority::generate(CaKind::Nodes, "test", Validity::days(1)).expect("a CA");
         authority
             .write(&folder.path().join("ca.pem"), &folder.path().join("ca.key"))
             .expect("written");
@@ -237,11 +243,11 @@ impl MockCluster {
     }
 
     /// A client with a certificate.
-    fn known_client(&self, addresses: &[SocketAddr]) -> Client {
+    fn client_with_certificate(&self, addresses: &[SocketAddr]) -> Client {
         let file = |name: &str| self.folder.path().join(name);
         let (certificate, key) = (file("client.pem"), file("client.key"));
         if !certificate.exists() {
-            let authority = Authority::generate(AuthorityKind::Clients, "test", Validity::days(1));
+            let authority = CertificateAuthority::generate(CaKind::Clients, "test", Validity::days(1));
             let name = ClientName::parse("cn:app").expect("a name");
             let issued = authority
                 .expect("a CA")
@@ -266,7 +272,7 @@ impl MockCluster {
     }
 
     /// An address with no listener.
-    async fn nobody(&self) -> SocketAddr {
+    async fn unused_address(&self) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a listener");
         listener.local_addr().expect("an address")
     }
@@ -283,15 +289,15 @@ impl MockCluster {
     }
 
     /// Starts a node that trusts only an unrelated client CA.
-    async fn node_that_refuses(&self) -> Node {
-        let authority = Authority::generate(AuthorityKind::Clients, "test", Validity::days(1));
+    async fn node_with_other_client_ca(&self) -> Node {
+        let authority = CertificateAuthority::generate(CaKind::Clients, "test", Validity::days(1));
         let authority = authority.expect("a CA");
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a listener");
         self.serve(listener, self.acceptor(Some(&authority)), vec![VALUE])
     }
 
     /// A node's TLS configuration. Without a client CA it requests no client certificate.
-    fn acceptor(&self, clients: Option<&Authority>) -> TlsAcceptor {
+    fn acceptor(&self, clients: Option<&CertificateAuthority>) -> TlsAcceptor {
         let issued = self
             .authority
             .issue_api_server(&["127.0.0.1".to_owned()], Validity::days(1))
@@ -358,7 +364,7 @@ impl MockCluster {
 }
 
 impl Node {
-    fn asked(&self) -> usize {
+    fn request_count(&self) -> usize {
         self.requests.load(Ordering::Relaxed)
     }
 }

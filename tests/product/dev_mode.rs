@@ -1,8 +1,8 @@
 //! `conclave dev` as scripts use it: its output, the processes that it starts, and how it stops.
 
 use conclave_client::{Client, Settings};
-use conclave_dev::{Announcement, PortChoice, Ports};
-use conclave_testkit::{PATIENCE, PROGRAM, eventually};
+use conclave_dev::{DevClusterInfo, PortChoice, Ports};
+use conclave_testkit::{BINARY, TIMEOUT, eventually};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::{
     fs,
@@ -20,11 +20,11 @@ use tokio::{
 async fn dev_starts_a_cluster_and_leaves_no_process_behind() {
     let outer = tempfile::tempdir().expect("a temporary directory");
     let folder = outer.path().join("dev");
-    let mut dev = Dev::start(&folder, &["--nodes", "3"]);
+    let mut dev = DevProcess::start(&folder, &["--nodes", "3"]);
     let line = dev.line().await;
-    let announcement: Announcement =
+    let announcement: DevClusterInfo =
         serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error}: {line}"));
-    assert_eq!(Announcement::read(&folder).expect("dev.json"), announcement);
+    assert_eq!(DevClusterInfo::read(&folder).expect("dev.json"), announcement);
     assert_eq!(announcement.nodes.len(), 3);
     assert_eq!(
         fs::metadata(&folder).expect("the directory").permissions().mode() & 0o777,
@@ -59,7 +59,7 @@ async fn dev_starts_a_cluster_and_leaves_no_process_behind() {
     assert!(api_key.starts_with("tskey-api-"));
 
     // A second `conclave dev` in the same directory fails.
-    let second = BlockingCommand::new(*PROGRAM)
+    let second = BlockingCommand::new(*BINARY)
         .arg("dev")
         .arg("--data-dir")
         .arg(&folder)
@@ -82,7 +82,7 @@ async fn dev_starts_a_cluster_and_leaves_no_process_behind() {
         .config
         .strip_prefix(&folder)
         .expect("the file is in the directory");
-    let mut restarted = Command::new(*PROGRAM)
+    let mut restarted = Command::new(*BINARY)
         .args(["server", "--config"])
         .arg(config)
         .current_dir(&folder)
@@ -92,7 +92,7 @@ async fn dev_starts_a_cluster_and_leaves_no_process_behind() {
         .spawn()
         .expect("the node starts");
     let one = client(&announcement, None).at(1);
-    eventually("the node rejoins", PATIENCE, async || {
+    eventually("the node rejoins", TIMEOUT, async || {
         let status = one.status().await.map_err(|error| error.to_string())?;
         if status.leader_id.is_some() && !status.sealed {
             Ok(())
@@ -105,7 +105,7 @@ async fn dev_starts_a_cluster_and_leaves_no_process_behind() {
 
     // Ctrl-C stops all nodes, including the restarted one.
     dev.interrupt().await;
-    let ended = tokio::time::timeout(PATIENCE, restarted.wait())
+    let ended = tokio::time::timeout(TIMEOUT, restarted.wait())
         .await
         .expect("it finishes")
         .expect("it finishes");
@@ -118,15 +118,15 @@ async fn dev_starts_a_cluster_and_leaves_no_process_behind() {
         );
     }
     assert!(
-        Announcement::read(&folder).is_err(),
+        DevClusterInfo::read(&folder).is_err(),
         "dev.json lists a running cluster"
     );
 
     // A restart resumes the same cluster, even on other ports. `--fresh` creates a new one.
     let held = Ports::choose(PortChoice::Free, 12).expect("free ports");
     let base = held.nodes()[0].api;
-    let mut dev = Dev::start(&folder, &["--port-base", &base.to_string()]);
-    let again: Announcement = serde_json::from_str(&dev.line().await).expect("an announcement");
+    let mut dev = DevProcess::start(&folder, &["--port-base", &base.to_string()]);
+    let again: DevClusterInfo = serde_json::from_str(&dev.line().await).expect("an announcement");
     assert_eq!(again.cluster_id, announcement.cluster_id);
     assert_eq!(again.root_token, announcement.root_token);
     assert_eq!(self::api_key(&again), api_key);
@@ -134,12 +134,12 @@ async fn dev_starts_a_cluster_and_leaves_no_process_behind() {
     drop(held);
     assert!(client(&again, None).get("dev/name", None).await.is_ok());
     dev.interrupt().await;
-    let mut dev = Dev::start(&folder, &["--fresh", "--nodes", "1", "--root-token", "chosen"]);
-    let fresh: Announcement = serde_json::from_str(&dev.line().await).expect("an announcement");
+    let mut dev = DevProcess::start(&folder, &["--fresh", "--nodes", "1", "--root-token", "chosen"]);
+    let fresh: DevClusterInfo = serde_json::from_str(&dev.line().await).expect("an announcement");
     assert_ne!(fresh.cluster_id, announcement.cluster_id);
     assert_ne!(self::api_key(&fresh), api_key);
     assert_eq!(fresh.nodes.len(), 1);
-    let environment = BlockingCommand::new(*PROGRAM)
+    let environment = BlockingCommand::new(*BINARY)
         .args(["dev", "env", "--data-dir"])
         .arg(&folder)
         .output()
@@ -157,7 +157,7 @@ async fn dev_starts_a_cluster_and_leaves_no_process_behind() {
 }
 
 /// Reads the Tailscale API key, and checks that its file is private.
-fn api_key(announcement: &Announcement) -> String {
+fn api_key(announcement: &DevClusterInfo) -> String {
     let file = announcement.api_key_file.as_ref().expect("a key");
     let mode = fs::metadata(file).expect("the key's file").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
@@ -165,7 +165,7 @@ fn api_key(announcement: &Announcement) -> String {
 }
 
 /// Far longer than a shutdown takes, but shorter than if nodes waited for peers that have already stopped.
-const QUICK: Duration = Duration::from_secs(4);
+const SHUTDOWN_LIMIT: Duration = Duration::from_secs(4);
 
 #[tokio::test]
 async fn ctrl_c_stops_quickly_without_warnings() {
@@ -173,12 +173,12 @@ async fn ctrl_c_stops_quickly_without_warnings() {
     let folder = outer.path().join("dev");
     // Repeat, because the behaviour depends on which node stops first.
     for _ in 0..4 {
-        let mut dev = Dev::start(&folder, &[]);
+        let mut dev = DevProcess::start(&folder, &[]);
         dev.line().await;
         let began = Instant::now();
         dev.interrupt().await;
         let took = began.elapsed();
-        assert!(took < QUICK, "{took:?}");
+        assert!(took < SHUTDOWN_LIMIT, "{took:?}");
     }
     for node in ["node-1", "node-2", "node-3"] {
         let log = fs::read_to_string(folder.join(node).join("node.log")).expect("the node's log");
@@ -193,8 +193,8 @@ async fn a_shamir_cluster_is_unsealed_after_a_restart() {
     let folder = outer.path().join("dev");
     let mut shares = Vec::new();
     for arguments in [&["--nodes", "2", "--seal", "shamir"][..], &[]] {
-        let mut dev = Dev::start(&folder, arguments);
-        let announcement: Announcement = serde_json::from_str(&dev.line().await).expect("an announcement");
+        let mut dev = DevProcess::start(&folder, arguments);
+        let announcement: DevClusterInfo = serde_json::from_str(&dev.line().await).expect("an announcement");
         let client = client(&announcement, None);
         if shares.is_empty() {
             shares.clone_from(&announcement.unseal_keys);
@@ -213,7 +213,7 @@ async fn a_shamir_cluster_is_unsealed_after_a_restart() {
 fn an_unrelated_directory_is_never_modified() {
     let strange = tempfile::tempdir().expect("a temporary directory");
     fs::write(strange.path().join("thesis.txt"), "years of work").expect("a file");
-    let output = BlockingCommand::new(*PROGRAM)
+    let output = BlockingCommand::new(*BINARY)
         .args(["dev", "--fresh", "--port-base", "0", "--data-dir"])
         .arg(strange.path())
         .output()
@@ -226,20 +226,20 @@ fn an_unrelated_directory_is_never_modified() {
     assert!(strange.path().join("thesis.txt").exists());
 }
 
-struct Dev {
+struct DevProcess {
     child: Child,
     lines: Lines<BufReader<ChildStdout>>,
     errors: Lines<BufReader<ChildStderr>>,
 }
 
-impl Dev {
+impl DevProcess {
     fn start(folder: &Path, arguments: &[&str]) -> Self {
         let free: &[&str] = if arguments.contains(&"--port-base") {
             &[]
         } else {
             &["--port-base", "0"]
         };
-        let mut child = Command::new(*PROGRAM)
+        let mut child = Command::new(*BINARY)
             .args(["dev", "--json", "--data-dir"])
             .arg(folder)
             .args(free)
@@ -255,7 +255,7 @@ impl Dev {
     }
 
     async fn line(&mut self) -> String {
-        let line = tokio::time::timeout(2 * PATIENCE, self.lines.next_line())
+        let line = tokio::time::timeout(2 * TIMEOUT, self.lines.next_line())
             .await
             .expect("a line in time");
         match line.expect("text") {
@@ -272,7 +272,7 @@ impl Dev {
     }
 
     async fn error_line_with(&mut self, part: &str) -> String {
-        tokio::time::timeout(PATIENCE, async {
+        tokio::time::timeout(TIMEOUT, async {
             loop {
                 let line = self
                     .errors
@@ -291,7 +291,7 @@ impl Dev {
 
     async fn interrupt(mut self) {
         kill_process(pid(self.child.id().expect("it runs")), Signal::INT).expect("it runs");
-        let ended = tokio::time::timeout(PATIENCE, self.child.wait())
+        let ended = tokio::time::timeout(TIMEOUT, self.child.wait())
             .await
             .expect("it finishes")
             .expect("it finishes");
@@ -299,7 +299,10 @@ impl Dev {
     }
 }
 
-fn client(announcement: &Announcement, identity: Option<(std::path::PathBuf, std::path::PathBuf)>) -> Client {
+fn client(
+    announcement: &DevClusterInfo,
+    identity: Option<(std::path::PathBuf, std::path::PathBuf)>,
+) -> Client {
     let settings = Settings {
         addresses: announcement.nodes.iter().map(|node| node.api.clone()).collect(),
         authority: announcement.ca.clone(),

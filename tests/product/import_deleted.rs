@@ -2,9 +2,9 @@
 //! the source again, even if the import is killed while one is undeleted.
 
 use conclave_testkit::{
-    PATIENCE, TestCluster, eventually,
-    programs::{outcome, printed},
-    stand_in::{Question, Reply, StandIn},
+    TIMEOUT, TestCluster, eventually,
+    programs::{outcome, stdout_text},
+    stand_in::{MockProviderServer, ProviderRequest, Reply},
     vault::Vault,
 };
 use serde_json::{Map, Value, json};
@@ -28,35 +28,35 @@ async fn deleted_versions_are_imported_as_deleted_and_can_be_undeleted() {
     };
 
     // A token that cannot delete a version again undeletes nothing.
-    there.now().may_delete = false;
+    there.state().may_delete = false;
     let refused = import(&undelete).await;
     assert_eq!(refused.status.code(), Some(5), "{refused:?}");
     assert!(outcome(&refused, "a").to_string().contains("delete it again"));
-    assert!(there.now().undeleted.is_empty());
-    there.now().may_delete = true;
+    assert!(there.state().undeleted.is_empty());
+    there.state().may_delete = true;
 
     // Kill the import while a version is undeleted.
-    there.now().is_silent = true;
+    there.state().is_silent = true;
     let mut killed = there.import(&cluster, &undelete).spawn().expect("it starts");
-    eventually("it is undeleted", PATIENCE, async || {
-        let is_undeleted = there.now().open.is_some();
+    eventually("it is undeleted", TIMEOUT, async || {
+        let is_undeleted = there.state().open.is_some();
         is_undeleted
             .then_some(())
             .ok_or_else(|| "it is deleted".to_owned())
     })
     .await;
     killed.kill().await.expect("the process is still running");
-    there.now().is_silent = false;
-    assert_eq!(there.now().open, Some(1));
+    there.state().is_silent = false;
+    assert_eq!(there.state().open, Some(1));
 
     let moved = import(&undelete).await;
     assert!(moved.status.success(), "{moved:?}");
-    assert!(printed(&moved).contains("is deleted again"), "{moved:?}");
+    assert!(stdout_text(&moved).contains("is deleted again"), "{moved:?}");
     assert_eq!(
         outcome(&moved, "a"),
         json!({"name": "a", "versions": [1, 2, 3], "outcome": "copied"})
     );
-    assert_eq!(there.now().open, None);
+    assert_eq!(there.state().open, None);
     assert_eq!(fs::read_dir(&notes).expect("a directory").count(), 0);
     here.get("secret/data/a?version=2").await.expect(200);
     here.get("secret/data/a").await.expect(404);
@@ -71,10 +71,10 @@ async fn deleted_versions_are_imported_as_deleted_and_can_be_undeleted() {
     }
 
     // Versions that were already copied are not read again.
-    let undeleted = there.now().undeleted.clone();
+    let undeleted = there.state().undeleted.clone();
     let again = import(&undelete).await;
     assert_eq!(outcome(&again, "a")["outcome"], "alike");
-    assert_eq!(there.now().undeleted, undeleted);
+    assert_eq!(there.state().undeleted, undeleted);
     here.post("secret/undelete/a", json!({"versions": [1, 3]}))
         .await
         .expect(204);
@@ -91,9 +91,9 @@ async fn deleted_versions_are_imported_as_deleted_and_can_be_undeleted() {
         let without = import(more).await;
         assert!(without.status.success(), "{without:?}");
         assert_eq!(outcome(&without, "a")["only_numbers"], json!([1, 3]));
-        assert!(printed(&without).contains("--undelete"), "{without:?}");
+        assert!(stdout_text(&without).contains("--undelete"), "{without:?}");
     }
-    assert_eq!(there.now().undeleted, undeleted);
+    assert_eq!(there.state().undeleted, undeleted);
 }
 
 #[tokio::test]
@@ -104,7 +104,7 @@ async fn only_needed_versions_are_undeleted_and_leftovers_are_reported() {
     let undelete = ["--undelete", notes.to_str().expect("a path in UTF-8")];
 
     // The source fails while a version is undeleted, and has not recovered when the next import starts.
-    there.now().fails_while_open = true;
+    there.state().fails_while_open = true;
     for _ in 0..2 {
         let mut import = there.import(&cluster, &undelete);
         let failed = import.args(["--timeout-s", "3"]).output().await.expect("it runs");
@@ -114,15 +114,15 @@ async fn only_needed_versions_are_undeleted_and_leftovers_are_reported() {
         let left = &left["undeleted"];
         assert!(left["secret"] == "a" && left["versions"] == json!([1]), "{told}");
     }
-    there.now().fails_while_open = false;
+    there.state().fails_while_open = false;
 
     // Printing another secret's result fails while a version is undeleted.
-    there.now().other = SecondSecret::Listed;
+    there.state().other = SecondSecret::Listed;
     let full = File::options().write(true).open("/dev/full").expect("a device");
     let unprinted = there.import(&cluster, &undelete).stdout(full).status().await;
     assert_eq!(unprinted.expect("it runs").code(), Some(1));
-    assert_eq!(there.now().other, SecondSecret::None);
-    assert_eq!(there.now().open, None);
+    assert_eq!(there.state().other, SecondSecret::None);
+    assert_eq!(there.state().open, None);
     assert_eq!(fs::read_dir(&notes).expect("a directory").count(), 0);
 
     // With more versions than fit in one request, each is undeleted once, and none that was already copied.
@@ -131,16 +131,16 @@ async fn only_needed_versions_are_undeleted_and_leftovers_are_reported() {
         assert!(moved.status.success(), "{moved:?}");
     };
     import().await;
-    there.now().undeleted.clear();
-    there.now().deleted = (1..=210).collect();
+    there.state().undeleted.clear();
+    there.state().deleted = (1..=210).collect();
     import().await;
-    assert_eq!(there.now().undeleted, (4..=210).collect::<Vec<u32>>());
-    assert_eq!(there.now().open, None);
+    assert_eq!(there.state().undeleted, (4..=210).collect::<Vec<u32>>());
+    assert_eq!(there.state().open, None);
 }
 
 /// A mock Vault with one secret. Of its three versions, only the second is not deleted.
 struct MockVault {
-    server: StandIn,
+    server: MockProviderServer,
     does: Arc<Mutex<MockState>>,
 }
 
@@ -178,8 +178,8 @@ impl MockVault {
             undeleted: Vec::new(),
         }));
         let doing = does.clone();
-        let server = StandIn::start(move |question: Question| {
-            let reply = lock(&doing).answer(&question);
+        let server = MockProviderServer::start(move |question: ProviderRequest| {
+            let reply = lock(&doing).respond(&question);
             async move {
                 match reply {
                     Some(reply) => reply,
@@ -193,7 +193,7 @@ impl MockVault {
         }
     }
 
-    fn now(&self) -> MutexGuard<'_, MockState> {
+    fn state(&self) -> MutexGuard<'_, MockState> {
         lock(&self.does)
     }
 
@@ -237,7 +237,7 @@ impl MockState {
     }
 
     /// Returns `None` to send no response.
-    fn answer(&mut self, question: &Question) -> Option<Reply> {
+    fn respond(&mut self, question: &ProviderRequest) -> Option<Reply> {
         let data = |data: Value| Some(Reply::of(json!({"data": data})));
         let busy = || Some(Reply::with(503, json!({"errors": ["not now"]})));
         if self.fails_while_open && self.open.is_some() {

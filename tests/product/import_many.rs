@@ -3,7 +3,7 @@
 use conclave_testkit::{
     TestCluster,
     programs::json_lines,
-    stand_in::{Question, Reply, StandIn},
+    stand_in::{MockProviderServer, ProviderRequest, Reply},
 };
 use serde_json::{Value, json};
 use std::{
@@ -44,7 +44,7 @@ async fn kv_version_1_reads_are_limited_by_the_memory_budget() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let values = Arc::new(Mutex::new(BTreeSet::new()));
     let asked = values.clone();
-    let server = StandIn::start(move |question: Question| {
+    let server = MockProviderServer::start(move |question: ProviderRequest| {
         let data = match question.path.split('?').next().unwrap_or_default() {
             "/v1/auth/token/lookup-self" => Some(json!({})),
             "/v1/sys/internal/ui/mounts" => Some(json!({"secret": {"many/": {"type": "kv"}}})),
@@ -86,7 +86,8 @@ async fn measure_throughput_and_memory() {
     let many = MockVault::start(secrets).await;
     for (run, outcome) in [("first", "copied_versions"), ("second", "alike")] {
         let begun = Instant::now();
-        let (output, peak_kib) = watched(many.import(&cluster, &[]), &cluster.path().join("told")).await;
+        let (output, peak_kib) =
+            run_measuring_memory(many.import(&cluster, &[]), &cluster.path().join("told")).await;
         let took = begun.elapsed();
         let summary = json_lines(&output).pop().expect("a summary");
         assert_eq!(summary[outcome], secrets, "{summary}");
@@ -102,7 +103,7 @@ async fn measure_throughput_and_memory() {
 
 /// The mock Vault.
 struct MockVault {
-    server: StandIn,
+    server: MockProviderServer,
     asked: Arc<RequestCounts>,
 }
 
@@ -117,14 +118,14 @@ struct RequestCounts {
 }
 
 /// The number of secrets per directory.
-const IN_FOLDER: usize = 100;
+const SECRETS_PER_FOLDER: usize = 100;
 
 impl MockVault {
     async fn start(secrets: usize) -> Self {
         let asked = Arc::new(RequestCounts::default());
         let (answering, text) = (asked.clone(), "x".repeat(200));
-        let server = StandIn::start(move |question: Question| {
-            let data = answering.answer(&question.path, secrets, &text);
+        let server = MockProviderServer::start(move |question: ProviderRequest| {
+            let data = answering.respond(&question.path, secrets, &text);
             async move {
                 match data {
                     Some(data) => Reply::of(json!({"data": data})),
@@ -153,7 +154,7 @@ impl MockVault {
 }
 
 impl RequestCounts {
-    fn answer(&self, path: &str, secrets: usize, text: &str) -> Option<Value> {
+    fn respond(&self, path: &str, secrets: usize, text: &str) -> Option<Value> {
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let is_list = query.contains("list=true");
         Some(match path.strip_prefix("/v1/")? {
@@ -163,13 +164,13 @@ impl RequestCounts {
             }),
             "many/config" => json!({"max_versions": 0, "cas_required": false, "delete_version_after": "0s"}),
             "many/metadata/" => {
-                let folders = (0..secrets.div_ceil(IN_FOLDER)).map(|folder| format!("{folder}/"));
+                let folders = (0..secrets.div_ceil(SECRETS_PER_FOLDER)).map(|folder| format!("{folder}/"));
                 json!({"keys": page(folders.collect(), query)})
             }
             folder if is_list => {
                 let folder = folder.strip_prefix("many/metadata/")?.strip_suffix('/')?;
-                let first = folder.parse::<usize>().ok()? * IN_FOLDER;
-                let names = (first..secrets.min(first + IN_FOLDER)).map(|number| number.to_string());
+                let first = folder.parse::<usize>().ok()? * SECRETS_PER_FOLDER;
+                let names = (first..secrets.min(first + SECRETS_PER_FOLDER)).map(|number| number.to_string());
                 let names = page(names.collect(), query);
                 let known = self.names.fetch_add(names.len(), SeqCst) + names.len();
                 self.ahead
@@ -205,7 +206,7 @@ fn page(mut names: Vec<String>, query: &str) -> Vec<String> {
 }
 
 /// Runs a command to completion. Returns its output and its peak memory in KiB.
-async fn watched(mut command: tokio::process::Command, told: &Path) -> (Output, u64) {
+async fn run_measuring_memory(mut command: tokio::process::Command, told: &Path) -> (Output, u64) {
     let file = File::create(told).expect("a new file");
     let mut process: Child = command.stdout(file).spawn().expect("it starts");
     let status = format!("/proc/{}/status", process.id().expect("it runs"));

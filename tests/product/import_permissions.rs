@@ -4,8 +4,8 @@
 use crate::import_vault::run;
 use conclave_testkit::{
     TestCluster,
-    programs::{outcome, printed},
-    stand_in::{Question, Reply, StandIn},
+    programs::{outcome, stdout_text},
+    stand_in::{MockProviderServer, ProviderRequest, Reply},
     vault::Vault,
 };
 use serde_json::{Value, json};
@@ -63,7 +63,7 @@ async fn no_role_gains_a_permission_and_everything_left_behind_is_named() {
         ("not-live", rule("app/live", "deny")),
         ("extra", rule("extra", "read")),
     ] {
-        there.policy(name, &text).await;
+        there.write_policy(name, &text).await;
     }
     let secrets = ["app/live", "app/shop", "extra"];
     for secret in secrets {
@@ -141,8 +141,8 @@ async fn no_role_gains_a_permission_and_everything_left_behind_is_named() {
 
     // The report says if the token cannot look up entities. A role with a templated deny is still skipped.
     let limited = r#"path "*" { capabilities = ["read", "list"] }"#;
-    there.policy("limited", limited).await;
-    let (limited, _) = there.create(json!({"policies": ["limited"]})).await;
+    there.write_policy("limited", limited).await;
+    let (limited, _) = there.create_token(json!({"policies": ["limited"]})).await;
     let unchecked = run(
         &new,
         &administrator,
@@ -153,7 +153,7 @@ async fn no_role_gains_a_permission_and_everything_left_behind_is_named() {
     )
     .await;
     assert!(
-        printed(&unchecked).contains("not checked against their entities"),
+        stdout_text(&unchecked).contains("not checked against their entities"),
         "{unchecked:?}"
     );
     assert_eq!(outcome(&unchecked, "auth/approle/named")["outcome"], "refused");
@@ -168,9 +168,9 @@ async fn no_role_gains_a_permission_and_everything_left_behind_is_named() {
     let default = there.get("sys/policies/acl/default").await.expect(200).json();
     let default = default["data"]["policy"].as_str().expect("a text");
     there
-        .policy("default", &format!("{default}\n{}", rule("app/live", "deny")))
+        .write_policy("default", &format!("{default}\n{}", rule("app/live", "deny")))
         .await;
-    let text = printed(&import(&[]).await);
+    let text = stdout_text(&import(&[]).await);
     for expected in [
         "it may grant more here: the policy \"default\" restricts it",
         "Not copied, secrets engines: other/ (kv)",
@@ -181,7 +181,7 @@ async fn no_role_gains_a_permission_and_everything_left_behind_is_named() {
         assert!(text.contains(expected), "{expected}: {text}");
     }
     assert!(
-        printed(&second).contains(r#"from an entity or a group":["auth/approle/member"]"#),
+        stdout_text(&second).contains(r#"from an entity or a group":["auth/approle/member"]"#),
         "{second:?}"
     );
 }
@@ -195,7 +195,7 @@ async fn transient_errors_a_rate_limit_and_empty_lists_do_not_stop_it() {
         ("secret/data/s2".to_owned(), 412),
     ]);
     let state = Arc::new(Mutex::new((0_u32, failures)));
-    let source = StandIn::start(move |question: Question| {
+    let source = MockProviderServer::start(move |question: ProviderRequest| {
         let (path, query) = question.path.split_once('?').unwrap_or((&question.path, ""));
         let path = path.trim_start_matches("/v1/");
         let (requests, failures) = &mut *state.lock().expect("no panic");

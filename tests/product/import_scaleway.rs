@@ -4,9 +4,9 @@
 use crate::bridges::server::Port;
 use conclave_testkit::{
     TestCluster,
-    programs::{outcome, printed},
+    programs::{outcome, stdout_text},
     scaleway::{Scaleway, id},
-    stand_in::{Question, Reply, StandIn},
+    stand_in::{MockProviderServer, ProviderRequest, Reply},
 };
 use http_body_util::Full;
 use hyper::{Request, Response, body::Bytes};
@@ -62,7 +62,10 @@ async fn a_project_is_imported_with_its_history() {
     let project = &there.project_id;
     let tried = import(project, &["--dry-run"]).await;
     assert!(tried.status.success(), "{tried:?}");
-    assert!(printed(&tried).contains("to copy: 3 (4 versions)"), "{tried:?}");
+    assert!(
+        stdout_text(&tried).contains("to copy: 3 (4 versions)"),
+        "{tried:?}"
+    );
     assert_eq!(new.client().list().await, Ok(vec![]));
 
     let moved = import(project, &["--json"]).await;
@@ -105,7 +108,10 @@ async fn a_project_is_imported_with_its_history() {
     assert!(again.status.success(), "{again:?}");
     assert_eq!(outcome(&again, "app/api")["versions"], json!([4]));
     assert_eq!(outcome(&again, "empty")["outcome"], "alike");
-    assert!(printed(&again).contains("removed or renamed there"), "{again:?}");
+    assert!(
+        stdout_text(&again).contains("removed or renamed there"),
+        "{again:?}"
+    );
     assert_eq!(here.data(id(api_here), "latest").await, b"four");
 
     // A version's description follows the source until it is changed at the destination.
@@ -171,7 +177,7 @@ async fn lists_that_change_between_pages_are_reported(new: &TestCluster) {
     // The list of secrets, and the list of the last secret's versions.
     let lists = Arc::new(Mutex::new([List::default(), List::default()]));
     let listed = lists.clone();
-    let service = StandIn::start(move |question: Question| {
+    let service = MockProviderServer::start(move |question: ProviderRequest| {
         let (path, query) = question.path.split_once('?').expect("a query");
         let page = query.split('&').find_map(|pair| pair.strip_prefix("page="));
         let page: usize = page.expect("a page").parse().expect("a number");
@@ -291,7 +297,7 @@ impl MockService {
 
     fn start(cluster: &TestCluster) -> Self {
         let does = Arc::new(Mutex::new((0_usize, Failure::IsDown)));
-        let port = Port::take();
+        let port = Port::bind();
         let address = format!("https://127.0.0.1:{}", port.number());
         let doing = does.clone();
         let serving = port.serve(cluster, move |request| {
@@ -303,13 +309,16 @@ impl MockService {
             };
             async move {
                 match now {
-                    None => Some(Self::answer(&request)),
-                    Some(Failure::IsDown) => Some(said(503, &json!({"message": "under maintenance"}))),
+                    None => Some(Self::respond(&request)),
+                    Some(Failure::IsDown) => {
+                        Some(json_response(503, &json!({"message": "under maintenance"})))
+                    }
                     Some(Failure::SaysNothing) => future::pending().await,
                     Some(Failure::HangsUp) => None,
-                    Some(Failure::Forbids) => {
-                        Some(said(403, &json!({"message": "insufficient permissions"})))
-                    }
+                    Some(Failure::Forbids) => Some(json_response(
+                        403,
+                        &json!({"message": "insufficient permissions"}),
+                    )),
                 }
             }
         });
@@ -320,14 +329,14 @@ impl MockService {
         }
     }
 
-    fn answer(request: &Request<Bytes>) -> Response<Full<Bytes>> {
+    fn respond(request: &Request<Bytes>) -> Response<Full<Bytes>> {
         let path = request.uri().path();
         let rest = path.strip_prefix("/secret-manager/v1beta1/regions/fr-par/secrets");
         let parts: Vec<&str> = rest.expect("a path of the API").split('/').skip(1).collect();
         match parts[..] {
             [] => {
                 let secret = |number| json!({"id": format!("id-{number}"), "name": format!("{number}"), "path": "/service"});
-                said(
+                json_response(
                     200,
                     &json!({"secrets": (0..Self::SECRETS).map(secret).collect::<Vec<_>>()}),
                 )
@@ -335,15 +344,15 @@ impl MockService {
             [_, "versions"] => {
                 let version =
                     json!({"revision": 1, "status": "enabled", "created_at": "2026-01-01T00:00:00.5Z"});
-                said(200, &json!({"versions": [version]}))
+                json_response(200, &json!({"versions": [version]}))
             }
-            [_, "versions", "1", "access"] => said(200, &json!({"data": "dmFsdWU="})),
-            _ => said(404, &json!({"message": "resource is not found"})),
+            [_, "versions", "1", "access"] => json_response(200, &json!({"data": "dmFsdWU="})),
+            _ => json_response(404, &json!({"message": "resource is not found"})),
         }
     }
 }
 
-fn said(status: u16, body: &Value) -> Response<Full<Bytes>> {
+fn json_response(status: u16, body: &Value) -> Response<Full<Bytes>> {
     let response = Response::builder().status(status);
     response
         .body(Full::new(body.to_string().into()))
@@ -357,7 +366,7 @@ async fn run(new: &TestCluster, address: &str, trusted: &TestCluster, key: &str,
     let mut command = new.command_as(Some(&new.identity("uri:mover")));
     command
         .args(["import", "scaleway", "--address", address, "--from-ca"])
-        .arg(trusted.layout().authority())
+        .arg(trusted.layout().ca_certificate())
         .arg("--key-file")
         .arg(file)
         .args(more)

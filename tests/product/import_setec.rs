@@ -4,7 +4,7 @@ use conclave_client::{Client, ClientError, SecretInfo, Settings};
 use conclave_testkit::{
     Identity, TestCluster,
     go::GoModule,
-    programs::{json_lines, printed},
+    programs::{json_lines, stdout_text},
 };
 use serde_json::{Value, json};
 use std::{
@@ -54,7 +54,10 @@ async fn every_version_is_imported_with_its_number() {
     let mover = cluster.identity("uri:mover");
     let tried = setec.import(&cluster, &mover, &["--dry-run"]);
     assert!(tried.status.success(), "{tried:?}");
-    assert!(printed(&tried).contains("to copy: 3 (5 versions)"), "{tried:?}");
+    assert!(
+        stdout_text(&tried).contains("to copy: 3 (5 versions)"),
+        "{tried:?}"
+    );
     assert_eq!(new.list().await, Ok(vec![]));
 
     let moved = setec.import(&cluster, &mover, &["--json"]);
@@ -75,13 +78,13 @@ async fn every_version_is_imported_with_its_number() {
     // A second import finds nothing to copy. Later versions are added without being activated.
     let again = setec.import(&cluster, &mover, &[]);
     assert!(
-        again.status.success() && printed(&again).contains("alike: 3"),
+        again.status.success() && stdout_text(&again).contains("alike: 3"),
         "{again:?}"
     );
     old.put("app/high", b"next").await.expect("a put");
     let more = setec.import(&cluster, &mover, &[]);
     assert!(
-        more.status.success() && printed(&more).contains("copied: 1 (1 versions), alike: 2"),
+        more.status.success() && stdout_text(&more).contains("copied: 1 (1 versions), alike: 2"),
         "{more:?}"
     );
     assert_eq!(
@@ -91,7 +94,7 @@ async fn every_version_is_imported_with_its_number() {
 
     let never_shown = String::from_utf8_lossy(&VALUE[1..28]).into_owned();
     for output in [&tried, &moved, &again, &more] {
-        assert!(!format!("{}{}", printed(output), complaint(output)).contains(&never_shown));
+        assert!(!format!("{}{}", stdout_text(output), stderr_text(output)).contains(&never_shown));
     }
 }
 
@@ -110,7 +113,7 @@ async fn a_partial_import_resumes_and_differing_secrets_are_kept() {
     let refused = setec.import(&cluster, &cluster.administrator(), &["--dry-run"]);
     assert_eq!(refused.status.code(), Some(4), "{refused:?}");
     assert!(
-        printed(&refused).contains("you may not read it there"),
+        stdout_text(&refused).contains("you may not read it there"),
         "{refused:?}"
     );
     drop(setec);
@@ -222,7 +225,7 @@ async fn an_unreadable_source_is_reported_with_the_reason() {
     let refused = setec.import(&cluster, &cluster.administrator(), &[]);
     assert_eq!(refused.status.code(), Some(4), "{refused:?}");
     assert!(
-        complaint(&refused).contains("cannot identify this host"),
+        stderr_text(&refused).contains("cannot identify this host"),
         "{refused:?}"
     );
 }
@@ -240,7 +243,7 @@ impl SetecServer {
         let program = cluster.path().join("setec-server");
         let path = program.to_str().expect("a path in UTF-8");
         let built = module.go(&cluster.command(), &["build", "-o", path, "."]).await;
-        assert!(built.status.success(), "{}", complaint(&built));
+        assert!(built.status.success(), "{}", stderr_text(&built));
         Some(program)
     }
 
@@ -276,7 +279,7 @@ impl SetecServer {
     fn client(&self, cluster: &TestCluster) -> Client {
         let settings = Settings {
             addresses: vec![self.address.clone()],
-            authority: cluster.layout().authority(),
+            authority: cluster.layout().ca_certificate(),
             identity: None,
             timeout: Duration::from_secs(30),
         };
@@ -287,7 +290,7 @@ impl SetecServer {
         let mut command: Command = cluster.command_as(Some(identity));
         command
             .args(["import", "setec", "--from", &self.address, "--from-ca"])
-            .arg(cluster.layout().authority())
+            .arg(cluster.layout().ca_certificate())
             .args(more)
             .env("NO_PROXY", "127.0.0.1");
         command.output().expect("it runs")
@@ -314,6 +317,6 @@ fn info(name: &str, versions: &[u32], active_version: u32) -> SecretInfo {
     }
 }
 
-fn complaint(output: &Output) -> String {
+fn stderr_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }

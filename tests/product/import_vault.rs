@@ -4,7 +4,7 @@
 use crate::{bridges::server::Port, vault_reference::server::RealServer};
 use conclave_testkit::{
     Identity, TestCluster,
-    programs::{outcome, printed},
+    programs::{outcome, stdout_text},
     setec::send,
     vault::Vault,
 };
@@ -58,7 +58,7 @@ async fn a_mount_is_imported_with_its_history() {
     let raw = [HIDDEN.as_bytes(), b"\0\xff"].concat();
     old.client().put("odd/50% späce? #1", &raw).await.expect("a put");
     there
-        .policy("ops", r#"path "secret/data/app/*" { capabilities = ["read"] }"#)
+        .write_policy("ops", r#"path "secret/data/app/*" { capabilities = ["read"] }"#)
         .await;
     there
         .post(
@@ -75,7 +75,10 @@ async fn a_mount_is_imported_with_its_history() {
         async |more: &[&str]| run(&new, &administrator, &old.api(0), there.token(), Some(&old), more).await;
     let tried = import(&["--dry-run"]).await;
     assert!(tried.status.success(), "{tried:?}");
-    assert!(printed(&tried).contains("to copy: 7 (9 versions)"), "{tried:?}");
+    assert!(
+        stdout_text(&tried).contains("to copy: 7 (9 versions)"),
+        "{tried:?}"
+    );
     assert_eq!(new.client().list().await, Ok(vec![]));
 
     let moved = import(&["--json"]).await;
@@ -153,8 +156,8 @@ async fn a_mount_is_imported_with_its_history() {
     let again = run(&new, &mover, &old.api(0), there.token(), Some(&old), &["--json"]).await;
     require(false).await;
     let left_out = "delete_version_after were left out";
-    assert!(printed(&again).contains(left_out), "{again:?}");
-    assert!(!printed(&moved).contains(left_out), "{moved:?}");
+    assert!(stdout_text(&again).contains(left_out), "{again:?}");
+    assert!(!stdout_text(&moved).contains(left_out), "{moved:?}");
     assert_eq!(again.status.code(), Some(5), "{again:?}");
     for (name, expected) in [
         ("app/api", "copied"),
@@ -179,18 +182,20 @@ async fn a_mount_is_imported_with_its_history() {
         .await
         .expect(204);
     let policy = |path: &str| format!(r#"path "{path}" {{ capabilities = ["read"] }}"#);
-    there.policy("shared", &policy("secret/data/app/api")).await;
-    here.policy("shared", &policy("secret/*")).await;
+    there.write_policy("shared", &policy("secret/data/app/api")).await;
+    here.write_policy("shared", &policy("secret/*")).await;
     let role = json!({"token_policies": ["ops", "shared"]});
     there.post("auth/approle/role/batch", role).await.expect(204);
-    there.policy("default", &policy("secret/data/app/api")).await;
+    there
+        .write_policy("default", &policy("secret/data/app/api"))
+        .await;
     let later = import(&["--json"]).await;
     assert_eq!(later.status.code(), Some(5), "{later:?}");
     assert!(
-        printed(&later).contains(r#"policy \"default\" has another text"#),
+        stdout_text(&later).contains(r#"policy \"default\" has another text"#),
         "{later:?}"
     );
-    assert!(!printed(&moved).contains("another text"), "{moved:?}");
+    assert!(!stdout_text(&moved).contains("another text"), "{moved:?}");
     for (name, expected) in [
         ("large", "copied"),
         ("shared", "another text"),
@@ -258,7 +263,7 @@ async fn a_namespace_is_imported_with_its_mount() {
     };
     let tried = import(&["--dry-run"]).await;
     assert!(
-        tried.status.success() && printed(&tried).contains("namespace team"),
+        tried.status.success() && stdout_text(&tried).contains("namespace team"),
         "{tried:?}"
     );
     here.get("sys/namespaces/team").await.expect(404);
@@ -270,7 +275,7 @@ async fn a_namespace_is_imported_with_its_mount() {
     assert_eq!(config["data"]["max_versions"], 3);
     let again = import(&[]).await;
     assert!(
-        again.status.success() && printed(&again).contains("alike: 1"),
+        again.status.success() && stdout_text(&again).contains("alike: 1"),
         "{again:?}"
     );
 
@@ -279,7 +284,7 @@ async fn a_namespace_is_imported_with_its_mount() {
     let without = import(&[]).await;
     for (output, is_said) in [(&tried, false), (&moved, false), (&without, true)] {
         assert_eq!(
-            printed(output).contains("removed or renamed there"),
+            stdout_text(output).contains("removed or renamed there"),
             is_said,
             "{output:?}"
         );
@@ -353,32 +358,36 @@ async fn server_failures_are_reported_and_the_import_resumes() {
     };
     let ended = |output: &Output, code: i32, reason: &str| {
         assert_eq!(output.status.code(), Some(code), "{output:?}");
-        let all = format!("{}{}", printed(output), String::from_utf8_lossy(&output.stderr));
+        let all = format!(
+            "{}{}",
+            stdout_text(output),
+            String::from_utf8_lossy(&output.stderr)
+        );
         assert!(all.contains(reason), "{reason}: {all}");
     };
 
     // The source is sealed, hangs, or lacks the mount.
-    bao.now().sealed = true;
+    bao.state().sealed = true;
     ended(&import(&[]).await, 6, "Vault is sealed");
-    bao.now().sealed = false;
-    bao.now().silent = true;
+    bao.state().sealed = false;
+    bao.state().silent = true;
     ended(&import(&[]).await, 6, "unavailable");
-    bao.now().silent = false;
+    bao.state().silent = false;
     ended(&import(&["--mount", "pki"]).await, 5, "not a KV mount");
     ended(&import(&["--mount", "nothing"]).await, 3, "shows no mount");
 
     // The source is busy for a while and then disconnects midway. Copied secrets are not read again.
-    bao.now().busy = 3;
-    bao.now().answers_left = Some(30);
+    bao.state().busy = 3;
+    bao.state().answers_left = Some(30);
     // Low concurrency, so that some secrets are copied by then.
     ended(&import(&["--at-once", "2"]).await, 6, "unavailable");
     let begun = new.client().list().await.expect("a list").len();
     assert!((1..MockOpenBao::SECRETS).contains(&begun), "{begun}");
-    bao.now().answers_left = None;
-    bao.now().values_read = 0;
+    bao.state().answers_left = None;
+    bao.state().values_read = 0;
 
     // A secret and a directory that the token cannot read, and a name that is invalid in Conclave.
-    bao.now().hidden = vec!["metadata/app-18", "metadata/folder/"];
+    bao.state().hidden = vec!["metadata/app-18", "metadata/folder/"];
     // Copy sequentially. After a run of new secrets the import prefetches values, including that of the
     // invalid name.
     let rest = import(&["--json", "--at-once", "1"]).await;
@@ -388,32 +397,32 @@ async fn server_failures_are_reported_and_the_import_resumes() {
     let listed = new.client().list().await.expect("a list").len();
     assert_eq!(listed, MockOpenBao::SECRETS - 2);
     assert!(
-        bao.now().values_read <= listed - begun + 1,
+        bao.state().values_read <= listed - begun + 1,
         "{begun}: {}",
-        bao.now().values_read
+        bao.state().values_read
     );
 
     // If the token expires midway, the import stops instead of reporting the remaining secrets as unreadable.
-    bao.now().hidden = vec!["metadata/app-18", "lookup-self"];
-    bao.now().knows_token = 1;
+    bao.state().hidden = vec!["metadata/app-18", "lookup-self"];
+    bao.state().knows_token = 1;
     ended(&import(&[]).await, 4, "has expired or was revoked");
-    bao.now().hidden = Vec::new();
+    bao.state().hidden = Vec::new();
 
     // A value that is briefly missing does not use up its version number.
-    bao.now().lost = "data/app-18";
+    bao.state().lost = "data/app-18";
     let rest = import(&["--json"]).await;
     assert_eq!(outcome(&rest, "app-18")["outcome"], "differs");
     assert!(new.client().get("app-18", Some(1)).await.is_err());
-    bao.now().lost = "";
+    bao.state().lost = "";
     ended(&import(&[]).await, 5, "invisible");
     for version in [1, 2] {
         assert!(new.client().get("app-18", Some(version)).await.is_ok());
     }
 
     // The import fails instead of guessing the mount's configuration.
-    bao.now().hidden = vec!["secret/config"];
+    bao.state().hidden = vec!["secret/config"];
     ended(&import(&[]).await, 5, "may not read secret/config");
-    bao.now().hidden = Vec::new();
+    bao.state().hidden = Vec::new();
 
     // For a KV version 1 mount, changes at the source are copied, and changes at the destination are kept.
     let old = ["--mount", "old"];
@@ -421,16 +430,16 @@ async fn server_failures_are_reported_and_the_import_resumes() {
     let read = async || here.get("old/a").await.expect(200).json()["data"]["value"].clone();
     assert_eq!(read().await, "first");
     ended(&import(&old).await, 0, "alike: 1");
-    bao.now().old_value = "second";
+    bao.state().old_value = "second";
     ended(&import(&old).await, 0, "copied: 1");
     assert_eq!(read().await, "second");
     // The import does not overwrite a copy from another mount, or from the same path on another server.
     let other = ["--mount", "other", "--to", "old"];
     ended(&import(&other).await, 5, "copied from elsewhere");
-    bao.now().old_value = "third";
-    bao.now().old_accessor = "kv_2";
+    bao.state().old_value = "third";
+    bao.state().old_accessor = "kv_2";
     ended(&import(&old).await, 5, "copied from elsewhere");
-    bao.now().old_accessor = "kv_1";
+    bao.state().old_accessor = "kv_1";
     assert_eq!(read().await, "second");
     here.post("old/a", json!({"value": "own"})).await.expect(204);
     ended(&import(&old).await, 5, "another value here");
@@ -448,36 +457,36 @@ async fn a_real_server_is_imported() {
     let here = Vault::root(&new);
     let there = RealServer::start().await;
     there
-        .ask(
+        .call(
             "POST",
             "sys/mounts/old",
             json!({"type": "kv", "options": {"version": "1"}}),
         )
         .await;
     there
-        .ask("POST", "old/folder/a", json!({"user": "a", "n": 12}))
+        .call("POST", "old/folder/a", json!({"user": "a", "n": 12}))
         .await;
     for number in 1..=12 {
         let data = json!({"data": {"n": number, "text": HIDDEN}});
-        there.ask("POST", "secret/data/app/api", data).await;
+        there.call("POST", "secret/data/app/api", data).await;
     }
     there
-        .ask("POST", "secret/delete/app/api", json!({"versions": [5]}))
+        .call("POST", "secret/delete/app/api", json!({"versions": [5]}))
         .await;
     there
-        .ask("POST", "secret/destroy/app/api", json!({"versions": [4]}))
+        .call("POST", "secret/destroy/app/api", json!({"versions": [4]}))
         .await;
     let said = json!({"custom_metadata": {"team": "a"}, "max_versions": 11, "delete_version_after": "100h"});
-    there.ask("POST", "secret/metadata/app/api", said).await;
+    there.call("POST", "secret/metadata/app/api", said).await;
     there
-        .ask(
+        .call(
             "POST",
             "secret/data/odd/50%25%20sp%C3%A4ce",
             json!({"data": {"value": "x"}}),
         )
         .await;
     there
-        .ask(
+        .call(
             "POST",
             "secret/metadata/only-said",
             json!({"custom_metadata": {"a": "b"}}),
@@ -485,15 +494,15 @@ async fn a_real_server_is_imported() {
         .await;
     let policy = r#"path "secret/data/app/*" { capabilities = ["read"] }"#;
     there
-        .ask("POST", "sys/policies/acl/ops", json!({"policy": policy}))
+        .call("POST", "sys/policies/acl/ops", json!({"policy": policy}))
         .await;
     there
-        .ask("POST", "sys/auth/approle", json!({"type": "approle"}))
+        .call("POST", "sys/auth/approle", json!({"type": "approle"}))
         .await;
     let role = json!({"token_policies": ["ops"], "secret_id_ttl": "1h", "token_ttl": "10m"});
-    there.ask("POST", "auth/approle/role/web", role).await;
+    there.call("POST", "auth/approle/role/web", role).await;
     there
-        .ask("POST", "sys/auth/unused", json!({"type": "approle"}))
+        .call("POST", "sys/auth/unused", json!({"type": "approle"}))
         .await;
 
     // The policy in docs/migration.md is sufficient.
@@ -507,10 +516,10 @@ async fn a_real_server_is_imported() {
         path "identity/group/id/*" { capabilities = ["read"] }
     "#;
     there
-        .ask("POST", "sys/policies/acl/mover", json!({"policy": policy}))
+        .call("POST", "sys/policies/acl/mover", json!({"policy": policy}))
         .await;
     let made = there
-        .ask("POST", "auth/token/create", json!({"policies": ["mover"]}))
+        .call("POST", "auth/token/create", json!({"policies": ["mover"]}))
         .await;
     let token = made["auth"]["client_token"].as_str().expect("a token");
 
@@ -533,12 +542,12 @@ async fn a_real_server_is_imported() {
         "secret/data/app/api?version=3",
         "secret/data/odd/50%25%20sp%C3%A4ce",
     ] {
-        let there = there.ask("GET", path, Value::Null).await;
+        let there = there.call("GET", path, Value::Null).await;
         let here = here.get(path).await.expect(200).json();
         assert_eq!(here["data"]["data"], there["data"]["data"], "{path}");
     }
     for path in ["secret/metadata/app/api", "secret/metadata/only-said"] {
-        let there = there.ask("GET", path, Value::Null).await;
+        let there = there.call("GET", path, Value::Null).await;
         let here = here.get(path).await.expect(200).json();
         for field in [
             "current_version",
@@ -551,7 +560,7 @@ async fn a_real_server_is_imported() {
         }
     }
     let login = json!({
-        "role_id": there.ask("GET", "auth/approle/role/web/role-id", Value::Null).await["data"]["role_id"],
+        "role_id": there.call("GET", "auth/approle/role/web/role-id", Value::Null).await["data"]["role_id"],
         "secret_id": here.post("auth/approle/role/web/secret-id", json!({})).await.expect(200).json()["data"]["secret_id"],
     });
     let holder = here.post("auth/approle/login", login).await.expect(200).json();
@@ -560,30 +569,30 @@ async fn a_real_server_is_imported() {
 
     let again = import(&[]).await;
     assert!(again.status.success(), "{again:?}");
-    assert!(printed(&again).contains("copied: 0"), "{again:?}");
+    assert!(stdout_text(&again).contains("copied: 0"), "{again:?}");
     for absent in [
         "another text",
         "default-ceiling",
         "not checked against their entities",
     ] {
-        assert!(!printed(&again).contains(absent), "{again:?}");
+        assert!(!stdout_text(&again).contains(absent), "{again:?}");
     }
 
     // An empty AppRole mount does not fail the import, and a disabled entity is detected.
     let secret_id = there
-        .ask("POST", "auth/approle/role/web/secret-id", json!({}))
+        .call("POST", "auth/approle/role/web/secret-id", json!({}))
         .await;
     let role_id = there
-        .ask("GET", "auth/approle/role/web/role-id", Value::Null)
+        .call("GET", "auth/approle/role/web/role-id", Value::Null)
         .await;
     let login = json!({"role_id": role_id["data"]["role_id"], "secret_id": secret_id["data"]["secret_id"]});
-    let entity = there.ask("POST", "auth/approle/login", login).await["auth"]["entity_id"].clone();
+    let entity = there.call("POST", "auth/approle/login", login).await["auth"]["entity_id"].clone();
     let entity = format!("identity/entity/id/{}", entity.as_str().expect("an ID"));
-    there.ask("POST", &entity, json!({"disabled": true})).await;
+    there.call("POST", &entity, json!({"disabled": true})).await;
     let as_root = run(&new, &administrator, &there.address, "root", None, &[]).await;
     assert_eq!(as_root.status.code(), Some(5), "{as_root:?}");
     for expected in ["its entity is disabled", "auth/unused was left out", "old/ (kv)"] {
-        assert!(printed(&as_root).contains(expected), "{as_root:?}");
+        assert!(stdout_text(&as_root).contains(expected), "{as_root:?}");
     }
 
     // If the token may undelete, a deleted version is copied with its value, and stays deleted on both sides.
@@ -596,22 +605,22 @@ async fn a_real_server_is_imported() {
     ];
     let refused = import(&undelete).await;
     assert_eq!(refused.status.code(), Some(5), "{refused:?}");
-    assert!(printed(&refused).contains("may not undelete"), "{refused:?}");
+    assert!(stdout_text(&refused).contains("may not undelete"), "{refused:?}");
     let more = r#"
         path "secret/delete/*"   { capabilities = ["update"] }
         path "secret/undelete/*" { capabilities = ["update"] }
     "#;
     let policy = json!({"policy": format!("{policy}{more}")});
-    there.ask("POST", "sys/policies/acl/mover", policy).await;
+    there.call("POST", "sys/policies/acl/mover", policy).await;
     for expected in ["copied: 1 (10 versions)", "copied: 0"] {
         let whole = import(&undelete).await;
         assert!(
-            whole.status.success() && printed(&whole).contains(expected),
+            whole.status.success() && stdout_text(&whole).contains(expected),
             "{whole:?}"
         );
     }
     assert_eq!(fs::read_dir(&notes).expect("a directory").count(), 0);
-    let metadata = there.ask("GET", "secret/metadata/app/api", Value::Null).await;
+    let metadata = there.call("GET", "secret/metadata/app/api", Value::Null).await;
     let deleted = metadata["data"]["versions"]["5"]["deletion_time"].as_str();
     let deleted: Timestamp = deleted.expect("a text").parse().expect("a time");
     assert!(deleted <= Timestamp::now(), "{metadata}");
@@ -630,7 +639,7 @@ async fn a_real_server_is_imported() {
     let found = here.get("old/folder/a").await.expect(200).json();
     assert_eq!(found["data"], json!({"user": "a", "n": 12}));
 
-    there.ask("POST", "sys/seal", json!({})).await;
+    there.call("POST", "sys/seal", json!({})).await;
     let sealed = import(&["--timeout-s", "1"]).await;
     assert_eq!(sealed.status.code(), Some(6), "{sealed:?}");
     assert!(
@@ -718,11 +727,11 @@ impl MockOpenBao {
             old_accessor: "kv_1",
             ..MockState::default()
         }));
-        let port = Port::take();
+        let port = Port::bind();
         let address = format!("https://127.0.0.1:{}", port.number());
         let doing = does.clone();
         let serving = port.serve(cluster, move |request| {
-            let answered = lock(&doing).answer(&request);
+            let answered = lock(&doing).respond(&request);
             async move {
                 match answered {
                     Some(answered) => answered,
@@ -741,7 +750,7 @@ impl MockOpenBao {
         }
     }
 
-    fn now(&self) -> MutexGuard<'_, MockState> {
+    fn state(&self) -> MutexGuard<'_, MockState> {
         lock(&self.does)
     }
 }
@@ -752,7 +761,7 @@ fn lock(does: &Mutex<MockState>) -> MutexGuard<'_, MockState> {
 
 impl MockState {
     /// Returns `None` to hang and `Some(None)` to disconnect.
-    fn answer(&mut self, request: &Request<Bytes>) -> Option<Option<Response<Full<Bytes>>>> {
+    fn respond(&mut self, request: &Request<Bytes>) -> Option<Option<Response<Full<Bytes>>>> {
         let answer = |status: u16, body: Value| {
             let response = Response::builder().status(status);
             Some(Some(
@@ -796,7 +805,7 @@ impl MockState {
         }
         let data = |data: Value| answer(200, json!({"request_id": "x", "lease_id": "", "data": data}));
         let version = |number: u32| json!({"created_time": format!("2026-01-01T00:00:0{number}.5Z"), "deletion_time": "", "destroyed": false});
-        let names = || (0..Self::apps()).map(|number| format!("app-{number}"));
+        let names = || (0..Self::top_level_secret_count()).map(|number| format!("app-{number}"));
         match path {
             "/v1/auth/token/lookup-self" => data(json!({})),
             "/v1/sys/internal/ui/mounts" => data(json!({
@@ -835,7 +844,7 @@ impl MockState {
     }
 
     /// The number of top-level secrets. One more is in a directory.
-    const fn apps() -> usize {
+    const fn top_level_secret_count() -> usize {
         MockOpenBao::SECRETS - 1
     }
 }
@@ -855,7 +864,7 @@ pub async fn run(
     let mut command: Command = cluster.command_as(Some(identity));
     command
         .args(["import", "vault", "--address", address, "--from-ca"])
-        .arg(trusted.unwrap_or(cluster).layout().authority())
+        .arg(trusted.unwrap_or(cluster).layout().ca_certificate())
         .arg("--token-file")
         .arg(file)
         .args(more)

@@ -2,7 +2,7 @@
 
 use conclave_fault_layer::FaultLayer;
 use conclave_pki::NewKeyPair;
-use conclave_testkit::{PATIENCE, PROGRAM, TestCluster, eventually, requests};
+use conclave_testkit::{BINARY, TIMEOUT, TestCluster, eventually, requests};
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -51,7 +51,7 @@ impl Device {
 
     /// The CLI as it runs on the device, without any connection settings.
     fn command(&self) -> Command {
-        let mut command = Command::new(*PROGRAM);
+        let mut command = Command::new(*BINARY);
         for variable in ["ADDRESSES", "CA", "CLIENT_CERT", "CLIENT_KEY"] {
             command.env_remove(format!("CONCLAVE_{variable}"));
         }
@@ -65,10 +65,10 @@ impl Device {
     }
 
     fn join(&self, cluster: &TestCluster, trust: &[&str]) -> Output {
-        self.joining(cluster, trust).output().expect("it runs")
+        self.join_command(cluster, trust).output().expect("it runs")
     }
 
-    fn joining(&self, cluster: &TestCluster, trust: &[&str]) -> Command {
+    fn join_command(&self, cluster: &TestCluster, trust: &[&str]) -> Command {
         let servers: Vec<String> = (0..cluster.len()).map(|node| cluster.api(node)).collect();
         let mut command = self.command();
         command
@@ -93,7 +93,7 @@ impl Device {
     fn serve(&self, cluster: &TestCluster, trust: &[&str]) -> Service {
         let log = self.folder.join("service.log");
         let file = File::create(&log).expect("a file");
-        let mut command = self.joining(cluster, trust);
+        let mut command = self.join_command(cluster, trust);
         let command = command.arg("--stay").stdout(Stdio::null()).stderr(file);
         let process = command.spawn().expect("it runs");
         Service { process, log }
@@ -102,8 +102,8 @@ impl Device {
 
 impl Service {
     /// Waits until the service has logged this text, and checks that it still runs.
-    async fn says(&mut self, part: &str) {
-        eventually("the service logs the message", PATIENCE, async || {
+    async fn wait_for_log(&mut self, part: &str) {
+        eventually("the service logs the message", TIMEOUT, async || {
             let said = fs::read_to_string(&self.log).expect("its log");
             said.contains(part).then_some(()).ok_or(said)
         })
@@ -112,8 +112,8 @@ impl Service {
     }
 
     /// Waits until the service exits. Checks its message, and that its exit code prevents a restart.
-    async fn ends(&mut self, code: i32, part: &str) {
-        let ended = eventually("the service exits", PATIENCE, async || {
+    async fn wait_for_exit(&mut self, code: i32, part: &str) {
+        let ended = eventually("the service exits", TIMEOUT, async || {
             let ended = self.process.try_wait().expect("its state");
             ended.ok_or_else(|| fs::read_to_string(&self.log).expect("its log"))
         })
@@ -143,13 +143,13 @@ fn text(path: &Path) -> &str {
     path.to_str().expect("our own path")
 }
 
-fn done(output: &Output) -> Value {
+fn assert_success(output: &Output) -> Value {
     assert!(output.status.success(), "{output:?}");
     serde_json::from_slice(&output.stdout).expect("JSON")
 }
 
 /// Asserts a command's exit code and error message.
-fn refused(output: &Output, code: i32, part: &str) {
+fn assert_failure(output: &Output, code: i32, part: &str) {
     assert_eq!(output.status.code(), Some(code), "{output:?}");
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(said.contains(part), "{said}");
@@ -164,7 +164,7 @@ async fn a_device_joins_with_one_command_and_works_until_it_is_deleted() {
         .grant("tag:ci", &["get"], &["ci/*"])
         .start()
         .await;
-    let authority = cluster.layout().authority();
+    let authority = cluster.layout().ca_certificate();
     let trust = ["--ca", text(&authority)];
     let put = cluster.path().join("value");
     fs::write(&put, "s3cret").expect("written");
@@ -172,15 +172,15 @@ async fn a_device_joins_with_one_command_and_works_until_it_is_deleted() {
     cluster.succeed(&["put", "else", "--file", text(&put)]);
 
     let build = Device::new(&cluster, "build-1").with_key(&cluster, &["--preauthorized"]);
-    refused(&build.run(&["get", "ci/token"]), 2, "conclave join");
-    let joined = done(&build.join(&cluster, &trust));
+    assert_failure(&build.run(&["get", "ci/token"]), 2, "conclave join");
+    let joined = assert_success(&build.join(&cluster, &trust));
     assert_eq!(
         (&joined["state"], &joined["name"]),
         (&"joined".into(), &"build-1".into())
     );
     let got = build.run(&["get", "ci/token"]);
     assert!(got.status.success() && got.stdout == b"s3cret", "{got:?}");
-    refused(&build.run(&["get", "else"]), 4, "denied");
+    assert_failure(&build.run(&["get", "else"]), 4, "denied");
     for file in fs::read_dir(build.folder.join("state")).expect("the directory") {
         let (mode, file) = (0o777, file.expect("a file"));
         let mode = file.metadata().expect("its mode").permissions().mode() & mode;
@@ -189,17 +189,26 @@ async fn a_device_joins_with_one_command_and_works_until_it_is_deleted() {
 
     // Joining again changes nothing, and a second device cannot use the key.
     let identity = build.identity();
-    assert_eq!(done(&build.join(&cluster, &trust))["device"], joined["device"]);
+    assert_eq!(
+        assert_success(&build.join(&cluster, &trust))["device"],
+        joined["device"]
+    );
     assert_eq!(build.identity(), identity);
     let second = Device::new(&cluster, "build-2");
     fs::copy(build.folder.join("key"), second.folder.join("key")).expect("copied");
-    refused(&second.join(&cluster, &trust), 5, "already used");
+    assert_failure(&second.join(&cluster, &trust), 5, "already used");
     // The service exits too, so that an operator notices. Retrying would not help.
-    second.serve(&cluster, &trust).ends(5, "already used").await;
+    second
+        .serve(&cluster, &trust)
+        .wait_for_exit(5, "already used")
+        .await;
 
     // If configuration management replaces the key file, it remains the same device.
     let build = build.with_key(&cluster, &["--preauthorized"]);
-    assert_eq!(done(&build.join(&cluster, &trust))["device"], joined["device"]);
+    assert_eq!(
+        assert_success(&build.join(&cluster, &trust))["device"],
+        joined["device"]
+    );
     fs::copy(second.folder.join("key"), build.folder.join("key")).expect("copied");
 
     invalid_join_requests_change_nothing(&cluster).await;
@@ -210,11 +219,11 @@ async fn a_device_joins_with_one_command_and_works_until_it_is_deleted() {
     // Once its deletion is acknowledged, the device is denied and does not rejoin automatically.
     let device = joined["device"].as_str().expect("an id");
     cluster.succeed(&["devices", "delete", device]);
-    refused(&cluster.run(&["devices", "delete", device]), 3, "no such device");
-    refused(&cluster.run(&["keys", "delete", device]), 3, "no such key");
-    refused(&build.run(&["get", "ci/token"]), 4, "");
-    refused(&build.run(&["join", "--stay"]), 4, "");
-    refused(&build.join(&cluster, &trust), 5, "already used");
+    assert_failure(&cluster.run(&["devices", "delete", device]), 3, "no such device");
+    assert_failure(&cluster.run(&["keys", "delete", device]), 3, "no such key");
+    assert_failure(&build.run(&["get", "ci/token"]), 4, "");
+    assert_failure(&build.run(&["join", "--stay"]), 4, "");
+    assert_failure(&build.join(&cluster, &trust), 5, "already used");
 }
 
 /// Checks that invalid join requests are rejected and do not use up the key.
@@ -295,7 +304,7 @@ async fn its_certificate_is_renewed(machine: &Device) {
         assert_ne!(block(&first, kind), block(&renewed, kind), "{kind}");
     }
     assert!(get(0).status.success(), "by the new one");
-    refused(&get(8), 4, "join with a key");
+    assert_failure(&get(8), 4, "join with a key");
 }
 
 /// Checks that the auth key is sent only to a server whose CA matches the fingerprint.
@@ -303,14 +312,14 @@ fn a_fingerprint_is_enough(cluster: &TestCluster, authority: &Path) {
     let machine = Device::new(cluster, "build-3").with_key(cluster, &["--preauthorized"]);
     let certificate = CertificateDer::from_pem_file(authority).expect("a certificate");
     let wrong = format!("{:x}", Sha256::digest(b"another CA"));
-    refused(
+    assert_failure(
         &machine.join(cluster, &["--ca-sha256", &wrong]),
         4,
         "the key was not sent",
     );
-    refused(&machine.join(cluster, &[]), 2, "--ca");
+    assert_failure(&machine.join(cluster, &[]), 2, "--ca");
     let digest = format!("{:x}", Sha256::digest(&certificate));
-    done(&machine.join(cluster, &["--ca-sha256", &digest]));
+    assert_success(&machine.join(cluster, &["--ca-sha256", &digest]));
     let got = machine.run(&["get", "ci/token"]);
     assert!(got.status.success(), "{got:?}");
 }
@@ -319,10 +328,10 @@ fn a_fingerprint_is_enough(cluster: &TestCluster, authority: &Path) {
 /// approved.
 async fn a_device_waits_for_approval(cluster: &TestCluster, trust: &[&str]) {
     let machine = Device::new(cluster, "build-4").with_key(cluster, &[]);
-    let mut joining = machine.joining(cluster, trust);
+    let mut joining = machine.join_command(cluster, trust);
     let joining = joining.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
     let joining = joining.expect("it runs");
-    let device = eventually("it is listed", PATIENCE, async || {
+    let device = eventually("it is listed", TIMEOUT, async || {
         let listed: Value =
             serde_json::from_str(&cluster.succeed(&["devices", "list", "--json"])).expect("JSON");
         let devices = listed["devices"].as_array().ok_or("no list")?;
@@ -331,20 +340,23 @@ async fn a_device_waits_for_approval(cluster: &TestCluster, trust: &[&str]) {
         id.map(str::to_owned).ok_or(format!("{listed}"))
     })
     .await;
-    refused(&machine.run(&["get", "ci/token"]), 2, "conclave join");
+    assert_failure(&machine.run(&["get", "ci/token"]), 2, "conclave join");
     cluster.succeed(&["devices", "approve", &device]);
     let joined = joining.wait_with_output().expect("it finishes");
-    assert_eq!(done(&joined)["device"], device.as_str());
+    assert_eq!(assert_success(&joined)["device"], device.as_str());
     assert!(String::from_utf8_lossy(&joined.stderr).contains("waiting"));
     let got = machine.run(&["get", "ci/token"]);
     assert!(got.status.success(), "{got:?}");
     // Withdrawing approval does not delete the device, so its service keeps running.
     cluster.succeed(&["devices", "approve", "--withdraw", &device]);
-    refused(&machine.run(&["get", "ci/token"]), 4, "denied");
-    refused(&machine.run(&["join"]), 5, "waits for approval");
-    machine.serve(cluster, trust).says("waits for approval").await;
+    assert_failure(&machine.run(&["get", "ci/token"]), 4, "denied");
+    assert_failure(&machine.run(&["join"]), 5, "waits for approval");
+    machine
+        .serve(cluster, trust)
+        .wait_for_log("waits for approval")
+        .await;
     cluster.succeed(&["devices", "approve", &device]);
-    done(&machine.run(&["join", "--json"]));
+    assert_success(&machine.run(&["join", "--json"]));
 }
 
 /// The service over two simulated weeks. The clocks of the cluster and the devices advance together.
@@ -357,7 +369,7 @@ async fn the_service_keeps_a_device_enrolled_for_weeks() {
         .grant("tag:ci", &["get"], &["ci/*"])
         .start()
         .await;
-    let authority = cluster.layout().authority();
+    let authority = cluster.layout().ca_certificate();
     let trust = ["--ca", text(&authority)];
     let put = cluster.path().join("value");
     fs::write(&put, "s3cret").expect("written");
@@ -370,7 +382,7 @@ async fn the_service_keeps_a_device_enrolled_for_weeks() {
     };
 
     an_ephemeral_device_is_kept_while_its_service_runs(&mut cluster, &mut weeks, &trust).await;
-    it_renews_and_joins_again(&mut cluster, &mut weeks, &trust).await;
+    the_service_renews_and_rejoins(&mut cluster, &mut weeks, &trust).await;
 }
 
 /// The simulated time since the test began, as the node and the devices see it.
@@ -380,7 +392,7 @@ struct SimulatedTime {
 }
 
 impl SimulatedTime {
-    async fn pass(&mut self, cluster: &mut TestCluster, ms: i64) {
+    async fn advance(&mut self, cluster: &mut TestCluster, ms: i64) {
         self.passed_ms += ms;
         self.clock.set_clock_offset_ms(self.passed_ms);
         // Restart, because a leader reads the wall clock only when it takes over.
@@ -389,7 +401,7 @@ impl SimulatedTime {
         cluster.restart(0).await;
     }
 
-    fn machine(&self, cluster: &TestCluster, name: &'static str, options: &[&str]) -> Device {
+    fn new_device(&self, cluster: &TestCluster, name: &'static str, options: &[&str]) -> Device {
         let clock = Some(self.clock.clone());
         let machine = Device::new(cluster, name).with_key(cluster, options);
         Device { clock, ..machine }
@@ -401,12 +413,12 @@ async fn an_ephemeral_device_is_kept_while_its_service_runs(
     weeks: &mut SimulatedTime,
     trust: &[&str],
 ) {
-    let runner = weeks.machine(cluster, "runner", &["--reusable", "--ephemeral"]);
-    let device = done(&runner.join(cluster, trust))["device"].clone();
+    let runner = weeks.new_device(cluster, "runner", &["--reusable", "--ephemeral"]);
+    let device = assert_success(&runner.join(cluster, trust))["device"].clone();
     let device = device.as_str().expect("an id");
-    weeks.pass(cluster, 20 * MINUTE_MS).await;
+    weeks.advance(cluster, 20 * MINUTE_MS).await;
     let service = runner.serve(cluster, trust);
-    eventually("its time is renewed", PATIENCE, async || {
+    eventually("its time is renewed", TIMEOUT, async || {
         let records = requests::audit(cluster).await;
         let renewed = records.iter().filter(|record| record.action == "renew");
         let told: Vec<_> = renewed.filter_map(|record| record.detail.clone()).collect();
@@ -414,16 +426,20 @@ async fn an_ephemeral_device_is_kept_while_its_service_runs(
         is_told.then_some(()).ok_or_else(|| format!("{told:?}"))
     })
     .await;
-    weeks.pass(cluster, 20 * MINUTE_MS).await;
+    weeks.advance(cluster, 20 * MINUTE_MS).await;
     assert_eq!(devices(cluster), ["runner"], "it called less than 30 minutes ago");
     drop(service);
-    weeks.pass(cluster, 31 * MINUTE_MS).await;
+    weeks.advance(cluster, 31 * MINUTE_MS).await;
     assert_eq!(devices(cluster), Vec::<String>::new());
-    refused(&runner.run(&["get", "ci/token"]), 4, "");
+    assert_failure(&runner.run(&["get", "ci/token"]), 4, "");
 }
 
-async fn it_renews_and_joins_again(cluster: &mut TestCluster, weeks: &mut SimulatedTime, trust: &[&str]) {
-    let server = weeks.machine(cluster, "server", &["--reusable"]);
+async fn the_service_renews_and_rejoins(
+    cluster: &mut TestCluster,
+    weeks: &mut SimulatedTime,
+    trust: &[&str],
+) {
+    let server = weeks.new_device(cluster, "server", &["--reusable"]);
     let known_as = || {
         let kept = fs::read(server.folder.join("state/device.json")).expect("it has joined");
         let kept: Value = serde_json::from_slice(&kept).expect("JSON");
@@ -433,23 +449,23 @@ async fn it_renews_and_joins_again(cluster: &mut TestCluster, weeks: &mut Simula
         let got = server.run(&["get", "ci/token"]);
         assert!(got.status.success() && got.stdout == b"s3cret", "{got:?}");
     };
-    done(&server.join(cluster, trust));
+    assert_success(&server.join(cluster, trust));
     let (first, identity) = (known_as(), server.identity());
-    weeks.pass(cluster, 5 * DAY_MS).await;
+    weeks.advance(cluster, 5 * DAY_MS).await;
     server
         .serve(cluster, trust)
-        .says("The certificate is renewed")
+        .wait_for_log("The certificate is renewed")
         .await;
     assert!(known_as() == first && server.identity() != identity);
     reads();
 
     // The device was off until its certificate expired.
-    weeks.pass(cluster, 8 * DAY_MS).await;
-    refused(&server.run(&["get", "ci/token"]), 4, "join with a key");
+    weeks.advance(cluster, 8 * DAY_MS).await;
+    assert_failure(&server.run(&["get", "ci/token"]), 4, "join with a key");
     let joins_again = async || {
         let (former, identity) = (known_as(), server.identity());
         let _service = server.serve(cluster, trust);
-        eventually("the device has rejoined", PATIENCE, async || {
+        eventually("the device has rejoined", TIMEOUT, async || {
             let is_new = server.identity() != identity;
             is_new.then_some(()).ok_or_else(|| former.clone())
         })
@@ -460,7 +476,7 @@ async fn it_renews_and_joins_again(cluster: &mut TestCluster, weeks: &mut Simula
     };
     joins_again().await;
     cluster.succeed(&["devices", "delete", "server"]);
-    refused(&server.run(&["get", "ci/token"]), 4, "");
+    assert_failure(&server.run(&["get", "ci/token"]), 4, "");
     joins_again().await;
 }
 

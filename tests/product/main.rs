@@ -4,6 +4,7 @@
 //! that a change to the server does not recompile it. All tests are in one binary because each binary costs
 //! compile and link time.
 
+mod api_layer;
 mod audit_mirror;
 mod audit_proofs;
 mod authorization;
@@ -11,12 +12,10 @@ mod backup;
 mod bad_input;
 mod bridges;
 mod chart;
+mod cli;
 mod client_failover;
-mod command;
 mod crud;
 mod dev_mode;
-mod edge;
-mod first_path;
 mod import_deleted;
 mod import_many;
 mod import_permissions;
@@ -33,8 +32,9 @@ mod providers;
 mod recovery;
 mod resource_limits;
 mod scaleway;
-mod setec_document;
+mod setec_conformance;
 mod shared_rules;
+mod smoke;
 mod streams;
 mod tailscale;
 mod token_limits;

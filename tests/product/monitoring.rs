@@ -1,7 +1,7 @@
 //! The files in `docs/monitoring`, tested with the real tools. promtool checks the nodes' metrics and the
 //! alert rules. A Prometheus that scrapes three nodes evaluates the rules and every dashboard query.
 
-use conclave_testkit::{PATIENCE, TestCluster, eventually, setec::Setec, skip};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, setec::Setec, skip};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,
@@ -24,7 +24,7 @@ async fn prometheus_scrapes_three_nodes_and_evaluates_every_query() {
         .grant("uri:app", &["get", "put"], &["*"])
         .start()
         .await;
-    let prometheus = Prometheus::scraping(&cluster).await;
+    let prometheus = Prometheus::start(&cluster).await;
     let app = Setec::principal(&cluster, "uri:app");
     for node in 0..cluster.len() {
         app.at(node).put("app/key", format!("{node}").as_bytes()).await;
@@ -37,7 +37,7 @@ async fn prometheus_scrapes_three_nodes_and_evaluates_every_query() {
     let checkpoint = cluster.command().args(["audit", "checkpoint"]).output();
     assert!(checkpoint.expect("it runs").status.success());
 
-    eventually("all nodes are scraped", PATIENCE, async || {
+    eventually("all nodes are scraped", TIMEOUT, async || {
         let up = prometheus.query("sum(up)").await;
         match up["data"]["result"][0]["value"][1].as_str() {
             Some("3") => Ok(()),
@@ -48,7 +48,7 @@ async fn prometheus_scrapes_three_nodes_and_evaluates_every_query() {
     let queries = dashboard_queries();
     assert!(queries.len() > 30, "{queries:?}");
     for query in queries {
-        eventually(&format!("{query} has an answer"), PATIENCE, async || {
+        eventually(&format!("{query} has an answer"), TIMEOUT, async || {
             let answer = prometheus.query(&query).await;
             match answer["data"]["result"].as_array() {
                 Some(series) if !series.is_empty() => Ok(()),
@@ -64,7 +64,7 @@ async fn prometheus_scrapes_three_nodes_and_evaluates_every_query() {
     for metric in metrics_in(RULES) {
         assert!(known.contains(metric), "no node has the metric {metric}");
     }
-    eventually("all alerts are evaluated, and none fires", PATIENCE, async || {
+    eventually("all alerts are evaluated, and none fires", TIMEOUT, async || {
         let answer = prometheus.get("rules", &[]).await;
         let rules = list(&answer["data"]["groups"][0]["rules"]);
         let is_quiet = |rule: &Value| rule["health"] == "ok" && rule["state"] != "firing";
@@ -83,7 +83,7 @@ fn the_alert_rules_pass_their_tests() {
     }
     let tested = Command::new("promtool")
         .args(["test", "rules", "alerts_test.yml"])
-        .current_dir(documents())
+        .current_dir(monitoring_directory())
         .output()
         .expect("promtool runs");
     assert!(
@@ -98,7 +98,7 @@ fn the_alert_rules_pass_their_tests() {
 fn every_alert_is_tested_and_explained() {
     let alerts = alerts_in(RULES);
     assert!(alerts.len() > 10, "{alerts:?}");
-    let read = |name: &str| fs::read_to_string(documents().join(name)).expect("the file exists");
+    let read = |name: &str| fs::read_to_string(monitoring_directory().join(name)).expect("the file exists");
     let named = |text: &str, before: &str| -> BTreeSet<String> {
         let names = text.lines().filter_map(|line| line.trim().strip_prefix(before));
         names.map(str::to_owned).collect()
@@ -123,7 +123,7 @@ struct Prometheus {
 }
 
 impl Prometheus {
-    async fn scraping(cluster: &TestCluster) -> Self {
+    async fn start(cluster: &TestCluster) -> Self {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let (configuration, log) = (folder.path().join("prometheus.yml"), folder.path().join("log"));
         let targets: Vec<String> = (0..cluster.len())
@@ -131,7 +131,7 @@ impl Prometheus {
             .collect();
         let written = json!({
             "global": {"scrape_interval": "500ms", "scrape_timeout": "500ms", "evaluation_interval": "500ms"},
-            "rule_files": [documents().join("alerts.yml")],
+            "rule_files": [monitoring_directory().join("alerts.yml")],
             "scrape_configs": [{"job_name": "conclave", "static_configs": [{"targets": targets}]}],
         });
         // JSON is valid YAML.
@@ -153,7 +153,7 @@ impl Prometheus {
             http: cluster.http(None),
             _folder: folder,
         };
-        prometheus.address = eventually("Prometheus listens", PATIENCE, async || {
+        prometheus.address = eventually("Prometheus listens", TIMEOUT, async || {
             let log = fs::read_to_string(&log).map_err(|error| error.to_string())?;
             let listens = log.lines().find(|line| line.contains("Listening on"));
             let address = listens.and_then(|line| line.split("address=").nth(1));
@@ -241,7 +241,7 @@ fn list(value: &Value) -> &[Value] {
     value.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
-fn documents() -> PathBuf {
+fn monitoring_directory() -> PathBuf {
     conclave_testkit::repository().join("docs/monitoring")
 }
 

@@ -1,6 +1,6 @@
 //! The native API: health, status, the audit log, membership, grant reloads and metrics.
 
-use conclave_audit_retention::AtAuditLimit;
+use conclave_audit_retention::AuditLimitAction;
 use conclave_client::{Client, ClientError};
 use conclave_proto::{
     events::StreamRequest,
@@ -10,7 +10,7 @@ use conclave_proto::{
     },
 };
 use conclave_testkit::{
-    PATIENCE, TestCluster, eventually,
+    TIMEOUT, TestCluster, eventually,
     setec::{Setec, send},
 };
 use rustix::process::Signal;
@@ -33,15 +33,25 @@ async fn health_distinguishes_leader_follower_sealed_and_no_quorum() {
         } else {
             (202, "follower")
         };
-        let get = send(nobody.at(node).bare(reqwest::Method::GET, "/conclave/v1/health")).await;
+        let get = send(
+            nobody
+                .at(node)
+                .bare_request(reqwest::Method::GET, "/conclave/v1/health"),
+        )
+        .await;
         assert_eq!((get.status, get.json()), (status, json!({"state": state})));
         assert_eq!(get.header("content-type"), "application/json");
-        let head = send(nobody.at(node).bare(reqwest::Method::HEAD, "/conclave/v1/health")).await;
+        let head = send(
+            nobody
+                .at(node)
+                .bare_request(reqwest::Method::HEAD, "/conclave/v1/health"),
+        )
+        .await;
         assert_eq!((head.status, head.body.is_empty()), (status, true));
     }
     // All other routes require a certificate.
     for path in ["status", "cluster", "seal"] {
-        let answer = send(nobody.bare(reqwest::Method::GET, &format!("/conclave/v1/{path}"))).await;
+        let answer = send(nobody.bare_request(reqwest::Method::GET, &format!("/conclave/v1/{path}"))).await;
         assert_eq!(
             (answer.status, &answer.json()["error"]["code"]),
             (403, &json!("denied")),
@@ -56,7 +66,7 @@ async fn health_distinguishes_leader_follower_sealed_and_no_quorum() {
     cluster.stop(sealed).await;
     cluster.set_environment(sealed, "CONCLAVE_SEAL__KEY_FILE", &elsewhere);
     cluster.spawn(sealed);
-    health_becomes(&cluster, sealed, HealthState::Sealed, 503).await;
+    wait_for_health(&cluster, sealed, HealthState::Sealed, 503).await;
     let status = cluster
         .status(sealed)
         .await
@@ -81,14 +91,14 @@ async fn health_distinguishes_leader_follower_sealed_and_no_quorum() {
     } else {
         (HealthState::Follower, 202)
     };
-    health_becomes(&cluster, sealed, state, code).await;
+    wait_for_health(&cluster, sealed, state, code).await;
 
     // Leave it without a quorum.
     let others: Vec<usize> = (0..cluster.len()).filter(|node| *node != sealed).collect();
     for node in others {
         cluster.kill(node).await;
     }
-    health_becomes(&cluster, sealed, HealthState::NoQuorum, 504).await;
+    wait_for_health(&cluster, sealed, HealthState::NoQuorum, 504).await;
     // Status must work without a quorum, which is when operators need it most.
     let status = cluster.status(sealed).await.expect("a status without a quorum");
     assert_eq!(status.leader_id, None, "{status:?}");
@@ -162,7 +172,7 @@ async fn status_shows_the_state_of_a_node() {
         assert_eq!(status.grants_error, None);
     }
 
-    members(&cluster, leader).await;
+    check_members(&cluster, leader).await;
 }
 
 #[tokio::test]
@@ -175,7 +185,7 @@ async fn status_has_stable_field_names_and_requires_the_operate_permission() {
         .start()
         .await;
     let operator = Setec::principal(&cluster, "uri:operator");
-    let status = send(operator.bare(reqwest::Method::GET, "/conclave/v1/status"))
+    let status = send(operator.bare_request(reqwest::Method::GET, "/conclave/v1/status"))
         .await
         .expect(200)
         .json();
@@ -209,14 +219,14 @@ async fn status_has_stable_field_names_and_requires_the_operate_permission() {
         ("POST", "audit/limit"),
     ] {
         let method = method.parse().expect("a method");
-        let answer = send(app.bare(method, &format!("/conclave/v1/{path}"))).await;
+        let answer = send(app.bare_request(method, &format!("/conclave/v1/{path}"))).await;
         assert_eq!(
             (answer.status, &answer.json()["error"]["code"]),
             (403, &json!("denied")),
             "{path}"
         );
     }
-    let request = operator.bare(reqwest::Method::POST, "/conclave/v1/audit/list");
+    let request = operator.bare_request(reqwest::Method::POST, "/conclave/v1/audit/list");
     assert_eq!(send(request).await.status, 403);
 }
 
@@ -237,9 +247,9 @@ async fn every_node_shows_a_new_audit_limit_and_the_same_state_digest() {
     let now = operating.set_audit_limit(&limit).await.expect("it is set");
     assert_eq!(
         (now.limit_bytes, now.at_limit),
-        (Some(1 << 20), Some(AtAuditLimit::PruneOldest))
+        (Some(1 << 20), Some(AuditLimitAction::PruneOldest))
     );
-    cluster.keeps_audit_bytes(1 << 20).await;
+    cluster.wait_for_audit_limit(1 << 20).await;
 
     // After enough entries, every node has the same state digest.
     let writes = (0..300).map(|number: u32| {
@@ -253,7 +263,7 @@ async fn every_node_shows_a_new_audit_limit_and_the_same_state_digest() {
     for write in futures::future::join_all(writes).await {
         assert_eq!(write, Ok(1));
     }
-    eventually("all nodes show the digest of one index", PATIENCE, async || {
+    eventually("all nodes show the digest of one index", TIMEOUT, async || {
         let mut shown = BTreeSet::new();
         for node in 0..cluster.len() {
             let status = cluster.status(node).await.ok_or("no response")?;
@@ -270,7 +280,7 @@ async fn every_node_shows_a_new_audit_limit_and_the_same_state_digest() {
     .await;
 }
 
-async fn members(cluster: &TestCluster, leader: usize) {
+async fn check_members(cluster: &TestCluster, leader: usize) {
     let mut known = BTreeMap::new();
     for node in 0..cluster.len() {
         let status = cluster.status(node).await.expect("a status");
@@ -318,7 +328,7 @@ async fn members(cluster: &TestCluster, leader: usize) {
         .await
         .expect("leadership is transferred");
     assert_eq!(Some(moved.id), to);
-    cluster.wait_until_leads(target).await;
+    cluster.wait_until_leader(target).await;
 }
 
 /// Starts a cluster and sends one request with each outcome. Returns the cluster, a client that may read the audit log, and
@@ -348,7 +358,7 @@ async fn start_with_audit_log(nodes: usize) -> (TestCluster, Client, u64) {
     app.json("get", json!({"Name": "other"})).await.expect(403);
     app.json("info", json!({"Name": "app/key"})).await.expect(403);
     app.json("list", json!({})).await.expect(200);
-    let middle_ms = list(&auditor, all())
+    let middle_ms = list(&auditor, list_all_request())
         .await
         .records
         .last()
@@ -394,7 +404,7 @@ async fn start_with_audit_log(nodes: usize) -> (TestCluster, Client, u64) {
 }
 
 /// A request for the whole audit log.
-fn all() -> AuditListRequest {
+fn list_all_request() -> AuditListRequest {
     AuditListRequest {
         limit: Some(1000),
         ..AuditListRequest::default()
@@ -408,7 +418,7 @@ async fn list(auditor: &Client, request: AuditListRequest) -> AuditList {
 #[tokio::test]
 async fn the_audit_log_has_the_requests_of_all_nodes_in_order() {
     let (cluster, auditor, _) = start_with_audit_log(3).await;
-    let records = list(&auditor, all()).await.records;
+    let records = list(&auditor, list_all_request()).await.records;
     let of_secrets: Vec<(&str, &str, &str, Option<u32>, &str)> = records
         .iter()
         .filter(|record| !matches!(record.action.as_str(), "audit-read" | "operate" | "configure"))
@@ -495,7 +505,7 @@ async fn the_audit_log_has_the_requests_of_all_nodes_in_order() {
     for node in 0..cluster.len() {
         let request = AuditListRequest {
             outcome: Some("denied".into()),
-            ..all()
+            ..list_all_request()
         };
         let page = auditor.at(node).audit_list(&request).await.expect("a page");
         assert_eq!(page.records.len(), 2, "{page:?}");
@@ -505,7 +515,7 @@ async fn the_audit_log_has_the_requests_of_all_nodes_in_order() {
 #[tokio::test]
 async fn the_audit_log_is_filtered_and_paged() {
     let (_cluster, auditor, middle_ms) = start_with_audit_log(1).await;
-    let records = list(&auditor, all()).await.records;
+    let records = list(&auditor, list_all_request()).await.records;
 
     // Each filter, alone and combined, must match filtering the full list in the test.
     let by_hand = |keep: &dyn Fn(&AuditEntry) -> bool| -> Vec<String> {
@@ -522,7 +532,7 @@ async fn the_audit_log_is_filtered_and_paged() {
             "secret",
             AuditListRequest {
                 secret: secret("app/key"),
-                ..all()
+                ..list_all_request()
             },
             by_hand(&|record| record.secret.as_deref() == Some("app/key")),
         ),
@@ -530,7 +540,7 @@ async fn the_audit_log_is_filtered_and_paged() {
             "secret that is gone and never was",
             AuditListRequest {
                 secret: secret("app/missing"),
-                ..all()
+                ..list_all_request()
             },
             by_hand(&|record| record.secret.as_deref() == Some("app/missing")),
         ),
@@ -538,7 +548,7 @@ async fn the_audit_log_is_filtered_and_paged() {
             "principal",
             AuditListRequest {
                 principal: Some("uri:app".into()),
-                ..all()
+                ..list_all_request()
             },
             by_hand(&|record| record.principal.as_deref() == Some("uri:app")),
         ),
@@ -546,7 +556,7 @@ async fn the_audit_log_is_filtered_and_paged() {
             "nobody",
             AuditListRequest {
                 principal: Some("cn:app".into()),
-                ..all()
+                ..list_all_request()
             },
             Vec::new(),
         ),
@@ -554,7 +564,7 @@ async fn the_audit_log_is_filtered_and_paged() {
             "action",
             AuditListRequest {
                 action: Some("get".into()),
-                ..all()
+                ..list_all_request()
             },
             by_hand(&|record| record.action == "get"),
         ),
@@ -562,7 +572,7 @@ async fn the_audit_log_is_filtered_and_paged() {
             "action with a dash",
             AuditListRequest {
                 action: Some("create-version".into()),
-                ..all()
+                ..list_all_request()
             },
             by_hand(&|record| record.action == "create-version"),
         ),
@@ -570,7 +580,7 @@ async fn the_audit_log_is_filtered_and_paged() {
             "outcome",
             AuditListRequest {
                 outcome: Some("denied".into()),
-                ..all()
+                ..list_all_request()
             },
             by_hand(&|record| record.outcome == "denied"),
         ),
@@ -578,7 +588,7 @@ async fn the_audit_log_is_filtered_and_paged() {
             "not found",
             AuditListRequest {
                 outcome: Some("not-found".into()),
-                ..all()
+                ..list_all_request()
             },
             by_hand(&|record| record.outcome == "not-found"),
         ),
@@ -587,7 +597,7 @@ async fn the_audit_log_is_filtered_and_paged() {
             AuditListRequest {
                 since_ms: Some(middle_ms + 1),
                 until_ms: Some(end_ms),
-                ..all()
+                ..list_all_request()
             },
             by_hand(&|record| record.time_ms > middle_ms && record.time_ms < end_ms),
         ),
@@ -595,7 +605,7 @@ async fn the_audit_log_is_filtered_and_paged() {
             "until",
             AuditListRequest {
                 until_ms: Some(middle_ms),
-                ..all()
+                ..list_all_request()
             },
             by_hand(&|record| record.time_ms < middle_ms),
         ),
@@ -603,7 +613,7 @@ async fn the_audit_log_is_filtered_and_paged() {
             "a time to come",
             AuditListRequest {
                 since_ms: Some(end_ms + 1_000_000_000),
-                ..all()
+                ..list_all_request()
             },
             Vec::new(),
         ),
@@ -616,7 +626,7 @@ async fn the_audit_log_is_filtered_and_paged() {
                 outcome: Some("done".into()),
                 since_ms: Some(records[0].time_ms),
                 until_ms: Some(end_ms + 1),
-                ..all()
+                ..list_all_request()
             },
             by_hand(&|record| {
                 record.secret.as_deref() == Some("app/key")
@@ -657,14 +667,14 @@ async fn denied_audit_reads_and_operator_requests_are_audited() {
     let (cluster, auditor, _) = start_with_audit_log(1).await;
     let refused = cluster
         .client_as(Some(&cluster.identity("uri:app")))
-        .audit_list(&all())
+        .audit_list(&list_all_request())
         .await;
     assert!(matches!(refused, Err(ClientError::Denied(_))), "{refused:?}");
     let denied = list(
         &auditor,
         AuditListRequest {
             outcome: Some("denied".into()),
-            ..all()
+            ..list_all_request()
         },
     )
     .await
@@ -680,7 +690,7 @@ async fn denied_audit_reads_and_operator_requests_are_audited() {
         &auditor,
         AuditListRequest {
             action: Some("operate".into()),
-            ..all()
+            ..list_all_request()
         },
     )
     .await
@@ -717,7 +727,7 @@ async fn sighup_reloads_grants_and_an_invalid_file_keeps_the_old_ones() {
     // After SIGHUP the grants apply immediately, also on open connections. The other nodes' status shows the
     // old digest.
     cluster.signal(0, Signal::HUP);
-    let changed = eventually("node 0 has the new grants", PATIENCE, async || {
+    let changed = eventually("node 0 has the new grants", TIMEOUT, async || {
         let status = cluster.status(0).await.ok_or("no response")?;
         if status.grants_digest == digest {
             Err("the old digest".to_owned())
@@ -754,7 +764,7 @@ async fn sighup_reloads_grants_and_an_invalid_file_keeps_the_old_ones() {
         file.write_all(format!("{new}{broken}").as_bytes())
             .expect("written");
         cluster.signal(0, Signal::HUP);
-        eventually("the status shows the error", PATIENCE, async || {
+        eventually("the status shows the error", TIMEOUT, async || {
             let status = cluster.status(0).await.ok_or("no response")?;
             assert_eq!(status.grants_digest, changed.grants_digest);
             match status.grants_error {
@@ -780,7 +790,7 @@ async fn sighup_reloads_grants_and_an_invalid_file_keeps_the_old_ones() {
         cluster.signal(node, Signal::HUP);
     }
     for node in 0..cluster.len() {
-        eventually("the node follows", PATIENCE, async || {
+        eventually("the node follows", TIMEOUT, async || {
             let status = cluster.status(node).await.ok_or("no response")?;
             if status.grants_digest == changed.grants_digest && status.grants_error.is_none() {
                 Ok(())
@@ -833,7 +843,7 @@ async fn every_metric_is_described_and_none_names_a_secret_or_principal() {
             .json("get", json!({"Name": "marked-secret/a"}))
             .await
             .expect(403);
-        send(nobody.bare(reqwest::Method::GET, "/marked-secret/path"))
+        send(nobody.bare_request(reqwest::Method::GET, "/marked-secret/path"))
             .await
             .expect(404);
     }
@@ -1018,11 +1028,11 @@ fn value(text: &str, series: &str) -> Option<f64> {
         .find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())
 }
 
-async fn health_becomes(cluster: &TestCluster, node: usize, state: HealthState, status: u16) {
+async fn wait_for_health(cluster: &TestCluster, node: usize, state: HealthState, status: u16) {
     let nobody = Setec::new(cluster, None).at(node);
-    eventually("the node has the expected health", PATIENCE, async || {
+    eventually("the node has the expected health", TIMEOUT, async || {
         let request = nobody
-            .bare(reqwest::Method::GET, "/conclave/v1/health")
+            .bare_request(reqwest::Method::GET, "/conclave/v1/health")
             .timeout(Duration::from_secs(5));
         let response = request.send().await.map_err(|error| error.to_string())?;
         let found = response.status().as_u16();

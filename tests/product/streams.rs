@@ -5,7 +5,7 @@ use crate::crud::caller::Crud;
 use conclave_load::Target;
 use conclave_proto::messages::AuditListRequest;
 use conclave_testkit::{
-    Identity, PATIENCE, TestCluster, eventually, load::Load, setec::send, skip, vault::Vault,
+    Identity, TIMEOUT, TestCluster, eventually, load::Load, setec::send, skip, vault::Vault,
 };
 use reqwest::{Method, Response};
 use rustix::process::Signal;
@@ -28,7 +28,7 @@ const EVENTS: &str = "/conclave/v1/events/stream";
 const CLOSING: &str = "dev.conclave.stream.closing";
 const PRUNED: &str = "dev.conclave.stream.pruned";
 /// The secret whose put marks the end of a test's events.
-const LAST: &str = "the/last";
+const LAST_SECRET: &str = "the/last";
 
 /// A stream client with a certificate.
 #[derive(Clone)]
@@ -75,7 +75,7 @@ async fn follow_while_nodes_fail(records: usize) {
     let listener = StreamClient::new(&cluster, &cluster.administrator());
     let restless = tokio::spawn(read_with_reconnects(listener, records / 50));
     let followed = FollowCommand::start(&cluster, &["audit", "follow", "--after", "0"]);
-    let followed = tokio::spawn(followed.until(is_last));
+    let followed = tokio::spawn(followed.read_until(is_last));
 
     let part = records.div_ceil(4 * cluster.len());
     for node in 0..cluster.len() {
@@ -84,14 +84,14 @@ async fn follow_while_nodes_fail(records: usize) {
         load.wait_for_more(part).await;
         cluster.restart(node).await;
         load.wait_for_more(part).await;
-        cluster.network().cut_off(&[node]);
+        cluster.network().partition(&[node]);
         load.wait_for_more(part).await;
         cluster.network().heal();
     }
     load.stop().await;
-    cluster.client().put(LAST, b"").await.expect("a put");
+    cluster.client().put(LAST_SECRET, b"").await.expect("a put");
 
-    let recorded = recorded_until_last(&cluster).await;
+    let recorded = entry_ids_until_last(&cluster).await;
     assert!(recorded.len() > records, "{} records", recorded.len());
     for seen in [restless.await, followed.await] {
         let seen: Vec<Value> = seen.expect("it reads to the end");
@@ -131,11 +131,11 @@ async fn read_with_reconnects(listener: StreamClient, most: usize) -> Vec<Value>
 }
 
 fn is_last(event: &Value) -> bool {
-    event["subject"] == LAST
+    event["subject"] == LAST_SECRET
 }
 
 /// The IDs of all entries up to the last put, from the audit list.
-async fn recorded_until_last(cluster: &TestCluster) -> Vec<String> {
+async fn entry_ids_until_last(cluster: &TestCluster) -> Vec<String> {
     let (client, mut ids) = (cluster.client(), Vec::new());
     let mut request = AuditListRequest {
         limit: Some(1000),
@@ -145,7 +145,7 @@ async fn recorded_until_last(cluster: &TestCluster) -> Vec<String> {
         let page = client.audit_list(&request).await.expect("a page");
         for record in page.records {
             ids.push(record.id);
-            if record.secret.as_deref() == Some(LAST) {
+            if record.secret.as_deref() == Some(LAST_SECRET) {
                 return ids;
             }
         }
@@ -227,10 +227,10 @@ async fn events_from_every_api_match_the_schemas() {
     let vault = Vault::root(&cluster);
     let mount = json!({"type": "kv", "options": {"version": "2"}});
     vault.post("sys/mounts/kv", mount).await.expect(204);
-    vault.create(json!({"ttl": "1h"})).await;
-    let crud = Crud::nobody(&cluster);
+    vault.create_token(json!({"ttl": "1h"})).await;
+    let crud = Crud::anonymous(&cluster);
     crud.write(URI, json!({"a": "b"})).await.expect(200);
-    cluster.client().put(LAST, b"value").await.expect("a put");
+    cluster.client().put(LAST_SECRET, b"value").await.expect("a put");
 
     // In a development cluster, a caller without a certificate sees every mount.
     let anybody = StreamClient {
@@ -277,7 +277,7 @@ async fn a_stream_closes_with_a_reason_on_revocation_and_shutdown() {
         .collect();
     std::fs::write(cluster.layout().grants(), less).expect("the grants are written");
     cluster.signal(0, Signal::HUP);
-    let closing = eventually("the permission is revoked", PATIENCE, async || {
+    let closing = eventually("the permission is revoked", TIMEOUT, async || {
         // Cause an event, in case the stream is still open.
         let put = cluster.client().put("a", b"value").await;
         put.map_err(|error| error.to_string())?;
@@ -350,7 +350,7 @@ async fn event_source_stops_reconnecting_to_a_finished_stream() {
     };
     let page = client.audit_list(&puts).await.expect("a page");
     let until_ms = page.records[0].time_ms + 1;
-    eventually("it is later", PATIENCE, async || {
+    eventually("it is later", TIMEOUT, async || {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
         let is_later = now > Duration::from_millis(until_ms + 50);
         is_later.then_some(()).ok_or_else(|| format!("{now:?}"))
@@ -404,7 +404,7 @@ async fn invalid_stream_requests_are_rejected_and_pruning_is_reported() {
         .setting("audit.limit_bytes", "32768")
         .start()
         .await;
-    cluster.keeps_audit_bytes(32_768).await;
+    cluster.wait_for_audit_limit(32_768).await;
     let listener = StreamClient::new(&cluster, &cluster.administrator());
     for (query, said) in [
         ("after=x", "after: must be a number"),
@@ -430,7 +430,7 @@ async fn invalid_stream_requests_are_rejected_and_pruning_is_reported() {
         put.expect("a put");
     }
     let path = format!("{AUDIT}?after=0");
-    let mut stream = eventually("the first stream has closed", PATIENCE, async || {
+    let mut stream = eventually("the first stream has closed", TIMEOUT, async || {
         listener.open(0, &path).await.ok_or("it is rejected".to_owned())
     })
     .await;
@@ -448,7 +448,7 @@ async fn resuming_during_pruning_reports_every_gap() {
         .setting("audit.limit_bytes", "32768")
         .start()
         .await;
-    cluster.keeps_audit_bytes(32_768).await;
+    cluster.wait_for_audit_limit(32_768).await;
     let listener = StreamClient::new(&cluster, &cluster.administrator());
     let load = Load::start(&cluster, 4);
     let (mut position, mut told, mut prunings) = (0, 0, 0);
@@ -479,25 +479,25 @@ async fn resuming_during_pruning_reports_every_gap() {
 
 #[tokio::test]
 async fn clients_that_vanish_leave_nothing_behind() {
-    vanish_and_leave_nothing(500).await;
+    check_disconnects_leak_nothing(500).await;
 }
 
 #[tokio::test]
 #[ignore = "takes minutes: see docs/dev/testing.md"]
 async fn ten_thousand_clients_that_vanish_leave_nothing_behind() {
-    vanish_and_leave_nothing(10_000).await;
+    check_disconnects_leak_nothing(10_000).await;
 }
 
-async fn vanish_and_leave_nothing(clients: usize) {
+async fn check_disconnects_leak_nothing(clients: usize) {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let settings = cluster.settings(Some(&cluster.administrator()));
     let targets = Target::all(&settings, Target::HTTP_1).expect("the client's files are there");
     // Warm up, because memory retained from the first clients is not a leak.
-    vanish(&targets[0], 500).await;
-    nothing_is_open(&cluster).await;
+    connect_and_disconnect(&targets[0], 500).await;
+    wait_until_nothing_is_open(&cluster).await;
     let before = memory_kib(cluster.pid(0));
-    vanish(&targets[0], clients).await;
-    nothing_is_open(&cluster).await;
+    connect_and_disconnect(&targets[0], clients).await;
+    wait_until_nothing_is_open(&cluster).await;
     let after = memory_kib(cluster.pid(0));
     eprintln!("memory before and after {clients} clients: {before} and {after} KiB");
     assert!(after < before + MEMORY_BOUND_KIB, "{before} and {after} KiB");
@@ -508,17 +508,17 @@ const MEMORY_BOUND_KIB: u64 = 32 << 10;
 
 /// Connects this many clients, a few at a time. Each disconnects immediately, after the handshake,
 /// mid-request or with an open stream.
-async fn vanish(target: &Target, clients: usize) {
-    const AT_ONCE: usize = 50;
+async fn connect_and_disconnect(target: &Target, clients: usize) {
+    const CONCURRENCY: usize = 50;
     let mut tasks = JoinSet::new();
-    for _ in 0..AT_ONCE {
+    for _ in 0..CONCURRENCY {
         let target = target.clone();
         tasks.spawn(async move {
             let request = format!(
                 "GET {AUDIT}?after=0 HTTP/1.1\r\nhost: {}\r\n\r\n",
                 target.authority()
             );
-            for client in 0..clients / AT_ONCE {
+            for client in 0..clients / CONCURRENCY {
                 if client % 4 == 0 {
                     let connected = TcpStream::connect(target.authority()).await;
                     drop(connected.expect("a connection"));
@@ -543,8 +543,8 @@ async fn vanish(target: &Target, clients: usize) {
     tasks.join_all().await;
 }
 
-async fn nothing_is_open(cluster: &TestCluster) {
-    eventually("connections and streams are gone", PATIENCE, async || {
+async fn wait_until_nothing_is_open(cluster: &TestCluster) {
+    eventually("connections and streams are gone", TIMEOUT, async || {
         let connections = metric(cluster, "conclave_open_connections").await;
         let streams = metric(cluster, "conclave_open_streams").await;
         match (&*connections, &*streams) {
@@ -594,15 +594,11 @@ async fn a_stalled_reader_is_dropped_without_affecting_others() {
         );
     }
     assert_eq!(stream.events(199).await.len(), 199);
-    eventually("the stalled reader is dropped", PATIENCE, async || match metric(
-        &cluster,
-        "conclave_open_streams",
-    )
-    .await
-    .as_str()
-    {
-        "1" => Ok(()),
-        open => Err(format!("{open} are open")),
+    eventually("the stalled reader is dropped", TIMEOUT, async || {
+        match metric(&cluster, "conclave_open_streams").await.as_str() {
+            "1" => Ok(()),
+            open => Err(format!("{open} are open")),
+        }
     })
     .await;
     let disconnected = "conclave_streams_ended_total{reason=\"disconnected\"}";
@@ -623,7 +619,7 @@ async fn follow_saves_its_position_in_a_file() {
         }
         let followed = FollowCommand::start(&cluster, &arguments);
         let is_last = move |event: &Value| event["data"]["version"] == round * 10;
-        for event in followed.until(is_last).await {
+        for event in followed.read_until(is_last).await {
             let version = event["data"]["version"].as_u64().expect("a version");
             // Only the event that was printed just before the kill may be repeated.
             if versions.last() != Some(&version) {
@@ -677,7 +673,7 @@ impl Stream {
                 self.unread = rest.to_owned();
                 return Some(event);
             }
-            let chunk = timeout(PATIENCE, self.response.chunk())
+            let chunk = timeout(TIMEOUT, self.response.chunk())
                 .await
                 .expect("it continues");
             self.unread += std::str::from_utf8(&chunk.ok()??).expect("text");
@@ -715,10 +711,10 @@ impl FollowCommand {
     }
 
     /// Reads its events up to and including the first that matches `is_last`, and then kills it.
-    async fn until(mut self, is_last: impl Fn(&Value) -> bool) -> Vec<Value> {
+    async fn read_until(mut self, is_last: impl Fn(&Value) -> bool) -> Vec<Value> {
         let mut events: Vec<Value> = Vec::new();
         while !events.last().is_some_and(&is_last) {
-            let line = timeout(PATIENCE, self.lines.next_line()).await;
+            let line = timeout(TIMEOUT, self.lines.next_line()).await;
             let line = line.expect("it continues").expect("text");
             let line = line.expect("it does not exit on its own");
             events.push(serde_json::from_str(&line).expect("JSON"));

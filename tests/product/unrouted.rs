@@ -23,13 +23,13 @@ async fn unknown_paths_get_an_error_in_the_format_of_their_api() {
         "/nothing",
     ] {
         for method in [Method::GET, Method::POST] {
-            let answer = send(caller.bare(method, path)).await;
+            let answer = send(caller.bare_request(method, path)).await;
             let found = (answer.status, answer.text());
             assert_eq!(found, (404, "not found\n".to_owned()), "{path}");
         }
     }
     for path in ["/v1", "/v1/", "/v1/nothing/at/all"] {
-        let answer = send(caller.bare(Method::GET, path)).await;
+        let answer = send(caller.bare_request(Method::GET, path)).await;
         // Without a token, the response does not reveal which paths exist.
         assert_eq!(answer.status, 403, "{path}");
         assert!(answer.json()["errors"].is_array(), "{path}: {}", answer.text());
@@ -39,15 +39,15 @@ async fn unknown_paths_get_an_error_in_the_format_of_their_api() {
         "/secret-manager/",
         "/secret-manager/v1beta1/regions/fr-par/nothing",
     ] {
-        let answer = send(caller.bare(Method::GET, path)).await.expect(404);
+        let answer = send(caller.bare_request(Method::GET, path)).await.expect(404);
         assert_eq!(answer.json()["type"], json!("not_found"), "{path}");
     }
     for path in ["/api/secrets/", "/api/secrets/nothing/at/all"] {
-        let answer = send(caller.bare(Method::GET, path)).await.expect(404);
+        let answer = send(caller.bare_request(Method::GET, path)).await.expect(404);
         assert_eq!(answer.json()["error"]["code"], json!("NOT_FOUND"), "{path}");
     }
     for path in ["/api/v2", "/api/v2/", "/api/v2/tailnet", "/api/v2/tailnet/-/acl"] {
-        let answer = send(caller.bare(Method::GET, path)).await.expect(404);
+        let answer = send(caller.bare_request(Method::GET, path)).await.expect(404);
         assert!(answer.json()["message"].is_string(), "{path}: {}", answer.text());
     }
 }
@@ -70,7 +70,7 @@ async fn a_wrong_method_is_rejected_with_the_allowed_ones() {
         ),
         (Method::HEAD, "/metadata", "GET"),
     ] {
-        let answer = send(caller.bare(method.clone(), path)).await;
+        let answer = send(caller.bare_request(method.clone(), path)).await;
         assert_eq!(answer.status, 405, "{path}");
         if method != Method::HEAD {
             assert!(answer.text().contains("method_not_allowed"), "{}", answer.text());

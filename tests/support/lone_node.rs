@@ -4,12 +4,12 @@
 #![allow(dead_code, reason = "each test program uses a part of it")]
 
 use conclave_cluster::{
-    command::{AtAuditLimit, AuditRetention},
-    node::{Cluster, ClusterOptions, ClusterParts, Rejoin},
+    command::{AuditLimitAction, AuditRetention},
+    node::{Cluster, ClusterDependencies, ClusterOptions, RejoinPolicy},
 };
-use conclave_pki::{Authority, AuthorityKind, NodeName, Validity, write_private_key};
+use conclave_pki::{CaKind, CertificateAuthority, NodeName, Validity, write_private_key};
 use conclave_raft::storage::fatal::OnFatal;
-use conclave_testkit::loopback::own_address;
+use conclave_testkit::loopback::unique_address;
 use futures::future::join_all;
 use std::{fs, net::SocketAddr, path::Path, time::Duration};
 
@@ -19,34 +19,34 @@ pub async fn start(folder: &Path) -> Cluster {
 }
 
 /// The same with other parts than the operating system's.
-pub async fn start_with(folder: &Path, change: impl FnOnce(&mut ClusterParts)) -> Cluster {
-    let nodes = [("n1".to_owned(), own_address())];
-    start_one(folder, &authority(), &nodes, 0, change).await
+pub async fn start_with(folder: &Path, change: impl FnOnce(&mut ClusterDependencies)) -> Cluster {
+    let nodes = [("n1".to_owned(), unique_address())];
+    start_one(folder, &new_ca(), &nodes, 0, change).await
 }
 
 /// Starts a cluster of three nodes, each with its files in a folder of its own in this one.
 pub async fn start_three(folder: &Path) -> Vec<Cluster> {
-    let three = Three::within(folder);
+    let three = ThreeNodes::in_directory(folder);
     join_all((0..3).map(|which| three.start(which, |_| {}))).await
 }
 
 /// Three nodes of one cluster, each of which is started by itself.
-pub struct Three<'a> {
+pub struct ThreeNodes<'a> {
     folder: &'a Path,
-    authority: Authority,
+    authority: CertificateAuthority,
     nodes: [(String, SocketAddr); 3],
 }
 
-impl<'a> Three<'a> {
-    pub fn within(folder: &'a Path) -> Self {
+impl<'a> ThreeNodes<'a> {
+    pub fn in_directory(folder: &'a Path) -> Self {
         Self {
             folder,
-            authority: authority(),
-            nodes: ["n1", "n2", "n3"].map(|name| (name.to_owned(), own_address())),
+            authority: new_ca(),
+            nodes: ["n1", "n2", "n3"].map(|name| (name.to_owned(), unique_address())),
         }
     }
 
-    pub async fn start(&self, which: usize, change: impl FnOnce(&mut ClusterParts)) -> Cluster {
+    pub async fn start(&self, which: usize, change: impl FnOnce(&mut ClusterDependencies)) -> Cluster {
         let folder = self.folder.join(&self.nodes[which].0);
         start_one(&folder, &self.authority, &self.nodes, which, change).await
     }
@@ -57,16 +57,16 @@ impl<'a> Three<'a> {
     }
 }
 
-fn authority() -> Authority {
-    Authority::generate(AuthorityKind::Nodes, "test", Validity::days(1)).expect("an authority")
+fn new_ca() -> CertificateAuthority {
+    CertificateAuthority::generate(CaKind::Nodes, "test", Validity::days(1)).expect("an authority")
 }
 
 async fn start_one(
     folder: &Path,
-    authority: &Authority,
+    authority: &CertificateAuthority,
     nodes: &[(String, SocketAddr)],
     which: usize,
-    change: impl FnOnce(&mut ClusterParts),
+    change: impl FnOnce(&mut ClusterDependencies),
 ) -> Cluster {
     let (node_name, address) = nodes[which].clone();
     let path = |file: &str| folder.join(file);
@@ -96,7 +96,7 @@ async fn start_one(
         authority: path("ca.pem"),
         revocations: Default::default(),
         dev: false,
-        rejoin: Rejoin::Manual,
+        rejoin: RejoinPolicy::Manual,
         staleness_bound: Duration::from_secs(2),
         clock_skew_bound: Duration::from_secs(5),
         election_timeout: Some(Duration::from_millis(300)),
@@ -109,13 +109,13 @@ async fn start_one(
         sync: true,
         audit_retention: AuditRetention {
             limit_bytes: 1 << 30,
-            at_limit: AtAuditLimit::PruneOldest,
+            at_limit: AuditLimitAction::PruneOldest,
         },
         checkpoint_every: Duration::from_secs(600),
         audit_keep_ms: None,
         scrub_bytes_per_s: 1 << 20,
     };
-    let mut parts = ClusterParts::system(&options).expect("its parts");
+    let mut parts = ClusterDependencies::system(&options).expect("its parts");
     // The test removes the directory while nodes still run, so a failed write must not abort its process.
     parts.on_fatal = OnFatal::new(|reason| panic!("the disk failed: {reason}"));
     change(&mut parts);

@@ -8,7 +8,7 @@ use std::{
 
 /// A free port of a loopback address (127.0.0.0/8) of its own. On 127.0.0.1 any other test's listener could get the port
 /// while the node is down.
-pub fn own_address() -> SocketAddr {
+pub fn unique_address() -> SocketAddr {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let program = 1 + (process::id() % 254) as u8;
     let [hundreds, ones] = NEXT.fetch_add(1, Ordering::Relaxed).to_be_bytes();

@@ -41,7 +41,7 @@ const CIPHERS: [&str; 22] = [
 /// Crates with ciphers that ciphertext-only crates may use through rustls, but never directly.
 const ONLY_FOR_TLS: [&str; 3] = ["ring", "aws-lc-rs", "aws-lc-sys"];
 /// Strings that must not occur in the source of ciphertext-only crates.
-const WORDS: [&str; 8] = [
+const FORBIDDEN_WORDS: [&str; 8] = [
     "ring::aead",
     "ring::cipher",
     "crypto::cipher",
@@ -145,7 +145,7 @@ fn the_features_package_enables_what_the_workspace_does() {
 }
 
 #[test]
-fn every_crate_says_what_it_may_depend_on() {
+fn every_crate_declares_its_allowed_dependencies() {
     let mut silent = product_crates();
     silent.retain(|directory| {
         let source = read(&directory.join("src/lib.rs"));
@@ -361,7 +361,7 @@ fn source_violations(folders: &[PathBuf]) -> Vec<String> {
         let source = read(&path);
         for (number, line) in source.lines().enumerate() {
             let code = line.split("//").next().unwrap_or_default();
-            for word in WORDS.iter().filter(|word| code.contains(*word)) {
+            for word in FORBIDDEN_WORDS.iter().filter(|word| code.contains(*word)) {
                 violations.push(format!("{}:{}: {word}", path.display(), number + 1));
             }
         }

@@ -11,20 +11,22 @@
 //! - A real node runs under an API layer that does not encrypt, so the markers reach storage as a real bug
 //!   would send them.
 
-mod machines;
+mod devices;
 mod secret_manager;
 
 use crate::lone_node;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_cluster::{
     command::{Activation, Command, Create, NumberChoice, Operation, Outcome, Put, SameValue, Step},
-    model::{Action, AuditStub, Place, Sealed, SecretId, SecretSettings, Token, ValueDigest, ValueId},
+    model::{
+        Action, AuditStub, Ciphertext, NameHmac, NameKey, SecretId, SecretSettings, ValueDigest, ValueId,
+    },
 };
 use conclave_testkit::{
-    PATIENCE, TestCluster,
-    disk_search::{Needle, Search, copies_of_disks, databases, encodings_of, plant},
-    eventually, folders,
-    preload::preloadable,
+    TIMEOUT, TestCluster,
+    disk_search::{MarkerSearch, Needle, databases, encodings_of, plant, stop_and_copy_disks},
+    eventually, node_files,
+    preload::compile_preload_library,
     requests,
 };
 use serde_json::json;
@@ -38,7 +40,7 @@ use tokio::time::Instant;
 
 /// The markers. No part of them occurs in the product or in random bytes.
 const NAME: &str = "qzx-marked-name/alpha";
-const REFUSED_NAME: &str = "qzx-marked-name/refused";
+const DENIED_NAME: &str = "qzx-marked-name/refused";
 const MISSING_NAME: &str = "qzx-marked-name/missing";
 const VALUE: &str = "qzx-marked-value-one";
 const DESTROYED_VALUE: &str = "qzx-marked-value-two";
@@ -55,11 +57,11 @@ const USER: &str = "qzx-marked-user";
 const PASSWORD: &str = "qzx-marked-password";
 const ROLE: &str = "qzx-marked-duty";
 const ROLE_ID: &str = "qzx-marked-identifier";
-const HANDED_OVER: &str = "qzx-marked-wrapping";
+const WRAPPED_VALUE: &str = "qzx-marked-wrapping";
 const HIDDEN: &str = "qzx-marked-cubbyhole";
-const MARKS: [&str; 20] = [
+const MARKERS: [&str; 20] = [
     NAME,
-    REFUSED_NAME,
+    DENIED_NAME,
     MISSING_NAME,
     VALUE,
     DESTROYED_VALUE,
@@ -77,17 +79,17 @@ const MARKS: [&str; 20] = [
     PASSWORD,
     ROLE,
     ROLE_ID,
-    HANDED_OVER,
+    WRAPPED_VALUE,
     HIDDEN,
 ];
 
 #[tokio::test]
 async fn no_marker_is_stored_in_plaintext() {
-    let (mut cluster, given_out) = after_the_workload(None).await;
-    let marks: Vec<&str> = MARKS
+    let (mut cluster, given_out) = run_workload_on_cluster(None).await;
+    let marks: Vec<&str> = MARKERS
         .into_iter()
-        .chain(secret_manager::MARKS)
-        .chain(machines::MARKS)
+        .chain(secret_manager::MARKERS)
+        .chain(devices::MARKERS)
         .chain(given_out.iter().map(String::as_str))
         .collect();
 
@@ -102,26 +104,26 @@ async fn no_marker_is_stored_in_plaintext() {
         ROLE,
     ];
     let said = marks.iter().filter(|mark| !persons.contains(mark));
-    let said = Search::for_marks(&said.copied().collect::<Vec<_>>());
+    let said = MarkerSearch::for_markers(&said.copied().collect::<Vec<_>>());
     // The project ID is exempt: it is in the node's configuration and in metric labels.
     let shown_by_none = marks.iter().filter(|mark| **mark != secret_manager::PROJECT);
-    let shown_by_none = Search::for_marks(&shown_by_none.copied().collect::<Vec<_>>());
+    let shown_by_none = MarkerSearch::for_markers(&shown_by_none.copied().collect::<Vec<_>>());
     for node in 0..cluster.len() {
         for line in requests::log(&cluster, node).lines() {
-            assert_eq!(said.look_at(line.as_bytes()), BTreeSet::new(), "{line}");
+            assert_eq!(said.search_bytes(line.as_bytes()), BTreeSet::new(), "{line}");
         }
         let shown = requests::metrics(&cluster, node).await;
-        assert_eq!(shown_by_none.look_at(shown.as_bytes()), BTreeSet::new());
+        assert_eq!(shown_by_none.search_bytes(shown.as_bytes()), BTreeSet::new());
     }
 
     let scratch = tempfile::tempdir().expect("a temporary directory");
-    let search = Search::for_marks(&marks);
-    for (node, copied) in copies_of_disks(&mut cluster, scratch.path())
+    let search = MarkerSearch::for_markers(&marks);
+    for (node, copied) in stop_and_copy_disks(&mut cluster, scratch.path())
         .await
         .iter()
         .enumerate()
     {
-        let found = search.through(copied);
+        let found = search.search_directory(copied);
         assert_eq!(found.marks, BTreeMap::new(), "node {node} leaks");
         assert!(
             found.files > 8 && found.bytes > 512 << 10,
@@ -131,11 +133,11 @@ async fn no_marker_is_stored_in_plaintext() {
         );
         // A control: the search finds the node's own address, which is stored in plaintext.
         let own = format!("127.0.0.1:{}", cluster.node(node).ports.cluster);
-        let control = Search::for_marks(&[&own]).through(copied);
+        let control = MarkerSearch::for_markers(&[&own]).search_directory(copied);
         let shown: Vec<&String> = control.marks.keys().collect();
         for database in [LOG, STATE] {
             assert!(
-                shown.iter().any(|place| lies_in(place, database)),
+                shown.iter().any(|place| location_matches(place, database)),
                 "no record of the {database:?} in {shown:?}"
             );
         }
@@ -147,13 +149,13 @@ async fn no_marker_is_stored_in_plaintext() {
     let file = planted.join("planted");
     for needle in &encodings {
         fs::write(&file, [&b"before"[..], &needle.bytes, b"after"].concat()).expect("a file");
-        let found = search.look_at(&fs::read(&file).expect("a file"));
+        let found = search.search_bytes(&fs::read(&file).expect("a file"));
         assert!(found.contains(&needle.what), "{} in a file", needle.what);
     }
     fs::remove_file(&file).expect("the planted file");
     for database in databases(&planted) {
         plant(&database, &encodings);
-        let found = search.through(&database).marks;
+        let found = search.search_directory(&database).marks;
         let in_records: BTreeSet<&String> = found
             .iter()
             .filter(|(place, _)| place.starts_with("record of"))
@@ -171,13 +173,13 @@ async fn no_marker_is_stored_in_plaintext() {
 /// A control: with a leak injected, the same workload and search find it.
 #[tokio::test]
 async fn the_search_finds_an_injected_leak() {
-    let (mut cluster, _) = after_the_workload(Some(preloadable("leak"))).await;
+    let (mut cluster, _) = run_workload_on_cluster(Some(compile_preload_library("leak"))).await;
     let scratch = tempfile::tempdir().expect("a temporary directory");
-    let search = Search::for_marks(&MARKS);
-    let copies = copies_of_disks(&mut cluster, scratch.path()).await;
+    let search = MarkerSearch::for_markers(&MARKERS);
+    let copies = stop_and_copy_disks(&mut cluster, scratch.path()).await;
     // The workload's requests went to these two nodes.
     for copied in &copies[..2] {
-        let marks = search.through(copied).marks;
+        let marks = search.search_directory(copied).marks;
         let leaked = marks.get(&format!("file {LEAK}"));
         let leaked = leaked.unwrap_or_else(|| panic!("only {marks:#?}"));
         for mark in [NAME, "qzx-marked-actor://app", ADDRESS] {
@@ -190,15 +192,15 @@ async fn the_search_finds_an_injected_leak() {
 async fn the_search_finds_data_that_was_not_encrypted() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let cluster = lone_node::start(folder.path()).await;
-    let leaked = |mark: &str| Sealed {
+    let leaked = |mark: &str| Ciphertext {
         key_term: 1,
         value_id: ValueId([7; 16]),
         nonce: [7; 24],
         ciphertext: mark.as_bytes().to_vec().into(),
     };
-    let token = |byte| Token([byte; 16]);
+    let token = |byte| NameHmac([byte; 16]);
     let put = Put {
-        place: Place {
+        place: NameKey {
             namespace: token(1),
             store: token(2),
             name: token(3),
@@ -236,7 +238,7 @@ async fn the_search_finds_data_that_was_not_encrypted() {
             audit: Some(audit),
         }],
     };
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let answer = cluster.propose(command, deadline).await.expect("a response");
     assert!(matches!(answer.outcome, Outcome::Done(_)), "{:?}", answer.outcome);
     assert!(cluster.wait_applied(answer.index, deadline).await);
@@ -245,12 +247,14 @@ async fn the_search_finds_data_that_was_not_encrypted() {
 
     let scratch = tempfile::tempdir().expect("a temporary directory");
     let copied = scratch.path().join("copy");
-    folders::copy(&folder.path().join("data"), &copied);
-    let found = Search::for_marks(&MARKS).through(&copied).marks;
+    node_files::copy(&folder.path().join("data"), &copied);
+    let found = MarkerSearch::for_markers(&MARKERS)
+        .search_directory(&copied)
+        .marks;
     for database in [LOG, STATE] {
         let marks: BTreeSet<&str> = found
             .iter()
-            .filter(|(place, _)| lies_in(place, database))
+            .filter(|(place, _)| location_matches(place, database))
             .flat_map(|(_, marks)| marks.iter().map(String::as_str))
             .collect();
         for expected in [
@@ -275,7 +279,7 @@ async fn the_search_finds_data_that_was_not_encrypted() {
 const LOG: [&str; 2] = ["file log/", ".segment"];
 const STATE: [&str; 2] = ["record of", "state"];
 
-fn lies_in(place: &str, [begins, names]: [&str; 2]) -> bool {
+fn location_matches(place: &str, [begins, names]: [&str; 2]) -> bool {
     place.starts_with(begins) && place.contains(names)
 }
 
@@ -284,7 +288,7 @@ const LEAK: &str = "leaked";
 
 /// Runs the workload on three nodes, with the `leaking` library preloaded if given. Also returns the
 /// credentials that were issued.
-async fn after_the_workload(leaking: Option<PathBuf>) -> (TestCluster, Vec<String>) {
+async fn run_workload_on_cluster(leaking: Option<PathBuf>) -> (TestCluster, Vec<String>) {
     let mut cluster = TestCluster::builder()
         .nodes(3)
         .production()
@@ -315,14 +319,14 @@ async fn after_the_workload(leaking: Option<PathBuf>) -> (TestCluster, Vec<Strin
     let mut given_out = workload(&cluster, root.trim()).await;
     given_out.push(root.trim().to_owned());
     cluster.restart(2).await;
-    eventually("a snapshot was taken", PATIENCE, async || {
+    eventually("a snapshot was taken", TIMEOUT, async || {
         match cluster.status(0).await.and_then(|status| status.snapshot_index) {
             Some(_) => Ok(()),
             None => Err("none".to_owned()),
         }
     })
     .await;
-    cluster.wait_until_equal().await;
+    cluster.wait_until_converged().await;
     (cluster, given_out)
 }
 
@@ -358,27 +362,29 @@ async fn workload(cluster: &TestCluster, root: &str) -> Vec<String> {
     for (method, body, expected) in calls {
         let node = usize::from(method.len() % 2 == 0);
         let (status, text) =
-            requests::answer(requests::setec(&actor, cluster, node, method, body).await).await;
+            requests::status_and_body(requests::setec(&actor, cluster, node, method, body).await).await;
         assert_eq!(status.as_u16(), expected, "{method}: {text}");
     }
     for (method, body) in [
-        ("get", json!({"Name": REFUSED_NAME})),
-        ("put", json!({"Name": REFUSED_NAME, "Value": value(VALUE)})),
+        ("get", json!({"Name": DENIED_NAME})),
+        ("put", json!({"Name": DENIED_NAME, "Value": value(VALUE)})),
     ] {
-        let (status, _) = requests::answer(requests::setec(&stranger, cluster, 0, method, body).await).await;
+        let (status, _) =
+            requests::status_and_body(requests::setec(&stranger, cluster, 0, method, body).await).await;
         assert_eq!(status.as_u16(), 403);
     }
-    let mut given_out = programs(cluster, &actor, root).await;
+    let mut given_out = vault_workload(cluster, &actor, root).await;
     given_out.extend(secret_manager::workload(cluster, &actor).await);
-    given_out.extend(machines::workload(cluster).await);
+    given_out.extend(devices::workload(cluster).await);
     // Write enough to flush files and purge the log. One value spans several blocks.
     for round in 0..40 {
         let text = VALUE.repeat(if round == 0 { 20_000 } else { 1_000 }) + &round.to_string();
         let body = json!({"Name": format!("{NAME}/{round}"), "Value": value(&text)});
-        let (status, text) = requests::answer(requests::setec(&actor, cluster, 0, "put", body).await).await;
+        let (status, text) =
+            requests::status_and_body(requests::setec(&actor, cluster, 0, "put", body).await).await;
         assert_eq!(status.as_u16(), 200, "{text}");
     }
-    let (status, _) = requests::answer(
+    let (status, _) = requests::status_and_body(
         requests::setec(&actor, cluster, 1, "delete", json!({"Name": format!("{NAME}/1")})).await,
     )
     .await;
@@ -396,19 +402,19 @@ async fn workload(cluster: &TestCluster, root: &str) -> Vec<String> {
         })
     };
     assert!(seen(NAME, ACTOR) && seen(MISSING_NAME, ACTOR), "{records:#?}");
-    assert!(seen(REFUSED_NAME, STRANGER), "{records:#?}");
+    assert!(seen(DENIED_NAME, STRANGER), "{records:#?}");
     given_out
 }
 
 /// The Vault part of the workload: namespaces, mounts, policies, users, roles, logins and response wrapping.
 /// Returns the credentials that were issued.
-async fn programs(cluster: &TestCluster, http: &reqwest::Client, root: &str) -> Vec<String> {
+async fn vault_workload(cluster: &TestCluster, http: &reqwest::Client, root: &str) -> Vec<String> {
     let ask = async |token: &str, path: &str, wrap_for: &str, body: serde_json::Value| {
         let request = http.post(format!("{}/v1/{path}", cluster.api(0)));
         let request = request
             .header("x-vault-token", token)
             .header("x-vault-wrap-ttl", wrap_for);
-        let (status, text) = requests::answer(request.body(body.to_string()).send().await).await;
+        let (status, text) = requests::status_and_body(request.body(body.to_string()).send().await).await;
         assert!(status.is_success(), "{path}: {text}");
         serde_json::from_str::<serde_json::Value>(&text).unwrap_or_default()
     };
@@ -476,11 +482,11 @@ async fn programs(cluster: &TestCluster, http: &reqwest::Client, root: &str) -> 
     let secret_id = text(&secret_id, "data", "secret_id");
     let proof = json!({"role_id": ROLE_ID, "secret_id": secret_id});
     let by_role = post("", "auth/approle/login", proof).await;
-    let waiting = ask(root, "sys/wrapping/wrap", "1h", json!({ HANDED_OVER: VALUE })).await;
-    let taken = ask(root, "sys/wrapping/wrap", "1h", json!({ HANDED_OVER: VALUE })).await;
+    let waiting = ask(root, "sys/wrapping/wrap", "1h", json!({ WRAPPED_VALUE: VALUE })).await;
+    let taken = ask(root, "sys/wrapping/wrap", "1h", json!({ WRAPPED_VALUE: VALUE })).await;
     let taken = text(&taken, "wrap_info", "token");
     let unwrapped = post(root, "sys/wrapping/unwrap", json!({ "token": taken })).await;
-    assert_eq!(unwrapped["data"][HANDED_OVER], VALUE);
+    assert_eq!(unwrapped["data"][WRAPPED_VALUE], VALUE);
     vec![
         made,
         text(&by_password, "auth", "client_token"),

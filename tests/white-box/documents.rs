@@ -36,7 +36,7 @@ fn paths_exist() {
 
 #[test]
 fn commands_and_their_options_exist() {
-    let program = Program::new();
+    let program = KnownCommands::new();
     check_all(|document| document.unknown_commands(&program));
 }
 
@@ -46,7 +46,7 @@ fn settings_exist() {
 }
 
 #[test]
-fn a_fault_in_a_document_is_found() {
+fn a_mistake_in_a_document_is_found() {
     let planted = |text: &str| Document::new(root().join("docs/planted.md"), text);
     let sound = planted(
         "# One thing\n[here](#one-thing), [there](reference/cli.md#exit-codes), [outside](https://example.org/x)\n\
@@ -54,7 +54,7 @@ fn a_fault_in_a_document_is_found() {
          ```sh\nprintf x | A=b conclave put app/x # conclave nothing\nmake test\n```\n\
          ```toml\n[audit]\nkeep_days = 3\n```\n```toml\n\"cn:a\" = [{ action = [\"get\"], secret = [\"*\"] }]\n```\n",
     );
-    let program = Program::new();
+    let program = KnownCommands::new();
     let faults = |document: &Document| {
         [
             document.broken_links(),
@@ -152,12 +152,12 @@ impl Document {
             .filter_map(|rest| rest.split([')', ' ']).next());
         let inner = links.filter(|link| !link.contains("://") && !link.starts_with("mailto:"));
         inner
-            .filter(|link| !self.leads_somewhere(link))
+            .filter(|link| !self.link_resolves(link))
             .map(|link| format!("{link} leads nowhere"))
             .collect()
     }
 
-    fn leads_somewhere(&self, link: &str) -> bool {
+    fn link_resolves(&self, link: &str) -> bool {
         let (path, anchor) = link
             .split_once('#')
             .map_or((link, None), |(path, anchor)| (path, Some(anchor)));
@@ -191,7 +191,7 @@ impl Document {
     }
 
     /// The inline code spans.
-    fn quoted(&self) -> impl Iterator<Item = String> {
+    fn inline_code(&self) -> impl Iterator<Item = String> {
         // A span may continue on the next line of its paragraph.
         let paragraphs = self.prose.split("\n\n");
         paragraphs
@@ -223,28 +223,28 @@ impl Document {
                     .is_some_and(|(folder, _)| folders.contains(&folder))
         };
         let missing = self
-            .quoted()
+            .inline_code()
             .filter(is_ours)
             .filter(|path| !root().join(path).exists());
         missing.map(|path| format!("{path} is not there")).collect()
     }
 
     /// The invalid `conclave` and `make` commands in code blocks and inline code.
-    fn unknown_commands(&self, program: &Program) -> Vec<String> {
+    fn unknown_commands(&self, program: &KnownCommands) -> Vec<String> {
         let examples = self.blocks.iter().flat_map(Block::commands);
         let quoted = self
-            .quoted()
+            .inline_code()
             .filter(|quoted| quoted.starts_with("conclave ") || quoted.starts_with("make "));
         let lines: Vec<String> = examples.chain(quoted).collect();
         lines
             .iter()
             .flat_map(|line| simple_commands(line))
-            .filter_map(|words| program.fault(&words))
+            .filter_map(|words| program.find_problem(&words))
             .collect()
     }
 
     fn unknown_settings(&self) -> Vec<String> {
-        let named = self.quoted().filter(|name| names_no_setting(name));
+        let named = self.inline_code().filter(|name| is_unknown_setting(name));
         let named = named.map(|name| format!("there is no setting {name}"));
         let examples = self.blocks.iter().filter(|block| block.language == "toml");
         let wrong = examples.filter_map(|example| {
@@ -257,7 +257,7 @@ impl Document {
 }
 
 /// Whether `name` looks like `section.key` with an existing section and an unknown key.
-fn names_no_setting(name: &str) -> bool {
+fn is_unknown_setting(name: &str) -> bool {
     let is_word = |text: &str| {
         text.chars()
             .all(|letter| letter.is_ascii_lowercase() || letter == '_')
@@ -346,12 +346,12 @@ fn simple_commands(line: &str) -> Vec<Vec<String>> {
 }
 
 /// The commands that exist: the CLI's definition and the Makefile.
-struct Program {
+struct KnownCommands {
     conclave: Command,
     makefile: String,
 }
 
-impl Program {
+impl KnownCommands {
     fn new() -> Self {
         let mut conclave = CommandLine::command();
         conclave.build();
@@ -360,10 +360,10 @@ impl Program {
     }
 
     /// The problem with a `conclave` or `make` command, if any.
-    fn fault(&self, words: &[String]) -> Option<String> {
+    fn find_problem(&self, words: &[String]) -> Option<String> {
         let (program, arguments) = words.split_first()?;
         match program.rsplit('/').next()? {
-            "conclave" => self.conclave_fault(arguments),
+            "conclave" => self.find_conclave_problem(arguments),
             "make" => {
                 let target = arguments
                     .iter()
@@ -378,7 +378,7 @@ impl Program {
         }
     }
 
-    fn conclave_fault(&self, arguments: &[String]) -> Option<String> {
+    fn find_conclave_problem(&self, arguments: &[String]) -> Option<String> {
         let mut command = &self.conclave;
         let mut arguments = arguments.iter();
         while let Some(word) = arguments.next() {

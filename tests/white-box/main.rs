@@ -6,10 +6,10 @@
 
 mod architecture;
 mod blind_disk;
+mod credential_parsing;
 mod documents;
 #[path = "../support/lone_node.rs"]
 mod lone_node;
-mod readers;
 mod released;
 mod released_format_2;
 mod revocation;

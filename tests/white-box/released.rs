@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use conclave_client::Client;
 use conclave_cluster::state::Store;
-use conclave_raft::storage::{abandoned_log::AbandonedLog, engine::LogDisk, segments::SegmentDisk};
-use conclave_testkit::{Builder, PATIENCE, TestCluster, eventually};
+use conclave_raft::storage::{engine::LogDisk, offline_log::OfflineLog, segments::SegmentDisk};
+use conclave_testkit::{Builder, TIMEOUT, TestCluster, eventually};
 use std::{
     collections::BTreeMap,
     fs,
@@ -42,7 +42,7 @@ async fn released_data_directories_open_and_accept_writes() {
     }
     cluster.wait_until_serving().await;
     for node in 0..3 {
-        assert_holds(&cluster.client_of(node), SECRETS.iter().chain([&LAST])).await;
+        assert_has_secrets(&cluster.client_of(node), SECRETS.iter().chain([&LAST])).await;
     }
 
     // The audit log is intact, and continues the checkpoint that the released build signed.
@@ -51,14 +51,14 @@ async fn released_data_directories_open_and_accept_writes() {
     assert!(listed.contains("app/after-kill"), "{listed}");
     let (bundle, checkpoint) = (
         path(&cluster.path().join("bundle")),
-        path(&released(FORMAT_1).join("checkpoint")),
+        path(&fixture_directory(FORMAT_1).join("checkpoint")),
     );
     run(
         &cluster,
         &["audit", "export", "-o", &bundle, "--previous", &checkpoint],
     )
     .await;
-    let keys = fs::read_to_string(released(FORMAT_1).join("keys")).expect("keys");
+    let keys = fs::read_to_string(fixture_directory(FORMAT_1).join("keys")).expect("keys");
     let verify = [
         "audit",
         "verify",
@@ -75,7 +75,7 @@ async fn released_data_directories_open_and_accept_writes() {
     assert_eq!(client.put("app/password", b"fourth").await, Ok(4));
     run(&cluster, &["seal", "rotate", "--wait"]).await;
     run(&cluster, &["cluster", "verify"]).await;
-    assert_holds(
+    assert_has_secrets(
         &client,
         SECRETS.iter().filter(|secret| secret.name != "app/password"),
     )
@@ -91,28 +91,31 @@ async fn a_first_start_on_released_data_may_be_killed_or_lose_power_at_any_step(
     let mut cluster = nodes_without_data(TestCluster::builder().with_faults()).await;
     let data_dir = cluster.node(NODE).data_dir.clone();
     unpack(&cluster, FORMAT_1, NODE);
-    let whole = all_in(&data_dir);
+    let whole = read_log_and_digest(&data_dir);
     for loses_power in [true, false] {
         for sync in 1.. {
             fs::remove_dir_all(&data_dir).expect("it can be removed");
             unpack(&cluster, FORMAT_1, NODE);
-            cluster.faults(NODE).take_as_durable(&data_dir);
+            cluster.faults(NODE).mark_durable(&data_dir);
             cluster.set_environment(NODE, "CONCLAVE_TEST_KILL_AT_SYNC", sync.to_string());
             cluster.spawn(NODE);
-            let has_started = eventually("the node exits or responds", PATIENCE, async || {
+            let has_started = eventually("the node exits or responds", TIMEOUT, async || {
                 let asked = cluster.http(None).head(cluster.api(NODE)).send().await;
                 match asked {
                     Ok(_) => Ok(true),
-                    Err(_) if !cluster.runs(NODE) => Ok(false),
+                    Err(_) if !cluster.is_running(NODE) => Ok(false),
                     Err(error) => Err(error.to_string()),
                 }
             })
             .await;
             cluster.kill(NODE).await;
             if loses_power {
-                cluster.faults(NODE).lose_what_was_not_synced(&data_dir);
+                cluster.faults(NODE).discard_unsynced(&data_dir);
             }
-            assert!(all_in(&data_dir) == whole, "sync {sync}, {loses_power}");
+            assert!(
+                read_log_and_digest(&data_dir) == whole,
+                "sync {sync}, {loses_power}"
+            );
             if has_started {
                 assert!(
                     sync > 8,
@@ -127,7 +130,7 @@ async fn a_first_start_on_released_data_may_be_killed_or_lose_power_at_any_step(
 }
 
 /// Returns every log record, and the state digest after applying them all.
-fn all_in(data_dir: &Path) -> (BTreeMap<Vec<u8>, Vec<u8>>, [u8; 32]) {
+fn read_log_and_digest(data_dir: &Path) -> (BTreeMap<Vec<u8>, Vec<u8>>, [u8; 32]) {
     let engine = SegmentDisk::within(data_dir).open().expect("the log opens");
     let mut records = BTreeMap::new();
     let scanned = engine.scan(Bytes::new()..Bytes::from_static(b"~"), &mut |key, value| {
@@ -136,7 +139,7 @@ fn all_in(data_dir: &Path) -> (BTreeMap<Vec<u8>, Vec<u8>>, [u8; 32]) {
     });
     scanned.expect("the log is read");
     let state = Store::open(&data_dir.join("state")).expect("the state opens");
-    let applied = AbandonedLog::read(engine).and_then(|log| log.apply_to(&state));
+    let applied = OfflineLog::read(engine).and_then(|log| log.apply_to(&state));
     applied.expect("the log is applied");
     (records, state.view().running_digest().expect("a digest"))
 }
@@ -144,20 +147,20 @@ fn all_in(data_dir: &Path) -> (BTreeMap<Vec<u8>, Vec<u8>>, [u8; 32]) {
 #[tokio::test]
 async fn a_released_backup_is_restored() {
     let mut cluster = nodes_without_data(TestCluster::builder()).await;
-    let backup = path(&released(FORMAT_1).join("backup"));
-    let keys = fs::read_to_string(released(FORMAT_1).join("keys")).expect("keys");
+    let backup = path(&fixture_directory(FORMAT_1).join("backup"));
+    let keys = fs::read_to_string(fixture_directory(FORMAT_1).join("keys")).expect("keys");
     let key = keys.lines().next().expect("the log's key");
     run(&cluster, &["backup", "verify", &backup, "--key", key]).await;
     let config = path(&cluster.node(0).config);
     run(&cluster, &["restore", &backup, "--key", key, "--config", &config]).await;
     cluster.restart(0).await;
-    assert_holds(&cluster.client_of(0), &SECRETS).await;
+    assert_has_secrets(&cluster.client_of(0), &SECRETS).await;
 }
 
 #[tokio::test]
 async fn a_released_export_is_verified() {
     let cluster = nodes_without_data(TestCluster::builder()).await;
-    let file = |name: &str| path(&released(FORMAT_1).join(name));
+    let file = |name: &str| path(&fixture_directory(FORMAT_1).join(name));
     let keys = fs::read_to_string(file("keys")).expect("keys");
     let verified = run(
         &cluster,
@@ -170,15 +173,15 @@ async fn a_released_export_is_verified() {
 /// Three stopped nodes with new certificates and ports, and the fixture's seal key.
 async fn nodes_without_data(builder: Builder) -> TestCluster {
     let cluster = builder.start_only(&[]).start().await;
-    let key = fs::read(released(FORMAT_1).join("seal.key")).expect("the seal key");
+    let key = fs::read(fixture_directory(FORMAT_1).join("seal.key")).expect("the seal key");
     fs::write(cluster.layout().seal_key(), key).expect("the seal key is replaced");
     cluster
 }
 
-async fn assert_holds(client: &Client, secrets: impl IntoIterator<Item = &StoredSecret>) {
+async fn assert_has_secrets(client: &Client, secrets: impl IntoIterator<Item = &StoredSecret>) {
     for secret in secrets {
         let name = secret.name;
-        let info = eventually("the secret exists", PATIENCE, async || {
+        let info = eventually("the secret exists", TIMEOUT, async || {
             client
                 .info(name)
                 .await
@@ -214,13 +217,13 @@ const fn stored(
     }
 }
 
-pub fn released(format: &str) -> PathBuf {
+pub fn fixture_directory(format: &str) -> PathBuf {
     conclave_testkit::repository().join("tests/released").join(format)
 }
 
 /// Unpacks a fixture's data directory for a node.
 pub fn unpack(cluster: &TestCluster, format: &str, node: usize) {
-    let archive = &released(format).join(format!("node-{}.tar.xz", node + 1));
+    let archive = &fixture_directory(format).join(format!("node-{}.tar.xz", node + 1));
     let folder = cluster.node(node).config.parent().expect("the node's directory");
     let unpacked = Command::new("tar")
         .arg("--extract")

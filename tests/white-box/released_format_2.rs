@@ -1,7 +1,7 @@
 //! Everything that commit 96c3294 stored opens in this build: segment log, state machine version 8 and a Shamir seal.
 //! `tests/released/make-format-2` created the fixtures.
 
-use crate::released::{path, released, run, text, unpack};
+use crate::released::{fixture_directory, path, run, text, unpack};
 use conclave_testkit::{TestCluster, setec::send, vault::Vault};
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use std::fs;
 const FORMAT_2: &str = "format-2";
 
 fn file(name: &str) -> String {
-    path(&released(FORMAT_2).join(name))
+    path(&fixture_directory(FORMAT_2).join(name))
 }
 
 fn credentials() -> Value {
@@ -25,7 +25,7 @@ fn string(value: &Value) -> &str {
 async fn empty_nodes(nodes: usize) -> TestCluster {
     let cluster = TestCluster::builder()
         .nodes(nodes)
-        .sealed_by_shares()
+        .with_shamir_seal()
         .start_only(&[])
         .start()
         .await;
@@ -50,13 +50,13 @@ async fn data_directories_open_with_all_data_and_credentials() {
         unpack(&cluster, FORMAT_2, node);
         cluster.spawn(node);
     }
-    cluster.open_with_shares().await;
+    cluster.unseal().await;
     assert_has_data_and_lasting_credentials(&cluster).await;
     let killed_node = cluster.client_of(2).get("app/after-kill", None).await;
     assert_eq!(&killed_node.expect("the last write").value[..], b"without node-3");
 
     let credentials = credentials();
-    let root = Vault::holding(&cluster, string(&credentials["root_token"]));
+    let root = Vault::with_token(&cluster, string(&credentials["root_token"]));
     for token in credentials["tokens"].as_array().expect("tokens") {
         // The fixture ages, so these are valid or expired depending on the date.
         let left_s = token["expires_s"].as_i64().expect("a time") - Timestamp::now().as_second();
@@ -114,7 +114,7 @@ async fn the_backup_is_restored_and_the_export_verifies() {
     )
     .await;
     cluster.spawn(0);
-    cluster.open_with_shares().await;
+    cluster.unseal().await;
     assert_has_data_and_lasting_credentials(&cluster).await;
 }
 
@@ -126,7 +126,7 @@ async fn assert_has_data_and_lasting_credentials(cluster: &TestCluster) {
     let password = cluster.client().get("app/password", None).await.expect("a value");
     assert_eq!((&password.value[..], password.version), (&b"second"[..], 2));
 
-    let root = Vault::holding(cluster, string(&credentials["root_token"]));
+    let root = Vault::with_token(cluster, string(&credentials["root_token"]));
     for (path, pointer, expected) in [
         ("team/kv/data/db", "/data/data/password", json!("in a namespace")),
         ("old/db", "/data/password", json!("unversioned")),

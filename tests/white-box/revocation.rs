@@ -4,18 +4,18 @@
 
 use crate::lone_node;
 use conclave_cluster::{
-    command::{Command, Expected, Operation, Outcome, Step},
-    model::{SecretSettings, Token},
+    command::{Command, Operation, Outcome, SecretRef, Step},
+    model::{NameHmac, SecretSettings},
     node::Cluster,
     time::{Clocks, SystemClocks},
 };
 use conclave_identity::Revocations;
-use conclave_pki::{Authority, AuthorityKind, ClientName, NodeName, Validity};
+use conclave_pki::{CaKind, CertificateAuthority, ClientName, NodeName, Validity};
 use conclave_proto::messages::{KnownCertificate, Status};
-use conclave_raft::transport::certificates::{Certificates, Fingerprint, ShownBy};
+use conclave_raft::transport::certificates::{CertificatePresenter, Certificates, Fingerprint};
 use conclave_testkit::{
-    Identity, PATIENCE, TestCluster, eventually,
-    folders::{self, section},
+    Identity, TIMEOUT, TestCluster, eventually,
+    node_files::{self, section},
     requests,
 };
 use rcgen::{
@@ -48,14 +48,14 @@ async fn a_revoked_client_certificate_is_rejected_permanently_by_every_node() {
         .start_only(&[])
         .launch();
     // One node stays sealed.
-    folders::configure(&cluster, 2, |config| {
+    node_files::configure(&cluster, 2, |config| {
         section(config, "seal").remove("key_file");
     });
     (0..3).for_each(|node| cluster.spawn(node));
     let (stolen, renewed) = (issue(&cluster, "stolen"), issue(&cluster, "renewed"));
     for node in 0..2 {
         let app = cluster.client_as(Some(&stolen)).at(node);
-        eventually("the node is ready", PATIENCE, async || {
+        eventually("the node is ready", TIMEOUT, async || {
             app.put("app/a", b"value")
                 .await
                 .map_err(|error| error.to_string())
@@ -160,7 +160,7 @@ async fn a_revoked_client_certificate_is_rejected_permanently_by_every_node() {
     for node in [0, 2] {
         cluster.kill(node).await;
         cluster.spawn(node);
-        eventually("the node responds again", PATIENCE, async || {
+        eventually("the node responds again", TIMEOUT, async || {
             health(&cluster, node, &cluster.http(Some(&renewed))).await
         })
         .await;
@@ -200,7 +200,7 @@ async fn a_node_with_a_revoked_certificate_is_isolated_until_it_gets_a_new_one()
     };
     let asked = cluster.client_of((behind + 1) % 3);
     let fingerprint = fingerprint_of(&stolen);
-    eventually("the node has presented it", PATIENCE, async || {
+    eventually("the node has presented it", TIMEOUT, async || {
         let known = asked.certificates().await.map_err(|error| error.to_string())?;
         let shown = known
             .certificates
@@ -225,7 +225,7 @@ async fn a_node_with_a_revoked_certificate_is_isolated_until_it_gets_a_new_one()
         Some(ms) if ms < 3_000 => Err(format!("{ms} ms")),
         _ => Ok(status),
     };
-    eventually("the node is isolated", PATIENCE, async || {
+    eventually("the node is isolated", TIMEOUT, async || {
         alone(cluster.status(behind).await.ok_or("no status")?).await
     })
     .await;
@@ -236,13 +236,10 @@ async fn a_node_with_a_revoked_certificate_is_isolated_until_it_gets_a_new_one()
         .expect("a status")
         .applied_index;
 
-    let authority = cluster.layout().authority();
-    let authority = Authority::load(
-        AuthorityKind::Nodes,
-        &authority,
-        &cluster.path().join("node-ca.key"),
-    )
-    .expect("the node CA");
+    let authority = cluster.layout().ca_certificate();
+    let authority =
+        CertificateAuthority::load(CaKind::Nodes, &authority, &cluster.path().join("node-ca.key"))
+            .expect("the node CA");
     let name = NodeName::new("dev", &cluster.node(behind).name).expect("a name");
     let issued = authority
         .issue_node(&name, Validity::days(1))
@@ -250,7 +247,7 @@ async fn a_node_with_a_revoked_certificate_is_isolated_until_it_gets_a_new_one()
     fs::write(&stolen, &issued.certificate_pem).expect("the certificate");
     fs::write(stolen.with_extension("key"), &*issued.private_key_pem).expect("its key");
     cluster.signal(behind, Signal::HUP);
-    eventually("the node has caught up", PATIENCE, async || {
+    eventually("the node has caught up", TIMEOUT, async || {
         let status = cluster.status(behind).await.ok_or("no status")?;
         if status.applied_index >= written && status.staleness_ms.is_some_and(|ms| ms < 3_000) {
             Ok(())
@@ -294,14 +291,14 @@ async fn crls_are_reloaded_and_an_unreadable_one_changes_nothing() {
         fs::write(&path, list.pem().expect("PEM")).expect("the list");
     };
     publish(&[]);
-    folders::configure(&cluster, 0, |config| {
+    node_files::configure(&cluster, 0, |config| {
         let path = path.to_str().expect("a path in UTF-8");
         section(config, "tls").insert("client_revocations".into(), path.into());
     });
     cluster.spawn(0);
     let (stolen, renewed) = (issue(&cluster, "stolen"), issue(&cluster, "renewed"));
     let held = cluster.http(Some(&stolen));
-    eventually("the node responds", PATIENCE, async || {
+    eventually("the node responds", TIMEOUT, async || {
         health(&cluster, 0, &held).await
     })
     .await;
@@ -337,7 +334,7 @@ async fn certificate_callers_are_served_with_any_staleness_bound() {
         .setting("cluster.staleness_bound_ms", "1")
         .launch();
     let client = cluster.client();
-    eventually("the cluster is ready", PATIENCE, async || {
+    eventually("the cluster is ready", TIMEOUT, async || {
         let put = client.put("a", b"value").await;
         put.map_err(|error| error.to_string())
     })
@@ -356,7 +353,7 @@ async fn a_partitioned_node_lists_members_and_certificates() {
     for node in [0, 1] {
         cluster.kill(node).await;
     }
-    eventually("the quorum is lost", PATIENCE, async || {
+    eventually("the quorum is lost", TIMEOUT, async || {
         match cluster.status(2).await {
             Some(status) if status.quorum_lost => Ok(()),
             other => Err(format!("{other:?}")),
@@ -382,7 +379,7 @@ async fn a_revocation_cannot_be_undone() {
         |certificates: &Arc<Certificates>| follow(&cluster, certificates, &[], Duration::from_secs(2));
     let certificates = Arc::new(Certificates::default());
     let revocations = follow(&certificates);
-    let soon = || tokio::time::Instant::now() + PATIENCE;
+    let soon = || tokio::time::Instant::now() + TIMEOUT;
     let stolen = Fingerprint::of(b"stolen");
     assert!(
         revocations
@@ -396,7 +393,7 @@ async fn a_revocation_cannot_be_undone() {
             .await
             .expect("it was revoked")
     );
-    eventually("it is known", PATIENCE, async || {
+    eventually("it is known", TIMEOUT, async || {
         certificates
             .is_revoked(&stolen)
             .then_some(())
@@ -411,10 +408,10 @@ async fn a_revocation_cannot_be_undone() {
         .into_iter()
         .find(|(_, record)| {
             let place = record.place.expect("the revocation is stored");
-            place.namespace == Token::SYSTEM_NAMESPACE && place.name.0 == stolen.start()
+            place.namespace == NameHmac::SYSTEM_NAMESPACE && place.name.0 == stolen.start()
         })
         .expect("the revocation");
-    let at = Expected::Id(secret);
+    let at = SecretRef::Id(secret);
     let unprotect = Operation::Configure {
         at,
         metadata: None,
@@ -455,14 +452,14 @@ async fn made_up_fingerprints_cannot_crowd_out_real_revocations() {
     let folder = tempfile::tempdir().expect("a directory");
     let cluster = lone_node::start(folder.path()).await;
     let certificates = Arc::new(Certificates::default());
-    let authority = Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).expect("a CA");
+    let authority = CertificateAuthority::generate(CaKind::Clients, "test", Validity::days(2)).expect("a CA");
     let trusted = folder.path().join("clients.pem");
     fs::write(&trusted, authority.certificate_pem()).expect("a file");
     let revocations = follow(&cluster, &certificates, &[trusted], Duration::from_secs(2));
     let invented = |number: usize| Fingerprint::of(&number.to_be_bytes());
     certificates.revoke((0..10_000).map(|number| invented(number).start()));
-    let soon = || tokio::time::Instant::now() + PATIENCE;
-    let issued = |authority: &Authority, name: &str| {
+    let soon = || tokio::time::Instant::now() + TIMEOUT;
+    let issued = |authority: &CertificateAuthority, name: &str| {
         let name = ClientName::parse(name).expect("a principal");
         let issued = authority
             .issue_client(&name, Validity::days(1))
@@ -480,13 +477,13 @@ async fn made_up_fingerprints_cannot_crowd_out_real_revocations() {
     let done = revocations.revoke(fingerprint, &[stolen], soon()).await;
     assert!(done.expect("it is revoked"));
 
-    let other = Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).expect("a CA");
+    let other = CertificateAuthority::generate(CaKind::Clients, "test", Validity::days(2)).expect("a CA");
     let strange = issued(&other, APP);
     let fingerprint = Fingerprint::of(&strange);
     let refused = revocations.revoke(fingerprint, &[strange], soon()).await;
     assert!(refused.is_err(), "another CA's");
     // A client presented this certificate, so a trusted CA issued it.
-    let by = ShownBy::Client("127.0.0.1:1".into());
+    let by = CertificatePresenter::Client("127.0.0.1:1".into());
     drop(certificates.in_use(fingerprint, APP.into(), by, SystemTime::now()));
     let done = revocations.revoke(fingerprint, &[], soon()).await;
     assert!(done.expect("it is revoked"));
@@ -510,9 +507,9 @@ async fn revocation_state_is_stale_after_a_suspend() {
     let clocks = SuspendedClocks(SystemClocks::default(), suspended_ms.clone());
     let cluster = lone_node::start_with(folder.path(), |parts| parts.clocks = Arc::new(clocks)).await;
     // The bound is long enough that no new confirmation happens during the test.
-    let revocations = follow(&cluster, &Arc::default(), &[], 8 * PATIENCE);
+    let revocations = follow(&cluster, &Arc::default(), &[], 8 * TIMEOUT);
     let now = tokio::time::Instant::now;
-    assert!(revocations.are_known(now() + PATIENCE).await);
+    assert!(revocations.are_known(now() + TIMEOUT).await);
     assert!(revocations.are_known(now()).await);
     let an_hour_ms = 3_600_000;
     suspended_ms.store(an_hour_ms, Ordering::SeqCst);
@@ -532,7 +529,7 @@ fn follow(
 /// Issues another certificate for [`APP`].
 fn issue(cluster: &TestCluster, file: &str) -> Identity {
     let (certificate, key) = cluster.layout().client_authority();
-    let authority = Authority::load(AuthorityKind::Clients, &certificate, &key).expect("the client CA");
+    let authority = CertificateAuthority::load(CaKind::Clients, &certificate, &key).expect("the client CA");
     let name = ClientName::parse(APP).expect("a principal");
     let issued = authority
         .issue_client(&name, Validity::days(1))
@@ -574,7 +571,7 @@ async fn read_to_end(mut stream: Response) {
 async fn reload(cluster: &mut TestCluster, counter: &str) {
     let before = requests::metric(cluster, 0, counter).await;
     cluster.signal(0, Signal::HUP);
-    eventually("the node has reloaded", PATIENCE, async || {
+    eventually("the node has reloaded", TIMEOUT, async || {
         let now = requests::metric(cluster, 0, counter).await;
         (now > before).then_some(()).ok_or(format!("{counter} {now}"))
     })

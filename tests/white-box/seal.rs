@@ -9,8 +9,8 @@ use conclave_proto::messages::{
 };
 use conclave_seal::{KeyFile, SYSTEM_NAMESPACE};
 use conclave_testkit::{
-    PATIENCE, TestCluster, eventually,
-    folders::{self, section},
+    TIMEOUT, TestCluster, eventually,
+    node_files::{self, section},
     requests,
 };
 use rustix::process::Signal;
@@ -28,7 +28,7 @@ use std::{
 
 #[tokio::test]
 async fn missing_wrong_exposed_and_replaced_seal_keys_are_handled() {
-    let mut cluster = with_keys_of_their_own().await;
+    let mut cluster = start_with_separate_key_files().await;
     cluster.client().put("app/password", b"first").await.expect("put");
     plaintext_stays_in_memory_and_is_never_compressed(&cluster).await;
     a_sealed_node_says_why_and_votes(&mut cluster).await;
@@ -88,9 +88,9 @@ async fn a_sealed_node_says_why_and_votes(cluster: &mut TestCluster) {
     cluster.stop(sealed).await;
     fs::remove_file(&key).expect("the key is removed");
     cluster.spawn(sealed);
-    let reason = sealed_for(cluster, sealed, |reason| reason.contains("seal.key")).await;
+    let reason = wait_until_sealed(cluster, sealed, |reason| reason.contains("seal.key")).await;
     assert!(reason.contains("No such file"), "{reason}");
-    tells_clients_that_it_is_sealed(cluster, sealed).await;
+    assert_reports_sealed(cluster, sealed).await;
 
     // The quorum now depends on the sealed node's vote and log.
     cluster.kill(third).await;
@@ -113,12 +113,12 @@ async fn a_sealed_node_says_why_and_votes(cluster: &mut TestCluster) {
     fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).expect("its mode");
     let wrong_id = id_of(&key);
     cluster.signal(sealed, Signal::HUP);
-    let reason = sealed_for(cluster, sealed, |reason| reason.contains("wrong seal key")).await;
+    let reason = wait_until_sealed(cluster, sealed, |reason| reason.contains("wrong seal key")).await;
     assert!(
         reason.contains(&right_id) && reason.contains(&wrong_id),
         "{reason}"
     );
-    tells_clients_that_it_is_sealed(cluster, sealed).await;
+    assert_reports_sealed(cluster, sealed).await;
 
     // The right key, but readable by others. It is rejected, also at startup, and the node keeps running.
     fs::write(&key, &right).expect("the key");
@@ -139,7 +139,7 @@ async fn a_sealed_node_says_why_and_votes(cluster: &mut TestCluster) {
     assert!(said.contains("stays sealed") && said.contains("0644"), "{said}");
     cluster.stop(sealed).await;
     cluster.spawn(sealed);
-    let reason = sealed_for(cluster, sealed, |reason| reason.contains("0644")).await;
+    let reason = wait_until_sealed(cluster, sealed, |reason| reason.contains("0644")).await;
     assert!(reason.contains("must be 0600"), "{reason}");
 
     // The right key and mode, loaded with `conclave seal retry`.
@@ -169,14 +169,14 @@ async fn a_sealed_leader_with_unsealed_followers(cluster: &mut TestCluster) {
     cluster.stop(leader).await;
     fs::remove_file(&key).expect("the key is removed");
     cluster.spawn(leader);
-    sealed_for(cluster, leader, |reason| reason.contains("seal.key")).await;
+    wait_until_sealed(cluster, leader, |reason| reason.contains("seal.key")).await;
     let id = cluster
         .status(leader)
         .await
         .expect("a status")
         .node_id
         .expect("an id");
-    eventually("the sealed node leads", PATIENCE, async || {
+    eventually("the sealed node leads", TIMEOUT, async || {
         let to = TransferLeadership {
             to: Some(id),
             timeout_ms: Some(5_000),
@@ -188,7 +188,7 @@ async fn a_sealed_leader_with_unsealed_followers(cluster: &mut TestCluster) {
         }
     })
     .await;
-    tells_clients_that_it_is_sealed(cluster, leader).await;
+    assert_reports_sealed(cluster, leader).await;
 
     for follower in [1, 2] {
         let client = cluster.client_of(follower);
@@ -248,7 +248,7 @@ async fn a_sealed_leader_with_unsealed_followers(cluster: &mut TestCluster) {
     fs::write(&key, right).expect("the key");
     fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).expect("its mode");
     cluster.signal(leader, Signal::HUP);
-    unsealed(cluster, leader).await;
+    wait_until_unsealed(cluster, leader).await;
     assert_eq!(value_at(cluster, leader, "led/anywhere", None).await, b"one");
 }
 
@@ -270,8 +270,8 @@ async fn rewrap_with_new_seal_key(cluster: &mut TestCluster) {
         (false, Some(new_id.as_str()))
     );
     for node in 0..3 {
-        let status = eventually("each node knows the new key's id", PATIENCE, async || {
-            let status = seal(cluster, node).await?;
+        let status = eventually("each node knows the new key's id", TIMEOUT, async || {
+            let status = seal_status(cluster, node).await?;
             let knows = status.seal_key_id.as_deref() == Some(new_id.as_str());
             // The node that handled the request has the new key file.
             if knows && (node == 1 || status.warning.is_some()) {
@@ -294,21 +294,21 @@ async fn rewrap_with_new_seal_key(cluster: &mut TestCluster) {
     // With the old key file a node starts sealed and names both key IDs. With the new one it unseals.
     cluster.stop(2).await;
     cluster.spawn(2);
-    let reason = sealed_for(cluster, 2, |reason| reason.contains("wrong seal key")).await;
+    let reason = wait_until_sealed(cluster, 2, |reason| reason.contains("wrong seal key")).await;
     assert!(reason.contains(&new_id) && reason.contains(&old_id), "{reason}");
     for node in 0..3 {
         // One node gets the new key at the old path, and the others get a new path. SIGHUP loads either.
         if node == 0 {
             fs::copy(&new_key, key_of(cluster, node)).expect("the new key");
         } else {
-            folders::configure(cluster, node, |config| {
+            node_files::configure(cluster, node, |config| {
                 let path = new_key.to_string_lossy().into_owned();
                 section(config, "seal").insert("key_file".into(), path.into());
             });
         }
         cluster.signal(node, Signal::HUP);
-        eventually("no warning is left", PATIENCE, async || {
-            let status = seal(cluster, node).await?;
+        eventually("no warning is left", TIMEOUT, async || {
+            let status = seal_status(cluster, node).await?;
             if !status.sealed && status.warning.is_none() {
                 Ok(())
             } else {
@@ -348,8 +348,8 @@ async fn a_rotation_survives_load_and_the_loss_of_the_reencrypting_node() {
     let leader = cluster.leader().await;
     let rotated = cluster.client_of(leader).seal_rotate().await.expect("rotated");
     assert_eq!(rotated.key_term, Some(2));
-    let in_the_middle = eventually("re-encryption has started", PATIENCE, async || {
-        let progress = seal(&cluster, leader).await?.reseal.ok_or("nothing yet")?;
+    let in_the_middle = eventually("re-encryption has started", TIMEOUT, async || {
+        let progress = seal_status(&cluster, leader).await?.reseal.ok_or("nothing yet")?;
         if progress.parts_resealed > 20 {
             Ok(progress)
         } else {
@@ -365,8 +365,11 @@ async fn a_rotation_survives_load_and_the_loss_of_the_reencrypting_node() {
 
     // The new leader resumes the re-encryption automatically.
     let successor = cluster.leader().await;
-    let finished = eventually("re-encryption has finished", 3 * PATIENCE, async || {
-        let progress = seal(&cluster, successor).await?.reseal.ok_or("nothing yet")?;
+    let finished = eventually("re-encryption has finished", 3 * TIMEOUT, async || {
+        let progress = seal_status(&cluster, successor)
+            .await?
+            .reseal
+            .ok_or("nothing yet")?;
         if progress.finished {
             Ok(progress)
         } else {
@@ -392,10 +395,10 @@ async fn a_rotation_survives_load_and_the_loss_of_the_reencrypting_node() {
             value(number)
         );
     }
-    cluster.wait_until_equal().await;
+    cluster.wait_until_converged().await;
     for node in 0..3 {
         cluster.stop(node).await;
-        let terms = terms_of(&cluster.node(node).data_dir);
+        let terms = data_key_generations(&cluster.node(node).data_dir);
         assert!(terms.len() >= 2 * SECRETS, "{} encrypted parts", terms.len());
         assert!(terms.iter().all(|term| *term == 2), "node {node}: {terms:?}");
     }
@@ -452,12 +455,12 @@ async fn leaked_keys_are_replaced_and_their_signatures_stay_valid() {
 }
 
 /// Three nodes, each with its own copy of the seal key.
-async fn with_keys_of_their_own() -> TestCluster {
+async fn start_with_separate_key_files() -> TestCluster {
     let mut cluster = TestCluster::builder().nodes(3).start_only(&[]).launch();
     for node in 0..3 {
         let key = key_of(&cluster, node);
         fs::copy(cluster.layout().seal_key(), &key).expect("a copy of the key");
-        folders::configure(&cluster, node, |config| {
+        node_files::configure(&cluster, node, |config| {
             section(config, "seal").insert("key_file".into(), key.to_string_lossy().into_owned().into());
         });
         cluster.spawn(node);
@@ -475,15 +478,15 @@ fn id_of(key: &Path) -> String {
     KeyFile::load(key).expect("a key file").id().to_owned()
 }
 
-async fn seal(cluster: &TestCluster, node: usize) -> Result<SealStatus, String> {
+async fn seal_status(cluster: &TestCluster, node: usize) -> Result<SealStatus, String> {
     let client = cluster.client_of(node).with_timeout(Duration::from_secs(2));
     client.seal_status().await.map_err(|error| error.to_string())
 }
 
 /// Waits until a node is sealed for the expected reason, and returns the reason.
-async fn sealed_for(cluster: &TestCluster, node: usize, expected: impl Fn(&str) -> bool) -> String {
-    let reason = eventually("the node says why it is sealed", PATIENCE, async || {
-        let status = seal(cluster, node).await?;
+async fn wait_until_sealed(cluster: &TestCluster, node: usize, expected: impl Fn(&str) -> bool) -> String {
+    let reason = eventually("the node says why it is sealed", TIMEOUT, async || {
+        let status = seal_status(cluster, node).await?;
         match status.reason {
             Some(reason) if status.sealed && expected(&reason) => Ok(reason),
             reason => Err(format!("{reason:?}")),
@@ -501,9 +504,9 @@ async fn sealed_for(cluster: &TestCluster, node: usize, expected: impl Fn(&str) 
     reason
 }
 
-async fn unsealed(cluster: &TestCluster, node: usize) {
-    eventually("the node is unsealed", PATIENCE, async || {
-        let status = seal(cluster, node).await?;
+async fn wait_until_unsealed(cluster: &TestCluster, node: usize) {
+    eventually("the node is unsealed", TIMEOUT, async || {
+        let status = seal_status(cluster, node).await?;
         if status.sealed {
             Err(format!("{status:?}"))
         } else {
@@ -514,7 +517,7 @@ async fn unsealed(cluster: &TestCluster, node: usize) {
 }
 
 /// Checks how a sealed node appears in the setec API, in its health, and to the Rust client.
-async fn tells_clients_that_it_is_sealed(cluster: &TestCluster, node: usize) {
+async fn assert_reports_sealed(cluster: &TestCluster, node: usize) {
     let http = cluster.http(Some(&cluster.administrator()));
     for (method, body) in [
         ("get", json!({"Name": "app/password"})),
@@ -525,7 +528,7 @@ async fn tells_clients_that_it_is_sealed(cluster: &TestCluster, node: usize) {
             .await
             .expect("a response");
         assert!(response.headers().contains_key("retry-after"), "{response:?}");
-        let (status, text) = requests::answer(Ok(response)).await;
+        let (status, text) = requests::status_and_body(Ok(response)).await;
         assert_eq!(status.as_u16(), 500, "{text}");
         assert!(text.contains("sealed"), "{text}");
     }
@@ -542,7 +545,7 @@ async fn tells_clients_that_it_is_sealed(cluster: &TestCluster, node: usize) {
         .post(format!("{}/conclave/v1/cluster/transfer", cluster.api(node)))
         .send()
         .await;
-    let (status, text) = requests::answer(response).await;
+    let (status, text) = requests::status_and_body(response).await;
     assert_eq!(status.as_u16(), 503, "{text}");
     assert!(text.contains("ask an unsealed node"), "{text}");
     let client = cluster.client_of(node).with_timeout(Duration::from_millis(500));
@@ -579,10 +582,10 @@ async fn keep_writing(client: Client, stop: Arc<AtomicBool>) -> usize {
 }
 
 /// The data key generations of all user data in a stopped node's database.
-fn terms_of(data_dir: &Path) -> Vec<u32> {
+fn data_key_generations(data_dir: &Path) -> Vec<u32> {
     let scratch = tempfile::tempdir().expect("a temporary directory");
     let copied = scratch.path().join("state");
-    folders::copy(&data_dir.join("state"), &copied);
+    node_files::copy(&data_dir.join("state"), &copied);
     let view = Store::open(&copied).expect("the state").view();
     let secrets = view.secrets(None, usize::MAX).expect("secrets");
     let mut terms = Vec::new();
@@ -598,7 +601,7 @@ fn terms_of(data_dir: &Path) -> Vec<u32> {
         terms.push(secret.name.key_term);
         for version in secret.versions {
             terms.extend(version.metadata.map(|metadata| metadata.key_term));
-            let value = view.sealed_value(&id, version.version).expect("a value");
+            let value = view.encrypted_value(&id, version.version).expect("a value");
             terms.extend(value.map(|value| value.key_term));
         }
     }

@@ -2,12 +2,12 @@
 //! quorum.
 
 use super::{
+    comparison::{Digest, compare_digests},
     fault::{Fault, retry_on_corruption},
-    verdict::{Digest, compare_digests},
 };
 use crate::{
     metric_definitions,
-    node::peer_message::{PeerAnswer, PeerRequest},
+    node::peer_message::{PeerRequest, PeerResponse},
     state::Store,
 };
 use bytes::Bytes;
@@ -17,9 +17,9 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 /// The state saves enough digests that none is missed at this interval, even at peak throughput.
-const EXCHANGE_EVERY: Duration = Duration::from_secs(1);
+const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The background task that compares digests with the other voters.
 pub(crate) struct DigestExchange {
@@ -33,7 +33,7 @@ impl DigestExchange {
         // The digests matched up to this index.
         let mut agreed_up_to = 0;
         loop {
-            tokio::time::sleep(EXCHANGE_EVERY).await;
+            tokio::time::sleep(EXCHANGE_INTERVAL).await;
             let mut exchanged = self.exchange(&mut agreed_up_to).await;
             if let Err(Fault::Diverged(reason)) = &exchanged {
                 tracing::error!(
@@ -50,7 +50,7 @@ impl DigestExchange {
 
     async fn exchange(&self, agreed_up_to: &mut u64) -> Result<(), Fault> {
         let kept = retry_on_corruption(|| self.store.view().kept_digests())
-            .map_err(|error| Fault::of_reading("the saved state digests", &error))?;
+            .map_err(|error| Fault::from_read_error("the saved state digests", &error))?;
         let mine: BTreeMap<u64, Digest> = kept
             .into_iter()
             .filter(|&(index, _)| index > *agreed_up_to)
@@ -68,7 +68,7 @@ impl DigestExchange {
         let asked = voters
             .iter()
             .filter(|&&voter| voter != me)
-            .map(|&voter| self.ask(voter, *agreed_up_to));
+            .map(|&voter| self.fetch_digests(voter, *agreed_up_to));
         let others: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
         let verdict = compare_digests(&mine, &others, voters.len(), voters.contains(&me));
         metrics::counter!(metric_definitions::DIGESTS_COMPARED).increment(verdict.agreed.len() as u64);
@@ -89,15 +89,15 @@ impl DigestExchange {
         Ok(())
     }
 
-    async fn ask(&self, voter: RaftId, above_index: u64) -> Option<BTreeMap<u64, Digest>> {
+    async fn fetch_digests(&self, voter: RaftId, above_index: u64) -> Option<BTreeMap<u64, Digest>> {
         let request = Bytes::from(codec::encode(&PeerRequest::Digests { above_index }));
         let answer = self
             .raft
-            .call(voter, request, Instant::now() + ANSWER_TIMEOUT)
+            .call(voter, request, Instant::now() + RESPONSE_TIMEOUT)
             .await
             .ok()?;
         match codec::decode(&answer).ok()? {
-            PeerAnswer::Digests(kept) => Some(kept.into_iter().collect()),
+            PeerResponse::Digests(kept) => Some(kept.into_iter().collect()),
             _ => None,
         }
     }

@@ -20,7 +20,7 @@ pub(crate) enum Fault {
 
 impl Fault {
     /// Classifies a read error: invalid data is corruption, any other I/O error is transient.
-    pub(crate) fn of_reading(what: &str, error: &io::Error) -> Self {
+    pub(crate) fn from_read_error(what: &str, error: &io::Error) -> Self {
         let reason = format!("{what} cannot be read: {error}");
         match error.kind() {
             io::ErrorKind::InvalidData => Self::Corrupt(reason),
@@ -37,8 +37,8 @@ impl Fault {
     pub(crate) async fn halt(self, raft: &RaftNode) {
         tracing::error!(reason = self.reason(), "this node is halting");
         match self {
-            Self::Diverged(reason) => raft.halt_for_good(reason, Evidence::Majority).await,
-            Self::Corrupt(reason) => raft.halt_for_good(reason, Evidence::OwnLook).await,
+            Self::Diverged(reason) => raft.halt_and_mark(reason, Evidence::Majority).await,
+            Self::Corrupt(reason) => raft.halt_and_mark(reason, Evidence::OwnLook).await,
             Self::Transient(reason) => raft.halt(reason),
         }
     }
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn only_invalid_data_is_corruption() {
-        let of = |kind| Fault::of_reading("it", &io::Error::new(kind, "why"));
+        let of = |kind| Fault::from_read_error("it", &io::Error::new(kind, "why"));
         let reason = "it cannot be read: why".to_owned();
         assert_eq!(of(io::ErrorKind::InvalidData), Fault::Corrupt(reason.clone()));
         assert_eq!(of(io::ErrorKind::Other), Fault::Transient(reason));

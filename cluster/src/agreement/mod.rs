@@ -11,11 +11,11 @@
 //! | `exchange` | periodically fetches the other voters' digests |
 //! | `scrub` | rescans the stored data, in the background and on request |
 
+mod comparison;
 mod exchange;
 mod fault;
 mod scrub;
-mod verdict;
 
 pub(crate) use exchange::DigestExchange;
 pub(crate) use fault::{Fault, retry_on_corruption};
-pub(crate) use scrub::{PAUSE as SCRUB_PAUSE, Scrub};
+pub(crate) use scrub::{PAUSE as SCRUB_PAUSE, Scrubber};

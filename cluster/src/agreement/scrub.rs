@@ -30,7 +30,7 @@ const TRIGGERED_SCRUB_INTERVAL: Duration = Duration::from_secs(60);
 const VERIFICATION_BYTES_PER_S: u64 = 128 * 1024 * 1024;
 
 /// A node's scrubber. At most one background scrub and one verification run concurrently.
-pub(crate) struct Scrub {
+pub(crate) struct Scrubber {
     halt: Box<dyn Fn(Fault) -> BoxFuture<'static, ()> + Send + Sync>,
     store: Arc<Store>,
     bytes_per_s: u64,
@@ -39,7 +39,7 @@ pub(crate) struct Scrub {
     progress: Arc<std::sync::Mutex<Option<ScanProgress>>>,
 }
 
-impl Scrub {
+impl Scrubber {
     /// Creates a scrubber that reads at most `bytes_per_s` and calls `halt` when it finds corruption.
     pub(crate) fn new(
         halt: impl Fn(Fault) -> BoxFuture<'static, ()> + Send + Sync + 'static,
@@ -137,14 +137,14 @@ impl Scrub {
         let waiting = Arc::new(());
         let waited_for = Arc::downgrade(&waiting);
         let scanned = Runtime::spawn_blocking(move || {
-            view.scan_digest_telling(Some(bytes_per_s), |bytes| {
+            view.scan_digest_with_progress(Some(bytes_per_s), |bytes| {
                 tell(bytes);
                 waited_for.strong_count() > 0
             })
         })
         .await
         .map_err(|error| Fault::Transient(format!("the scan of the state was interrupted: {error}")))?
-        .map_err(|error| Fault::of_reading("the state", &error))?
+        .map_err(|error| Fault::from_read_error("the state", &error))?
         .ok_or_else(|| Fault::Transient("the scan of the state was cancelled".to_owned()))?;
         drop(waiting);
         metrics::counter!(metric_definitions::SCRUBS).increment(1);
@@ -222,7 +222,7 @@ impl ScannedDigest {
 mod tests {
     use super::*;
     use crate::{
-        apply::tests::fixtures::{Bench, put},
+        apply::tests::fixtures::{TestStateMachine, put},
         state::Table,
     };
     use futures::FutureExt;
@@ -278,16 +278,16 @@ mod tests {
 
     #[tokio::test]
     async fn the_background_scrub_halts_on_a_changed_pair() {
-        let mut bench = Bench::new();
+        let mut bench = TestStateMachine::new();
         bench.put(put(1, 10));
-        let Bench { store, directory, .. } = bench;
+        let TestStateMachine { store, directory, .. } = bench;
         let store = Arc::new(store);
         let (halted, mut reasons) = mpsc::unbounded_channel();
         let halt = move |fault| {
             halted.send(fault).expect("the test waits for it");
             std::future::ready(()).boxed()
         };
-        let scrub = Arc::new(Scrub::new(halt, store.clone(), u64::MAX));
+        let scrub = Arc::new(Scrubber::new(halt, store.clone(), u64::MAX));
         let doubts = watch::Sender::new(0);
         let running = tokio::spawn(scrub.clone().run(Duration::from_millis(1), doubts.subscribe()));
         let sound = scrub.clone().verify().await.expect("a sound state is scanned");

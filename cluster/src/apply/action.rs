@@ -1,33 +1,35 @@
 //! Checks that a step's operation matches the action in its audit entry, so that a deletion or a secret read
 //! cannot be audited as a metadata read. The caller's identity is encrypted and cannot be checked here.
 
-use super::rules::FETCH;
+use super::state_machine_versions::FETCH;
 use crate::{
-    command::{Look, Operation, VersionChange},
+    command::{MetadataRead, Operation, VersionChange},
     model::Action,
 };
 
 /// If `action` is not allowed for `operation` at this state machine version, returns the action to audit
 /// instead.
-pub(super) fn misnamed(action: Action, operation: &Operation, rules: u32) -> Option<Action> {
+pub(super) fn corrected_action(action: Action, operation: &Operation, rules: u32) -> Option<Action> {
     // Only the state machine itself writes `Prune` entries.
     let fits = action != Action::Prune
-        && (matches!(operation, Operation::Refuse(_)) || fitting(operation).contains(&action));
-    (rules >= FETCH && !fits).then(|| fitting(operation)[0])
+        && (matches!(operation, Operation::Refuse(_)) || allowed_actions(operation).contains(&action));
+    (rules >= FETCH && !fits).then(|| allowed_actions(operation)[0])
 }
 
 /// The actions that an operation's audit entry may name, the usual one first. A denial may name any action.
-pub(super) fn fitting(operation: &Operation) -> &'static [Action] {
+pub(super) fn allowed_actions(operation: &Operation) -> &'static [Action] {
     use Action::{
         Activate, AuditRead, Configure, CreateVersion, Delete, DeleteVersion, Get, Grant, Info, List, Login,
         Move, Operate, Put, Redeem, Refill, Renew, Reseal, Restore, Revoke,
     };
     match operation {
         Operation::Disclose { .. } | Operation::Fetch { .. } => &[Get],
-        Operation::Look(Look::Secret(_)) => &[Info, AuditRead],
+        Operation::Look(MetadataRead::Secret(_)) => &[Info, AuditRead],
         // `Get`: another step released a value from this mount by redeeming a lease that held it.
-        Operation::Look(Look::Store(_)) => &[List, Get],
-        Operation::Look(Look::Other | Look::Several { .. }) => &[Operate, AuditRead, Info, List, Login],
+        Operation::Look(MetadataRead::Store(_)) => &[List, Get],
+        Operation::Look(MetadataRead::Other | MetadataRead::Several { .. }) => {
+            &[Operate, AuditRead, Info, List, Login]
+        }
         Operation::Put(_) => &[Put, CreateVersion],
         Operation::Create { .. } => &[Put, CreateVersion, Configure],
         // These can also be part of a put.

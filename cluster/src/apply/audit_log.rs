@@ -4,17 +4,17 @@
 //! key form a hash chain. The log is limited in size, and optionally in age.
 
 use super::{
+    audit_target::AuditTarget,
     machine::Machine,
-    portions::Portions,
-    rules::{AUDIT_TREE, CHECKED_RETENTION, INLINE_SECRETS, LAST_PRUNED},
-    subject::Subject,
+    maintenance_limits::MaintenanceLimits,
+    state_machine_versions::{AUDIT_TREE, CHECKED_RETENTION, INLINE_SECRETS, LAST_PRUNED},
     tree,
 };
 use crate::{
-    audit::{PrunedRecord, leaf_hash, preimage},
-    command::AtAuditLimit,
-    model::{Action, AuditKey, AuditRecord, AuditStub, LeaseId, OutcomeKind, Place, Sealed, Token},
-    state::{AUDIT_KEEPING_KEY, AuditKeeping, Direction, Meta, Rows, Table, keys},
+    audit::{PrunedPreimage, leaf_hash, preimage},
+    command::AuditLimitAction,
+    model::{Action, AuditKey, AuditRecord, AuditStub, Ciphertext, LeaseId, NameHmac, NameKey, OutcomeKind},
+    state::{AUDIT_RETENTION_STATE_KEY, AuditRetentionState, Direction, Meta, Rows, Table, keys},
 };
 use conclave_raft::{codec, identity::RaftId};
 use std::{collections::BTreeMap, io, ops::ControlFlow};
@@ -35,29 +35,29 @@ const ARCHIVING_HEADROOM_DIVISOR: u64 = 2;
 
 /// Whether secret reads are rejected because the audit log is full.
 pub(super) fn rejects_secret_reads(machine: &Machine<'_, '_>) -> io::Result<bool> {
-    is_above(machine, None)
+    exceeds_limit(machine, None)
 }
 
 /// Whether there is still space to audit reads that were rejected because the log is full.
 pub(super) fn audits_rejected_reads(machine: &Machine<'_, '_>) -> io::Result<bool> {
-    Ok(!is_above(machine, Some(REJECTIONS_HEADROOM_DIVISOR))?)
+    Ok(!exceeds_limit(machine, Some(REJECTIONS_HEADROOM_DIVISOR))?)
 }
 
 /// Whether the headroom for changes is used up too. Audited operations then fail, except those that free
 /// space.
 pub(super) fn is_exhausted(machine: &Machine<'_, '_>) -> io::Result<bool> {
-    is_above(machine, Some(CHANGES_HEADROOM_DIVISOR))
+    exceeds_limit(machine, Some(CHANGES_HEADROOM_DIVISOR))
 }
 
 /// Whether there is still space to audit reads of the audit log, which archiving needs in order to free
 /// space.
 pub(super) fn can_be_archived(machine: &Machine<'_, '_>) -> io::Result<bool> {
-    Ok(machine.meta.retention.at_limit == AtAuditLimit::PruneArchived
-        && !is_above(machine, Some(ARCHIVING_HEADROOM_DIVISOR))?)
+    Ok(machine.meta.retention.at_limit == AuditLimitAction::PruneArchived
+        && !exceeds_limit(machine, Some(ARCHIVING_HEADROOM_DIVISOR))?)
 }
 
 /// Whether the log has reached its limit plus 1/`part` of it, and pruning cannot free space.
-fn is_above(machine: &Machine<'_, '_>, part: Option<u64>) -> io::Result<bool> {
+fn exceeds_limit(machine: &Machine<'_, '_>, part: Option<u64>) -> io::Result<bool> {
     let (audit, retention) = (machine.meta.audit, machine.meta.retention);
     let limit_bytes = retention.limit_bytes;
     let room_bytes = part.map_or(0, |part| limit_bytes / part);
@@ -65,21 +65,21 @@ fn is_above(machine: &Machine<'_, '_>, part: Option<u64>) -> io::Result<bool> {
         return Ok(false);
     }
     Ok(match retention.at_limit {
-        AtAuditLimit::PruneOldest => false,
-        AtAuditLimit::RefuseDisclosures => true,
+        AuditLimitAction::PruneOldest => false,
+        AuditLimitAction::RefuseDisclosures => true,
         // After the limit was lowered, pruning may take many Raft entries. Each prunes more than it adds, so
         // reads can continue.
-        AtAuditLimit::PruneArchived => !has_archived(machine)?,
+        AuditLimitAction::PruneArchived => !is_oldest_archived(machine)?,
     })
 }
 
 /// Whether the oldest remaining audit entry is archived.
-fn has_archived(machine: &Machine<'_, '_>) -> io::Result<bool> {
-    let archived_before = keeping(machine)?.archived_before;
+fn is_oldest_archived(machine: &Machine<'_, '_>) -> io::Result<bool> {
+    let archived_before = retention_state(machine)?.archived_before;
     let mut is_archived = false;
     machine.rows.scan(
         Table::Audit,
-        &machine.meta.audit.left(),
+        &machine.meta.audit.remaining_range(),
         Direction::Ascending,
         |key, _| {
             is_archived = AuditKey::from_key(key).is_some_and(|key| key.index < archived_before);
@@ -90,12 +90,12 @@ fn has_archived(machine: &Machine<'_, '_>) -> io::Result<bool> {
 }
 
 /// Writes the audit entry of one step.
-pub(super) fn record(
+pub(super) fn write_entry(
     machine: &mut Machine<'_, '_>,
     (position, step): (u32, u16),
     node: RaftId,
     stub: &AuditStub,
-    subject: &Subject,
+    subject: &AuditTarget,
     outcome: OutcomeKind,
 ) -> io::Result<()> {
     #[cfg(feature = "planted-faults")]
@@ -129,8 +129,8 @@ pub(super) fn record(
 }
 
 /// The age limit and archive progress of the audit log.
-pub(super) fn keeping(machine: &Machine<'_, '_>) -> io::Result<AuditKeeping> {
-    let keeping = machine.rows.get(Table::Meta, AUDIT_KEEPING_KEY)?;
+pub(super) fn retention_state(machine: &Machine<'_, '_>) -> io::Result<AuditRetentionState> {
+    let keeping = machine.rows.get(Table::Meta, AUDIT_RETENTION_STATE_KEY)?;
     Ok(keeping.unwrap_or_default())
 }
 
@@ -138,7 +138,7 @@ pub(super) fn keeping(machine: &Machine<'_, '_>) -> io::Result<AuditKeeping> {
 /// entry. `recorded_bytes` is what the current Raft entry added to the audit log.
 pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::Result<()> {
     let (now_ms, entry_index) = (machine.now_ms(), machine.position.index);
-    let keeping = keeping(machine)?;
+    let keeping = retention_state(machine)?;
     let kept_from_ms = keeping.keep_ms.filter(|_| keeping.look_ms <= now_ms);
     let kept_from_ms = kept_from_ms.map(|keep_ms| now_ms.saturating_sub(keep_ms));
     let mut excess_bytes = excess_bytes(machine.meta);
@@ -149,11 +149,11 @@ pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::R
     }
     // A Raft entry never prunes its own audit entries.
     let first_kept = match machine.meta.retention.at_limit {
-        AtAuditLimit::PruneArchived => entry_index.min(keeping.archived_before),
-        AtAuditLimit::PruneOldest | AtAuditLimit::RefuseDisclosures => entry_index,
+        AuditLimitAction::PruneArchived => entry_index.min(keeping.archived_before),
+        AuditLimitAction::PruneOldest | AuditLimitAction::RefuseDisclosures => entry_index,
     };
     let rules = machine.meta.rules_version;
-    let portion = Portions::of(rules).pruned + 2 * machine.recorded;
+    let portion = MaintenanceLimits::for_version(rules).pruned + 2 * machine.recorded;
     // New audit entries may be far larger than old ones, so a small portion must also keep up in bytes.
     let portion_bytes = if rules >= CHECKED_RETENTION {
         2 * recorded_bytes
@@ -165,12 +165,12 @@ pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::R
     let mut pruned: Vec<(AuditKey, AuditRecord, u64)> = Vec::new();
     machine.rows.scan(
         Table::Audit,
-        &machine.meta.audit.left(),
+        &machine.meta.audit.remaining_range(),
         Direction::Ascending,
         |key, row| {
             let size_bytes = (key.len() + row.len()) as u64;
             let key = AuditKey::from_key(key)
-                .ok_or_else(|| machine.rows.damage(Table::Audit, "a key is malformed"))?;
+                .ok_or_else(|| machine.rows.corruption_error(Table::Audit, "a key is malformed"))?;
             let record: AuditRecord = machine.rows.decode(Table::Audit, row)?;
             // The audit entries of one Raft entry are pruned together, because the indexes refer to Raft
             // entries.
@@ -193,8 +193,8 @@ pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::R
     }
     if is_all && kept_from_ms.is_some() {
         let look_ms = now_ms.saturating_add(AGE_CHECK_INTERVAL_MS);
-        let keeping = AuditKeeping { look_ms, ..keeping };
-        machine.rows.put(Table::Meta, AUDIT_KEEPING_KEY, &keeping);
+        let keeping = AuditRetentionState { look_ms, ..keeping };
+        machine.rows.put(Table::Meta, AUDIT_RETENTION_STATE_KEY, &keeping);
     }
     machine.meta.audit.pruning = excess_bytes > 0;
     machine.growth.pruned_until_ms = pruned.last().map(|(_, record, _)| record.time_ms);
@@ -218,7 +218,7 @@ pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::R
     }
     if machine.meta.rules_version >= LAST_PRUNED {
         for (place, (key, record)) in last_pruned {
-            let pruned = PrunedRecord(preimage(*key, record));
+            let pruned = PrunedPreimage(preimage(*key, record));
             machine.rows.put(Table::LastPruned, &place.to_key(), &pruned);
         }
     }
@@ -234,10 +234,10 @@ fn excess_bytes(meta: &Meta) -> u64 {
     let (audit, limit_bytes) = (meta.audit, meta.retention.limit_bytes);
     let part_bytes = limit_bytes / PRUNE_DIVISOR;
     let full_bytes = match meta.retention.at_limit {
-        AtAuditLimit::RefuseDisclosures => return 0,
-        AtAuditLimit::PruneOldest => limit_bytes,
+        AuditLimitAction::RefuseDisclosures => return 0,
+        AuditLimitAction::PruneOldest => limit_bytes,
         // Start pruning early, because secret reads are rejected at the limit itself.
-        AtAuditLimit::PruneArchived => limit_bytes - part_bytes,
+        AuditLimitAction::PruneArchived => limit_bytes - part_bytes,
     };
     if audit.pruning || audit.bytes > full_bytes {
         audit.bytes.saturating_sub(full_bytes - part_bytes)
@@ -260,12 +260,12 @@ fn append_gap(machine: &mut Machine<'_, '_>, records: u32) -> io::Result<()> {
         secret: None,
         version: None,
         node: RaftId(0),
-        principal: Token::NONE,
+        principal: NameHmac::NONE,
         attempts: records,
         place_count: 0,
         previous_leaf: [0; 32],
         commitment: [0; 32],
-        sealed: Sealed::nothing(),
+        sealed: Ciphertext::nothing(),
     };
     append(machine, key, record)
 }
@@ -273,7 +273,7 @@ fn append_gap(machine: &mut Machine<'_, '_>, records: u32) -> io::Result<()> {
 fn append(machine: &mut Machine<'_, '_>, key: AuditKey, mut record: AuditRecord) -> io::Result<()> {
     let mut at = record
         .place
-        .map(|place| machine.take_place_row(place))
+        .map(|place| machine.take_name_key_row(place))
         .transpose()?;
     if let Some(at) = &mut at {
         at.record.audit_count += 1;
@@ -289,19 +289,19 @@ fn append(machine: &mut Machine<'_, '_>, key: AuditKey, mut record: AuditRecord)
     };
     if let (Some(place), Some(mut at)) = (record.place, at) {
         at.record.last_leaf = leaf;
-        if !is_each_indexed && let Some(together) = at.add_record(key) {
+        if !is_each_indexed && let Some(together) = at.add_audit_key(key) {
             let index_key = [&place.to_key()[..], &key.to_key()].concat();
             machine
                 .rows
                 .put_new_bytes(Table::AuditByPlace, &index_key, &together);
         }
-        machine.put_place_row(place, at);
+        machine.put_name_key_row(place, at);
     }
     if has_tree {
         tree::add(machine, leaf, record.place)?;
     }
     let by_place = record.place.filter(|_| is_each_indexed);
-    let by_place = by_place.map(|place| place_index_key(key, place));
+    let by_place = by_place.map(|place| name_key_index_key(key, place));
     let by_lease = record.lease().map(|lease| lease_index_key(key, lease));
     for (table, index_key) in by_place.into_iter().chain(by_lease) {
         machine.rows.put_new_bytes(table, &index_key, &[]);
@@ -323,15 +323,15 @@ fn append(machine: &mut Machine<'_, '_>, key: AuditKey, mut record: AuditRecord)
 
 /// All index keys that an audit entry may have.
 fn index_keys(key: AuditKey, record: &AuditRecord) -> impl Iterator<Item = (Table, Vec<u8>)> {
-    let by_place = record.place.map(|place| place_index_key(key, place));
+    let by_place = record.place.map(|place| name_key_index_key(key, place));
     let by_lease = record.lease().map(|lease| lease_index_key(key, lease));
     let of_entry = entry_index_keys(key, record);
     by_place.into_iter().chain(by_lease).chain(of_entry)
 }
 
 /// From state machine version 8, only one audit entry in eight has this key.
-fn place_index_key(key: AuditKey, place: Place) -> (Table, Vec<u8>) {
-    let prefix = keys::audit_place_prefix(&place);
+fn name_key_index_key(key: AuditKey, place: NameKey) -> (Table, Vec<u8>) {
+    let prefix = keys::audit_name_key_prefix(&place);
     (Table::AuditByPlace, [&prefix[..], &key.to_key()].concat())
 }
 

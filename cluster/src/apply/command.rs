@@ -2,19 +2,21 @@
 //! atomically. Writes an audit entry for each, whatever the outcome.
 
 use super::{
-    action, audit_log, cluster, disclose, fetch, leases, look,
+    action, audit_log,
+    audit_target::AuditTarget,
+    cluster, fetch, leases,
     machine::{Machine, StepError},
-    precondition, put,
-    refusal::{kind_of, malformed},
-    reseal,
+    metadata_read, precondition, put, reencrypt,
+    rejection::{malformed, outcome_kind},
     response_limits::StepResults,
-    secrets,
-    subject::Subject,
-    unaudited, versions,
+    secret_read, secrets, unaudited, versions,
 };
 use crate::{
-    command::{AtAuditLimit, Command, Done, Operation, Outcome, Precondition, Refusal, SealedPart, Step},
-    model::{Action, OutcomeKind, Sealed},
+    command::{
+        AuditLimitAction, CiphertextPart, Command, Operation, Outcome, Precondition, Step, StepRejection,
+        StepResult,
+    },
+    model::{Action, Ciphertext, OutcomeKind},
 };
 use conclave_raft::identity::RaftId;
 use std::io;
@@ -29,7 +31,7 @@ pub const DESCRIPTION_BYTES_MAX: usize = 64 * 1024;
 const AUDIT_STUB_BYTES_MAX: usize = 256 * 1024;
 
 /// Executes the command at `position` in the Raft entry, proposed by `node`.
-pub(super) fn perform(
+pub(super) fn execute(
     machine: &mut Machine<'_, '_>,
     position: u32,
     node: RaftId,
@@ -42,33 +44,33 @@ pub(super) fn perform(
         // Nothing is applied, not even the guards.
         return Ok(Outcome::Refused {
             step: 0,
-            refusal: Refusal::Changed,
+            refusal: StepRejection::Changed,
         });
     }
-    let mut recorder = Recorder {
+    let mut recorder = AuditWriter {
         position,
         node,
         command,
     };
     let mut answers = StepResults::default();
     for (number, guard) in command.guards.iter().enumerate() {
-        let mut subject = Subject::of(machine, &guard.operation)?;
-        match machine.attempt(|machine| answers.push(perform_step(machine, command, guard, &mut subject)?)) {
+        let mut subject = AuditTarget::of(machine, &guard.operation)?;
+        match machine.attempt(|machine| answers.push(execute_step(machine, command, guard, &mut subject)?)) {
             Ok(()) => recorder.record(machine, number, &subject, subject.outcome)?,
             Err(StepError::Damage(error)) => return Err(error),
             Err(StepError::Refused(refusal)) => {
-                return recorder.refuse(machine, number, number, &subject, refusal);
+                return recorder.record_rejection(machine, number, number, &subject, refusal);
             }
         }
     }
     let guards = command.guards.len();
-    let mut subjects: Vec<Subject> = Vec::with_capacity(command.steps.len());
+    let mut subjects: Vec<AuditTarget> = Vec::with_capacity(command.steps.len());
     let result = machine.attempt(|machine| {
         command.steps.iter().try_for_each(|step| {
-            let subject = Subject::of(machine, &step.operation)?;
+            let subject = AuditTarget::of(machine, &step.operation)?;
             subjects.push(subject);
             let subject = subjects.last_mut().expect("it was just pushed");
-            answers.push(perform_step(machine, command, step, subject)?)
+            answers.push(execute_step(machine, command, step, subject)?)
         })
     });
     match result {
@@ -76,29 +78,29 @@ pub(super) fn perform(
             for (number, subject) in subjects.iter().enumerate() {
                 recorder.record(machine, guards + number, subject, subject.outcome)?;
             }
-            Ok(Outcome::Done(answers.into_answers()))
+            Ok(Outcome::Done(answers.into_results()))
         }
         Err(StepError::Damage(error)) => Err(error),
         Err(StepError::Refused(refusal)) => {
             let refused = guards + subjects.len() - 1;
             let subject = subjects.pop().expect("the refused step has a subject");
-            recorder.refuse(machine, guards, refused, &subject, refusal)
+            recorder.record_rejection(machine, guards, refused, &subject, refusal)
         }
     }
 }
 
-fn perform_step(
+fn execute_step(
     machine: &mut Machine<'_, '_>,
     command: &Command,
     step: &Step,
-    subject: &mut Subject,
-) -> Result<Done, StepError> {
+    subject: &mut AuditTarget,
+) -> Result<StepResult, StepError> {
     unaudited::check(machine, command, step)?;
     if audit_log::is_exhausted(machine)?
-        && let Some(stub) = unaudited::recorded(step, subject, machine.meta.rules_version)
+        && let Some(stub) = unaudited::effective_stub(step, subject, machine.meta.rules_version)
         && !frees_audit_space(machine, &step.operation, stub.action)?
     {
-        return Err(Refusal::AuditFull.into());
+        return Err(StepRejection::AuditFull.into());
     }
     precondition::check(machine, &step.preconditions)?;
     // With several steps, the value counts towards the response size limit, so every node must read it.
@@ -139,7 +141,7 @@ fn perform_step(
         }
         Operation::Delete { at, recoverable_ms } => secrets::delete(machine, *at, *recoverable_ms),
         Operation::Restore { secret, place } => secrets::restore(machine, *secret, *place),
-        Operation::Move { at, to, name } => secrets::relocate(machine, *at, *to, name),
+        Operation::Move { at, to, name } => secrets::move_secret(machine, *at, *to, name),
         Operation::Configure {
             at,
             metadata,
@@ -169,26 +171,26 @@ fn perform_step(
             at,
             which,
             unless_active_is,
-        } => disclose::disclose(machine, *at, *which, *unless_active_is, value_is_needed, subject),
+        } => secret_read::read_secret(machine, *at, *which, *unless_active_is, value_is_needed, subject),
         Operation::Fetch { at, which } => fetch::fetch(machine, *at, *which, value_is_needed, subject),
-        Operation::Look(look) => look::look(machine, *look),
-        Operation::Refuse(_) => Ok(Done::Recorded),
+        Operation::Look(look) => metadata_read::read_metadata(machine, *look),
+        Operation::Refuse(_) => Ok(StepResult::Recorded),
         Operation::Reseal {
             secret,
             part,
             replacement,
-        } => reseal::reseal(machine, *secret, *part, replacement),
+        } => reencrypt::reencrypt(machine, *secret, *part, replacement),
         Operation::ResealValue {
             secret,
             version,
             replacement,
             digest,
-        } => reseal::reseal_value(machine, *secret, *version, replacement, *digest),
+        } => reencrypt::reencrypt_value(machine, *secret, *version, replacement, *digest),
         Operation::AllocateRaftId => cluster::allocate_raft_id(machine),
-        Operation::RaiseRules { version } => cluster::raise_rules(machine, *version),
+        Operation::RaiseRules { version } => cluster::raise_state_machine_version(machine, *version),
         Operation::SetAuditRetention(retention) => cluster::set_audit_retention(machine, *retention),
         Operation::SetAuditAge { keep_ms } => cluster::set_audit_age(machine, *keep_ms),
-        Operation::NoteArchived { records } => cluster::note_archived(machine, *records),
+        Operation::NoteArchived { records } => cluster::set_archived_count(machine, *records),
         Operation::Grant(grant) => leases::grant(machine, grant),
         Operation::Redeem { lease, disclose } => leases::redeem(machine, *lease, *disclose, value_is_needed),
         Operation::Renew { lease, lifetime_ms } => leases::renew(machine, *lease, *lifetime_ms),
@@ -196,19 +198,19 @@ fn perform_step(
             lease,
             content,
             at_revision,
-        } => leases::refill(machine, *lease, content, *at_revision),
+        } => leases::replace_content(machine, *lease, content, *at_revision),
         Operation::Revoke { lease, release } => leases::revoke(machine, *lease, *release),
-        Operation::Tick => Ok(Done::Done),
+        Operation::Tick => Ok(StepResult::Done),
         Operation::MapPlaces => {
             machine.growth.map_places += 1;
-            Ok(Done::Done)
+            Ok(StepResult::Done)
         }
         Operation::KeepRoots => {
             machine.growth.keep_roots = true;
             if !command.is_internal() {
-                machine.rows.want_view();
+                machine.rows.request_view();
             }
-            Ok(Done::Done)
+            Ok(StepResult::Done)
         }
     }
 }
@@ -218,8 +220,8 @@ fn frees_audit_space(machine: &Machine<'_, '_>, operation: &Operation, action: A
     Ok(match operation {
         Operation::SetAuditRetention(_) | Operation::SetAuditAge { .. } => true,
         Operation::NoteArchived { records } => {
-            machine.meta.retention.at_limit == AtAuditLimit::PruneArchived
-                && *records > audit_log::keeping(machine)?.archived
+            machine.meta.retention.at_limit == AuditLimitAction::PruneArchived
+                && *records > audit_log::retention_state(machine)?.archived
         }
         _ => action == Action::AuditRead && audit_log::can_be_archived(machine)?,
     })
@@ -274,7 +276,7 @@ fn exceeded_limit(command: &Command) -> Option<&'static str> {
 }
 
 /// The names and the metadata that an operation writes.
-fn descriptions(operation: &Operation) -> [Option<&Sealed>; 3] {
+fn descriptions(operation: &Operation) -> [Option<&Ciphertext>; 3] {
     match operation {
         Operation::Create { create, .. } => [Some(&create.name), create.metadata.as_ref(), None],
         Operation::Put(put) => {
@@ -290,7 +292,7 @@ fn descriptions(operation: &Operation) -> [Option<&Sealed>; 3] {
             [metadata.as_ref(), None, None]
         }
         Operation::Reseal {
-            part: SealedPart::Name | SealedPart::Metadata | SealedPart::VersionMetadata(_),
+            part: CiphertextPart::Name | CiphertextPart::Metadata | CiphertextPart::VersionMetadata(_),
             replacement,
             ..
         } => [Some(replacement), None, None],
@@ -299,34 +301,34 @@ fn descriptions(operation: &Operation) -> [Option<&Sealed>; 3] {
 }
 
 /// Writes the audit entries of one command.
-struct Recorder<'c> {
+struct AuditWriter<'c> {
     position: u32,
     node: RaftId,
     command: &'c Command,
 }
 
-impl Recorder<'_> {
+impl AuditWriter<'_> {
     fn steps(&self) -> impl Iterator<Item = &Step> {
         self.command.guards.iter().chain(&self.command.steps)
     }
 
     /// Audits step `refused` as rejected and all other steps from `first` on as abandoned. Writes nothing if
     /// the audit log has no space or the API layer will retry.
-    fn refuse(
+    fn record_rejection(
         &mut self,
         machine: &mut Machine<'_, '_>,
         first: usize,
         refused: usize,
-        subject: &Subject,
-        refusal: Refusal,
+        subject: &AuditTarget,
+        refusal: StepRejection,
     ) -> io::Result<Outcome> {
         let step = u16::try_from(refused).expect("a command has at most STEPS_MAX steps");
         let is_unrecorded = match refusal {
             // The log has no space, not even for the abandoned steps.
             _ if audit_log::is_exhausted(machine)? => true,
-            Refusal::AuditFull => !audit_log::audits_rejected_reads(machine)?,
+            StepRejection::AuditFull => !audit_log::audits_rejected_reads(machine)?,
             // The API layer authorizes the request again and audits its own denial.
-            Refusal::LeaseEnded { .. } | Refusal::Changed => true,
+            StepRejection::LeaseEnded { .. } | StepRejection::Changed => true,
             _ => {
                 let operation = self.steps().nth(refused).map(|step| &step.operation);
                 operation.is_some_and(|operation| will_be_reencrypted(operation, &refusal))
@@ -337,13 +339,13 @@ impl Recorder<'_> {
         }
         for number in first..self.command.guards.len() + self.command.steps.len() {
             if number == refused {
-                let kind = kind_of(&refusal, machine.meta.rules_version);
+                let kind = outcome_kind(&refusal, machine.meta.rules_version);
                 self.record(machine, number, subject, kind)?;
                 continue;
             }
             let operation = self.steps().nth(number).map(|step| &step.operation);
             if let Some(operation) = operation {
-                let subject = Subject::of(machine, operation)?;
+                let subject = AuditTarget::of(machine, operation)?;
                 self.record(machine, number, &subject, OutcomeKind::Abandoned)?;
             }
         }
@@ -354,32 +356,32 @@ impl Recorder<'_> {
         &mut self,
         machine: &mut Machine<'_, '_>,
         number: usize,
-        subject: &Subject,
+        subject: &AuditTarget,
         kind: OutcomeKind,
     ) -> io::Result<()> {
         let Some(step) = self.steps().nth(number) else {
             return Ok(());
         };
         let rules = machine.meta.rules_version;
-        let stub = unaudited::recorded(step, subject, rules).filter(|_| subject.is_recorded);
+        let stub = unaudited::effective_stub(step, subject, rules).filter(|_| subject.is_recorded);
         let Some(mut stub) = stub else {
             return Ok(());
         };
         // A step that was rejected for naming the wrong action is audited with the right one.
-        if let Some(action) = action::misnamed(stub.action, &step.operation, rules) {
+        if let Some(action) = action::corrected_action(stub.action, &step.operation, rules) {
             stub.to_mut().action = action;
         }
         let number = u16::try_from(number).expect("a command has at most STEPS_MAX steps");
-        audit_log::record(machine, (self.position, number), self.node, &stub, subject, kind)
+        audit_log::write_entry(machine, (self.position, number), self.node, &stub, subject, kind)
     }
 }
 
 /// Whether the rejection only tells the API layer which secret the name key resolves to. It then re-encrypts
 /// the value for that secret and retries, and the retry is audited instead.
-fn will_be_reencrypted(operation: &Operation, refusal: &Refusal) -> bool {
+fn will_be_reencrypted(operation: &Operation, refusal: &StepRejection) -> bool {
     match (operation, refusal) {
-        (Operation::Put(_), Refusal::OtherSecret { .. }) => true,
-        (Operation::Put(put), Refusal::NotFound) => put.create.is_none(),
+        (Operation::Put(_), StepRejection::OtherSecret { .. }) => true,
+        (Operation::Put(put), StepRejection::NotFound) => put.create.is_none(),
         _ => false,
     }
 }

@@ -5,7 +5,7 @@
 //! in the state digest, and deleting a value needs no read. Before state machine version 7, each value has
 //! its own row.
 
-use super::{machine::Machine, rules::FETCH};
+use super::{machine::Machine, state_machine_versions::FETCH};
 use crate::{
     model::{SecretId, Version},
     state::{DeferredDelete, Direction, KeyRange, Rows, Table, keys},
@@ -32,7 +32,7 @@ pub(super) fn schedule_deletion(
         let term = term.ok_or_else(|| {
             machine
                 .rows
-                .damage(Table::Value, "the value of a version is missing")
+                .corruption_error(Table::Value, "the value of a version is missing")
         })?;
         machine.lingering.push(DeferredDelete {
             secret,
@@ -41,50 +41,50 @@ pub(super) fn schedule_deletion(
         });
     } else {
         let value = machine.value(secret, version)?;
-        let key = keys::lingering_key(machine.position.index, secret, version);
+        let key = keys::deferred_delete_key(machine.position.index, secret, version);
         let size_bytes = value.sealed.ciphertext.len() as u64;
         machine.rows.put_new(Table::Lingering, &key, &size_bytes);
-        machine.rows.lingering().has_single = true;
+        machine.rows.deferred_deletes().has_single = true;
     }
     machine.meta.window.lingering += 1;
     Ok(())
 }
 
 /// Writes the rows for the deletions that this Raft entry scheduled.
-pub(super) fn write(machine: &mut Machine<'_, '_>) {
+pub(super) fn write_scheduled(machine: &mut Machine<'_, '_>) {
     let values = mem::take(&mut machine.lingering);
     for (number, values) in (0..).zip(values.chunks(VALUES_PER_ROW)) {
-        let key = keys::lingering_values_key(machine.position.index, number);
+        let key = keys::deferred_delete_group_key(machine.position.index, number);
         machine.rows.put_new(Table::LingeringValues, &key, &values);
-        machine.rows.lingering().rows.push_back(key);
+        machine.rows.deferred_deletes().rows.push_back(key);
     }
 }
 
 /// Deletes the values that no outcome in the retry window needs.
-pub(super) fn remove(machine: &mut Machine<'_, '_>) -> io::Result<()> {
+pub(super) fn remove_due(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     if machine.meta.window.lingering == 0 {
         return Ok(());
     }
     // Values with their own rows are older, so they go first.
-    let is_any_left = machine.rows.lingering().has_single && remove_single(machine)?;
+    let is_any_left = machine.rows.deferred_deletes().has_single && remove_due_singles(machine)?;
     if is_any_left {
         Ok(())
     } else {
-        remove_together(machine)
+        remove_due_groups(machine)
     }
 }
 
-fn remove_together(machine: &mut Machine<'_, '_>) -> io::Result<()> {
+fn remove_due_groups(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     let floor_index = machine.meta.window.floor_index;
     let mut removed = 0;
     while removed < REMOVED_PER_ENTRY {
-        let rows = &mut machine.rows.lingering().rows;
+        let rows = &mut machine.rows.deferred_deletes().rows;
         let is_due = |key: &Vec<u8>| keys::index_at_start(key).is_some_and(|index| index <= floor_index);
         if !rows.front().is_some_and(is_due) {
             break;
         }
         let Some(key) = rows.pop_front() else { break };
-        note_removed(machine, &key);
+        record_removal(machine, &key);
         let row = machine.rows.take(Table::LingeringValues, key)?;
         let values: Vec<DeferredDelete> = machine.rows.decode(Table::LingeringValues, &row)?;
         removed += values.len();
@@ -98,7 +98,7 @@ fn remove_together(machine: &mut Machine<'_, '_>) -> io::Result<()> {
 }
 
 /// Deletes due values that have their own rows. Returns whether more are due.
-fn remove_single(machine: &mut Machine<'_, '_>) -> io::Result<bool> {
+fn remove_due_singles(machine: &mut Machine<'_, '_>) -> io::Result<bool> {
     let window = machine.meta.window;
     let range = KeyRange {
         start: window.lingering_from.to_be_bytes().to_vec(),
@@ -125,12 +125,12 @@ fn remove_single(machine: &mut Machine<'_, '_>) -> io::Result<bool> {
         // The rest of the key, after the log index, is the value's key.
         machine.rows.delete(Table::Value, &key[8..]);
         machine.rows.delete(Table::Lingering, key);
-        note_removed(machine, key);
+        record_removal(machine, key);
     }
     Ok(is_any_left)
 }
 
-fn note_removed(machine: &mut Machine<'_, '_>, key: &[u8]) {
+fn record_removal(machine: &mut Machine<'_, '_>, key: &[u8]) {
     let window = &mut machine.meta.window;
     window.lingering_from = keys::index_at_start(key).unwrap_or(window.lingering_from);
 }

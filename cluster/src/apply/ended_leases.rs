@@ -6,7 +6,7 @@
 //! lease is deleted, its children are marked as ended by that same entry. They have been invalid since then,
 //! so no later outcome refers to them.
 
-use super::{machine::Machine, portions::Portions};
+use super::{machine::Machine, maintenance_limits::MaintenanceLimits};
 use crate::{
     model::{LeaseId, LeaseRecord, LeaseState},
     state::{Direction, KeyRange, LEASES_KEY, LeaseMeta, Rows, Table, keys},
@@ -15,15 +15,15 @@ use std::{io, ops::ControlFlow};
 
 /// Ends expired leases, and deletes ended leases that no outcome in the retry window needs.
 pub(super) fn expire(machine: &mut Machine<'_, '_>) -> io::Result<()> {
-    let portion = Portions::of(machine.meta.rules_version).leases;
+    let portion = MaintenanceLimits::for_version(machine.meta.rules_version).leases;
     let most = portion.saturating_add(machine.granted.saturating_mul(2));
-    end_due(machine, most)?;
+    end_expired(machine, most)?;
     remove_ended(machine, most)
 }
 
 /// Moves a valid lease to the ended or released `state`, regardless of its expiry. Its handle is free
 /// immediately.
-pub(super) fn end(
+pub(super) fn end_lease(
     machine: &mut Machine<'_, '_>,
     lease: LeaseId,
     record: &mut LeaseRecord,
@@ -42,7 +42,7 @@ pub(super) fn end(
     machine.rows.put(Table::Lease, &lease.0, record);
     let ended_key = keys::due_lease_key(at_index, lease);
     machine.rows.put(Table::EndedLease, &ended_key, &None::<LeaseId>);
-    note_due(machine, |due| {
+    update_lease_meta(machine, |due| {
         due.first_ended_index = due.first_ended_index.min(at_index);
     })
 }
@@ -52,20 +52,20 @@ pub(super) fn schedule_expiry(machine: &mut Machine<'_, '_>, lease: LeaseId, end
     machine
         .rows
         .put_key(Table::LeaseEnd, &keys::due_lease_key(ends_ms, lease));
-    note_due(machine, |due| due.first_end_ms = due.first_end_ms.min(ends_ms))
+    update_lease_meta(machine, |due| due.first_end_ms = due.first_end_ms.min(ends_ms))
 }
 
-fn end_due(machine: &mut Machine<'_, '_>, most: usize) -> io::Result<()> {
+fn end_expired(machine: &mut Machine<'_, '_>, most: usize) -> io::Result<()> {
     let (now_ms, at_index) = (machine.now_ms(), machine.position.index);
-    let from_ms = due(machine)?.first_end_ms;
+    let from_ms = load_lease_meta(machine)?.first_end_ms;
     if from_ms > now_ms {
         return Ok(());
     }
     let (ended, next_ms) = first_due(machine, Table::LeaseEnd, from_ms, now_ms, most)?;
-    note_due(machine, |due| due.first_end_ms = next_ms)?;
+    update_lease_meta(machine, |due| due.first_end_ms = next_ms)?;
     for (_, lease) in ended {
-        let mut record = record(machine, lease)?;
-        end(machine, lease, &mut record, LeaseState::Ended { at_index })?;
+        let mut record = load_record(machine, lease)?;
+        end_lease(machine, lease, &mut record, LeaseState::Ended { at_index })?;
     }
     Ok(())
 }
@@ -78,19 +78,19 @@ fn remove_ended(machine: &mut Machine<'_, '_>, most: usize) -> io::Result<()> {
     } else {
         index
     };
-    let from_index = due(machine)?.first_ended_index;
+    let from_index = load_lease_meta(machine)?.first_ended_index;
     if from_index > until_index {
         return Ok(());
     }
     let (gone, next_index) = first_due(machine, Table::EndedLease, from_index, until_index, most)?;
-    note_due(machine, |due| due.first_ended_index = next_index)?;
+    update_lease_meta(machine, |due| due.first_ended_index = next_index)?;
     let mut left = most;
     for (at_index, lease) in gone {
-        let record = record(machine, lease)?;
+        let record = load_record(machine, lease)?;
         let is_released = matches!(record.state, LeaseState::Released { .. });
         if record.has_below && !is_released && !end_children(machine, lease, at_index, &mut left)? {
             // The next Raft entry continues with its children.
-            note_due(machine, |due| {
+            update_lease_meta(machine, |due| {
                 due.first_ended_index = due.first_ended_index.min(at_index);
             })?;
             continue;
@@ -100,7 +100,7 @@ fn remove_ended(machine: &mut Machine<'_, '_>, most: usize) -> io::Result<()> {
             .delete(Table::EndedLease, &keys::due_lease_key(at_index, lease));
         machine.rows.delete(Table::LeaseContent, &lease.0);
         // The children of a released lease stay valid. They need its row to tell that they are orphans.
-        if !(is_released && record.has_below && has_below(machine, lease, None)?) {
+        if !(is_released && record.has_below && has_children(machine, lease, None)?) {
             machine.rows.delete(Table::Lease, &lease.0);
         }
         if let Some(parent) = record.parent {
@@ -123,9 +123,9 @@ fn end_children(
     let (below, has_more) = first_children(machine, lease, after, *left)?;
     *left -= below.len();
     for &lease in &below {
-        let mut record = record(machine, lease)?;
+        let mut record = load_record(machine, lease)?;
         if record.state == LeaseState::Living {
-            end(machine, lease, &mut record, LeaseState::Ended { at_index })?;
+            end_lease(machine, lease, &mut record, LeaseState::Ended { at_index })?;
         }
     }
     if has_more {
@@ -137,13 +137,13 @@ fn end_children(
 
 /// Unlinks a deleted lease from `parent`. Deletes the row of a released parent once its last child is gone.
 fn unlink_child(machine: &mut Machine<'_, '_>, parent: LeaseId, lease: LeaseId) -> io::Result<()> {
-    let below_key = keys::lease_below_key(parent, lease);
+    let below_key = keys::lease_child_key(parent, lease);
     machine.rows.delete(Table::LeaseBelow, &below_key);
     let record: Option<LeaseRecord> = machine.rows.get(Table::Lease, &parent.0)?;
     let is_released = record.is_some_and(|record| matches!(record.state, LeaseState::Released { .. }));
     if is_released
         && !machine.rows.contains(Table::LeaseContent, &parent.0)?
-        && !has_below(machine, parent, Some(lease))?
+        && !has_children(machine, parent, Some(lease))?
     {
         machine.rows.delete(Table::Lease, &parent.0);
     }
@@ -152,7 +152,7 @@ fn unlink_child(machine: &mut Machine<'_, '_>, parent: LeaseId, lease: LeaseId) 
 
 /// Whether a lease has children. Children are deleted in key order, so searching after `gone` first skips
 /// RocksDB's tombstones.
-fn has_below(machine: &Machine<'_, '_>, lease: LeaseId, gone: Option<LeaseId>) -> io::Result<bool> {
+fn has_children(machine: &Machine<'_, '_>, lease: LeaseId, gone: Option<LeaseId>) -> io::Result<bool> {
     let is_any = |after| Ok::<_, io::Error>(!first_children(machine, lease, after, 1)?.0.is_empty());
     Ok(gone.is_some() && is_any(gone)? || is_any(None)?)
 }
@@ -166,7 +166,7 @@ fn first_children(
 ) -> io::Result<(Vec<LeaseId>, bool)> {
     let mut range = KeyRange::prefix(&lease.0);
     if let Some(after) = after {
-        range.start = [&keys::lease_below_key(lease, after)[..], &[0]].concat();
+        range.start = [&keys::lease_child_key(lease, after)[..], &[0]].concat();
     }
     let (mut found, mut has_more) = (Vec::new(), false);
     machine
@@ -176,8 +176,12 @@ fn first_children(
                 has_more = true;
                 return Ok(ControlFlow::Break(()));
             }
-            let below = keys::lease_of_below_key(key);
-            found.push(below.ok_or_else(|| machine.rows.damage(Table::LeaseBelow, "a key is malformed"))?);
+            let below = keys::lease_of_child_key(key);
+            found.push(below.ok_or_else(|| {
+                machine
+                    .rows
+                    .corruption_error(Table::LeaseBelow, "a key is malformed")
+            })?);
             Ok(ControlFlow::Continue(()))
         })?;
     Ok((found, has_more))
@@ -198,7 +202,7 @@ fn first_due(
         Direction::Ascending,
         |key, _| {
             let (due, lease) = keys::due_lease_of_key(key)
-                .ok_or_else(|| machine.rows.damage(table, "a key is malformed"))?;
+                .ok_or_else(|| machine.rows.corruption_error(table, "a key is malformed"))?;
             if due > until || found.len() >= most {
                 next = due;
                 return Ok(ControlFlow::Break(()));
@@ -210,22 +214,22 @@ fn first_due(
     Ok((found, next))
 }
 
-fn record(machine: &Machine<'_, '_>, lease: LeaseId) -> io::Result<LeaseRecord> {
+fn load_record(machine: &Machine<'_, '_>, lease: LeaseId) -> io::Result<LeaseRecord> {
     let missing = || {
         machine
             .rows
-            .damage(Table::Lease, "an index refers to a missing lease")
+            .corruption_error(Table::Lease, "an index refers to a missing lease")
     };
     machine.rows.get(Table::Lease, &lease.0)?.ok_or_else(missing)
 }
 
-fn due(machine: &Machine<'_, '_>) -> io::Result<LeaseMeta> {
+fn load_lease_meta(machine: &Machine<'_, '_>) -> io::Result<LeaseMeta> {
     let due: Option<LeaseMeta> = machine.rows.get(Table::Meta, LEASES_KEY)?;
     Ok(due.unwrap_or_default())
 }
 
-fn note_due(machine: &mut Machine<'_, '_>, change: impl FnOnce(&mut LeaseMeta)) -> io::Result<()> {
-    let before = due(machine)?;
+fn update_lease_meta(machine: &mut Machine<'_, '_>, change: impl FnOnce(&mut LeaseMeta)) -> io::Result<()> {
+    let before = load_lease_meta(machine)?;
     let mut after = before;
     change(&mut after);
     if after != before {

@@ -2,13 +2,13 @@
 //! available.
 
 use super::{
-    audit_log, disclose,
+    audit_log,
+    audit_target::AuditTarget,
     machine::{Machine, StepError},
-    resolve,
-    subject::Subject,
+    resolve, secret_read,
 };
 use crate::{
-    command::{Done, Expected, Fetched, FetchedValue, Refusal, Which},
+    command::{FetchResult, FetchedValue, SecretRef, StepRejection, StepResult, VersionRef},
     model::{OutcomeKind, VersionState},
 };
 
@@ -16,16 +16,16 @@ use crate::{
 /// rejected read.
 pub(super) fn fetch(
     machine: &mut Machine<'_, '_>,
-    at: Expected,
-    which: Which,
+    at: SecretRef,
+    which: VersionRef,
     value_is_needed: bool,
-    subject: &mut Subject,
-) -> Result<Done, StepError> {
+    subject: &mut AuditTarget,
+) -> Result<StepResult, StepError> {
     let now_ms = machine.now_ms();
-    let (id, secret) = resolve::living_secret(machine, at)?;
-    let (number, version) = resolve::wanted_version(machine, (id, &secret), which)?;
+    let (id, secret) = resolve::undeleted_secret(machine, at)?;
+    let (number, version) = resolve::requested_version(machine, (id, &secret), which)?;
     subject.version = Some(number);
-    let mut fetched = Fetched {
+    let mut fetched = FetchResult {
         secret: id,
         name: secret.name.clone(),
         metadata: secret.metadata.clone(),
@@ -41,21 +41,21 @@ pub(super) fn fetch(
     };
     if version.is_available(now_ms) {
         if audit_log::rejects_secret_reads(machine)? {
-            return Err(Refusal::AuditFull.into());
+            return Err(StepRejection::AuditFull.into());
         }
-        let (value, digest) = disclose::value_of(machine, (id, number), &version, value_is_needed)?;
-        fetched.version.disclosures_left = disclose::left_after(&version);
+        let (value, digest) = secret_read::load_value(machine, (id, number), &version, value_is_needed)?;
+        fetched.version.disclosures_left = secret_read::reads_left_after(&version);
         fetched.value = Some(FetchedValue {
             sealed: value.sealed,
             digest,
             sealed_revision: value.sealed_revision,
         });
-        disclose::count(machine, (id, secret), (number, version))?;
+        secret_read::count_read(machine, (id, secret), (number, version))?;
     } else {
         subject.outcome = match fetched.version.state {
             VersionState::Destroyed => OutcomeKind::NotFound,
             _ => OutcomeKind::Refused,
         };
     }
-    Ok(Done::Fetched(Box::new(fetched)))
+    Ok(StepResult::Fetched(Box::new(fetched)))
 }

@@ -5,10 +5,10 @@
 //! separate version count row. When a secret leaves its name key, the inline fields move back to its own
 //! rows.
 
-use super::{machine::Machine, rules::INLINE_SECRETS};
+use super::{machine::Machine, state_machine_versions::INLINE_SECRETS};
 use crate::{
-    model::{Place, PlaceRecord, SecretId, SecretRecord, Version, VersionRecord},
-    state::{InlineSecret, PlaceRow, Rows, Table, VersionCount, inline_location, keys},
+    model::{NameKey, NameKeyRecord, SecretId, SecretRecord, Version, VersionRecord},
+    state::{InlineSecret, NameKeyRow, Rows, Table, VersionCount, inline_location, keys},
 };
 use std::{
     cell::{Ref, RefCell},
@@ -18,7 +18,7 @@ use std::{
 /// Cache of the name key and the secret last read or written. A command reads the same ones repeatedly.
 #[derive(Default)]
 pub(super) struct LastReadCache {
-    place: RefCell<Option<(Place, PlaceRow)>>,
+    place: RefCell<Option<(NameKey, NameKeyRow)>>,
     secret: RefCell<Option<CachedSecret>>,
 }
 
@@ -31,15 +31,15 @@ struct CachedSecret {
 }
 
 impl Machine<'_, '_> {
-    pub(super) fn place(&self, at: Place) -> io::Result<PlaceRecord> {
-        Ok(self.place_row(at)?.record.clone())
+    pub(super) fn name_key_record(&self, at: NameKey) -> io::Result<NameKeyRecord> {
+        Ok(self.name_key_row(at)?.record.clone())
     }
 
     /// A name key's row. Drop the `Ref` before reading another name key.
-    fn place_row(&self, at: Place) -> io::Result<Ref<'_, PlaceRow>> {
+    fn name_key_row(&self, at: NameKey) -> io::Result<Ref<'_, NameKeyRow>> {
         let is_last = matches!(&*self.last_read.place.borrow(), Some((last, _)) if *last == at);
         if !is_last {
-            let row = PlaceRow::of(&*self.rows, at)?;
+            let row = NameKeyRow::load(&*self.rows, at)?;
             self.last_read.place.replace(Some((at, row)));
         }
         let last = self.last_read.place.borrow();
@@ -47,26 +47,26 @@ impl Machine<'_, '_> {
     }
 
     /// A name key's row, taken out of the cache to be changed and written.
-    pub(super) fn take_place_row(&mut self, at: Place) -> io::Result<PlaceRow> {
+    pub(super) fn take_name_key_row(&mut self, at: NameKey) -> io::Result<NameKeyRow> {
         match self.last_read.place.take() {
             Some((last, row)) if last == at => Ok(row),
-            _ => PlaceRow::of(&*self.rows, at),
+            _ => NameKeyRow::load(&*self.rows, at),
         }
     }
 
     /// Writes a name key's record.
-    pub(super) fn put_place(&mut self, at: Place, record: PlaceRecord) -> io::Result<()> {
-        let mut row = self.take_place_row(at)?;
+    pub(super) fn put_name_key_record(&mut self, at: NameKey, record: NameKeyRecord) -> io::Result<()> {
+        let mut row = self.take_name_key_row(at)?;
         if row.record.secret != record.secret {
             self.remove_inline(&mut row)?;
         }
         row.record = record;
-        self.put_place_row(at, row);
+        self.put_name_key_row(at, row);
         Ok(())
     }
 
     /// Writes a name key's row. It must still point to the same secret.
-    pub(super) fn put_place_row(&mut self, at: Place, row: PlaceRow) {
+    pub(super) fn put_name_key_row(&mut self, at: NameKey, row: NameKeyRow) {
         self.rows
             .put_with(Table::Place, &at.to_key(), |encoded| row.encode_into(encoded));
         self.last_read.place.replace(Some((at, row)));
@@ -78,7 +78,7 @@ impl Machine<'_, '_> {
         }
         let known = self.last_read.secret.borrow();
         Ok(known.as_ref().map(|known| match &known.resident {
-            Some(resident) => resident.complete(known.stored.clone()),
+            Some(resident) => resident.merge_into(known.stored.clone()),
             None => known.stored.clone(),
         }))
     }
@@ -95,7 +95,8 @@ impl Machine<'_, '_> {
         let before = self.last_read.secret.take().filter(|known| known.id == id);
         let (stored, before) = before.map_or((None, None), |known| (Some(known.stored), known.resident));
         let resident = self.store_inline(id, record, before)?;
-        let is_said = |stored: &SecretRecord| resident.is_some() && InlineSecret::completes(stored, record);
+        let is_said =
+            |stored: &SecretRecord| resident.is_some() && InlineSecret::other_fields_match(stored, record);
         let stored = match stored.filter(is_said) {
             Some(stored) => stored,
             None => {
@@ -186,7 +187,7 @@ impl Machine<'_, '_> {
             return Ok(false);
         };
         let resident = match inline_location(&stored) {
-            Some(at) => self.place_row(at)?.inline_secret_of(&*self.rows, id)?,
+            Some(at) => self.name_key_row(at)?.inline_secret_of(&*self.rows, id)?,
             None => None,
         };
         self.last_read
@@ -205,7 +206,7 @@ impl Machine<'_, '_> {
         let Some(at) = inline_location(record).filter(|_| self.meta.rules_version >= INLINE_SECRETS) else {
             return Ok(None);
         };
-        if self.place_row(at)?.record.secret != Some(id) {
+        if self.name_key_row(at)?.record.secret != Some(id) {
             return Ok(None);
         }
         let count = match &before {
@@ -261,7 +262,7 @@ impl Machine<'_, '_> {
         };
         let is_changed = change(&mut resident);
         if is_changed {
-            let whole = resident.complete(known.stored.clone());
+            let whole = resident.merge_into(known.stored.clone());
             known.resident = self.write_inline_secret(id, at, resident)?;
             if known.resident.is_none() {
                 self.rows.put(Table::Secret, &id.0, &whole);
@@ -279,23 +280,23 @@ impl Machine<'_, '_> {
     fn write_inline_secret(
         &mut self,
         id: SecretId,
-        at: Place,
+        at: NameKey,
         mut resident: InlineSecret,
     ) -> io::Result<Option<InlineSecret>> {
-        let mut row = self.take_place_row(at)?;
+        let mut row = self.take_name_key_row(at)?;
         let fits = row.set_inline_secret(&mut resident);
         if let (false, Some(count)) = (fits, resident.count) {
             self.rows.put(Table::VersionCount, &id.0, &count);
         }
-        self.put_place_row(at, row);
+        self.put_name_key_row(at, row);
         Ok(fits.then_some(resident))
     }
 
     /// Clears the inline fields of a secret that leaves its name key, and moves its version count back to its
     /// own row.
-    fn remove_inline(&mut self, row: &mut PlaceRow) -> io::Result<()> {
+    fn remove_inline(&mut self, row: &mut NameKeyRow) -> io::Result<()> {
         self.last_read.secret.take();
-        if let Some(resident) = row.resident(&*self.rows)?
+        if let Some(resident) = row.inline_secret(&*self.rows)?
             && let (Some(count), Some(id)) = (resident.count, row.record.secret)
         {
             self.rows.put(Table::VersionCount, &id.0, &count);

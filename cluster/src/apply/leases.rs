@@ -2,14 +2,14 @@
 
 use super::{
     audit_log,
-    ended_leases::{end, schedule_expiry},
+    ended_leases::{end_lease, schedule_expiry},
     machine::{Machine, StepError},
-    refusal::malformed_refusal,
+    rejection::malformed_rejection,
 };
 use crate::{
-    command::{Command, Done, Grant, Operation, Refusal},
-    model::{LeaseId, LeaseRecord, LeaseState, Sealed},
-    state::{Rows, Table, keys, living_lease},
+    command::{Command, Grant, Operation, StepRejection, StepResult},
+    model::{Ciphertext, LeaseId, LeaseRecord, LeaseState},
+    state::{Rows, Table, keys, valid_lease},
 };
 use std::io;
 
@@ -26,22 +26,22 @@ pub(super) fn has_late_grant(machine: &Machine<'_, '_>, command: &Command) -> bo
 }
 
 /// Creates a lease.
-pub(super) fn grant(machine: &mut Machine<'_, '_>, grant: &Grant) -> Result<Done, StepError> {
-    check_form(machine, grant)?;
+pub(super) fn grant(machine: &mut Machine<'_, '_>, grant: &Grant) -> Result<StepResult, StepError> {
+    validate_grant(machine, grant)?;
     let now_ms = machine.now_ms();
     let parent = match grant.parent {
         None => None,
-        Some(parent) => Some((parent, living(machine, parent)?)),
+        Some(parent) => Some((parent, load_valid_lease(machine, parent)?)),
     };
     let depth = parent.as_ref().map_or(0, |(_, above)| above.depth + 1);
     if depth > LeaseRecord::DEPTH_MAX {
-        return Err(malformed_refusal("too many leases hang on one another").into());
+        return Err(malformed_rejection("too many leases hang on one another").into());
     }
     let handle_key = keys::lease_handle_key(grant.store, grant.handle);
     if machine.rows.contains(Table::Lease, &grant.lease.0)?
         || machine.rows.contains(Table::LeaseByHandle, &handle_key)?
     {
-        return Err(Refusal::AlreadyExists.into());
+        return Err(StepRejection::AlreadyExists.into());
     }
     let from_now = |duration_ms: u64| now_ms.saturating_add(duration_ms);
     let last_ms = grant.last_ms.map(from_now);
@@ -71,7 +71,7 @@ pub(super) fn grant(machine: &mut Machine<'_, '_>, grant: &Grant) -> Result<Done
         schedule_expiry(machine, grant.lease, ends_ms)?;
     }
     if let Some((parent, mut above)) = parent {
-        let below_key = keys::lease_below_key(parent, grant.lease);
+        let below_key = keys::lease_child_key(parent, grant.lease);
         machine.rows.put_key(Table::LeaseBelow, &below_key);
         if !above.has_below {
             above.has_below = true;
@@ -79,7 +79,7 @@ pub(super) fn grant(machine: &mut Machine<'_, '_>, grant: &Grant) -> Result<Done
         }
     }
     machine.granted += 1;
-    Ok(Done::Until { ends_ms })
+    Ok(StepResult::Until { ends_ms })
 }
 
 /// Spends one use, if uses are limited, and returns the content if `disclose` is set.
@@ -88,33 +88,35 @@ pub(super) fn redeem(
     lease: LeaseId,
     disclose: bool,
     value_is_needed: bool,
-) -> Result<Done, StepError> {
-    let mut record = living(machine, lease)?;
+) -> Result<StepResult, StepError> {
+    let mut record = load_valid_lease(machine, lease)?;
     if disclose && audit_log::rejects_secret_reads(machine)? {
-        return Err(Refusal::AuditFull.into());
+        return Err(StepRejection::AuditFull.into());
     }
     if let Some(uses_left) = record.uses_left {
         let uses_left = uses_left.saturating_sub(1);
         record.uses_left = Some(uses_left);
         if uses_left == 0 {
             let at_index = machine.position.index;
-            end(machine, lease, &mut record, LeaseState::Ended { at_index })?;
+            end_lease(machine, lease, &mut record, LeaseState::Ended { at_index })?;
         } else {
             machine.rows.put(Table::Lease, &lease.0, &record);
         }
     }
     if !disclose {
-        return Ok(Done::Redeemed {
+        return Ok(StepResult::Redeemed {
             uses_left: record.uses_left,
         });
     }
     let content = if value_is_needed {
-        content(machine, lease)?
+        load_content(machine, lease)?
     } else {
-        Sealed::nothing()
+        Ciphertext::nothing()
     };
     let is_living = record.state == LeaseState::Living;
-    Ok(Done::Lease(Box::new(record.view(lease, content, is_living))))
+    Ok(StepResult::Lease(Box::new(
+        record.view(lease, content, is_living),
+    )))
 }
 
 /// Moves a lease's expiry, up to its maximum. A lease without an expiry is unchanged.
@@ -122,8 +124,8 @@ pub(super) fn renew(
     machine: &mut Machine<'_, '_>,
     lease: LeaseId,
     lifetime_ms: u64,
-) -> Result<Done, StepError> {
-    let mut record = living(machine, lease)?;
+) -> Result<StepResult, StepError> {
+    let mut record = load_valid_lease(machine, lease)?;
     if let Some(before_ms) = record.ends_ms {
         let wanted_ms = machine.now_ms().saturating_add(lifetime_ms);
         let ends_ms = wanted_ms.min(record.last_ms.unwrap_or(u64::MAX));
@@ -134,26 +136,26 @@ pub(super) fn renew(
         schedule_expiry(machine, lease, ends_ms)?;
         machine.rows.put(Table::Lease, &lease.0, &record);
     }
-    Ok(Done::Until {
+    Ok(StepResult::Until {
         ends_ms: record.ends_ms,
     })
 }
 
 /// Replaces a lease's content.
-pub(super) fn refill(
+pub(super) fn replace_content(
     machine: &mut Machine<'_, '_>,
     lease: LeaseId,
-    content: &Sealed,
+    content: &Ciphertext,
     at_revision: u64,
-) -> Result<Done, StepError> {
-    let mut record = living(machine, lease)?;
+) -> Result<StepResult, StepError> {
+    let mut record = load_valid_lease(machine, lease)?;
     if record.revision != at_revision {
-        return Err(Refusal::Changed.into());
+        return Err(StepRejection::Changed.into());
     }
     record.revision += 1;
     machine.rows.put(Table::Lease, &lease.0, &record);
     machine.rows.put(Table::LeaseContent, &lease.0, content);
-    Ok(Done::Done)
+    Ok(StepResult::Done)
 }
 
 /// Ends a lease and its descendants. With `release`, its children become orphans instead.
@@ -161,28 +163,31 @@ pub(super) fn revoke(
     machine: &mut Machine<'_, '_>,
     lease: LeaseId,
     release: bool,
-) -> Result<Done, StepError> {
-    let found = living_lease(&*machine.rows, lease, machine.now_ms())?;
-    let mut record = found.ok_or(Refusal::NotFound)?;
+) -> Result<StepResult, StepError> {
+    let found = valid_lease(&*machine.rows, lease, machine.now_ms())?;
+    let mut record = found.ok_or(StepRejection::NotFound)?;
     let at_index = machine.position.index;
     let state = if release {
         LeaseState::Released { at_index }
     } else {
         LeaseState::Ended { at_index }
     };
-    end(machine, lease, &mut record, state)?;
-    Ok(Done::Done)
+    end_lease(machine, lease, &mut record, state)?;
+    Ok(StepResult::Done)
 }
 
 /// A lease's content and revision, for a repeated response. `None` if a restore or recovery removed the
 /// lease.
-pub(super) fn reload_content(machine: &Machine<'_, '_>, lease: LeaseId) -> io::Result<Option<(Sealed, u64)>> {
-    let content: Option<Sealed> = machine.rows.get(Table::LeaseContent, &lease.0)?;
+pub(super) fn reload_content(
+    machine: &Machine<'_, '_>,
+    lease: LeaseId,
+) -> io::Result<Option<(Ciphertext, u64)>> {
+    let content: Option<Ciphertext> = machine.rows.get(Table::LeaseContent, &lease.0)?;
     let record: Option<LeaseRecord> = machine.rows.get(Table::Lease, &lease.0)?;
     Ok(content.zip(record.map(|record| record.revision)))
 }
 
-fn check_form(machine: &Machine<'_, '_>, grant: &Grant) -> Result<(), StepError> {
+fn validate_grant(machine: &Machine<'_, '_>, grant: &Grant) -> Result<(), StepError> {
     let broken = if grant.sealed_at_index >= machine.position.index {
         Some("the lease was sealed after it was appended")
     } else if grant.lifetime_ms.is_none() && grant.last_ms.is_some() {
@@ -192,19 +197,19 @@ fn check_form(machine: &Machine<'_, '_>, grant: &Grant) -> Result<(), StepError>
     } else {
         None
     };
-    broken.map_or(Ok(()), |what| Err(malformed_refusal(what).into()))
+    broken.map_or(Ok(()), |what| Err(malformed_rejection(what).into()))
 }
 
-fn living(machine: &Machine<'_, '_>, lease: LeaseId) -> Result<LeaseRecord, StepError> {
-    let living = living_lease(&*machine.rows, lease, machine.now_ms())?;
-    Ok(living.ok_or(Refusal::LeaseEnded { lease })?)
+fn load_valid_lease(machine: &Machine<'_, '_>, lease: LeaseId) -> Result<LeaseRecord, StepError> {
+    let living = valid_lease(&*machine.rows, lease, machine.now_ms())?;
+    Ok(living.ok_or(StepRejection::LeaseEnded { lease })?)
 }
 
-fn content(machine: &Machine<'_, '_>, lease: LeaseId) -> io::Result<Sealed> {
+fn load_content(machine: &Machine<'_, '_>, lease: LeaseId) -> io::Result<Ciphertext> {
     let missing = || {
         machine
             .rows
-            .damage(Table::LeaseContent, "the content of a lease is missing")
+            .corruption_error(Table::LeaseContent, "the content of a lease is missing")
     };
     machine
         .rows

@@ -4,8 +4,8 @@
 use super::inline_secret::LastReadCache;
 use crate::{
     audit::HASH_BYTES,
-    command::Refusal,
-    model::{Action, OutcomeKind, SecretId, SecretRecord, Token, Version, VersionRecord},
+    command::StepRejection,
+    model::{Action, NameHmac, OutcomeKind, SecretId, SecretRecord, Version, VersionRecord},
     state::{
         DeferredDelete, Direction, KeyRange, Meta, Rows, StoredValue, Table, Transaction, WindowOutcome, keys,
     },
@@ -24,7 +24,7 @@ pub(super) struct Machine<'m, 'd> {
     /// Number of audit entries that this Raft entry wrote.
     pub(super) recorded: u64,
     /// The indexed fields of the last of those audit entries.
-    pub(super) last_indexed: Option<(Token, Action, OutcomeKind)>,
+    pub(super) last_indexed: Option<(NameHmac, Action, OutcomeKind)>,
     /// The retry window has no outcome from before this log index.
     pub(super) remembered_from: u64,
     /// Number of leases that this Raft entry granted.
@@ -64,13 +64,13 @@ pub(super) struct PendingTreeUpdates {
 #[derive(Debug)]
 pub(super) enum StepError {
     /// The command is rejected, identically on every node.
-    Refused(Refusal),
+    Refused(StepRejection),
     /// The local state is corrupt or unreadable: the node halts.
     Damage(io::Error),
 }
 
-impl From<Refusal> for StepError {
-    fn from(refusal: Refusal) -> Self {
+impl From<StepRejection> for StepError {
+    fn from(refusal: StepRejection) -> Self {
         Self::Refused(refusal)
     }
 }
@@ -116,12 +116,12 @@ impl<'m, 'd> Machine<'m, 'd> {
     ) -> Result<T, E> {
         let (meta, growth) = (*self.meta, (self.growth.keep_roots, self.growth.map_places));
         let lingering = self.lingering.len();
-        self.rows.begin();
+        self.rows.begin_attempt();
         let result = operation(self);
         match result {
-            Ok(_) => self.rows.keep(),
+            Ok(_) => self.rows.commit_attempt(),
             Err(_) => {
-                self.rows.undo();
+                self.rows.roll_back_attempt();
                 self.last_read = LastReadCache::default();
                 *self.meta = meta;
                 self.lingering.truncate(lingering);
@@ -199,7 +199,7 @@ impl<'m, 'd> Machine<'m, 'd> {
             .get(Table::Value, &keys::version_key(secret, version))?
             .ok_or_else(|| {
                 self.rows
-                    .damage(Table::Value, "the value of a version is missing")
+                    .corruption_error(Table::Value, "the value of a version is missing")
             })
     }
 
@@ -221,7 +221,7 @@ impl<'m, 'd> Machine<'m, 'd> {
             direction,
             |key, row| {
                 let version = keys::version_of_key(key)
-                    .ok_or_else(|| self.rows.damage(Table::Version, "a key is malformed"))?;
+                    .ok_or_else(|| self.rows.corruption_error(Table::Version, "a key is malformed"))?;
                 Ok(visit(version, self.rows.decode(Table::Version, row)?))
             },
         )

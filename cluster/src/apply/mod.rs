@@ -2,7 +2,7 @@
 //! the commands' outcomes (rule 2).
 //!
 //! It uses no clock, randomness, unordered map, configuration or platform-dependent behavior. An invalid
-//! command is rejected (a `Refusal`) identically on every node. `Err` is reserved for failures local to this
+//! command is rejected (a `StepRejection`) identically on every node. `Err` is reserved for failures local to this
 //! node, such as corruption.
 //!
 //! | module | purpose |
@@ -29,7 +29,7 @@
 //! | `reseal` | replaces ciphertexts after a key rotation |
 //! | `cluster` | Raft IDs, the state machine version and audit retention |
 //! | `rules` | the state machine versions |
-//! | `portions` | how much maintenance one entry does |
+//! | `maintenance_limits` | how much maintenance one entry does |
 //! | `audit_log` | writes, indexes and prunes audit entries |
 //! | `subject` | the target of a step, for its audit entry |
 //! | `tree` | updates the audit log's Merkle tree and map |
@@ -40,50 +40,50 @@
 
 mod action;
 mod audit_log;
+mod audit_target;
 mod cluster;
 mod command;
 mod deferred_delete;
-mod disclose;
 mod ended_leases;
 mod fetch;
 mod inline_secret;
 mod leases;
-mod look;
 mod machine;
-mod numbers;
-mod portions;
+mod maintenance_limits;
+mod metadata_read;
 mod precondition;
 mod put;
-mod refusal;
-mod reseal;
+mod reencrypt;
+mod rejection;
 mod resolve;
 mod response_limits;
 mod restore_leases;
-mod rules;
+mod retry_window;
+mod secret_read;
 mod secrets;
-mod subject;
+mod state_machine_versions;
 mod tree;
 mod unaudited;
 mod version_count;
 mod version_limit;
+mod version_numbers;
 mod versions;
-mod window;
 
 #[cfg(test)]
 pub(crate) mod tests;
 
 pub use audit_log::AUDIT_LIMIT_BYTES_MIN;
-pub use cluster::{first_rules, first_rules_of_command};
+pub use cluster::{min_version_of_command, min_version_of_operation};
 pub use command::{DESCRIPTION_BYTES_MAX, PRECONDITIONS_MAX, STEPS_MAX};
-pub(crate) use portions::{MAPPED_PER_ENTRY_MAX, Portions};
-pub use response_limits::COMMAND_ANSWER_BYTES_MAX;
+pub(crate) use maintenance_limits::{MAPPED_PER_ENTRY_MAX, MaintenanceLimits};
+pub use response_limits::COMMAND_RESPONSE_BYTES_MAX;
 pub(crate) use response_limits::RunBudget;
 pub(crate) use restore_leases::{remove_unselected, survives};
-pub(crate) use rules::LAST_PRUNED;
-pub use rules::{CHECKED_RETENTION, FETCH, NEWEST_RULES};
+pub use retry_window::{WINDOW_BYTES, WINDOW_MS, WINDOW_OUTCOMES};
+pub(crate) use state_machine_versions::LAST_PRUNED;
+pub use state_machine_versions::{CHECKED_RETENTION, FETCH, NEWEST_STATE_MACHINE_VERSION};
 pub use version_count::VERSIONS_MAX;
 pub use versions::CHANGED_VERSIONS_MAX;
-pub use window::{WINDOW_BYTES, WINDOW_MS, WINDOW_OUTCOMES};
 
 use crate::{
     command::{Entry, EntryResponse, Outcome},
@@ -95,7 +95,7 @@ use conclave_raft::{
     state_machine::{CommittedEntry, CommittedPayload},
 };
 use machine::Machine;
-use refusal::malformed;
+use rejection::malformed;
 use response_limits::EntryBudget;
 use std::io;
 
@@ -112,7 +112,7 @@ pub(crate) fn apply_entry(
     entry: &CommittedEntry,
     order: Order,
 ) -> io::Result<Bytes> {
-    check_rules(meta)?;
+    check_version_supported(meta)?;
     let position = entry.position;
     if let Some(applied) = meta.applied
         && applied.index + 1 != position.index
@@ -128,12 +128,12 @@ pub(crate) fn apply_entry(
         CommittedPayload::Blank => Bytes::new(),
         CommittedPayload::Membership(membership) => {
             rows.put(Table::Meta, MEMBERSHIP_KEY, &(position, membership));
-            cluster::note_members(rows, meta, membership)?;
+            cluster::apply_membership(rows, meta, membership)?;
             Bytes::new()
         }
         CommittedPayload::Proposal(proposal) => {
             let mut machine = Machine::new(rows, meta, position, entry.answered);
-            let mut answers = answers.of_entry(entry.answered);
+            let mut answers = answers.for_entry(entry.answered);
             let outcomes = match codec::decode::<Entry>(proposal) {
                 Ok(entry) => apply_proposals(&mut machine, &mut answers, &entry, order)?,
                 // The decoder's error text may differ between builds; the outcome must not.
@@ -162,7 +162,7 @@ pub(crate) enum Order {
 }
 
 impl Order {
-    fn of(self, proposals: usize) -> Vec<usize> {
+    fn positions(self, proposals: usize) -> Vec<usize> {
         #[cfg_attr(
             not(any(test, feature = "planted-faults")),
             expect(unused_mut, reason = "only a test plants another order")
@@ -187,15 +187,15 @@ fn shuffle(order: &mut [usize]) {
 }
 
 /// Fails if this build does not support the state's version, because the node would diverge.
-pub(crate) fn check_rules(meta: &Meta) -> io::Result<()> {
-    if meta.rules_version <= NEWEST_RULES {
+pub(crate) fn check_version_supported(meta: &Meta) -> io::Result<()> {
+    if meta.rules_version <= NEWEST_STATE_MACHINE_VERSION {
         return Ok(());
     }
     Err(io::Error::new(
         io::ErrorKind::Unsupported,
         format!(
             "the cluster is at state machine version {}, but this build supports only up to \
-             {NEWEST_RULES}: upgrade this node",
+             {NEWEST_STATE_MACHINE_VERSION}: upgrade this node",
             meta.rules_version
         ),
     ))
@@ -210,19 +210,26 @@ fn apply_proposals(
     if entry.stamp.term == machine.position.term {
         machine.meta.time_ms = machine.meta.time_ms.max(entry.stamp.time_ms);
     }
-    window::expire(machine)?;
+    retry_window::expire(machine)?;
     let audit_bytes_before = machine.meta.audit.bytes;
     let mut outcomes = vec![None; entry.proposals.len()];
-    for position in order.of(entry.proposals.len()) {
+    for position in order.positions(entry.proposals.len()) {
         let proposal = &entry.proposals[position];
         let number = u32::try_from(position).expect("an entry's bytes are far below 4 GiB");
-        outcomes[position] = answers.admit(window::apply_once(machine, number, proposal)?);
+        outcomes[position] = answers.admit(retry_window::apply_once(machine, number, proposal)?);
     }
-    window::write_outcomes(machine);
-    deferred_delete::write(machine);
+    retry_window::write_outcomes(machine);
+    deferred_delete::write_scheduled(machine);
     ended_leases::expire(machine)?;
     let recorded_bytes = machine.meta.audit.bytes.saturating_sub(audit_bytes_before);
     audit_log::prune(machine, recorded_bytes)?;
-    tree::grow(machine)?;
+    tree::apply_pending(machine)?;
     Ok(outcomes)
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{
+    COMMAND_RESPONSE_BYTES_MAX as COMMAND_ANSWER_BYTES_MAX, NEWEST_STATE_MACHINE_VERSION as NEWEST_RULES,
+    min_version_of_command as first_rules_of_command, min_version_of_operation as first_rules,
+};

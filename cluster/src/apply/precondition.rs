@@ -2,20 +2,20 @@
 
 use super::machine::{Machine, StepError};
 use crate::{
-    command::{Precondition, Refusal},
-    model::Place,
-    state::living_lease,
+    command::{Precondition, StepRejection},
+    model::NameKey,
+    state::valid_lease,
 };
 use std::io;
 
 /// Rejects the step with the first precondition that fails.
 pub(super) fn check(machine: &Machine<'_, '_>, preconditions: &[Precondition]) -> Result<(), StepError> {
     for (number, precondition) in (0..).zip(preconditions) {
-        if !holds(machine, *precondition)? {
+        if !is_satisfied(machine, *precondition)? {
             let refusal = match *precondition {
-                Precondition::Living { lease } => Refusal::LeaseEnded { lease },
-                Precondition::Unchanged { .. } | Precondition::StillThere { .. } => Refusal::Changed,
-                _ => Refusal::Precondition { number },
+                Precondition::Living { lease } => StepRejection::LeaseEnded { lease },
+                Precondition::Unchanged { .. } | Precondition::StillThere { .. } => StepRejection::Changed,
+                _ => StepRejection::Precondition { number },
             };
             return Err(refusal.into());
         }
@@ -24,20 +24,20 @@ pub(super) fn check(machine: &Machine<'_, '_>, preconditions: &[Precondition]) -
 }
 
 /// Whether a precondition names the active version of `at`, which makes a put there a check-and-set.
-pub(super) fn is_check_and_set(preconditions: &[Precondition], at: Place) -> bool {
+pub(super) fn is_check_and_set(preconditions: &[Precondition], at: NameKey) -> bool {
     let is_one = |precondition: &Precondition| matches!(precondition, Precondition::ActiveIs { place, .. } if *place == at);
     preconditions.iter().any(is_one)
 }
 
-fn holds(machine: &Machine<'_, '_>, precondition: Precondition) -> io::Result<bool> {
+fn is_satisfied(machine: &Machine<'_, '_>, precondition: Precondition) -> io::Result<bool> {
     Ok(match precondition {
-        Precondition::Absent { place } => machine.place(place)?.secret.is_none(),
-        Precondition::Present { place, secret } => match machine.place(place)?.secret {
+        Precondition::Absent { place } => machine.name_key_record(place)?.secret.is_none(),
+        Precondition::Present { place, secret } => match machine.name_key_record(place)?.secret {
             Some(present) => secret.is_none_or(|secret| secret == present),
             None => false,
         },
-        Precondition::Living { lease } => living_lease(&*machine.rows, lease, machine.now_ms())?.is_some(),
-        Precondition::StillThere { place, secret } => machine.place(place)?.secret == secret,
+        Precondition::Living { lease } => valid_lease(&*machine.rows, lease, machine.now_ms())?.is_some(),
+        Precondition::StillThere { place, secret } => machine.name_key_record(place)?.secret == secret,
         Precondition::AtRevision { secret, revision } | Precondition::Unchanged { secret, revision } => {
             machine
                 .secret(secret)?
@@ -59,7 +59,7 @@ fn holds(machine: &Machine<'_, '_>, precondition: Precondition) -> io::Result<bo
                     .is_some_and(|version| version.is_available(machine.now_ms()))
         }
         Precondition::ActiveIs { place, version } => {
-            let secret = machine.place(place)?.secret;
+            let secret = machine.name_key_record(place)?.secret;
             let record = secret.map(|secret| machine.secret(secret)).transpose()?;
             record.flatten().and_then(|record| record.active) == version
         }

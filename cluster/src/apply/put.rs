@@ -1,18 +1,17 @@
 //! The `Put` operation: adds a version to a secret.
 
 use super::{
+    audit_target::AuditTarget,
     deferred_delete,
     machine::{Machine, StepError},
-    numbers, resolve,
-    rules::FETCH,
-    secrets,
-    subject::Subject,
+    resolve, secrets,
+    state_machine_versions::FETCH,
     version_count::{self, VERSIONS_MAX},
-    version_limit,
+    version_limit, version_numbers,
 };
 use crate::{
-    command::{Activation, Done, NumberChoice, Put, Refusal, SameValue},
-    model::{PlaceRecord, SecretId, SecretRecord, Version, VersionRecord, VersionState},
+    command::{Activation, NumberChoice, Put, SameValue, StepRejection, StepResult},
+    model::{NameKeyRecord, SecretId, SecretRecord, Version, VersionRecord, VersionState},
     state::{Direction, StoredValue, VersionCount},
 };
 use std::ops::ControlFlow;
@@ -26,18 +25,18 @@ pub(super) fn put(
     machine: &mut Machine<'_, '_>,
     put: &Put,
     is_checked: bool,
-    subject: &mut Subject,
-) -> Result<Done, StepError> {
-    let place = machine.place(put.place)?;
+    subject: &mut AuditTarget,
+) -> Result<StepResult, StepError> {
+    let place = machine.name_key_record(put.place)?;
     let existing = match place.secret {
-        Some(secret) if secret != put.secret => return Err(Refusal::OtherSecret { secret }.into()),
-        Some(secret) => Some(machine.secret(secret)?.ok_or(Refusal::NotFound)?),
+        Some(secret) if secret != put.secret => return Err(StepRejection::OtherSecret { secret }.into()),
+        Some(secret) => Some(machine.secret(secret)?.ok_or(StepRejection::NotFound)?),
         None => None,
     };
     let settings = match (&existing, &put.create) {
         (Some(secret), _) => &secret.settings,
         (None, Some(create)) => &create.settings,
-        (None, None) => return Err(Refusal::NotFound.into()),
+        (None, None) => return Err(StepRejection::NotFound.into()),
     };
     let is_required = settings.check_and_set_required && !is_checked;
     check_and_set(put, is_required, existing.as_ref())?;
@@ -46,30 +45,30 @@ pub(super) fn put(
         && let Some(version) = version_of_same_value(machine, put, secret)?
     {
         subject.version = Some(version);
-        return keep(machine, put, secret.clone(), version);
+        return reuse_version(machine, put, secret.clone(), version);
     }
     let number = choose_number(machine, put.number, &place, existing.as_ref())?;
     let mut secret = match (existing, &put.create) {
         (Some(secret), _) => secret,
-        (None, Some(create)) => secrets::make(machine, put.place, put.secret, create)?,
-        (None, None) => return Err(Refusal::NotFound.into()),
+        (None, Some(create)) => secrets::new_secret_record(machine, put.place, put.secret, create)?,
+        (None, None) => return Err(StepRejection::NotFound.into()),
     };
     subject.secret = Some(put.secret);
     subject.version = Some(number);
 
     secret.used.insert(number);
-    if secret.used.ranges().len() > numbers::RANGES_MAX {
-        return Err(Refusal::Malformed("too many gaps between version numbers".to_owned()).into());
+    if secret.used.ranges().len() > version_numbers::RANGES_MAX {
+        return Err(StepRejection::Malformed("too many gaps between version numbers".to_owned()).into());
     }
     secret.sealed_revision += 1;
-    store(machine, put, &secret, number);
+    store_version(machine, put, &secret, number);
     let (activates, former) = (activates(machine, put, &secret)?, secret.active);
     if activates {
         secret.active = Some(number);
     }
     if let Some(keep) = version_limit::limit(machine, &secret) {
         version_limit::trim(machine, (put.secret, &secret), keep, number, former)?;
-    } else if let Some(mut count) = version_count::with_new(machine, put.secret, &secret)? {
+    } else if let Some(mut count) = version_count::including_new_version(machine, put.secret, &secret)? {
         if let Some(keep) = secret.settings.keep_versions {
             destroy_oldest(machine, put.secret, &secret, number, keep, &mut count)?;
         }
@@ -77,7 +76,7 @@ pub(super) fn put(
         version_count::store(machine, put.secret, count)?;
     }
     machine.put_changed_secret(put.secret, &mut secret)?;
-    Ok(Done::Version {
+    Ok(StepResult::Version {
         secret: put.secret,
         version: number,
         stored: true,
@@ -87,21 +86,21 @@ pub(super) fn put(
 
 /// Returns an existing version that has the same value. From state machine version 7, activates it if a new
 /// version would be activated.
-fn keep(
+fn reuse_version(
     machine: &mut Machine<'_, '_>,
     put: &Put,
     mut secret: SecretRecord,
     version: Version,
-) -> Result<Done, StepError> {
+) -> Result<StepResult, StepError> {
     if secret.active != Some(version)
         && machine.meta.rules_version >= FETCH
         && activates(machine, put, &secret)?
     {
-        version_limit::leave_active(machine, put.secret, &secret)?;
+        version_limit::before_active_changes(machine, put.secret, &secret)?;
         secret.active = Some(version);
         machine.put_changed_secret(put.secret, &mut secret)?;
     }
-    Ok(Done::Version {
+    Ok(StepResult::Version {
         secret: put.secret,
         version,
         stored: false,
@@ -122,13 +121,13 @@ fn activates(machine: &Machine<'_, '_>, put: &Put, secret: &SecretRecord) -> Res
 
 /// Compares with the highest number that the secret ever used, even if that version is destroyed: a caller
 /// that names it has seen every version.
-fn check_and_set(put: &Put, required: bool, existing: Option<&SecretRecord>) -> Result<(), Refusal> {
+fn check_and_set(put: &Put, required: bool, existing: Option<&SecretRecord>) -> Result<(), StepRejection> {
     let latest = existing
         .and_then(|secret| secret.used.highest())
         .map_or(0, Version::get);
     match put.check_and_set {
-        Some(expected) if expected != latest => Err(Refusal::CheckAndSet { latest }),
-        None if required => Err(Refusal::CheckAndSetRequired),
+        Some(expected) if expected != latest => Err(StepRejection::CheckAndSet { latest }),
+        None if required => Err(StepRejection::CheckAndSetRequired),
         _ => Ok(()),
     }
 }
@@ -160,28 +159,28 @@ fn version_of_same_value(
 fn choose_number(
     machine: &Machine<'_, '_>,
     choice: NumberChoice,
-    place: &PlaceRecord,
+    place: &NameKeyRecord,
     existing: Option<&SecretRecord>,
 ) -> Result<Version, StepError> {
     match choice {
         NumberChoice::Next => {
-            let least = numbers::least(machine)?;
-            match numbers::highest_used(place, existing) {
+            let least = version_numbers::lowest_automatic(machine)?;
+            match version_numbers::highest_used(place, existing) {
                 Some(highest) => {
-                    let next = highest.next().ok_or(Refusal::NumbersExhausted)?;
+                    let next = highest.next().ok_or(StepRejection::NumbersExhausted)?;
                     Ok(next.max(least))
                 }
                 None => Ok(least),
             }
         }
-        NumberChoice::Exactly(version) if numbers::is_used(place, existing, version) => {
-            Err(Refusal::NumberUsed { version }.into())
+        NumberChoice::Exactly(version) if version_numbers::is_used(place, existing, version) => {
+            Err(StepRejection::NumberUsed { version }.into())
         }
         NumberChoice::Exactly(version) => Ok(version),
     }
 }
 
-fn store(machine: &mut Machine<'_, '_>, put: &Put, secret: &SecretRecord, number: Version) {
+fn store_version(machine: &mut Machine<'_, '_>, put: &Put, secret: &SecretRecord, number: Version) {
     let now_ms = machine.now_ms();
     let settings = &secret.settings;
     let lifetime_ms = put.lifetime_ms.or(settings.default_lifetime_ms);
@@ -244,7 +243,7 @@ fn bound_versions(
     count: &mut VersionCount,
 ) -> Result<(), StepError> {
     if count.values > VERSIONS_MAX {
-        return Err(Refusal::TooManyVersions { limit: VERSIONS_MAX }.into());
+        return Err(StepRejection::TooManyVersions { limit: VERSIONS_MAX }.into());
     }
     let destroyed_max = if version_count::is_stored(machine) {
         DESTROYED_MAX

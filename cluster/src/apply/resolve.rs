@@ -2,42 +2,45 @@
 
 use super::{
     machine::{Machine, StepError},
-    rules::FETCH,
+    state_machine_versions::FETCH,
 };
 use crate::{
-    command::{Expected, Refusal, Which},
+    command::{SecretRef, StepRejection, VersionRef},
     model::{SecretId, SecretRecord, Version, VersionRecord, VersionState},
     state::{Rows, Table},
 };
 use std::io;
 
 /// The addressed secret. A lookup by ID also finds a soft-deleted one.
-pub(super) fn secret(machine: &Machine<'_, '_>, at: Expected) -> Result<(SecretId, SecretRecord), StepError> {
+pub(super) fn secret(
+    machine: &Machine<'_, '_>,
+    at: SecretRef,
+) -> Result<(SecretId, SecretRecord), StepError> {
     let (id, record) = match at {
-        Expected::At(place) => match machine.place(place)?.secret {
+        SecretRef::At(place) => match machine.name_key_record(place)?.secret {
             Some(secret) => {
                 let record = machine.secret(secret)?;
                 let missing = "a name key points to a missing secret";
                 (
                     secret,
-                    Some(record.ok_or_else(|| machine.rows.damage(Table::Secret, missing))?),
+                    Some(record.ok_or_else(|| machine.rows.corruption_error(Table::Secret, missing))?),
                 )
             }
-            None => return Err(Refusal::NotFound.into()),
+            None => return Err(StepRejection::NotFound.into()),
         },
-        Expected::Id(secret) => (secret, machine.secret(secret)?),
+        SecretRef::Id(secret) => (secret, machine.secret(secret)?),
     };
-    Ok((id, record.ok_or(Refusal::NotFound)?))
+    Ok((id, record.ok_or(StepRejection::NotFound)?))
 }
 
 /// The addressed secret, unless it is soft-deleted.
-pub(super) fn living_secret(
+pub(super) fn undeleted_secret(
     machine: &Machine<'_, '_>,
-    at: Expected,
+    at: SecretRef,
 ) -> Result<(SecretId, SecretRecord), StepError> {
     let (id, record) = secret(machine, at)?;
     if record.deleted.is_some() {
-        return Err(Refusal::NotFound.into());
+        return Err(StepRejection::NotFound.into());
     }
     Ok((id, record))
 }
@@ -50,12 +53,12 @@ pub(super) fn version(
 ) -> Result<VersionRecord, StepError> {
     match machine.version(id, version)? {
         Some(record) => Ok(record),
-        None if secret.used.contains(version) => Err(Refusal::NotAvailable {
+        None if secret.used.contains(version) => Err(StepRejection::NotAvailable {
             version,
             state: VersionState::Destroyed,
         }
         .into()),
-        None => Err(Refusal::VersionNotFound.into()),
+        None => Err(StepRejection::VersionNotFound.into()),
     }
 }
 
@@ -70,7 +73,7 @@ pub(super) fn version_with_value(
         return Ok(record);
     }
     let state = record.state;
-    Err(Refusal::NotAvailable {
+    Err(StepRejection::NotAvailable {
         version: number,
         state,
     }
@@ -97,12 +100,12 @@ pub(super) fn effective_active_version(
 pub(super) fn available_version(
     machine: &Machine<'_, '_>,
     (id, secret): (SecretId, &SecretRecord),
-    which: Which,
+    which: VersionRef,
 ) -> Result<(Version, VersionRecord), StepError> {
     let now_ms = machine.now_ms();
-    let (number, record) = wanted_version(machine, (id, secret), which)?;
+    let (number, record) = requested_version(machine, (id, secret), which)?;
     if !record.is_available(now_ms) {
-        return Err(Refusal::NotAvailable {
+        return Err(StepRejection::NotAvailable {
             version: number,
             state: record.state_at(now_ms),
         }
@@ -112,25 +115,25 @@ pub(super) fn available_version(
 }
 
 /// The requested version, in any state.
-pub(super) fn wanted_version(
+pub(super) fn requested_version(
     machine: &Machine<'_, '_>,
     (id, secret): (SecretId, &SecretRecord),
-    which: Which,
+    which: VersionRef,
 ) -> Result<(Version, VersionRecord), StepError> {
     let now_ms = machine.now_ms();
     let number = match which {
-        Which::Number(number) => Some(number),
-        Which::Active => secret.active,
-        Which::Highest => secret.used.highest(),
-        Which::Latest => {
+        VersionRef::Number(number) => Some(number),
+        VersionRef::Active => secret.active,
+        VersionRef::Highest => secret.used.highest(),
+        VersionRef::Latest => {
             let latest = machine.latest_version(id, secret)?;
-            return Ok(latest.ok_or(Refusal::VersionNotFound)?);
+            return Ok(latest.ok_or(StepRejection::VersionNotFound)?);
         }
-        Which::LatestEnabled => {
+        VersionRef::LatestEnabled => {
             let latest = machine.highest_version(id, |version| version.is_available(now_ms))?;
-            return Ok(latest.ok_or(Refusal::VersionNotFound)?);
+            return Ok(latest.ok_or(StepRejection::VersionNotFound)?);
         }
     };
-    let number = number.ok_or(Refusal::VersionNotFound)?;
+    let number = number.ok_or(StepRejection::VersionNotFound)?;
     Ok((number, version(machine, (id, secret), number)?))
 }

@@ -7,14 +7,14 @@
 //! proposals they wait for.
 
 use super::machine::StepError;
-use crate::command::{Done, Outcome, Refusal};
+use crate::command::{Outcome, StepRejection, StepResult};
 
 /// Maximum response size of one command. A single step's result may exceed it.
-pub const COMMAND_ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
+pub const COMMAND_RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Maximum response size of one Raft entry. A single command's response may exceed it.
-const ENTRY_ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
+const ENTRY_RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Maximum response size of one run of entries.
-const RUN_ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
+const RUN_RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The remaining response budget of a run of entries.
 pub(crate) struct RunBudget {
@@ -24,12 +24,12 @@ pub(crate) struct RunBudget {
 impl RunBudget {
     pub(crate) fn new() -> Self {
         Self {
-            left_bytes: RUN_ANSWER_BYTES_MAX,
+            left_bytes: RUN_RESPONSE_BYTES_MAX,
         }
     }
 
     /// The budget for one entry. If no proposer waits on this node (`answered` is false), it admits nothing.
-    pub(super) fn of_entry(&mut self, answered: bool) -> EntryBudget<'_> {
+    pub(super) fn for_entry(&mut self, answered: bool) -> EntryBudget<'_> {
         EntryBudget {
             run: self,
             bytes: 0,
@@ -49,7 +49,7 @@ impl EntryBudget<'_> {
     /// Returns the outcome, or `None` if it does not fit in the budget.
     pub(super) fn admit(&mut self, outcome: Outcome) -> Option<Outcome> {
         let bytes = outcome.large_bytes();
-        let fits_entry = self.bytes == 0 || self.bytes + bytes <= ENTRY_ANSWER_BYTES_MAX;
+        let fits_entry = self.bytes == 0 || self.bytes + bytes <= ENTRY_RESPONSE_BYTES_MAX;
         if !self.answered || !fits_entry || bytes > self.run.left_bytes {
             return None;
         }
@@ -62,23 +62,23 @@ impl EntryBudget<'_> {
 /// Collects the results of one command's steps.
 #[derive(Default)]
 pub(super) struct StepResults {
-    answers: Vec<Done>,
+    answers: Vec<StepResult>,
     bytes: usize,
 }
 
 impl StepResults {
     /// Adds a step's result, or rejects the command if its response would become too large.
-    pub(super) fn push(&mut self, answer: Done) -> Result<(), StepError> {
+    pub(super) fn push(&mut self, answer: StepResult) -> Result<(), StepError> {
         let bytes = answer.large_bytes();
-        if self.bytes > 0 && self.bytes + bytes > COMMAND_ANSWER_BYTES_MAX {
-            return Err(Refusal::AnswerTooLarge.into());
+        if self.bytes > 0 && self.bytes + bytes > COMMAND_RESPONSE_BYTES_MAX {
+            return Err(StepRejection::AnswerTooLarge.into());
         }
         self.bytes += bytes;
         self.answers.push(answer);
         Ok(())
     }
 
-    pub(super) fn into_answers(self) -> Vec<Done> {
+    pub(super) fn into_results(self) -> Vec<StepResult> {
         self.answers
     }
 }
@@ -88,24 +88,24 @@ mod tests {
     use super::*;
     use crate::apply::tests::fixtures::view_of;
 
-    fn answer(bytes: usize) -> Done {
-        Done::Secret(Box::new(view_of(bytes)))
+    fn step_result(bytes: usize) -> StepResult {
+        StepResult::Secret(Box::new(view_of(bytes)))
     }
 
     fn outcome(bytes: usize) -> Outcome {
-        Outcome::Done(vec![answer(bytes)])
+        Outcome::Done(vec![step_result(bytes)])
     }
 
     #[test]
     fn an_entry_admits_up_to_its_limit_or_one_larger_response() {
         let mut run = RunBudget::new();
-        let mut entry = run.of_entry(true);
-        assert!(entry.admit(outcome(ENTRY_ANSWER_BYTES_MAX / 2)).is_some());
-        assert!(entry.admit(outcome(ENTRY_ANSWER_BYTES_MAX)).is_none());
+        let mut entry = run.for_entry(true);
+        assert!(entry.admit(outcome(ENTRY_RESPONSE_BYTES_MAX / 2)).is_some());
+        assert!(entry.admit(outcome(ENTRY_RESPONSE_BYTES_MAX)).is_none());
         // Small outcomes are still returned.
-        assert!(entry.admit(Outcome::Done(vec![Done::Recorded])).is_some());
-        let mut entry = run.of_entry(true);
-        assert!(entry.admit(outcome(ENTRY_ANSWER_BYTES_MAX + 1)).is_some());
+        assert!(entry.admit(Outcome::Done(vec![StepResult::Recorded])).is_some());
+        let mut entry = run.for_entry(true);
+        assert!(entry.admit(outcome(ENTRY_RESPONSE_BYTES_MAX + 1)).is_some());
         assert!(entry.admit(outcome(1)).is_none());
     }
 
@@ -114,29 +114,29 @@ mod tests {
         let mut run = RunBudget::new();
         let answered = (0..10)
             .filter(|_| {
-                run.of_entry(true)
-                    .admit(outcome(ENTRY_ANSWER_BYTES_MAX))
+                run.for_entry(true)
+                    .admit(outcome(ENTRY_RESPONSE_BYTES_MAX))
                     .is_some()
             })
             .count();
-        assert_eq!(answered, RUN_ANSWER_BYTES_MAX / ENTRY_ANSWER_BYTES_MAX);
+        assert_eq!(answered, RUN_RESPONSE_BYTES_MAX / ENTRY_RESPONSE_BYTES_MAX);
     }
 
     #[test]
     fn no_response_is_built_without_a_waiting_proposer() {
         let mut run = RunBudget::new();
-        assert!(run.of_entry(false).admit(outcome(1)).is_none());
+        assert!(run.for_entry(false).admit(outcome(1)).is_none());
     }
 
     #[test]
     fn only_a_single_result_may_exceed_the_command_limit() {
         let mut answers = StepResults::default();
-        assert!(answers.push(Done::Recorded).is_ok());
-        assert!(answers.push(answer(COMMAND_ANSWER_BYTES_MAX + 1)).is_ok());
+        assert!(answers.push(StepResult::Recorded).is_ok());
+        assert!(answers.push(step_result(COMMAND_RESPONSE_BYTES_MAX + 1)).is_ok());
         assert!(
-            answers.push(Done::Recorded).is_err(),
+            answers.push(StepResult::Recorded).is_err(),
             "the entry's budget is used up"
         );
-        assert_eq!(answers.into_answers().len(), 2);
+        assert_eq!(answers.into_results().len(), 2);
     }
 }

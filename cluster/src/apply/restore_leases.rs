@@ -72,7 +72,7 @@ fn keep_or_remove(
         rows.delete(Table::LeaseEnd, &keys::due_lease_key(ends_ms, lease));
     }
     if let Some(parent) = record.parent {
-        rows.delete(Table::LeaseBelow, &keys::lease_below_key(parent, lease));
+        rows.delete(Table::LeaseBelow, &keys::lease_child_key(parent, lease));
     }
     let is_released = matches!(record.state, LeaseState::Released { .. });
     if !(is_released && has_surviving_child(rows, lease, selects)?) {
@@ -94,8 +94,8 @@ fn has_surviving_child(
     let mut is_any = false;
     let below = KeyRange::prefix(&lease.0);
     rows.scan(Table::LeaseBelow, &below, Direction::Ascending, |key, _| {
-        let below = keys::lease_of_below_key(key);
-        let below = below.ok_or_else(|| rows.damage(Table::LeaseBelow, "a key is malformed"))?;
+        let below = keys::lease_of_child_key(key);
+        let below = below.ok_or_else(|| rows.corruption_error(Table::LeaseBelow, "a key is malformed"))?;
         let record: Option<LeaseRecord> = rows.get(Table::Lease, &below.0)?;
         is_any = record.is_some_and(|record| qualifies(&record, selects));
         Ok(if is_any {

@@ -1,52 +1,51 @@
 //! Operations on whole secrets: create, delete, restore, move and configure.
 
 use super::{
+    audit_target::AuditTarget,
     deferred_delete,
     machine::{Machine, StepError},
-    numbers, resolve,
-    subject::Subject,
-    version_count, version_limit,
+    resolve, version_count, version_limit, version_numbers,
 };
 use crate::{
-    command::{Create, Done, Expected, Refusal},
-    model::{Deletion, NumberRanges, Place, Sealed, SecretId, SecretRecord, SecretSettings},
+    command::{Create, SecretRef, StepRejection, StepResult},
+    model::{Ciphertext, Deletion, NameKey, NumberRanges, SecretId, SecretRecord, SecretSettings},
     state::Table,
 };
 
 /// Creates a secret without a version.
 pub(super) fn create(
     machine: &mut Machine<'_, '_>,
-    place: Place,
+    place: NameKey,
     id: SecretId,
     create: &Create,
-    subject: &mut Subject,
-) -> Result<Done, StepError> {
-    if machine.place(place)?.secret.is_some() || machine.is_known(id)? {
-        return Err(Refusal::AlreadyExists.into());
+    subject: &mut AuditTarget,
+) -> Result<StepResult, StepError> {
+    if machine.name_key_record(place)?.secret.is_some() || machine.is_known(id)? {
+        return Err(StepRejection::AlreadyExists.into());
     }
-    let mut secret = make(machine, place, id, create)?;
+    let mut secret = new_secret_record(machine, place, id, create)?;
     secret.sealed_revision = 1;
     machine.put_changed_secret(id, &mut secret)?;
     subject.secret = Some(id);
-    Ok(Done::Done)
+    Ok(StepResult::Done)
 }
 
 /// Assigns a free name key to a new secret. The caller completes and writes the record, which brings its
 /// revisions to 1.
 ///
 /// Rejected if the ID was ever used: the secret that the value was encrypted for has been moved or deleted.
-pub(super) fn make(
+pub(super) fn new_secret_record(
     machine: &mut Machine<'_, '_>,
-    place: Place,
+    place: NameKey,
     id: SecretId,
     create: &Create,
 ) -> Result<SecretRecord, StepError> {
     if machine.is_known(id)? {
-        return Err(Refusal::NotFound.into());
+        return Err(StepRejection::NotFound.into());
     }
-    let mut record = machine.place(place)?;
-    numbers::arrive(&mut record, id);
-    machine.put_place(place, record)?;
+    let mut record = machine.name_key_record(place)?;
+    version_numbers::attach(&mut record, id);
+    machine.put_name_key_record(place, record)?;
     Ok(SecretRecord {
         place: Some(place),
         name: create.name.clone(),
@@ -65,94 +64,98 @@ pub(super) fn make(
 /// Destroys a secret, or soft-deletes it for `recoverable_ms`.
 pub(super) fn delete(
     machine: &mut Machine<'_, '_>,
-    at: Expected,
+    at: SecretRef,
     recoverable_ms: Option<u64>,
-) -> Result<Done, StepError> {
+) -> Result<StepResult, StepError> {
     let (id, secret) = resolve::secret(machine, at)?;
     if secret.settings.protected {
-        return Err(Refusal::Protected.into());
+        return Err(StepRejection::Protected.into());
     }
     match recoverable_ms {
         None => destroy(machine, id, &secret)?,
-        Some(recoverable_ms) => delete_recoverably(machine, id, secret, recoverable_ms)?,
+        Some(recoverable_ms) => soft_delete(machine, id, secret, recoverable_ms)?,
     }
-    Ok(Done::Done)
+    Ok(StepResult::Done)
 }
 
 /// Restores a soft-deleted secret under its former name key.
-pub(super) fn restore(machine: &mut Machine<'_, '_>, id: SecretId, place: Place) -> Result<Done, StepError> {
-    let mut secret = machine.secret(id)?.ok_or(Refusal::NotFound)?;
-    let deletion = secret.deleted.ok_or(Refusal::AlreadyExists)?;
-    let mut record = machine.place(place)?;
+pub(super) fn restore(
+    machine: &mut Machine<'_, '_>,
+    id: SecretId,
+    place: NameKey,
+) -> Result<StepResult, StepError> {
+    let mut secret = machine.secret(id)?.ok_or(StepRejection::NotFound)?;
+    let deletion = secret.deleted.ok_or(StepRejection::AlreadyExists)?;
+    let mut record = machine.name_key_record(place)?;
     if deletion.place != place || deletion.until_ms <= machine.now_ms() {
-        return Err(Refusal::NotRestorable.into());
+        return Err(StepRejection::NotRestorable.into());
     }
     if record.secret.is_some() {
-        return Err(Refusal::AlreadyExists.into());
+        return Err(StepRejection::AlreadyExists.into());
     }
-    if !numbers::may_arrive(&record, id, &secret) {
-        return Err(Refusal::NumbersOverlap.into());
+    if !version_numbers::may_attach(&record, id, &secret) {
+        return Err(StepRejection::NumbersOverlap.into());
     }
-    numbers::arrive(&mut record, id);
-    machine.put_place(place, record)?;
+    version_numbers::attach(&mut record, id);
+    machine.put_name_key_record(place, record)?;
     secret.place = Some(place);
     secret.deleted = None;
     machine.put_changed_secret(id, &mut secret)?;
-    Ok(Done::Done)
+    Ok(StepResult::Done)
 }
 
 /// Moves a secret to the name key `to`, which may be its current one, and replaces its encrypted name.
-pub(super) fn relocate(
+pub(super) fn move_secret(
     machine: &mut Machine<'_, '_>,
-    at: Expected,
-    to: Place,
-    name: &Sealed,
-) -> Result<Done, StepError> {
-    let (id, mut secret) = resolve::living_secret(machine, at)?;
+    at: SecretRef,
+    to: NameKey,
+    name: &Ciphertext,
+) -> Result<StepResult, StepError> {
+    let (id, mut secret) = resolve::undeleted_secret(machine, at)?;
     if let Some(from) = secret.place.filter(|&from| from != to) {
-        let mut target = machine.place(to)?;
+        let mut target = machine.name_key_record(to)?;
         if target.secret.is_some() {
-            return Err(Refusal::AlreadyExists.into());
+            return Err(StepRejection::AlreadyExists.into());
         }
-        let overlaps = !numbers::may_arrive(&target, id, &secret);
+        let overlaps = !version_numbers::may_attach(&target, id, &secret);
         #[cfg(feature = "planted-faults")]
         let overlaps = overlaps && !conclave_raft::planted::is_planted("overlapping-renames");
         if overlaps {
-            return Err(Refusal::NumbersOverlap.into());
+            return Err(StepRejection::NumbersOverlap.into());
         }
-        let mut source = machine.place(from)?;
-        numbers::leave(&mut source, id, &secret);
-        machine.put_place(from, source)?;
-        numbers::arrive(&mut target, id);
-        machine.put_place(to, target)?;
+        let mut source = machine.name_key_record(from)?;
+        version_numbers::detach(&mut source, id, &secret);
+        machine.put_name_key_record(from, source)?;
+        version_numbers::attach(&mut target, id);
+        machine.put_name_key_record(to, target)?;
         secret.place = Some(to);
     }
     secret.name = name.clone();
     secret.sealed_revision += 1;
     machine.put_changed_secret(id, &mut secret)?;
-    Ok(Done::Done)
+    Ok(StepResult::Done)
 }
 
 /// Replaces a secret's metadata and settings; `None` leaves one unchanged.
 pub(super) fn configure(
     machine: &mut Machine<'_, '_>,
-    at: Expected,
-    metadata: Option<&Sealed>,
+    at: SecretRef,
+    metadata: Option<&Ciphertext>,
     settings: Option<&SecretSettings>,
-) -> Result<Done, StepError> {
-    let (id, mut secret) = resolve::living_secret(machine, at)?;
+) -> Result<StepResult, StepError> {
+    let (id, mut secret) = resolve::undeleted_secret(machine, at)?;
     if let Some(metadata) = metadata {
         secret.metadata = Some(metadata.clone());
         secret.sealed_revision += 1;
     }
     if let Some(settings) = settings {
         if settings.keep_versions != secret.settings.keep_versions {
-            version_limit::forget(machine, id)?;
+            version_limit::clear_trimmed_mark(machine, id)?;
         }
         secret.settings = settings.clone();
     }
     machine.put_changed_secret(id, &mut secret)?;
-    Ok(Done::Done)
+    Ok(StepResult::Done)
 }
 
 fn destroy(machine: &mut Machine<'_, '_>, id: SecretId, secret: &SecretRecord) -> Result<(), StepError> {
@@ -162,31 +165,31 @@ fn destroy(machine: &mut Machine<'_, '_>, id: SecretId, secret: &SecretRecord) -
         }
         machine.delete_version(id, number)?;
     }
-    version_count::forget(machine, id, secret)?;
-    version_limit::forget(machine, id)?;
+    version_count::delete_count(machine, id, secret)?;
+    version_limit::clear_trimmed_mark(machine, id)?;
     let place = secret.place.or(secret.deleted.map(|deletion| deletion.place));
     if let Some(place) = place {
-        let mut record = machine.place(place)?;
-        numbers::bury(&mut record, id, secret);
-        machine.put_place(place, record)?;
+        let mut record = machine.name_key_record(place)?;
+        version_numbers::add_tombstone(&mut record, id, secret);
+        machine.put_name_key_record(place, record)?;
     }
     machine.delete_secret(id);
     machine.rows.put_key(Table::SpentSecret, &id.0);
     Ok(())
 }
 
-fn delete_recoverably(
+fn soft_delete(
     machine: &mut Machine<'_, '_>,
     id: SecretId,
     mut secret: SecretRecord,
     recoverable_ms: u64,
 ) -> Result<(), StepError> {
     // A secret without a name key is already soft-deleted.
-    let place = secret.place.ok_or(Refusal::NotFound)?;
+    let place = secret.place.ok_or(StepRejection::NotFound)?;
     let now_ms = machine.now_ms();
-    let mut record = machine.place(place)?;
-    numbers::leave(&mut record, id, &secret);
-    machine.put_place(place, record)?;
+    let mut record = machine.name_key_record(place)?;
+    version_numbers::detach(&mut record, id, &secret);
+    machine.put_name_key_record(place, record)?;
     secret.place = None;
     secret.deleted = Some(Deletion {
         place,

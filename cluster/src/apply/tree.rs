@@ -6,15 +6,15 @@
 
 use super::{
     machine::Machine,
-    portions::{MAPPED_PER_ENTRY_MAX, Portions},
-    rules::{AUDIT_TREE, CHECKED_RETENTION, FETCH, INLINE_SECRETS},
+    maintenance_limits::{MAPPED_PER_ENTRY_MAX, MaintenanceLimits},
+    state_machine_versions::{AUDIT_TREE, CHECKED_RETENTION, FETCH, INLINE_SECRETS},
 };
 use crate::{
     audit::{
-        AuditTree, HASH_BYTES, KEPT_TILE, KeptRoots, PlaceLeaf, PlacePath, TILE_HASHES, leaf_hash, places,
-        preimage,
+        AuditTree, HASH_BYTES, NameKeyLeaf, NameKeyPath, RETAINED_TILE, SavedRoots, TILE_HASHES, leaf_hash,
+        name_key_map, preimage,
     },
-    model::{AuditKey, AuditRecord, Place, PlaceRecord},
+    model::{AuditKey, AuditRecord, NameKey, NameKeyRecord},
     state::{AUDIT_TREE_KEY, AuditTreeMeta, Direction, KeyRange, Rows, Table, keys},
 };
 use std::{collections::BTreeMap, io, ops::ControlFlow};
@@ -24,13 +24,13 @@ use tlog_tiles::Tile;
 /// first entries. A larger log is treated as pruned.
 const ADOPTED_AUDIT_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// Maximum number of outdated name keys in the map, by the state machine version from which it applies.
-const CHANGED_PLACES_MAX: [(u32, u64); 3] = [
+const OUTDATED_NAME_KEYS_MAX: [(u32, u64); 3] = [
     (INLINE_SECRETS, 24 * 1024),
     (FETCH, 16 * 1024),
     (AUDIT_TREE, 1024),
 ];
 /// Number of saved pairs of roots.
-const ROOTS_KEPT: u64 = 1024;
+const SAVED_ROOTS_MAX: u64 = 1024;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 /// The leaves of pruned audit entries are deleted once there are this many.
 const PRUNED_LEAVES: u64 = 16 * TILE_HASHES;
@@ -49,15 +49,15 @@ pub(super) fn begin(machine: &mut Machine<'_, '_>) -> io::Result<()> {
             &KeyRange::default(),
             Direction::Ascending,
             |key, row| {
-                let key =
-                    AuditKey::from_key(key).ok_or_else(|| rows.damage(Table::Audit, "a key is malformed"))?;
+                let key = AuditKey::from_key(key)
+                    .ok_or_else(|| rows.corruption_error(Table::Audit, "a key is malformed"))?;
                 records.push((key, rows.decode(Table::Audit, row)?));
                 Ok(ControlFlow::Continue(()))
             },
         )?;
     }
     // Before the tree, the per-name chains used a different hash, so they are rebuilt.
-    let mut last_leaves: BTreeMap<Place, [u8; HASH_BYTES]> = BTreeMap::new();
+    let mut last_leaves: BTreeMap<NameKey, [u8; HASH_BYTES]> = BTreeMap::new();
     for records in records.chunk_by_mut(|(one, _), (next, _)| one.index == next.index) {
         let mut leaves = Vec::with_capacity(records.len());
         for (key, record) in &mut *records {
@@ -79,12 +79,12 @@ pub(super) fn begin(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     }
     machine.rows.put(Table::Meta, AUDIT_TREE_KEY, &tree);
     for (place, last_leaf) in last_leaves {
-        let record = PlaceRecord {
+        let record = NameKeyRecord {
             last_leaf,
-            ..machine.place(place)?
+            ..machine.name_key_record(place)?
         };
-        machine.put_place(place, record)?;
-        note_changed(machine, place)?;
+        machine.put_name_key_record(place, record)?;
+        mark_outdated(machine, place)?;
     }
     Ok(())
 }
@@ -93,14 +93,14 @@ pub(super) fn begin(machine: &mut Machine<'_, '_>) -> io::Result<()> {
 pub(super) fn add(
     machine: &mut Machine<'_, '_>,
     leaf: [u8; HASH_BYTES],
-    place: Option<Place>,
+    place: Option<NameKey>,
 ) -> io::Result<()> {
     machine.growth.leaves.push(leaf);
-    place.map_or(Ok(()), |place| note_changed(machine, place))
+    place.map_or(Ok(()), |place| mark_outdated(machine, place))
 }
 
 /// Applies the pending changes to the tree and the map at the end of a Raft entry.
-pub(super) fn grow(machine: &mut Machine<'_, '_>) -> io::Result<()> {
+pub(super) fn apply_pending(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     let growth = std::mem::take(&mut machine.growth);
     let is_asked = growth.keep_roots || growth.map_places > 0;
     if growth.leaves.is_empty() && growth.changed_places == 0 && !is_asked {
@@ -111,7 +111,7 @@ pub(super) fn grow(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     add_leaves(machine, &mut tree, entry, &growth.leaves)?;
     tree.changed_places += growth.changed_places;
     let is_in_force = |(rules, _): &&(u32, u64)| machine.meta.rules_version >= *rules;
-    let most = CHANGED_PLACES_MAX
+    let most = OUTDATED_NAME_KEYS_MAX
         .iter()
         .find(is_in_force)
         .map_or(0, |(_, most)| *most);
@@ -119,26 +119,26 @@ pub(super) fn grow(machine: &mut Machine<'_, '_>) -> io::Result<()> {
         tree.changed_places
     } else {
         let excess = tree.changed_places.saturating_sub(most);
-        let portion = Portions::of(machine.meta.rules_version).mapped;
+        let portion = MaintenanceLimits::for_version(machine.meta.rules_version).mapped;
         let asked = (growth.map_places * portion).min(MAPPED_PER_ENTRY_MAX);
         excess.max(asked).min(tree.changed_places)
     };
     // Start at a pseudorandom path, so that hot name keys are not always the ones updated.
     let from = growth.leaves.last().copied().unwrap_or_default();
-    update_places(machine, &mut tree, due, from)?;
+    update_name_keys(machine, &mut tree, due, from)?;
     if let Some(pruned_until_ms) = growth.pruned_until_ms {
         tree.gone_until_ms = pruned_until_ms;
         prune(machine, &mut tree)?;
     }
     if growth.keep_roots {
-        keep_roots(machine, &mut tree)?;
+        save_roots(machine, &mut tree)?;
     }
     machine.rows.put(Table::Meta, AUDIT_TREE_KEY, &tree);
     Ok(())
 }
 
-fn note_changed(machine: &mut Machine<'_, '_>, place: Place) -> io::Result<()> {
-    let path = PlacePath::of(place);
+fn mark_outdated(machine: &mut Machine<'_, '_>, place: NameKey) -> io::Result<()> {
+    let path = NameKeyPath::of(place);
     if !machine.rows.contains(Table::ChangedPlace, &path.0)? {
         machine.rows.put(Table::ChangedPlace, &path.0, &place);
         machine.growth.changed_places += 1;
@@ -167,7 +167,11 @@ fn add_leaves(
         }
         for number in full {
             let tile = AuditTree::new(&*machine.rows, tree).tile(level - 1, number)?;
-            let tile = tile.ok_or_else(|| machine.rows.damage(Table::AuditTree, "a tile is missing"))?;
+            let tile = tile.ok_or_else(|| {
+                machine
+                    .rows
+                    .corruption_error(Table::AuditTree, "a tile is missing")
+            })?;
             let hash = Tile::subtree_hash(&tile).0;
             let key = keys::tree_key(level, number);
             machine.rows.put_new_bytes(Table::AuditTree, &key, &hash);
@@ -177,13 +181,13 @@ fn add_leaves(
 }
 
 /// Updates up to `most` outdated name keys in the map, starting at the path `from`.
-fn update_places(
+fn update_name_keys(
     machine: &mut Machine<'_, '_>,
     tree: &mut AuditTreeMeta,
     most: u64,
     from: [u8; HASH_BYTES],
 ) -> io::Result<()> {
-    let mut changed: Vec<(PlacePath, Place)> = Vec::new();
+    let mut changed: Vec<(NameKeyPath, NameKey)> = Vec::new();
     let before = KeyRange {
         start: Vec::new(),
         end: Some(from.to_vec()),
@@ -194,8 +198,8 @@ fn update_places(
         }
         let rows = &machine.rows;
         rows.scan(Table::ChangedPlace, &range, Direction::Ascending, |path, row| {
-            let path = path.try_into().map(PlacePath);
-            let path = path.map_err(|_| rows.damage(Table::ChangedPlace, "a key is malformed"))?;
+            let path = path.try_into().map(NameKeyPath);
+            let path = path.map_err(|_| rows.corruption_error(Table::ChangedPlace, "a key is malformed"))?;
             changed.push((path, rows.decode(Table::ChangedPlace, row)?));
             Ok(if (changed.len() as u64) < most {
                 ControlFlow::Continue(())
@@ -207,15 +211,15 @@ fn update_places(
     changed.sort_unstable();
     let mut leaves = Vec::with_capacity(changed.len());
     for (path, place) in changed {
-        let record = machine.place(place)?;
-        leaves.push(PlaceLeaf::new(path, record.audit_count, &record.last_leaf));
+        let record = machine.name_key_record(place)?;
+        leaves.push(NameKeyLeaf::new(path, record.audit_count, &record.last_leaf));
         machine.rows.delete(Table::ChangedPlace, &path.0);
     }
     tree.changed_places -= leaves.len() as u64;
-    places::write(machine.rows, &leaves)
+    name_key_map::write(machine.rows, &leaves)
 }
 
-fn keep_roots(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<()> {
+fn save_roots(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<()> {
     let rows = &machine.rows;
     let stored = AuditTree::new(&**rows, tree);
     let root = stored.root(tree.size)?;
@@ -223,27 +227,27 @@ fn keep_roots(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Re
         Some(pruned) => stored.first_leaf_after(pruned.index)?,
         None => 0,
     };
-    let kept = KeptRoots {
+    let kept = SavedRoots {
         time_ms: machine.now_ms(),
         size: tree.size,
         first,
         gone_until_ms: tree.gone_until_ms,
-        tree: root.ok_or_else(|| rows.damage(Table::AuditTree, "a tile is missing"))?,
-        places: places::root(&**rows)?,
+        tree: root.ok_or_else(|| rows.corruption_error(Table::AuditTree, "a tile is missing"))?,
+        places: name_key_map::root(&**rows)?,
     };
     let key = machine.position.index.to_be_bytes();
     machine.rows.put_new(Table::AuditRoots, &key, &kept);
     tree.roots += 1;
-    if tree.roots > ROOTS_KEPT {
-        forget_roots(machine, tree)?;
+    if tree.roots > SAVED_ROOTS_MAX {
+        evict_roots(machine, tree)?;
     }
     Ok(())
 }
 
 /// Deletes one saved pair of roots, and the tile that only it needed. The last pair of each day stays
 /// longest, so that a flood of requests cannot evict the checkpoints that auditors hold.
-fn forget_roots(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<()> {
-    let kept = kept_roots(machine)?;
+fn evict_roots(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<()> {
+    let kept = saved_roots(machine)?;
     let day = |position: usize| kept[position].1.time_ms / DAY_MS;
     let tile = |position: usize| kept[position].1.size / TILE_HASHES;
     let last = kept.len() - 1;
@@ -253,7 +257,7 @@ fn forget_roots(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::
     tree.roots -= 1;
     let is_alone = (0..=last).all(|other| other == gone || tile(other) != tile(gone));
     if is_alone {
-        let key = keys::tree_key(KEPT_TILE, tile(gone));
+        let key = keys::tree_key(RETAINED_TILE, tile(gone));
         machine.rows.delete(Table::AuditTree, &key);
     }
     Ok(())
@@ -278,7 +282,7 @@ fn prune(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<
     };
     let gone = stored.entries_before(first_left)?;
     let mut kept = BTreeMap::new();
-    for (_, roots) in kept_roots(machine)? {
+    for (_, roots) in saved_roots(machine)? {
         let ends_within_a_tile = !roots.size.is_multiple_of(TILE_HASHES);
         if ends_within_a_tile && (tree.first_leaf..first_left).contains(&roots.size) {
             let number = roots.size / TILE_HASHES;
@@ -290,7 +294,7 @@ fn prune(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<
         tree.first_entry = entry + 1;
     }
     for (number, tile) in kept {
-        let key = keys::tree_key(KEPT_TILE, number);
+        let key = keys::tree_key(RETAINED_TILE, number);
         machine.rows.put_new_bytes(Table::AuditTree, &key, &tile);
     }
     tree.first_leaf = first_left;
@@ -298,7 +302,7 @@ fn prune(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<
 }
 
 /// The saved roots with their keys, oldest first.
-fn kept_roots(machine: &Machine<'_, '_>) -> io::Result<Vec<(Vec<u8>, KeptRoots)>> {
+fn saved_roots(machine: &Machine<'_, '_>) -> io::Result<Vec<(Vec<u8>, SavedRoots)>> {
     let (rows, mut kept) = (&machine.rows, Vec::new());
     rows.scan(
         Table::AuditRoots,

@@ -12,14 +12,14 @@
 
 use super::{
     action, audit_log,
+    audit_target::{self, AuditTarget},
     machine::{Machine, StepError},
-    refusal::malformed_refusal,
-    rules::{CHECKED_RETENTION, FETCH},
-    subject::{self, Subject},
+    rejection::malformed_rejection,
+    state_machine_versions::{CHECKED_RETENTION, FETCH},
 };
 use crate::{
-    command::{Command, Grant, Look, NumberChoice, Operation, Step},
-    model::{Action, AuditStub, Place, Sealed, Token},
+    command::{Command, Grant, MetadataRead, NumberChoice, Operation, Step},
+    model::{Action, AuditStub, Ciphertext, NameHmac, NameKey},
     state::Meta,
 };
 use std::borrow::Cow;
@@ -32,17 +32,19 @@ pub(super) fn check(machine: &Machine<'_, '_>, command: &Command, step: &Step) -
         Operation::AllocateRaftId | Operation::RaiseRules { .. }
     );
     if is_own && !command.is_internal() {
-        return Err(malformed_refusal("an operation of the cluster's own stands alone").into());
+        return Err(malformed_rejection("an operation of the cluster's own stands alone").into());
     }
     if stub_of(step).is_none() && !may_run_unaudited(machine, command, &step.operation)? {
-        return Err(malformed_refusal("the step brings no audit record").into());
+        return Err(malformed_rejection("the step brings no audit record").into());
     }
     let rules = machine.meta.rules_version;
-    if stub_of(step).is_some_and(|stub| action::misnamed(stub.action, &step.operation, rules).is_some()) {
-        return Err(malformed_refusal("the audit record names another action").into());
+    if stub_of(step)
+        .is_some_and(|stub| action::corrected_action(stub.action, &step.operation, rules).is_some())
+    {
+        return Err(malformed_rejection("the audit record names another action").into());
     }
     if may_use_up_numbers(&step.operation) {
-        return Err(malformed_refusal("in the system's namespace numbers follow one another").into());
+        return Err(malformed_rejection("in the system's namespace numbers follow one another").into());
     }
     Ok(())
 }
@@ -69,7 +71,11 @@ pub(super) fn stub_of(step: &Step) -> Option<&AuditStub> {
 
 /// The stub to audit a step with: its own, or a generated one for changes of audit retention and of revoked
 /// certificates.
-pub(super) fn recorded<'s>(step: &'s Step, subject: &Subject, rules: u32) -> Option<Cow<'s, AuditStub>> {
+pub(super) fn effective_stub<'s>(
+    step: &'s Step,
+    subject: &AuditTarget,
+    rules: u32,
+) -> Option<Cow<'s, AuditStub>> {
     if let Some(stub) = stub_of(step) {
         return Some(Cow::Borrowed(stub));
     }
@@ -84,9 +90,9 @@ pub(super) fn recorded<'s>(step: &'s Step, subject: &Subject, rules: u32) -> Opt
 fn internal_stub() -> AuditStub {
     AuditStub {
         action: Action::Operate,
-        principal: Token::NONE,
+        principal: NameHmac::NONE,
         commitment: [0; 32],
-        sealed: Sealed::nothing(),
+        sealed: Ciphertext::nothing(),
     }
 }
 
@@ -107,7 +113,9 @@ fn may_run_unaudited(
         Operation::SetAuditRetention(_) => {
             command.is_internal() && machine.meta.retention == Meta::default().retention
         }
-        Operation::SetAuditAge { .. } => command.is_internal() && !audit_log::keeping(machine)?.is_age_set(),
+        Operation::SetAuditAge { .. } => {
+            command.is_internal() && !audit_log::retention_state(machine)?.is_age_set()
+        }
         Operation::Create { place, .. } => needs_no_stub(rules, *place),
         Operation::Put(put) => needs_no_stub(rules, put.place),
         Operation::Activate { at, .. }
@@ -119,13 +127,13 @@ fn may_run_unaudited(
         | Operation::Fetch { at, .. }
         | Operation::SetExpiry { at, .. }
         | Operation::ChangeKnownVersions { at, .. }
-        | Operation::Look(Look::Secret(at)) => {
-            let (place, _) = subject::locate_secret(machine, *at)?;
+        | Operation::Look(MetadataRead::Secret(at)) => {
+            let (place, _) = audit_target::locate_secret(machine, *at)?;
             place.is_some_and(|place| needs_no_stub(rules, place))
         }
-        Operation::Look(Look::Store(place)) => needs_no_stub(rules, *place),
+        Operation::Look(MetadataRead::Store(place)) => needs_no_stub(rules, *place),
         Operation::Restore { .. } | Operation::Move { .. } | Operation::NoteArchived { .. } => false,
-        Operation::Look(Look::Other | Look::Several { .. }) | Operation::Refuse(_) => false,
+        Operation::Look(MetadataRead::Other | MetadataRead::Several { .. }) | Operation::Refuse(_) => false,
         Operation::Grant(Grant { lease, .. })
         | Operation::Renew { lease, .. }
         | Operation::Revoke { lease, .. } => rules >= CHECKED_RETENTION && lease.is_unaudited(),
@@ -135,16 +143,16 @@ fn may_run_unaudited(
 
 /// Whether steps on this name key need no stub. The rest of the system namespace holds permissions and
 /// settings for clients' secrets, so changes to it are audited.
-fn needs_no_stub(rules: u32, place: Place) -> bool {
+fn needs_no_stub(rules: u32, place: NameKey) -> bool {
     let is_excepted =
-        place == Place::KEYRING || place.store == Token::AUDIT_SIGNATURES || is_revocation(place);
+        place == NameKey::KEYRING || place.store == NameHmac::AUDIT_SIGNATURES || is_revocation(place);
     is_system_namespace(place) && (is_excepted || rules < FETCH)
 }
 
-fn is_revocation(place: Place) -> bool {
-    is_system_namespace(place) && place.store == Token::REVOKED_CERTIFICATES
+fn is_revocation(place: NameKey) -> bool {
+    is_system_namespace(place) && place.store == NameHmac::REVOKED_CERTIFICATES
 }
 
-fn is_system_namespace(place: Place) -> bool {
-    place.namespace == Token::SYSTEM_NAMESPACE
+fn is_system_namespace(place: NameKey) -> bool {
+    place.namespace == NameHmac::SYSTEM_NAMESPACE
 }

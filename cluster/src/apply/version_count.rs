@@ -5,7 +5,7 @@
 
 use super::{
     machine::Machine,
-    rules::{COUNTED_VERSIONS, FETCH},
+    state_machine_versions::{COUNTED_VERSIONS, FETCH},
 };
 use crate::{
     model::{SecretId, SecretRecord},
@@ -20,16 +20,20 @@ pub const VERSIONS_MAX: u32 = 16 * 1024;
 /// decides which rows exist.
 pub(super) const UNCOUNTED_VERSIONS_MAX: u32 = 64;
 /// [`UNCOUNTED_VERSIONS_MAX`], lowered in tests.
-const FEW: u32 = if cfg!(test) { 2 } else { UNCOUNTED_VERSIONS_MAX };
+const EFFECTIVE_UNCOUNTED_MAX: u32 = if cfg!(test) { 2 } else { UNCOUNTED_VERSIONS_MAX };
 
 /// The count including a new version whose row is already written. `None` if the secret cannot exceed a
 /// limit.
-pub(super) fn with_new(
+pub(super) fn including_new_version(
     machine: &Machine<'_, '_>,
     id: SecretId,
     secret: &SecretRecord,
 ) -> io::Result<Option<VersionCount>> {
-    let few = if is_stored(machine) { FEW } else { VERSIONS_MAX };
+    let few = if is_stored(machine) {
+        EFFECTIVE_UNCOUNTED_MAX
+    } else {
+        VERSIONS_MAX
+    };
     // From state machine version 7, `version_limit` enforces the version limit.
     let is_trimmed_here = secret.settings.keep_versions.is_some() && machine.meta.rules_version < FETCH;
     if !is_trimmed_here && secret.used.count() <= u64::from(few) {
@@ -40,24 +44,24 @@ pub(super) fn with_new(
             rows: before.rows + 1,
             values: before.values + 1,
         },
-        None => counted(machine, id)?,
+        None => count_by_scan(machine, id)?,
     };
     Ok(Some(count))
 }
 
 /// Stores the count if it is large. A count that is already stored is updated even if it is small.
 pub(super) fn store(machine: &mut Machine<'_, '_>, id: SecretId, count: VersionCount) -> io::Result<()> {
-    if is_stored(machine) && (count.rows > FEW || machine.version_count(id)?.is_some()) {
+    if is_stored(machine) && (count.rows > EFFECTIVE_UNCOUNTED_MAX || machine.version_count(id)?.is_some()) {
         machine.put_version_count(id, Some(count))?;
     }
     Ok(())
 }
 
 /// Subtracts `values` destroyed values from the stored count.
-pub(super) fn without_values(machine: &mut Machine<'_, '_>, id: SecretId, values: u32) -> io::Result<()> {
+pub(super) fn subtract_values(machine: &mut Machine<'_, '_>, id: SecretId, values: u32) -> io::Result<()> {
     if let Some(mut count) = machine.version_count(id)? {
         let too_few = || {
-            machine.rows.damage(
+            machine.rows.corruption_error(
                 Table::VersionCount,
                 "the version count is lower than the number of destroyed values",
             )
@@ -69,8 +73,12 @@ pub(super) fn without_values(machine: &mut Machine<'_, '_>, id: SecretId, values
 }
 
 /// Deletes the stored count of a secret that is destroyed or trimmed to few versions.
-pub(super) fn forget(machine: &mut Machine<'_, '_>, id: SecretId, secret: &SecretRecord) -> io::Result<()> {
-    let may_have_many = secret.used.count() > u64::from(FEW);
+pub(super) fn delete_count(
+    machine: &mut Machine<'_, '_>,
+    id: SecretId,
+    secret: &SecretRecord,
+) -> io::Result<()> {
+    let may_have_many = secret.used.count() > u64::from(EFFECTIVE_UNCOUNTED_MAX);
     if may_have_many && machine.version_count(id)?.is_some() {
         machine.put_version_count(id, None)?;
     }
@@ -82,7 +90,7 @@ pub(super) fn is_stored(machine: &Machine<'_, '_>) -> bool {
     machine.meta.rules_version >= COUNTED_VERSIONS
 }
 
-fn counted(machine: &Machine<'_, '_>, id: SecretId) -> io::Result<VersionCount> {
+fn count_by_scan(machine: &Machine<'_, '_>, id: SecretId) -> io::Result<VersionCount> {
     let mut count = VersionCount::default();
     machine.scan_versions(id, Direction::Ascending, |_, version| {
         count.rows += 1;

@@ -8,7 +8,7 @@
 use super::{
     deferred_delete,
     machine::Machine,
-    rules::FETCH,
+    state_machine_versions::FETCH,
     version_count::{self, VERSIONS_MAX},
 };
 use crate::{
@@ -31,8 +31,8 @@ pub(super) fn trim(
     new: Version,
     formerly_active: Option<Version>,
 ) -> io::Result<()> {
-    let Some(highest_gone) = secret.used.from_highest(keep + 1) else {
-        return version_count::forget(machine, id, secret);
+    let Some(highest_gone) = secret.used.nth_highest(keep + 1) else {
+        return version_count::delete_count(machine, id, secret);
     };
     let stays = |number| number > highest_gone || secret.active == Some(number);
     let gone: Vec<(Version, bool)> = if is_trimmed(machine, id)? {
@@ -51,7 +51,7 @@ pub(super) fn trim(
     } else {
         let mut versions = machine.versions(id)?;
         versions.retain(|&(number, _)| !stays(number) && number != new);
-        version_count::forget(machine, id, secret)?;
+        version_count::delete_count(machine, id, secret)?;
         machine.rows.put_key(Table::Trimmed, &id.0);
         versions
     };
@@ -62,27 +62,27 @@ pub(super) fn trim(
         machine.delete_version(id, number)?;
     }
     if !stays(new) {
-        forget(machine, id)?;
+        clear_trimmed_mark(machine, id)?;
     }
     Ok(())
 }
 
 /// Call before the active version changes. If it was retained only because it was active, the next put
 /// destroys it.
-pub(super) fn leave_active(
+pub(super) fn before_active_changes(
     machine: &mut Machine<'_, '_>,
     id: SecretId,
     secret: &SecretRecord,
 ) -> io::Result<()> {
-    let highest_gone = limit(machine, secret).and_then(|keep| secret.used.from_highest(keep + 1));
+    let highest_gone = limit(machine, secret).and_then(|keep| secret.used.nth_highest(keep + 1));
     if secret.active.is_some_and(|active| Some(active) <= highest_gone) {
-        forget(machine, id)?;
+        clear_trimmed_mark(machine, id)?;
     }
     Ok(())
 }
 
 /// Clears the trimmed mark, so that any version may have a row.
-pub(super) fn forget(machine: &mut Machine<'_, '_>, id: SecretId) -> io::Result<()> {
+pub(super) fn clear_trimmed_mark(machine: &mut Machine<'_, '_>, id: SecretId) -> io::Result<()> {
     if is_trimmed(machine, id)? {
         machine.rows.delete(Table::Trimmed, &id.0);
     }

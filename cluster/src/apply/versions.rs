@@ -1,17 +1,19 @@
 //! Operations on versions: activate, enable, disable, delete, destroy and set limits.
 
 use super::{
+    audit_target::AuditTarget,
     deferred_delete,
     machine::{Machine, StepError},
-    refusal::kind_of,
+    rejection::outcome_kind,
     resolve,
-    rules::{CHECKED_RETENTION, FETCH},
-    subject::Subject,
+    state_machine_versions::{CHECKED_RETENTION, FETCH},
     version_count, version_limit,
 };
 use crate::{
-    command::{Done, Expected, Refusal, VersionChange, Which},
-    model::{EndAction, OutcomeKind, Sealed, SecretId, SecretRecord, Version, VersionRecord, VersionState},
+    command::{SecretRef, StepRejection, StepResult, VersionChange, VersionRef},
+    model::{
+        Ciphertext, EndAction, OutcomeKind, SecretId, SecretRecord, Version, VersionRecord, VersionState,
+    },
 };
 use std::io;
 
@@ -21,17 +23,17 @@ pub const CHANGED_VERSIONS_MAX: usize = 4096;
 /// Makes an available version the active one.
 pub(super) fn activate(
     machine: &mut Machine<'_, '_>,
-    at: Expected,
+    at: SecretRef,
     version: Version,
-) -> Result<Done, StepError> {
-    let (id, mut secret) = resolve::living_secret(machine, at)?;
-    resolve::available_version(machine, (id, &secret), Which::Number(version))?;
+) -> Result<StepResult, StepError> {
+    let (id, mut secret) = resolve::undeleted_secret(machine, at)?;
+    resolve::available_version(machine, (id, &secret), VersionRef::Number(version))?;
     if secret.active != Some(version) {
-        version_limit::leave_active(machine, id, &secret)?;
+        version_limit::before_active_changes(machine, id, &secret)?;
         secret.active = Some(version);
         machine.put_changed_secret(id, &mut secret)?;
     }
-    Ok(Done::Done)
+    Ok(StepResult::Done)
 }
 
 /// Which kinds of version make the whole change fail.
@@ -47,23 +49,23 @@ pub(super) struct RejectPolicy {
 /// Changes the state of versions. Those already in the target state are left alone.
 pub(super) fn change(
     machine: &mut Machine<'_, '_>,
-    at: Expected,
+    at: SecretRef,
     versions: &[Version],
     change: VersionChange,
     refused: RejectPolicy,
-    subject: &mut Subject,
-) -> Result<Done, StepError> {
+    subject: &mut AuditTarget,
+) -> Result<StepResult, StepError> {
     // A secret that is scheduled for deletion still holds values, and a restore would bring them back.
     let reaches_deleted = change == VersionChange::Destroy && machine.meta.rules_version >= CHECKED_RETENTION;
     let (id, mut secret) = match reaches_deleted {
         true => resolve::secret(machine, at)?,
-        false => resolve::living_secret(machine, at)?,
+        false => resolve::undeleted_secret(machine, at)?,
     };
     if refused.active
         && let Some(version) = resolve::effective_active_version(machine, (id, &secret))?
         && versions.contains(&version)
     {
-        return Err(Refusal::ActiveVersion { version }.into());
+        return Err(StepRejection::ActiveVersion { version }.into());
     }
     let must_keep = match secret.settings.protected && deletes_or_destroys(change) {
         true => protected_availability(machine, id)?,
@@ -76,7 +78,7 @@ pub(super) fn change(
             Ok(true) => changed += 1,
             Ok(false) => unchanged = OutcomeKind::Refused,
             Err(StepError::Refused(refusal)) if !refused.unfit => {
-                if kind_of(&refusal, machine.meta.rules_version) == OutcomeKind::Refused {
+                if outcome_kind(&refusal, machine.meta.rules_version) == OutcomeKind::Refused {
                     unchanged = OutcomeKind::Refused;
                 }
             }
@@ -85,12 +87,12 @@ pub(super) fn change(
     }
     if changed > 0 {
         if matches!(change, VersionChange::Destroy) {
-            version_count::without_values(machine, id, changed)?;
+            version_count::subtract_values(machine, id, changed)?;
         }
         if let Some(availability) = must_keep
             && !has_version(machine, id, availability)?
         {
-            return Err(Refusal::Protected.into());
+            return Err(StepRejection::Protected.into());
         }
         if secret.deleted.is_some() {
             // `changed_ms` of a deleted secret is shown as the time of its deletion.
@@ -103,7 +105,7 @@ pub(super) fn change(
         // Nothing changed, so the audit entry must not report a change.
         subject.outcome = unchanged;
     }
-    Ok(Done::Done)
+    Ok(StepResult::Done)
 }
 
 /// Changes one version and returns whether its state changed. A rejection leaves it untouched.
@@ -117,14 +119,14 @@ fn change_one(
     let mut version = match resolve::version(machine, (id, secret), number) {
         Ok(version) => version,
         // The version is destroyed and its row deleted.
-        Err(StepError::Refused(Refusal::NotAvailable { .. }))
+        Err(StepError::Refused(StepRejection::NotAvailable { .. }))
             if deletes_or_destroys(change) && !refuse_destroyed =>
         {
             return Ok(false);
         }
         Err(stop) => return Err(stop),
     };
-    let refusal = |version: &VersionRecord| Refusal::NotAvailable {
+    let refusal = |version: &VersionRecord| StepRejection::NotAvailable {
         version: number,
         state: version.state,
     };
@@ -139,7 +141,7 @@ fn change_one(
         }
         change => change,
     };
-    settle(machine, &mut version);
+    store_effective_state(machine, &mut version);
     let Ok(mut state) = state_after(version.state, change, now_ms, expiry_is_permanent) else {
         return Err(refusal(&version).into());
     };
@@ -182,15 +184,15 @@ pub(super) struct Limits {
 /// Replaces a version's metadata and limits; `None` leaves one unchanged.
 pub(super) fn configure(
     machine: &mut Machine<'_, '_>,
-    at: Expected,
+    at: SecretRef,
     number: Version,
-    metadata: Option<&Sealed>,
+    metadata: Option<&Ciphertext>,
     limits: Limits,
-) -> Result<Done, StepError> {
-    let (id, mut secret) = resolve::living_secret(machine, at)?;
+) -> Result<StepResult, StepError> {
+    let (id, mut secret) = resolve::undeleted_secret(machine, at)?;
     let mut version = resolve::version_with_value(machine, (id, &secret), number)?;
     let now_ms = machine.now_ms();
-    settle(machine, &mut version);
+    store_effective_state(machine, &mut version);
     if let Some(metadata) = metadata {
         version.metadata = Some(metadata.clone());
         secret.sealed_revision += 1;
@@ -207,27 +209,27 @@ pub(super) fn configure(
     version.changed_ms = now_ms;
     machine.put_version(id, number, &version)?;
     machine.put_changed_secret(id, &mut secret)?;
-    Ok(Done::Done)
+    Ok(StepResult::Done)
 }
 
 /// Sets a version's expiry time.
 pub(super) fn set_expiry(
     machine: &mut Machine<'_, '_>,
-    at: Expected,
-    which: Which,
+    at: SecretRef,
+    which: VersionRef,
     expires_ms: u64,
-    subject: &mut Subject,
-) -> Result<Done, StepError> {
-    let (id, mut secret) = resolve::living_secret(machine, at)?;
-    let (number, _) = resolve::wanted_version(machine, (id, &secret), which)?;
+    subject: &mut AuditTarget,
+) -> Result<StepResult, StepError> {
+    let (id, mut secret) = resolve::undeleted_secret(machine, at)?;
+    let (number, _) = resolve::requested_version(machine, (id, &secret), which)?;
     subject.version = Some(number);
     let mut version = resolve::version_with_value(machine, (id, &secret), number)?;
-    settle(machine, &mut version);
+    store_effective_state(machine, &mut version);
     version.expires_ms = Some(expires_ms);
     version.changed_ms = machine.now_ms();
     machine.put_version(id, number, &version)?;
     machine.put_changed_secret(id, &mut secret)?;
-    Ok(Done::Done)
+    Ok(StepResult::Done)
 }
 
 /// Destroys a version: drops its digest and metadata, and schedules the deletion of its value. The remaining
@@ -258,7 +260,7 @@ fn expiry_is_permanent(machine: &Machine<'_, '_>) -> bool {
 }
 
 /// Stores the state that expiry or the last read led to. Call it before changing a version.
-fn settle(machine: &Machine<'_, '_>, version: &mut VersionRecord) {
+fn store_effective_state(machine: &Machine<'_, '_>, version: &mut VersionRecord) {
     if expiry_is_permanent(machine) {
         version.state = version.state_at(machine.now_ms());
     }

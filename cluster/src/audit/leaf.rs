@@ -4,7 +4,9 @@
 //! The layout is fixed, so that third parties can verify entries without this code. The ciphertext is not
 //! part of the leaf, so it can be re-encrypted; the commitment binds its content.
 
-use crate::model::{Action, AuditKey, AuditRecord, OutcomeKind, Place, Sealed, SecretId, Token, Version};
+use crate::model::{
+    Action, AuditKey, AuditRecord, Ciphertext, NameHmac, NameKey, OutcomeKind, SecretId, Version,
+};
 use conclave_raft::identity::RaftId;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -15,10 +17,10 @@ pub const PREIMAGE_BYTES: usize = 194;
 /// The leaf preimage of a name key's last pruned audit entry. The next entry refers to that leaf, so a
 /// verifier can tell pruned entries from omitted ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct PrunedRecord(#[serde(with = "serde_bytes")] pub [u8; PREIMAGE_BYTES]);
+pub struct PrunedPreimage(#[serde(with = "serde_bytes")] pub [u8; PREIMAGE_BYTES]);
 
 /// Flags for the optional fields. An absent field is all zeros.
-const HAS_PLACE: u8 = 1;
+const HAS_NAME_KEY: u8 = 1;
 const HAS_SECRET: u8 = 2;
 const HAS_VERSION: u8 = 4;
 
@@ -46,7 +48,7 @@ const HAS_VERSION: u8 = 4;
 pub fn preimage(key: AuditKey, record: &AuditRecord) -> [u8; PREIMAGE_BYTES] {
     let mut presence = 0;
     for (is_there, bit) in [
-        (record.place.is_some(), HAS_PLACE),
+        (record.place.is_some(), HAS_NAME_KEY),
         (record.secret.is_some(), HAS_SECRET),
         (record.version.is_some(), HAS_VERSION),
     ] {
@@ -80,29 +82,29 @@ pub fn preimage(key: AuditKey, record: &AuditRecord) -> [u8; PREIMAGE_BYTES] {
 }
 
 /// The inverse of [`preimage`], without the encrypted details. `None` if the bytes are not a valid preimage.
-pub fn read_preimage(bytes: &[u8]) -> Option<(AuditKey, AuditRecord)> {
+pub fn parse_preimage(bytes: &[u8]) -> Option<(AuditKey, AuditRecord)> {
     let mut rest = bytes;
     let [_format] = take(&mut rest)?;
     let key = AuditKey::from_key(&take::<14>(&mut rest)?)?;
     let time_ms = u64::from_be_bytes(take(&mut rest)?);
     let [action, outcome, presence] = take(&mut rest)?;
-    let place = Place::from_key(take(&mut rest)?);
+    let place = NameKey::from_key(take(&mut rest)?);
     let secret = SecretId(take(&mut rest)?);
     let version = Version::new(u32::from_be_bytes(take(&mut rest)?));
     let record = AuditRecord {
         time_ms,
         action: *Action::ALL.get(usize::from(action))?,
         outcome: *OutcomeKind::ALL.get(usize::from(outcome))?,
-        place: Some(place).filter(|_| presence & HAS_PLACE != 0),
+        place: Some(place).filter(|_| presence & HAS_NAME_KEY != 0),
         secret: Some(secret).filter(|_| presence & HAS_SECRET != 0),
         version: version.filter(|_| presence & HAS_VERSION != 0),
         node: RaftId(u64::from_be_bytes(take(&mut rest)?)),
-        principal: Token(take(&mut rest)?),
+        principal: NameHmac(take(&mut rest)?),
         attempts: u32::from_be_bytes(take(&mut rest)?),
         place_count: u64::from_be_bytes(take(&mut rest)?),
         previous_leaf: take(&mut rest)?,
         commitment: take(&mut rest)?,
-        sealed: Sealed::nothing(),
+        sealed: Ciphertext::nothing(),
     };
     (preimage(key, &record)[..] == *bytes).then_some((key, record))
 }
@@ -125,10 +127,10 @@ pub fn leaf_hash(preimage: &[u8]) -> [u8; 32] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::apply::tests::fixtures::{id, place, version};
+    use crate::apply::tests::fixtures::{id, name_key, version};
 
     #[test]
-    fn a_leaf_is_that_of_rfc_9162() {
+    fn leaf_hash_matches_rfc_9162() {
         // SHA-256 of a single zero byte: the leaf hash of an empty entry.
         assert_eq!(
             hex(&leaf_hash(b"")),
@@ -148,16 +150,16 @@ mod tests {
             time_ms: 5,
             action: Action::Info,
             outcome: OutcomeKind::Denied,
-            place: Some(place(0xaa)),
+            place: Some(name_key(0xaa)),
             secret: Some(id(0xbb)),
             version: Some(version(6)),
             node: RaftId(7),
-            principal: Token([0xcc; 16]),
+            principal: NameHmac([0xcc; 16]),
             attempts: 8,
             place_count: 9,
             previous_leaf: [0xdd; 32],
             commitment: [0xee; 32],
-            sealed: Sealed::nothing(),
+            sealed: Ciphertext::nothing(),
         };
         let parts = [
             "01",
@@ -182,9 +184,9 @@ mod tests {
         ];
         let written = preimage(key, &record);
         assert_eq!(hex(&written), parts.concat());
-        assert_eq!(read_preimage(&written), Some((key, record.clone())));
-        assert_eq!(read_preimage(&written[1..]), None);
-        assert_eq!(read_preimage(&[&written[..], &[0]].concat()), None);
+        assert_eq!(parse_preimage(&written), Some((key, record.clone())));
+        assert_eq!(parse_preimage(&written[1..]), None);
+        assert_eq!(parse_preimage(&[&written[..], &[0]].concat()), None);
         let bare = AuditRecord {
             place: None,
             secret: None,

@@ -9,27 +9,27 @@
 //! | module | purpose |
 //! |---|---|
 //! | `query` | runs a filter against the indexes |
-//! | `place_records` | the index of audit entries by name key |
+//! | `name_key_cursor` | the index of audit entries by name key |
 //! | `leaf` | the published layout of a Merkle leaf |
 //! | `tree` | the Merkle tree over all audit entries, with roots and proofs |
 //! | `places` | the Merkle map from each name key to its last audit entry, with proofs |
 //! | `roots` | the saved roots that an audit checkpoint signs |
 
 mod leaf;
-mod place_records;
-pub(crate) mod places;
+mod name_key_cursor;
+pub(crate) mod name_key_map;
 mod query;
 mod roots;
 mod tree;
 
-pub use leaf::{PREIMAGE_BYTES, PrunedRecord, leaf_hash, preimage, read_preimage};
-pub use places::{PlaceLeaf, PlacePath, PlaceProof};
-pub use roots::KeptRoots;
+pub use leaf::{PREIMAGE_BYTES, PrunedPreimage, leaf_hash, parse_preimage, preimage};
+pub use name_key_map::{NameKeyLeaf, NameKeyPath, NameKeyProof};
+pub use roots::SavedRoots;
 pub use tree::{AuditTree, HASH_BYTES, TILE_HASHES, TILE_HEIGHT};
 
-pub(crate) use tree::KEPT_TILE;
+pub(crate) use tree::RETAINED_TILE;
 
-use crate::model::{Action, AuditKey, AuditRecord, LeaseId, OutcomeKind, Place, Token};
+use crate::model::{Action, AuditKey, AuditRecord, LeaseId, NameHmac, NameKey, OutcomeKind};
 
 /// A filter on the unencrypted fields of audit entries. `None` matches anything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,11 +39,11 @@ pub struct AuditFilter {
     /// End of the time range in state time, exclusive.
     pub until_ms: Option<u64>,
     /// Only entries about this name key.
-    pub place: Option<Place>,
+    pub place: Option<NameKey>,
     /// Only entries about this lease.
     pub lease: Option<LeaseId>,
     /// Only entries of the principal with this HMAC.
-    pub principal: Option<Token>,
+    pub principal: Option<NameHmac>,
     /// Only entries with one of these actions. Empty matches all.
     pub actions: Vec<Action>,
     /// Only entries with this outcome.
@@ -71,3 +71,10 @@ pub struct AuditPage {
     /// Where the next page starts; `None` at the end.
     pub next: Option<AuditKey>,
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{
+    NameKeyLeaf as PlaceLeaf, NameKeyPath as PlacePath, NameKeyProof as PlaceProof,
+    PrunedPreimage as PrunedRecord, SavedRoots as KeptRoots, parse_preimage as read_preimage,
+};

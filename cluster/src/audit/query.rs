@@ -1,6 +1,6 @@
 //! Audit log queries: runs a filter against the indexes and returns one page.
 
-use super::{AuditFilter, AuditPage, place_records::PlaceRecords};
+use super::{AuditFilter, AuditPage, name_key_cursor::NameKeyCursor};
 use crate::{
     model::{Action, AuditKey, AuditRecord, LeaseId, OutcomeKind},
     state::{Cursor, Direction, KeyRange, Rows, StateView, Table, keys},
@@ -29,7 +29,7 @@ impl StateView {
         let Some((first, last)) = bounds(self, filter)? else {
             return Ok(AuditPage { records, next: None });
         };
-        let mut orders = orders(self, filter, direction)?;
+        let mut orders = index_cursors(self, filter, direction)?;
         let start = if descending { last } else { first };
         let mut target = match from {
             Some(from) if descending => start.min(from),
@@ -38,12 +38,12 @@ impl StateView {
         };
         let mut about_place = filter
             .place
-            .map(|place| PlaceRecords::of(self, place))
+            .map(|place| NameKeyCursor::of(self, place))
             .transpose()?;
         let mut looks = 0;
         while let Some(index) = next_entry(&mut orders, target.index, &mut looks)? {
             if index != target.index {
-                target = end_of_entry(index, direction);
+                target = first_key_of_entry(index, direction);
             }
             if looks > READS_PER_PAGE {
                 let next = Some(target);
@@ -70,7 +70,7 @@ impl StateView {
                 let record = match record {
                     Some(record) => record,
                     None => self.audit_record(key)?.ok_or_else(|| {
-                        self.damage(Table::Audit, "an index refers to a missing audit entry")
+                        self.corruption_error(Table::Audit, "an index refers to a missing audit entry")
                     })?,
                 };
                 if filter.matches(&record) {
@@ -86,7 +86,7 @@ impl StateView {
                 Direction::Descending => index.checked_sub(1),
             };
             match beyond {
-                Some(beyond) => target = end_of_entry(beyond, direction),
+                Some(beyond) => target = first_key_of_entry(beyond, direction),
                 None => break,
             }
         }
@@ -98,7 +98,7 @@ impl StateView {
 enum EntryCursor<'r, 'v> {
     /// The audit entries of one name key.
     Named {
-        records: &'r mut PlaceRecords<'v>,
+        records: &'r mut NameKeyCursor<'v>,
         /// The key to seek next.
         next: Option<AuditKey>,
         direction: Direction,
@@ -161,7 +161,7 @@ impl<'v> EntryCursor<'_, 'v> {
             return Ok(None);
         };
         let key = AuditKey::from_key(&key[prefix_bytes..])
-            .ok_or_else(|| view.damage(table, "a key is malformed"))?;
+            .ok_or_else(|| view.corruption_error(table, "a key is malformed"))?;
         let record = match table {
             Table::Audit => Some(view.decode(Table::Audit, row)?),
             _ => None,
@@ -191,7 +191,7 @@ fn next_entry(orders: &mut [IndexCursor<'_>], mut target: u64, looks: &mut usize
 }
 
 /// The first possible audit key of a Raft entry in the scan direction.
-fn end_of_entry(index: u64, direction: Direction) -> AuditKey {
+fn first_key_of_entry(index: u64, direction: Direction) -> AuditKey {
     match direction {
         Direction::Ascending => AuditKey {
             index,
@@ -211,18 +211,18 @@ struct IndexCursor<'v> {
     view: &'v StateView,
     direction: Direction,
     /// One stream, or several that are merged (one per action and outcome).
-    streams: Vec<Stream<'v>>,
+    streams: Vec<IndexStream<'v>>,
 }
 
-struct Stream<'v> {
-    keys: Keys<'v>,
+struct IndexStream<'v> {
+    keys: IndexKeys<'v>,
     /// The current Raft entry: `None` before the first seek, `Some(None)` at the end.
     head: Option<Option<u64>>,
 }
 
 /// A cursor over index keys that refer to Raft entries.
-enum Keys<'v> {
-    OfPlace(PlaceRecords<'v>),
+enum IndexKeys<'v> {
+    OfPlace(NameKeyCursor<'v>),
     Rows {
         table: Table,
         prefix: Vec<u8>,
@@ -231,17 +231,17 @@ enum Keys<'v> {
 }
 
 impl<'v> IndexCursor<'v> {
-    fn new(view: &'v StateView, direction: Direction, keys: Vec<Keys<'v>>) -> Self {
+    fn new(view: &'v StateView, direction: Direction, keys: Vec<IndexKeys<'v>>) -> Self {
         let keys = keys.into_iter();
         Self {
             view,
             direction,
-            streams: keys.map(|keys| Stream { keys, head: None }).collect(),
+            streams: keys.map(|keys| IndexStream { keys, head: None }).collect(),
         }
     }
 
     fn of_rows(view: &'v StateView, direction: Direction, table: Table, prefixes: Vec<Vec<u8>>) -> Self {
-        let keys = prefixes.into_iter().map(|prefix| Keys::Rows {
+        let keys = prefixes.into_iter().map(|prefix| IndexKeys::Rows {
             table,
             cursor: view.cursor(table, &KeyRange::prefix(&prefix), direction),
             prefix,
@@ -267,7 +267,7 @@ impl<'v> IndexCursor<'v> {
     }
 }
 
-impl Stream<'_> {
+impl IndexStream<'_> {
     fn advance(&mut self, view: &StateView, target: u64, direction: Direction) -> io::Result<()> {
         let is_there = |head: u64| match direction {
             Direction::Ascending => head >= target,
@@ -288,7 +288,7 @@ impl Stream<'_> {
     }
 }
 
-impl Keys<'_> {
+impl IndexKeys<'_> {
     /// The Raft entry of the next key, if stepping is cheaper than seeking.
     fn next(&mut self, view: &StateView) -> io::Result<Option<u64>> {
         match self {
@@ -303,7 +303,7 @@ impl Keys<'_> {
 
     /// The first entry at or beyond `target`.
     fn seek_entry(&mut self, view: &StateView, target: u64, direction: Direction) -> io::Result<Option<u64>> {
-        let target = end_of_entry(target, direction);
+        let target = first_key_of_entry(target, direction);
         let (table, prefix, cursor) = match self {
             Self::OfPlace(records) => return Ok(records.seek(target, direction)?.map(|key| key.index)),
             Self::Rows {
@@ -334,17 +334,17 @@ fn entry_of(
     let entry = keys::index_at_start(&key[prefix.len()..]);
     entry
         .map(Some)
-        .ok_or_else(|| view.damage(table, "a key is malformed"))
+        .ok_or_else(|| view.corruption_error(table, "a key is malformed"))
 }
 
-fn orders<'v>(
+fn index_cursors<'v>(
     view: &'v StateView,
     filter: &AuditFilter,
     direction: Direction,
 ) -> io::Result<Vec<IndexCursor<'v>>> {
     let mut orders = Vec::new();
     if let Some(place) = filter.place {
-        let keys = Keys::OfPlace(PlaceRecords::of(view, place)?);
+        let keys = IndexKeys::OfPlace(NameKeyCursor::of(view, place)?);
         orders.push(IndexCursor::new(view, direction, vec![keys]));
     }
     let of_rows = |table, prefixes| IndexCursor::of_rows(view, direction, table, prefixes);
@@ -385,11 +385,11 @@ fn orders<'v>(
 
 /// The first and last key in the filter's time range, or `None` if it is empty.
 fn bounds(view: &StateView, filter: &AuditFilter) -> io::Result<Option<(AuditKey, AuditKey)>> {
-    let range = view.meta().audit.left();
-    let Some(oldest) = head(view, view.cursor(Table::Audit, &range, Direction::Ascending))? else {
+    let range = view.meta().audit.remaining_range();
+    let Some(oldest) = first_key(view, view.cursor(Table::Audit, &range, Direction::Ascending))? else {
         return Ok(None);
     };
-    let Some(newest) = head(view, view.cursor(Table::Audit, &range, Direction::Descending))? else {
+    let Some(newest) = first_key(view, view.cursor(Table::Audit, &range, Direction::Descending))? else {
         return Ok(None);
     };
     let first = match filter.since_ms {
@@ -424,8 +424,8 @@ fn first_at(
         match cursor.seek(&index.to_be_bytes())? {
             Some((key, row)) => {
                 let record: AuditRecord = view.decode(Table::Audit, row)?;
-                let key =
-                    AuditKey::from_key(key).ok_or_else(|| view.damage(Table::Audit, "a key is malformed"))?;
+                let key = AuditKey::from_key(key)
+                    .ok_or_else(|| view.corruption_error(Table::Audit, "a key is malformed"))?;
                 Ok(Some((key, record.time_ms)))
             }
             None => Ok(None),
@@ -444,11 +444,11 @@ fn first_at(
     Ok(at_index(low)?.map(|(key, _)| key.max(oldest)))
 }
 
-fn head(view: &StateView, mut cursor: Cursor<'_>) -> io::Result<Option<AuditKey>> {
+fn first_key(view: &StateView, mut cursor: Cursor<'_>) -> io::Result<Option<AuditKey>> {
     match cursor.next()? {
         Some((key, _)) => match AuditKey::from_key(key) {
             Some(key) => Ok(Some(key)),
-            None => Err(view.damage(Table::Audit, "a key is malformed")),
+            None => Err(view.corruption_error(Table::Audit, "a key is malformed")),
         },
         None => Ok(None),
     }

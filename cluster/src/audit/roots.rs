@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// The saved roots that an audit checkpoint signs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct KeptRoots {
+pub struct SavedRoots {
     /// State time in milliseconds.
     pub time_ms: u64,
     /// Number of leaves in the tree.

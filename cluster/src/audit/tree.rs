@@ -18,7 +18,7 @@ pub const HASH_BYTES: usize = 32;
 /// Number of hashes in a full tile.
 pub const TILE_HASHES: u64 = 256;
 /// Replaces the level in the key of a leaf tile that is retained after its audit entries were pruned.
-pub(crate) const KEPT_TILE: u8 = u8::MAX;
+pub(crate) const RETAINED_TILE: u8 = u8::MAX;
 /// How many levels of the tree a tile spans.
 pub const TILE_HEIGHT: u8 = 8;
 /// Rows scanned from the end before falling back to binary search. Lower in tests, to cover both paths.
@@ -69,7 +69,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
 
     /// The root of the first `size` leaves.
     pub fn root(&self, size: u64) -> io::Result<Option<[u8; HASH_BYTES]>> {
-        let root = self.answer(size, |tree| tlog_tiles::tree_hash(size, tree))?;
+        let root = self.query(size, |tree| tlog_tiles::tree_hash(size, tree))?;
         Ok(root.map(|hash| hash.0))
     }
 
@@ -78,8 +78,8 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         if leaf >= size {
             return Ok(None);
         }
-        let proof = self.answer(size, |tree| tlog_tiles::prove_record(size, leaf, tree))?;
-        Ok(proof.map(plain))
+        let proof = self.query(size, |tree| tlog_tiles::prove_record(size, leaf, tree))?;
+        Ok(proof.map(to_byte_arrays))
     }
 
     /// The proof that the tree of `size` leaves extends the tree of `old_size` leaves.
@@ -87,8 +87,8 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         if old_size == 0 || old_size > size {
             return Ok(None);
         }
-        let proof = self.answer(size, |tree| tlog_tiles::prove_tree(size, old_size, tree))?;
-        Ok(proof.map(plain))
+        let proof = self.query(size, |tree| tlog_tiles::prove_tree(size, old_size, tree))?;
+        Ok(proof.map(to_byte_arrays))
     }
 
     /// A tile: the hashes of up to 256 full subtrees of 256^`level` leaves, starting at subtree `256 *
@@ -106,7 +106,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         let hashes = match level {
             0 => self
                 .leaves(first, end)?
-                .map_or_else(|| self.kept_tile(number), |leaves| Ok(Some(leaves)))?,
+                .map_or_else(|| self.retained_tile(number), |leaves| Ok(Some(leaves)))?,
             _ => Some(self.subtrees(level, first, end)?),
         };
         let tile: Option<Rc<[u8]>> = hashes.map(Into::into);
@@ -122,7 +122,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         let Some(leaves) = row.filter(|row| row.entry == record.index) else {
             return Ok(None);
         };
-        let records = self.records_of(record.index)?;
+        let records = self.audit_keys_of(record.index)?;
         let following = records.iter().filter(|key| **key >= record).count() as u64;
         let leaf = leaves.end.checked_sub(following);
         Ok(leaf.filter(|leaf| (leaves.first..leaves.end).contains(leaf)))
@@ -133,26 +133,27 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         let Some(leaves) = self.row_of(leaf)? else {
             return Ok(None);
         };
-        let records = self.records_of(leaves.entry)?;
+        let records = self.audit_keys_of(leaves.entry)?;
         let position = (records.len() as u64).checked_sub(leaves.end - leaf);
         Ok(position.and_then(|position| records.get(position as usize).copied()))
     }
 
     /// The audit entries of a Raft entry, in order. If the tree started within that entry, only the last of
     /// them have leaves.
-    fn records_of(&self, entry: u64) -> io::Result<Vec<AuditKey>> {
+    fn audit_keys_of(&self, entry: u64) -> io::Result<Vec<AuditKey>> {
         let range = KeyRange::prefix(&entry.to_be_bytes());
         let mut records = Vec::new();
         self.rows
             .scan(Table::Audit, &range, Direction::Ascending, |key, _| {
                 let key = AuditKey::from_key(key);
-                records.push(key.ok_or_else(|| self.rows.damage(Table::Audit, "a key is malformed"))?);
+                records
+                    .push(key.ok_or_else(|| self.rows.corruption_error(Table::Audit, "a key is malformed"))?);
                 Ok(ControlFlow::Continue(()))
             })?;
         Ok(records)
     }
 
-    fn answer<T>(
+    fn query<T>(
         &self,
         size: u64,
         question: impl FnOnce(&Self) -> Result<T, tlog_tiles::Error>,
@@ -192,15 +193,18 @@ impl<'r, R: Rows> AuditTree<'r, R> {
                 let (leaves, of_entry) = self.read_row(key, row)?;
                 let here = next.checked_sub(leaves.first);
                 let here = here.and_then(|before| of_entry.get(before as usize * HASH_BYTES..));
-                let here = here.ok_or_else(|| self.rows.damage(Table::AuditTree, "leaves are missing"))?;
+                let here =
+                    here.ok_or_else(|| self.rows.corruption_error(Table::AuditTree, "leaves are missing"))?;
                 let wanted = here.len().min((end - next) as usize * HASH_BYTES);
                 hashes.extend_from_slice(&here[..wanted]);
                 next += (wanted / HASH_BYTES) as u64;
-                Ok(flow(next < end))
+                Ok(continue_if(next < end))
             },
         )?;
         if next < end {
-            return Err(self.rows.damage(Table::AuditTree, "the last leaves are missing"));
+            return Err(self
+                .rows
+                .corruption_error(Table::AuditTree, "the last leaves are missing"));
         }
         Ok(Some(hashes))
     }
@@ -211,14 +215,14 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         if hashes.len() as u64 != (end - first) * HASH_BYTES as u64 {
             return Err(self
                 .rows
-                .damage(Table::AuditTree, "the hash of a subtree is missing"));
+                .corruption_error(Table::AuditTree, "the hash of a subtree is missing"));
         }
         Ok(hashes)
     }
 
     /// The leaves of a tile that was retained when its audit entries were pruned.
-    fn kept_tile(&self, number: u64) -> io::Result<Option<Vec<u8>>> {
-        let hashes = self.hashes(KEPT_TILE, number, number + 1)?;
+    fn retained_tile(&self, number: u64) -> io::Result<Option<Vec<u8>>> {
+        let hashes = self.hashes(RETAINED_TILE, number, number + 1)?;
         Ok(Some(hashes).filter(|hashes| !hashes.is_empty()))
     }
 
@@ -251,7 +255,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
             |key, row| {
                 let (leaves, _) = self.read_row(key, row)?;
                 entries.extend((leaves.end <= leaf).then_some(leaves.entry));
-                Ok(flow(leaves.end < leaf))
+                Ok(continue_if(leaves.end < leaf))
             },
         )?;
         Ok(entries)
@@ -270,7 +274,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
                 let (row, _) = self.read_row(key, row)?;
                 oldest = Some(row);
                 passed += 1;
-                Ok(flow(leaf < row.first && passed < LAST_ROWS))
+                Ok(continue_if(leaf < row.first && passed < LAST_ROWS))
             },
         )?;
         let oldest = match oldest {
@@ -304,7 +308,10 @@ impl<'r, R: Rows> AuditTree<'r, R> {
 
     /// Decodes a row into its range of leaves and their hashes.
     fn read_row<'b>(&self, key: &[u8], row: &'b [u8]) -> io::Result<(LeafRange, &'b [u8])> {
-        let malformed = || self.rows.damage(Table::AuditTree, "a row of leaves is malformed");
+        let malformed = || {
+            self.rows
+                .corruption_error(Table::AuditTree, "a row of leaves is malformed")
+        };
         let entry = key
             .get(1..)
             .and_then(keys::index_at_start)
@@ -338,7 +345,7 @@ fn leaves_from(entry: u64) -> KeyRange {
     }
 }
 
-fn flow(go_on: bool) -> ControlFlow<()> {
+fn continue_if(go_on: bool) -> ControlFlow<()> {
     if go_on {
         ControlFlow::Continue(())
     } else {
@@ -346,7 +353,7 @@ fn flow(go_on: bool) -> ControlFlow<()> {
     }
 }
 
-fn plain(hashes: Vec<Hash>) -> Vec<[u8; HASH_BYTES]> {
+fn to_byte_arrays(hashes: Vec<Hash>) -> Vec<[u8; HASH_BYTES]> {
     hashes.into_iter().map(|hash| hash.0).collect()
 }
 
@@ -401,13 +408,13 @@ mod tests {
             Ok(())
         }
 
-        fn damage(&self, _: Table, what: &str) -> io::Error {
+        fn corruption_error(&self, _: Table, what: &str) -> io::Error {
             io::Error::other(what.to_owned())
         }
     }
 
     #[test]
-    fn roots_and_proofs_are_those_of_the_published_vectors() {
+    fn roots_and_proofs_match_the_published_vectors() {
         let leaves = RECORDS.map(leaf_hash);
         let rows = Leaves([&[0; 8][..], leaves.as_flattened()].concat());
         let meta = AuditTreeMeta {

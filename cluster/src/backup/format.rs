@@ -55,10 +55,10 @@ pub struct Pair {
 impl Part {
     /// Encodes the part with its length prefix.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let part = record::seal(self);
+        let part = record::encode_checksummed(self);
         let length =
             u32::try_from(part.len()).expect("a part is at most PART_BYTES plus one pair, far below 4 GiB");
-        let mut bytes = record::seal(&length.to_be_bytes());
+        let mut bytes = record::encode_checksummed(&length.to_be_bytes());
         bytes.extend_from_slice(&part);
         bytes
     }

@@ -20,8 +20,12 @@ mod tests;
 mod writer;
 
 pub use format::Header;
-pub use reader::{BackupError, Contents, begins_as, verify};
+pub use reader::{BackupError, Contents, parse_header, verify};
 pub use writer::Backup;
 
 pub(crate) use format::Pair;
 pub(crate) use reader::read;
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::parse_header as begins_as;

@@ -3,10 +3,10 @@
 
 use super::format::{Header, LENGTH_BYTES, Pair, Part, TITLE};
 use crate::{
-    apply::NEWEST_RULES,
-    audit::KeptRoots,
-    model::{Place, Sealed, SecretId, SecretRecord},
-    state::{Digest as StateDigest, META_KEY, Meta, PlaceRow, StoredValue, Table, keys},
+    apply::NEWEST_STATE_MACHINE_VERSION,
+    audit::SavedRoots,
+    model::{Ciphertext, NameKey, SecretId, SecretRecord},
+    state::{Digest as StateDigest, META_KEY, Meta, NameKeyRow, StoredValue, Table, keys},
 };
 use conclave_raft::{
     codec::{self, RECORD_LIMIT_BYTES},
@@ -29,13 +29,13 @@ pub struct Contents {
     /// Size of the file.
     pub bytes: u64,
     /// The audit log's roots that were saved after the last Raft entry.
-    pub roots: Option<KeptRoots>,
+    pub roots: Option<SavedRoots>,
     /// SHA-256 of everything before the final part.
     pub sha256: [u8; 32],
     /// The writing node's statement about that hash.
     pub statement: String,
     /// The stored keyring, still encrypted. `None` if the state has none.
-    pub keyring: Option<Sealed>,
+    pub keyring: Option<Ciphertext>,
     pub(crate) digest: StateDigest,
 }
 
@@ -51,7 +51,7 @@ pub enum BackupError {
 }
 
 /// Parses the header from a backup's first bytes. `None` if they are too few or not a backup.
-pub fn begins_as(bytes: &[u8]) -> Option<Header> {
+pub fn parse_header(bytes: &[u8]) -> Option<Header> {
     PartReader::begin(bytes).ok().map(|(_, header)| header)
 }
 
@@ -70,9 +70,9 @@ pub(crate) fn read(
     mut tell: impl FnMut(&Header, u64),
 ) -> Result<Contents, BackupError> {
     let (mut parts, header) = PartReader::begin(source)?;
-    if header.rules_version > NEWEST_RULES {
-        return Err(unsound(format!(
-            "it needs state machine version {}, but this build supports only up to {NEWEST_RULES}: use the \
+    if header.rules_version > NEWEST_STATE_MACHINE_VERSION {
+        return Err(corruption_error(format!(
+            "it needs state machine version {}, but this build supports only up to {NEWEST_STATE_MACHINE_VERSION}: use the \
              Conclave release that the cluster ran",
             header.rules_version
         )));
@@ -83,11 +83,11 @@ pub(crate) fn read(
         let sha256 = parts.read.clone().finalize().into();
         match parts.next()? {
             Part::Pairs(pairs) => {
-                pairs.iter().try_for_each(|pair| seen.note(&header, pair))?;
+                pairs.iter().try_for_each(|pair| seen.observe(&header, pair))?;
                 take(&pairs)?;
             }
             Part::End { statement } => {
-                parts.end()?;
+                parts.expect_end()?;
                 seen.check(&header)?;
                 return Ok(Contents {
                     header,
@@ -100,7 +100,7 @@ pub(crate) fn read(
                     digest: seen.digest,
                 });
             }
-            Part::Header(_) => return Err(unsound("it has a second header")),
+            Part::Header(_) => return Err(corruption_error("it has a second header")),
         }
     }
 }
@@ -112,7 +112,7 @@ struct PairValidator {
     digest: StateDigest,
     last: Option<Pair>,
     meta: Option<Meta>,
-    roots: Option<KeptRoots>,
+    roots: Option<SavedRoots>,
     keyring: KeyringRows,
 }
 
@@ -122,14 +122,17 @@ struct PairValidator {
 struct KeyringRows {
     secret: Option<SecretId>,
     value_key: Option<Vec<u8>>,
-    value: Option<Sealed>,
+    value: Option<Ciphertext>,
 }
 
 impl KeyringRows {
-    fn note(&mut self, pair: &Pair) -> Result<(), BackupError> {
+    fn observe(&mut self, pair: &Pair) -> Result<(), BackupError> {
         match (pair.table, self.secret) {
-            (Table::Place, _) if pair.key[..] == Place::KEYRING.to_key()[..] => {
-                self.secret = PlaceRow::decode(&pair.value).map_err(unreadable)?.record.secret;
+            (Table::Place, _) if pair.key[..] == NameKey::KEYRING.to_key()[..] => {
+                self.secret = NameKeyRow::decode(&pair.value)
+                    .map_err(decode_error)?
+                    .record
+                    .secret;
             }
             (Table::Secret, Some(secret)) if pair.key[..] == secret.0[..] => {
                 let record: SecretRecord = decode(pair)?;
@@ -145,11 +148,11 @@ impl KeyringRows {
 }
 
 impl PairValidator {
-    fn note(&mut self, header: &Header, pair: &Pair) -> Result<(), BackupError> {
+    fn observe(&mut self, header: &Header, pair: &Pair) -> Result<(), BackupError> {
         let last = self.last.as_ref().map(|last| (last.table, &last.key));
         // A duplicate pair could compensate for a missing one in the digest.
         if !pair.table.is_digested() || last >= Some((pair.table, &pair.key)) {
-            return Err(unsound(
+            return Err(corruption_error(
                 "its data is out of order, duplicated or in an unexpected table",
             ));
         }
@@ -160,7 +163,7 @@ impl PairValidator {
         } else if pair.table == Table::AuditRoots && pair.key[..] == header.position.index.to_be_bytes() {
             self.roots = Some(decode(pair)?);
         }
-        self.keyring.note(pair)?;
+        self.keyring.observe(pair)?;
         self.last = Some(pair.clone());
         Ok(())
     }
@@ -172,21 +175,23 @@ impl PairValidator {
                 && meta.rules_version == header.rules_version
         });
         if !is_described {
-            return Err(unsound("its state does not match its header"));
+            return Err(corruption_error("its state does not match its header"));
         }
         if self.digest.to_bytes() != header.digest {
-            return Err(unsound("its data does not match the state digest in its header"));
+            return Err(corruption_error(
+                "its data does not match the state digest in its header",
+            ));
         }
         Ok(())
     }
 }
 
 fn decode<T: DeserializeOwned>(pair: &Pair) -> Result<T, BackupError> {
-    codec::decode(&pair.value).map_err(unreadable)
+    codec::decode(&pair.value).map_err(decode_error)
 }
 
-fn unreadable(error: codec::CodecError) -> BackupError {
-    unsound(format!("its state cannot be read: {error}"))
+fn decode_error(error: codec::CodecError) -> BackupError {
+    corruption_error(format!("its state cannot be read: {error}"))
 }
 
 /// Reads parts.
@@ -208,25 +213,27 @@ impl<R: Read> PartReader<R> {
             Ok(title) if title == TITLE => {}
             Err(BackupError::Io(error)) => return Err(error.into()),
             _ => {
-                return Err(unsound(
+                return Err(corruption_error(
                     "it is not a Conclave backup, or it has an unsupported format version",
                 ));
             }
         }
         match parts.next()? {
             Part::Header(header) if header.cluster_name.len() <= NAME_BYTES_MAX => Ok((parts, header)),
-            _ => Err(unsound("it does not start with a valid header")),
+            _ => Err(corruption_error("it does not start with a valid header")),
         }
     }
 
     fn next(&mut self) -> Result<Part, BackupError> {
         let at = self.bytes;
-        let length: [u8; 4] = opened(&self.take(LENGTH_BYTES)?, at)?;
+        let length: [u8; 4] = decode_part(&self.take(LENGTH_BYTES)?, at)?;
         let length = u32::from_be_bytes(length) as usize;
         if length > RECORD_LIMIT_BYTES {
-            return Err(unsound(format!("the part at byte {at} exceeds the size limit")));
+            return Err(corruption_error(format!(
+                "the part at byte {at} exceeds the size limit"
+            )));
         }
-        opened(&self.take(length)?, at)
+        decode_part(&self.take(length)?, at)
     }
 
     /// Reads exactly `length` bytes, allocating only as they arrive.
@@ -236,7 +243,7 @@ impl<R: Read> PartReader<R> {
         self.bytes += bytes.len() as u64;
         self.read.update(&bytes);
         if bytes.len() < length {
-            return Err(unsound(format!(
+            return Err(corruption_error(format!(
                 "it was cut off after {} bytes and is incomplete",
                 self.bytes
             )));
@@ -244,10 +251,10 @@ impl<R: Read> PartReader<R> {
         Ok(bytes)
     }
 
-    fn end(&mut self) -> Result<(), BackupError> {
+    fn expect_end(&mut self) -> Result<(), BackupError> {
         match self.source.read(&mut [0])? {
             0 => Ok(()),
-            _ => Err(unsound(format!(
+            _ => Err(corruption_error(format!(
                 "it has unexpected data after its end, at byte {}",
                 self.bytes
             ))),
@@ -255,11 +262,11 @@ impl<R: Read> PartReader<R> {
     }
 }
 
-fn opened<T: DeserializeOwned>(bytes: &[u8], at: u64) -> Result<T, BackupError> {
-    record::open(bytes, "the backup", &format!("the part at byte {at}"))
-        .map_err(|error| unsound(error.to_string()))
+fn decode_part<T: DeserializeOwned>(bytes: &[u8], at: u64) -> Result<T, BackupError> {
+    record::decode_checksummed(bytes, "the backup", &format!("the part at byte {at}"))
+        .map_err(|error| corruption_error(error.to_string()))
 }
 
-fn unsound(what: impl Into<String>) -> BackupError {
+fn corruption_error(what: impl Into<String>) -> BackupError {
     BackupError::Unsound(what.into())
 }

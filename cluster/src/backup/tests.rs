@@ -2,14 +2,14 @@
 
 use super::{Backup, BackupError, Contents, format::LENGTH_BYTES, verify};
 use crate::{
-    apply::tests::fixtures::{Bench, put},
+    apply::tests::fixtures::{TestStateMachine, put},
     command::Operation,
 };
 use bytes::Bytes;
 use conclave_raft::identity::ClusterId;
 
 /// Saves the audit log's roots and returns the parts of a backup.
-pub(super) fn backup_of(bench: &mut Bench) -> Vec<Bytes> {
+pub(super) fn backup_of(bench: &mut TestStateMachine) -> Vec<Bytes> {
     bench.run(Operation::KeepRoots);
     let backup = Backup::new(
         bench.store.view(),
@@ -21,8 +21,8 @@ pub(super) fn backup_of(bench: &mut Bench) -> Vec<Bytes> {
     backup.unwrap().map(Result::unwrap).collect()
 }
 
-fn filled() -> Bench {
-    let mut bench = Bench::with_newest_rules();
+fn populated_state() -> TestStateMachine {
+    let mut bench = TestStateMachine::with_newest_version();
     for value in 1..20 {
         bench.put(put(value % 5, value));
     }
@@ -44,7 +44,7 @@ fn verified(bytes: &[u8]) -> Result<Contents, String> {
 
 #[test]
 fn a_backup_is_a_snapshot_that_names_its_position() {
-    let mut bench = filled();
+    let mut bench = populated_state();
     let digest_before = bench.scanned_digest();
     let parts = backup_of(&mut bench);
     assert!(parts.len() > 4, "{} parts", parts.len());
@@ -72,7 +72,7 @@ fn a_backup_is_a_snapshot_that_names_its_position() {
 
 #[test]
 fn truncation_is_distinguished_from_corruption() {
-    let parts = backup_of(&mut filled());
+    let parts = backup_of(&mut populated_state());
     let whole = parts.concat();
     for length in [20, parts[0].len(), whole.len() / 2, whole.len() - 1] {
         let reason = verified(&whole[..length]).unwrap_err();
@@ -93,7 +93,7 @@ fn truncation_is_distinguished_from_corruption() {
 /// All checksums are valid in these cases.
 #[test]
 fn valid_parts_of_an_incomplete_state_are_rejected() {
-    let mut bench = filled();
+    let mut bench = populated_state();
     let parts = backup_of(&mut bench);
     let refused = |parts: &[&Bytes]| {
         let bytes: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();

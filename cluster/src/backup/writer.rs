@@ -16,11 +16,11 @@ pub struct Backup {
     tables: VecDeque<Table>,
     from: Vec<u8>,
     written: Sha256,
-    statement: Option<Statement>,
+    statement: Option<StatementBuilder>,
 }
 
 /// Creates the final statement from the SHA-256 of all preceding bytes.
-type Statement = Box<dyn FnOnce([u8; 32]) -> String + Send>;
+type StatementBuilder = Box<dyn FnOnce([u8; 32]) -> String + Send>;
 
 /// Target size of a part.
 const PART_BYTES: usize = 1024 * 1024;

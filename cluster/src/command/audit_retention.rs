@@ -1,10 +1,10 @@
 //! Conversions between retention settings and their form in the Raft log.
 
-use super::AtAuditLimit;
+use super::AuditLimitAction;
 use crate::model::EndAction;
-use conclave_audit_retention::{AtAuditLimit as Setting, OnEnd};
+use conclave_audit_retention::{AuditLimitAction as Setting, ExpiryAction};
 
-impl From<Setting> for AtAuditLimit {
+impl From<Setting> for AuditLimitAction {
     fn from(at_limit: Setting) -> Self {
         match at_limit {
             Setting::PruneOldest => Self::PruneOldest,
@@ -14,23 +14,23 @@ impl From<Setting> for AtAuditLimit {
     }
 }
 
-impl From<AtAuditLimit> for Setting {
-    fn from(at_limit: AtAuditLimit) -> Self {
+impl From<AuditLimitAction> for Setting {
+    fn from(at_limit: AuditLimitAction) -> Self {
         match at_limit {
-            AtAuditLimit::PruneOldest => Self::PruneOldest,
-            AtAuditLimit::RefuseDisclosures => Self::RefuseDisclosures,
-            AtAuditLimit::PruneArchived => Self::PruneArchived,
+            AuditLimitAction::PruneOldest => Self::PruneOldest,
+            AuditLimitAction::RefuseDisclosures => Self::RefuseDisclosures,
+            AuditLimitAction::PruneArchived => Self::PruneArchived,
         }
     }
 }
 
-impl From<OnEnd> for EndAction {
-    fn from(on_end: OnEnd) -> Self {
+impl From<ExpiryAction> for EndAction {
+    fn from(on_end: ExpiryAction) -> Self {
         const WEEK_MS: u64 = 7 * 24 * 3_600_000;
         match on_end {
-            OnEnd::Disable => Self::Disable,
-            OnEnd::Delete => Self::Delete,
-            OnEnd::DeleteForAWeek => Self::DeleteFor {
+            ExpiryAction::Disable => Self::Disable,
+            ExpiryAction::Delete => Self::Delete,
+            ExpiryAction::DeleteForAWeek => Self::DeleteFor {
                 recoverable_ms: WEEK_MS,
             },
         }
@@ -48,7 +48,7 @@ mod tests {
             Setting::RefuseDisclosures,
             Setting::PruneArchived,
         ] {
-            assert_eq!(Setting::from(AtAuditLimit::from(setting)), setting);
+            assert_eq!(Setting::from(AuditLimitAction::from(setting)), setting);
         }
     }
 }

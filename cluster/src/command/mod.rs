@@ -8,9 +8,19 @@ mod views;
 
 pub use entry::{Entry, EntryResponse, Proposal, Stamp};
 pub use operation::{
-    Activation, AtAuditLimit, AuditRetention, Command, Create, Expected, Grant, Look, Named, NumberChoice,
-    Operation, Precondition, Put, Refusing, SameValue, SealedPart, Step, VersionChange, Which,
+    Activation, AuditLimitAction, AuditRetention, AuditedDenial, CiphertextPart, Command, Create, Grant,
+    MetadataRead, NumberChoice, Operation, OperationTarget, Precondition, Put, SameValue, SecretRef, Step,
+    VersionChange, VersionRef,
 };
 pub use outcome::{
-    Disclosed, Done, Fetched, FetchedValue, LeaseView, Outcome, Refusal, SecretView, VersionView,
+    FetchResult, FetchedValue, LeaseView, Outcome, SecretRead, SecretView, StepRejection, StepResult,
+    VersionView,
+};
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{
+    AuditLimitAction as AtAuditLimit, AuditedDenial as Refusing, CiphertextPart as SealedPart,
+    FetchResult as Fetched, MetadataRead as Look, OperationTarget as Named, SecretRead as Disclosed,
+    SecretRef as Expected, StepRejection as Refusal, StepResult as Done, VersionRef as Which,
 };

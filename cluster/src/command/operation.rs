@@ -1,10 +1,11 @@
 //! Commands and their parts: steps, preconditions and operations (rule 2).
 //!
-//! A `Place` is a name key, and a `Sealed` is a ciphertext. "Since version N" refers to the state machine
+//! A `NameKey` is a name key, and a `Ciphertext` is a ciphertext. "Since version N" refers to the state machine
 //! version.
 
 use crate::model::{
-    AuditStub, EndAction, LeaseId, Place, Sealed, SecretId, SecretSettings, Token, ValueDigest, Version,
+    AuditStub, Ciphertext, EndAction, LeaseId, NameHmac, NameKey, SecretId, SecretSettings, ValueDigest,
+    Version,
 };
 use serde::{Deserialize, Serialize};
 
@@ -57,9 +58,12 @@ impl Command {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Precondition {
     /// No secret has the name key.
-    Absent { place: Place },
+    Absent { place: NameKey },
     /// A secret has the name key; it must be `secret`, if that is given.
-    Present { place: Place, secret: Option<SecretId> },
+    Present {
+        place: NameKey,
+        secret: Option<SecretId>,
+    },
     /// The secret's revision is exactly this.
     AtRevision { secret: SecretId, revision: u64 },
     /// The revision of the secret's ciphertexts is exactly this.
@@ -69,32 +73,38 @@ pub enum Precondition {
     /// The secret under the name key has this active version, even if that is deleted, expired or destroyed.
     /// `None`: there is no secret or no active version. It makes a put on that name key a check-and-set.
     /// Since version 7.
-    ActiveIs { place: Place, version: Option<Version> },
+    ActiveIs {
+        place: NameKey,
+        version: Option<Version>,
+    },
     /// The lease and all its ancestors are valid. Allowed only on a command's first guard or, without guards,
-    /// its first step. Fails with [`super::Refusal::LeaseEnded`], unaudited: the API layer authorizes the
+    /// its first step. Fails with [`super::StepRejection::LeaseEnded`], unaudited: the API layer authorizes the
     /// request again and audits its own denial. Since version 7, like the variants below.
     Living { lease: LeaseId },
     /// The record that the caller was authorized with still has this revision. Fails with
-    /// [`super::Refusal::Changed`], unaudited.
+    /// [`super::StepRejection::Changed`], unaudited.
     Unchanged { secret: SecretId, revision: u64 },
     /// The name key still points to this secret, or to none, as it did when the API layer encrypted a later
     /// step's data. On a guard, it keeps a use from being spent in vain. Fails with
-    /// [`super::Refusal::Changed`], unaudited.
-    StillThere { place: Place, secret: Option<SecretId> },
+    /// [`super::StepRejection::Changed`], unaudited.
+    StillThere {
+        place: NameKey,
+        secret: Option<SecretId>,
+    },
 }
 
 /// Addresses a secret by name key or by ID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Expected {
+pub enum SecretRef {
     /// The secret that currently has the name key.
-    At(Place),
+    At(NameKey),
     /// The secret with this ID, even if it is soft-deleted.
     Id(SecretId),
 }
 
 /// Selects a version of a secret.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Which {
+pub enum VersionRef {
     /// The version with this number.
     Number(Version),
     /// The active version.
@@ -117,68 +127,72 @@ pub enum Which {
 pub enum Operation {
     /// Creates a secret without a version. Rejected if the name key is taken.
     Create {
-        place: Place,
+        place: NameKey,
         secret: SecretId,
         create: Create,
     },
     /// Adds a version.
     Put(Put),
     /// Makes an available version the active one.
-    Activate { at: Expected, version: Version },
+    Activate { at: SecretRef, version: Version },
     /// Changes the state of versions. Idempotent unless `refuse_destroyed`.
     ChangeVersions {
-        at: Expected,
+        at: SecretRef,
         /// At most 4,096.
         versions: Vec<Version>,
         change: VersionChange,
-        /// Reject with [`super::Refusal::ActiveVersion`] if one of the versions is active.
+        /// Reject with [`super::StepRejection::ActiveVersion`] if one of the versions is active.
         spare_active: bool,
-        /// Reject with [`super::Refusal::NotAvailable`] if one of the versions is already destroyed, even if
+        /// Reject with [`super::StepRejection::NotAvailable`] if one of the versions is already destroyed, even if
         /// the change is to destroy it.
         refuse_destroyed: bool,
     },
     /// Deletes a secret. `recoverable_ms: None` destroys every version and leaves only a tombstone. Otherwise
     /// the secret gives up its name key and can be restored for that long.
     Delete {
-        at: Expected,
+        at: SecretRef,
         recoverable_ms: Option<u64>,
     },
     /// Restores a soft-deleted secret under its former name key, which must be free.
-    Restore { secret: SecretId, place: Place },
+    Restore { secret: SecretId, place: NameKey },
     /// Moves a secret to another name key and replaces its encrypted name.
-    Move { at: Expected, to: Place, name: Sealed },
+    Move {
+        at: SecretRef,
+        to: NameKey,
+        name: Ciphertext,
+    },
     /// Replaces a secret's metadata and settings; `None` leaves one unchanged.
     Configure {
-        at: Expected,
-        metadata: Option<Sealed>,
+        at: SecretRef,
+        metadata: Option<Ciphertext>,
         settings: Option<SecretSettings>,
     },
     /// Replaces a version's metadata and limits; an outer `None` leaves one unchanged.
     ConfigureVersion {
-        at: Expected,
+        at: SecretRef,
         version: Version,
-        metadata: Option<Sealed>,
+        metadata: Option<Ciphertext>,
         lifetime_ms: Option<Option<u64>>,
         disclosures_left: Option<Option<u32>>,
         on_end: Option<EndAction>,
     },
     /// Reads a value: resolves the version, audits and counts the read, and returns the ciphertext.
     Disclose {
-        at: Expected,
-        which: Which,
-        /// If this version is active and available, return [`super::Done::NotModified`] instead, without an
+        at: SecretRef,
+        which: VersionRef,
+        /// If this version is active and available, return [`super::StepResult::NotModified`] instead, without an
         /// audit entry.
         unless_active_is: Option<Version>,
     },
     /// Audits a metadata read and returns the metadata.
-    Look(Look),
+    Look(MetadataRead),
     /// Audits a denial by the API layer. Changes nothing else.
-    Refuse(Refusing),
+    Refuse(AuditedDenial),
     /// Replaces a ciphertext with the same plaintext encrypted under another key.
     Reseal {
         secret: SecretId,
-        part: SealedPart,
-        replacement: Sealed,
+        part: CiphertextPart,
+        replacement: Ciphertext,
     },
     /// Allocates the next Raft ID for a node's data directory. Must be alone in its command.
     AllocateRaftId,
@@ -198,21 +212,21 @@ pub enum Operation {
     SetAuditAge { keep_ms: Option<u64> },
     /// Marks the first `records` audit entries as archived. Since version 4.
     NoteArchived { records: u64 },
-    /// Returns the metadata of a secret and of one version ([`super::Done::Fetched`]), and reads the value
+    /// Returns the metadata of a secret and of one version ([`super::StepResult::Fetched`]), and reads the value
     /// like [`Self::Disclose`] if it is available. Otherwise it is audited like a rejected read. Since
     /// version 7.
-    Fetch { at: Expected, which: Which },
+    Fetch { at: SecretRef, which: VersionRef },
     /// Sets a version's expiry, in state time. The version need not be available. After a put in the same
-    /// command, [`Which::Highest`] selects the new version. Since version 7.
+    /// command, [`VersionRef::Highest`] selects the new version. Since version 7.
     SetExpiry {
-        at: Expected,
-        which: Which,
+        at: SecretRef,
+        which: VersionRef,
         expires_ms: u64,
     },
     /// Like [`Self::ChangeVersions`], but skips versions that do not exist or do not allow the change. If it
     /// skips all, it succeeds, and the audit entry shows that nothing changed. Since version 7.
     ChangeKnownVersions {
-        at: Expected,
+        at: SecretRef,
         /// At most 4,096.
         versions: Vec<Version>,
         change: VersionChange,
@@ -222,7 +236,7 @@ pub enum Operation {
     ResealValue {
         secret: SecretId,
         version: Version,
-        replacement: Sealed,
+        replacement: Ciphertext,
         digest: ValueDigest,
     },
     /// Updates a portion of the outdated name keys in the Merkle map, so that [`Self::KeepRoots`] has few
@@ -232,16 +246,16 @@ pub enum Operation {
     /// below.
     Grant(Grant),
     /// Spends one use of a valid lease, if uses are limited; the last use ends it. Returns
-    /// [`super::Done::Redeemed`], or with `disclose` [`super::Done::Lease`], which includes the content.
+    /// [`super::StepResult::Redeemed`], or with `disclose` [`super::StepResult::Lease`], which includes the content.
     Redeem { lease: LeaseId, disclose: bool },
     /// Sets a valid lease's TTL from the entry's time, capped by its maximum expiry. Returns
-    /// [`super::Done::Until`].
+    /// [`super::StepResult::Until`].
     Renew { lease: LeaseId, lifetime_ms: u64 },
-    /// Replaces a valid lease's content. Rejected with [`super::Refusal::Changed`], unaudited, unless the
+    /// Replaces a valid lease's content. Rejected with [`super::StepRejection::Changed`], unaudited, unless the
     /// content is at `at_revision`. Key rotation uses it without an audit entry.
     Refill {
         lease: LeaseId,
-        content: Sealed,
+        content: Ciphertext,
         at_revision: u64,
     },
     /// Revokes a valid lease and its descendants. With `release`, its children become orphans instead. An
@@ -252,9 +266,9 @@ pub enum Operation {
 /// The target that an operation specifies, before any lookup. Its audit entry shows at least this, whatever
 /// the outcome.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Named {
+pub struct OperationTarget {
     /// The secret or mount.
-    pub at: Option<Expected>,
+    pub at: Option<SecretRef>,
     /// The version, if the operation names exactly one.
     pub version: Option<Version>,
     /// Number of attempts that the audit entry represents.
@@ -263,21 +277,23 @@ pub struct Named {
 
 impl Operation {
     /// The target that the operation specifies.
-    pub fn names(&self) -> Named {
-        let named = |at: Expected, version: Option<Version>| Named {
+    pub fn target(&self) -> OperationTarget {
+        let named = |at: SecretRef, version: Option<Version>| OperationTarget {
             at: Some(at),
             version,
             attempts: 1,
         };
-        let nothing = Named {
+        let nothing = OperationTarget {
             at: None,
             version: None,
             attempts: 1,
         };
         match self {
-            Self::Create { place, .. } | Self::Look(Look::Store(place)) => named(Expected::At(*place), None),
+            Self::Create { place, .. } | Self::Look(MetadataRead::Store(place)) => {
+                named(SecretRef::At(*place), None)
+            }
             Self::Put(put) => named(
-                Expected::At(put.place),
+                SecretRef::At(put.place),
                 match put.number {
                     NumberChoice::Exactly(version) => Some(version),
                     NumberChoice::Next => None,
@@ -293,35 +309,40 @@ impl Operation {
             Self::Delete { at, .. }
             | Self::Move { at, .. }
             | Self::Configure { at, .. }
-            | Self::Look(Look::Secret(at)) => named(*at, None),
-            Self::Restore { secret, .. } => named(Expected::Id(*secret), None),
+            | Self::Look(MetadataRead::Secret(at)) => named(*at, None),
+            Self::Restore { secret, .. } => named(SecretRef::Id(*secret), None),
             Self::Disclose { at, which, .. }
             | Self::Fetch { at, which }
             | Self::SetExpiry { at, which, .. } => named(
                 *at,
                 match which {
-                    Which::Number(version) => Some(*version),
-                    Which::Active | Which::Latest | Which::LatestEnabled | Which::Highest => None,
+                    VersionRef::Number(version) => Some(*version),
+                    VersionRef::Active
+                    | VersionRef::Latest
+                    | VersionRef::LatestEnabled
+                    | VersionRef::Highest => None,
                 },
             ),
-            Self::Look(Look::Several { looks }) => Named {
+            Self::Look(MetadataRead::Several { looks }) => OperationTarget {
                 attempts: (*looks).max(1),
                 ..nothing
             },
-            Self::Refuse(refusing) => Named {
-                at: refusing.place.map(Expected::At),
+            Self::Refuse(refusing) => OperationTarget {
+                at: refusing.place.map(SecretRef::At),
                 version: refusing.version,
                 attempts: refusing.attempts.max(1),
             },
             Self::Reseal { secret, part, .. } => named(
-                Expected::Id(*secret),
+                SecretRef::Id(*secret),
                 match part {
-                    SealedPart::Value(version) | SealedPart::VersionMetadata(version) => Some(*version),
-                    SealedPart::Name | SealedPart::Metadata => None,
+                    CiphertextPart::Value(version) | CiphertextPart::VersionMetadata(version) => {
+                        Some(*version)
+                    }
+                    CiphertextPart::Name | CiphertextPart::Metadata => None,
                 },
             ),
-            Self::ResealValue { secret, version, .. } => named(Expected::Id(*secret), Some(*version)),
-            Self::Look(Look::Other)
+            Self::ResealValue { secret, version, .. } => named(SecretRef::Id(*secret), Some(*version)),
+            Self::Look(MetadataRead::Other)
             | Self::AllocateRaftId
             | Self::RaiseRules { .. }
             | Self::SetAuditRetention(_)
@@ -386,15 +407,21 @@ impl Operation {
             | Self::Revoke { .. } => false,
         }
     }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `target`")]
+    pub fn names(&self) -> OperationTarget {
+        self.target()
+    }
 }
 
 /// The initial data of a new secret.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Create {
     /// The encrypted name.
-    pub name: Sealed,
+    pub name: Ciphertext,
     /// The encrypted metadata.
-    pub metadata: Option<Sealed>,
+    pub metadata: Option<Ciphertext>,
     /// The settings for the secret's versions.
     pub settings: SecretSettings,
 }
@@ -403,9 +430,9 @@ pub struct Create {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Put {
     /// The secret's name key.
-    pub place: Place,
+    pub place: NameKey,
     /// The secret that the value and digest are bound to. If the name key points to another, the put is
-    /// rejected with [`super::Refusal::OtherSecret`], unaudited, and the API layer re-encrypts for that
+    /// rejected with [`super::StepRejection::OtherSecret`], unaudited, and the API layer re-encrypts for that
     /// secret and retries.
     pub secret: SecretId,
     /// Creates the secret if the name key is free. `None` if the API layer saw an existing secret; if that is
@@ -422,11 +449,11 @@ pub struct Put {
     /// satisfies a secret that requires check-and-set.
     pub check_and_set: Option<u32>,
     /// The encrypted value.
-    pub value: Sealed,
+    pub value: Ciphertext,
     /// The value's digest.
     pub digest: ValueDigest,
     /// The version's encrypted metadata.
-    pub metadata: Option<Sealed>,
+    pub metadata: Option<Ciphertext>,
     /// TTL from the entry's time; `None`: the secret's default.
     pub lifetime_ms: Option<u64>,
     /// Maximum number of reads; `None`: the secret's default.
@@ -441,9 +468,9 @@ pub struct Grant {
     /// The lease's ID, which must be unused.
     pub lease: LeaseId,
     /// The HMAC that identifies the lease's kind and scope.
-    pub store: Token,
+    pub store: NameHmac,
     /// A secondary key, unique within `store`.
-    pub handle: Token,
+    pub handle: NameHmac,
     /// The parent lease, which must be valid. The depth is limited to 32.
     pub parent: Option<LeaseId>,
     /// TTL from the entry's time; `None`: it does not expire.
@@ -454,9 +481,9 @@ pub struct Grant {
     pub uses: Option<u32>,
     /// The encrypted content. It repeats the plaintext fields, so that an attacker without keys cannot forge
     /// them.
-    pub content: Sealed,
+    pub content: Ciphertext,
     /// The API layer's applied index when it encrypted the content. If that is before the retry window, the
-    /// command is rejected with [`super::Refusal::Changed`], unaudited and before any guard: it may be a late
+    /// command is rejected with [`super::StepRejection::Changed`], unaudited and before any guard: it may be a late
     /// duplicate for a lease that was since revoked.
     pub sealed_at_index: u64,
 }
@@ -466,7 +493,7 @@ pub struct Grant {
 pub enum NumberChoice {
     /// One above the highest number ever used under the name key.
     Next,
-    /// Exactly this number. Rejected with [`super::Refusal::NumberUsed`] if it was ever used under the name
+    /// Exactly this number. Rejected with [`super::StepRejection::NumberUsed`] if it was ever used under the name
     /// key.
     Exactly(Version),
 }
@@ -516,12 +543,12 @@ pub enum VersionChange {
 
 /// The target of an audited metadata read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Look {
-    /// One secret. Returns [`super::Done::Secret`].
-    Secret(Expected),
+pub enum MetadataRead {
+    /// One secret. Returns [`super::StepResult::Secret`].
+    Secret(SecretRef),
     /// A mount's listing, which the API layer builds after it has applied this entry. The name key's name is
-    /// [`crate::model::Token::NONE`]. Returns [`super::Done::Recorded`].
-    Store(Place),
+    /// [`crate::model::NameHmac::NONE`]. Returns [`super::StepResult::Recorded`].
+    Store(NameKey),
     /// Any other audited request: the audit log, the status, or an operator action.
     Other,
     /// `looks` requests (at least 1) like [`Self::Other`] that share one audit entry.
@@ -530,9 +557,9 @@ pub enum Look {
 
 /// A denial by the API layer, to be audited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Refusing {
+pub struct AuditedDenial {
     /// The requested name key, if known.
-    pub place: Option<Place>,
+    pub place: Option<NameKey>,
     /// The requested version, if any.
     pub version: Option<Version>,
     /// Number of attempts that the audit entry represents (at least 1).
@@ -541,7 +568,7 @@ pub struct Refusing {
 
 /// Selects one of a secret's ciphertexts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum SealedPart {
+pub enum CiphertextPart {
     /// The secret's name.
     Name,
     /// The secret's metadata.
@@ -558,12 +585,12 @@ pub struct AuditRetention {
     /// Maximum size of all audit entries, including their keys.
     pub limit_bytes: u64,
     /// What happens at the limit.
-    pub at_limit: AtAuditLimit,
+    pub at_limit: AuditLimitAction,
 }
 
 /// What happens when the audit log reaches its size limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub enum AtAuditLimit {
+pub enum AuditLimitAction {
     /// The oldest entries are pruned, and a gap entry is written.
     #[default]
     PruneOldest,

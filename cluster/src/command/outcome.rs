@@ -1,9 +1,9 @@
-//! The outcomes of commands. A rejection (`Refusal`) is an outcome, not a failure: it is part of the
+//! The outcomes of commands. A rejection (`StepRejection`) is an outcome, not a failure: it is part of the
 //! replicated history, and every node computes the same one.
 
 use crate::model::{
-    EndAction, LeaseId, NumberRanges, Place, Sealed, SecretId, SecretSettings, Token, ValueDigest, Version,
-    VersionState,
+    Ciphertext, EndAction, LeaseId, NameHmac, NameKey, NumberRanges, SecretId, SecretSettings, ValueDigest,
+    Version, VersionState,
 };
 use serde::{Deserialize, Serialize};
 
@@ -11,22 +11,22 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Outcome {
     /// Every guard and step succeeded. One result each, guards first.
-    Done(Vec<Done>),
+    Done(Vec<StepResult>),
     /// The step with this index (guards first) was rejected. Earlier guards stay in effect.
-    Refused { step: u16, refusal: Refusal },
+    Refused { step: u16, refusal: StepRejection },
 }
 
 impl Outcome {
     /// Size of the parts that can be large: ciphertexts and version metadata.
     pub fn large_bytes(&self) -> usize {
         match self {
-            Self::Done(answers) => answers.iter().map(Done::large_bytes).sum(),
+            Self::Done(answers) => answers.iter().map(StepResult::large_bytes).sum(),
             Self::Refused { .. } => 0,
         }
     }
 }
 
-impl Done {
+impl StepResult {
     /// Size of the parts that can be large: ciphertexts and version metadata.
     pub fn large_bytes(&self) -> usize {
         match self {
@@ -65,13 +65,13 @@ const RANGE_BYTES: usize = 10;
 /// Maximum encoded size of a [`VersionView`] without its metadata's ciphertext.
 const VERSION_VIEW_BYTES: usize = 128;
 
-fn optional_bytes(sealed: Option<&Sealed>) -> usize {
+fn optional_bytes(sealed: Option<&Ciphertext>) -> usize {
     sealed.map_or(0, |sealed| sealed.ciphertext.len())
 }
 
 /// The result of a successful step.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Done {
+pub enum StepResult {
     /// The step returns no data.
     Done,
     /// The step only wrote an audit entry.
@@ -84,7 +84,7 @@ pub enum Done {
         active: bool,
     },
     /// A value was read.
-    Disclosed(Box<Disclosed>),
+    Disclosed(Box<SecretRead>),
     /// The caller has the active version already.
     NotModified { version: Version },
     /// A secret's metadata.
@@ -92,7 +92,7 @@ pub enum Done {
     /// A Raft ID was allocated.
     RaftId(u64),
     /// The metadata of a secret and a version, with the value if it is available.
-    Fetched(Box<Fetched>),
+    Fetched(Box<FetchResult>),
     /// A lease was granted or renewed, and expires at this state time (`None`: never).
     Until { ends_ms: Option<u64> },
     /// A lease was redeemed, and has this many uses left (`None`: unlimited).
@@ -103,12 +103,12 @@ pub enum Done {
 
 /// The result of a secret read, still encrypted.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Disclosed {
+pub struct SecretRead {
     /// The secret that it belongs to (part of the associated data).
     pub secret: SecretId,
     /// The secret's encrypted name. The API layer compares it with the requested name, so that an attacker
     /// without keys cannot point a name key to another secret's value.
-    pub name: Sealed,
+    pub name: Ciphertext,
     /// The version's number.
     pub version: Version,
     /// Whether the version is active.
@@ -120,24 +120,24 @@ pub struct Disclosed {
     /// Reads left after this one.
     pub disclosures_left: Option<u32>,
     /// The encrypted value.
-    pub value: Sealed,
+    pub value: Ciphertext,
     /// The value's digest, to be checked after decryption.
     pub digest: ValueDigest,
     /// The version's encrypted metadata.
-    pub metadata: Option<Sealed>,
+    pub metadata: Option<Ciphertext>,
     /// The secret's `sealed_revision` when the value was encrypted.
     pub sealed_revision: u64,
 }
 
 /// The result of a fetch: the metadata of a secret and of one version, and the value if it is available.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Fetched {
+pub struct FetchResult {
     /// The secret's id.
     pub secret: SecretId,
-    /// The encrypted name, to be checked like that of [`Disclosed`].
-    pub name: Sealed,
+    /// The encrypted name, to be checked like that of [`SecretRead`].
+    pub name: Ciphertext,
     /// The secret's encrypted metadata.
-    pub metadata: Option<Sealed>,
+    pub metadata: Option<Ciphertext>,
     /// The settings for the secret's versions.
     pub settings: SecretSettings,
     /// Creation time, in state time.
@@ -162,7 +162,7 @@ pub struct Fetched {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FetchedValue {
     /// The encrypted value.
-    pub sealed: Sealed,
+    pub sealed: Ciphertext,
     /// The value's digest, to be checked after decryption.
     pub digest: ValueDigest,
     /// The secret's `sealed_revision` when the value was encrypted.
@@ -175,9 +175,9 @@ pub struct LeaseView {
     /// The lease's ID.
     pub lease: LeaseId,
     /// The HMAC that identifies the lease's kind and scope.
-    pub store: Token,
+    pub store: NameHmac,
     /// A secondary key, unique within `store`.
-    pub handle: Token,
+    pub handle: NameHmac,
     /// The parent lease.
     pub parent: Option<LeaseId>,
     /// Number of ancestors.
@@ -195,7 +195,7 @@ pub struct LeaseView {
     /// Incremented whenever the content is replaced.
     pub revision: u64,
     /// The encrypted content.
-    pub content: Sealed,
+    pub content: Ciphertext,
     /// Whether the lease and all its ancestors are valid. An invalid lease stays stored for a while; treat it
     /// as absent.
     pub is_living: bool,
@@ -208,11 +208,11 @@ pub struct SecretView {
     pub secret: SecretId,
     /// The name key. `None` if the secret is soft-deleted. Also `None`, with no versions, in a repeated
     /// response for a secret that has since left its name key.
-    pub place: Option<Place>,
+    pub place: Option<NameKey>,
     /// The encrypted name.
-    pub name: Sealed,
+    pub name: Ciphertext,
     /// The encrypted metadata.
-    pub metadata: Option<Sealed>,
+    pub metadata: Option<Ciphertext>,
     /// The settings for the secret's versions.
     pub settings: SecretSettings,
     /// Creation time, in state time.
@@ -251,7 +251,7 @@ pub struct VersionView {
     /// What happens on expiry or after the last read.
     pub on_end: EndAction,
     /// The encrypted metadata.
-    pub metadata: Option<Sealed>,
+    pub metadata: Option<Ciphertext>,
 }
 
 impl VersionView {
@@ -263,7 +263,7 @@ impl VersionView {
 
 /// Why the state machine rejected a step. It is the same on every node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
-pub enum Refusal {
+pub enum StepRejection {
     /// The secret does not exist.
     #[error("no such secret")]
     NotFound,

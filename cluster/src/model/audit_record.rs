@@ -1,7 +1,7 @@
 //! Audit entries as the state machine stores them: the fields that apply needs in plaintext, and the caller's
 //! details encrypted (rule 13).
 
-use super::{LeaseId, Place, Sealed, SecretId, Token, Version};
+use super::{Ciphertext, LeaseId, NameHmac, NameKey, SecretId, Version};
 use conclave_raft::identity::RaftId;
 use serde::{Deserialize, Serialize};
 
@@ -95,12 +95,12 @@ pub struct AuditStub {
     /// The requested action.
     pub action: Action,
     /// The HMAC of the caller's principal.
-    pub principal: Token,
+    pub principal: NameHmac,
     /// HMAC-SHA-256 of the canonical JSON details (RFC 8785), keyed with a random 32-byte salt.
     #[serde(with = "serde_bytes")]
     pub commitment: [u8; 32],
     /// The details and the salt, encrypted.
-    pub sealed: Sealed,
+    pub sealed: Ciphertext,
 }
 
 /// The key of an audit entry: the position of its step in the Raft log. Keys are unique and in chronological
@@ -149,8 +149,8 @@ pub struct AuditRecord {
     pub action: Action,
     /// The step's outcome.
     pub outcome: OutcomeKind,
-    /// The target's name key. Its name is [`Token::NONE`] if the target is a whole mount.
-    pub place: Option<Place>,
+    /// The target's name key. Its name is [`NameHmac::NONE`] if the target is a whole mount.
+    pub place: Option<NameKey>,
     /// The secret, if it exists. An entry about a lease has the lease's ID here ([`Self::lease`]).
     pub secret: Option<SecretId>,
     /// The version that was requested or resolved, if any.
@@ -158,7 +158,7 @@ pub struct AuditRecord {
     /// The proposing node, which the leader takes from that node's certificate.
     pub node: RaftId,
     /// The HMAC of the caller's principal.
-    pub principal: Token,
+    pub principal: NameHmac,
     /// Number of attempts that the entry represents: 1, or more if it is aggregated or marks a gap.
     pub attempts: u32,
     /// The running count of this name key's audit entries, from 1. It is 0 without a name key.
@@ -170,7 +170,7 @@ pub struct AuditRecord {
     #[serde(with = "serde_bytes")]
     pub commitment: [u8; 32],
     /// The encrypted details: caller, address, API, name and request ID.
-    pub sealed: Sealed,
+    pub sealed: Ciphertext,
 }
 
 impl AuditRecord {

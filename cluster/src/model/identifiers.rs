@@ -26,7 +26,7 @@ macro_rules! identifier_of_16_bytes {
 identifier_of_16_bytes!(
     /// The HMAC of a name (of a namespace, mount, secret or principal), computed by the API layer. Not a
     /// Vault token.
-    Token
+    NameHmac
 );
 identifier_of_16_bytes!(
     /// A secret's immutable ID, chosen at random by the node that creates it.
@@ -45,7 +45,7 @@ identifier_of_16_bytes!(
     LeaseId
 );
 
-impl Token {
+impl NameHmac {
     /// Placeholder for an absent part of a name key, such as the name in an audit entry about a whole mount.
     pub const NONE: Self = Self([0; 16]);
 
@@ -79,21 +79,21 @@ impl LeaseId {
 /// A name key: the HMACs of a secret's namespace, store and name. It is a blind index that points to the
 /// secret's ID.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub struct Place {
+pub struct NameKey {
     /// HMAC of the namespace's path.
-    pub namespace: Token,
+    pub namespace: NameHmac,
     /// HMAC of the store's name within the namespace.
-    pub store: Token,
+    pub store: NameHmac,
     /// HMAC of the secret's name within the store.
-    pub name: Token,
+    pub name: NameHmac,
 }
 
-impl Place {
+impl NameKey {
     /// The keyring's name key.
     pub const KEYRING: Self = Self {
-        namespace: Token::SYSTEM_NAMESPACE,
-        store: Token(*b"seal............"),
-        name: Token(*b"keyring........."),
+        namespace: NameHmac::SYSTEM_NAMESPACE,
+        store: NameHmac(*b"seal............"),
+        name: NameHmac(*b"keyring........."),
     };
 
     /// Encodes the name key as a database key.
@@ -109,7 +109,7 @@ impl Place {
     pub fn from_key(key: [u8; 48]) -> Self {
         let part = |from: usize| {
             let bytes = key[from..from + 16].try_into();
-            Token(bytes.expect("the slice has 16 bytes"))
+            NameHmac(bytes.expect("the slice has 16 bytes"))
         };
         Self {
             namespace: part(0),

@@ -1,7 +1,7 @@
 //! Leases: expiring credentials such as Vault tokens, single-use IDs, wrapped responses and API keys (rule
 //! 16). Unlike secrets, they are not looked up by name, and leave no tombstone when they are deleted.
 
-use super::{LeaseId, Sealed, Token};
+use super::{Ciphertext, LeaseId, NameHmac};
 use crate::command::LeaseView;
 use serde::{Deserialize, Serialize};
 
@@ -21,9 +21,9 @@ pub enum LeaseState {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LeaseRecord {
     /// The HMAC that identifies the lease's kind and scope. Leases are listed by it.
-    pub store: Token,
+    pub store: NameHmac,
     /// A secondary key within `store`, for callers that do not hold the credential.
-    pub handle: Token,
+    pub handle: NameHmac,
     /// The parent lease, whose end also ends this one.
     pub parent: Option<LeaseId>,
     /// Number of ancestors.
@@ -51,12 +51,12 @@ impl LeaseRecord {
     pub const DEPTH_MAX: u8 = 32;
 
     /// Whether the lease itself is valid at the given state time, ignoring its ancestors.
-    pub fn stands(&self, now_ms: u64) -> bool {
+    pub fn is_valid_at(&self, now_ms: u64) -> bool {
         self.state == LeaseState::Living && self.ends_ms.is_none_or(|ends_ms| now_ms < ends_ms)
     }
 
     /// The view of this lease with its content.
-    pub fn view(self, lease: LeaseId, content: Sealed, is_living: bool) -> LeaseView {
+    pub fn view(self, lease: LeaseId, content: Ciphertext, is_living: bool) -> LeaseView {
         LeaseView {
             lease,
             store: self.store,
@@ -72,5 +72,11 @@ impl LeaseRecord {
             content,
             is_living,
         }
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `is_valid_at`")]
+    pub fn stands(&self, now_ms: u64) -> bool {
+        self.is_valid_at(now_ms)
     }
 }

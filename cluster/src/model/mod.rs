@@ -1,19 +1,23 @@
 //! The records that the state machine stores. Changing any type here changes the on-disk format.
 
 mod audit_record;
+mod ciphertext;
 mod identifiers;
 mod lease;
+mod name_key_record;
 mod number_ranges;
-mod place_record;
-mod sealed;
 mod secret;
 mod version;
 
 pub use audit_record::{Action, AuditKey, AuditRecord, AuditStub, OutcomeKind};
-pub use identifiers::{LeaseId, Place, ProposalId, SecretId, Token, ValueId, Version};
+pub use ciphertext::{Ciphertext, ValueDigest};
+pub use identifiers::{LeaseId, NameHmac, NameKey, ProposalId, SecretId, ValueId, Version};
 pub use lease::{LeaseRecord, LeaseState};
+pub use name_key_record::{NameKeyRecord, Tombstone};
 pub use number_ranges::NumberRanges;
-pub use place_record::{PlaceRecord, Tombstone};
-pub use sealed::{Sealed, ValueDigest};
 pub use secret::{Deletion, SecretDescription, SecretRecord, SecretSettings};
 pub use version::{EndAction, VersionRecord, VersionState};
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{Ciphertext as Sealed, NameHmac as Token, NameKey as Place, NameKeyRecord as PlaceRecord};

@@ -50,7 +50,7 @@ impl NumberRanges {
     }
 
     /// The `count`th highest number, counting from 1.
-    pub fn from_highest(&self, count: u32) -> Option<Version> {
+    pub fn nth_highest(&self, count: u32) -> Option<Version> {
         let mut before = count.checked_sub(1)?;
         for &(first, last) in self.0.iter().rev() {
             let others_here = last - first;
@@ -97,6 +97,12 @@ impl NumberRanges {
             .fold((first, last), |(a, b), &(c, d)| (a.min(c), b.max(d)));
         self.0.splice(from..to, [merged]);
     }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `nth_highest`")]
+    pub fn from_highest(&self, count: u32) -> Option<Version> {
+        self.nth_highest(count)
+    }
 }
 
 #[cfg(test)]
@@ -114,7 +120,7 @@ mod tests {
             prop_assert_eq!(ranges.contains(Version::new(probe).unwrap()), set.contains(&probe));
             prop_assert_eq!(ranges.count(), set.len() as u64);
             prop_assert_eq!(ranges.highest().map(Version::get), set.last().copied());
-            let from_highest = ranges.from_highest(probe).map(Version::get);
+            let from_highest = ranges.nth_highest(probe).map(Version::get);
             prop_assert_eq!(from_highest, set.iter().rev().nth(probe as usize - 1).copied());
             for pair in ranges.ranges().windows(2) {
                 prop_assert!(pair[0].1 + 1 < pair[1].0);

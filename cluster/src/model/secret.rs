@@ -1,6 +1,6 @@
 //! The stored record of a secret: its encrypted name and metadata, its settings and its active version.
 
-use super::{EndAction, NumberRanges, Place, Sealed, Version};
+use super::{Ciphertext, EndAction, NameKey, NumberRanges, Version};
 use serde::{Deserialize, Serialize};
 
 /// A secret's settings for its versions.
@@ -25,7 +25,7 @@ pub struct SecretSettings {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Deletion {
     /// The secret's former name key.
-    pub place: Place,
+    pub place: NameKey,
     /// Deletion time, in state time.
     pub deleted_ms: u64,
     /// The state time until which the secret can be restored.
@@ -37,11 +37,11 @@ pub struct Deletion {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SecretRecord {
     /// The name key; `None` while the secret is soft-deleted.
-    pub place: Option<Place>,
+    pub place: Option<NameKey>,
     /// The encrypted namespace, store and name, for the API layer's name index.
-    pub name: Sealed,
+    pub name: Ciphertext,
     /// The encrypted metadata.
-    pub metadata: Option<Sealed>,
+    pub metadata: Option<Ciphertext>,
     /// The settings for the secret's versions.
     pub settings: SecretSettings,
     /// Creation time, in state time.
@@ -66,9 +66,9 @@ pub struct SecretRecord {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SecretDescription {
     /// This and the other fields are those of [`SecretRecord`].
-    pub place: Option<Place>,
-    pub name: Sealed,
-    pub metadata: Option<Sealed>,
+    pub place: Option<NameKey>,
+    pub name: Ciphertext,
+    pub metadata: Option<Ciphertext>,
     pub settings: SecretSettings,
     pub made_ms: u64,
     pub active: Option<Version>,

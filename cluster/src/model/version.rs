@@ -1,6 +1,6 @@
 //! The stored record and the states of a secret's version.
 
-use super::{Sealed, ValueDigest};
+use super::{Ciphertext, ValueDigest};
 use serde::{Deserialize, Serialize};
 
 /// The state of a version.
@@ -48,7 +48,7 @@ pub struct VersionRecord {
     /// What happens on expiry or after the last read.
     pub on_end: EndAction,
     /// The encrypted metadata.
-    pub metadata: Option<Sealed>,
+    pub metadata: Option<Ciphertext>,
     /// The secret's `sealed_revision` when the value was last encrypted. It is part of the associated data of
     /// authorization records.
     pub sealed_revision: u64,

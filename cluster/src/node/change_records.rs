@@ -19,9 +19,9 @@ use std::{
 use tokio::time::Instant;
 
 /// Maximum age of the audit entry, in the leader's time. Longer than the default timeout of a change.
-const FRESH_MS: u64 = 120_000;
+const AUDIT_ENTRY_AGE_MS_MAX: u64 = 120_000;
 
-/// Maximum number of used audit entries that are tracked. Each is at most [`FRESH_MS`] old.
+/// Maximum number of used audit entries that are tracked. Each is at most [`AUDIT_ENTRY_AGE_MS_MAX`] old.
 const USED_MAX: usize = 4096;
 
 /// How long the leader waits to apply the audit entry, which the requester saw committed.
@@ -54,7 +54,7 @@ impl ChangeAuthorizations {
         if record.node != asker {
             return Err("the audit entry for this change was written by another node");
         }
-        let is_fresh = |time_ms: u64| time_ms.saturating_add(FRESH_MS) > now_ms;
+        let is_fresh = |time_ms: u64| time_ms.saturating_add(AUDIT_ENTRY_AGE_MS_MAX) > now_ms;
         if !is_fresh(record.time_ms) {
             return Err(
                 "the audit entry for this change is too old for the current leader; repeat the request",
@@ -81,7 +81,7 @@ impl ChangeAuthorizations {
 impl Inner {
     /// Succeeds only if `asker` wrote an audit entry for this operation. Returns `NoLeader` if this node is
     /// not the leader or is behind.
-    pub(super) async fn require_record(
+    pub(super) async fn require_audit_entry(
         &self,
         asker: RaftId,
         key: AuditKey,
@@ -96,7 +96,9 @@ impl Inner {
         let record = match self.store.view().audit_record(key) {
             Ok(record) => record,
             Err(error) => {
-                Fault::of_reading("an audit entry", &error).halt(&self.raft).await;
+                Fault::from_read_error("an audit entry", &error)
+                    .halt(&self.raft)
+                    .await;
                 return Err(OperateError::NoLeader);
             }
         };
@@ -121,7 +123,7 @@ impl Inner {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Sealed, Token, ValueId};
+    use crate::model::{Ciphertext, NameHmac, ValueId};
 
     const NODE: RaftId = RaftId(2);
     const TIME_MS: u64 = 1_700_000_000_000;
@@ -134,7 +136,7 @@ mod tests {
         }
     }
 
-    fn record() -> AuditRecord {
+    fn audit_entry() -> AuditRecord {
         AuditRecord {
             time_ms: TIME_MS,
             action: Action::Operate,
@@ -143,12 +145,12 @@ mod tests {
             secret: None,
             version: None,
             node: NODE,
-            principal: Token([1; 16]),
+            principal: NameHmac([1; 16]),
             attempts: 1,
             place_count: 0,
             previous_leaf: [0; 32],
             commitment: [0; 32],
-            sealed: Sealed {
+            sealed: Ciphertext {
                 key_term: 1,
                 value_id: ValueId([1; 16]),
                 nonce: [1; 24],
@@ -163,8 +165,9 @@ mod tests {
     #[test]
     fn an_audit_entry_authorizes_one_change_and_its_retries() {
         let records = ChangeAuthorizations::default();
-        let claim =
-            |key, operation: &MemberOperation| records.claim(key, &record(), NODE, operation, TIME_MS + 1);
+        let claim = |key, operation: &MemberOperation| {
+            records.claim(key, &audit_entry(), NODE, operation, TIME_MS + 1)
+        };
         assert!(claim(key(7), &PROMOTE).is_ok());
         assert!(claim(key(7), &PROMOTE).is_ok());
         assert!(claim(key(7), &REMOVE).is_err());
@@ -176,17 +179,17 @@ mod tests {
         let claim = |record: &AuditRecord, asker, now_ms| {
             ChangeAuthorizations::default().claim(key(7), record, asker, &PROMOTE, now_ms)
         };
-        assert!(claim(&record(), NODE, TIME_MS + FRESH_MS - 1).is_ok());
-        assert!(claim(&record(), NODE, TIME_MS + FRESH_MS).is_err());
-        assert!(claim(&record(), RaftId(3), TIME_MS).is_err());
+        assert!(claim(&audit_entry(), NODE, TIME_MS + AUDIT_ENTRY_AGE_MS_MAX - 1).is_ok());
+        assert!(claim(&audit_entry(), NODE, TIME_MS + AUDIT_ENTRY_AGE_MS_MAX).is_err());
+        assert!(claim(&audit_entry(), RaftId(3), TIME_MS).is_err());
         let of_a_look = AuditRecord {
             action: Action::Info,
-            ..record()
+            ..audit_entry()
         };
         assert!(claim(&of_a_look, NODE, TIME_MS).is_err());
         let of_a_refusal = AuditRecord {
             outcome: OutcomeKind::Denied,
-            ..record()
+            ..audit_entry()
         };
         assert!(claim(&of_a_refusal, NODE, TIME_MS).is_err());
     }

@@ -1,6 +1,6 @@
 //! Fuzz test of the decoders for messages between nodes.
 
-use super::peer_message::{PeerAnswer, PeerRequest};
+use super::peer_message::{PeerRequest, PeerResponse};
 use crate::{apply::tests::fixtures::read, command::EntryResponse};
 use conclave_fuzz::explore;
 use conclave_raft::codec;
@@ -11,16 +11,16 @@ fn peer_messages() {
         codec::encode(&PeerRequest::ReadIndex),
         codec::encode(&PeerRequest::Digests { above_index: 300 }),
         codec::encode(&PeerRequest::Propose(Vec::new())),
-        codec::encode(&PeerAnswer::Unready),
-        codec::encode(&PeerAnswer::Proposed(vec![
+        codec::encode(&PeerResponse::Unready),
+        codec::encode(&PeerResponse::Proposed(vec![
             crate::propose::AttemptResult::NoSpace,
         ])),
-        codec::encode(&PeerAnswer::Digests(vec![(256, [7; 32])])),
-        codec::encode(&PeerAnswer::Verified(Err("why".to_owned()))),
+        codec::encode(&PeerResponse::Digests(vec![(256, [7; 32])])),
+        codec::encode(&PeerResponse::Verified(Err("why".to_owned()))),
     ];
     explore!("peer_messages", seeds, |input: &[u8]| {
         read::<PeerRequest>(input);
-        read::<PeerAnswer>(input);
+        read::<PeerResponse>(input);
         read::<EntryResponse>(input);
     });
 }

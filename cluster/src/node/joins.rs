@@ -7,12 +7,12 @@
 
 use super::{Inner, ProposeError};
 use crate::{
-    command::{Command, Done, Operation, Outcome, Step},
+    command::{Command, Operation, Outcome, Step, StepResult},
     metric_definitions,
     state::JoinTimes,
 };
 use conclave_raft::{
-    formation::messages::{JoinGrant, JoinRefusal},
+    formation::messages::{JoinGrant, JoinRejection},
     identity::{NodeRecord, RaftId},
     node::{Member, MembershipChange, MembershipError, Peer, RaftStatus},
 };
@@ -24,12 +24,12 @@ use std::{
 use tokio::time::Instant;
 
 /// Minimum interval between automatic joins of one node name.
-const JOIN_EVERY: Duration = Duration::from_secs(600);
+const JOIN_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The shorter interval for a name whose learner never acknowledged anything, so its join response was
 /// presumably lost. The requester's directory is empty, so no node uses the earlier ID. It is measured in
 /// state time, so leader changes do not reset it.
-const LOST_GRANT_AFTER: Duration = Duration::from_secs(30);
+const LOST_GRANT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Timeout for committing the ID and the membership change.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -62,13 +62,13 @@ struct JoinContext<'n> {
 impl Joins {
     /// Allows a name to join until the deadline, however recently it joined before.
     pub(super) fn approve(&self, name: &str, until: Instant) {
-        let mut memory = self.memory();
+        let mut memory = self.lock_recent();
         memory.approved.retain(|_, until| *until > Instant::now());
         memory.approved.insert(name.to_owned(), until);
     }
 
     fn may_join(&self, name: &str, now: &JoinContext<'_>) -> Result<(), String> {
-        let memory = self.memory();
+        let memory = self.lock_recent();
         if memory
             .approved
             .get(name)
@@ -91,7 +91,11 @@ impl Joins {
         // after a lost response.
         let mut members = incarnations.iter().map(|(_, member)| member);
         let lost_grant = members.any(|member| !member.voter && member.matched_index.is_none());
-        let pause = if lost_grant { LOST_GRANT_AFTER } else { JOIN_EVERY };
+        let pause = if lost_grant {
+            LOST_GRANT_INTERVAL
+        } else {
+            JOIN_INTERVAL
+        };
         let came = incarnations
             .iter()
             .filter_map(|(raft_id, _)| now.joined.get(&raft_id.0))
@@ -99,7 +103,7 @@ impl Joins {
         let ago = came.map(|came_ms| Duration::from_millis(now.time_ms.saturating_sub(*came_ms)));
         let given_out = memory.given_out.get(name);
         let given_out_ago = given_out.map(|at| now.instant.saturating_duration_since(*at));
-        for (ago, pause) in [(ago, pause), (given_out_ago, LOST_GRANT_AFTER)] {
+        for (ago, pause) in [(ago, pause), (given_out_ago, LOST_GRANT_INTERVAL)] {
             if let Some(ago) = ago.filter(|ago| *ago < pause) {
                 return Err(format!(
                     "{name} joined {} s ago and may rejoin automatically only every {} s; run \
@@ -113,12 +117,12 @@ impl Joins {
     }
 
     fn record_allocation(&self, name: &str) {
-        let mut memory = self.memory();
+        let mut memory = self.lock_recent();
         memory.approved.remove(name);
         memory.given_out.insert(name.to_owned(), Instant::now());
     }
 
-    fn memory(&self) -> std::sync::MutexGuard<'_, RecentJoins> {
+    fn lock_recent(&self) -> std::sync::MutexGuard<'_, RecentJoins> {
         self.memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -126,14 +130,14 @@ impl Joins {
 impl Inner {
     /// Handles the join request of a node with an empty directory, identified by its certificate. A follower
     /// redirects to the leader.
-    pub(super) async fn join(&self, from: Peer) -> Result<JoinGrant, JoinRefusal> {
+    pub(super) async fn join(&self, from: Peer) -> Result<JoinGrant, JoinRejection> {
         let seen = self.leadership.borrow().clone();
         if !seen.is_leader() {
             let leader = seen.leader.ok_or("the cluster has no leader at the moment")?;
             let status = self.raft.status();
             let leader = status.borrow().members.get(&leader).cloned();
             let leader = leader.ok_or("leadership is changing")?;
-            return Err(JoinRefusal::AskLeader(leader.record));
+            return Err(JoinRejection::AskLeader(leader.record));
         }
         let raft_id = self.admit(&from.name, &from.address).await?;
         let status = self.raft.status().borrow().clone();
@@ -162,7 +166,11 @@ impl Inner {
 
     fn may_join_now(&self, name: &str, status: &RaftStatus) -> Result<(), String> {
         let time_ms = self.leaders_time_ms().ok_or("leadership is changing")?;
-        let joined = self.store.view().joined().map_err(|error| error.to_string())?;
+        let joined = self
+            .store
+            .view()
+            .join_times()
+            .map_err(|error| error.to_string())?;
         let now = JoinContext {
             members: &status.members,
             joined: &joined,
@@ -180,7 +188,7 @@ impl Inner {
             .iter()
             .filter(|(_, member)| !member.voter && member.record.name == name)
         {
-            self.change(MembershipChange::Remove { raft_id }, deadline)
+            self.apply_membership_change(MembershipChange::Remove { raft_id }, deadline)
                 .await?;
         }
         let raft_id = self
@@ -192,12 +200,16 @@ impl Inner {
             name: name.to_owned(),
             address: address.to_owned(),
         };
-        self.change(MembershipChange::AddLearner { raft_id, record }, deadline)
+        self.apply_membership_change(MembershipChange::AddLearner { raft_id, record }, deadline)
             .await?;
         Ok(raft_id)
     }
 
-    async fn change(&self, change: MembershipChange, deadline: Instant) -> Result<(), String> {
+    async fn apply_membership_change(
+        &self,
+        change: MembershipChange,
+        deadline: Instant,
+    ) -> Result<(), String> {
         self.raft
             .change_membership(change, deadline)
             .await
@@ -207,11 +219,11 @@ impl Inner {
     async fn allocate_raft_id(&self, deadline: Instant) -> Result<RaftId, ProposeError> {
         let answer = self
             .proposer
-            .propose(&upkeep(Operation::AllocateRaftId), deadline)
+            .propose(&internal_command(Operation::AllocateRaftId), deadline)
             .await?;
         match answer.outcome {
             Outcome::Done(answers) => match answers.as_slice() {
-                [Done::RaftId(raft_id)] => Ok(RaftId(*raft_id)),
+                [StepResult::RaftId(raft_id)] => Ok(RaftId(*raft_id)),
                 _ => Err(ProposeError::OutcomeUnknown),
             },
             Outcome::Refused { .. } => Err(ProposeError::OutcomeUnknown),
@@ -220,7 +232,7 @@ impl Inner {
 }
 
 /// Builds an internal command: one step without an audit stub.
-pub(super) fn upkeep(operation: Operation) -> Command {
+pub(super) fn internal_command(operation: Operation) -> Command {
     Command {
         guards: vec![],
         steps: vec![Step {
@@ -279,8 +291,8 @@ mod tests {
     }
 
     const NOW_MS: u64 = 1_700_000_000_000;
-    const JOIN_EVERY_MS: u64 = JOIN_EVERY.as_millis() as u64;
-    const LOST_GRANT_AFTER_MS: u64 = LOST_GRANT_AFTER.as_millis() as u64;
+    const JOIN_INTERVAL_MS: u64 = JOIN_INTERVAL.as_millis() as u64;
+    const LOST_GRANT_INTERVAL_MS: u64 = LOST_GRANT_INTERVAL.as_millis() as u64;
 
     /// The limit also holds on a node that just started, because join times are in the state.
     #[test]
@@ -291,10 +303,10 @@ mod tests {
         let replaced = cluster(&[(1, "a", true, None, 0), (3, "b", true, Some(9), NOW_MS)]);
         assert!(
             replaced
-                .may_join(&joins, "b", NOW_MS + JOIN_EVERY_MS - 1)
+                .may_join(&joins, "b", NOW_MS + JOIN_INTERVAL_MS - 1)
                 .is_err()
         );
-        assert!(replaced.may_join(&joins, "b", NOW_MS + JOIN_EVERY_MS).is_ok());
+        assert!(replaced.may_join(&joins, "b", NOW_MS + JOIN_INTERVAL_MS).is_ok());
         assert!(replaced.may_join(&joins, "a", NOW_MS).is_ok());
     }
 
@@ -304,12 +316,12 @@ mod tests {
         let granted = cluster(&[(2, "b", true, Some(4), 0), (3, "b", false, None, NOW_MS)]);
         assert!(
             granted
-                .may_join(&joins, "b", NOW_MS + LOST_GRANT_AFTER_MS - 1)
+                .may_join(&joins, "b", NOW_MS + LOST_GRANT_INTERVAL_MS - 1)
                 .is_err()
         );
         assert!(
             granted
-                .may_join(&joins, "b", NOW_MS + LOST_GRANT_AFTER_MS)
+                .may_join(&joins, "b", NOW_MS + LOST_GRANT_INTERVAL_MS)
                 .is_ok()
         );
     }
@@ -318,7 +330,7 @@ mod tests {
     #[test]
     fn a_lost_join_response_can_be_retried_at_a_new_leader() {
         let granted = cluster(&[(2, "b", true, None, 0), (3, "b", false, None, NOW_MS)]);
-        let soon_ms = NOW_MS + LOST_GRANT_AFTER_MS;
+        let soon_ms = NOW_MS + LOST_GRANT_INTERVAL_MS;
         assert!(granted.may_join(&Joins::default(), "b", soon_ms - 1).is_err());
         assert!(granted.may_join(&Joins::default(), "b", soon_ms).is_ok());
         let catching_up = cluster(&[(2, "b", true, None, 0), (3, "b", false, Some(7), NOW_MS)]);

@@ -28,7 +28,10 @@ impl Leadership {
 }
 
 /// Publishes leadership changes until the node stops. Once set, `stopped` stays set.
-pub(super) async fn announce(mut status: watch::Receiver<RaftStatus>, leadership: watch::Sender<Leadership>) {
+pub(super) async fn publish_changes(
+    mut status: watch::Receiver<RaftStatus>,
+    leadership: watch::Sender<Leadership>,
+) {
     loop {
         let now = {
             let status = status.borrow_and_update();

@@ -2,9 +2,9 @@
 
 use super::{
     Cluster,
-    peer_message::{PeerAnswer, PeerRequest},
+    peer_message::{PeerRequest, PeerResponse},
 };
-use crate::apply::NEWEST_RULES;
+use crate::apply::NEWEST_STATE_MACHINE_VERSION;
 use bytes::Bytes;
 use conclave_raft::{codec, identity::RaftId};
 use futures::future::join_all;
@@ -20,25 +20,25 @@ impl Cluster {
 
     /// Each member's name, and the newest state machine version that it supports: `None` if it did not
     /// respond in time.
-    pub async fn supported_rules(&self, deadline: Instant) -> Vec<(String, Option<u32>)> {
+    pub async fn supported_versions(&self, deadline: Instant) -> Vec<(String, Option<u32>)> {
         let status = self.inner.raft.status().borrow().clone();
         let own_id = status.raft_id;
         let asked = status.members.into_iter().map(|(id, member)| async move {
             let supported = if Some(id) == own_id {
-                Some(NEWEST_RULES)
+                Some(NEWEST_STATE_MACHINE_VERSION)
             } else {
-                self.rules_supported_by(id, deadline).await
+                self.version_supported_by(id, deadline).await
             };
             (member.record.name, supported)
         });
         join_all(asked).await
     }
 
-    async fn rules_supported_by(&self, member: RaftId, deadline: Instant) -> Option<u32> {
+    async fn version_supported_by(&self, member: RaftId, deadline: Instant) -> Option<u32> {
         let request = Bytes::from(codec::encode(&PeerRequest::Clock));
         let answer = self.inner.raft.call(member, request, deadline).await.ok()?;
         match codec::decode(&answer).ok()? {
-            PeerAnswer::Clock { rules_known, .. } => Some(rules_known),
+            PeerResponse::Clock { rules_known, .. } => Some(rules_known),
             _ => None,
         }
     }

@@ -2,8 +2,8 @@
 //! forwards the changes to the leader.
 
 use super::{
-    Inner, MemberStanding, NodeVerification, OperateError, ScannedDigest, Verification,
-    peer_message::{MemberOperation, PeerAnswer, PeerRequest},
+    Inner, MemberStatus, NodeVerification, OperateError, ScannedDigest, Verification,
+    peer_message::{MemberOperation, PeerRequest, PeerResponse},
 };
 use crate::model::AuditKey;
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// The pause between retries, and between checks on a learner that is catching up.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// How long a verification waits for the latest membership before it uses this node's own view.
 const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -65,7 +65,7 @@ impl Inner {
             tokio::select! {
                 biased;
                 _ = leadership.changed() => leadership.mark_changed(),
-                () = sleep_until(deadline.min(Instant::now() + PAUSE)) => {}
+                () = sleep_until(deadline.min(Instant::now() + RETRY_PAUSE)) => {}
             }
         }
     }
@@ -86,7 +86,7 @@ impl Inner {
         }));
         match self.raft.call(leader, request, deadline).await {
             Ok(answer) => match codec::decode(&answer) {
-                Ok(PeerAnswer::Operated(result)) => result,
+                Ok(PeerResponse::Operated(result)) => result,
                 _ => Err(OperateError::NoLeader),
             },
             Err(CallError::TimedOut { .. }) => Err(OperateError::Unfinished(
@@ -107,7 +107,8 @@ impl Inner {
         if !self.leadership.borrow().is_leader() {
             return Err(OperateError::NoLeader);
         }
-        self.require_record(asker, record, &operation, deadline).await?;
+        self.require_audit_entry(asker, record, &operation, deadline)
+            .await?;
         match operation {
             MemberOperation::Add { name } => self.add(&name, deadline).await,
             MemberOperation::Promote { raft_id } => {
@@ -138,7 +139,7 @@ impl Inner {
             )));
         }
         self.joins.approve(name, deadline);
-        self.newcomer(name, None, deadline).await
+        self.wait_for_join(name, None, deadline).await
     }
 
     async fn remove(&self, raft_id: RaftId, deadline: Instant) -> Result<RaftId, OperateError> {
@@ -162,7 +163,7 @@ impl Inner {
             return Err(MembershipError::UnknownMember(predecessor).into());
         };
         self.joins.approve(&name, deadline);
-        let successor = self.newcomer(&name, Some(predecessor), deadline).await?;
+        let successor = self.wait_for_join(&name, Some(predecessor), deadline).await?;
         let replaced = self
             .change_once_caught_up(
                 MembershipChange::Replace {
@@ -185,7 +186,7 @@ impl Inner {
     }
 
     /// Waits until a member with this name and an ID above `predecessor` has joined.
-    async fn newcomer(
+    async fn wait_for_join(
         &self,
         name: &str,
         predecessor: Option<RaftId>,
@@ -221,13 +222,13 @@ impl Inner {
             match self.raft.change_membership(change.clone(), deadline).await {
                 Ok(()) => return Ok(()),
                 Err(MembershipError::NotCaughtUp { behind_entries })
-                    if Instant::now() + PAUSE >= deadline =>
+                    if Instant::now() + RETRY_PAUSE >= deadline =>
                 {
                     return Err(OperateError::Unfinished(format!(
                         "the learner is still {behind_entries} entries behind; retry once it has caught up"
                     )));
                 }
-                Err(MembershipError::NotCaughtUp { .. }) => tokio::time::sleep(PAUSE).await,
+                Err(MembershipError::NotCaughtUp { .. }) => tokio::time::sleep(RETRY_PAUSE).await,
                 Err(error) => return Err(error.into()),
             }
         }
@@ -267,10 +268,7 @@ impl Inner {
     }
 
     /// Each member's replication status, fetched from the leader.
-    pub(super) async fn members_standing(
-        &self,
-        deadline: Instant,
-    ) -> Result<Vec<MemberStanding>, OperateError> {
+    pub(super) async fn member_status(&self, deadline: Instant) -> Result<Vec<MemberStatus>, OperateError> {
         let mut leadership = self.leadership.subscribe();
         loop {
             let seen = leadership.borrow_and_update().clone();
@@ -280,7 +278,7 @@ impl Inner {
             if let Some(leader) = seen.leader {
                 let request = Bytes::from(codec::encode(&PeerRequest::Standing));
                 let answer = self.raft.call(leader, request, deadline).await;
-                if let Some(Ok(PeerAnswer::Standing(standing))) =
+                if let Some(Ok(PeerResponse::Standing(standing))) =
                     answer.ok().map(|answer| codec::decode(&answer))
                 {
                     return Ok(standing);
@@ -292,18 +290,18 @@ impl Inner {
             tokio::select! {
                 biased;
                 _ = leadership.changed() => leadership.mark_changed(),
-                () = sleep_until(deadline.min(Instant::now() + PAUSE)) => {}
+                () = sleep_until(deadline.min(Instant::now() + RETRY_PAUSE)) => {}
             }
         }
     }
 
     /// Each member's replication status, or `None` if this node is not the leader.
-    pub(super) fn local_member_status(&self) -> Option<Vec<MemberStanding>> {
+    pub(super) fn local_member_status(&self) -> Option<Vec<MemberStatus>> {
         if !self.leadership.borrow().is_leader() {
             return None;
         }
         let disks = self.raft.disks();
-        let standing = |(raft_id, member): (RaftId, Member)| MemberStanding {
+        let standing = |(raft_id, member): (RaftId, Member)| MemberStatus {
             raft_id,
             matched_index: member.matched_index,
             last_acknowledged_ms: member.last_acknowledged_ms,
@@ -328,7 +326,7 @@ impl Inner {
             .await
             .map_err(|error| error.to_string())?;
         match codec::decode(&answer) {
-            Ok(PeerAnswer::Verified(result)) => result,
+            Ok(PeerResponse::Verified(result)) => result,
             _ => Err("the node is not ready to verify its state; retry later".into()),
         }
     }

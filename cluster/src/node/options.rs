@@ -32,7 +32,7 @@ pub struct ClusterOptions {
     /// Marks a newly bootstrapped cluster as a development cluster.
     pub dev: bool,
     /// Whether a node with an empty directory replaces its predecessor automatically.
-    pub rejoin: Rejoin,
+    pub rejoin: RejoinPolicy,
     /// The staleness bound of polls. Default 2 s.
     pub staleness_bound: Duration,
     /// Maximum skew of the leader's wall clock from the voters' median. Default 5 s.
@@ -68,7 +68,7 @@ pub struct ClusterOptions {
 
 /// What a node with an empty data directory does if the cluster already exists.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Rejoin {
+pub enum RejoinPolicy {
     /// Joins under a new ID and replaces its predecessor, at most once every ten minutes per name.
     #[default]
     Automatic,

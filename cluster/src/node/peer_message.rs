@@ -6,7 +6,7 @@
 //! `Operate`. For `Verify` and `Standing`, which change nothing, it trusts the other node (see
 //! docs/security.md).
 
-use super::{MemberStanding, OperateError, ScannedDigest};
+use super::{MemberStatus, OperateError, ScannedDigest};
 use crate::{
     model::{AuditKey, ProposalId},
     propose::AttemptResult,
@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 /// A request to another node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum PeerRequest {
-    /// To the leader: append these proposals. [`PeerAnswer::Proposed`] has one result for each.
+    /// To the leader: append these proposals. [`PeerResponse::Proposed`] has one result for each.
     Propose(Vec<ForwardedProposal>),
     /// To the leader: return a read index confirmed by a quorum.
     ReadIndex,
@@ -40,7 +40,7 @@ pub(crate) enum PeerRequest {
 
 /// The response to a [`PeerRequest`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) enum PeerAnswer {
+pub(crate) enum PeerResponse {
     /// This node cannot handle the request: it is not the leader, is stopping, or does not know the request.
     /// Nothing was done.
     Unready,
@@ -62,7 +62,7 @@ pub(crate) enum PeerAnswer {
     /// The member that was added or became the leader; otherwise the one that the request named.
     Operated(Result<RaftId, OperateError>),
     /// Each member's replication status.
-    Standing(Vec<MemberStanding>),
+    Standing(Vec<MemberStatus>),
 }
 
 /// A proposal forwarded to the leader. It does not name its sender: the leader takes that from the
@@ -88,8 +88,8 @@ pub(crate) enum MemberOperation {
 mod tests {
     use super::*;
     use crate::{
-        command::{Done, Outcome},
-        node::Answer,
+        command::{Outcome, StepResult},
+        node::CommandResponse,
     };
     use conclave_raft::codec;
     use proptest::prelude::*;
@@ -152,12 +152,12 @@ mod tests {
     }
 
     #[test]
-    fn golden_answers() {
-        let applied = Answer {
+    fn golden_responses() {
+        let applied = CommandResponse {
             index: 300,
             position: 1,
             time_ms: 2,
-            outcome: Outcome::Done(vec![Done::Recorded]),
+            outcome: Outcome::Done(vec![StepResult::Recorded]),
         };
         let done = codec::encode(&applied.outcome).split_off(1);
         let applied_bytes = [[251, 44, 1, 1, 2].as_slice(), &done].concat();
@@ -176,25 +176,25 @@ mod tests {
         let verified = [[0, 7].as_slice(), &[1; 32], &[2; 32]].concat();
         let digests = [[1, 7].as_slice(), &[3; 32]].concat();
         golden(&[
-            (PeerAnswer::Unready, [].as_slice()),
-            (PeerAnswer::Proposed(vec![AttemptResult::NoSpace]), &[1, 2]),
-            (PeerAnswer::ReadIndex { index: 7, time_ms: 8 }, &[7, 8]),
+            (PeerResponse::Unready, [].as_slice()),
+            (PeerResponse::Proposed(vec![AttemptResult::NoSpace]), &[1, 2]),
+            (PeerResponse::ReadIndex { index: 7, time_ms: 8 }, &[7, 8]),
             (
-                PeerAnswer::Clock {
+                PeerResponse::Clock {
                     wall_ms: 300,
                     rules_known: 1,
                     member: true,
                 },
                 &[251, 44, 1, 1, 1],
             ),
-            (PeerAnswer::Digests(vec![(7, [3; 32])]), &digests),
-            (PeerAnswer::Verified(Ok(scanned)), &verified),
+            (PeerResponse::Digests(vec![(7, [3; 32])]), &digests),
+            (PeerResponse::Verified(Ok(scanned)), &verified),
             (
-                PeerAnswer::Operated(Err(OperateError::Refused("no".into()))),
+                PeerResponse::Operated(Err(OperateError::Refused("no".into()))),
                 &[1, 1, 2, b'n', b'o'],
             ),
             (
-                PeerAnswer::Standing(vec![MemberStanding {
+                PeerResponse::Standing(vec![MemberStatus {
                     raft_id: RaftId(4),
                     matched_index: Some(9),
                     last_acknowledged_ms: None,
@@ -214,7 +214,7 @@ mod tests {
         #[test]
         fn garbage_never_panics(bytes: Vec<u8>) {
             let _ = codec::decode::<PeerRequest>(&bytes);
-            let _ = codec::decode::<PeerAnswer>(&bytes);
+            let _ = codec::decode::<PeerResponse>(&bytes);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Handles RPCs from other nodes. Anything that this node cannot handle now gets [`PeerAnswer::Unready`],
+//! Handles RPCs from other nodes. Anything that this node cannot handle now gets [`PeerResponse::Unready`],
 //! which costs only decoding the request.
 //!
 //! A certificate proves a name, and a name outlives its membership. So only requests from a Raft ID in the
@@ -7,17 +7,17 @@
 
 use super::{
     Inner, Leadership, OperateError,
-    peer_message::{ForwardedProposal, PeerAnswer, PeerRequest},
+    peer_message::{ForwardedProposal, PeerRequest, PeerResponse},
 };
 use crate::{
     agreement::{Fault, retry_on_corruption},
     command::Proposal,
-    propose::{Admission, AttemptResult, BATCH_COMMANDS, is_internal},
+    propose::{AdmissionPermit, AttemptResult, BATCH_COMMANDS, is_internal},
 };
 use bytes::Bytes;
 use conclave_raft::{
     codec,
-    formation::messages::{JoinGrant, JoinRefusal},
+    formation::messages::{JoinGrant, JoinRejection},
     identity::RaftId,
     node::{Peer, PeerService},
 };
@@ -30,37 +30,37 @@ use tokio::time::{Instant, timeout};
 
 /// Maximum size of the outcomes in one response. The rest are reported as unknown; the sender retries them
 /// with the same IDs and gets the stored outcomes.
-const ANSWER_BYTES: usize = 16 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Upper limit on the timeout of a scan or a membership change.
-const LONGEST_WAIT: Duration = Duration::from_secs(24 * 3600);
+const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// The RPC handler. It is created before its node, because the node's transport needs it to start.
 #[derive(Default)]
-pub(super) struct Service {
+pub(super) struct PeerRpcHandler {
     node: OnceLock<Weak<Inner>>,
 }
 
-impl Service {
+impl PeerRpcHandler {
     /// Attaches the handler to its node.
-    pub(super) fn answer_for(&self, node: &Arc<Inner>) {
+    pub(super) fn attach(&self, node: &Arc<Inner>) {
         let _ = self.node.set(Arc::downgrade(node));
     }
 }
 
-impl PeerService for Service {
+impl PeerService for PeerRpcHandler {
     fn handle(self: Arc<Self>, from: Peer, request: Bytes) -> BoxFuture<'static, Bytes> {
         async move {
             let answer = match self.node.get().and_then(Weak::upgrade) {
-                Some(node) => node.answer(from, &request).await,
-                None => PeerAnswer::Unready,
+                Some(node) => node.handle_peer_request(from, &request).await,
+                None => PeerResponse::Unready,
             };
             Bytes::from(codec::encode(&answer))
         }
         .boxed()
     }
 
-    fn join(self: Arc<Self>, from: Peer) -> BoxFuture<'static, Result<JoinGrant, JoinRefusal>> {
+    fn join(self: Arc<Self>, from: Peer) -> BoxFuture<'static, Result<JoinGrant, JoinRejection>> {
         async move {
             match self.node.get().and_then(Weak::upgrade) {
                 Some(node) => node.join(from).await,
@@ -72,16 +72,16 @@ impl PeerService for Service {
 }
 
 impl Inner {
-    async fn answer(self: Arc<Self>, from: Peer, request: &[u8]) -> PeerAnswer {
+    async fn handle_peer_request(self: Arc<Self>, from: Peer, request: &[u8]) -> PeerResponse {
         let request = match codec::decode(request) {
             Ok(request) => request,
             Err(error) => {
                 tracing::debug!(node = from.name, %error, "cannot decode a request from another node");
-                return PeerAnswer::Unready;
+                return PeerResponse::Unready;
             }
         };
         let Some(asker) = from.raft_id else {
-            return PeerAnswer::Unready;
+            return PeerResponse::Unready;
         };
         let (member, knows_members) = {
             let status = self.raft.status();
@@ -90,44 +90,44 @@ impl Inner {
         };
         if !member && !matches!(request, PeerRequest::Clock) {
             tracing::debug!(node = from.name, %asker, "ignored a request from a node that is not a member");
-            return PeerAnswer::Unready;
+            return PeerResponse::Unready;
         }
         match request {
             PeerRequest::Propose(proposals) => self.append_forwarded(asker, proposals).await,
-            PeerRequest::ReadIndex => match self.barriers.answer_as_leader().await {
-                Some(confirmed) => PeerAnswer::ReadIndex {
+            PeerRequest::ReadIndex => match self.barriers.serve_read_index().await {
+                Some(confirmed) => PeerResponse::ReadIndex {
                     index: confirmed.index,
                     time_ms: confirmed.time_ms,
                 },
-                None => PeerAnswer::Unready,
+                None => PeerResponse::Unready,
             },
-            PeerRequest::Clock => PeerAnswer::Clock {
+            PeerRequest::Clock => PeerResponse::Clock {
                 wall_ms: self.clocks.wall_ms(),
-                rules_known: crate::apply::NEWEST_RULES,
+                rules_known: crate::apply::NEWEST_STATE_MACHINE_VERSION,
                 // A new cluster's leader asks before its first entry arrives here, and must not conclude that
                 // it was removed.
                 member: member || !knows_members,
             },
             PeerRequest::Digests { above_index } => {
                 match retry_on_corruption(|| self.store.view().kept_digests()) {
-                    Ok(kept) => PeerAnswer::Digests(
+                    Ok(kept) => PeerResponse::Digests(
                         kept.into_iter()
                             .filter(|&(index, _)| index > above_index)
                             .collect(),
                     ),
                     Err(error) => {
-                        Fault::of_reading("the saved state digests", &error)
+                        Fault::from_read_error("the saved state digests", &error)
                             .halt(&self.raft)
                             .await;
-                        PeerAnswer::Unready
+                        PeerResponse::Unready
                     }
                 }
             }
             PeerRequest::Verify { timeout_ms } => {
-                let wait = Duration::from_millis(timeout_ms).min(LONGEST_WAIT);
+                let wait = Duration::from_millis(timeout_ms).min(TIMEOUT_MAX);
                 match timeout(wait, self.scrub.clone().verify()).await {
-                    Ok(result) => PeerAnswer::Verified(result),
-                    Err(_) => PeerAnswer::Verified(Err("the scan did not finish in time".into())),
+                    Ok(result) => PeerResponse::Verified(result),
+                    Err(_) => PeerResponse::Verified(Err("the scan did not finish in time".into())),
                 }
             }
             PeerRequest::Operate {
@@ -135,23 +135,23 @@ impl Inner {
                 record,
                 timeout_ms,
             } => {
-                let deadline = Instant::now() + Duration::from_millis(timeout_ms).min(LONGEST_WAIT);
+                let deadline = Instant::now() + Duration::from_millis(timeout_ms).min(TIMEOUT_MAX);
                 match self.operate_as_leader(asker, operation, record, deadline).await {
-                    Err(OperateError::NoLeader) => PeerAnswer::Unready,
-                    result => PeerAnswer::Operated(result),
+                    Err(OperateError::NoLeader) => PeerResponse::Unready,
+                    result => PeerResponse::Operated(result),
                 }
             }
             PeerRequest::Standing => match self.local_member_status() {
-                Some(standing) => PeerAnswer::Standing(standing),
-                None => PeerAnswer::Unready,
+                Some(standing) => PeerResponse::Standing(standing),
+                None => PeerResponse::Unready,
             },
         }
     }
 
-    async fn append_forwarded(&self, asker: RaftId, proposals: Vec<ForwardedProposal>) -> PeerAnswer {
+    async fn append_forwarded(&self, asker: RaftId, proposals: Vec<ForwardedProposal>) -> PeerResponse {
         let seen: Leadership = self.leadership.borrow().clone();
         if !seen.is_leader() || proposals.len() > BATCH_COMMANDS {
-            return PeerAnswer::Unready;
+            return PeerResponse::Unready;
         }
         let tries = proposals.into_iter().map(
             |ForwardedProposal {
@@ -162,7 +162,8 @@ impl Inner {
                 if command.len() > self.proposer.command_limit_bytes || is_internal(&command) {
                     return AttemptResult::NotEntered;
                 }
-                let Some(admission) = Admission::take(&self.forwarded_admission, command.len()) else {
+                let Some(admission) = AdmissionPermit::try_acquire(&self.forwarded_admission, command.len())
+                else {
                     return AttemptResult::Overloaded;
                 };
                 // The proposing node comes from the connection's certificate.
@@ -172,7 +173,7 @@ impl Inner {
                     node: asker,
                     command,
                 };
-                self.proposer.entries.submit(proposal, admission).tried().await
+                self.proposer.entries.submit(proposal, admission).result().await
             },
         );
         let mut tried = join_all(tries).await;
@@ -182,12 +183,12 @@ impl Inner {
                 AttemptResult::Applied(answer) => answer.outcome.large_bytes(),
                 _ => 0,
             };
-            if bytes > 0 && bytes + one_bytes > ANSWER_BYTES {
+            if bytes > 0 && bytes + one_bytes > RESPONSE_BYTES_MAX {
                 *one = AttemptResult::Unknown;
             } else {
                 bytes += one_bytes;
             }
         }
-        PeerAnswer::Proposed(tried)
+        PeerResponse::Proposed(tried)
     }
 }

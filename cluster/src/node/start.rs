@@ -1,19 +1,19 @@
 //! Node startup and shutdown: opens the state, starts Raft and spawns the background tasks.
 
 use super::{
-    ClusterOptions, ClusterParts, ClusterStatus, Inner, Leadership, StartError,
+    ClusterDependencies, ClusterOptions, ClusterStatus, Inner, Leadership, StartError,
     change_records::ChangeAuthorizations, joins::Joins, leadership, options::raft_options,
-    peer_service::Service, status_publisher, tasks::Tasks, upkeep,
+    peer_service::PeerRpcHandler, status_publisher, tasks::Tasks, upkeep,
 };
 use crate::{
-    agreement::{DigestExchange, Fault, SCRUB_PAUSE, Scrub},
-    propose::{COMMAND_OVERHEAD_BYTES, EntryLane, ForwardLane, Proposer},
+    agreement::{DigestExchange, Fault, SCRUB_PAUSE, Scrubber},
+    propose::{AppendQueue, COMMAND_OVERHEAD_BYTES, ForwardQueue, Proposer},
     read::{Barriers, ReadIndexSource},
     state::{self, Store},
     time::{ClockReport, ClockWatcher, LeaderClock},
 };
 use conclave_raft::{
-    formation::{acquit, finish_founding, set_aside_if_reverted},
+    formation::{clear_corruption_marker, finish_staged_cluster, set_aside_if_reverted},
     node::RaftNode,
     runtime::{AsyncRuntime, Runtime},
     storage::{directory_lock::DirectoryLock, engine::LogDisk, segments::SegmentDisk},
@@ -34,19 +34,22 @@ use tokio::{
 #[inline(never)]
 pub(super) fn start(
     options: ClusterOptions,
-    parts: ClusterParts,
+    parts: ClusterDependencies,
 ) -> BoxFuture<'static, Result<Arc<Inner>, StartError>> {
     Box::pin(open_and_spawn(options, parts))
 }
 
-async fn open_and_spawn(options: ClusterOptions, parts: ClusterParts) -> Result<Arc<Inner>, StartError> {
-    let ClusterParts {
+async fn open_and_spawn(
+    options: ClusterOptions,
+    parts: ClusterDependencies,
+) -> Result<Arc<Inner>, StartError> {
+    let ClusterDependencies {
         raft: raft_parts,
         clocks,
         on_fatal,
     } = parts;
     let (store, directory) = open_store(&options.data_dir, raft_parts.disk.clone()).await?;
-    let service = Arc::new(Service::default());
+    let service = Arc::new(PeerRpcHandler::default());
     let space = raft_parts.space.clone();
     let raft = RaftNode::start(
         raft_options(&options, on_fatal),
@@ -59,8 +62,8 @@ async fn open_and_spawn(options: ClusterOptions, parts: ClusterParts) -> Result<
     let leadership = watch::Sender::new(Leadership::default());
     let clock = Arc::new(LeaderClock::new(clocks.clone()));
     let clock_report = watch::Sender::new(ClockReport::default());
-    let entries = Arc::new(EntryLane::new(options.batch_bytes));
-    let forwards = Arc::new(ForwardLane::new(options.batch_bytes));
+    let entries = Arc::new(AppendQueue::new(options.batch_bytes));
+    let forwards = Arc::new(ForwardQueue::new(options.batch_bytes));
     let barriers = Barriers::start(
         ReadIndexSource {
             raft: raft.clone(),
@@ -84,7 +87,7 @@ async fn open_and_spawn(options: ClusterOptions, parts: ClusterParts) -> Result<
     let mut tasks = Tasks::new(move |reason| halting.halt(reason));
     tasks.spawn(
         "tracks the leader",
-        leadership::announce(raft.status(), leadership.clone()),
+        leadership::publish_changes(raft.status(), leadership.clone()),
     );
     tasks.spawn(
         "appends proposals",
@@ -101,7 +104,7 @@ async fn open_and_spawn(options: ClusterOptions, parts: ClusterParts) -> Result<
         store: store.clone(),
         leadership: leadership.subscribe(),
         bound: options.clock_skew_bound,
-        rules_known: crate::apply::NEWEST_RULES,
+        rules_known: crate::apply::NEWEST_STATE_MACHINE_VERSION,
         report: clock_report.clone(),
     };
     tasks.spawn("watches the clocks", watcher.run());
@@ -111,7 +114,7 @@ async fn open_and_spawn(options: ClusterOptions, parts: ClusterParts) -> Result<
     };
     tasks.spawn("exchanges digests", exchange.run());
     let halting = raft.clone();
-    let scrub = Arc::new(Scrub::new(
+    let scrub = Arc::new(Scrubber::new(
         move |fault: Fault| {
             let raft = halting.clone();
             async move { fault.halt(&raft).await }.boxed()
@@ -119,7 +122,10 @@ async fn open_and_spawn(options: ClusterOptions, parts: ClusterParts) -> Result<
         store.clone(),
         options.scrub_bytes_per_s,
     ));
-    tasks.spawn("scrubs the state", scrub.clone().run(SCRUB_PAUSE, raft.doubts()));
+    tasks.spawn(
+        "scrubs the state",
+        scrub.clone().run(SCRUB_PAUSE, raft.snapshot_rejections()),
+    );
 
     let node = Arc::new(Inner {
         forwarded_admission: Arc::new(Semaphore::new(options.proposal_queue_bytes)),
@@ -141,13 +147,13 @@ async fn open_and_spawn(options: ClusterOptions, parts: ClusterParts) -> Result<
         tasks: Mutex::default(),
         _directory: directory,
     });
-    service.answer_for(&node);
+    service.attach(&node);
     let present = node
-        .present_status(node.raft.status().borrow().clone())
+        .current_status(node.raft.status().borrow().clone())
         .map_err(|error| StartError::Storage(error.to_string()))?;
     node.status.send_replace(present);
     tasks.spawn("publishes the status", status_publisher::run(node.clone()));
-    tasks.spawn("publishes a halt", status_publisher::announce_halt(node.clone()));
+    tasks.spawn("publishes a halt", status_publisher::publish_halt(node.clone()));
     tasks.spawn("runs the leader's maintenance", upkeep::run(node.clone()));
     let fresh = node.clone();
     let freshness = async move { fresh.barriers.keep_fresh().await };
@@ -181,17 +187,17 @@ impl Inner {
         self.raft
             .shutdown(deadline.saturating_duration_since(Instant::now()))
             .await;
-        self.end().await;
+        self.stop_tasks().await;
     }
 
     /// Simulates a crash: no leadership transfer and no draining.
     pub(super) async fn crash(&self) {
         self.leadership.send_modify(|last| last.stopped = true);
         self.raft.shutdown(Duration::ZERO).await;
-        self.end().await;
+        self.stop_tasks().await;
     }
 
-    async fn end(&self) {
+    async fn stop_tasks(&self) {
         self.leadership.send_modify(|last| last.stopped = true);
         let mut tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
         tasks.shutdown().await;
@@ -206,13 +212,13 @@ pub(super) async fn rescan(data_dir: PathBuf) -> Result<(), StartError> {
             return Ok(());
         }
         let lock = DirectoryLock::take(&data_dir)?;
-        finish_founding(&lock)?;
+        finish_staged_cluster(&lock)?;
         let directory = data_dir.join(state::DIRECTORY);
         if !directory.exists() {
             return Ok(());
         }
         Store::open(&directory)?.view().check_digest()?;
-        if acquit(&SegmentDisk::within(&data_dir))? {
+        if clear_corruption_marker(&SegmentDisk::within(&data_dir))? {
             tracing::warn!("the state is intact; this node can rejoin the cluster");
         }
         Ok(())
@@ -234,7 +240,7 @@ async fn open_store(
         fs::create_dir_all(&data_dir)?;
         let lock = DirectoryLock::take(&data_dir)?;
         // This must run before anything in the directory is opened.
-        finish_founding(&lock)?;
+        finish_staged_cluster(&lock)?;
         set_aside_if_reverted(&data_dir, &*disk)?;
         let directory = data_dir.join(state::DIRECTORY);
         fs::create_dir_all(&directory)?;

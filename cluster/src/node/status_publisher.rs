@@ -9,11 +9,11 @@ use conclave_raft::node::RaftStatus;
 use std::{io, sync::Arc, time::Duration};
 
 /// Refresh interval for values that change without an event.
-const REFRESH_EVERY: Duration = Duration::from_millis(250);
+const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Minimum interval between updates caused only by log growth, which changes the Raft status with every
 /// entry.
-const PAUSE: Duration = Duration::from_millis(50);
+const PUBLISH_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// Runs until the node stops.
 pub(super) async fn run(node: Arc<Inner>) {
@@ -23,7 +23,7 @@ pub(super) async fn run(node: Arc<Inner>) {
         raft_status.mark_unchanged();
         clock_report.mark_unchanged();
         let raft = raft_status.borrow().clone();
-        match retry_on_corruption(|| node.present_status(raft.clone())) {
+        match retry_on_corruption(|| node.current_status(raft.clone())) {
             Ok(present) => {
                 node.status.send_if_modified(|before| {
                     let changed = *before != present;
@@ -32,19 +32,22 @@ pub(super) async fn run(node: Arc<Inner>) {
                 });
             }
             Err(error) => {
-                let fault = Fault::of_reading("the state's metadata", &error);
+                let fault = Fault::from_read_error("the state's metadata", &error);
                 fault.halt(&node.raft).await;
             }
         }
         let stands_otherwise = standing.wait_for(|now| !same_leader_and_members(now, &raft));
-        if matches!(tokio::time::timeout(PAUSE, stands_otherwise).await, Ok(Ok(_))) {
+        if matches!(
+            tokio::time::timeout(PUBLISH_INTERVAL_MIN, stands_otherwise).await,
+            Ok(Ok(_))
+        ) {
             continue;
         }
         tokio::select! {
             biased;
             changed = raft_status.changed() => if changed.is_err() { return },
             _ = clock_report.changed() => {}
-            () = tokio::time::sleep(REFRESH_EVERY) => {}
+            () = tokio::time::sleep(REFRESH_INTERVAL) => {}
         }
     }
 }
@@ -58,7 +61,7 @@ fn same_leader_and_members(one: &RaftStatus, other: &RaftStatus) -> bool {
 }
 
 /// Publishes a halt immediately, even if [`run`] has failed. The process waits for this in order to exit.
-pub(super) async fn announce_halt(node: Arc<Inner>) {
+pub(super) async fn publish_halt(node: Arc<Inner>) {
     let mut raft_status = node.raft.status();
     let halted = raft_status.wait_for(|raft| raft.halted.is_some()).await;
     if let Ok(raft) = halted.map(|raft| raft.clone()) {
@@ -69,7 +72,7 @@ pub(super) async fn announce_halt(node: Arc<Inner>) {
 
 impl Inner {
     /// Computes the current status.
-    pub(super) fn present_status(&self, mut raft: RaftStatus) -> io::Result<ClusterStatus> {
+    pub(super) fn current_status(&self, mut raft: RaftStatus) -> io::Result<ClusterStatus> {
         let view = self.store.view();
         // The Raft status lags slightly behind the state.
         for index in [

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// A command's outcome and its position in the Raft log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Answer {
+pub struct CommandResponse {
     /// The entry's index. Reads of the local state see it once [`super::Cluster::wait_applied`] returned.
     pub index: u64,
     /// The command's position in the entry.
@@ -133,7 +133,7 @@ pub struct ScannedDigest {
 
 /// A member's replication status, as the leader sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct MemberStanding {
+pub struct MemberStatus {
     /// The member's Raft ID.
     pub raft_id: RaftId,
     /// The last index known to be durable on the member.

@@ -5,10 +5,10 @@
 //! - saves the audit log's roots for checkpoints;
 //! - replaces a voter with its successor once that learner has caught up.
 
-use super::{Inner, Leadership, Rejoin, joins};
+use super::{Inner, Leadership, RejoinPolicy, joins};
 use crate::{
     agreement::{Fault, retry_on_corruption},
-    apply::{AUDIT_LIMIT_BYTES_MIN, CHECKED_RETENTION, LAST_PRUNED, first_rules},
+    apply::{AUDIT_LIMIT_BYTES_MIN, CHECKED_RETENTION, LAST_PRUNED, min_version_of_operation},
     command::Operation,
     state::{Meta, StateView},
 };
@@ -36,10 +36,10 @@ const WORK_TIMEOUT: Duration = Duration::from_secs(5);
 const NEW_CLUSTER_INDEX: u64 = 1024;
 
 /// How long a founding node keeps trying to apply its configured audit retention.
-const FOUNDING: Duration = Duration::from_secs(60);
+const INITIAL_RETENTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// After this many audit entries, a checkpoint is due regardless of the interval.
-const CHECKPOINT_RECORDS: u64 = 100_000;
+const CHECKPOINT_AUDIT_ENTRIES: u64 = 100_000;
 
 /// Runs until the node stops.
 pub(super) async fn run(node: Arc<Inner>) {
@@ -50,7 +50,7 @@ pub(super) async fn run(node: Arc<Inner>) {
         let rules_known = clock_report.borrow().min_supported_version;
         let seen = leadership.borrow_and_update().clone();
         let status = node.raft.status().borrow().clone();
-        founds = node.founds(founds, &status);
+        founds = node.initial_retention_deadline(founds, &status);
         if seen.is_leader() {
             tokio::select! {
                 biased;
@@ -74,14 +74,14 @@ impl Inner {
     /// The deadline until which this node, as a founder, applies its configured audit retention; `None` while
     /// that is unknown. The period starts once the state machine version supports the settings, even if the
     /// cluster is no longer new by then.
-    fn founds(&self, before: Option<Instant>, status: &RaftStatus) -> Option<Instant> {
+    fn initial_retention_deadline(&self, before: Option<Instant>, status: &RaftStatus) -> Option<Instant> {
         let now = Instant::now();
         if before.is_some_and(|until| until <= now) {
             return before;
         }
         let view = self.store.view();
         // The leader's maintenance handles read errors.
-        let joined_ms = *view.joined().ok()?.get(&status.raft_id?.0)?;
+        let joined_ms = *view.join_times().ok()?.get(&status.raft_id?.0)?;
         let unset = self.retention_to_set(&view).ok()?;
         if unset.is_empty() {
             return Some(now);
@@ -96,7 +96,9 @@ impl Inner {
         let waits_for_rules = unset
             .iter()
             .any(|operation| !may_be_set(operation, view.meta().rules_version));
-        before.filter(|_| !waits_for_rules).or(Some(now + FOUNDING))
+        before
+            .filter(|_| !waits_for_rules)
+            .or(Some(now + INITIAL_RETENTION_TIMEOUT))
     }
 
     /// The operations that apply the configured retention where the cluster still has the defaults. A new
@@ -108,7 +110,7 @@ impl Inner {
         wanted.limit_bytes = wanted.limit_bytes.max(AUDIT_LIMIT_BYTES_MIN);
         let by_size = present == unset && wanted != unset;
         let keep_ms = self.options.audit_keep_ms;
-        let by_age = keep_ms.is_some() && !view.audit_keeping()?.unwrap_or_default().is_age_set();
+        let by_age = keep_ms.is_some() && !view.audit_retention_state()?.unwrap_or_default().is_age_set();
         let operations = [
             by_size.then_some(Operation::SetAuditRetention(wanted)),
             by_age.then_some(Operation::SetAuditAge { keep_ms }),
@@ -117,10 +119,10 @@ impl Inner {
     }
 
     async fn run_due_work(&self, seen: &Leadership, status: &RaftStatus, founds: bool) {
-        let due = match retry_on_corruption(|| self.due(seen, founds)) {
+        let due = match retry_on_corruption(|| self.due_operations(seen, founds)) {
             Ok(due) => due,
             Err(error) => {
-                return Fault::of_reading("the state's maintenance schedule", &error)
+                return Fault::from_read_error("the state's maintenance schedule", &error)
                     .halt(&self.raft)
                     .await;
             }
@@ -128,13 +130,17 @@ impl Inner {
         for operation in due {
             let deadline = Instant::now() + WORK_TIMEOUT;
             if operation == Operation::KeepRoots {
-                self.map_places(deadline).await;
+                self.update_name_key_map(deadline).await;
             }
-            if let Err(error) = self.proposer.propose(&joins::upkeep(operation), deadline).await {
+            if let Err(error) = self
+                .proposer
+                .propose(&joins::internal_command(operation), deadline)
+                .await
+            {
                 tracing::debug!(%error, "a maintenance command was not applied; retrying");
             }
         }
-        if self.options.rejoin == Rejoin::Automatic {
+        if self.options.rejoin == RejoinPolicy::Automatic {
             self.replace_predecessors(status).await;
         }
         self.work_off_backlog().await;
@@ -150,7 +156,7 @@ impl Inner {
             if self.store.view().applied_index() != applied {
                 continue;
             }
-            let tick = joins::upkeep(Operation::Tick);
+            let tick = joins::internal_command(Operation::Tick);
             let deadline = Instant::now() + WORK_TIMEOUT;
             if self.proposer.propose(&tick, deadline).await.is_err() {
                 return;
@@ -158,7 +164,7 @@ impl Inner {
         }
     }
 
-    fn due(&self, seen: &Leadership, founds: bool) -> io::Result<Vec<Operation>> {
+    fn due_operations(&self, seen: &Leadership, founds: bool) -> io::Result<Vec<Operation>> {
         let view = self.store.view();
         let meta = view.meta();
         let mut due = Vec::new();
@@ -166,7 +172,7 @@ impl Inner {
             let unset = self.retention_to_set(&view)?.into_iter();
             due.extend(unset.filter(|operation| may_be_set(operation, meta.rules_version)));
         }
-        due.extend(rules_to_raise(
+        due.extend(version_raise_steps(
             self.clock_report.borrow().min_supported_version,
             meta.rules_version,
         ));
@@ -186,11 +192,12 @@ impl Inner {
         let (size, time_ms) = last.map_or((0, 0), |(_, roots)| (roots.size, roots.time_ms));
         let new_records = view.audit_tree()?.size().saturating_sub(size);
         let elapsed = Duration::from_millis(now_ms.saturating_sub(time_ms));
-        Ok(new_records >= CHECKPOINT_RECORDS || new_records > 0 && elapsed >= self.options.checkpoint_every)
+        Ok(new_records >= CHECKPOINT_AUDIT_ENTRIES
+            || new_records > 0 && elapsed >= self.options.checkpoint_every)
     }
 
     async fn replace_predecessors(&self, status: &RaftStatus) {
-        for (predecessor, successor) in successions(status) {
+        for (predecessor, successor) in pending_replacements(status) {
             let change = MembershipChange::Replace {
                 predecessor,
                 successor,
@@ -214,7 +221,7 @@ impl Inner {
     }
 }
 
-/// Whether the last entry left maintenance undone that was due already. [`Inner::due`] reports read errors.
+/// Whether the last entry left maintenance undone that was due already. [`Inner::due_operations`] reports read errors.
 fn has_backlog(view: &StateView) -> bool {
     view.meta().rules_version >= CHECKED_RETENTION
         && matches!(view.upkeep_due_ms(), Ok(Some(due_ms)) if due_ms <= view.time_ms())
@@ -224,17 +231,17 @@ fn has_backlog(view: &StateView) -> bool {
 /// [`LAST_PRUNED`], so a new cluster's limit waits for that version: for seconds, or until its last node is
 /// up.
 fn may_be_set(retention: &Operation, rules: u32) -> bool {
-    rules >= first_rules(retention).max(LAST_PRUNED)
+    rules >= min_version_of_operation(retention).max(LAST_PRUNED)
 }
 
 /// The steps that raise the state machine version, one at a time, to the newest that every member supports.
-fn rules_to_raise(known_by_all: Option<u32>, in_force: u32) -> impl Iterator<Item = Operation> {
+fn version_raise_steps(known_by_all: Option<u32>, in_force: u32) -> impl Iterator<Item = Operation> {
     let versions = in_force.saturating_add(1)..=known_by_all.unwrap_or(0);
     versions.map(|version| Operation::RaiseRules { version })
 }
 
 /// Pairs of a voter and a learner that has the same name and a higher ID and has responded.
-fn successions(status: &RaftStatus) -> Vec<(RaftId, RaftId)> {
+fn pending_replacements(status: &RaftStatus) -> Vec<(RaftId, RaftId)> {
     let voters = status.members.iter().filter(|(_, member)| member.voter);
     voters
         .filter_map(|(&voter, predecessor)| {
@@ -256,7 +263,7 @@ mod tests {
     #[test]
     fn versions_are_raised_once_every_member_supports_them() {
         let raised = |known_by_all, in_force| -> Vec<Operation> {
-            let raised = rules_to_raise(known_by_all, in_force);
+            let raised = version_raise_steps(known_by_all, in_force);
             raised.collect()
         };
         let raise = |version| Operation::RaiseRules { version };
@@ -296,6 +303,6 @@ mod tests {
             members: members.into(),
             ..RaftStatus::default()
         };
-        assert_eq!(successions(&status), [(RaftId(2), RaftId(4))]);
+        assert_eq!(pending_replacements(&status), [(RaftId(2), RaftId(4))]);
     }
 }

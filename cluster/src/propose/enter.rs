@@ -3,20 +3,20 @@
 
 use super::{
     BATCH_COMMANDS, COMMAND_OVERHEAD_BYTES,
-    lane::{Admission, BatchPermit, Lane},
+    batch_queue::{AdmissionPermit, BatchPermit, BatchQueue},
     low_disk_exemptions,
-    ticket::{AttemptResult, Claim, Reply},
+    ticket::{AttemptHandle, AttemptResult, Reply},
 };
 use crate::{
     command::{Entry, EntryResponse, Proposal},
     metric_definitions::HANDLES,
-    node::{Answer, Leadership},
+    node::{CommandResponse, Leadership},
     time::LeaderClock,
 };
 use bytes::Bytes;
 use conclave_raft::{
     codec,
-    node::{Applied, ProposeError, RaftNode},
+    node::{ProposalResult, ProposeError, RaftNode},
     runtime::{AsyncRuntime, Runtime},
 };
 use std::sync::{
@@ -27,11 +27,11 @@ use tokio::sync::watch;
 
 /// Target response size of one entry. Small reads can have large responses, and the size is known only
 /// afterwards, so batch sizes follow recent responses.
-const ANSWER_BYTES: usize = 16 * 1024 * 1024;
+const TARGET_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
 
 /// The queue of proposals to append while this node is the leader.
-pub(crate) struct EntryLane {
-    lane: Lane,
+pub(crate) struct AppendQueue {
+    lane: BatchQueue,
     batch_bytes: usize,
     answers: Arc<ResponseSizes>,
 }
@@ -42,18 +42,18 @@ struct ResponseSizes {
     bytes_per_command: AtomicUsize,
 }
 
-impl EntryLane {
+impl AppendQueue {
     /// A lane whose entries carry at most `batch_bytes` (or one larger command).
     pub(crate) fn new(batch_bytes: usize) -> Self {
         Self {
-            lane: Lane::default(),
+            lane: BatchQueue::default(),
             batch_bytes,
             answers: Arc::default(),
         }
     }
 
     /// Queues one attempt.
-    pub(crate) fn submit(&self, proposal: Proposal, admission: Arc<Admission>) -> Claim {
+    pub(crate) fn submit(&self, proposal: Proposal, admission: Arc<AdmissionPermit>) -> AttemptHandle {
         self.lane.submit(proposal, admission)
     }
 
@@ -67,16 +67,16 @@ impl EntryLane {
         let mut anchor = clock.anchor();
         let mut entered = 0;
         loop {
-            self.lane.arrival().await;
+            self.lane.wait_until_nonempty().await;
             let seen = leadership.borrow_and_update().clone();
             if !seen.is_leader() {
-                self.lane.refuse_all(&AttemptResult::NotEntered);
+                self.lane.reject_all(&AttemptResult::NotEntered);
                 continue;
             }
             // Get the permit first, so that proposals that arrive during the wait share the entry.
             let turn = tokio::select! {
                 biased;
-                turn = self.lane.turn(entered) => turn,
+                turn = self.lane.acquire_batch_permit(entered) => turn,
                 _ = leadership.changed() => continue,
             };
             anchor.mark_unchanged();
@@ -111,7 +111,7 @@ impl EntryLane {
                 term: seen.term,
                 answers: self.answers.clone(),
             };
-            Runtime::spawn(entering.enter(payload, replies, turn));
+            Runtime::spawn(entering.append(payload, replies, turn));
         }
     }
 }
@@ -135,7 +135,7 @@ struct InFlightEntry {
 }
 
 impl InFlightEntry {
-    async fn enter(self, payload: Bytes, replies: Vec<Reply>, turn: BatchPermit) {
+    async fn append(self, payload: Bytes, replies: Vec<Reply>, turn: BatchPermit) {
         HANDLES.entries_in_flight.increment(1.0);
         let proposed = self.raft.propose(self.term, payload).await;
         HANDLES.entries_in_flight.decrement(1.0);
@@ -152,7 +152,7 @@ impl InFlightEntry {
         }
     }
 
-    fn distribute(&self, applied: Applied, replies: Vec<Reply>) {
+    fn distribute(&self, applied: ProposalResult, replies: Vec<Reply>) {
         let index = applied.position.index;
         let response: EntryResponse = match codec::decode(&applied.response) {
             Ok(response) => response,
@@ -168,8 +168,8 @@ impl InFlightEntry {
         let answered = response.outcomes.iter().flatten().count();
         self.answers.observe(applied.response.len(), answered);
         for (position, (reply, outcome)) in (0_u32..).zip(replies.into_iter().zip(response.outcomes)) {
-            reply.say(match outcome {
-                Some(outcome) => AttemptResult::Applied(Answer {
+            reply.send(match outcome {
+                Some(outcome) => AttemptResult::Applied(CommandResponse {
                     index,
                     position,
                     time_ms: response.time_ms,
@@ -188,15 +188,15 @@ fn keep_space_freeing(proposals: Vec<Proposal>, replies: Vec<Reply>) -> (Vec<Pro
     let (relieving, ordinary): (Vec<_>, Vec<_>) = proposals
         .into_iter()
         .zip(replies)
-        .partition(|(proposal, _)| low_disk_exemptions::relieves(&proposal.command));
+        .partition(|(proposal, _)| low_disk_exemptions::is_exempt_command(&proposal.command));
     ordinary
         .into_iter()
-        .for_each(|(_, reply)| reply.say(AttemptResult::NoSpace));
+        .for_each(|(_, reply)| reply.send(AttemptResult::NoSpace));
     relieving.into_iter().unzip()
 }
 
 fn reply_to_all(replies: Vec<Reply>, tried: &AttemptResult) {
-    replies.into_iter().for_each(|reply| reply.say(tried.clone()));
+    replies.into_iter().for_each(|reply| reply.send(tried.clone()));
 }
 
 impl ResponseSizes {
@@ -209,7 +209,7 @@ impl ResponseSizes {
 
     fn commands_limit(&self) -> usize {
         let bytes_per_command = self.bytes_per_command.load(Ordering::Relaxed).max(1);
-        (ANSWER_BYTES / bytes_per_command).clamp(1, BATCH_COMMANDS)
+        (TARGET_RESPONSE_BYTES / bytes_per_command).clamp(1, BATCH_COMMANDS)
     }
 }
 

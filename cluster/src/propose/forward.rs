@@ -3,15 +3,15 @@
 
 use super::{
     BATCH_COMMANDS,
-    lane::{Admission, BatchPermit, Lane},
-    ticket::{AttemptResult, Claim, Reply},
+    batch_queue::{AdmissionPermit, BatchPermit, BatchQueue},
+    ticket::{AttemptHandle, AttemptResult, Reply},
 };
 use crate::{
     command::Proposal,
     metric_definitions,
     node::{
         Leadership,
-        peer_message::{ForwardedProposal, PeerAnswer, PeerRequest},
+        peer_message::{ForwardedProposal, PeerRequest, PeerResponse},
     },
 };
 use bytes::Bytes;
@@ -29,22 +29,22 @@ use tokio::{sync::watch, time::Instant};
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The queue of proposals to forward while another node is the leader.
-pub(crate) struct ForwardLane {
-    pub(super) lane: Lane,
+pub(crate) struct ForwardQueue {
+    pub(super) lane: BatchQueue,
     batch_bytes: usize,
 }
 
-impl ForwardLane {
+impl ForwardQueue {
     /// A lane whose messages carry at most `batch_bytes` (or one larger command).
     pub(crate) fn new(batch_bytes: usize) -> Self {
         Self {
-            lane: Lane::default(),
+            lane: BatchQueue::default(),
             batch_bytes,
         }
     }
 
     /// Queues one attempt.
-    pub(crate) fn submit(&self, proposal: Proposal, admission: Arc<Admission>) -> Claim {
+    pub(crate) fn submit(&self, proposal: Proposal, admission: Arc<AdmissionPermit>) -> AttemptHandle {
         self.lane.submit(proposal, admission)
     }
 
@@ -52,15 +52,15 @@ impl ForwardLane {
     pub(crate) async fn run(self: Arc<Self>, raft: RaftNode, mut leadership: watch::Receiver<Leadership>) {
         let mut sent = 0;
         loop {
-            self.lane.arrival().await;
+            self.lane.wait_until_nonempty().await;
             let seen = leadership.borrow_and_update().clone();
             let (Some(leader), false) = (seen.leader, seen.is_leader()) else {
-                self.lane.refuse_all(&AttemptResult::NotEntered);
+                self.lane.reject_all(&AttemptResult::NotEntered);
                 continue;
             };
             let turn = tokio::select! {
                 biased;
-                turn = self.lane.turn(sent) => turn,
+                turn = self.lane.acquire_batch_permit(sent) => turn,
                 _ = leadership.changed() => continue,
             };
             let (proposals, replies) = self.lane.take_batch(self.batch_bytes, BATCH_COMMANDS);
@@ -106,8 +106,8 @@ async fn forward(
     };
     drop(turn);
     let outcomes = match answered.map(|answer| codec::decode(&answer)) {
-        Ok(Ok(PeerAnswer::Proposed(outcomes))) if outcomes.len() == replies.len() => outcomes,
-        Ok(Ok(PeerAnswer::Unready)) => vec![AttemptResult::NotEntered; replies.len()],
+        Ok(Ok(PeerResponse::Proposed(outcomes))) if outcomes.len() == replies.len() => outcomes,
+        Ok(Ok(PeerResponse::Unready)) => vec![AttemptResult::NotEntered; replies.len()],
         Err(CallError::Busy { .. }) => vec![AttemptResult::Overloaded; replies.len()],
         Ok(Ok(_)) | Ok(Err(_)) => {
             tracing::warn!(%leader, "cannot decode the leader's response to forwarded proposals");
@@ -118,6 +118,6 @@ async fn forward(
         }
     };
     for (reply, outcome) in replies.into_iter().zip(outcomes) {
-        reply.say(outcome);
+        reply.send(outcome);
     }
 }

@@ -18,7 +18,7 @@ pub(crate) fn is_internal(command: &Bytes) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{AtAuditLimit, AuditRetention, Expected, Operation, Step};
+    use crate::command::{AuditLimitAction, AuditRetention, Operation, SecretRef, Step};
     use crate::model::SecretId;
 
     fn encoded(operations: Vec<Operation>) -> Bytes {
@@ -41,7 +41,7 @@ mod tests {
             Operation::RaiseRules { version: u32::MAX },
             Operation::SetAuditRetention(AuditRetention {
                 limit_bytes: u64::MAX,
-                at_limit: AtAuditLimit::PruneOldest,
+                at_limit: AuditLimitAction::PruneOldest,
             }),
             Operation::SetAuditAge {
                 keep_ms: Some(u64::MAX),
@@ -53,7 +53,7 @@ mod tests {
             assert!(is_internal(&alone), "{own:?} in {} bytes", alone.len());
         }
         let other = Operation::Delete {
-            at: Expected::Id(SecretId([1; 16])),
+            at: SecretRef::Id(SecretId([1; 16])),
             recoverable_ms: None,
         };
         assert!(!is_internal(&encoded(vec![other])));

@@ -3,8 +3,8 @@
 //! Revoking a stolen certificate also works, even if an attacker filled the disks.
 
 use crate::{
-    command::{Command, Entry, Look, Operation, Put, Step, VersionChange},
-    model::{Action, Place, Token},
+    command::{Command, Entry, MetadataRead, Operation, Put, Step, VersionChange},
+    model::{Action, NameHmac, NameKey},
 };
 use bytes::Bytes;
 use conclave_raft::{codec, storage::space::EntryClass};
@@ -16,12 +16,17 @@ const STEPS_MAX: usize = 16;
 /// Maximum ciphertext size of a certificate revocation, which normally has a few dozen bytes.
 const REVOCATION_BYTES_MAX: usize = 128;
 /// Maximum size of the encrypted audit details of an operator action.
-const RECORD_BYTES_MAX: usize = 4 * 1024;
+const AUDIT_DETAILS_BYTES_MAX: usize = 4 * 1024;
 
 /// Classifies an entry's payload: it is relieving if every command in it is.
 pub(crate) fn classify(payload: &Bytes) -> EntryClass {
     match codec::decode::<Entry>(payload) {
-        Ok(entry) if entry.proposals.iter().all(|proposal| relieves(&proposal.command)) => {
+        Ok(entry)
+            if entry
+                .proposals
+                .iter()
+                .all(|proposal| is_exempt_command(&proposal.command)) =>
+        {
             EntryClass::Relieving
         }
         _ => EntryClass::Ordinary,
@@ -29,7 +34,7 @@ pub(crate) fn classify(payload: &Bytes) -> EntryClass {
 }
 
 /// Whether an encoded command only frees space or keeps the cluster running.
-pub(super) fn relieves(command: &Bytes) -> bool {
+pub(super) fn is_exempt_command(command: &Bytes) -> bool {
     codec::decode::<Command>(command).is_ok_and(|command| {
         let mut steps = command.guards.iter().chain(&command.steps);
         command.guards.len() + command.steps.len() <= STEPS_MAX && steps.all(is_exempt_step)
@@ -42,10 +47,10 @@ fn is_exempt_step(step: &Step) -> bool {
         Operation::ChangeVersions { change, .. } | Operation::ChangeKnownVersions { change, .. } => {
             matches!(change, VersionChange::Destroy)
         }
-        Operation::Put(put) => step.audit.is_none() && revokes(put),
+        Operation::Put(put) => step.audit.is_none() && is_certificate_revocation(put),
         // Operator actions run only after their audit entry is written.
-        Operation::Look(Look::Other) => step.audit.as_ref().is_some_and(|stub| {
-            stub.action == Action::Operate && stub.sealed.ciphertext.len() <= RECORD_BYTES_MAX
+        Operation::Look(MetadataRead::Other) => step.audit.as_ref().is_some_and(|stub| {
+            stub.action == Action::Operate && stub.sealed.ciphertext.len() <= AUDIT_DETAILS_BYTES_MAX
         }),
         // A revoked lease and its descendants are deleted soon afterwards, which frees space.
         Operation::Revoke { .. }
@@ -58,9 +63,9 @@ fn is_exempt_step(step: &Step) -> bool {
     }
 }
 
-fn revokes(put: &Put) -> bool {
-    let Place { namespace, store, .. } = put.place;
-    if (namespace, store) != (Token::SYSTEM_NAMESPACE, Token::REVOKED_CERTIFICATES) {
+fn is_certificate_revocation(put: &Put) -> bool {
+    let NameKey { namespace, store, .. } = put.place;
+    if (namespace, store) != (NameHmac::SYSTEM_NAMESPACE, NameHmac::REVOKED_CERTIFICATES) {
         return false;
     }
     let create = put.create.iter();
@@ -75,7 +80,7 @@ mod tests {
     use super::*;
     use crate::{
         apply::tests::fixtures::{grant, lease, put, stub},
-        command::{Expected, Proposal, Stamp},
+        command::{Proposal, SecretRef, Stamp},
         model::{ProposalId, SecretId},
     };
     use conclave_raft::identity::RaftId;
@@ -120,13 +125,13 @@ mod tests {
                 steps,
             }))
         };
-        assert!(relieves(&command(STEPS_MAX)));
-        assert!(!relieves(&command(STEPS_MAX + 1)));
+        assert!(is_exempt_command(&command(STEPS_MAX)));
+        assert!(!is_exempt_command(&command(STEPS_MAX + 1)));
     }
 
     #[test]
     fn only_entries_that_free_space_are_exempt() {
-        let at = Expected::Id(SecretId([1; 16]));
+        let at = SecretRef::Id(SecretId([1; 16]));
         let destroy = Operation::Delete {
             at,
             recoverable_ms: None,
@@ -151,25 +156,25 @@ mod tests {
                 operation,
                 audit,
             }];
-            relieves(&Bytes::from(codec::encode(&Command {
+            is_exempt_command(&Bytes::from(codec::encode(&Command {
                 guards: vec![],
                 steps,
             })))
         };
         let in_systems = |store, value_bytes: usize| {
             let mut put = put(1, 1);
-            put.place.namespace = Token::SYSTEM_NAMESPACE;
+            put.place.namespace = NameHmac::SYSTEM_NAMESPACE;
             put.place.store = store;
             put.value.ciphertext = vec![1; value_bytes].into();
             Operation::Put(put)
         };
-        let revoked = Token::REVOKED_CERTIFICATES;
+        let revoked = NameHmac::REVOKED_CERTIFICATES;
         assert!(passes(in_systems(revoked, 33), None));
         assert!(
             !passes(in_systems(revoked, REVOCATION_BYTES_MAX), None),
             "its name counts as well"
         );
-        assert!(!passes(in_systems(Token::NONE, 33), None));
+        assert!(!passes(in_systems(NameHmac::NONE, 33), None));
         assert!(!passes(Operation::Put(put(1, 1)), Some(stub(Action::Put))));
         let revoke = Operation::Revoke {
             lease: lease(1),
@@ -177,11 +182,11 @@ mod tests {
         };
         assert!(passes(revoke, Some(stub(Action::Revoke))));
         assert!(!passes(Operation::Grant(grant(1)), Some(stub(Action::Grant))));
-        let look = Operation::Look(Look::Other);
+        let look = Operation::Look(MetadataRead::Other);
         assert!(passes(look.clone(), Some(stub(Action::Operate))));
         assert!(!passes(look.clone(), Some(stub(Action::AuditRead))));
         let mut long = stub(Action::Operate);
-        long.sealed.ciphertext = vec![1; RECORD_BYTES_MAX + 1].into();
+        long.sealed.ciphertext = vec![1; AUDIT_DETAILS_BYTES_MAX + 1].into();
         assert!(!passes(look, Some(long)));
     }
 }

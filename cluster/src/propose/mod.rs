@@ -15,31 +15,31 @@
 //! | `internal` | recognizes internal commands, which only the leader may propose |
 //! | `low_disk_exemptions` | which commands are accepted while disk space is below the reserve |
 
+mod batch_queue;
 mod enter;
 mod forward;
 mod internal;
-mod lane;
 pub(crate) mod low_disk_exemptions;
 mod ticket;
 
-pub(crate) use enter::EntryLane;
-pub(crate) use forward::ForwardLane;
+pub(crate) use batch_queue::AdmissionPermit;
+pub(crate) use enter::AppendQueue;
+pub(crate) use forward::ForwardQueue;
 pub(crate) use internal::is_internal;
-pub(crate) use lane::Admission;
 pub(crate) use ticket::AttemptResult;
 
 use crate::{
-    command::{Command, Outcome, Proposal, Refusal},
+    command::{Command, Outcome, Proposal, StepRejection},
     metric_definitions,
     model::ProposalId,
-    node::{Answer, Leadership, ProposeError},
+    node::{CommandResponse, Leadership, ProposeError},
 };
 use bytes::Bytes;
 use conclave_backoff::Backoff;
 use conclave_raft::{codec, node::RaftStatus, runtime::Runtime};
 use futures::future::{BoxFuture, join_all};
 use std::{sync::Arc, time::Duration};
-use ticket::Claim;
+use ticket::AttemptHandle;
 use tokio::{
     sync::{Semaphore, watch},
     time::{Instant, sleep_until, timeout_at},
@@ -52,11 +52,11 @@ pub(crate) const BATCH_COMMANDS: usize = 4096;
 pub(crate) const COMMAND_OVERHEAD_BYTES: usize = 64;
 
 /// Initial buffer capacity, enough for most encoded commands.
-const MOST_COMMANDS_BYTES: usize = 1024;
+const INITIAL_COMMAND_BUFFER_BYTES: usize = 1024;
 
 /// The range of the backoff between attempts.
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
-const LONGEST_PAUSE: Duration = Duration::from_millis(100);
+const BACKOFF_MIN: Duration = Duration::from_millis(5);
+const BACKOFF_MAX: Duration = Duration::from_millis(100);
 
 /// How long a proposal waits for a new leader after the leader reported a full disk. A leader below its
 /// reserve transfers leadership.
@@ -65,9 +65,9 @@ const NO_SPACE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Proposes commands for this node's API layer.
 pub(crate) struct Proposer {
     /// The queue used while this node is the leader.
-    pub(crate) entries: Arc<EntryLane>,
+    pub(crate) entries: Arc<AppendQueue>,
     /// The queue used while another node is the leader.
-    pub(crate) forwards: Arc<ForwardLane>,
+    pub(crate) forwards: Arc<ForwardQueue>,
     pub(crate) leadership: watch::Receiver<Leadership>,
     /// The source of this node's applied index and Raft ID.
     pub(crate) status: watch::Receiver<RaftStatus>,
@@ -86,7 +86,7 @@ impl Proposer {
         &'a self,
         command: &'a Command,
         deadline: Instant,
-    ) -> BoxFuture<'a, Result<Answer, ProposeError>> {
+    ) -> BoxFuture<'a, Result<CommandResponse, ProposeError>> {
         Box::pin(async move {
             metric_definitions::HANDLES.proposals.increment(1);
             let proposed = self.propose_within_limits(command, deadline).await;
@@ -98,8 +98,8 @@ impl Proposer {
         &self,
         command: &Command,
         deadline: Instant,
-    ) -> Result<Answer, ProposeError> {
-        let mut encoded = Vec::with_capacity(MOST_COMMANDS_BYTES);
+    ) -> Result<CommandResponse, ProposeError> {
+        let mut encoded = Vec::with_capacity(INITIAL_COMMAND_BUFFER_BYTES);
         codec::encode_into(command, &mut encoded);
         let command = Bytes::from(encoded);
         if command.len() > self.command_limit_bytes {
@@ -108,16 +108,17 @@ impl Proposer {
                 limit_bytes: self.command_limit_bytes,
             });
         }
-        let admission = Admission::take(&self.admission, command.len()).ok_or(ProposeError::Overloaded)?;
+        let admission =
+            AdmissionPermit::try_acquire(&self.admission, command.len()).ok_or(ProposeError::Overloaded)?;
         loop {
-            let mut retry = RetryState::new(self.make(command.clone()));
+            let mut retry = RetryState::new(self.new_proposal(command.clone()));
             let answer = self
                 .retry_until_deadline(&mut retry, &admission, deadline)
                 .await?;
             let too_late = matches!(
                 answer.outcome,
                 Outcome::Refused {
-                    refusal: Refusal::TooLate,
+                    refusal: StepRejection::TooLate,
                     ..
                 }
             );
@@ -137,10 +138,10 @@ impl Proposer {
         command: &Command,
         copies: usize,
         deadline: Instant,
-    ) -> Vec<Result<Answer, ProposeError>> {
-        let proposal = self.make(Bytes::from(codec::encode(command)));
+    ) -> Vec<Result<CommandResponse, ProposeError>> {
+        let proposal = self.new_proposal(Bytes::from(codec::encode(command)));
         let pursuits = (0..copies).map(|_| async {
-            let admission = Admission::take(&self.admission, proposal.command.len());
+            let admission = AdmissionPermit::try_acquire(&self.admission, proposal.command.len());
             let admission = admission.ok_or(ProposeError::Overloaded)?;
             self.retry_until_deadline(&mut RetryState::new(proposal.clone()), &admission, deadline)
                 .await
@@ -148,7 +149,7 @@ impl Proposer {
         join_all(pursuits).await
     }
 
-    fn make(&self, command: Bytes) -> Proposal {
+    fn new_proposal(&self, command: Bytes) -> Proposal {
         let status = self.status.borrow();
         Proposal {
             id: ProposalId(Runtime::random_16_bytes()),
@@ -173,17 +174,17 @@ impl Proposer {
     async fn retry_until_deadline(
         &self,
         retry: &mut RetryState,
-        admission: &Arc<Admission>,
+        admission: &Arc<AdmissionPermit>,
         deadline: Instant,
-    ) -> Result<Answer, ProposeError> {
+    ) -> Result<CommandResponse, ProposeError> {
         let mut leadership = self.leadership.clone();
         loop {
             let seen = leadership.borrow_and_update().clone();
             if seen.stopped {
-                return Err(retry.given_up(ProposeError::Stopping));
+                return Err(retry.final_error(ProposeError::Stopping));
             }
             if Instant::now() >= deadline {
-                return Err(retry.given_up(ProposeError::NoLeader));
+                return Err(retry.final_error(ProposeError::NoLeader));
             }
             let mut claim = if seen.is_leader() {
                 self.entries.submit(retry.proposal.clone(), admission.clone())
@@ -196,19 +197,19 @@ impl Proposer {
             };
             let tried = tokio::select! {
                 biased;
-                tried = claim.tried() => tried,
-                _ = leadership.changed() => given_up(claim),
-                () = sleep_until(deadline) => given_up(claim),
+                tried = claim.result() => tried,
+                _ = leadership.changed() => abandon_attempt(claim),
+                () = sleep_until(deadline) => abandon_attempt(claim),
             };
             match tried {
                 AttemptResult::Applied(answer) => return Ok(answer),
-                AttemptResult::NotEntered => retry.refused(None),
-                AttemptResult::Overloaded => retry.refused(Some(ProposeError::Overloaded)),
+                AttemptResult::NotEntered => retry.set_rejection(None),
+                AttemptResult::Overloaded => retry.set_rejection(Some(ProposeError::Overloaded)),
                 AttemptResult::NoSpace => {
-                    retry.refused(Some(ProposeError::NoSpace));
+                    retry.set_rejection(Some(ProposeError::NoSpace));
                     let since = *retry.no_space_since.get_or_insert_with(Instant::now);
                     if since.elapsed() > NO_SPACE_TIMEOUT {
-                        return Err(retry.given_up(ProposeError::NoSpace));
+                        return Err(retry.final_error(ProposeError::NoSpace));
                     }
                 }
                 AttemptResult::Unknown => retry.maybe_appended = true,
@@ -224,7 +225,7 @@ impl Proposer {
     }
 }
 
-fn given_up(claim: Claim) -> AttemptResult {
+fn abandon_attempt(claim: AttemptHandle) -> AttemptResult {
     if claim.abandon() {
         AttemptResult::NotEntered
     } else {
@@ -250,15 +251,15 @@ impl RetryState {
             maybe_appended: false,
             refusal: None,
             no_space_since: None,
-            backoff: Backoff::new(FIRST_PAUSE, LONGEST_PAUSE),
+            backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
         }
     }
 
-    fn refused(&mut self, why: Option<ProposeError>) {
+    fn set_rejection(&mut self, why: Option<ProposeError>) {
         self.refusal = why;
     }
 
-    fn given_up(&self, otherwise: ProposeError) -> ProposeError {
+    fn final_error(&self, otherwise: ProposeError) -> ProposeError {
         if self.maybe_appended {
             ProposeError::OutcomeUnknown
         } else {
@@ -283,9 +284,9 @@ mod tests {
         let status = watch::Sender::new(applied(5));
         let leadership = watch::Sender::new(Leadership::default());
         leadership.send_modify(|seen| seen.leader = Some(RaftId(2)));
-        let forwards = Arc::new(ForwardLane::new(1 << 20));
+        let forwards = Arc::new(ForwardQueue::new(1 << 20));
         let proposer = Proposer {
-            entries: Arc::new(EntryLane::new(1 << 20)),
+            entries: Arc::new(AppendQueue::new(1 << 20)),
             forwards: forwards.clone(),
             leadership: leadership.subscribe(),
             status: status.subscribe(),
@@ -299,7 +300,7 @@ mod tests {
         let deadline = Instant::now() + Duration::from_secs(60);
         let proposing = tokio::spawn(async move { proposer.propose(&command, deadline).await });
         let take = async || {
-            forwards.lane.arrival().await;
+            forwards.lane.wait_until_nonempty().await;
             let (proposals, replies) = forwards.lane.take_batch(1 << 20, 1);
             let taken = proposals.into_iter().zip(replies).next();
             taken.expect("its caller waits")
@@ -307,10 +308,10 @@ mod tests {
         let (first, reply) = take().await;
         assert_eq!(first.made_at_index, 5);
         status.send_replace(applied(9));
-        reply.say(AttemptResult::Unknown);
+        reply.send(AttemptResult::Unknown);
         let (second, reply) = take().await;
         assert_eq!(second, first);
-        reply.say(AttemptResult::Applied(Answer {
+        reply.send(AttemptResult::Applied(CommandResponse {
             index: 8,
             position: 0,
             time_ms: 0,

@@ -1,8 +1,8 @@
 //! One attempt of a proposal. Either the queue takes it or its caller abandons it, decided by one atomic
 //! operation, so that "nothing was done" is never reported for a proposal that was sent.
 
-use super::lane::Admission;
-use crate::{command::Proposal, node::Answer};
+use super::batch_queue::AdmissionPermit;
+use crate::{command::Proposal, node::CommandResponse};
 use serde::{Deserialize, Serialize};
 use std::sync::{
     Arc,
@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum AttemptResult {
     /// The proposal was applied.
-    Applied(Answer),
+    Applied(CommandResponse),
     /// This attempt was certainly not appended: the target is not the leader, or the message was not sent.
     NotEntered,
     /// The leader's disk is below its reserve; not appended.
@@ -26,7 +26,7 @@ pub(crate) enum AttemptResult {
 }
 
 /// The caller's half of an attempt.
-pub(crate) struct Claim {
+pub(crate) struct AttemptHandle {
     state: Arc<AtomicU8>,
     tried: oneshot::Receiver<AttemptResult>,
 }
@@ -42,7 +42,7 @@ pub(crate) struct Ticket {
 pub(crate) struct Reply {
     tried: oneshot::Sender<AttemptResult>,
     /// The bytes count against the limit until the attempt ends, even if the caller has gone.
-    _admission: Arc<Admission>,
+    _admission: Arc<AdmissionPermit>,
 }
 
 const WAITING: u8 = 0;
@@ -50,7 +50,7 @@ const TAKEN: u8 = 1;
 const ABANDONED: u8 = 2;
 
 /// Creates both halves of an attempt.
-pub(super) fn issue(proposal: Proposal, admission: Arc<Admission>) -> (Ticket, Claim) {
+pub(super) fn issue(proposal: Proposal, admission: Arc<AdmissionPermit>) -> (Ticket, AttemptHandle) {
     let state = Arc::new(AtomicU8::new(WAITING));
     let (sender, receiver) = oneshot::channel();
     let reply = Reply {
@@ -63,16 +63,16 @@ pub(super) fn issue(proposal: Proposal, admission: Arc<Admission>) -> (Ticket, C
             state: state.clone(),
             reply,
         },
-        Claim {
+        AttemptHandle {
             state,
             tried: receiver,
         },
     )
 }
 
-impl Claim {
+impl AttemptHandle {
     /// Waits for the attempt's result.
-    pub(crate) async fn tried(&mut self) -> AttemptResult {
+    pub(crate) async fn result(&mut self) -> AttemptResult {
         match (&mut self.tried).await {
             Ok(tried) => tried,
             Err(_) if self.state.load(Ordering::Acquire) == TAKEN => AttemptResult::Unknown,
@@ -107,25 +107,25 @@ impl Ticket {
     }
 
     /// Fails the attempt without sending it.
-    pub(super) fn refuse(self, why: AttemptResult) {
-        self.reply.say(why);
+    pub(super) fn reject(self, why: AttemptResult) {
+        self.reply.send(why);
     }
 }
 
 impl Reply {
     /// Sends the result to the caller, if it is still waiting.
-    pub(super) fn say(self, tried: AttemptResult) {
+    pub(super) fn send(self, tried: AttemptResult) {
         let _ = self.tried.send(tried);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{super::lane::tests::proposal_of, *};
+    use super::{super::batch_queue::tests::proposal_of, *};
 
     #[tokio::test]
     async fn a_taken_ticket_cannot_be_abandoned() {
-        let (ticket, claim) = issue(proposal_of(3), Admission::free());
+        let (ticket, claim) = issue(proposal_of(3), AdmissionPermit::unlimited());
         let taken = ticket.take();
         assert!(taken.is_some());
         assert!(!claim.abandon());
@@ -133,18 +133,18 @@ mod tests {
 
     #[tokio::test]
     async fn an_abandoned_ticket_cannot_be_taken() {
-        let (ticket, claim) = issue(proposal_of(3), Admission::free());
+        let (ticket, claim) = issue(proposal_of(3), AdmissionPermit::unlimited());
         assert!(claim.abandon());
         assert!(ticket.take().is_none());
     }
 
     #[tokio::test]
-    async fn a_dropped_lane_reports_whether_the_ticket_was_taken() {
-        let (ticket, mut claim) = issue(proposal_of(3), Admission::free());
+    async fn a_dropped_queue_reports_whether_the_ticket_was_taken() {
+        let (ticket, mut claim) = issue(proposal_of(3), AdmissionPermit::unlimited());
         drop(ticket);
-        assert!(matches!(claim.tried().await, AttemptResult::NotEntered));
-        let (ticket, mut claim) = issue(proposal_of(3), Admission::free());
+        assert!(matches!(claim.result().await, AttemptResult::NotEntered));
+        let (ticket, mut claim) = issue(proposal_of(3), AdmissionPermit::unlimited());
         drop(ticket.take());
-        assert!(matches!(claim.tried().await, AttemptResult::Unknown));
+        assert!(matches!(claim.result().await, AttemptResult::Unknown));
     }
 }

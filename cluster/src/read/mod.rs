@@ -22,10 +22,10 @@ use crate::{
     metric_definitions,
     node::{
         Freshness, Leadership, ProposeError,
-        peer_message::{PeerAnswer, PeerRequest},
+        peer_message::{PeerRequest, PeerResponse},
     },
     state::Store,
-    time::{Clocks, LeaderClock, Noted},
+    time::{ClockReading, Clocks, LeaderClock},
 };
 use bytes::Bytes;
 use conclave_raft::{codec, node::RaftNode};
@@ -51,7 +51,7 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 const ROUND_TRIPS: u32 = 4;
 
 /// The pause after a failed round, unless the leader changes.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// A read index that a quorum confirmed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -66,7 +66,7 @@ pub(crate) struct ReadIndex {
 #[derive(Clone, Copy, Debug)]
 struct Confirmation {
     read_index: ReadIndex,
-    asked: Noted,
+    asked: ClockReading,
 }
 
 /// The dependencies of a confirmation round. Cheap to clone.
@@ -103,14 +103,14 @@ impl Barriers {
         let here = confirmations.clone();
         let leading = Arc::new(SharedRounds::start(move || {
             let here = here.clone();
-            async move { here.as_leader().await }
+            async move { here.confirm_as_leader().await }
         }));
         let (shared, keep) = (leading.clone(), latest.clone());
         let anywhere = SharedRounds::start(move || {
             let (confirmations, shared, keep) = (confirmations.clone(), shared.clone(), keep.clone());
             async move {
                 // Read the clocks before sending the request: the state will be at least this fresh.
-                let asked = confirmations.clocks.note();
+                let asked = confirmations.clocks.read_both();
                 let read_index = confirmations.request_read_index(&shared).await?;
                 let confirmed = Confirmation { read_index, asked };
                 *keep.lock().unwrap_or_else(PoisonError::into_inner) = Some(confirmed);
@@ -136,7 +136,7 @@ impl Barriers {
     pub(crate) fn read(&self, deadline: Instant) -> BoxFuture<'_, Result<Freshness, ProposeError>> {
         Box::pin(async move {
             let confirmed = self.confirm(deadline).await?;
-            self.applied(confirmed, deadline).await
+            self.wait_until_applied(confirmed, deadline).await
         })
     }
 
@@ -145,7 +145,7 @@ impl Barriers {
         let mut confirmed = self.latest();
         loop {
             if let Some(confirmed) = confirmed.filter(|confirmed| self.age(confirmed) <= self.bound) {
-                let freshness = self.applied(confirmed, deadline).await?;
+                let freshness = self.wait_until_applied(confirmed, deadline).await?;
                 // Check again: the wait took time, and the host may have been suspended.
                 if self.age(&confirmed) <= self.bound {
                     metric_definitions::HANDLES.polls_served.increment(1);
@@ -157,13 +157,13 @@ impl Barriers {
     }
 
     /// Records that this node acknowledges a write at `index`, which it may not have applied yet.
-    pub(crate) fn changed(&self, index: u64) {
+    pub(crate) fn record_write(&self, index: u64) {
         self.changed.fetch_max(index, Ordering::Release);
     }
 
     /// Serves a follower's read index request with a round that starts after this call. `None` unless this
     /// node is the confirmed leader.
-    pub(crate) async fn answer_as_leader(&self) -> Option<ReadIndex> {
+    pub(crate) async fn serve_read_index(&self) -> Option<ReadIndex> {
         self.leading.next().await.flatten()
     }
 
@@ -197,7 +197,7 @@ impl Barriers {
         if conclave_raft::planted::is_planted("unbounded-polls") {
             return Duration::ZERO;
         }
-        self.clocks.longest_since(confirmed.asked)
+        self.clocks.elapsed_upper_bound(confirmed.asked)
     }
 
     async fn confirm(&self, deadline: Instant) -> Result<Confirmation, ProposeError> {
@@ -217,12 +217,16 @@ impl Barriers {
             tokio::select! {
                 biased;
                 _ = leadership.changed() => leadership.mark_changed(),
-                () = tokio::time::sleep_until(deadline.min(Instant::now() + PAUSE)) => {}
+                () = tokio::time::sleep_until(deadline.min(Instant::now() + RETRY_PAUSE)) => {}
             }
         }
     }
 
-    async fn applied(&self, confirmed: Confirmation, deadline: Instant) -> Result<Freshness, ProposeError> {
+    async fn wait_until_applied(
+        &self,
+        confirmed: Confirmation,
+        deadline: Instant,
+    ) -> Result<Freshness, ProposeError> {
         let ReadIndex { index, time_ms } = confirmed.read_index;
         let index = index.max(self.changed.load(Ordering::Acquire));
         if !self.raft.wait_applied(index, deadline).await {
@@ -253,7 +257,7 @@ impl ReadIndexSource {
                 .await
                 .ok()?;
             match codec::decode(&answer).ok()? {
-                PeerAnswer::ReadIndex { index, time_ms } => Some(ReadIndex { index, time_ms }),
+                PeerResponse::ReadIndex { index, time_ms } => Some(ReadIndex { index, time_ms }),
                 _ => None,
             }
         };
@@ -268,7 +272,7 @@ impl ReadIndexSource {
         Instant::now() + round_timeout(self.raft.farthest_round_trip())
     }
 
-    async fn as_leader(&self) -> Option<ReadIndex> {
+    async fn confirm_as_leader(&self) -> Option<ReadIndex> {
         let seen = self.leadership.borrow().clone();
         if !seen.is_leader() {
             return None;

@@ -12,7 +12,7 @@ use tokio::{
 };
 
 /// Maximum number of requests per round; further ones wait to be queued.
-const WAITERS: usize = 4096;
+const WAITERS_MAX: usize = 4096;
 
 /// Runs one round at a time and shares its result.
 pub(crate) struct SharedRounds<T> {
@@ -27,10 +27,10 @@ impl<T: Clone + Send + 'static> SharedRounds<T> {
         F: Fn() -> R + Send + 'static,
         R: Future<Output = T> + Send,
     {
-        let (ask, mut asked) = mpsc::channel::<oneshot::Sender<T>>(WAITERS);
+        let (ask, mut asked) = mpsc::channel::<oneshot::Sender<T>>(WAITERS_MAX);
         let task = Runtime::spawn(async move {
             let mut waiting = Vec::new();
-            while asked.recv_many(&mut waiting, WAITERS).await > 0 {
+            while asked.recv_many(&mut waiting, WAITERS_MAX).await > 0 {
                 let answer = round().await;
                 for waiter in waiting.drain(..) {
                     let _ = waiter.send(answer.clone());
@@ -102,7 +102,7 @@ mod tests {
         }
         // These arrive during the first round, so they share the second.
         let later: Vec<_> = (0..10).map(|_| ask(&rounds)).collect();
-        while rounds.ask.capacity() > WAITERS - 10 {
+        while rounds.ask.capacity() > WAITERS_MAX - 10 {
             tokio::task::yield_now().await;
         }
         gate.add_permits(2);

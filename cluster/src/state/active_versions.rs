@@ -5,7 +5,7 @@
 //! when it was read until its secret is written. Versions with an expiry are not cached.
 
 use super::{moment::Moment, table::Table};
-use crate::model::{Place, SecretId, Version};
+use crate::model::{NameKey, SecretId, Version};
 use std::{
     collections::HashMap,
     sync::{
@@ -18,20 +18,20 @@ use std::{
 const SHARDS: usize = 16;
 /// Capacity of a shard, at 33 bytes per name key: 1.8 million and 69 MB in total. It is the most that a hash
 /// table of 2^17 slots holds without growing.
-const PLACES_PER_SHARD: usize = (1 << 17) / 8 * 7;
+const NAME_KEYS_PER_SHARD: usize = (1 << 17) / 8 * 7;
 /// Number of last-write marks, which secrets share by hash. With a million secrets, a write invalidates about
 /// three others.
 const MARKS: usize = 1 << 18;
 
 /// The cache of active versions.
 pub struct ActiveVersions {
-    parts: [Mutex<HashMap<PlaceHash, CachedVersion>>; SHARDS],
+    parts: [Mutex<HashMap<NameKeyHash, CachedVersion>>; SHARDS],
     /// For each mark, the moment of the last write to any secret that hashes to it.
     written: Box<[AtomicU64]>,
 }
 
 /// A name key's hash, a third of its size.
-type PlaceHash = [u8; 16];
+type NameKeyHash = [u8; 16];
 
 #[derive(Clone, Copy)]
 struct CachedVersion {
@@ -51,20 +51,20 @@ impl Default for ActiveVersions {
 
 impl ActiveVersions {
     /// The cached active version of a name key, if it is valid at the moment `at`.
-    pub fn get(&self, place: &Place, at: Moment) -> Option<Version> {
+    pub fn get(&self, place: &NameKey, at: Moment) -> Option<Version> {
         let hash = hash(place);
-        let active = self.part(&hash).get(&hash).copied()?;
+        let active = self.shard(&hash).get(&hash).copied()?;
         // A writer sets its mark before its write becomes visible to readers.
         let written = self.written[active.mark as usize].load(Ordering::Acquire);
         (active.since <= at && written <= active.since.entries()).then_some(active.version)
     }
 
     /// Caches a version that was active and available at the moment `since`. It must have no expiry.
-    pub fn note(&self, place: &Place, secret: &SecretId, version: Version, since: Moment) {
+    pub fn insert(&self, place: &NameKey, secret: &SecretId, version: Version, since: Moment) {
         let hash = hash(place);
         let mark = mark(&secret.0);
-        let mut part = self.part(&hash);
-        if part.len() >= PLACES_PER_SHARD {
+        let mut part = self.shard(&hash);
+        if part.len() >= NAME_KEYS_PER_SHARD {
             // Evict everything: LRU order would take more memory than the entries.
             part.clear();
         }
@@ -73,7 +73,7 @@ impl ActiveVersions {
 
     /// Invalidates the secret of a row that is written as of the moment `from`. Call it before that moment is
     /// visible to readers.
-    pub fn note_written(&self, table: Table, key: &[u8], from: Moment) {
+    pub fn invalidate(&self, table: Table, key: &[u8], from: Moment) {
         // When a name key changes its secret, the former secret's row is written too, so name key rows need
         // no mark.
         if let (Table::Secret | Table::Version, Some(secret)) = (table, key.first_chunk()) {
@@ -88,19 +88,19 @@ impl ActiveVersions {
     }
 
     /// Clears the cache.
-    pub fn forget(&self) {
+    pub fn clear(&self) {
         for part in &self.parts {
             part.lock().unwrap_or_else(PoisonError::into_inner).clear();
         }
     }
 
-    fn part(&self, hash: &PlaceHash) -> MutexGuard<'_, HashMap<PlaceHash, CachedVersion>> {
+    fn shard(&self, hash: &NameKeyHash) -> MutexGuard<'_, HashMap<NameKeyHash, CachedVersion>> {
         let part = &self.parts[usize::from(hash[0]) % SHARDS];
         part.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn hash(place: &Place) -> PlaceHash {
+fn hash(place: &NameKey) -> NameKeyHash {
     let hash = blake3::hash(&place.to_key());
     *hash.as_bytes().first_chunk().expect("it has 32 bytes")
 }
@@ -114,18 +114,18 @@ fn mark(secret: &[u8; 16]) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Token;
+    use crate::model::NameHmac;
     use conclave_raft::state_machine::LogPosition;
 
     const SECRET: SecretId = SecretId([7; 16]);
 
-    fn place(number: u32) -> Place {
+    fn name_key(number: u32) -> NameKey {
         let mut name = [0; 16];
         name[..4].copy_from_slice(&number.to_le_bytes());
-        Place {
-            namespace: Token([1; 16]),
-            store: Token([2; 16]),
-            name: Token(name),
+        NameKey {
+            namespace: NameHmac([1; 16]),
+            store: NameHmac([2; 16]),
+            name: NameHmac(name),
         }
     }
 
@@ -142,40 +142,45 @@ mod tests {
         let version_key = [&SECRET.0[..], &1_u32.to_be_bytes()].concat();
         for (table, key) in [(Table::Secret, &SECRET.0[..]), (Table::Version, &version_key)] {
             let active = ActiveVersions::default();
-            active.note(&place(1), &SECRET, version(3), moment(5));
+            active.insert(&name_key(1), &SECRET, version(3), moment(5));
             assert_eq!(
-                active.get(&place(1), moment(4)),
+                active.get(&name_key(1), moment(4)),
                 None,
                 "nothing was cached for that moment"
             );
-            active.note_written(Table::Place, &place(1).to_key(), moment(6));
-            active.note_written(Table::Secret, &[8; 16], moment(6));
-            assert_eq!(active.get(&place(1), moment(9)), Some(version(3)));
-            assert_eq!(active.get(&place(2), moment(9)), None);
-            active.note_written(table, key, moment(7));
-            assert_eq!(active.get(&place(1), moment(9)), None, "{table:?}");
-            active.note(&place(1), &SECRET, version(4), moment(7));
-            assert_eq!(active.get(&place(1), moment(9)), Some(version(4)));
+            active.invalidate(Table::Place, &name_key(1).to_key(), moment(6));
+            active.invalidate(Table::Secret, &[8; 16], moment(6));
+            assert_eq!(active.get(&name_key(1), moment(9)), Some(version(3)));
+            assert_eq!(active.get(&name_key(2), moment(9)), None);
+            active.invalidate(table, key, moment(7));
+            assert_eq!(active.get(&name_key(1), moment(9)), None, "{table:?}");
+            active.insert(&name_key(1), &SECRET, version(4), moment(7));
+            assert_eq!(active.get(&name_key(1), moment(9)), Some(version(4)));
         }
     }
 
     #[test]
     fn a_stale_read_does_not_hide_a_later_write() {
         let active = ActiveVersions::default();
-        active.note_written(Table::Secret, &SECRET.0, moment(6));
-        active.note(&place(1), &SECRET, version(3), moment(5));
-        assert_eq!(active.get(&place(1), moment(6)), None);
+        active.invalidate(Table::Secret, &SECRET.0, moment(6));
+        active.insert(&name_key(1), &SECRET, version(3), moment(5));
+        assert_eq!(active.get(&name_key(1), moment(6)), None);
     }
 
     #[test]
     fn the_cache_size_is_bounded() {
         let active = ActiveVersions::default();
-        for number in 0..2 * u32::try_from(SHARDS * PLACES_PER_SHARD).unwrap() {
-            active.note(&place(number), &SECRET, version(1), moment(1));
+        for number in 0..2 * u32::try_from(SHARDS * NAME_KEYS_PER_SHARD).unwrap() {
+            active.insert(&name_key(number), &SECRET, version(1), moment(1));
         }
         let capacity = |part: &Mutex<HashMap<_, _>>| part.lock().unwrap().capacity();
-        assert!(active.parts.iter().all(|part| capacity(part) == PLACES_PER_SHARD));
-        active.forget();
-        assert_eq!(active.get(&place(0), moment(1)), None);
+        assert!(
+            active
+                .parts
+                .iter()
+                .all(|part| capacity(part) == NAME_KEYS_PER_SHARD)
+        );
+        active.clear();
+        assert_eq!(active.get(&name_key(0), moment(1)), None);
     }
 }

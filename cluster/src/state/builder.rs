@@ -28,6 +28,6 @@ impl StateBuilder {
     pub fn finish(self, digest: &Digest) -> io::Result<()> {
         let digest = codec::encode(digest);
         self.add([(Table::Digest, RUNNING_DIGEST_KEY, &digest[..])].into_iter())?;
-        self.0.write_out()
+        self.0.flush()
     }
 }

@@ -16,11 +16,11 @@ pub struct ApplyCaches {
 
 impl ApplyCaches {
     /// Loads the caches from the database. `rows` is shared with readers.
-    pub fn of(database: &Database, rows: Arc<RowCache>) -> io::Result<Self> {
+    pub fn load(database: &Database, rows: Arc<RowCache>) -> io::Result<Self> {
         Ok(Self {
             rows,
-            window: WindowIndex::of(database)?,
-            lingering: DeferredDeleteIndex::of(database)?,
+            window: WindowIndex::load(database)?,
+            lingering: DeferredDeleteIndex::load(database)?,
         })
     }
 }

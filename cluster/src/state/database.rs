@@ -14,7 +14,7 @@ use super::{
 use crate::metric_definitions::STATE_ROWS_READ;
 use conclave_raft::{
     codec,
-    storage::{background_writes::write_in_background, database_figures::DatabaseFigures},
+    storage::{background_writes::configure_background_writes, database_metrics::DatabaseMetrics},
 };
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, DBRawIterator,
@@ -60,7 +60,7 @@ const WRITE_BUFFERS: i32 = 5;
 const LEVEL_0_FILES: i32 = 12;
 /// The same for [`Table::ChangedPlace`]. It is small, most of its rows are soon deleted, and with many
 /// secrets in use every entry seeks in all of its files.
-const LEVEL_0_FILES_OF_CHANGED_PLACES: i32 = 3;
+const LEVEL_0_FILES_OF_OUTDATED_NAME_KEYS: i32 = 3;
 /// Tables in which apply looks up many rows that were not written recently. Their memtables have a Bloom
 /// filter. RocksDB charges 1 MiB per filter to [`WRITE_BUFFERS_BYTES`], even if it is empty, so a filter on
 /// every table would cause endless flushes.
@@ -85,7 +85,7 @@ pub struct Database {
     rocks: DB,
     // Dropped after `rocks`, so that the files are deleted only after the database is closed.
     files: Files,
-    figures: DatabaseFigures,
+    figures: DatabaseMetrics,
 }
 
 impl Database {
@@ -100,7 +100,7 @@ impl Database {
         Ok(Self {
             rocks,
             files: Files::new(directory),
-            figures: DatabaseFigures::of("state"),
+            figures: DatabaseMetrics::of("state"),
         })
     }
 
@@ -116,7 +116,7 @@ impl Database {
         Ok(Self {
             rocks,
             files: Files::new(directory),
-            figures: DatabaseFigures::of("state"),
+            figures: DatabaseMetrics::of("state"),
         })
     }
 
@@ -171,7 +171,7 @@ impl Database {
     }
 
     /// Flushes all memtables durably, while other writes continue. A failure must not be retried.
-    pub fn write_out(&self) -> io::Result<()> {
+    pub fn flush(&self) -> io::Result<()> {
         let families = Table::ALL.map(|table| self.family(table));
         self.rocks
             .flush_cfs_opt(&families, &FlushOptions::default())
@@ -231,11 +231,11 @@ impl Database {
 
     /// Decodes a stored row. A failure is corruption.
     pub fn decode<T: DeserializeOwned>(&self, table: Table, row: &[u8]) -> io::Result<T> {
-        codec::decode(row).map_err(|error| self.damage(table, &error.to_string()))
+        codec::decode(row).map_err(|error| self.corruption_error(table, &error.to_string()))
     }
 
     /// Builds the error for corruption in a table.
-    pub fn damage(&self, table: Table, what: &str) -> io::Error {
+    pub fn corruption_error(&self, table: Table, what: &str) -> io::Error {
         io::Error::new(
             io::ErrorKind::InvalidData,
             format!(
@@ -271,7 +271,7 @@ impl Cursor<'_> {
             (true, Direction::Ascending) => self.iterator.next(),
             (true, Direction::Descending) => self.iterator.prev(),
         }
-        self.arrive()
+        self.visit_current()
     }
 
     /// The first pair at or beyond `key` in the cursor's direction.
@@ -280,10 +280,10 @@ impl Cursor<'_> {
             Direction::Ascending => self.iterator.seek(key),
             Direction::Descending => self.iterator.seek_for_prev(key),
         }
-        self.arrive()
+        self.visit_current()
     }
 
-    fn arrive(&mut self) -> io::Result<Option<(&[u8], &[u8])>> {
+    fn visit_current(&mut self) -> io::Result<Option<(&[u8], &[u8])>> {
         self.started = true;
         if self.is_counted {
             count_row_read();
@@ -342,7 +342,7 @@ fn database_options() -> Options {
     // Without a write-ahead log, only an atomic flush keeps the column families consistent.
     options.set_atomic_flush(true);
     options.set_db_write_buffer_size(WRITE_BUFFERS_BYTES);
-    write_in_background(&mut options);
+    configure_background_writes(&mut options);
     options.set_max_open_files(OPEN_FILES);
     options.set_keep_log_file_num(2);
     options.set_max_log_file_size(MESSAGE_LOG_BYTES);
@@ -408,7 +408,7 @@ fn table_options(table: Option<Table>, cache: &Cache) -> Options {
         options.set_memtable_prefix_bloom_ratio(f64::from(MEMTABLE_FILTER_BYTES) / WRITE_BUFFER_BYTES as f64);
     }
     options.set_level_zero_file_num_compaction_trigger(match table {
-        Some(Table::ChangedPlace) => LEVEL_0_FILES_OF_CHANGED_PLACES,
+        Some(Table::ChangedPlace) => LEVEL_0_FILES_OF_OUTDATED_NAME_KEYS,
         _ => LEVEL_0_FILES,
     });
     options.set_level_zero_slowdown_writes_trigger(4 * LEVEL_0_FILES);

@@ -18,7 +18,7 @@ pub struct DeferredDeleteIndex {
 
 impl DeferredDeleteIndex {
     /// Loads the index from the database.
-    pub fn of(database: &Database) -> io::Result<Self> {
+    pub fn load(database: &Database) -> io::Result<Self> {
         let (all, order) = (KeyRange::default(), Direction::Ascending);
         let cursor = |table| database.cursor(table, &all, order, ReadOptions::default());
         let mut rows = VecDeque::new();

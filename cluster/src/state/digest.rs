@@ -14,7 +14,7 @@ use std::fmt;
 pub const DIGEST_INTERVAL: u64 = 256;
 
 /// Maximum number of saved digests.
-pub const DIGESTS_KEPT: u64 = 64;
+pub const SAVED_DIGESTS_MAX: u64 = 64;
 
 /// A multiset hash of stored pairs.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]

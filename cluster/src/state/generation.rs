@@ -5,7 +5,7 @@
 //! by a rename. A crash leaves the old state or the new one, and the next start removes the other. The
 //! checkpoint stays intact, because other nodes may need it as a snapshot.
 
-use conclave_raft::storage::durable_directory::{make_durable, replace_file, sync_directory};
+use conclave_raft::storage::durable_directory::{create_directory_durably, replace_file, sync_directory};
 use std::{
     fs::{self, File},
     io,
@@ -17,14 +17,14 @@ const PREFIX: &str = "generation-";
 
 /// The directory of the generation in use. Creates the first generation if `root` is empty.
 pub fn current(root: &Path) -> io::Result<PathBuf> {
-    make_durable(root)?;
+    create_directory_durably(root)?;
     let pointer = root.join(POINTER);
     match fs::read_to_string(&pointer) {
         Ok(name) => {
             let name = name.trim();
             let directory = root.join(name);
             if number(name).is_none() || !directory.is_dir() {
-                return Err(damage(
+                return Err(corruption_error(
                     &pointer,
                     "it names a generation directory that does not exist",
                 ));
@@ -32,7 +32,7 @@ pub fn current(root: &Path) -> io::Result<PathBuf> {
             remove_all_but(root, name)?;
             Ok(directory)
         }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => first(root),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => create_first(root),
         Err(error) => Err(io::Error::new(
             error.kind(),
             format!("{}: {error}", pointer.display()),
@@ -44,16 +44,16 @@ pub fn current(root: &Path) -> io::Result<PathBuf> {
 /// same file system, and is not changed.
 pub fn replace(root: &Path, current: &Path, directory: &Path) -> io::Result<PathBuf> {
     let before = current.file_name().and_then(|name| number(name.to_str()?));
-    let before = before.ok_or_else(|| damage(current, "it is not a generation directory"))?;
+    let before = before.ok_or_else(|| corruption_error(current, "it is not a generation directory"))?;
     let name = format!("{PREFIX}{}", before + 1);
     let next = root.join(&name);
     if next.exists() {
         fs::remove_dir_all(&next)?;
     }
-    take_over(directory, &next)?;
+    link_or_copy_files(directory, &next)?;
     sync_files(&next)?;
     sync_directory(root)?;
-    point(root, &name)?;
+    write_pointer(root, &name)?;
     Ok(next)
 }
 
@@ -61,16 +61,16 @@ pub fn replace(root: &Path, current: &Path, directory: &Path) -> io::Result<Path
 /// open, and is not changed.
 pub fn copy(root: &Path, to: &Path) -> io::Result<()> {
     let directory = current(root)?;
-    make_durable(to)?;
+    create_directory_durably(to)?;
     let name = format!("{PREFIX}1");
     let copied = to.join(&name);
-    take_over(&directory, &copied)?;
+    link_or_copy_files(&directory, &copied)?;
     sync_files(&copied)?;
-    point(to, &name)
+    write_pointer(to, &name)
 }
 
 /// Hard-links the immutable table files and copies the few others.
-fn take_over(directory: &Path, next: &Path) -> io::Result<()> {
+fn link_or_copy_files(directory: &Path, next: &Path) -> io::Result<()> {
     fs::create_dir(next)?;
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
@@ -84,25 +84,25 @@ fn take_over(directory: &Path, next: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn first(root: &Path) -> io::Result<PathBuf> {
+fn create_first(root: &Path) -> io::Result<PathBuf> {
     let pointer = root.join(POINTER);
     let name = format!("{PREFIX}1");
     let directory = root.join(&name);
     // A crash between making the first generation and its pointer leaves it empty.
     for other in generations(root)? {
         if fs::read_dir(root.join(&other))?.next().is_some() {
-            return Err(damage(
+            return Err(corruption_error(
                 &pointer,
                 "it is missing, although a generation directory has data",
             ));
         }
     }
     fs::create_dir_all(&directory)?;
-    point(root, &name)?;
+    write_pointer(root, &name)?;
     Ok(directory)
 }
 
-fn point(root: &Path, name: &str) -> io::Result<()> {
+fn write_pointer(root: &Path, name: &str) -> io::Result<()> {
     replace_file(root, POINTER, format!("{name}\n").as_bytes())
 }
 
@@ -141,7 +141,7 @@ fn sync_files(directory: &Path) -> io::Result<()> {
     sync_directory(directory)
 }
 
-fn damage(path: &Path, what: &str) -> io::Error {
+fn corruption_error(path: &Path, what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("{}: {what}", path.display()))
 }
 

@@ -2,7 +2,7 @@
 //! that a put changes. The put's audit entry rewrites that row anyway, and a poll then needs to read no
 //! other.
 //!
-//! The row is a [`PlaceRecord`], then the keys of the name key's latest audit entries that are not indexed
+//! The row is a [`NameKeyRecord`], then the keys of the name key's latest audit entries that are not indexed
 //! yet, then an [`InlineSecret`] if the secret has one. The secret's own row is rewritten only when another
 //! field changes, so its copies of the inline fields can be stale.
 
@@ -11,7 +11,7 @@ use super::{
     table::Table,
 };
 use crate::model::{
-    AuditKey, NumberRanges, Place, PlaceRecord, SecretId, SecretRecord, Token, Version, VersionRecord,
+    AuditKey, NameHmac, NameKey, NameKeyRecord, NumberRanges, SecretId, SecretRecord, Version, VersionRecord,
 };
 use conclave_raft::codec::{self, CodecError};
 use serde::{Deserialize, Serialize};
@@ -53,7 +53,7 @@ pub struct InlineSecret {
 
 impl InlineSecret {
     /// The secret's current record: its own row, overridden by the inline fields.
-    pub fn complete(&self, stored: SecretRecord) -> SecretRecord {
+    pub fn merge_into(&self, stored: SecretRecord) -> SecretRecord {
         SecretRecord {
             changed_ms: self.changed_ms,
             active: self.active,
@@ -65,7 +65,7 @@ impl InlineSecret {
     }
 
     /// Whether the secret's own row already matches `record` in all other fields, and so needs no rewrite.
-    pub fn completes(stored: &SecretRecord, record: &SecretRecord) -> bool {
+    pub fn other_fields_match(stored: &SecretRecord, record: &SecretRecord) -> bool {
         let SecretRecord {
             place,
             name,
@@ -93,27 +93,27 @@ impl InlineSecret {
 
 /// A decoded name key row.
 #[derive(Clone, PartialEq, Eq, Default)]
-pub struct PlaceRow {
+pub struct NameKeyRow {
     /// The name key's record.
-    pub record: PlaceRecord,
+    pub record: NameKeyRecord,
     /// Concatenated keys of the latest audit entries.
     records: Vec<u8>,
     /// The encoded [`InlineSecret`]; empty if there is none.
     resident: Vec<u8>,
 }
 
-impl PlaceRow {
+impl NameKeyRow {
     /// Reads a name key's row. A missing row reads as empty.
-    pub fn of<R: Rows>(rows: &R, place: Place) -> io::Result<Self> {
+    pub fn load<R: Rows>(rows: &R, place: NameKey) -> io::Result<Self> {
         let Some(row) = rows.row(Table::Place, &place.to_key())? else {
             return Ok(Self::default());
         };
-        Self::decode(&row).map_err(|error| rows.damage(Table::Place, &error.to_string()))
+        Self::decode(&row).map_err(|error| rows.corruption_error(Table::Place, &error.to_string()))
     }
 
     /// Decodes a row, leaving the inline fields encoded.
     pub fn decode(row: &[u8]) -> Result<Self, CodecError> {
-        let (record, length) = codec::decode_beginning(row)?;
+        let (record, length) = codec::decode_prefix(row)?;
         let rest = &row[length..];
         if rest.is_empty() {
             return Ok(Self {
@@ -121,7 +121,7 @@ impl PlaceRow {
                 ..Self::default()
             });
         }
-        let (records, length) = codec::decode_beginning::<ByteBuf>(rest)?;
+        let (records, length) = codec::decode_prefix::<ByteBuf>(rest)?;
         Ok(Self {
             record,
             records: records.into_vec(),
@@ -130,12 +130,12 @@ impl PlaceRow {
     }
 
     /// Concatenated keys of the name key's latest audit entries.
-    pub fn records(&self) -> &[u8] {
+    pub fn audit_keys(&self) -> &[u8] {
         &self.records
     }
 
     /// Appends an audit entry's key. Once there are enough for an index row, removes and returns them.
-    pub fn add_record(&mut self, key: AuditKey) -> Option<Vec<u8>> {
+    pub fn add_audit_key(&mut self, key: AuditKey) -> Option<Vec<u8>> {
         self.records.extend_from_slice(&key.to_key());
         let is_enough = self.records.len() >= EFFECTIVE_LIMITS.1 * AuditKey::BYTES;
         is_enough.then(|| mem::take(&mut self.records))
@@ -144,19 +144,19 @@ impl PlaceRow {
     /// The inline fields, if the name key points to `secret` and has them.
     pub fn inline_secret_of<R: Rows>(&self, rows: &R, secret: SecretId) -> io::Result<Option<InlineSecret>> {
         if self.record.secret == Some(secret) {
-            self.resident(rows)
+            self.inline_secret(rows)
         } else {
             Ok(None)
         }
     }
 
     /// The inline fields of the name key's current secret, if any.
-    pub fn resident<R: Rows>(&self, rows: &R) -> io::Result<Option<InlineSecret>> {
+    pub fn inline_secret<R: Rows>(&self, rows: &R) -> io::Result<Option<InlineSecret>> {
         if self.resident.is_empty() {
             return Ok(None);
         }
         let resident = codec::decode(&self.resident);
-        let resident = resident.map_err(|error| rows.damage(Table::Place, &error.to_string()))?;
+        let resident = resident.map_err(|error| rows.corruption_error(Table::Place, &error.to_string()))?;
         Ok(Some(resident))
     }
 
@@ -195,17 +195,17 @@ impl PlaceRow {
     }
 }
 
-/// Decodes only the [`PlaceRecord`] of a name key's row.
-pub fn place_of_row<R: Rows>(rows: &R, row: &[u8]) -> io::Result<PlaceRecord> {
-    let beginning = codec::decode_beginning(row);
-    let (record, _) = beginning.map_err(|error| rows.damage(Table::Place, &error.to_string()))?;
+/// Decodes only the [`NameKeyRecord`] of a name key's row.
+pub fn decode_name_key_record<R: Rows>(rows: &R, row: &[u8]) -> io::Result<NameKeyRecord> {
+    let beginning = codec::decode_prefix(row);
+    let (record, _) = beginning.map_err(|error| rows.corruption_error(Table::Place, &error.to_string()))?;
     Ok(record)
 }
 
 /// The name key whose row may hold a secret's inline fields. `None` in the system namespace, where every put
 /// must write the secret's own row to trigger a change notification.
-pub fn inline_location(secret: &SecretRecord) -> Option<Place> {
+pub fn inline_location(secret: &SecretRecord) -> Option<NameKey> {
     secret
         .place
-        .filter(|place| place.namespace != Token::SYSTEM_NAMESPACE)
+        .filter(|place| place.namespace != NameHmac::SYSTEM_NAMESPACE)
 }

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     command::LeaseView,
-    model::{LeaseId, LeaseRecord, LeaseState, Sealed, Token},
+    model::{Ciphertext, LeaseId, LeaseRecord, LeaseState, NameHmac},
 };
 use std::io;
 
@@ -23,23 +23,29 @@ impl StateView {
     /// from [`crate::node::Freshness::now_ms`], because an idle cluster's state time does not advance.
     pub fn lease(&self, lease: LeaseId, now_ms: u64) -> io::Result<Option<LeaseView>> {
         match self.get::<LeaseRecord>(Table::Lease, &lease.0)? {
-            Some(record) => self.seen(lease, record, now_ms),
+            Some(record) => self.lease_view(lease, record, now_ms),
             None => Ok(None),
         }
     }
 
-    fn seen(&self, lease: LeaseId, record: LeaseRecord, now_ms: u64) -> io::Result<Option<LeaseView>> {
+    fn lease_view(&self, lease: LeaseId, record: LeaseRecord, now_ms: u64) -> io::Result<Option<LeaseView>> {
         // A released lease keeps only its record, for its orphans.
-        let Some(content) = self.get::<Sealed>(Table::LeaseContent, &lease.0)? else {
+        let Some(content) = self.get::<Ciphertext>(Table::LeaseContent, &lease.0)? else {
             return Ok(None);
         };
         let now_ms = now_ms.max(self.time_ms());
-        let is_living = record.stands(now_ms) && all_ancestors(self, &record, |above| above.stands(now_ms))?;
+        let is_living =
+            record.is_valid_at(now_ms) && all_ancestors(self, &record, |above| above.is_valid_at(now_ms))?;
         Ok(Some(record.view(lease, content, is_living)))
     }
 
     /// Like [`Self::lease`], by store and handle.
-    pub fn lease_by_handle(&self, store: Token, handle: Token, now_ms: u64) -> io::Result<Option<LeaseView>> {
+    pub fn lease_by_handle(
+        &self,
+        store: NameHmac,
+        handle: NameHmac,
+        now_ms: u64,
+    ) -> io::Result<Option<LeaseView>> {
         let lease = self.get::<LeaseId>(Table::LeaseByHandle, &lease_handle_key(store, handle))?;
         match lease {
             Some(lease) => self.lease(lease, now_ms),
@@ -51,8 +57,8 @@ impl StateView {
     /// large, and is empty at the end.
     pub fn leases_of(
         &self,
-        store: Token,
-        after: Option<Token>,
+        store: NameHmac,
+        after: Option<NameHmac>,
         limit: usize,
         now_ms: u64,
     ) -> io::Result<Vec<LeaseView>> {
@@ -68,8 +74,8 @@ impl StateView {
         {
             let lease: LeaseId = self.decode(Table::LeaseByHandle, row)?;
             let lease = self.lease(lease, now_ms)?;
-            let lease =
-                lease.ok_or_else(|| self.damage(Table::LeaseByHandle, "it refers to a missing lease"))?;
+            let lease = lease
+                .ok_or_else(|| self.corruption_error(Table::LeaseByHandle, "it refers to a missing lease"))?;
             bytes += lease.content.ciphertext.len();
             leases.push(lease);
         }
@@ -87,8 +93,8 @@ impl StateView {
             && let Some((key, row)) = cursor.next()?
         {
             let lease = key.try_into().map(LeaseId);
-            let lease = lease.map_err(|_| self.damage(Table::Lease, "a key is malformed"))?;
-            if let Some(lease) = self.seen(lease, self.decode(Table::Lease, row)?, 0)? {
+            let lease = lease.map_err(|_| self.corruption_error(Table::Lease, "a key is malformed"))?;
+            if let Some(lease) = self.lease_view(lease, self.decode(Table::Lease, row)?, 0)? {
                 bytes += lease.content.ciphertext.len();
                 leases.push(lease);
             }
@@ -118,10 +124,10 @@ impl StateView {
 }
 
 /// A lease's record, if it and all its ancestors are valid at `now_ms`.
-pub fn living_lease(rows: &impl Rows, lease: LeaseId, now_ms: u64) -> io::Result<Option<LeaseRecord>> {
+pub fn valid_lease(rows: &impl Rows, lease: LeaseId, now_ms: u64) -> io::Result<Option<LeaseRecord>> {
     let record: Option<LeaseRecord> = rows.get(Table::Lease, &lease.0)?;
-    match record.filter(|record| record.stands(now_ms)) {
-        Some(record) if all_ancestors(rows, &record, |above| above.stands(now_ms))? => Ok(Some(record)),
+    match record.filter(|record| record.is_valid_at(now_ms)) {
+        Some(record) if all_ancestors(rows, &record, |above| above.is_valid_at(now_ms))? => Ok(Some(record)),
         _ => Ok(None),
     }
 }

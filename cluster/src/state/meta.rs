@@ -2,7 +2,7 @@
 
 use super::key_range::KeyRange;
 use crate::{
-    command::{AtAuditLimit, AuditRetention},
+    command::{AuditLimitAction, AuditRetention},
     model::AuditKey,
 };
 use conclave_raft::{identity::ClusterId, state_machine::LogPosition};
@@ -14,33 +14,33 @@ pub const META_KEY: &[u8] = b"meta";
 /// The key of the membership (position and bytes, as Raft gave them).
 pub const MEMBERSHIP_KEY: &[u8] = b"membership";
 /// The key of [`JoinTimes`].
-pub const JOINED_KEY: &[u8] = b"joined";
+pub const JOIN_TIMES_KEY: &[u8] = b"joined";
 
 /// The key of [`AuditTreeMeta`]; absent before the tree starts.
 pub const AUDIT_TREE_KEY: &[u8] = b"audit_tree";
 
-/// The key of [`AuditKeeping`]; absent until an age limit or archive progress is set.
-pub const AUDIT_KEEPING_KEY: &[u8] = b"audit_keeping";
+/// The key of [`AuditRetentionState`]; absent until an age limit or archive progress is set.
+pub const AUDIT_RETENTION_STATE_KEY: &[u8] = b"audit_keeping";
 
-/// The key of the list of [`FoundedOn`]; absent until the first restore or recovery.
-pub const FOUNDINGS_KEY: &[u8] = b"foundings";
+/// The key of the list of [`RestorePoint`]; absent until the first restore or recovery.
+pub const RESTORE_POINTS_KEY: &[u8] = b"foundings";
 
 /// One restore or recovery of this state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct FoundedOn {
+pub struct RestorePoint {
     /// Number of audit entries at that time.
     pub records: u64,
     /// Unix time in microseconds, by the founding node's clock.
     pub time_us: u64,
 }
 
-/// The key of the list of [`RenamedLog`]. A restore by a build that did not rename the audit log has no item
+/// The key of the list of [`LogRename`]. A restore by a build that did not rename the audit log has no item
 /// in it.
 pub const RENAMED_LOGS_KEY: &[u8] = b"renamed_logs";
 
 /// A change of the audit log's name. After a restore or recovery, the log is named by the new cluster's ID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct RenamedLog {
+pub struct LogRename {
     /// Number of audit entries at that time.
     pub records: u64,
     /// The new cluster's ID.
@@ -125,7 +125,7 @@ pub struct AuditMeta {
 
 impl AuditMeta {
     /// The key range of the remaining audit entries. Scanning it skips the tombstones of pruned ones.
-    pub(crate) fn left(&self) -> KeyRange {
+    pub(crate) fn remaining_range(&self) -> KeyRange {
         let start = self
             .pruned_through
             .map_or_else(Vec::new, |key| key.to_key().to_vec());
@@ -135,7 +135,7 @@ impl AuditMeta {
 
 /// The audit log's age limit and archive progress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct AuditKeeping {
+pub struct AuditRetentionState {
     /// Entries older than this are pruned; `None`: no age limit.
     pub keep_ms: Option<u64>,
     /// The state time of the next check for old entries.
@@ -146,7 +146,7 @@ pub struct AuditKeeping {
     pub archived_before: u64,
 }
 
-impl AuditKeeping {
+impl AuditRetentionState {
     /// Whether the age limit was ever set, even to `None`. Setting it schedules a check.
     pub fn is_age_set(&self) -> bool {
         self.look_ms > 0
@@ -181,7 +181,7 @@ impl Default for Meta {
             audit: AuditMeta::default(),
             retention: AuditRetention {
                 limit_bytes: DEFAULT_AUDIT_LIMIT_BYTES,
-                at_limit: AtAuditLimit::PruneOldest,
+                at_limit: AuditLimitAction::PruneOldest,
             },
         }
     }

@@ -34,20 +34,22 @@ mod leases;
 mod meta;
 mod moment;
 mod next_expiry;
-mod outlines;
 mod row_cache;
 mod rows;
 mod store;
 mod table;
 mod transaction;
+mod version_summaries;
 mod view;
 mod window_index;
 
 pub use crate::audit::{AuditFilter, AuditPage};
-pub use digest::{DIGEST_INTERVAL, DIGESTS_KEPT};
-pub use meta::{AuditKeeping, AuditMeta, DEFAULT_AUDIT_LIMIT_BYTES, FoundedOn, Meta, RenamedLog, WindowMeta};
-pub use outlines::Outline;
+pub use digest::{DIGEST_INTERVAL, SAVED_DIGESTS_MAX};
+pub use meta::{
+    AuditMeta, AuditRetentionState, DEFAULT_AUDIT_LIMIT_BYTES, LogRename, Meta, RestorePoint, WindowMeta,
+};
 pub use store::Store;
+pub use version_summaries::VersionSummary;
 pub use view::StateView;
 
 pub(crate) use builder::StateBuilder;
@@ -60,12 +62,12 @@ pub(crate) use digest::DigestTerm;
 pub(crate) use generation::copy;
 #[cfg(test)]
 pub(crate) use inline_secret::{AUDIT_KEYS_PER_ROW, INLINE_SECRET_BYTES_MAX};
-pub(crate) use inline_secret::{InlineSecret, PlaceRow, inline_location};
+pub(crate) use inline_secret::{InlineSecret, NameKeyRow, inline_location};
 pub(crate) use key_range::{Direction, KeyRange};
-pub(crate) use leases::{all_ancestors, living_lease};
+pub(crate) use leases::{all_ancestors, valid_lease};
 pub(crate) use meta::{
-    AUDIT_KEEPING_KEY, AUDIT_TREE_KEY, AuditTreeMeta, FOUNDINGS_KEY, JOINED_KEY, JoinTimes, LEASES_KEY,
-    LeaseMeta, MEMBERSHIP_KEY, META_KEY,
+    AUDIT_RETENTION_STATE_KEY, AUDIT_TREE_KEY, AuditTreeMeta, JOIN_TIMES_KEY, JoinTimes, LEASES_KEY,
+    LeaseMeta, MEMBERSHIP_KEY, META_KEY, RESTORE_POINTS_KEY,
 };
 pub(crate) use rows::{DeferredDelete, Rows, StoredValue, VersionCount, WindowOutcome, WindowRow};
 pub(crate) use table::Table;
@@ -78,8 +80,15 @@ pub(crate) const DIRECTORY: &str = "state";
 pub(crate) mod keys {
     //! Key encodings.
     pub(crate) use super::rows::{
-        audit_kind_prefix, audit_lease_prefix, audit_place_prefix, audit_principal_prefix, due_lease_key,
-        due_lease_of_key, index_at_start, lease_below_key, lease_handle_key, lease_of_below_key,
-        lingering_key, lingering_values_key, tree_key, version_key, version_of_key,
+        audit_kind_prefix, audit_lease_prefix, audit_name_key_prefix, audit_principal_prefix,
+        deferred_delete_group_key, deferred_delete_key, due_lease_key, due_lease_of_key, index_at_start,
+        lease_child_key, lease_handle_key, lease_of_child_key, tree_key, version_key, version_of_key,
     };
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{
+    AuditRetentionState as AuditKeeping, LogRename as RenamedLog, RestorePoint as FoundedOn,
+    SAVED_DIGESTS_MAX as DIGESTS_KEPT, VersionSummary as Outline,
+};

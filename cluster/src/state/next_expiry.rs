@@ -9,8 +9,8 @@ use super::{
     view::StateView,
 };
 use crate::{
-    apply::{Portions, WINDOW_MS},
-    command::AtAuditLimit,
+    apply::{MaintenanceLimits, WINDOW_MS},
+    command::AuditLimitAction,
     model::{Action, AuditKey, AuditRecord},
 };
 use std::io;
@@ -24,11 +24,11 @@ pub(super) fn due_ms(view: &StateView) -> io::Result<Option<u64>> {
 /// When the oldest audit entry reaches the age limit, or immediately if pruning is in progress. Gap entries
 /// alone are never due.
 fn audit_due_ms(view: &StateView) -> io::Result<Option<u64>> {
-    let (meta, keeping) = (view.meta(), view.audit_keeping()?.unwrap_or_default());
-    let mut records = view.cursor(Table::Audit, &meta.audit.left(), Direction::Ascending);
+    let (meta, keeping) = (view.meta(), view.audit_retention_state()?.unwrap_or_default());
+    let mut records = view.cursor(Table::Audit, &meta.audit.remaining_range(), Direction::Ascending);
     let mut gaps = 0;
     while let Some((key, row)) = records.next()? {
-        let may_go = meta.retention.at_limit != AtAuditLimit::PruneArchived
+        let may_go = meta.retention.at_limit != AuditLimitAction::PruneArchived
             || AuditKey::from_key(key).is_some_and(|key| key.index < keeping.archived_before);
         if !may_go {
             return Ok(None);
@@ -42,7 +42,8 @@ fn audit_due_ms(view: &StateView) -> io::Result<Option<u64>> {
         let record: AuditRecord = view.decode(Table::Audit, row)?;
         // A full portion of gap entries is merged into one, so the search ends there.
         gaps += 1;
-        if record.action != Action::Prune || gaps >= Portions::of(meta.rules_version).pruned {
+        if record.action != Action::Prune || gaps >= MaintenanceLimits::for_version(meta.rules_version).pruned
+        {
             let too_old_ms = record.time_ms.saturating_add(keep_ms);
             return Ok(Some(too_old_ms.max(keeping.look_ms)));
         }

@@ -85,69 +85,73 @@ impl RowCache {
         key: &[u8],
         at: Moment,
     ) -> Option<Option<(Row, Option<DigestTerm>)>> {
-        let position = remembered(table)?;
-        let part = self.part(key);
+        let position = cached_table_index(table)?;
+        let part = self.shard(key);
         // A hit does not update the LRU order, because that would touch two other rows.
         let row = part[position].rows.peek(key)?;
         (row.since <= at).then(|| row.value.clone())
     }
 
     /// Caches a row read at the moment `at`, unless a later write has begun.
-    pub fn note_read(&self, table: Table, key: &[u8], value: Option<&Row>, at: Moment) {
-        let Some(position) = remembered(table) else { return };
-        let mut part = self.part(key);
+    pub fn insert_read(&self, table: Table, key: &[u8], value: Option<&Row>, at: Moment) {
+        let Some(position) = cached_table_index(table) else {
+            return;
+        };
+        let mut part = self.shard(key);
         // A writer updates `written` before it takes this lock. If that is not visible here, the writer comes
         // later and overwrites this row.
         if self.written.load(Ordering::Acquire) <= at.0 {
-            part[position].note(key, value.map(|row| (row.clone(), None)), at);
+            part[position].insert(key, value.map(|row| (row.clone(), None)), at);
         }
     }
 
-    /// Announces the writes of the moment `from`. Call it before [`Self::note_written`].
+    /// Announces the writes of the moment `from`. Call it before [`Self::insert_written`].
     pub fn begin_writing(&self, from: Moment) {
         self.written.store(from.0, Ordering::Release);
     }
 
     #[cfg(test)]
-    pub fn written(&self) -> Moment {
+    pub fn last_write_moment(&self) -> Moment {
         Moment(self.written.load(Ordering::Acquire))
     }
 
     /// Caches a written row and its digest term.
-    pub fn note_written(
+    pub fn insert_written(
         &self,
         table: Table,
         key: &[u8],
         value: Option<(&Row, Option<DigestTerm>)>,
         from: Moment,
     ) {
-        self.active_versions.note_written(table, key, from);
-        let Some(position) = remembered(table) else { return };
-        let part = &mut self.part(key)[position];
+        self.active_versions.invalidate(table, key, from);
+        let Some(position) = cached_table_index(table) else {
+            return;
+        };
+        let part = &mut self.shard(key)[position];
         // Do not cache new versions and values: a new version is read from its name key's row, and most
         // values are never read.
         if !matches!(table, Table::Version | Table::Value) || part.rows.contains(key) {
             let value = value.map(|(row, term)| (row.clone(), term));
-            part.note(key, value, from);
+            part.insert(key, value, from);
         }
     }
 
     /// Clears the cache, which may hold writes that never reached the database.
-    pub fn forget(&self) {
-        self.active_versions.forget();
+    pub fn clear(&self) {
+        self.active_versions.clear();
         for part in &self.parts {
             *part.lock().unwrap_or_else(PoisonError::into_inner) = Default::default();
         }
     }
 
-    fn part(&self, key: &[u8]) -> MutexGuard<'_, [Shard; CACHED_TABLES.len()]> {
+    fn shard(&self, key: &[u8]) -> MutexGuard<'_, [Shard; CACHED_TABLES.len()]> {
         let part = &self.parts[self.hasher.hash_one(key) as usize % SHARDS];
         part.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A table's index in [`CACHED_TABLES`].
-fn remembered(table: Table) -> Option<usize> {
+fn cached_table_index(table: Table) -> Option<usize> {
     CACHED_TABLES.iter().position(|remembered| *remembered == table)
 }
 
@@ -181,7 +185,7 @@ impl Default for Shard {
 }
 
 impl Shard {
-    fn note(&mut self, key: &[u8], value: Option<(Row, Option<DigestTerm>)>, since: Moment) {
+    fn insert(&mut self, key: &[u8], value: Option<(Row, Option<DigestTerm>)>, since: Moment) {
         let row = CachedRow { since, value };
         let size_bytes = row.size_bytes(key);
         let own_key = Key::try_from(key).ok().filter(|_| size_bytes <= ROW_BYTES_MAX);
@@ -212,14 +216,14 @@ mod tests {
 
     const KEY: &[u8] = b"key";
 
-    fn found(rows: &RowCache, table: Table, at: u64) -> Option<Option<Row>> {
+    fn cached(rows: &RowCache, table: Table, at: u64) -> Option<Option<Row>> {
         rows.get(table, KEY, Moment(at))
     }
 
     fn write(rows: &RowCache, value: Option<&[u8]>, from: u64) {
         rows.begin_writing(Moment(from));
         let row = value.map(Row::from);
-        rows.note_written(
+        rows.insert_written(
             Table::Place,
             KEY,
             row.as_ref().map(|row| (row, None)),
@@ -228,19 +232,19 @@ mod tests {
     }
 
     fn read(rows: &RowCache, value: &[u8], at: u64) {
-        rows.note_read(Table::Place, KEY, Some(&value.into()), Moment(at));
+        rows.insert_read(Table::Place, KEY, Some(&value.into()), Moment(at));
     }
 
     #[test]
     fn the_last_value_and_absence_are_cached() {
         let rows = RowCache::new(Moment(0));
-        assert_eq!(found(&rows, Table::Place, 0), None);
+        assert_eq!(cached(&rows, Table::Place, 0), None);
         write(&rows, Some(b"a"), 1);
         write(&rows, Some(b"b"), 2);
-        assert_eq!(found(&rows, Table::Place, 2), Some(Some(b"b"[..].into())));
-        assert_eq!(found(&rows, Table::Secret, 2), None);
+        assert_eq!(cached(&rows, Table::Place, 2), Some(Some(b"b"[..].into())));
+        assert_eq!(cached(&rows, Table::Secret, 2), None);
         write(&rows, None, 3);
-        assert_eq!(found(&rows, Table::Place, 3), Some(None));
+        assert_eq!(cached(&rows, Table::Place, 3), Some(None));
     }
 
     #[test]
@@ -248,8 +252,8 @@ mod tests {
         let rows = RowCache::new(Moment(1));
         read(&rows, b"a", 1);
         write(&rows, Some(b"b"), 2);
-        assert_eq!(found(&rows, Table::Place, 1), None);
-        assert_eq!(found(&rows, Table::Place, 5), Some(Some(b"b"[..].into())));
+        assert_eq!(cached(&rows, Table::Place, 1), None);
+        assert_eq!(cached(&rows, Table::Place, 5), Some(Some(b"b"[..].into())));
     }
 
     #[test]
@@ -257,12 +261,12 @@ mod tests {
         let rows = RowCache::new(Moment(1));
         rows.begin_writing(Moment(2));
         read(&rows, b"a", 1);
-        assert_eq!(found(&rows, Table::Place, 2), None);
-        rows.note_written(Table::Place, KEY, Some((&b"b"[..].into(), None)), Moment(2));
+        assert_eq!(cached(&rows, Table::Place, 2), None);
+        rows.insert_written(Table::Place, KEY, Some((&b"b"[..].into(), None)), Moment(2));
         read(&rows, b"a", 1);
-        assert_eq!(found(&rows, Table::Place, 2), Some(Some(b"b"[..].into())));
-        rows.forget();
-        assert_eq!(found(&rows, Table::Place, 2), None);
+        assert_eq!(cached(&rows, Table::Place, 2), Some(Some(b"b"[..].into())));
+        rows.clear();
+        assert_eq!(cached(&rows, Table::Place, 2), None);
     }
 
     #[test]
@@ -276,7 +280,7 @@ mod tests {
                     let mut at = 0;
                     while at < 20_000 {
                         at = published.load(Ordering::Acquire);
-                        if let Some(value) = found(&rows, Table::Place, at) {
+                        if let Some(value) = cached(&rows, Table::Place, at) {
                             let value = value.expect("it is there in each moment");
                             let held = u64::from_be_bytes(value[..].try_into().unwrap());
                             assert_eq!(held, at);
@@ -297,7 +301,7 @@ mod tests {
         let rows = RowCache::new(Moment(0));
         write(&rows, Some(b"small"), 1);
         write(&rows, Some(&[0; ROW_BYTES_MAX]), 2);
-        assert_eq!(found(&rows, Table::Place, 2), None);
+        assert_eq!(cached(&rows, Table::Place, 2), None);
     }
 
     #[test]
@@ -306,7 +310,7 @@ mod tests {
         let value: Row = [0; 1024].into();
         let rows = u32::try_from(TABLE_BYTES / SHARDS / 1024 * 2).unwrap();
         for number in 0..rows {
-            part.note(&number.to_be_bytes(), Some((value.clone(), None)), Moment(0));
+            part.insert(&number.to_be_bytes(), Some((value.clone(), None)), Moment(0));
             assert!(part.bytes <= TABLE_BYTES / SHARDS);
         }
         assert!(part.rows.peek(&0_u32.to_be_bytes()[..]).is_none());

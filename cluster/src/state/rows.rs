@@ -7,7 +7,7 @@ use super::{
     key_range::{Direction, KeyRange},
     table::Table,
 };
-use crate::model::{LeaseId, Place, ProposalId, Sealed, SecretId, Token, Version};
+use crate::model::{Ciphertext, LeaseId, NameHmac, NameKey, ProposalId, SecretId, Version};
 use bytes::Bytes;
 use conclave_raft::codec;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -29,7 +29,7 @@ pub trait Rows {
         let record = codec::decode(&row);
         record
             .map(Some)
-            .map_err(|error| self.damage(table, &error.to_string()))
+            .map_err(|error| self.corruption_error(table, &error.to_string()))
     }
 
     /// Visits pairs in order until `visit` breaks.
@@ -42,14 +42,14 @@ pub trait Rows {
     ) -> io::Result<()>;
 
     /// Builds the error for corruption in a table.
-    fn damage(&self, table: Table, what: &str) -> io::Error;
+    fn corruption_error(&self, table: Table, what: &str) -> io::Error;
 }
 
 /// A version's value as it is stored.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct StoredValue {
     /// The encrypted value.
-    pub sealed: Sealed,
+    pub sealed: Ciphertext,
     /// The secret's `sealed_revision` when the value was encrypted. The version has it too, but the value can
     /// outlive the version's row.
     pub sealed_revision: u64,
@@ -57,9 +57,9 @@ pub struct StoredValue {
 
 impl StoredValue {
     /// A placeholder for a value that was not loaded.
-    pub fn nothing() -> Self {
+    pub fn placeholder() -> Self {
         Self {
-            sealed: Sealed::nothing(),
+            sealed: Ciphertext::nothing(),
             sealed_revision: 0,
         }
     }
@@ -112,12 +112,12 @@ pub fn version_of_key(key: &[u8]) -> Option<Version> {
 }
 
 /// Key of one deferred deletion scheduled by the entry at `index`.
-pub fn lingering_key(index: u64, secret: SecretId, version: Version) -> Vec<u8> {
+pub fn deferred_delete_key(index: u64, secret: SecretId, version: Version) -> Vec<u8> {
     [&index.to_be_bytes()[..], &secret.0, &version.get().to_be_bytes()].concat()
 }
 
 /// Key of a group of deferred deletions scheduled by the entry at `index`.
-pub fn lingering_values_key(index: u64, number: u32) -> Vec<u8> {
+pub fn deferred_delete_group_key(index: u64, number: u32) -> Vec<u8> {
     [&index.to_be_bytes()[..], &number.to_be_bytes()].concat()
 }
 
@@ -128,27 +128,27 @@ pub fn window_key(index: u64, position: u32) -> Vec<u8> {
 
 /// The key prefix in an audit index. The log index follows, and in the index by name key also the rest of the
 /// audit entry's key.
-pub fn audit_place_prefix(place: &Place) -> Vec<u8> {
+pub fn audit_name_key_prefix(place: &NameKey) -> Vec<u8> {
     place.to_key().to_vec()
 }
 
-/// See [`audit_place_prefix`].
-pub fn audit_principal_prefix(principal: Token) -> Vec<u8> {
+/// See [`audit_name_key_prefix`].
+pub fn audit_principal_prefix(principal: NameHmac) -> Vec<u8> {
     principal.0.to_vec()
 }
 
-/// See [`audit_place_prefix`].
+/// See [`audit_name_key_prefix`].
 pub fn audit_kind_prefix(action: crate::model::Action, outcome: crate::model::OutcomeKind) -> Vec<u8> {
     vec![action as u8, outcome as u8]
 }
 
-/// See [`audit_place_prefix`]. The rest of the audit entry's key follows here too.
+/// See [`audit_name_key_prefix`]. The rest of the audit entry's key follows here too.
 pub fn audit_lease_prefix(lease: LeaseId) -> Vec<u8> {
     lease.0.to_vec()
 }
 
 /// Key of a lease by its handle.
-pub fn lease_handle_key(store: Token, handle: Token) -> [u8; 32] {
+pub fn lease_handle_key(store: NameHmac, handle: NameHmac) -> [u8; 32] {
     let mut key = [0; 32];
     key[..16].copy_from_slice(&store.0);
     key[16..].copy_from_slice(&handle.0);
@@ -156,15 +156,15 @@ pub fn lease_handle_key(store: Token, handle: Token) -> [u8; 32] {
 }
 
 /// Key of a lease in the index by parent.
-pub fn lease_below_key(parent: LeaseId, lease: LeaseId) -> [u8; 32] {
+pub fn lease_child_key(parent: LeaseId, lease: LeaseId) -> [u8; 32] {
     let mut key = [0; 32];
     key[..16].copy_from_slice(&parent.0);
     key[16..].copy_from_slice(&lease.0);
     key
 }
 
-/// The child in a key of [`lease_below_key`]; `None` for another length.
-pub fn lease_of_below_key(key: &[u8]) -> Option<LeaseId> {
+/// The child in a key of [`lease_child_key`]; `None` for another length.
+pub fn lease_of_child_key(key: &[u8]) -> Option<LeaseId> {
     Some(LeaseId(key.get(16..)?.try_into().ok()?))
 }
 

@@ -10,8 +10,8 @@ use super::{
     digest::Digest,
     generation,
     meta::{
-        AUDIT_TREE_KEY, AuditTreeMeta, FOUNDINGS_KEY, FoundedOn, LEASES_KEY, LeaseMeta, Meta,
-        RENAMED_LOGS_KEY, RenamedLog,
+        AUDIT_TREE_KEY, AuditTreeMeta, LEASES_KEY, LeaseMeta, LogRename, Meta, RENAMED_LOGS_KEY,
+        RESTORE_POINTS_KEY, RestorePoint,
     },
     moment::Moment,
     row_cache::RowCache,
@@ -37,13 +37,13 @@ use std::{
 use tokio::sync::{broadcast, watch};
 
 /// How many change notifications a slow receiver may lag before it must rebuild its cache.
-const CHANGES_KEPT: usize = 64 * 1024;
+const CHANGE_CHANNEL_CAPACITY: usize = 64 * 1024;
 /// How many snapshots of the state are retained for audit proofs, and for how many entries. Each makes
 /// RocksDB keep the rows overwritten since.
-const VIEWS_OF_ROOTS: usize = 4;
-const VIEWS_OF_ROOTS_ENTRIES: u64 = 10_000;
+const PROOF_VIEWS_MAX: usize = 4;
+const PROOF_VIEW_AGE_ENTRIES_MAX: u64 = 10_000;
 /// How often a replaced state is checked for remaining readers.
-const READERS_PAUSE: Duration = Duration::from_millis(100);
+const READERS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The stored state of one node.
 pub struct Store {
@@ -75,12 +75,12 @@ impl Store {
     /// The state is corrupt. The error names the directory, column family or file.
     pub fn open(root: &Path) -> io::Result<Self> {
         let current = CurrentState::of(Database::open(&generation::current(root)?)?)?;
-        let recent = ApplyCaches::of(&current.database, current.recent_rows.clone())?;
+        let recent = ApplyCaches::load(&current.database, current.recent_rows.clone())?;
         Ok(Self {
             root: root.to_owned(),
             current: RwLock::new(current),
             writing: Mutex::new(Some(recent)),
-            changes: broadcast::Sender::new(CHANGES_KEPT),
+            changes: broadcast::Sender::new(CHANGE_CHANNEL_CAPACITY),
             views_of_roots: Mutex::default(),
             roots_kept: watch::Sender::new(()),
         })
@@ -141,8 +141,8 @@ impl Store {
             Some(recent) => recent,
             None => {
                 // A failed run may have cached rows that it did not write.
-                rows.forget();
-                ApplyCaches::of(&database, rows)?
+                rows.clear();
+                ApplyCaches::load(&database, rows)?
             }
         };
         let before = Moment::after(meta.applied);
@@ -152,15 +152,16 @@ impl Store {
         for entry in entries {
             let response = apply::apply_entry(&mut transaction, &mut meta, &mut answers, entry, order)?;
             responses.push(response);
-            if transaction.has_kept_roots() {
+            if transaction.has_saved_roots() {
                 break;
             }
         }
-        let (has_kept_roots, is_view_wanted) = (transaction.has_kept_roots(), transaction.is_view_wanted());
+        let (has_kept_roots, is_view_wanted) =
+            (transaction.has_saved_roots(), transaction.is_view_requested());
         let finished = transaction.finish(Moment::after(meta.applied));
         database.write(finished.batch)?;
-        self.show(meta, finished.digest);
-        self.remember_view(has_kept_roots && is_view_wanted);
+        self.publish_view(meta, finished.digest);
+        self.retain_view(has_kept_roots && is_view_wanted);
         if has_kept_roots {
             self.roots_kept.send_replace(());
         }
@@ -174,24 +175,24 @@ impl Store {
 
     /// Records a restore or recovery as `cluster`, at a Unix time in microseconds. It bypasses the Raft log:
     /// no other process has the state open, and all other nodes get it from this one.
-    pub(crate) fn note_founding(&self, cluster: ClusterId, time_us: u64) -> io::Result<()> {
+    pub(crate) fn record_restore(&self, cluster: ClusterId, time_us: u64) -> io::Result<()> {
         self.write_outside_log(|transaction| {
             let tree: AuditTreeMeta = transaction.get(Table::Meta, AUDIT_TREE_KEY)?.unwrap_or_default();
-            let foundings: Option<Vec<FoundedOn>> = transaction.get(Table::Meta, FOUNDINGS_KEY)?;
+            let foundings: Option<Vec<RestorePoint>> = transaction.get(Table::Meta, RESTORE_POINTS_KEY)?;
             let mut foundings = foundings.unwrap_or_default();
             // Stay above every event ID issued so far (see `conclave_service::stream`), even if the clock
             // went back.
             let last_number = foundings
                 .last()
                 .map_or(tree.size, |last| last.time_us + (tree.size - last.records));
-            foundings.push(FoundedOn {
+            foundings.push(RestorePoint {
                 records: tree.size,
                 time_us: time_us.max(last_number),
             });
-            transaction.put(Table::Meta, FOUNDINGS_KEY, &foundings);
-            let logs: Option<Vec<RenamedLog>> = transaction.get(Table::Meta, RENAMED_LOGS_KEY)?;
+            transaction.put(Table::Meta, RESTORE_POINTS_KEY, &foundings);
+            let logs: Option<Vec<LogRename>> = transaction.get(Table::Meta, RENAMED_LOGS_KEY)?;
             let mut logs = logs.unwrap_or_default();
-            logs.push(RenamedLog {
+            logs.push(LogRename {
                 records: tree.size,
                 cluster,
             });
@@ -247,14 +248,14 @@ impl Store {
         );
         let mut recent = match writing.take() {
             Some(recent) => recent,
-            None => ApplyCaches::of(&database, self.read().recent_rows.clone())?,
+            None => ApplyCaches::load(&database, self.read().recent_rows.clone())?,
         };
         let mut transaction = Transaction::new(&database, now, digest, &mut recent);
         let result = change(&mut transaction)?;
         transaction.end_entry(index)?;
         let finished = transaction.finish(now);
         database.write(finished.batch)?;
-        self.show(meta, finished.digest);
+        self.publish_view(meta, finished.digest);
         *writing = Some(recent);
         Ok(result)
     }
@@ -269,7 +270,7 @@ impl Store {
 
     /// Retains the current view if proofs will be requested from it, and drops old ones. A retained view
     /// keeps destroyed values on disk.
-    fn remember_view(&self, is_wanted: bool) {
+    fn retain_view(&self, is_wanted: bool) {
         let mut views = self.views_of_roots.lock().unwrap_or_else(PoisonError::into_inner);
         if views.is_empty() && !is_wanted {
             return;
@@ -278,19 +279,19 @@ impl Store {
         let index = now.applied_index().unwrap_or_default();
         let is_recent = |view: &Arc<StateView>| {
             let since = view.applied_index().unwrap_or_default();
-            index - since <= VIEWS_OF_ROOTS_ENTRIES
+            index - since <= PROOF_VIEW_AGE_ENTRIES_MAX
         };
         views.retain(is_recent);
         if is_wanted {
             views.push_back(now);
-            if views.len() > VIEWS_OF_ROOTS {
+            if views.len() > PROOF_VIEWS_MAX {
                 views.pop_front();
             }
         }
     }
 
     /// Publishes a view of the database at `meta`. The caller must hold the writer's lock.
-    fn show(&self, meta: Meta, digest: Digest) {
+    fn publish_view(&self, meta: Meta, digest: Digest) {
         let view = {
             let current = self.read();
             let (database, recent_rows) = (current.database.clone(), current.recent_rows.clone());
@@ -315,7 +316,7 @@ impl Store {
             (current.database.clone(), *current.view.meta(), current.digest)
         };
         let before = Moment::after(meta.applied);
-        let mut recent = ApplyCaches::of(&database, Arc::new(RowCache::new(before)))?;
+        let mut recent = ApplyCaches::load(&database, Arc::new(RowCache::new(before)))?;
         Ok(move |entry: &CommittedEntry| {
             let mut transaction = Transaction::new(&database, before, digest, &mut recent);
             let mut answers = apply::RunBudget::new();
@@ -337,10 +338,10 @@ impl Store {
         database.write(batch).expect("a test's database can be written");
         let (meta, digest) = {
             let current = self.read();
-            current.recent_rows.forget();
+            current.recent_rows.clear();
             (*current.view.meta(), current.digest)
         };
-        self.show(meta, digest);
+        self.publish_view(meta, digest);
     }
 
     /// Stalls writes, as RocksDB does when the disk is too slow.
@@ -363,7 +364,7 @@ impl Store {
             current.recent_rows.clone(),
             Moment::after(current.view.meta().applied),
         );
-        move || rows.written() > now
+        move || rows.last_write_moment() > now
     }
 
     /// Number of unflushed rows in all tables.
@@ -405,7 +406,7 @@ impl StateMachine for Store {
             let current = self.read();
             (current.database.clone(), current.view.meta().applied)
         };
-        database.write_out().map_err(|error| {
+        database.flush().map_err(|error| {
             if !matches!(database.directory().try_exists(), Ok(false)) {
                 return error;
             }
@@ -469,9 +470,9 @@ impl CurrentState {
         let digest = match database.get(Table::Digest, RUNNING_DIGEST_KEY)? {
             Some(row) => database.decode(Table::Digest, &row)?,
             None if meta.applied.is_none() => Digest::default(),
-            None => return Err(database.damage(Table::Digest, "the running digest is missing")),
+            None => return Err(database.corruption_error(Table::Digest, "the running digest is missing")),
         };
-        apply::check_rules(&meta)?;
+        apply::check_version_supported(&meta)?;
         let database = Arc::new(database);
         let recent_rows = Arc::new(RowCache::new(Moment::after(meta.applied)));
         Ok(Self {
@@ -488,7 +489,7 @@ impl CurrentState {
 fn close_when_unused(database: Arc<Database>) {
     let close = move || {
         while Arc::strong_count(&database) > 1 {
-            thread::sleep(READERS_PAUSE);
+            thread::sleep(READERS_POLL_INTERVAL);
         }
     };
     // Without a thread the last reader closes it.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub enum Table {
     /// [`super::meta::Meta`] and the membership.
     Meta = 0,
-    /// Name key (48) → [`super::inline_secret::PlaceRow`].
+    /// Name key (48) → [`super::inline_secret::NameKeyRow`].
     Place = 1,
     /// Secret ID (16) → `SecretRecord`. Inline fields in the name key's row override it.
     Secret = 2,
@@ -42,16 +42,16 @@ pub enum Table {
     PlaceTree = 14,
     /// Path (32) of a name key that is out of date in that map → the name key (48).
     ChangedPlace = 15,
-    /// Index (8) → `KeptRoots`.
+    /// Index (8) → `SavedRoots`.
     AuditRoots = 16,
-    /// Name key (48) → [`crate::audit::PrunedRecord`].
+    /// Name key (48) → [`crate::audit::PrunedPreimage`].
     LastPruned = 17,
     /// Secret ID (16) → [`super::rows::VersionCount`], if there are many versions and the count is not
     /// inline.
     VersionCount = 18,
     /// Lease id (16) → `LeaseRecord`.
     Lease = 19,
-    /// Lease id (16) → `Sealed`.
+    /// Lease id (16) → `Ciphertext`.
     LeaseContent = 20,
     /// Store (16), handle (16) → lease id.
     LeaseByHandle = 21,

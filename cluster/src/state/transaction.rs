@@ -9,14 +9,14 @@ use super::{
     caches::ApplyCaches,
     database::Database,
     deferred_delete_index::DeferredDeleteIndex,
-    digest::{DIGEST_INTERVAL, DIGESTS_KEPT, Digest, DigestTerm},
+    digest::{DIGEST_INTERVAL, Digest, DigestTerm, SAVED_DIGESTS_MAX},
     key_range::{Direction, KeyRange},
     moment::Moment,
     rows::{Row, Rows, WindowRow, window_key},
     table::Table,
     window_index::WindowRowSummary,
 };
-use crate::model::{Place, ProposalId, Sealed, SecretId, SecretSettings, Token};
+use crate::model::{Ciphertext, NameHmac, NameKey, ProposalId, SecretId, SecretSettings};
 use conclave_raft::codec;
 use rocksdb::{ReadOptions, WriteBatch};
 use serde::{Serialize, de::DeserializeOwned};
@@ -102,14 +102,14 @@ impl<'d> Transaction<'d> {
         }
     }
 
-    /// Begins an attempt, which is ended by [`Self::keep`] or [`Self::undo`].
-    pub fn begin(&mut self) {
+    /// Begins an attempt, which is ended by [`Self::commit_attempt`] or [`Self::roll_back_attempt`].
+    pub fn begin_attempt(&mut self) {
         self.begun += 1;
         self.attempts.push((self.begun, self.replaced.len()));
     }
 
     /// Keeps what the last attempt wrote.
-    pub fn keep(&mut self) {
+    pub fn commit_attempt(&mut self) {
         self.attempts.pop().expect("begin came before keep");
         if self.attempts.is_empty() {
             self.replaced.clear();
@@ -117,7 +117,7 @@ impl<'d> Transaction<'d> {
     }
 
     /// Rolls back what the last attempt wrote.
-    pub fn undo(&mut self) {
+    pub fn roll_back_attempt(&mut self) {
         let (_, from) = self.attempts.pop().expect("begin came before undo");
         for (table, key, before) in self.replaced.drain(from..).rev() {
             let writes = &mut self.entry.0[table.position()];
@@ -190,14 +190,14 @@ impl<'d> Transaction<'d> {
     /// Deletes a key and returns its row, under the conditions of [`Self::delete_known`].
     pub fn take(&mut self, table: Table, key: Vec<u8>) -> io::Result<Row> {
         let row = self.read(table, &key)?;
-        let row = row.ok_or_else(|| self.damage(table, "a row is missing"))?;
+        let row = row.ok_or_else(|| self.corruption_error(table, "a row is missing"))?;
         let term = DigestTerm::of(table, &key, &row);
         self.delete_known(table, key, term);
         Ok(row)
     }
 
     /// The index of deferred deletions. Code that writes their tables must update it.
-    pub fn lingering(&mut self) -> &mut DeferredDeleteIndex {
+    pub fn deferred_deletes(&mut self) -> &mut DeferredDeleteIndex {
         &mut self.recent.lingering
     }
 
@@ -207,8 +207,8 @@ impl<'d> Transaction<'d> {
     }
 
     /// Adds a proposal to the retry window's index.
-    pub fn note_remembered(&mut self, proposal: ProposalId, index: u64) {
-        self.recent.window.remember(proposal, index);
+    pub fn add_to_window_index(&mut self, proposal: ProposalId, index: u64) {
+        self.recent.window.insert(proposal, index);
     }
 
     /// Writes a row of the retry window, whose first outcome is at `first_position`, and returns its size.
@@ -225,8 +225,8 @@ impl<'d> Transaction<'d> {
     }
 
     /// Deletes the retry window's oldest row. Call it before the entry's other writes.
-    pub fn forget_oldest_outcomes(&mut self) {
-        if let Some(row) = self.recent.window.forget_oldest_row() {
+    pub fn evict_oldest_outcomes(&mut self) {
+        if let Some(row) = self.recent.window.pop_oldest_row() {
             self.delete_known(Table::Window, row.key, row.term);
         }
     }
@@ -274,7 +274,7 @@ impl<'d> Transaction<'d> {
                 index.to_be_bytes().to_vec(),
                 Write::of(Some(codec::encode(&self.digest))),
             );
-            if let Some(old) = index.checked_sub(DIGEST_INTERVAL * DIGESTS_KEPT) {
+            if let Some(old) = index.checked_sub(DIGEST_INTERVAL * SAVED_DIGESTS_MAX) {
                 digests.insert(old.to_be_bytes().to_vec(), Write::of(None));
             }
         }
@@ -282,17 +282,17 @@ impl<'d> Transaction<'d> {
     }
 
     /// Asks the store to retain a view of the state after this run.
-    pub fn want_view(&mut self) {
+    pub fn request_view(&mut self) {
         self.is_view_wanted = true;
     }
 
-    /// Whether [`Self::want_view`] was called.
-    pub fn is_view_wanted(&self) -> bool {
+    /// Whether [`Self::request_view`] was called.
+    pub fn is_view_requested(&self) -> bool {
         self.is_view_wanted
     }
 
     /// Whether an entry of the run saved the audit log's roots.
-    pub fn has_kept_roots(&self) -> bool {
+    pub fn has_saved_roots(&self) -> bool {
         !self.run.0[Table::AuditRoots.position()].is_empty()
     }
 
@@ -311,7 +311,7 @@ impl<'d> Transaction<'d> {
             let family = self.database.family(table);
             for (key, Write { value, term, .. }) in writes {
                 let written = value.as_ref().map(|row| (row, term));
-                self.recent.rows.note_written(table, &key, written, after);
+                self.recent.rows.insert_written(table, &key, written, after);
                 match value {
                     Some(value) => batch.put_cf(family, key, value),
                     None => batch.delete_cf(family, key),
@@ -385,7 +385,7 @@ impl<'d> Transaction<'d> {
         }
         let stored = self.database.get(table, key)?;
         let rows = &self.recent.rows;
-        rows.note_read(table, key, stored.as_ref(), self.before);
+        rows.insert_read(table, key, stored.as_ref(), self.before);
         Ok(stored.map(|row| (row, None)))
     }
 
@@ -404,15 +404,15 @@ impl<'d> Transaction<'d> {
         };
         // The cached fields come first: name key, name, metadata and settings. A put changes none of them.
         let beginning =
-            codec::decode_beginning::<(Option<Place>, Sealed, Option<Sealed>, SecretSettings)>(after);
+            codec::decode_prefix::<(Option<NameKey>, Ciphertext, Option<Ciphertext>, SecretSettings)>(after);
         let ((place, ..), length) =
-            beginning.map_err(|error| self.database.damage(Table::Secret, &error.to_string()))?;
-        let is_the_clusters = |place: Place| place.namespace == Token::SYSTEM_NAMESPACE;
+            beginning.map_err(|error| self.database.corruption_error(Table::Secret, &error.to_string()))?;
+        let is_the_clusters = |place: NameKey| place.namespace == NameHmac::SYSTEM_NAMESPACE;
         Ok(place.is_some_and(is_the_clusters) || before.get(..length) != after.get(..length))
     }
 
     /// The buffered writes in a range, in order, including deletions. The entry's override the run's.
-    fn written<'t>(
+    fn buffered_writes<'t>(
         &'t self,
         table: Table,
         range: &KeyRange,
@@ -446,7 +446,7 @@ impl Rows for Transaction<'_> {
         direction: Direction,
         mut visit: impl FnMut(&[u8], &[u8]) -> io::Result<ControlFlow<()>>,
     ) -> io::Result<()> {
-        let mut written = self.written(table, range, direction).peekable();
+        let mut written = self.buffered_writes(table, range, direction).peekable();
         let mut cursor = self
             .database
             .cursor(table, range, direction, ReadOptions::default());
@@ -478,8 +478,8 @@ impl Rows for Transaction<'_> {
         }
     }
 
-    fn damage(&self, table: Table, what: &str) -> io::Error {
-        self.database.damage(table, what)
+    fn corruption_error(&self, table: Table, what: &str) -> io::Error {
+        self.database.corruption_error(table, what)
     }
 }
 
@@ -539,24 +539,24 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let database = Database::open(folder.path()).unwrap();
         let now = Moment::after(None);
-        let mut recent = ApplyCaches::of(&database, Arc::new(RowCache::new(now))).unwrap();
+        let mut recent = ApplyCaches::load(&database, Arc::new(RowCache::new(now))).unwrap();
         let mut rows = Transaction::new(&database, now, Digest::default(), &mut recent);
         rows.put(Table::Place, b"old", &0_u64);
-        rows.begin();
+        rows.begin_attempt();
         for value in 1..=100_u64 {
             rows.put(Table::Place, b"old", &value);
             rows.put(Table::Place, b"new", &value);
         }
         assert_eq!(rows.replaced.len(), 2);
-        rows.begin();
+        rows.begin_attempt();
         rows.put(Table::Place, b"old", &200_u64);
-        rows.undo();
+        rows.roll_back_attempt();
         assert_eq!(rows.get(Table::Place, b"old").unwrap(), Some(100_u64));
-        rows.begin();
+        rows.begin_attempt();
         rows.put(Table::Place, b"old", &300_u64);
-        rows.keep();
+        rows.commit_attempt();
         rows.put(Table::Place, b"old", &400_u64);
-        rows.undo();
+        rows.roll_back_attempt();
         assert_eq!(rows.get(Table::Place, b"old").unwrap(), Some(0_u64));
         assert_eq!(rows.get::<u64>(Table::Place, b"new").unwrap(), None);
     }

@@ -4,11 +4,12 @@ use super::{
     database::{Cursor, Database, count_row_read},
     digest::Digest,
     generation,
-    inline_secret::{self, PlaceRow},
+    inline_secret::{self, NameKeyRow},
     key_range::{Direction, KeyRange},
     meta::{
-        AUDIT_KEEPING_KEY, AUDIT_TREE_KEY, AuditKeeping, AuditTreeMeta, FOUNDINGS_KEY, FoundedOn, JOINED_KEY,
-        JoinTimes, MEMBERSHIP_KEY, META_KEY, Meta, RENAMED_LOGS_KEY, RenamedLog,
+        AUDIT_RETENTION_STATE_KEY, AUDIT_TREE_KEY, AuditRetentionState, AuditTreeMeta, JOIN_TIMES_KEY,
+        JoinTimes, LogRename, MEMBERSHIP_KEY, META_KEY, Meta, RENAMED_LOGS_KEY, RESTORE_POINTS_KEY,
+        RestorePoint,
     },
     moment::Moment,
     next_expiry,
@@ -18,11 +19,11 @@ use super::{
     transaction::RUNNING_DIGEST_KEY,
 };
 use crate::{
-    audit::{AuditTree, KeptRoots, PlacePath, PlaceProof, PrunedRecord, places},
+    audit::{AuditTree, NameKeyPath, NameKeyProof, PrunedPreimage, SavedRoots, name_key_map},
     command::{SecretView, VersionView},
     model::{
-        AuditKey, AuditRecord, Place, PlaceRecord, Sealed, SecretDescription, SecretId, SecretRecord, Token,
-        Version, VersionRecord,
+        AuditKey, AuditRecord, Ciphertext, NameHmac, NameKey, NameKeyRecord, SecretDescription, SecretId,
+        SecretRecord, Version, VersionRecord,
     },
     node::ScannedDigest,
 };
@@ -52,7 +53,7 @@ pub struct StateView {
 }
 
 impl StateView {
-    /// Takes a snapshot. `meta` must be the stored one, and `recent_rows` the cache that the database's
+    /// Takes a snapshot. `meta` must be the stored one, and `row_cache` the cache that the database's
     /// writer updates.
     pub(super) fn new(database: Arc<Database>, meta: Meta, recent_rows: Arc<RowCache>) -> Self {
         Self {
@@ -90,8 +91,8 @@ impl StateView {
     }
 
     /// The join time of each member of the last applied membership.
-    pub(crate) fn joined(&self) -> io::Result<JoinTimes> {
-        Ok(self.get(Table::Meta, JOINED_KEY)?.unwrap_or_default())
+    pub(crate) fn join_times(&self) -> io::Result<JoinTimes> {
+        Ok(self.get(Table::Meta, JOIN_TIMES_KEY)?.unwrap_or_default())
     }
 
     /// The state time from which a [`crate::command::Operation::Tick`] has work to do; `None` if nothing will
@@ -101,26 +102,31 @@ impl StateView {
     }
 
     /// A name key's record.
-    pub fn place(&self, place: &Place) -> io::Result<Option<PlaceRecord>> {
+    pub fn name_key_record(&self, place: &NameKey) -> io::Result<Option<NameKeyRecord>> {
         let row = self.row(Table::Place, &place.to_key())?;
-        row.map(|row| inline_secret::place_of_row(self, &row)).transpose()
+        row.map(|row| inline_secret::decode_name_key_record(self, &row))
+            .transpose()
     }
 
     /// The records of all name keys in a store, by the HMAC of the name.
-    pub fn places(&self, namespace: Token, store: Token) -> io::Result<Vec<(Token, PlaceRecord)>> {
-        self.places_after(namespace, store, &[], None, usize::MAX)
+    pub fn name_keys(
+        &self,
+        namespace: NameHmac,
+        store: NameHmac,
+    ) -> io::Result<Vec<(NameHmac, NameKeyRecord)>> {
+        self.name_keys_after(namespace, store, &[], None, usize::MAX)
     }
 
-    /// Like [`Self::places`], but only up to `limit` names whose HMAC starts with `beginning` and follows
+    /// Like [`Self::name_keys`], but only up to `limit` names whose HMAC starts with `beginning` and follows
     /// `after`.
-    pub fn places_after(
+    pub fn name_keys_after(
         &self,
-        namespace: Token,
-        store: Token,
+        namespace: NameHmac,
+        store: NameHmac,
         beginning: &[u8],
-        after: Option<Token>,
+        after: Option<NameHmac>,
         limit: usize,
-    ) -> io::Result<Vec<(Token, PlaceRecord)>> {
+    ) -> io::Result<Vec<(NameHmac, NameKeyRecord)>> {
         let mut range = KeyRange::prefix(&[&namespace.0[..], &store.0, beginning].concat());
         if let Some(after) = after {
             range.start = [&namespace.0[..], &store.0, &after.0, &[0]].concat();
@@ -132,8 +138,11 @@ impl StateView {
         {
             let key = key
                 .try_into()
-                .map_err(|_| self.damage(Table::Place, "a key is malformed"))?;
-            places.push((Place::from_key(key).name, inline_secret::place_of_row(self, row)?));
+                .map_err(|_| self.corruption_error(Table::Place, "a key is malformed"))?;
+            places.push((
+                NameKey::from_key(key).name,
+                inline_secret::decode_name_key_record(self, row)?,
+            ));
         }
         Ok(places)
     }
@@ -144,11 +153,11 @@ impl StateView {
             return Ok(None);
         };
         let resident = match inline_secret::inline_location(&stored) {
-            Some(place) => PlaceRow::of(self, place)?.inline_secret_of(self, *secret)?,
+            Some(place) => NameKeyRow::load(self, place)?.inline_secret_of(self, *secret)?,
             None => None,
         };
         Ok(Some(match resident {
-            Some(resident) => resident.complete(stored),
+            Some(resident) => resident.merge_into(stored),
             None => stored,
         }))
     }
@@ -165,17 +174,17 @@ impl StateView {
     }
 
     /// The active version under a name key, if it can be read at the given state time.
-    pub fn active_version(&self, place: &Place, now_ms: u64) -> io::Result<Option<Version>> {
+    pub fn active_version(&self, place: &NameKey, now_ms: u64) -> io::Result<Option<Version>> {
         let now = Moment::after(self.meta.applied);
         let active_versions = &self.recent_rows.active_versions;
         if let Some(version) = active_versions.get(place, now) {
             return Ok(Some(version));
         }
-        let row = PlaceRow::of(self, *place)?;
+        let row = NameKeyRow::load(self, *place)?;
         let Some(id) = row.record.secret else {
             return Ok(None);
         };
-        let resident = row.resident(self)?;
+        let resident = row.inline_secret(self)?;
         let active = match &resident {
             Some(resident) => resident.active,
             None => self.secret(&id)?.and_then(|secret| secret.active),
@@ -192,7 +201,7 @@ impl StateView {
             return Ok(None);
         };
         if version.expires_ms.is_none() {
-            active_versions.note(place, &id, number, now);
+            active_versions.insert(place, &id, number, now);
         }
         Ok(Some(number))
     }
@@ -215,8 +224,8 @@ impl StateView {
         let mut versions = Vec::new();
         let mut cursor = self.cursor(Table::Version, &KeyRange::prefix(&secret.0), Direction::Ascending);
         while let Some((key, row)) = cursor.next()? {
-            let version =
-                rows::version_of_key(key).ok_or_else(|| self.damage(Table::Version, "a key is malformed"))?;
+            let version = rows::version_of_key(key)
+                .ok_or_else(|| self.corruption_error(Table::Version, "a key is malformed"))?;
             let row: VersionRecord = self.decode(Table::Version, row)?;
             versions.push(row.view(version, now_ms));
         }
@@ -225,7 +234,7 @@ impl StateView {
 
     /// A stored value, for unaudited decryption only (rule 10 of docs/architecture.md): re-encryption and
     /// authorization. `None` once the version is destroyed, even while the value is still on disk.
-    pub fn sealed_value(&self, secret: &SecretId, version: Version) -> io::Result<Option<Sealed>> {
+    pub fn encrypted_value(&self, secret: &SecretId, version: Version) -> io::Result<Option<Ciphertext>> {
         let alive = self
             .version(secret, version)?
             .is_some_and(|version| version.has_value());
@@ -250,7 +259,7 @@ impl StateView {
         {
             let id = key
                 .try_into()
-                .map_err(|_| self.damage(Table::Secret, "a key is malformed"))?;
+                .map_err(|_| self.corruption_error(Table::Secret, "a key is malformed"))?;
             let record: SecretRecord = self.decode(Table::Secret, row)?;
             secrets.push((SecretId(id), record.into()));
         }
@@ -269,30 +278,30 @@ impl StateView {
     }
 
     /// Number of name keys that are out of date in the Merkle map.
-    pub(crate) fn changed_places(&self) -> io::Result<u64> {
+    pub(crate) fn outdated_name_keys(&self) -> io::Result<u64> {
         let tree: Option<AuditTreeMeta> = self.get(Table::Meta, AUDIT_TREE_KEY)?;
         Ok(tree.unwrap_or_default().changed_places)
     }
 
     /// The audit log's age limit and archive progress; `None` if neither was set.
-    pub fn audit_keeping(&self) -> io::Result<Option<AuditKeeping>> {
-        self.get(Table::Meta, AUDIT_KEEPING_KEY)
+    pub fn audit_retention_state(&self) -> io::Result<Option<AuditRetentionState>> {
+        self.get(Table::Meta, AUDIT_RETENTION_STATE_KEY)
     }
 
     /// The roots that were saved after the entry at `index`.
-    pub fn kept_roots(&self, index: u64) -> io::Result<Option<KeptRoots>> {
+    pub fn kept_roots(&self, index: u64) -> io::Result<Option<SavedRoots>> {
         self.get(Table::AuditRoots, &index.to_be_bytes())
     }
 
     /// Up to `limit` saved roots with their log indexes, newest first.
-    pub fn newest_roots(&self, limit: usize) -> io::Result<Vec<(u64, KeptRoots)>> {
+    pub fn newest_roots(&self, limit: usize) -> io::Result<Vec<(u64, SavedRoots)>> {
         let mut cursor = self.cursor(Table::AuditRoots, &KeyRange::default(), Direction::Descending);
         let mut newest = Vec::new();
         while newest.len() < limit
             && let Some((key, row)) = cursor.next()?
         {
             let entry = rows::index_at_start(key)
-                .ok_or_else(|| self.damage(Table::AuditRoots, "a key is malformed"))?;
+                .ok_or_else(|| self.corruption_error(Table::AuditRoots, "a key is malformed"))?;
             newest.push((entry, self.decode(Table::AuditRoots, row)?));
         }
         Ok(newest)
@@ -300,22 +309,22 @@ impl StateView {
 
     /// The Merkle map's proof for a name key. The map is up to date only in a view at an entry that saved the
     /// roots.
-    pub fn prove_place(&self, place: &Place) -> io::Result<PlaceProof> {
-        places::prove(self, PlacePath::of(*place))
+    pub fn prove_name_key(&self, place: &NameKey) -> io::Result<NameKeyProof> {
+        name_key_map::prove(self, NameKeyPath::of(*place))
     }
 
     /// The restores and recoveries of this state, oldest first.
-    pub fn foundings(&self) -> io::Result<Vec<FoundedOn>> {
-        Ok(self.get(Table::Meta, FOUNDINGS_KEY)?.unwrap_or_default())
+    pub fn restore_points(&self) -> io::Result<Vec<RestorePoint>> {
+        Ok(self.get(Table::Meta, RESTORE_POINTS_KEY)?.unwrap_or_default())
     }
 
     /// The changes of the audit log's name, oldest first.
-    pub fn renamed_logs(&self) -> io::Result<Vec<RenamedLog>> {
+    pub fn renamed_logs(&self) -> io::Result<Vec<LogRename>> {
         Ok(self.get(Table::Meta, RENAMED_LOGS_KEY)?.unwrap_or_default())
     }
 
     /// The leaf preimage of a name key's last pruned audit entry.
-    pub fn last_pruned(&self, place: &Place) -> io::Result<Option<PrunedRecord>> {
+    pub fn last_pruned(&self, place: &NameKey) -> io::Result<Option<PrunedPreimage>> {
         self.get(Table::LastPruned, &place.to_key())
     }
 
@@ -325,14 +334,14 @@ impl StateView {
         Ok(digest.unwrap_or_default().to_bytes())
     }
 
-    /// The saved digests with their indexes, oldest first; at most [`super::DIGESTS_KEPT`].
+    /// The saved digests with their indexes, oldest first; at most [`super::SAVED_DIGESTS_MAX`].
     pub fn kept_digests(&self) -> io::Result<Vec<(u64, [u8; 32])>> {
         let mut cursor = self.cursor(Table::Digest, &KeyRange::default(), Direction::Ascending);
         let mut digests = Vec::new();
         while let Some((key, row)) = cursor.next()? {
             if key != RUNNING_DIGEST_KEY {
                 let index = rows::index_at_start(key)
-                    .ok_or_else(|| self.damage(Table::Digest, "a key is malformed"))?;
+                    .ok_or_else(|| self.corruption_error(Table::Digest, "a key is malformed"))?;
                 digests.push((index, self.decode::<Digest>(Table::Digest, row)?.to_bytes()));
             }
         }
@@ -352,7 +361,7 @@ impl StateView {
     pub(crate) fn check_digest(&self) -> io::Result<()> {
         match self.scan_digest(None, || true)? {
             Some(digest) if digest.scanned == digest.running => Ok(()),
-            _ => Err(self.damage(
+            _ => Err(self.corruption_error(
                 Table::Digest,
                 "the state is corrupt: the stored rows do not give the digest that was saved with them",
             )),
@@ -366,11 +375,11 @@ impl StateView {
         bytes_per_s: Option<u64>,
         go_on: impl Fn() -> bool,
     ) -> io::Result<Option<ScannedDigest>> {
-        self.scan_digest_telling(bytes_per_s, |_| go_on())
+        self.scan_digest_with_progress(bytes_per_s, |_| go_on())
     }
 
     /// Like [`Self::scan_digest`], but passes the number of bytes read to `go_on`.
-    pub fn scan_digest_telling(
+    pub fn scan_digest_with_progress(
         &self,
         bytes_per_s: Option<u64>,
         go_on: impl Fn(u64) -> bool,
@@ -427,7 +436,7 @@ impl StateView {
         Table::ALL.into_iter().filter(counts)
     }
 
-    pub(super) fn recent_rows(&self) -> &RowCache {
+    pub(super) fn row_cache(&self) -> &RowCache {
         &self.recent_rows
     }
 
@@ -439,6 +448,65 @@ impl StateView {
         let mut options = ReadOptions::default();
         options.set_snapshot(self.pinned.borrow_dependent());
         options
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `name_key_record`")]
+    pub fn place(&self, place: &NameKey) -> io::Result<Option<NameKeyRecord>> {
+        self.name_key_record(place)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `name_keys`")]
+    pub fn places(&self, namespace: NameHmac, store: NameHmac) -> io::Result<Vec<(NameHmac, NameKeyRecord)>> {
+        self.name_keys(namespace, store)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `name_keys_after`")]
+    pub fn places_after(
+        &self,
+        namespace: NameHmac,
+        store: NameHmac,
+        beginning: &[u8],
+        after: Option<NameHmac>,
+        limit: usize,
+    ) -> io::Result<Vec<(NameHmac, NameKeyRecord)>> {
+        self.name_keys_after(namespace, store, beginning, after, limit)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `encrypted_value`")]
+    pub fn sealed_value(&self, secret: &SecretId, version: Version) -> io::Result<Option<Ciphertext>> {
+        self.encrypted_value(secret, version)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `audit_retention_state`")]
+    pub fn audit_keeping(&self) -> io::Result<Option<AuditRetentionState>> {
+        self.audit_retention_state()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `prove_name_key`")]
+    pub fn prove_place(&self, place: &NameKey) -> io::Result<NameKeyProof> {
+        self.prove_name_key(place)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `restore_points`")]
+    pub fn foundings(&self) -> io::Result<Vec<RestorePoint>> {
+        self.restore_points()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `scan_digest_with_progress`")]
+    pub fn scan_digest_telling(
+        &self,
+        bytes_per_s: Option<u64>,
+        go_on: impl Fn(u64) -> bool,
+    ) -> io::Result<Option<ScannedDigest>> {
+        self.scan_digest_with_progress(bytes_per_s, go_on)
     }
 }
 
@@ -455,7 +523,7 @@ impl Rows for StateView {
             .get_pinned_cf(self.database().family(table), key)
             .map_err(|error| self.database().error(table, &error))?;
         let row = row.as_deref().map(Row::from);
-        self.recent_rows.note_read(table, key, row.as_ref(), now);
+        self.recent_rows.insert_read(table, key, row.as_ref(), now);
         Ok(row)
     }
 
@@ -475,8 +543,8 @@ impl Rows for StateView {
         Ok(())
     }
 
-    fn damage(&self, table: Table, what: &str) -> io::Error {
-        self.database().damage(table, what)
+    fn corruption_error(&self, table: Table, what: &str) -> io::Error {
+        self.database().corruption_error(table, what)
     }
 }
 
@@ -504,7 +572,7 @@ impl ScanThrottle {
     /// Bytes read between two checks of the clock.
     const STRIDE_BYTES: usize = 64 * 1024;
     /// The longest single pause, so that a scan can be stopped.
-    const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+    const PAUSE_MAX: Duration = Duration::from_millis(500);
 
     fn new(bytes_per_s: Option<u64>) -> Self {
         Self {
@@ -526,7 +594,7 @@ impl ScanThrottle {
         if let Some(bytes_per_s) = self.bytes_per_s {
             let due = Duration::from_secs_f64(self.bytes as f64 / bytes_per_s.max(1) as f64);
             let ahead = due.saturating_sub(self.started.elapsed());
-            thread::sleep(ahead.min(Self::LONGEST_PAUSE));
+            thread::sleep(ahead.min(Self::PAUSE_MAX));
         }
         true
     }

@@ -42,7 +42,7 @@ pub struct WindowRowSummary {
 
 impl WindowIndex {
     /// Loads the index from the database.
-    pub fn of(database: &Database) -> io::Result<Self> {
+    pub fn load(database: &Database) -> io::Result<Self> {
         let mut window = Self::default();
         let mut rows = database.cursor(
             Table::Window,
@@ -51,11 +51,11 @@ impl WindowIndex {
             ReadOptions::default(),
         );
         while let Some((key, encoded)) = rows.next()? {
-            let index =
-                index_at_start(key).ok_or_else(|| database.damage(Table::Window, "a key is malformed"))?;
+            let index = index_at_start(key)
+                .ok_or_else(|| database.corruption_error(Table::Window, "a key is malformed"))?;
             let row: WindowRow = database.decode(Table::Window, encoded)?;
             for outcome in &row.outcomes {
-                window.remember(outcome.proposal, index);
+                window.insert(outcome.proposal, index);
             }
             window.add_row(index, key.to_vec(), &row, encoded);
         }
@@ -68,7 +68,7 @@ impl WindowIndex {
     }
 
     /// Adds an applied proposal. [`Self::add_row`] follows with its row.
-    pub fn remember(&mut self, proposal: ProposalId, index: u64) {
+    pub fn insert(&mut self, proposal: ProposalId, index: u64) {
         self.proposals.insert(proposal, index);
     }
 
@@ -91,7 +91,7 @@ impl WindowIndex {
     }
 
     /// Removes and returns the oldest row.
-    pub fn forget_oldest_row(&mut self) -> Option<WindowRowSummary> {
+    pub fn pop_oldest_row(&mut self) -> Option<WindowRowSummary> {
         let row = self.rows.pop_front()?;
         for proposal in &row.proposals {
             self.proposals.remove(proposal);

@@ -54,7 +54,7 @@ impl Clocks for SystemClocks {
 
 /// A reading of both clocks, from which an upper bound on the elapsed time can be computed.
 #[derive(Clone, Copy, Debug)]
-pub struct Noted {
+pub struct ClockReading {
     boot: BootTime,
     wall_ms: u64,
 }
@@ -70,8 +70,8 @@ impl dyn Clocks {
     }
 
     /// Reads both clocks.
-    pub(crate) fn note(&self) -> Noted {
-        Noted {
+    pub(crate) fn read_both(&self) -> ClockReading {
+        ClockReading {
             boot: self.boot_time(),
             wall_ms: self.wall_ms(),
         }
@@ -79,7 +79,7 @@ impl dyn Clocks {
 
     /// The greater of the two clocks' elapsed times. After a hypervisor pause, only the corrected wall clock
     /// may show it. A wall clock that was set forward only overestimates the age, which is safe.
-    pub(crate) fn longest_since(&self, noted: Noted) -> Duration {
+    pub(crate) fn elapsed_upper_bound(&self, noted: ClockReading) -> Duration {
         let by_wall = Duration::from_millis(self.wall_ms().saturating_sub(noted.wall_ms));
         self.elapsed_since(noted.boot).max(by_wall)
     }
@@ -111,8 +111,8 @@ mod tests {
 
     #[test]
     fn time_that_one_clock_missed_is_counted() {
-        struct Set(Duration, u64);
-        impl Clocks for Set {
+        struct FixedClocks(Duration, u64);
+        impl Clocks for FixedClocks {
             fn wall_ms(&self) -> u64 {
                 self.1
             }
@@ -120,9 +120,9 @@ mod tests {
                 self.0
             }
         }
-        let at = |boot_ms, wall_ms| Set(Duration::from_millis(boot_ms), wall_ms);
+        let at = |boot_ms, wall_ms| FixedClocks(Duration::from_millis(boot_ms), wall_ms);
         let before: &dyn Clocks = &at(500, 10_000);
-        let noted = before.note();
+        let noted = before.read_both();
         for (boot_ms, wall_ms, age_ms) in [
             (600, 10_100, 100),
             // A hypervisor paused the guest, whose wall clock has since been corrected.
@@ -131,7 +131,7 @@ mod tests {
             (900, 3_000, 400),
         ] {
             let after: &dyn Clocks = &at(boot_ms, wall_ms);
-            assert_eq!(after.longest_since(noted), Duration::from_millis(age_ms));
+            assert_eq!(after.elapsed_upper_bound(noted), Duration::from_millis(age_ms));
         }
     }
 }

@@ -6,7 +6,7 @@ pub(crate) type ClockOffset = i64;
 
 /// The result of a comparison.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Agreement {
+pub(crate) enum ClockAgreement {
     /// A quorum of the voters is within the bound of the median.
     Agreed {
         /// The median's offset from this node's clock.
@@ -20,28 +20,28 @@ pub(crate) enum Agreement {
 
 /// Compares the clocks of the voters that responded, including this node's if it votes. `voters` is their
 /// total number.
-pub(crate) fn compare(distances: &[ClockOffset], voters: usize, bound_ms: i64) -> Agreement {
+pub(crate) fn compare(distances: &[ClockOffset], voters: usize, bound_ms: i64) -> ClockAgreement {
     let majority = voters / 2 + 1;
     let mut sorted = distances.to_vec();
     sorted.sort_unstable();
     if sorted.len() < majority {
-        return Agreement::NoMajority;
+        return ClockAgreement::NoMajority;
     }
     let median_ms = match (
         sorted.get(sorted.len() / 2),
         sorted.get(sorted.len().saturating_sub(1) / 2),
     ) {
         (Some(&upper), Some(&lower)) => lower.midpoint(upper),
-        _ => return Agreement::NoMajority,
+        _ => return ClockAgreement::NoMajority,
     };
     let agreeing = sorted
         .iter()
         .filter(|distance| distance.abs_diff(median_ms) <= bound_ms.unsigned_abs())
         .count();
     if agreeing < majority {
-        return Agreement::NoMajority;
+        return ClockAgreement::NoMajority;
     }
-    Agreement::Agreed {
+    ClockAgreement::Agreed {
         median_ms,
         within_bound: median_ms.unsigned_abs() <= bound_ms.unsigned_abs(),
     }
@@ -60,7 +60,7 @@ mod tests {
         // This node's clock is right, another's is an hour ahead.
         assert_eq!(
             compare(&[0, 3, HOUR_MS], 3, BOUND_MS),
-            Agreement::Agreed {
+            ClockAgreement::Agreed {
                 median_ms: 3,
                 within_bound: true
             }
@@ -68,7 +68,7 @@ mod tests {
         // This node's clock is an hour ahead of the two others.
         assert_eq!(
             compare(&[0, -HOUR_MS, -HOUR_MS + 2], 3, BOUND_MS),
-            Agreement::Agreed {
+            ClockAgreement::Agreed {
                 median_ms: -HOUR_MS + 2,
                 within_bound: false
             }
@@ -77,20 +77,20 @@ mod tests {
 
     #[test]
     fn two_differing_clocks_are_no_quorum_of_three() {
-        assert_eq!(compare(&[0, HOUR_MS], 3, BOUND_MS), Agreement::NoMajority);
+        assert_eq!(compare(&[0, HOUR_MS], 3, BOUND_MS), ClockAgreement::NoMajority);
         assert_eq!(
             compare(&[0, HOUR_MS, -HOUR_MS], 3, BOUND_MS),
-            Agreement::NoMajority
+            ClockAgreement::NoMajority
         );
-        assert_eq!(compare(&[0], 3, BOUND_MS), Agreement::NoMajority);
-        assert_eq!(compare(&[], 0, BOUND_MS), Agreement::NoMajority);
+        assert_eq!(compare(&[0], 3, BOUND_MS), ClockAgreement::NoMajority);
+        assert_eq!(compare(&[], 0, BOUND_MS), ClockAgreement::NoMajority);
     }
 
     #[test]
     fn a_single_voter_agrees_with_itself() {
         assert_eq!(
             compare(&[0], 1, BOUND_MS),
-            Agreement::Agreed {
+            ClockAgreement::Agreed {
                 median_ms: 0,
                 within_bound: true
             }
@@ -107,11 +107,11 @@ mod tests {
         ) {
             let distances: Vec<_> = std::iter::once(0).chain(right).chain(wrong).collect();
             match compare(&distances, distances.len(), BOUND_MS) {
-                Agreement::Agreed { median_ms, within_bound } => {
+                ClockAgreement::Agreed { median_ms, within_bound } => {
                     prop_assert!(within_bound);
                     prop_assert!(median_ms.abs() <= 1_000);
                 }
-                Agreement::NoMajority => prop_assert!(false, "a majority is together"),
+                ClockAgreement::NoMajority => prop_assert!(false, "a majority is together"),
             }
         }
     }

@@ -16,6 +16,10 @@ mod comparison;
 mod leader;
 mod watcher;
 
-pub use clocks::{Clocks, Noted, SystemClocks};
+pub use clocks::{ClockReading, Clocks, SystemClocks};
 pub(crate) use leader::LeaderClock;
 pub(crate) use watcher::{ClockReport, ClockWatcher};
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::ClockReading as Noted;

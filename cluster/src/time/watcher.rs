@@ -4,7 +4,7 @@
 
 use super::{
     clocks::{Clocks, whole_ms},
-    comparison::{Agreement, ClockOffset, compare},
+    comparison::{ClockAgreement, ClockOffset, compare},
     leader::LeaderClock,
 };
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     metric_definitions,
     node::{
         Leadership,
-        peer_message::{PeerAnswer, PeerRequest},
+        peer_message::{PeerRequest, PeerResponse},
     },
     state::Store,
 };
@@ -28,17 +28,17 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
 
 /// Comparison interval of the leader and of a node that skew keeps from leading. Other nodes use twice this.
-const COMPARE_EVERY: Duration = Duration::from_secs(1);
+const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Timeout for a nearby voter's clock reading. Short enough that clients do not notice a new leader waiting
 /// for a dead voter.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(300);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Timeout for a distant voter, in round trips. It may need a new connection first.
-const ANSWER_ROUND_TRIPS: u32 = 8;
+const RESPONSE_ROUND_TRIPS: u32 = 8;
 
 /// The pause before a new cluster's leader retries a founder that has not responded.
-const FOUNDERS_PAUSE: Duration = Duration::from_millis(20);
+const INITIAL_NODES_RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Timeout of a leadership transfer, after which it is retried.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -123,7 +123,11 @@ impl ClockWatcher {
                 continue;
             }
             let urgent = seen.is_leader() || self.report.borrow().refuses_lead;
-            let pause = if urgent { COMPARE_EVERY } else { COMPARE_EVERY * 2 };
+            let pause = if urgent {
+                COMPARE_INTERVAL
+            } else {
+                COMPARE_INTERVAL * 2
+            };
             tokio::select! {
                 biased;
                 () = tokio::time::sleep(pause) => {}
@@ -138,29 +142,29 @@ impl ClockWatcher {
     }
 
     async fn compare_once(&self, seen: &Leadership) {
-        let founders_deadline = Instant::now() + bootstrap::FOUNDERS_TIMEOUT;
+        let founders_deadline = Instant::now() + bootstrap::INITIAL_NODES_TIMEOUT;
         let (voters, readings, agreement, min_supported_version) = loop {
             let status = self.raft.status().borrow().clone();
             let Some(me) = status.raft_id else { return };
             let voters = status.members.values().filter(|member| member.voter).count();
-            let stops_at_quorum = self.awaits_clock(seen) && !self.bootstraps(seen);
-            let (readings, agreement) = self.ask_voters(me, &status, voters, stops_at_quorum).await;
+            let stops_at_quorum = self.awaits_clock(seen) && !self.is_bootstrapping(seen);
+            let (readings, agreement) = self.query_voters(me, &status, voters, stops_at_quorum).await;
             let known = readings.min_supported_version(status.members.keys());
-            if known.is_some() || !self.bootstraps(seen) || Instant::now() >= founders_deadline {
+            if known.is_some() || !self.is_bootstrapping(seen) || Instant::now() >= founders_deadline {
                 break (voters, readings, agreement, known);
             }
-            tokio::time::sleep(FOUNDERS_PAUSE).await;
+            tokio::time::sleep(INITIAL_NODES_RETRY_PAUSE).await;
         };
-        if self.bootstraps(seen) {
+        if self.is_bootstrapping(seen) {
             self.bootstrap(seen.term, agreement, min_supported_version).await;
         }
         let (skew_ms, refuses_lead) = match agreement {
-            Agreement::Agreed {
+            ClockAgreement::Agreed {
                 median_ms,
                 within_bound,
             } => (Some(-median_ms), !within_bound),
             // Without a quorum's time, nothing shows that this node's clock is wrong.
-            Agreement::NoMajority => (self.report.borrow().skew_ms, false),
+            ClockAgreement::NoMajority => (self.report.borrow().skew_ms, false),
         };
         let removed_per_quorum = readings.missing_us > voters / 2;
         self.publish(ClockReport {
@@ -175,11 +179,11 @@ impl ClockWatcher {
     }
 
     /// Whether this node leads a new cluster whose commands still wait for a first stamp.
-    fn bootstraps(&self, seen: &Leadership) -> bool {
+    fn is_bootstrapping(&self, seen: &Leadership) -> bool {
         self.awaits_clock(seen) && bootstrap::is_pending(self.store.view().meta(), self.rules_known)
     }
 
-    async fn bootstrap(&self, term: u64, agreement: Agreement, min_supported_version: Option<u32>) {
+    async fn bootstrap(&self, term: u64, agreement: ClockAgreement, min_supported_version: Option<u32>) {
         let Some(newest) = min_supported_version else {
             return tracing::warn!(
                 "a member of this new cluster does not respond; features that need a newer state machine \
@@ -188,25 +192,25 @@ impl ClockWatcher {
         };
         let meta = *self.store.view().meta();
         let time_ms = match agreement {
-            Agreement::Agreed {
+            ClockAgreement::Agreed {
                 median_ms,
                 within_bound: true,
             } => self.clocks.wall_ms().saturating_add_signed(median_ms),
             // This node transfers leadership, and its successor bootstraps.
-            Agreement::Agreed { .. } => return,
-            Agreement::NoMajority => meta.time_ms,
+            ClockAgreement::Agreed { .. } => return,
+            ClockAgreement::NoMajority => meta.time_ms,
         };
         bootstrap::raise_version(&self.raft, Stamp { term, time_ms }, meta.rules_version, newest).await;
     }
 
     /// Asks every member. With `stops_at_quorum` it returns as soon as a quorum of the voters agrees on the time.
-    async fn ask_voters(
+    async fn query_voters(
         &self,
         me: RaftId,
         status: &RaftStatus,
         voters: usize,
         stops_at_quorum: bool,
-    ) -> (Readings, Agreement) {
+    ) -> (Readings, ClockAgreement) {
         let bound_ms = i64::try_from(whole_ms(self.bound)).unwrap_or(i64::MAX);
         let mut readings = Readings::default();
         readings.rules_known.insert(me, self.rules_known);
@@ -217,13 +221,13 @@ impl ClockWatcher {
             .members
             .iter()
             .filter(|&(&member, _)| member != me)
-            .map(|(&member, record)| async move { (member, record.voter, self.ask(member).await) })
+            .map(|(&member, record)| async move { (member, record.voter, self.query_member(member).await) })
             .collect();
         let mut agreement = compare(&readings.distances, voters, bound_ms);
         while !(stops_at_quorum
             && matches!(
                 agreement,
-                Agreement::Agreed {
+                ClockAgreement::Agreed {
                     within_bound: true,
                     ..
                 }
@@ -243,9 +247,9 @@ impl ClockWatcher {
         (readings, agreement)
     }
 
-    async fn ask(&self, member: RaftId) -> Option<Reading> {
+    async fn query_member(&self, member: RaftId) -> Option<Reading> {
         let distance = self.raft.round_trips().get(&member).copied();
-        let response_timeout = ANSWER_TIMEOUT.max(distance.unwrap_or_default() * ANSWER_ROUND_TRIPS);
+        let response_timeout = RESPONSE_TIMEOUT.max(distance.unwrap_or_default() * RESPONSE_ROUND_TRIPS);
         let asked = Instant::now();
         let request = Bytes::from(codec::encode(&PeerRequest::Clock));
         let answer = self
@@ -253,7 +257,7 @@ impl ClockWatcher {
             .call(member, request, asked + response_timeout)
             .await
             .ok()?;
-        let PeerAnswer::Clock {
+        let PeerResponse::Clock {
             wall_ms,
             rules_known,
             member,
@@ -272,10 +276,10 @@ impl ClockWatcher {
         })
     }
 
-    async fn set_clock_or_transfer(&self, term: u64, agreement: Agreement) {
+    async fn set_clock_or_transfer(&self, term: u64, agreement: ClockAgreement) {
         let state_time_ms = self.store.view().time_ms();
         match agreement {
-            Agreement::Agreed {
+            ClockAgreement::Agreed {
                 median_ms,
                 within_bound: true,
             } => {
@@ -284,7 +288,7 @@ impl ClockWatcher {
                     self.clock.set(term, agreed_ms.max(state_time_ms), true);
                 }
             }
-            Agreement::Agreed {
+            ClockAgreement::Agreed {
                 median_ms,
                 within_bound: false,
             } => {
@@ -299,7 +303,7 @@ impl ClockWatcher {
                     tracing::warn!(%error, "leadership transfer failed; retrying");
                 }
             }
-            Agreement::NoMajority => {
+            ClockAgreement::NoMajority => {
                 if self.clock.agreed(term).is_none() {
                     tracing::warn!("no quorum agrees on the time; continuing from the last committed time");
                     self.clock.set(term, state_time_ms, false);

@@ -2,8 +2,8 @@
 //! writes continue.
 
 use crate::{
-    commands::{place, put},
-    test_cluster::{TEST_TIMEOUT, TestCluster, soon},
+    commands::{name_key_of, put},
+    test_cluster::{TEST_TIMEOUT, TestCluster, test_deadline},
 };
 use conclave_cluster::{node::OperateError, time::Clocks};
 use futures::future::join_all;
@@ -18,7 +18,7 @@ async fn a_leader_whose_clock_jumps_transfers_leadership() {
     let wrong = cluster.leader().await;
     let before = cluster
         .node(wrong)
-        .propose(put(place(1), b"before"), soon())
+        .propose(put(name_key_of(1), b"before"), test_deadline())
         .await
         .unwrap();
     cluster.walls[wrong].shift(HOUR_MS);
@@ -36,7 +36,7 @@ async fn a_leader_whose_clock_jumps_transfers_leadership() {
     assert_ne!(cluster.leader().await, wrong);
     let after = cluster
         .node(wrong)
-        .propose(put(place(1), b"after"), soon())
+        .propose(put(name_key_of(1), b"after"), test_deadline())
         .await
         .unwrap();
     assert!(after.time_ms >= before.time_ms);
@@ -57,14 +57,14 @@ async fn clocks_are_compared_before_the_first_stamp() {
         let wrong = cluster.follower().await;
         let id = cluster.node(wrong).status().borrow().raft.raft_id;
         let leader = cluster.leader().await;
-        let record = cluster.record(leader).await;
+        let record = cluster.write_audit_entry(leader).await;
         cluster.walls[wrong].shift(HOUR_MS);
         let shortly = Instant::now() + Duration::from_secs(3);
         // Keep proposals waiting for a stamp at the node that becomes the leader.
         let writing = async {
             loop {
                 let node = cluster.node(wrong);
-                join_all((0..20).map(|n| node.propose(put(place(n), b"v"), soon()))).await;
+                join_all((0..20).map(|n| node.propose(put(name_key_of(n), b"v"), test_deadline()))).await;
             }
         };
         let led = tokio::select! {
@@ -74,7 +74,7 @@ async fn clocks_are_compared_before_the_first_stamp() {
         let successor = cluster.leader().await;
         let last = cluster
             .node(successor)
-            .propose(put(place(1), b"last"), soon())
+            .propose(put(name_key_of(1), b"last"), test_deadline())
             .await
             .unwrap();
         let right = (wrong + 1) % 3;
@@ -101,12 +101,12 @@ async fn without_clock_agreement_writes_continue_from_the_state_time() {
     let leader = cluster.leader().await;
     let first = cluster
         .node(leader)
-        .propose(put(place(1), b"first"), soon())
+        .propose(put(name_key_of(1), b"first"), test_deadline())
         .await
         .unwrap();
     let second = cluster
         .node(leader)
-        .propose(put(place(1), b"second"), soon())
+        .propose(put(name_key_of(1), b"second"), test_deadline())
         .await
         .unwrap();
     assert!(second.time_ms >= first.time_ms);

@@ -3,24 +3,26 @@
 use bytes::Bytes;
 use conclave_cluster::{
     command::{
-        Activation, Command, Create, Disclosed, Done, Expected, Look, NumberChoice, Operation, Outcome, Put,
-        SameValue, Step, Which,
+        Activation, Command, Create, MetadataRead, NumberChoice, Operation, Outcome, Put, SameValue,
+        SecretRead, SecretRef, Step, StepResult, VersionRef,
     },
-    model::{Action, AuditStub, Place, Sealed, SecretId, SecretSettings, Token, ValueDigest, ValueId},
+    model::{
+        Action, AuditStub, Ciphertext, NameHmac, NameKey, SecretId, SecretSettings, ValueDigest, ValueId,
+    },
 };
 
 /// An audit stub.
 pub fn stub(action: Action) -> AuditStub {
     AuditStub {
         action,
-        principal: Token([3; 16]),
+        principal: NameHmac([3; 16]),
         commitment: [4; 32],
-        sealed: sealed(b"who"),
+        sealed: ciphertext_of(b"who"),
     }
 }
 
-pub fn sealed(ciphertext: &[u8]) -> Sealed {
-    Sealed {
+pub fn ciphertext_of(ciphertext: &[u8]) -> Ciphertext {
+    Ciphertext {
         key_term: 1,
         value_id: ValueId([5; 16]),
         nonce: [6; 24],
@@ -28,18 +30,18 @@ pub fn sealed(ciphertext: &[u8]) -> Sealed {
     }
 }
 
-pub fn place(number: u32) -> Place {
+pub fn name_key_of(number: u32) -> NameKey {
     let mut name = [0; 16];
     name[..4].copy_from_slice(&number.to_be_bytes());
     name[15] = 1;
-    Place {
-        namespace: Token([1; 16]),
-        store: Token([2; 16]),
-        name: Token(name),
+    NameKey {
+        namespace: NameHmac([1; 16]),
+        store: NameHmac([2; 16]),
+        name: NameHmac(name),
     }
 }
 
-fn secret(place: Place) -> SecretId {
+fn secret(place: NameKey) -> SecretId {
     SecretId(place.name.0)
 }
 
@@ -55,7 +57,7 @@ fn step(operation: Operation, action: Action) -> Command {
 }
 
 /// Always stores a new version, and activates it.
-pub fn put(place: Place, value: &[u8]) -> Command {
+pub fn put(place: NameKey, value: &[u8]) -> Command {
     let mut mac = [0; 32];
     mac.iter_mut().zip(value).for_each(|(to, from)| *to = *from);
     step(
@@ -63,7 +65,7 @@ pub fn put(place: Place, value: &[u8]) -> Command {
             place,
             secret: secret(place),
             create: Some(Create {
-                name: sealed(b"name"),
+                name: ciphertext_of(b"name"),
                 metadata: None,
                 settings: SecretSettings::default(),
             }),
@@ -71,7 +73,7 @@ pub fn put(place: Place, value: &[u8]) -> Command {
             activation: Activation::Always,
             same_value: SameValue::Store,
             check_and_set: None,
-            value: sealed(value),
+            value: ciphertext_of(value),
             digest: ValueDigest { key: 1, mac },
             metadata: None,
             lifetime_ms: None,
@@ -82,12 +84,12 @@ pub fn put(place: Place, value: &[u8]) -> Command {
     )
 }
 
-pub fn disclose(place: Place) -> Command {
-    let at = Expected::At(place);
+pub fn read_secret(place: NameKey) -> Command {
+    let at = SecretRef::At(place);
     step(
         Operation::Disclose {
             at,
-            which: Which::Active,
+            which: VersionRef::Active,
             unless_active_is: None,
         },
         Action::Get,
@@ -95,15 +97,15 @@ pub fn disclose(place: Place) -> Command {
 }
 
 /// A command that audits an operator action.
-pub fn operate() -> Command {
-    step(Operation::Look(Look::Other), Action::Operate)
+pub fn operator_command() -> Command {
+    step(Operation::Look(MetadataRead::Other), Action::Operate)
 }
 
 /// The version that a put created.
-pub fn made(outcome: &Outcome) -> u32 {
+pub fn created_version(outcome: &Outcome) -> u32 {
     match outcome {
         Outcome::Done(answers) => match answers.as_slice() {
-            [Done::Version { version, .. }] => version.get(),
+            [StepResult::Version { version, .. }] => version.get(),
             other => panic!("no version was made: {other:?}"),
         },
         other => panic!("no version was made: {other:?}"),
@@ -111,10 +113,10 @@ pub fn made(outcome: &Outcome) -> u32 {
 }
 
 /// The result of a secret read.
-pub fn disclosed(outcome: Outcome) -> Disclosed {
+pub fn expect_secret_read(outcome: Outcome) -> SecretRead {
     match outcome {
         Outcome::Done(answers) => match answers.into_iter().next() {
-            Some(Done::Disclosed(disclosed)) => *disclosed,
+            Some(StepResult::Disclosed(disclosed)) => *disclosed,
             other => panic!("nothing was disclosed: {other:?}"),
         },
         other => panic!("nothing was disclosed: {other:?}"),

@@ -1,9 +1,8 @@
 //! Tests of whole clusters in one process, with real storage, Raft and TLS over loopback.
 
-mod agreement;
 mod clocks;
 mod commands;
-mod founding;
+mod divergence;
 #[path = "../../../tests/support/loopback.rs"]
 mod loopback;
 mod members;
@@ -11,4 +10,5 @@ mod memory_network;
 mod one_thread;
 mod proposals;
 mod reads;
+mod recovery;
 mod test_cluster;

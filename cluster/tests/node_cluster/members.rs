@@ -1,12 +1,12 @@
 //! Tests of adding, removing and replacing members.
 
 use crate::{
-    commands::{disclose, disclosed, place, put},
-    test_cluster::{TestCluster, soon},
+    commands::{expect_secret_read, name_key_of, put, read_secret},
+    test_cluster::{TestCluster, test_deadline},
 };
 use conclave_cluster::{
     model::AuditKey,
-    node::{Change, OperateError, Rejoin},
+    node::{Change, OperateError, RejoinPolicy},
 };
 use conclave_raft::node::Role;
 use futures::future::join_all;
@@ -14,12 +14,12 @@ use std::time::Duration;
 use tokio::{sync::broadcast::error::RecvError, time::Instant};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wiped_node_comes_back_as_a_new_incarnation() {
+async fn a_wiped_node_rejoins_as_a_new_incarnation() {
     let mut cluster = TestCluster::start(3).await;
     let wiped = cluster.follower().await;
     cluster
         .node(wiped)
-        .propose(put(place(1), b"value"), soon())
+        .propose(put(name_key_of(1), b"value"), test_deadline())
         .await
         .unwrap();
     let old_id = cluster.node(wiped).status().borrow().raft.raft_id.unwrap();
@@ -37,14 +37,14 @@ async fn a_wiped_node_comes_back_as_a_new_incarnation() {
     assert_eq!(status.raft.members.len(), 3);
     let answer = cluster
         .node(wiped)
-        .propose(disclose(place(1)), soon())
+        .propose(read_secret(name_key_of(1)), test_deadline())
         .await
         .unwrap();
-    assert_eq!(&disclosed(answer.outcome).value.ciphertext[..], b"value");
+    assert_eq!(&expect_secret_read(answer.outcome).value.ciphertext[..], b"value");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wiped_node_gets_a_snapshot_when_the_log_no_longer_reaches_back() {
+async fn a_wiped_node_gets_a_snapshot_if_the_log_was_purged() {
     let mut cluster = TestCluster::start_with(3, |options| {
         options.snapshot_log_bytes = 64 * 1024;
         options.snapshot_keep_log_bytes = 16 * 1024;
@@ -56,7 +56,8 @@ async fn a_wiped_node_gets_a_snapshot_when_the_log_no_longer_reaches_back() {
     let leader = cluster.leader().await;
     for _ in 0..10 {
         let node = cluster.node(leader);
-        join_all((0..50).map(|n| node.propose(put(place(n), &[n as u8; 1_000]), soon()))).await;
+        join_all((0..50).map(|n| node.propose(put(name_key_of(n), &[n as u8; 1_000]), test_deadline())))
+            .await;
     }
     for (number, _) in cluster.running() {
         cluster
@@ -71,7 +72,7 @@ async fn a_wiped_node_gets_a_snapshot_when_the_log_no_longer_reaches_back() {
             Ok(Change::Replaced) | Err(RecvError::Lagged(_))
         ) {}
     };
-    tokio::time::timeout_at(soon(), replaced)
+    tokio::time::timeout_at(test_deadline(), replaced)
         .await
         .expect("a snapshot replaces the empty state");
     cluster
@@ -82,11 +83,14 @@ async fn a_wiped_node_gets_a_snapshot_when_the_log_no_longer_reaches_back() {
         .await;
     let answer = cluster
         .node(wiped)
-        .propose(disclose(place(7)), soon())
+        .propose(read_secret(name_key_of(7)), test_deadline())
         .await
         .unwrap();
-    assert_eq!(disclosed(answer.outcome).value.ciphertext[..], [7; 1_000]);
-    for node in cluster.node(wiped).verify(soon()).await.unwrap().nodes {
+    assert_eq!(
+        expect_secret_read(answer.outcome).value.ciphertext[..],
+        [7; 1_000]
+    );
+    for node in cluster.node(wiped).verify(test_deadline()).await.unwrap().nodes {
         let sound = node
             .result
             .as_ref()
@@ -97,7 +101,7 @@ async fn a_wiped_node_gets_a_snapshot_when_the_log_no_longer_reaches_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_manual_rejoin_a_wiped_node_waits_for_the_operator() {
-    let mut cluster = TestCluster::start_with(3, |options| options.rejoin = Rejoin::Manual).await;
+    let mut cluster = TestCluster::start_with(3, |options| options.rejoin = RejoinPolicy::Manual).await;
     let wiped = cluster.follower().await;
     let old_id = cluster.node(wiped).status().borrow().raft.raft_id.unwrap();
     cluster.kill(wiped).await;
@@ -107,10 +111,10 @@ async fn with_manual_rejoin_a_wiped_node_waits_for_the_operator() {
         .status(wiped, |status| status.raft.raft_id.is_some())
         .await;
     let asked = cluster.follower().await;
-    let record = cluster.record(asked).await;
+    let record = cluster.write_audit_entry(asked).await;
     let new_id = cluster
         .node(asked)
-        .replace_member(old_id, record, soon())
+        .replace_member(old_id, record, test_deadline())
         .await
         .unwrap();
     // The joint membership is briefly in effect.
@@ -128,25 +132,25 @@ async fn a_node_is_added_promoted_and_removed_from_any_node() {
     let fourth = cluster.add();
     cluster.run(fourth).await;
     let asked = cluster.running().map(|(n, _)| n).find(|&n| n != fourth).unwrap();
-    let record = cluster.record(asked).await;
+    let record = cluster.write_audit_entry(asked).await;
     let raft_id = cluster
         .node(asked)
-        .add_member("node-3", record, soon())
+        .add_member("node-3", record, test_deadline())
         .await
         .unwrap();
     // Each command sees the previous one's effect, through any node.
     for (number, node) in cluster.running() {
-        let members = node.raft_status_now(soon()).await.members;
+        let members = node.raft_status_now(test_deadline()).await.members;
         assert!(members.contains_key(&raft_id), "node {number}: {members:?}");
     }
-    let record = cluster.record(asked).await;
+    let record = cluster.write_audit_entry(asked).await;
     cluster
         .node(asked)
-        .promote_member(raft_id, record, soon())
+        .promote_member(raft_id, record, test_deadline())
         .await
         .unwrap();
     for (number, node) in cluster.running() {
-        let members = node.raft_status_now(soon()).await.members;
+        let members = node.raft_status_now(test_deadline()).await.members;
         assert!(members[&raft_id].voter, "node {number}: {members:?}");
     }
     cluster
@@ -154,17 +158,17 @@ async fn a_node_is_added_promoted_and_removed_from_any_node() {
             status.raft.members.get(&raft_id).is_some_and(|m| m.voter)
         })
         .await;
-    let record = cluster.record(asked).await;
+    let record = cluster.write_audit_entry(asked).await;
     cluster
         .node(asked)
-        .remove_member(raft_id, record, soon())
+        .remove_member(raft_id, record, test_deadline())
         .await
         .unwrap();
     assert!(cluster.status(fourth, |status| status.removed).await.removed);
-    let record = cluster.record(asked).await;
+    let record = cluster.write_audit_entry(asked).await;
     let again = cluster
         .node(asked)
-        .add_member("node-0", record, soon())
+        .add_member("node-0", record, test_deadline())
         .await
         .unwrap_err();
     assert!(matches!(again, OperateError::Refused(_)), "{again:?}");
@@ -180,15 +184,21 @@ async fn every_change_needs_its_own_audit_entry() {
         .find(|&number| number != leader && number != asked)
         .unwrap();
     let refused = async |by: usize, record: AuditKey| {
-        let removed = cluster.node(by).remove_member(id(other), record, soon()).await;
+        let removed = cluster
+            .node(by)
+            .remove_member(id(other), record, test_deadline())
+            .await;
         assert!(matches!(removed, Err(OperateError::Refused(_))), "{removed:?}");
     };
-    let of_the_leader = cluster.record(leader).await;
+    let of_the_leader = cluster.write_audit_entry(leader).await;
     let nowhere = AuditKey {
         position: of_the_leader.position + 1,
         ..of_the_leader
     };
-    let put = cluster.node(asked).propose(put(place(1), b"v"), soon()).await;
+    let put = cluster
+        .node(asked)
+        .propose(put(name_key_of(1), b"v"), test_deadline())
+        .await;
     let of_a_put = AuditKey {
         index: put.unwrap().index,
         position: 0,
@@ -197,28 +207,28 @@ async fn every_change_needs_its_own_audit_entry() {
     for record in [of_the_leader, nowhere, of_a_put] {
         refused(asked, record).await;
     }
-    let used = cluster.record(asked).await;
+    let used = cluster.write_audit_entry(asked).await;
     cluster
         .node(asked)
-        .promote_member(id(other), used, soon())
+        .promote_member(id(other), used, test_deadline())
         .await
         .unwrap();
     refused(asked, used).await;
-    refused(leader, cluster.record(asked).await).await;
+    refused(leader, cluster.write_audit_entry(asked).await).await;
     let members = cluster.status(leader, |status| !status.raft.joint()).await;
     assert_eq!(members.raft.members.len(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leadership_moves_where_it_is_asked_to() {
+async fn leadership_transfers_to_the_requested_node() {
     let cluster = TestCluster::start(3).await;
     let to = cluster.follower().await;
     let raft_id = cluster.node(to).status().borrow().raft.raft_id.unwrap();
     let asked = (to + 1) % 3;
-    let record = cluster.record(asked).await;
+    let record = cluster.write_audit_entry(asked).await;
     let leads = cluster
         .node(asked)
-        .transfer_leadership(Some(raft_id), record, soon())
+        .transfer_leadership(Some(raft_id), record, test_deadline())
         .await
         .unwrap();
     assert_eq!(leads, raft_id);
@@ -228,7 +238,7 @@ async fn leadership_moves_where_it_is_asked_to() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removal_that_would_lose_the_quorum_is_refused() {
+async fn a_removal_that_would_lose_the_quorum_is_rejected() {
     let mut cluster = TestCluster::start(3).await;
     let leader = cluster.leader().await;
     let down = cluster.follower().await;
@@ -237,7 +247,7 @@ async fn a_removal_that_would_lose_the_quorum_is_refused() {
         |cluster: &TestCluster, number: usize| cluster.node(number).status().borrow().raft.raft_id.unwrap();
     let (up_id, down_id) = (id(&cluster, up), id(&cluster, down));
     cluster.kill(down).await;
-    let until_seen = soon();
+    let until_seen = test_deadline();
     loop {
         // The removal could succeed until the leader notices that the node does not respond.
         let members = cluster.node(leader).status().borrow().raft.members.clone();
@@ -247,23 +257,23 @@ async fn a_removal_that_would_lose_the_quorum_is_refused() {
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    let record = cluster.record(leader).await;
+    let record = cluster.write_audit_entry(leader).await;
     let refused = cluster
         .node(leader)
-        .remove_member(up_id, record, soon())
+        .remove_member(up_id, record, test_deadline())
         .await
         .unwrap_err();
     assert!(matches!(refused, OperateError::Refused(_)), "{refused:?}");
     cluster
         .node(leader)
-        .propose(put(place(1), b"still"), soon())
+        .propose(put(name_key_of(1), b"still"), test_deadline())
         .await
         .unwrap();
 }
 
 /// The leader serves no requests from a removed node, although its certificate is still valid.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_node_has_no_powers() {
+async fn a_removed_node_has_no_permissions() {
     let mut cluster = TestCluster::start(3).await;
     let removed = cluster.follower().await;
     let id = |cluster: &TestCluster, number: usize| cluster.node(number).status().borrow().raft.raft_id;
@@ -271,21 +281,21 @@ async fn a_removed_node_has_no_powers() {
     let leader = cluster.leader().await;
     cluster
         .node(removed)
-        .propose(put(place(1), b"as a member"), soon())
+        .propose(put(name_key_of(1), b"as a member"), test_deadline())
         .await
         .unwrap();
-    let as_a_member = cluster.record(removed).await;
-    let record = cluster.record(leader).await;
+    let as_a_member = cluster.write_audit_entry(removed).await;
+    let record = cluster.write_audit_entry(leader).await;
     cluster
         .node(leader)
-        .remove_member(removed_id, record, soon())
+        .remove_member(removed_id, record, test_deadline())
         .await
         .unwrap();
 
     let shortly = || Instant::now() + Duration::from_secs(2);
     let proposed = cluster
         .node(removed)
-        .propose(put(place(2), b"as a stranger"), shortly())
+        .propose(put(name_key_of(2), b"as a stranger"), shortly())
         .await;
     assert!(proposed.is_err(), "{proposed:?}");
     let other = id(&cluster, leader).unwrap();
@@ -302,16 +312,16 @@ async fn a_removed_node_has_no_powers() {
     cluster.run(removed).await;
     assert!(!joins_within(&cluster, removed, Duration::from_secs(3)).await);
     let name = format!("node-{removed}");
-    let record = cluster.record(leader).await;
+    let record = cluster.write_audit_entry(leader).await;
     let again = cluster
         .node(leader)
-        .add_member(&name, record, soon())
+        .add_member(&name, record, test_deadline())
         .await
         .unwrap();
     assert!(again > removed_id);
     let answer = cluster
         .node(leader)
-        .propose(disclose(place(2)), soon())
+        .propose(read_secret(name_key_of(2)), test_deadline())
         .await
         .unwrap();
     assert!(
@@ -349,10 +359,10 @@ async fn the_rejoin_limit_survives_a_restart_of_all_nodes() {
     cluster.status(asked, |status| status.raft.leader.is_some()).await;
     assert!(!joins_within(&cluster, wiped, Duration::from_secs(4)).await);
     // An operator can admit it.
-    let record = cluster.record(asked).await;
+    let record = cluster.write_audit_entry(asked).await;
     let successor = cluster
         .node(asked)
-        .replace_member(id, record, soon())
+        .replace_member(id, record, test_deadline())
         .await
         .unwrap();
     assert!(successor > id);

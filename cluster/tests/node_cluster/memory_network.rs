@@ -1,8 +1,8 @@
 //! An in-memory network that authenticates peers by their node name.
 
 use conclave_raft::transport::{
-    in_force::InForce,
-    network::{Incoming, Listener, Network, NetworkFault, Proven},
+    certificate_validity::CertificateValidity,
+    network::{AuthenticatedStream, Incoming, Listener, Network, StreamOpenError},
 };
 use futures::{FutureExt, future::BoxFuture};
 use std::{
@@ -15,36 +15,36 @@ use tokio::{io::DuplexStream, sync::mpsc};
 /// Buffer size for each direction of a connection.
 const BUFFER_BYTES: usize = 64 * 1024;
 
-type Arrivals = mpsc::Receiver<(String, DuplexStream)>;
+type IncomingConnections = mpsc::Receiver<(String, DuplexStream)>;
 
 /// The listeners by address. Clones share them.
 #[derive(Clone, Default)]
 pub struct MemoryNetwork {
-    listening: Arc<Mutex<BTreeMap<String, Listening>>>,
+    listening: Arc<Mutex<BTreeMap<String, ListenerEntry>>>,
 }
 
 #[derive(Clone)]
-struct Listening {
+struct ListenerEntry {
     node_name: String,
     connecting: mpsc::Sender<(String, DuplexStream)>,
 }
 
 /// One node's dialer.
-struct MemoryPort {
+struct MemoryDialer {
     node_name: String,
     network: MemoryNetwork,
 }
 
 /// One node's listener.
 struct MemoryListener {
-    arrivals: Arrivals,
+    arrivals: IncomingConnections,
 }
 
 impl MemoryNetwork {
     /// Lets a node listen at an address.
     pub fn port(&self, node_name: &str, address: &str) -> (Arc<dyn Network>, Box<dyn Listener>) {
         let (connecting, arrivals) = mpsc::channel(64);
-        let listening = Listening {
+        let listening = ListenerEntry {
             node_name: node_name.to_owned(),
             connecting,
         };
@@ -52,7 +52,7 @@ impl MemoryNetwork {
             .lock()
             .unwrap()
             .insert(address.to_owned(), listening);
-        let port = MemoryPort {
+        let port = MemoryDialer {
             node_name: node_name.to_owned(),
             network: self.clone(),
         };
@@ -60,8 +60,8 @@ impl MemoryNetwork {
     }
 }
 
-impl Network for MemoryPort {
-    fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Proven, NetworkFault>> {
+impl Network for MemoryDialer {
+    fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<AuthenticatedStream, StreamOpenError>> {
         async move {
             let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
             let found = self.network.listening.lock().unwrap().get(address).cloned();
@@ -69,10 +69,10 @@ impl Network for MemoryPort {
             let (near, far) = tokio::io::duplex(BUFFER_BYTES);
             let arriving = listening.connecting.send((self.node_name.clone(), far));
             arriving.await.map_err(|_| refused())?;
-            Ok(Proven {
+            Ok(AuthenticatedStream {
                 node_name: listening.node_name,
                 stream: Box::new(near),
-                in_force: InForce::always(),
+                in_force: CertificateValidity::always(),
             })
         }
         .boxed()
@@ -84,10 +84,10 @@ impl Listener for MemoryListener {
         async {
             let arrived = self.arrivals.recv().await;
             let (node_name, stream) = arrived.ok_or(io::ErrorKind::NotConnected)?;
-            let proven = Proven {
+            let proven = AuthenticatedStream {
                 node_name: node_name.clone(),
                 stream: Box::new(stream),
-                in_force: InForce::always(),
+                in_force: CertificateValidity::always(),
             };
             Ok(Incoming {
                 from: node_name,

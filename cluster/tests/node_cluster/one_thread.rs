@@ -1,21 +1,21 @@
 //! Tests of whole nodes with injected dependencies: one thread, and an in-memory network and logs.
 
 use super::{
-    commands::{place, put},
+    commands::{name_key_of, put},
     memory_network::MemoryNetwork,
-    test_cluster::{TestCluster, soon},
+    test_cluster::{TestCluster, test_deadline},
 };
 use conclave_cluster::{
-    apply::NEWEST_RULES,
+    apply::NEWEST_STATE_MACHINE_VERSION,
     command::{Outcome, Precondition},
-    node::{Cluster, ClusterOptions, ClusterParts},
+    node::{Cluster, ClusterDependencies, ClusterOptions},
     time::Clocks,
 };
 use conclave_raft::{
-    node::NodeParts,
+    node::NodeDependencies,
     runtime::Runtime,
     storage::{fatal::OnFatal, simulated_engine::SimulatedDisk, space::SpaceProbe},
-    transport::network::{Network, NetworkFault, Proven},
+    transport::network::{AuthenticatedStream, Network, StreamOpenError},
 };
 use futures::future::{BoxFuture, join_all};
 use std::{io, path::Path, sync::Arc, time::Duration};
@@ -36,19 +36,19 @@ impl Clocks for SimulatedClocks {
     }
 }
 
-struct MuchSpace;
+struct AmpleSpaceProbe;
 
-impl SpaceProbe for MuchSpace {
+impl SpaceProbe for AmpleSpaceProbe {
     fn free_bytes(&self) -> io::Result<u64> {
         Ok(1 << 40)
     }
 }
 
 /// Delays connections to the last node, so that the others form a quorum before it responds.
-struct LastIsFar(Arc<dyn Network>);
+struct SlowLastNodeNetwork(Arc<dyn Network>);
 
-impl Network for LastIsFar {
-    fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Proven, NetworkFault>> {
+impl Network for SlowLastNodeNetwork {
+    fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<AuthenticatedStream, StreamOpenError>> {
         Box::pin(async move {
             if address.starts_with("node-2.") {
                 tokio::time::sleep(Duration::from_millis(20)).await;
@@ -67,9 +67,14 @@ fn a_cluster_with_injected_dependencies_forms_and_replicates() {
 
 async fn form_and_replicate() {
     let (prepared, disks, nodes) = start_three().await;
-    let answer = nodes[2].propose(put(place(1), b"value"), soon()).await.unwrap();
+    let answer = nodes[2]
+        .propose(put(name_key_of(1), b"value"), test_deadline())
+        .await
+        .unwrap();
     assert!(matches!(answer.outcome, Outcome::Done(_)), "{answer:?}");
-    let applied = nodes.iter().map(|node| node.wait_applied(answer.index, soon()));
+    let applied = nodes
+        .iter()
+        .map(|node| node.wait_applied(answer.index, test_deadline()));
     assert!(join_all(applied).await.into_iter().all(|applied| applied));
     for (options, disk) in prepared.options.iter().zip(&disks) {
         assert!(disk.engine().syncs() > 0);
@@ -80,28 +85,35 @@ async fn form_and_replicate() {
 
 /// The last founder responds later than a quorum does, and the clients propose before there is a leader.
 #[test]
-fn the_first_commands_of_a_new_cluster_apply_under_the_newest_rules() {
+fn a_new_cluster_starts_at_the_newest_state_machine_version() {
     for seed in 1..=5 {
         let mut runtime = Builder::new_current_thread();
         let runtime = runtime.enable_time().start_paused(true).build().unwrap();
         runtime.block_on(Runtime::seeded(seed, async {
             let (_prepared, _disks, nodes) = start_three().await;
             let first_commands = (1..).zip(&nodes).map(|(number, node)| async move {
-                let mut command = put(place(number), b"value");
+                let mut command = put(name_key_of(number), b"value");
                 // Versions before 7 reject this precondition.
                 command.steps[0].preconditions.push(Precondition::StillThere {
-                    place: place(number),
+                    place: name_key_of(number),
                     secret: None,
                 });
-                let answer = node.propose(command, soon()).await.unwrap();
+                let answer = node.propose(command, test_deadline()).await.unwrap();
                 assert!(
                     matches!(answer.outcome, Outcome::Done(_)),
                     "seed {seed}: {answer:?}"
                 );
                 // Each version took an entry before it.
-                assert!(answer.index >= u64::from(NEWEST_RULES), "seed {seed}: {answer:?}");
-                assert!(node.wait_applied(answer.index, soon()).await);
-                assert_eq!(node.rules_in_force(), NEWEST_RULES, "seed {seed}");
+                assert!(
+                    answer.index >= u64::from(NEWEST_STATE_MACHINE_VERSION),
+                    "seed {seed}: {answer:?}"
+                );
+                assert!(node.wait_applied(answer.index, test_deadline()).await);
+                assert_eq!(
+                    node.state_machine_version(),
+                    NEWEST_STATE_MACHINE_VERSION,
+                    "seed {seed}"
+                );
             });
             join_all(first_commands).await;
             join_all(nodes.iter().map(Cluster::crash)).await;
@@ -122,12 +134,12 @@ async fn start_three() -> (TestCluster, Vec<Arc<SimulatedDisk>>, Vec<Cluster>) {
     let mut nodes = Vec::new();
     for (options, disk) in prepared.options.iter().zip(&disks) {
         let (network, listener) = network.port(&options.node_name, &options.advertise);
-        let parts = ClusterParts {
-            raft: NodeParts {
+        let parts = ClusterDependencies {
+            raft: NodeDependencies {
                 disk: disk.clone(),
-                network: Arc::new(LastIsFar(network)),
+                network: Arc::new(SlowLastNodeNetwork(network)),
                 listener,
-                space: Arc::new(MuchSpace),
+                space: Arc::new(AmpleSpaceProbe),
             },
             clocks: clocks.clone(),
             on_fatal: OnFatal::new(|reason| panic!("the disk failed: {reason}")),

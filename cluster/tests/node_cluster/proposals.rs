@@ -1,12 +1,12 @@
 //! Tests of proposals: from any node, batched, and applied once across leader failures.
 
 use crate::{
-    commands::{disclose, disclosed, made, place, put},
-    test_cluster::{TestCluster, soon},
+    commands::{created_version, expect_secret_read, name_key_of, put, read_secret},
+    test_cluster::{TestCluster, test_deadline},
 };
 use conclave_cluster::{
     audit::AuditFilter,
-    command::{Command, Operation, Outcome, Refusal, Step},
+    command::{Command, Operation, Outcome, Step, StepRejection},
     node::ProposeError,
 };
 use futures::future::join_all;
@@ -19,29 +19,42 @@ async fn every_node_writes_and_reads() {
     for (number, node) in cluster.running() {
         let value = format!("value of node {number}");
         let answer = node
-            .propose(put(place(1), value.as_bytes()), soon())
+            .propose(put(name_key_of(1), value.as_bytes()), test_deadline())
             .await
             .unwrap();
-        assert_eq!(made(&answer.outcome), number as u32 + 1);
-        let answer = node.propose(disclose(place(1)), soon()).await.unwrap();
-        assert_eq!(&disclosed(answer.outcome).value.ciphertext[..], value.as_bytes());
+        assert_eq!(created_version(&answer.outcome), number as u32 + 1);
+        let answer = node
+            .propose(read_secret(name_key_of(1)), test_deadline())
+            .await
+            .unwrap();
+        assert_eq!(
+            &expect_secret_read(answer.outcome).value.ciphertext[..],
+            value.as_bytes()
+        );
     }
-    let missing = cluster.node(0).propose(disclose(place(2)), soon()).await.unwrap();
+    let missing = cluster
+        .node(0)
+        .propose(read_secret(name_key_of(2)), test_deadline())
+        .await
+        .unwrap();
     assert!(matches!(
         missing.outcome,
         Outcome::Refused {
-            refusal: Refusal::NotFound,
+            refusal: StepRejection::NotFound,
             ..
         }
     ));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_name_the_node_that_proposed() {
+async fn audit_entries_name_the_proposing_node() {
     let cluster = TestCluster::start(3).await;
     let mut proposers = Vec::new();
     for (number, node) in cluster.running() {
-        let answer = node.propose(put(place(1), &[7]), soon()).await.unwrap();
+        let answer = node
+            .propose(put(name_key_of(1), &[7]), test_deadline())
+            .await
+            .unwrap();
         let status = cluster
             .status(number, |status| status.raft.applied_index >= Some(answer.index))
             .await;
@@ -60,10 +73,13 @@ async fn records_name_the_node_that_proposed() {
 async fn an_idle_leader_expires_the_retry_window() {
     let cluster = TestCluster::start(1).await;
     let node = cluster.node(0);
-    let answer = node.propose(put(place(1), b"value"), soon()).await.unwrap();
-    assert!(node.wait_applied(answer.index, soon()).await);
+    let answer = node
+        .propose(put(name_key_of(1), b"value"), test_deadline())
+        .await
+        .unwrap();
+    assert!(node.wait_applied(answer.index, test_deadline()).await);
     assert!(node.view().meta().window.floor_index < answer.index);
-    let deadline = soon();
+    let deadline = test_deadline();
     let retention = cluster.options[0].audit_retention;
     while node.view().meta().retention != retention {
         assert!(
@@ -90,7 +106,7 @@ async fn a_leader_saves_audit_roots_at_the_checkpoint_interval() {
     let node = cluster.node(0);
     let records = || node.view().audit_tree().unwrap().size();
     let kept = || node.view().newest_roots(1).unwrap().pop();
-    let (deadline, pause) = (soon(), Duration::from_millis(20));
+    let (deadline, pause) = (test_deadline(), Duration::from_millis(20));
     let all_are_covered = async || {
         while kept().is_none_or(|(_, roots)| roots.size < records()) {
             assert!(Instant::now() < deadline, "{:?} of {}", kept(), records());
@@ -100,8 +116,11 @@ async fn a_leader_saves_audit_roots_at_the_checkpoint_interval() {
     };
     // The first roots are saved immediately; later audit entries wait for the interval.
     let (first, _) = all_are_covered().await;
-    let answer = node.propose(put(place(1), b"value"), soon()).await.unwrap();
-    assert!(node.wait_applied(answer.index, soon()).await);
+    let answer = node
+        .propose(put(name_key_of(1), b"value"), test_deadline())
+        .await
+        .unwrap();
+    assert!(node.wait_applied(answer.index, test_deadline()).await);
     cluster.walls[0].suspend(10 * 60 * 1000);
     let (second, roots) = all_are_covered().await;
     assert!(second > first);
@@ -121,15 +140,19 @@ async fn oversized_responses_are_split_across_retries() {
     let value = vec![7; 512 * 1024];
     cluster
         .node(0)
-        .propose(put(place(1), &value), soon())
+        .propose(put(name_key_of(1), &value), test_deadline())
         .await
         .unwrap();
     // 48 MiB requested concurrently: three times one entry's response limit.
     for number in [cluster.leader().await, cluster.follower().await] {
         let node = cluster.node(number);
-        let answers = join_all((0..96).map(|_| node.propose(disclose(place(1)), soon()))).await;
+        let answers =
+            join_all((0..96).map(|_| node.propose(read_secret(name_key_of(1)), test_deadline()))).await;
         for answer in answers {
-            assert_eq!(disclosed(answer.unwrap().outcome).value.ciphertext, value);
+            assert_eq!(
+                expect_secret_read(answer.unwrap().outcome).value.ciphertext,
+                value
+            );
         }
     }
 }
@@ -157,7 +180,10 @@ async fn internal_commands_are_rejected_from_other_nodes() {
         }
         assert!(matches!(asked, Err(ProposeError::NoLeader)), "{asked:?}");
         // The same node's client commands are accepted.
-        asker.propose(put(place(1), b"value"), soon()).await.unwrap();
+        asker
+            .propose(put(name_key_of(1), b"value"), test_deadline())
+            .await
+            .unwrap();
         return;
     }
 }
@@ -168,7 +194,9 @@ async fn concurrent_proposals_share_entries() {
     const COMMANDS: u32 = 256;
     for number in [cluster.leader().await, cluster.follower().await] {
         let node = cluster.node(number);
-        let answers = join_all((0..COMMANDS).map(|n| node.propose(put(place(n), b"value"), soon()))).await;
+        let answers =
+            join_all((0..COMMANDS).map(|n| node.propose(put(name_key_of(n), b"value"), test_deadline())))
+                .await;
         let entries: BTreeSet<u64> = answers
             .iter()
             .map(|answer| answer.as_ref().unwrap().index)
@@ -197,7 +225,9 @@ async fn a_killed_leader_is_replaced_and_each_proposal_is_applied_once() {
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     let node = cluster.node(follower).clone();
-    node.propose(put(place(1), b"first"), soon()).await.unwrap();
+    node.propose(put(name_key_of(1), b"first"), test_deadline())
+        .await
+        .unwrap();
 
     // Sixteen writers continue while the leader is killed.
     const WRITERS: u32 = 16;
@@ -209,12 +239,15 @@ async fn a_killed_leader_is_replaced_and_each_proposal_is_applied_once() {
             for write in 0..WRITES {
                 let began = Instant::now();
                 let answer = node
-                    .propose(put(place(100 + writer), &write.to_be_bytes()), soon())
+                    .propose(
+                        put(name_key_of(100 + writer), &write.to_be_bytes()),
+                        test_deadline(),
+                    )
                     .await
                     .unwrap();
                 longest = longest.max(began.elapsed());
                 // A proposal that was applied twice would have used two numbers.
-                assert_eq!(made(&answer.outcome), write + 1);
+                assert_eq!(created_version(&answer.outcome), write + 1);
             }
             longest
         })
@@ -231,9 +264,12 @@ async fn a_killed_leader_is_replaced_and_each_proposal_is_applied_once() {
     eprintln!("longest write while the leader was killed: {longest:?}");
     assert_ne!(cluster.leader().await, leader);
     for writer in 0..WRITERS {
-        let answer = node.propose(disclose(place(100 + writer)), soon()).await.unwrap();
+        let answer = node
+            .propose(read_secret(name_key_of(100 + writer)), test_deadline())
+            .await
+            .unwrap();
         assert_eq!(
-            &disclosed(answer.outcome).value.ciphertext[..],
+            &expect_secret_read(answer.outcome).value.ciphertext[..],
             (WRITES - 1).to_be_bytes()
         );
     }
@@ -244,14 +280,16 @@ async fn duplicates_apply_once_and_get_the_same_response() {
     let cluster = TestCluster::start(3).await;
     for number in [cluster.leader().await, cluster.follower().await] {
         let node = cluster.node(number);
-        let before = made(
+        let before = created_version(
             &node
-                .propose(put(place(1), b"before"), soon())
+                .propose(put(name_key_of(1), b"before"), test_deadline())
                 .await
                 .unwrap()
                 .outcome,
         );
-        let answers = node.propose_copies(put(place(1), b"copied"), 8, soon()).await;
+        let answers = node
+            .propose_copies(put(name_key_of(1), b"copied"), 8, test_deadline())
+            .await;
         let positions: BTreeSet<(u64, u32)> = answers
             .iter()
             .map(|answer| answer.as_ref().unwrap())
@@ -259,13 +297,22 @@ async fn duplicates_apply_once_and_get_the_same_response() {
             .collect();
         assert_eq!(positions.len(), 8, "not every copy went through the log");
         for answer in answers {
-            assert_eq!(made(&answer.unwrap().outcome), before + 1);
+            assert_eq!(created_version(&answer.unwrap().outcome), before + 1);
         }
-        let after = node.propose(put(place(1), b"after"), soon()).await.unwrap();
-        assert_eq!(made(&after.outcome), before + 2);
+        let after = node
+            .propose(put(name_key_of(1), b"after"), test_deadline())
+            .await
+            .unwrap();
+        assert_eq!(created_version(&after.outcome), before + 2);
         // A read's value is returned again too.
-        for answer in node.propose_copies(disclose(place(1)), 4, soon()).await {
-            assert_eq!(&disclosed(answer.unwrap().outcome).value.ciphertext[..], b"after");
+        for answer in node
+            .propose_copies(read_secret(name_key_of(1)), 4, test_deadline())
+            .await
+        {
+            assert_eq!(
+                &expect_secret_read(answer.unwrap().outcome).value.ciphertext[..],
+                b"after"
+            );
         }
     }
 }
@@ -284,7 +331,10 @@ async fn without_a_quorum_nothing_is_acknowledged() {
     }
     let error = cluster
         .node(leader)
-        .propose(put(place(1), b"value"), Instant::now() + Duration::from_secs(1))
+        .propose(
+            put(name_key_of(1), b"value"),
+            Instant::now() + Duration::from_secs(1),
+        )
         .await
         .unwrap_err();
     assert!(
@@ -294,7 +344,7 @@ async fn without_a_quorum_nothing_is_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn limits_refuse_before_proposing() {
+async fn limits_are_enforced_before_proposing() {
     let cluster = TestCluster::start_with(1, |options| {
         options.proposal_queue_bytes = 100_000;
         options.batch_bytes = 50_000;
@@ -302,7 +352,7 @@ async fn limits_refuse_before_proposing() {
     .await;
     let node = cluster.node(0);
     let error = node
-        .propose(put(place(1), &[1; 60_000]), soon())
+        .propose(put(name_key_of(1), &[1; 60_000]), test_deadline())
         .await
         .unwrap_err();
     assert!(
@@ -315,7 +365,8 @@ async fn limits_refuse_before_proposing() {
         ),
         "{error:?}"
     );
-    let answers = join_all((0..8).map(|n| node.propose(put(place(n), &[1; 30_000]), soon()))).await;
+    let answers =
+        join_all((0..8).map(|n| node.propose(put(name_key_of(n), &[1; 30_000]), test_deadline()))).await;
     let overloaded = answers
         .iter()
         .filter(|answer| matches!(answer, Err(ProposeError::Overloaded)))
@@ -325,12 +376,12 @@ async fn limits_refuse_before_proposing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopped_leader_hands_over_and_all_nodes_come_back() {
+async fn a_stopping_leader_transfers_leadership_and_all_nodes_restart() {
     let mut cluster = TestCluster::start(3).await;
     let first = cluster.leader().await;
     cluster
         .node(first)
-        .propose(put(place(1), b"value"), soon())
+        .propose(put(name_key_of(1), b"value"), test_deadline())
         .await
         .unwrap();
     cluster.stop(first).await;
@@ -347,8 +398,8 @@ async fn a_stopped_leader_hands_over_and_all_nodes_come_back() {
     let leader = cluster.leader().await;
     let answer = cluster
         .node(leader)
-        .propose(disclose(place(1)), soon())
+        .propose(read_secret(name_key_of(1)), test_deadline())
         .await
         .unwrap();
-    assert_eq!(&disclosed(answer.outcome).value.ciphertext[..], b"value");
+    assert_eq!(&expect_secret_read(answer.outcome).value.ciphertext[..], b"value");
 }

@@ -1,29 +1,29 @@
 //! Tests of barriers: linearizable reads, and polls within the staleness bound.
 
 use crate::{
-    commands::{made, place, put},
-    test_cluster::{TestCluster, soon},
+    commands::{created_version, name_key_of, put},
+    test_cluster::{TestCluster, test_deadline},
 };
 use futures::future::join_all;
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::Instant;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_read_sees_every_write_that_was_answered_before() {
+async fn a_read_sees_every_acknowledged_write() {
     let cluster = TestCluster::start(3).await;
     for round in 0..30 {
         let writer = cluster.node(round % 3);
         let reader = cluster.node((round + 1) % 3);
         let answer = writer
-            .propose(put(place(1), &round.to_be_bytes()), soon())
+            .propose(put(name_key_of(1), &round.to_be_bytes()), test_deadline())
             .await
             .unwrap();
-        let freshness = reader.read_barrier(soon()).await.unwrap();
+        let freshness = reader.read_barrier(test_deadline()).await.unwrap();
         assert!(freshness.index >= answer.index);
         assert!(freshness.time_ms >= answer.time_ms);
         let view = reader.view();
         let secret = view
-            .place(&place(1))
+            .name_key_record(&name_key_of(1))
             .unwrap()
             .and_then(|record| record.secret)
             .unwrap();
@@ -32,21 +32,21 @@ async fn a_read_sees_every_write_that_was_answered_before() {
             .unwrap()
             .and_then(|record| record.active)
             .unwrap();
-        assert_eq!(active.get(), made(&answer.outcome));
+        assert_eq!(active.get(), created_version(&answer.outcome));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_poll_sees_every_change_that_its_node_answered() {
+async fn a_poll_sees_every_change_that_its_node_acknowledged() {
     let cluster = TestCluster::start(3).await;
     let follower = cluster.follower().await;
     let node = cluster.node(follower);
     for round in 0..200_u32 {
         let answer = node
-            .propose(put(place(1), &round.to_be_bytes()), soon())
+            .propose(put(name_key_of(1), &round.to_be_bytes()), test_deadline())
             .await
             .unwrap();
-        let freshness = node.poll_barrier(soon()).await.unwrap();
+        let freshness = node.poll_barrier(test_deadline()).await.unwrap();
         assert!(freshness.age_ms <= 2_000);
         let view = node.view();
         assert!(view.applied_index() >= Some(answer.index), "round {round}");
@@ -60,14 +60,14 @@ async fn one_confirmation_serves_every_poll_within_the_bound() {
     // The leader's time runs from its first stamp on.
     cluster
         .node(0)
-        .propose(put(place(1), b"value"), soon())
+        .propose(put(name_key_of(1), b"value"), test_deadline())
         .await
         .unwrap();
     for (_, node) in cluster.running() {
         // Each confirmation carries the leader's time.
         let mut confirmations = BTreeSet::new();
         for _ in 0..1_000 {
-            confirmations.insert(node.poll_barrier(soon()).await.unwrap().time_ms);
+            confirmations.insert(node.poll_barrier(test_deadline()).await.unwrap().time_ms);
         }
         // One for the first poll, and the one that the node asks for when it starts.
         assert!(confirmations.len() <= 2, "{confirmations:?}");
@@ -81,7 +81,7 @@ async fn a_partitioned_leader_and_follower_stop_serving_polls() {
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     for number in [leader, follower] {
-        cluster.node(number).poll_barrier(soon()).await.unwrap();
+        cluster.node(number).poll_barrier(test_deadline()).await.unwrap();
     }
     // Kill the other three, so that no quorum can confirm the leader.
     for number in (0..5).filter(|&number| number != leader && number != follower) {

@@ -1,10 +1,10 @@
 //! The cluster fixture: certificates, directories, addresses and nodes, all removed when it is dropped.
 
-use crate::{commands, loopback::own_address};
+use crate::{commands, loopback::unique_address};
 use conclave_cluster::{
-    command::{AtAuditLimit, AuditRetention},
+    command::{AuditLimitAction, AuditRetention},
     model::AuditKey,
-    node::{Cluster, ClusterOptions, ClusterParts, ClusterStatus, Rejoin},
+    node::{Cluster, ClusterDependencies, ClusterOptions, ClusterStatus, RejoinPolicy},
     time::{Clocks, SystemClocks},
 };
 use conclave_raft::storage::fatal::OnFatal;
@@ -27,18 +27,18 @@ use tokio::time::{Instant, timeout};
 /// Far longer than anything here takes; reaching it fails the test.
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub fn soon() -> Instant {
+pub fn test_deadline() -> Instant {
     Instant::now() + TEST_TIMEOUT
 }
 
 /// A wall clock that a test sets.
 #[derive(Default)]
-pub struct TestWall {
+pub struct TestWallClock {
     offset_ms: AtomicI64,
     suspended_ms: AtomicU64,
 }
 
-impl TestWall {
+impl TestWallClock {
     pub fn shift(&self, offset_ms: i64) {
         self.offset_ms.store(offset_ms, Ordering::SeqCst);
     }
@@ -49,7 +49,7 @@ impl TestWall {
     }
 }
 
-impl Clocks for TestWall {
+impl Clocks for TestWallClock {
     fn wall_ms(&self) -> u64 {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
         now.saturating_add_signed(self.offset_ms.load(Ordering::SeqCst))
@@ -65,7 +65,7 @@ pub struct TestCluster {
     directory: TempDir,
     issuer: Issuer<'static, KeyPair>,
     pub options: Vec<ClusterOptions>,
-    pub walls: Vec<Arc<TestWall>>,
+    pub walls: Vec<Arc<TestWallClock>>,
     nodes: Vec<Option<Cluster>>,
 }
 
@@ -104,7 +104,7 @@ impl TestCluster {
             walls: Vec::new(),
             nodes: Vec::new(),
         };
-        let addresses: Vec<_> = (0..count).map(|_| own_address().to_string()).collect();
+        let addresses: Vec<_> = (0..count).map(|_| unique_address().to_string()).collect();
         let nodes: Vec<_> = addresses
             .iter()
             .enumerate()
@@ -121,7 +121,7 @@ impl TestCluster {
     /// Configures one more node without starting it.
     pub fn add(&mut self) -> usize {
         let number = self.options.len();
-        let address = own_address().to_string();
+        let address = unique_address().to_string();
         let mut nodes = self.options[0].nodes.clone();
         nodes.push((name(number), address.clone()));
         let options = self.options_of(number, address, nodes);
@@ -138,17 +138,17 @@ impl TestCluster {
     }
 
     /// Retries, because a node that just stopped may hold its port for a moment.
-    async fn parts(&self, number: usize) -> (ClusterOptions, ClusterParts) {
+    async fn parts(&self, number: usize) -> (ClusterOptions, ClusterDependencies) {
         let options = self.options[number].clone();
-        let deadline = soon();
+        let deadline = test_deadline();
         let system = loop {
-            match ClusterParts::system(&options) {
+            match ClusterDependencies::system(&options) {
                 Ok(parts) => break parts,
                 Err(error) => assert!(Instant::now() < deadline, "{error}"),
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         };
-        let parts = ClusterParts {
+        let parts = ClusterDependencies {
             clocks: self.walls[number].clone(),
             // The test removes the directory while nodes still run, so a failed write must not abort its process.
             on_fatal: OnFatal::new(|reason| panic!("the disk failed: {reason}")),
@@ -158,8 +158,8 @@ impl TestCluster {
     }
 
     /// The error with which a stopped node fails to start.
-    pub async fn refusal(&self, number: usize) -> String {
-        let deadline = soon();
+    pub async fn start_error(&self, number: usize) -> String {
+        let deadline = test_deadline();
         loop {
             let (options, parts) = self.parts(number).await;
             let refusal = match Cluster::start_with(options, parts).await {
@@ -167,7 +167,7 @@ impl TestCluster {
                 Err(error) => error.to_string(),
             };
             // A node that just stopped may also hold its files.
-            if !is_held(&refusal) || Instant::now() > deadline {
+            if !is_lock_held(&refusal) || Instant::now() > deadline {
                 return refusal;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -176,12 +176,12 @@ impl TestCluster {
 
     /// Rescans a stopped node's data.
     pub async fn rescan(&self, number: usize) -> Result<(), String> {
-        let deadline = soon();
+        let deadline = test_deadline();
         loop {
             let data_dir = self.options[number].data_dir.clone();
             match Cluster::rescan(data_dir).await.map_err(|error| error.to_string()) {
                 // Its files are still held, as above.
-                Err(held) if is_held(&held) && Instant::now() < deadline => {
+                Err(held) if is_lock_held(&held) && Instant::now() < deadline => {
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
                 rescanned => return rescanned,
@@ -221,7 +221,7 @@ impl TestCluster {
 
     /// Waits until all running nodes agree on a running leader, and returns its number.
     pub async fn leader(&self) -> usize {
-        let deadline = soon();
+        let deadline = test_deadline();
         loop {
             let seen: Vec<_> = self
                 .running()
@@ -261,11 +261,14 @@ impl TestCluster {
     }
 
     /// Writes the audit entry that a membership change or leadership transfer needs, as the API layer does.
-    pub async fn record(&self, number: usize) -> AuditKey {
+    pub async fn write_audit_entry(&self, number: usize) -> AuditKey {
         let node = self.node(number);
         loop {
-            let answer = node.propose(commands::operate(), soon()).await.unwrap();
-            assert!(node.wait_applied(answer.index, soon()).await);
+            let answer = node
+                .propose(commands::operator_command(), test_deadline())
+                .await
+                .unwrap();
+            assert!(node.wait_applied(answer.index, test_deadline()).await);
             if let Some(record) = node.record_of(&answer).unwrap() {
                 return record;
             }
@@ -280,7 +283,7 @@ impl TestCluster {
     }
 
     fn options_of(&self, number: usize, address: String, nodes: Vec<(String, String)>) -> ClusterOptions {
-        let (certificate, private_key) = self.certify(&name(number));
+        let (certificate, private_key) = self.issue_certificate(&name(number));
         ClusterOptions {
             cluster_name: "test".into(),
             node_name: name(number),
@@ -293,7 +296,7 @@ impl TestCluster {
             authority: self.directory.path().join("ca.pem"),
             revocations: Default::default(),
             dev: true,
-            rejoin: Rejoin::Automatic,
+            rejoin: RejoinPolicy::Automatic,
             staleness_bound: Duration::from_secs(2),
             clock_skew_bound: Duration::from_secs(5),
             election_timeout: Some(Duration::from_millis(200)),
@@ -306,7 +309,7 @@ impl TestCluster {
             sync: true,
             audit_retention: AuditRetention {
                 limit_bytes: 1 << 30,
-                at_limit: AtAuditLimit::PruneOldest,
+                at_limit: AuditLimitAction::PruneOldest,
             },
             checkpoint_every: Duration::from_secs(60),
             audit_keep_ms: None,
@@ -314,7 +317,7 @@ impl TestCluster {
         }
     }
 
-    fn certify(&self, node: &str) -> (PathBuf, PathBuf) {
+    fn issue_certificate(&self, node: &str) -> (PathBuf, PathBuf) {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::default();
         params.subject_alt_names = vec![SanType::URI(
@@ -342,6 +345,6 @@ fn name(number: usize) -> String {
 }
 
 /// Whether the error is a lock still held by a node that just stopped.
-fn is_held(refusal: &str) -> bool {
+fn is_lock_held(refusal: &str) -> bool {
     refusal.contains("/LOCK") || refusal.contains("another process uses")
 }

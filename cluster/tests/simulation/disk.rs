@@ -2,8 +2,8 @@
 //! a rollback to an older copy.
 
 use super::{
-    dice::SeededRng,
-    history::{Directory, Event, History, Weight},
+    history::{Directory, Event, History, SpaceClass},
+    rng::SeededRng,
     seeds::PlantedBug,
 };
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use conclave_raft::{
     codec,
     state_machine::LogPosition,
     storage::{
-        engine::{Batch, Change, Durability, LogDisk, LogEngine, Visit},
+        engine::{Batch, Change, Durability, LogDisk, LogEngine, ScanVisitor},
         simulated_engine::{SimulatedDisk, SimulatedEngine},
         space::SpaceProbe,
     },
@@ -72,10 +72,10 @@ struct Shared {
     disk: SimulatedDisk,
     history: History,
     plant: PlantedBug,
-    known: Mutex<Known>,
+    known: Mutex<DiskState>,
 }
 
-struct Known {
+struct DiskState {
     directory: Directory,
     raft_id: Option<u64>,
     content: LogContent,
@@ -95,18 +95,18 @@ struct Known {
 }
 
 /// The free space of a disk that is not full.
-pub const MUCH_SPACE_BYTES: u64 = 1 << 40;
+pub const AMPLE_SPACE_BYTES: u64 = 1 << 40;
 
 impl WatchedDisk {
     pub fn new(node: usize, history: &History, plant: PlantedBug) -> Self {
-        let known = Known {
+        let known = DiskState {
             directory: Directory { node, wiped: 0 },
             raft_id: None,
             content: LogContent::default(),
             damaged: None,
             reverted: false,
             written_since: None,
-            free_bytes: MUCH_SPACE_BYTES,
+            free_bytes: AMPLE_SPACE_BYTES,
             keeps_what_failed: false,
             kept: Vec::new(),
             failed: false,
@@ -147,7 +147,7 @@ impl WatchedDisk {
     }
 
     /// Flips one bit of one record, on the disk.
-    pub fn damage(&self, dice: &mut SeededRng) {
+    pub fn corrupt(&self, dice: &mut SeededRng) {
         let engine = self.shared.disk.engine();
         let pairs = pairs(&engine);
         if pairs.is_empty() {
@@ -169,7 +169,7 @@ impl WatchedDisk {
     }
 
     /// Whether the corrupt record is still there, neither overwritten nor deleted.
-    pub fn is_damaged(&self) -> bool {
+    pub fn is_corrupt(&self) -> bool {
         let Some((key, damaged)) = self.shared.lock().damaged.clone() else {
             return false;
         };
@@ -189,7 +189,7 @@ impl WatchedDisk {
     }
 
     /// Whether a copy is of the current data directory.
-    pub fn is_of(&self, copy: &LogCopy) -> bool {
+    pub fn is_source_of(&self, copy: &LogCopy) -> bool {
         self.directory() == copy.directory
     }
 
@@ -232,7 +232,7 @@ impl WatchedDisk {
     }
 
     /// Resets the failure flag when a node starts.
-    pub fn begin(&self) {
+    pub fn reset_failure(&self) {
         self.shared.lock().failed = false;
     }
 
@@ -241,12 +241,12 @@ impl WatchedDisk {
     }
 
     /// Records the node's Raft ID. Returns false if it was already known.
-    pub fn identify(&self, raft_id: u64) -> bool {
+    pub fn set_raft_id(&self, raft_id: u64) -> bool {
         self.shared.lock().raft_id.replace(raft_id) != Some(raft_id)
     }
 
     /// Inspects the log.
-    pub fn look<T>(&self, look: impl FnOnce(&LogContent) -> T) -> T {
+    pub fn inspect<T>(&self, look: impl FnOnce(&LogContent) -> T) -> T {
         look(&self.shared.lock().content)
     }
 }
@@ -254,7 +254,7 @@ impl WatchedDisk {
 impl SpaceProbe for WatchedDisk {
     fn free_bytes(&self) -> io::Result<u64> {
         if self.shared.plant == PlantedBug::SpaceUnwatched {
-            return Ok(MUCH_SPACE_BYTES);
+            return Ok(AMPLE_SPACE_BYTES);
         }
         Ok(self.shared.lock().free_bytes)
     }
@@ -272,7 +272,7 @@ impl LogDisk for WatchedDisk {
             std::mem::take(&mut known.kept)
         };
         self.shared.disk.open()?;
-        self.shared.note(&kept);
+        self.shared.record_changes(&kept);
         Ok(Arc::new(WatchedEngine {
             engine: self.shared.disk.engine(),
             shared: self.shared.clone(),
@@ -290,11 +290,11 @@ impl LogDisk for WatchedDisk {
 }
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, DiskState> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn note(&self, batch: &[Change]) {
+    fn record_changes(&self, batch: &[Change]) {
         let mut known = self.lock();
         for change in batch {
             known.content.change(change);
@@ -309,7 +309,7 @@ impl Shared {
             }
             if let Some(index) = index_of(key) {
                 let (term, content) = known.content.entries[&index];
-                self.history.note(Event::Appended {
+                self.history.record(Event::Appended {
                     directory: known.directory,
                     index,
                     term,
@@ -317,11 +317,11 @@ impl Shared {
                         .checked_sub(1)
                         .and_then(|index| known.content.term_of(index)),
                     content,
-                    weight: weight_of(value),
+                    weight: space_class_of(value),
                 });
             } else if key[..] == *VOTE_KEY {
-                let vote: VoteRecord = record(value);
-                self.history.note(Event::Voted {
+                let vote: VoteRecord = decode_record(value);
+                self.history.record(Event::Voted {
                     directory: known.directory,
                     term: vote.term,
                     voted_for: vote.voted_for,
@@ -329,7 +329,7 @@ impl Shared {
                 });
                 if vote.committed && known.raft_id == Some(vote.voted_for) {
                     let log = known.content.entries.iter();
-                    self.history.note(Event::TookOffice {
+                    self.history.record(Event::TookOffice {
                         raft_id: vote.voted_for,
                         term: vote.term,
                         log: log.map(|(index, (term, _))| (*index, *term)).collect(),
@@ -353,13 +353,13 @@ impl LogContent {
 
     fn put(&mut self, key: &[u8], value: &[u8]) {
         if let Some(index) = index_of(key) {
-            let entry: EntryRecord = record(value);
+            let entry: EntryRecord = decode_record(value);
             assert_eq!(entry.position.index, index, "an entry lies where it belongs");
             self.entries.insert(index, (entry.position.term, hash(value)));
         } else if key == PURGED_KEY {
-            self.purged = Some(record(value));
+            self.purged = Some(decode_record(value));
         } else if key == VOTE_KEY {
-            self.term = record::<VoteRecord>(value).term;
+            self.term = decode_record::<VoteRecord>(value).term;
         }
     }
 }
@@ -399,7 +399,7 @@ impl LogEngine for WatchedEngine {
         self.engine.get(key)
     }
 
-    fn scan(&self, keys: Range<Bytes>, visit: &mut Visit<'_>) -> io::Result<()> {
+    fn scan(&self, keys: Range<Bytes>, visit: &mut ScanVisitor<'_>) -> io::Result<()> {
         self.engine.scan(keys, visit)
     }
 
@@ -416,7 +416,7 @@ impl LogEngine for WatchedEngine {
         };
         let Some(keeps) = full else {
             self.engine.write(batch, durability)?;
-            self.shared.note(&changes);
+            self.shared.record_changes(&changes);
             return Ok(());
         };
         // The outcome of a failed write is unknown.
@@ -463,15 +463,15 @@ fn hash(value: &[u8]) -> u64 {
 }
 
 /// The stored forms, as `raft`'s log store writes them.
-fn record<T: DeserializeOwned>(value: &[u8]) -> T {
+fn decode_record<T: DeserializeOwned>(value: &[u8]) -> T {
     let bytes = &value[..value.len() - CHECKSUM_BYTES];
     codec::decode(bytes).expect("a node writes records of these forms")
 }
 
 /// Classifies an entry by the disk space that it needs.
-fn weight_of(value: &[u8]) -> Weight {
-    let PayloadRecord::Proposal(proposal) = record::<EntryRecord>(value).payload else {
-        return Weight::Nothing;
+fn space_class_of(value: &[u8]) -> SpaceClass {
+    let PayloadRecord::Proposal(proposal) = decode_record::<EntryRecord>(value).payload else {
+        return SpaceClass::Nothing;
     };
     let entry: command::Entry = codec::decode(&proposal).expect("a node proposes entries of this form");
     let mut commands = entry.proposals.iter().map(|proposal| {
@@ -487,9 +487,9 @@ fn weight_of(value: &[u8]) -> Weight {
         })
     };
     if commands.any(takes_space) {
-        Weight::Ordinary
+        SpaceClass::Ordinary
     } else {
-        Weight::Small
+        SpaceClass::Small
     }
 }
 

@@ -15,7 +15,7 @@ pub struct Directory {
 pub type Operation = u64;
 
 /// A moment of simulated time in microseconds since the simulation began.
-pub type Moment = u64;
+pub type SimTimeUs = u64;
 
 /// An event in the simulation.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,7 +49,7 @@ pub enum Event {
         term: u64,
         previous_term: Option<u64>,
         content: u64,
-        weight: Weight,
+        weight: SpaceClass,
     },
     /// A machine's free disk space changed.
     Space { node: usize, free_bytes: u64 },
@@ -78,7 +78,10 @@ pub enum Event {
         done: bool,
     },
     /// A client got a response.
-    Answered { operation: Operation, answer: Answer },
+    Answered {
+        operation: Operation,
+        answer: ClientResponse,
+    },
     /// A lease operation was requested or completed. Its audit entry tells when it was applied.
     Lease {
         lease: u64,
@@ -89,7 +92,7 @@ pub enum Event {
     LeaseSeen {
         node: usize,
         lease: u64,
-        asked: Moment,
+        asked: SimTimeUs,
         is_polled: bool,
         is_living: bool,
     },
@@ -100,7 +103,7 @@ pub enum Event {
     /// A linearizable read requested at `asked` was served from a state at this applied index.
     Read {
         node: usize,
-        asked: Moment,
+        asked: SimTimeUs,
         applied: u64,
     },
 }
@@ -129,7 +132,7 @@ pub enum LeaseAction {
 
 /// The disk space that an entry needs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Weight {
+pub enum SpaceClass {
     /// A blank or membership entry.
     Nothing,
     /// An internal command, or one that may free space.
@@ -140,7 +143,7 @@ pub enum Weight {
 
 /// The response that a client got.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Answer {
+pub enum ClientResponse {
     /// A version was stored by the entry at this index.
     Stored { index: u64, place: u32, version: u32 },
     /// A value was read. It is the number of the operation that put it.
@@ -158,7 +161,7 @@ pub enum Answer {
     Failed,
 }
 
-impl Answer {
+impl ClientResponse {
     /// The index of the entry that applied the command, whatever its outcome.
     pub fn index(&self) -> Option<u64> {
         match self {
@@ -171,29 +174,29 @@ impl Answer {
     }
 
     /// Whether the command succeeded.
-    pub fn is_done(&self) -> bool {
+    pub fn is_success(&self) -> bool {
         !matches!(self, Self::Refused { .. } | Self::Failed)
     }
 }
 
 /// The events not yet checked. Clones share them.
 #[derive(Clone, Default)]
-pub struct History(Arc<Mutex<Recent>>);
+pub struct History(Arc<Mutex<HistoryState>>);
 
 #[derive(Default)]
-struct Recent {
-    events: Vec<(Moment, Event)>,
+struct HistoryState {
+    events: Vec<(SimTimeUs, Event)>,
     next_operation: Operation,
 }
 
 impl History {
     /// Records an event at the current machine's time.
-    pub fn note(&self, event: Event) {
-        self.note_at(now(), event);
+    pub fn record(&self, event: Event) {
+        self.record_at(now(), event);
     }
 
     /// Records an event at the given time.
-    pub fn note_at(&self, at: Moment, event: Event) {
+    pub fn record_at(&self, at: SimTimeUs, event: Event) {
         self.lock().events.push((at, event));
     }
 
@@ -205,17 +208,17 @@ impl History {
     }
 
     /// Takes the events since the last call.
-    pub fn take(&self) -> Vec<(Moment, Event)> {
+    pub fn take(&self) -> Vec<(SimTimeUs, Event)> {
         std::mem::take(&mut self.lock().events)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Recent> {
+    fn lock(&self) -> MutexGuard<'_, HistoryState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The current machine's simulated time.
-pub fn now() -> Moment {
+pub fn now() -> SimTimeUs {
     let elapsed = turmoil::sim_elapsed().expect("a node runs on a simulated machine");
     u64::try_from(elapsed.as_micros()).expect("a simulation lasts minutes")
 }

@@ -7,21 +7,21 @@
 //! previous process cannot touch its files.
 
 use super::{
-    dice::SeededRng,
     disk::{LogCopy, WatchedDisk},
     history::{Event, History},
-    network::{self, Losses, PORT, Rates},
+    network::{self, BandwidthLimits, MessageLosses, PORT},
+    rng::SeededRng,
     seeds::PlantedBug,
     workload::{self, Workload},
 };
 use conclave_cluster::{
-    command::{AtAuditLimit, AuditRetention},
-    node::{Cluster, ClusterOptions, ClusterParts, ClusterStatus, Rejoin},
+    command::{AuditLimitAction, AuditRetention},
+    node::{Cluster, ClusterDependencies, ClusterOptions, ClusterStatus, RejoinPolicy},
     state::Store,
     time::Clocks,
 };
 use conclave_raft::{
-    node::NodeParts,
+    node::NodeDependencies,
     runtime::Runtime,
     storage::{fatal::OnFatal, space::Reserves},
 };
@@ -55,15 +55,15 @@ pub const EPOCH_MS: u64 = 1_800_000_000_000;
 pub struct World {
     pub root: PathBuf,
     pub history: History,
-    pub losses: Losses,
-    pub rates: Rates,
+    pub losses: MessageLosses,
+    pub rates: BandwidthLimits,
     pub workload: Arc<Workload>,
     pub settings: Settings,
 }
 
 /// The latency between machines without faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Distance {
+pub enum Topology {
     Near,
     /// Every link has this latency.
     AllFar {
@@ -76,7 +76,7 @@ pub enum Distance {
     },
 }
 
-impl Distance {
+impl Topology {
     /// Some seeds have all nodes far apart, and some have one distant node.
     pub fn of(seed: u64) -> Self {
         let mut dice = SeededRng::new(!seed);
@@ -107,7 +107,7 @@ pub struct Settings {
     pub nodes: usize,
     /// `None`: derived from the round-trip time.
     pub election_timeout: Option<Duration>,
-    pub distance: Distance,
+    pub distance: Topology,
     pub snapshot_log_bytes: u64,
     pub snapshot_keep_log_bytes: u64,
     pub plant: PlantedBug,
@@ -127,7 +127,7 @@ pub struct Machine {
 struct MachineState {
     dice: SeededRng,
     boot: u32,
-    running: Option<Running>,
+    running: Option<RunningNode>,
     copies: Vec<StateCopy>,
     /// Whether the node failed to start because of a disk fault.
     refused: bool,
@@ -135,7 +135,7 @@ struct MachineState {
 
 /// A running node.
 #[derive(Clone)]
-pub struct Running {
+pub struct RunningNode {
     pub node: Cluster,
     pub status: watch::Receiver<ClusterStatus>,
     /// The applied index at the last inspection of its state.
@@ -175,24 +175,24 @@ impl Machine {
     }
 
     /// The node, if one runs.
-    pub fn running(&self) -> Option<Running> {
+    pub fn running(&self) -> Option<RunningNode> {
         self.lock().running.clone()
     }
 
     /// Records the applied index up to which the node's state was inspected.
-    pub fn saw(&self, applied: Option<u64>) {
+    pub fn record_inspected_index(&self, applied: Option<u64>) {
         if let Some(running) = &mut self.lock().running {
             running.seen = applied;
         }
     }
 
     /// Drops the handle to the node, before it crashes or after it has stopped.
-    pub fn let_go(&self) {
+    pub fn drop_node(&self) {
         self.lock().running = None;
     }
 
     /// Whether the node failed to start because of a disk fault.
-    pub fn refused(&self) -> bool {
+    pub fn failed_to_start(&self) -> bool {
         self.lock().refused
     }
 
@@ -200,7 +200,7 @@ impl Machine {
     pub fn may_halt(&self, reason: &str) -> bool {
         let disk = &self.disk;
         disk.has_failed()
-            || disk.is_damaged() && reason.contains("damaged")
+            || disk.is_corrupt() && reason.contains("damaged")
             || disk.is_reverted() && reason.contains("older than")
     }
 
@@ -211,7 +211,7 @@ impl Machine {
             (changing.boot, changing.dice.number())
         };
         let node = self.number;
-        self.world.history.note(Event::Started { node, boot });
+        self.world.history.record(Event::Started { node, boot });
         Runtime::seeded(seed, self.serve()).await
     }
 
@@ -224,8 +224,8 @@ impl Machine {
         )
         .await?;
         let (number, disk) = (self.number, self.disk.clone());
-        let parts = ClusterParts {
-            raft: NodeParts {
+        let parts = ClusterDependencies {
+            raft: NodeDependencies {
                 disk: Arc::new(self.disk.clone()),
                 network: Arc::new(network),
                 listener: Box::new(listener),
@@ -242,7 +242,7 @@ impl Machine {
             }),
         };
         fs::create_dir_all(self.data_dir())?;
-        let damaged = self.disk.is_damaged();
+        let damaged = self.disk.is_corrupt();
         let node = match Cluster::start_with(self.options(), parts).await {
             Ok(_) if damaged => return Err(format!("node {number} started on a damaged log").into()),
             Ok(node) => node,
@@ -255,17 +255,17 @@ impl Machine {
                 return Ok(());
             }
         };
-        self.lock().running = Some(Running {
+        self.lock().running = Some(RunningNode {
             status: node.status(),
             node: node.clone(),
             seen: None,
         });
-        let clients = workload::serve(number, &node, &self.world);
+        let clients = workload::start_clients(number, &node, &self.world);
         self.stop.notified().await;
         clients.stop().await;
         // Keep the handle until it has stopped, because it may still lead and respond.
         node.shutdown(Duration::from_secs(3)).await;
-        self.let_go();
+        self.drop_node();
         Ok(())
     }
 
@@ -283,13 +283,13 @@ impl Machine {
         if folder.exists() {
             return;
         }
-        let state = self.folder_of(changing.boot).join(STATE);
+        let state = self.boot_directory(changing.boot).join(STATE);
         copy(&state, &folder);
         changing.copies.push(StateCopy {
             generation: fs::read(folder.join(CURRENT)).ok(),
             folder,
         });
-        if changing.copies.len() > COPIES {
+        if changing.copies.len() > RETAINED_COPIES {
             let oldest = changing.copies.remove(0);
             let _ = fs::remove_dir_all(oldest.folder);
         }
@@ -301,7 +301,7 @@ impl Machine {
         let log = self.disk.copy()?;
         let folder = self.world.root.join(format!("old-{}", self.number));
         let _ = fs::remove_dir_all(&folder);
-        copy(&self.folder_of(self.lock().boot), &folder);
+        copy(&self.boot_directory(self.lock().boot), &folder);
         Some(OldDisk { log, folder })
     }
 
@@ -312,7 +312,7 @@ impl Machine {
         let (before, next) = self.next_boot(&mut changing);
         copy(&old.folder, &next);
         let _ = fs::remove_dir_all(before);
-        forget_copies(&mut changing);
+        discard_copies(&mut changing);
     }
 
     /// Prepares the files for the next start, after the process ended.
@@ -327,15 +327,15 @@ impl Machine {
 
     /// Like [`Self::after_a_kill`], but the next start durably sets the data aside, so no power cut may
     /// restore it.
-    pub fn after_it_was_found_reverted(&self) {
+    pub fn after_revert_detected(&self) {
         self.after_a_kill();
-        forget_copies(&mut self.lock());
+        discard_copies(&mut self.lock());
     }
 
     /// Like [`Self::after_a_kill`], after a power cut.
     pub fn after_a_power_cut(&self) {
         self.disk.cut_power();
-        let purged = self.disk.look(|log| log.purged.map(|purged| purged.index));
+        let purged = self.disk.inspect(|log| log.purged.map(|purged| purged.index));
         let mut changing = self.lock();
         let (before, next) = self.next_boot(&mut changing);
         if before.exists() {
@@ -345,7 +345,7 @@ impl Machine {
         let possible: Vec<usize> = (0..changing.copies.len())
             .filter(|&copy| {
                 let copy = &changing.copies[copy];
-                copy.generation == generation && applied_in(&copy.folder) >= purged
+                copy.generation == generation && applied_index_of(&copy.folder) >= purged
             })
             .collect();
         // Sometimes nothing is lost.
@@ -355,7 +355,7 @@ impl Machine {
             copy(&changing.copies[chosen].folder, &next.join(STATE));
         }
         let _ = fs::remove_dir_all(before);
-        forget_copies(&mut changing);
+        discard_copies(&mut changing);
     }
 
     /// Replaces the disk with an empty one.
@@ -364,22 +364,22 @@ impl Machine {
         let mut changing = self.lock();
         let (before, _) = self.next_boot(&mut changing);
         let _ = fs::remove_dir_all(before);
-        forget_copies(&mut changing);
+        discard_copies(&mut changing);
     }
 
     fn next_boot(&self, changing: &mut MachineState) -> (PathBuf, PathBuf) {
-        let before = self.folder_of(changing.boot);
+        let before = self.boot_directory(changing.boot);
         changing.boot += 1;
         changing.refused = false;
-        self.disk.begin();
-        (before, self.folder_of(changing.boot))
+        self.disk.reset_failure();
+        (before, self.boot_directory(changing.boot))
     }
 
     fn data_dir(&self) -> PathBuf {
-        self.folder_of(self.lock().boot)
+        self.boot_directory(self.lock().boot)
     }
 
-    fn folder_of(&self, boot: u32) -> PathBuf {
+    fn boot_directory(&self, boot: u32) -> PathBuf {
         self.world.root.join(format!("node-{}-{boot}", self.number))
     }
 
@@ -406,7 +406,7 @@ impl Machine {
             nodes,
             data_dir: self.data_dir(),
             dev: true,
-            rejoin: Rejoin::Automatic,
+            rejoin: RejoinPolicy::Automatic,
             staleness_bound: STALENESS_BOUND,
             clock_skew_bound: Duration::from_secs(5),
             election_timeout: settings.election_timeout,
@@ -419,7 +419,7 @@ impl Machine {
             sync: settings.plant != PlantedBug::LogNotSynced,
             audit_retention: AuditRetention {
                 limit_bytes: 1 << 30,
-                at_limit: AtAuditLimit::PruneOldest,
+                at_limit: AuditLimitAction::PruneOldest,
             },
             checkpoint_every: Duration::from_secs(60),
             audit_keep_ms: None,
@@ -437,15 +437,15 @@ const STATE: &str = "state";
 /// The file in it that names the generation in use.
 const CURRENT: &str = "current";
 /// Number of retained copies of a state.
-const COPIES: usize = 4;
+const RETAINED_COPIES: usize = 4;
 
 /// The applied index of a copy.
-fn applied_in(state: &Path) -> Option<u64> {
+fn applied_index_of(state: &Path) -> Option<u64> {
     let store = Store::open(state).expect("a copy can be opened");
     store.view().applied_index()
 }
 
-fn forget_copies(changing: &mut MachineState) {
+fn discard_copies(changing: &mut MachineState) {
     for copy in changing.copies.drain(..) {
         let _ = fs::remove_dir_all(copy.folder);
     }
@@ -518,9 +518,9 @@ impl Clocks for SimulatedClocks {
 
 /// A flag that is set once to signal the clients.
 #[derive(Default)]
-pub struct Mark(AtomicBool);
+pub struct SignalFlag(AtomicBool);
 
-impl Mark {
+impl SignalFlag {
     pub fn set(&self) {
         self.0.store(true, Ordering::Relaxed);
     }

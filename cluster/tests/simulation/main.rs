@@ -9,7 +9,7 @@
 //! | `network` | the instrumented network |
 //! | `faults` | the fault injector |
 //! | `workload` | clients of secrets |
-//! | `holders` | clients of leases |
+//! | `lease_workload` | clients of leases |
 //! | `history` | the recorded events |
 //! | `invariants` | the checked properties, one per file |
 //! | `trace` | the hash of a history |
@@ -20,32 +20,32 @@
 //! FoundationDB's simulation (Zhou et al., "FoundationDB: A Distributed Unbundled Transactional Key Value
 //! Store", 2021, section 4) with the network of turmoil.
 
-mod dice;
 mod disk;
 mod faults;
 mod history;
-mod holders;
 mod invariants;
+mod lease_workload;
 mod machine;
 mod network;
+mod rng;
 mod seeds;
 mod simulation;
 mod trace;
 mod workload;
 
-use machine::Distance;
+use machine::Topology;
 use seeds::{Batch, PlantedBug, run_many, run_one};
 use simulation::Report;
 use std::{env, time::Duration};
 
 /// Number of seeds in an ordinary test run.
-const SEEDS_OF_A_TEST_RUN: u64 = 24;
+const DEFAULT_SEED_COUNT: u64 = 24;
 
 #[test]
 fn dozens_of_seeds_hold() {
     let batch = Batch {
         first: 1,
-        seeds: SEEDS_OF_A_TEST_RUN,
+        seeds: DEFAULT_SEED_COUNT,
         plant: PlantedBug::Nothing,
     };
     let summary = run_many(&batch);
@@ -60,7 +60,7 @@ fn dozens_of_seeds_hold() {
 fn the_times_of_nodes_follow_their_distance() {
     for seed in [3, 4, 6] {
         let report = run_one(seed, PlantedBug::Nothing).expect("the seed holds");
-        let is_far = Distance::of(seed) != Distance::Near;
+        let is_far = Topology::of(seed) != Topology::Near;
         assert_eq!(report.election_timeout_ms > 150, is_far, "{report}");
     }
 }
@@ -76,61 +76,61 @@ fn the_same_seed_gives_the_same_trace() {
 
 #[test]
 fn a_log_that_is_not_synced_is_caught() {
-    caught(PlantedBug::LogNotSynced, "");
+    assert_caught(PlantedBug::LogNotSynced, "");
 }
 
 #[test]
 fn undetected_corruption_is_caught() {
-    caught(PlantedBug::DamageUnseen, "started on a damaged log");
+    assert_caught(PlantedBug::DamageUnseen, "started on a damaged log");
 }
 
 #[test]
 fn an_undetected_disk_rollback_is_caught() {
-    caught(PlantedBug::RevertUnseen, "disk was rolled back");
+    assert_caught(PlantedBug::RevertUnseen, "disk was rolled back");
 }
 
 #[test]
 fn a_node_that_does_not_see_its_disk_fill_is_caught() {
-    caught(PlantedBug::SpaceUnwatched, "full disks does not hold");
+    assert_caught(PlantedBug::SpaceUnwatched, "full disks does not hold");
 }
 
 #[test]
 fn a_failed_write_that_is_acknowledged_is_caught() {
-    caught(PlantedBug::FailedWriteAcknowledged, "");
+    assert_caught(PlantedBug::FailedWriteAcknowledged, "");
 }
 
 #[test]
 fn a_revocation_that_one_node_ignores_is_caught() {
-    caught(PlantedBug::LifeNotAsked, "revocations hold does not hold");
+    assert_caught(PlantedBug::LifeNotAsked, "revocations hold does not hold");
 }
 
 #[test]
-fn a_use_that_is_spent_for_a_refused_step_is_caught() {
-    caught(PlantedBug::UseSpentFirst, "uses spent once does not hold");
+fn a_use_spent_on_a_rejected_step_is_caught() {
+    assert_caught(PlantedBug::UseSpentFirst, "uses spent once does not hold");
 }
 
 #[test]
-fn a_lease_that_comes_back_by_a_late_grant_is_caught() {
-    caught_at_rest(PlantedBug::GrantSealedAnew, "never granted twice does not hold");
+fn a_lease_recreated_by_a_late_grant_is_caught() {
+    assert_caught_when_idle(PlantedBug::GrantSealedAnew, "never granted twice does not hold");
 }
 
 #[test]
-fn a_lease_that_ended_and_leaves_rows_is_caught() {
-    caught_at_rest(
+fn leftover_lease_rows_are_caught() {
+    assert_caught_when_idle(
         PlantedBug::IdleClocksStand,
         "ended leases leave no row does not hold",
     );
 }
 
-/// Like [`caught`], for bugs that only a seed with a long idle phase shows.
-fn caught_at_rest(plant: PlantedBug, says: &str) {
+/// Like [`assert_caught`], for bugs that only a seed with a long idle phase shows.
+fn assert_caught_when_idle(plant: PlantedBug, says: &str) {
     let found = run_one(4, plant).expect_err("the planted bug is found");
     assert!(found.contains(says), "{found}");
     println!("caught: {found}");
 }
 
 /// Checks that one of the first seeds catches the planted bug, with a failure that contains `says`.
-fn caught(plant: PlantedBug, says: &str) {
+fn assert_caught(plant: PlantedBug, says: &str) {
     let found = (1..=40).find_map(|seed| run_one(seed, plant).err());
     let found = found.expect("one of the first seeds finds the planted bug");
     assert!(found.contains(says), "{found}");
@@ -163,7 +163,7 @@ fn many_seeds_hold() {
 #[test]
 #[ignore = "the child process of the other tests"]
 fn one_seed() {
-    seeds::be_the_child();
+    seeds::child_main();
 }
 
 /// Real-time limit of one seed, on a slow and busy host.

@@ -5,10 +5,10 @@
 //! Here such a connection fails five seconds after the loss began, and resumes if its messages were only
 //! held. The network authenticates peers by name, and adds bandwidth limits, which turmoil lacks.
 
-use super::history::{Event, History, Moment, now};
+use super::history::{Event, History, SimTimeUs, now};
 use conclave_raft::transport::{
-    in_force::InForce,
-    network::{Incoming, Listener, Network, NetworkFault, Proven},
+    certificate_validity::CertificateValidity,
+    network::{AuthenticatedStream, Incoming, Listener, Network, StreamOpenError},
 };
 use futures::{FutureExt, future::BoxFuture, ready};
 use std::{
@@ -29,12 +29,12 @@ use turmoil::net::{TcpListener, TcpStream};
 pub const PORT: u16 = 1;
 
 /// The time after which TCP abandons an unresponsive connection.
-const GIVEN_UP_AFTER_US: u64 = 5_000_000;
+const TCP_TIMEOUT_US: u64 = 5_000_000;
 /// How often a silent connection checks for that timeout.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const TIMEOUT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The chunk size of writes on a link with limited bandwidth.
-const NARROW_PIECE_BYTES: usize = 256;
+const THROTTLED_CHUNK_BYTES: usize = 256;
 
 /// The name of a machine.
 pub fn name(node: usize) -> String {
@@ -48,28 +48,28 @@ fn number(name: &str) -> io::Result<usize> {
 
 /// When messages between two machines were last lost. Clones share it.
 #[derive(Clone, Default)]
-pub struct Losses(Arc<Mutex<BTreeMap<(usize, usize), Moment>>>);
+pub struct MessageLosses(Arc<Mutex<BTreeMap<(usize, usize), SimTimeUs>>>);
 
-impl Losses {
+impl MessageLosses {
     /// Messages between the two may be lost from now on.
-    pub fn note(&self, a: usize, b: usize, at: Moment) {
+    pub fn record(&self, a: usize, b: usize, at: SimTimeUs) {
         let mut losses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         losses.insert((a.min(b), a.max(b)), at);
     }
 
     /// Whether a connection opened at `since` has timed out after a loss.
-    fn ended(&self, a: usize, b: usize, since: Moment) -> bool {
+    fn has_timed_out(&self, a: usize, b: usize, since: SimTimeUs) -> bool {
         let losses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let lost = losses.get(&(a.min(b), a.max(b)));
-        lost.is_some_and(|&lost| lost >= since && now() >= lost + GIVEN_UP_AFTER_US)
+        lost.is_some_and(|&lost| lost >= since && now() >= lost + TCP_TIMEOUT_US)
     }
 }
 
 /// The bandwidth limits between machines, per connection and direction. Clones share them.
 #[derive(Clone, Default)]
-pub struct Rates(Arc<Mutex<BTreeMap<(usize, usize), u64>>>);
+pub struct BandwidthLimits(Arc<Mutex<BTreeMap<(usize, usize), u64>>>);
 
-impl Rates {
+impl BandwidthLimits {
     /// Sets the bandwidth between two machines; `None` removes the limit.
     pub fn set(&self, a: usize, b: usize, bytes_per_s: Option<u64>) {
         let mut rates = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -88,8 +88,8 @@ impl Rates {
 /// One machine's dialer.
 pub struct SimulatedNetwork {
     node: usize,
-    losses: Losses,
-    rates: Rates,
+    losses: MessageLosses,
+    rates: BandwidthLimits,
     history: History,
 }
 
@@ -97,16 +97,16 @@ pub struct SimulatedNetwork {
 pub struct SimulatedListener {
     node: usize,
     listener: TcpListener,
-    losses: Losses,
-    rates: Rates,
+    losses: MessageLosses,
+    rates: BandwidthLimits,
     history: History,
 }
 
 /// Creates the current machine's dialer and listener.
 pub async fn listen(
     node: usize,
-    losses: &Losses,
-    rates: &Rates,
+    losses: &MessageLosses,
+    rates: &BandwidthLimits,
     history: &History,
 ) -> io::Result<(SimulatedNetwork, SimulatedListener)> {
     let network = SimulatedNetwork {
@@ -126,12 +126,12 @@ pub async fn listen(
 }
 
 impl Network for SimulatedNetwork {
-    fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Proven, NetworkFault>> {
+    fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<AuthenticatedStream, StreamOpenError>> {
         async move {
             let (peer, _) = address.split_once(':').unwrap_or((address, ""));
             let to = number(peer)?;
             let stream = TcpStream::connect((peer.to_owned(), PORT)).await?;
-            Ok(proven(
+            Ok(authenticated_stream(
                 stream,
                 (self.node, to),
                 &self.losses,
@@ -149,7 +149,7 @@ impl Listener for SimulatedListener {
             let (stream, from) = self.listener.accept().await?;
             let peer = turmoil::reverse_lookup(from.ip());
             let from = number(&peer.ok_or(io::ErrorKind::NotConnected)?)?;
-            let proven = proven(
+            let proven = authenticated_stream(
                 stream,
                 (self.node, from),
                 &self.losses,
@@ -165,28 +165,28 @@ impl Listener for SimulatedListener {
     }
 }
 
-fn proven(
+fn authenticated_stream(
     stream: TcpStream,
     (own, peer): (usize, usize),
-    losses: &Losses,
-    rates: &Rates,
+    losses: &MessageLosses,
+    rates: &BandwidthLimits,
     history: &History,
-) -> Proven {
+) -> AuthenticatedStream {
     let watched = WatchedStream {
         stream,
         own,
         peer,
         since: now(),
-        look: Box::pin(sleep(LOOK_EVERY)),
+        look: Box::pin(sleep(TIMEOUT_CHECK_INTERVAL)),
         busy: None,
         losses: losses.clone(),
         rates: rates.clone(),
         history: history.clone(),
     };
-    Proven {
+    AuthenticatedStream {
         node_name: name(peer),
         stream: Box::new(watched),
-        in_force: InForce::always(),
+        in_force: CertificateValidity::always(),
     }
 }
 
@@ -195,12 +195,12 @@ struct WatchedStream {
     stream: TcpStream,
     own: usize,
     peer: usize,
-    since: Moment,
+    since: SimTimeUs,
     look: Pin<Box<Sleep>>,
     /// Pending while the last write still occupies a link with limited bandwidth.
     busy: Option<Pin<Box<Sleep>>>,
-    losses: Losses,
-    rates: Rates,
+    losses: MessageLosses,
+    rates: BandwidthLimits,
     history: History,
 }
 
@@ -212,7 +212,7 @@ impl AsyncRead for WatchedStream {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         if let Poll::Ready(read) = Pin::new(&mut self.stream).poll_read(cx, buffer) {
-            self.history.note(Event::Received {
+            self.history.record(Event::Received {
                 by: self.own,
                 from: self.peer,
                 bytes: buffer.filled().len() - before,
@@ -221,10 +221,10 @@ impl AsyncRead for WatchedStream {
         }
         loop {
             ready!(self.look.as_mut().poll(cx));
-            if self.losses.ended(self.own, self.peer, self.since) {
+            if self.losses.has_timed_out(self.own, self.peer, self.since) {
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
-            self.look = Box::pin(sleep(LOOK_EVERY));
+            self.look = Box::pin(sleep(TIMEOUT_CHECK_INTERVAL));
         }
     }
 }
@@ -236,13 +236,13 @@ impl AsyncWrite for WatchedStream {
             self.busy = None;
         }
         let rate = self.rates.of(self.own, self.peer);
-        let length = rate.map_or(bytes.len(), |_| bytes.len().min(NARROW_PIECE_BYTES));
+        let length = rate.map_or(bytes.len(), |_| bytes.len().min(THROTTLED_CHUNK_BYTES));
         let written = ready!(Pin::new(&mut self.stream).poll_write(cx, &bytes[..length]))?;
         if let Some(bytes_per_s) = rate {
             let takes = Duration::from_secs_f64(written as f64 / bytes_per_s as f64);
             self.busy = Some(Box::pin(sleep(takes)));
         }
-        self.history.note(Event::Sent {
+        self.history.record(Event::Sent {
             from: self.own,
             to: self.peer,
             bytes: written,

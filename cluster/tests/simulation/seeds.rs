@@ -5,7 +5,7 @@
 
 use super::{
     SEED_TIMEOUT,
-    simulation::{Report, simulate, watch_panics},
+    simulation::{Report, install_panic_hook, simulate},
 };
 use std::{
     env, fmt, fs,
@@ -45,7 +45,7 @@ pub enum PlantedBug {
 }
 
 /// All planted bugs, by name.
-const PLANTS: [(&str, PlantedBug); 10] = [
+const PLANTED_BUGS: [(&str, PlantedBug); 10] = [
     ("", PlantedBug::Nothing),
     ("LogNotSynced", PlantedBug::LogNotSynced),
     ("DamageUnseen", PlantedBug::DamageUnseen),
@@ -61,13 +61,13 @@ const PLANTS: [(&str, PlantedBug); 10] = [
 impl PlantedBug {
     /// Parses the value of `SIMULATE_PLANT`.
     pub fn named(name: &str) -> Self {
-        let known = PLANTS.iter().find(|(known, _)| *known == name);
+        let known = PLANTED_BUGS.iter().find(|(known, _)| *known == name);
         let (_, plant) = known.unwrap_or_else(|| panic!("nothing is planted under the name {name}"));
         *plant
     }
 
     fn name(self) -> &'static str {
-        let known = PLANTS.iter().find(|(_, plant)| *plant == self);
+        let known = PLANTED_BUGS.iter().find(|(_, plant)| *plant == self);
         known.expect("every plant has a name").0
     }
 
@@ -208,7 +208,7 @@ pub fn run_one(seed: u64, plant: PlantedBug) -> Result<Report, String> {
     let heard = read(&said);
     let report = heard
         .lines()
-        .find_map(|line| report_of(line.split_once(REPORT)?.1));
+        .find_map(|line| parse_report(line.split_once(REPORT)?.1));
     if let (Some(status), Some(report)) = (ended, report)
         && status.success()
     {
@@ -235,11 +235,11 @@ const REPORT: &str = "simulated: ";
 const FAILURE: &str = "does not hold: ";
 
 /// The child process's entry point.
-pub fn be_the_child() {
+pub fn child_main() {
     let variable = |name: &str| env::var(name).unwrap_or_else(|_| panic!("{name} is set"));
     let seed = variable("SIMULATE_SEED").parse().expect("a number");
     let plant = PlantedBug::named(&variable("SIMULATE_PLANT"));
-    watch_panics();
+    install_panic_hook();
     match simulate(
         seed,
         plant,
@@ -253,7 +253,7 @@ pub fn be_the_child() {
     }
 }
 
-fn report_of(line: &str) -> Option<Report> {
+fn parse_report(line: &str) -> Option<Report> {
     let mut report = Report::default();
     for field in line.split_whitespace() {
         let (name, value) = field.split_once('=')?;
@@ -318,6 +318,6 @@ mod tests {
             trace: "abc".into(),
             ..Report::default()
         };
-        assert_eq!(report_of(&report.to_string()), Some(report));
+        assert_eq!(parse_report(&report.to_string()), Some(report));
     }
 }

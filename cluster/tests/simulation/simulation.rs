@@ -2,13 +2,13 @@
 //! and serve.
 
 use super::{
-    dice::SeededRng,
-    faults::{Faults, LATENCY_MS, set_distance},
-    history::{Event, History, Moment, Operation},
-    holders::{self, Leases},
+    faults::{Faults, LATENCY_MS, reset_latency},
+    history::{Event, History, Operation, SimTimeUs},
     invariants::Invariants,
-    machine::{Distance, EPOCH_MS, Machine, Mark, Running, STALENESS_BOUND, Settings, World},
-    network::{Losses, Rates, name},
+    lease_workload::{self, Leases},
+    machine::{EPOCH_MS, Machine, RunningNode, STALENESS_BOUND, Settings, SignalFlag, Topology, World},
+    network::{BandwidthLimits, MessageLosses, name},
+    rng::SeededRng,
     seeds::PlantedBug,
     trace::Trace,
     workload::{Workload, number_of, operation_of},
@@ -32,14 +32,14 @@ const TICK: Duration = Duration::from_millis(1);
 /// The operation number of audit entries that no client caused.
 const NO_OPERATION: Operation = 0;
 /// Timeout for the cluster to bootstrap.
-const FORMING: Duration = Duration::from_secs(30);
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for the cluster to serve again after the last fault. A wiped disk may have to catch up.
-const HEALING: Duration = Duration::from_secs(120);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Time for an idle leader to finish due maintenance.
-const UPKEEP: Duration = Duration::from_secs(5);
+const MAINTENANCE_TIME: Duration = Duration::from_secs(5);
 /// Time for clients to send late duplicates.
-const LATE: Duration = Duration::from_secs(10);
+const LATE_DUPLICATES_TIME: Duration = Duration::from_secs(10);
 
 /// The statistics of one seed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -104,7 +104,11 @@ impl fmt::Display for Report {
 pub fn simulate(seed: u64, plant: PlantedBug, root: &Path) -> Result<Report, String> {
     let mut dice = SeededRng::new(seed);
     let mut simulation = Simulation::new(seed, &mut dice, plant, root);
-    simulation.run_until("the cluster did not form", FORMING, Simulation::serves_everywhere)?;
+    simulation.run_until(
+        "the cluster did not form",
+        BOOTSTRAP_TIMEOUT,
+        Simulation::all_nodes_ready,
+    )?;
     simulation.counts.election_timeout_ms = simulation.election_timeout_ms();
     let faults_for = Duration::from_millis(dice.between(10_000, 40_000));
     let end = simulation.sim.elapsed() + faults_for;
@@ -113,30 +117,30 @@ pub fn simulate(seed: u64, plant: PlantedBug, root: &Path) -> Result<Report, Str
         simulation.step()?;
     }
     let faults_end = simulation.sim.elapsed();
-    simulation.faults.expose_damage(&mut simulation.sim);
+    simulation.faults.expose_corruption(&mut simulation.sim);
     simulation.faults.end_all(&mut simulation.sim);
     simulation.served = ServedRequests::default();
-    simulation.run_until("the cluster did not heal", HEALING, |simulation| {
-        if !simulation.faults.all_run() {
+    simulation.run_until("the cluster did not heal", RECOVERY_TIMEOUT, |simulation| {
+        if !simulation.faults.all_running() {
             simulation.faults.end_all(&mut simulation.sim);
         }
-        simulation.serves_everywhere()
+        simulation.all_nodes_ready()
     })?;
     let healed = simulation.sim.elapsed() - faults_end;
     simulation.world.workload.quiet.set();
     simulation.run_until(
         "the nodes did not come to the same state",
-        HEALING,
+        RECOVERY_TIMEOUT,
         |simulation| simulation.all_agree(),
     )?;
-    if rests(seed) {
-        simulation.rest()?;
+    if has_idle_phase(seed) {
+        simulation.run_idle_phase()?;
     }
     Ok(simulation.report(seed, healed))
 }
 
 /// Whether a seed includes the long idle phase that checks lease cleanup. No seed with snapshots does.
-fn rests(seed: u64) -> bool {
+fn has_idle_phase(seed: u64) -> bool {
     seed.is_multiple_of(4)
 }
 
@@ -165,21 +169,21 @@ struct Simulation<'s> {
 impl Simulation<'_> {
     fn new(seed: u64, dice: &mut SeededRng, plant: PlantedBug, root: &Path) -> Self {
         let nodes = if dice.percent(75) { 3 } else { 5 };
-        let distance = Distance::of(seed);
+        let distance = Topology::of(seed);
         let election_timeout = Duration::from_millis(dice.between(100, 400));
         // A fixed election timeout does not suit distant nodes.
-        let follows_distance = distance != Distance::Near || seed.is_multiple_of(4);
+        let follows_distance = distance != Topology::Near || seed.is_multiple_of(4);
         let world = World {
             root: root.to_owned(),
             history: History::default(),
-            losses: Losses::default(),
-            rates: Rates::default(),
+            losses: MessageLosses::default(),
+            rates: BandwidthLimits::default(),
             workload: Arc::new(Workload {
                 clients_per_node: dice.index(2) + 1,
                 places: u32::try_from(dice.between(1, 8)).expect("a few"),
                 pause_ms: dice.between(40, 300),
-                quiet: Mark::default(),
-                late: Mark::default(),
+                quiet: SignalFlag::default(),
+                late: SignalFlag::default(),
                 leases: Leases::default(),
             }),
             settings: Settings {
@@ -216,7 +220,7 @@ impl Simulation<'_> {
         }
         for one in 0..nodes {
             for other in one + 1..nodes {
-                set_distance(&sim, (one, other), distance);
+                reset_latency(&sim, (one, other), distance);
             }
         }
         Self {
@@ -234,8 +238,8 @@ impl Simulation<'_> {
 
     /// Idles until all leases have ended and the retry window is empty, counts the remaining lease rows, and
     /// resends the grants.
-    fn rest(&mut self) -> Result<(), String> {
-        let idle = Duration::from_millis(WINDOW_MS + holders::LAST_MS) + UPKEEP;
+    fn run_idle_phase(&mut self) -> Result<(), String> {
+        let idle = Duration::from_millis(WINDOW_MS + lease_workload::MAX_TTL_MS) + MAINTENANCE_TIME;
         self.run_for(idle)?;
         for machine in &self.machines {
             let Some(running) = machine.running() else {
@@ -245,10 +249,10 @@ impl Simulation<'_> {
             let rows = rows.map_err(|error| format!("leases cannot be counted: {error}"))?;
             let node = machine.number;
             let event = Event::LeaseRows { node, rows };
-            self.world.history.note_at(self.now(), event);
+            self.world.history.record_at(self.now(), event);
         }
         self.world.workload.late.set();
-        self.run_for(LATE)
+        self.run_for(LATE_DUPLICATES_TIME)
     }
 
     fn run_for(&mut self, time: Duration) -> Result<(), String> {
@@ -277,18 +281,18 @@ impl Simulation<'_> {
 
     /// Runs one tick on every machine and checks its events.
     fn step(&mut self) -> Result<(), String> {
-        let tended = self.faults.tend(&mut self.sim);
+        let tended = self.faults.handle_disk_faults(&mut self.sim);
         tended.map_err(|wrong| format!("{wrong}\n{}", self.describe()))?;
         let stepped = self.sim.step();
         stepped.map_err(|error| format!("a node ended: {error}"))?;
         self.counts.steps += 1;
-        self.counts.narrow_lag = self.counts.narrow_lag.max(self.faults.narrow_lag());
+        self.counts.narrow_lag = self.counts.narrow_lag.max(self.faults.throttled_lag());
         if let Some(panic) = first_panic() {
             return Err(format!("something panicked: {panic}"));
         }
         for machine in self.machines.clone() {
             if let Some(running) = machine.running() {
-                self.look_at(&machine, &running)?;
+                self.inspect(&machine, &running)?;
             }
         }
         let events = self.world.history.take();
@@ -301,10 +305,10 @@ impl Simulation<'_> {
     }
 
     /// Records events for the changes in a node's state since the last inspection.
-    fn look_at(&mut self, machine: &Machine, running: &Running) -> Result<(), String> {
+    fn inspect(&mut self, machine: &Machine, running: &RunningNode) -> Result<(), String> {
         let at = self.now();
         let node = machine.number;
-        let note = |event| self.world.history.note_at(at, event);
+        let note = |event| self.world.history.record_at(at, event);
         {
             let status = running.status.borrow();
             match &status.raft.halted {
@@ -315,7 +319,7 @@ impl Simulation<'_> {
                 None => {}
             }
             if let Some(raft_id) = status.raft.raft_id
-                && machine.disk.identify(raft_id.0)
+                && machine.disk.set_raft_id(raft_id.0)
             {
                 let directory = machine.disk.directory();
                 let raft_id = raft_id.0;
@@ -330,7 +334,7 @@ impl Simulation<'_> {
             return Ok(());
         }
         let first = running.seen.map_or(applied.index, |seen| seen + 1);
-        let (terms, in_term) = machine.disk.look(|log| {
+        let (terms, in_term) = machine.disk.inspect(|log| {
             let terms = (first..=applied.index).filter_map(|index| Some((index, log.term_of(index)?)));
             (terms.collect::<Vec<_>>(), log.term)
         });
@@ -376,7 +380,7 @@ impl Simulation<'_> {
             }
             self.recorded = Some(applied.index);
         }
-        machine.saw(Some(applied.index));
+        machine.record_inspected_index(Some(applied.index));
         Ok(())
     }
 
@@ -404,7 +408,7 @@ impl Simulation<'_> {
     }
 
     /// Whether every node has served since the last reset, and is a voter.
-    fn serves_everywhere(&mut self) -> bool {
+    fn all_nodes_ready(&mut self) -> bool {
         let all = self.machines.len();
         self.served.commands > 0
             && self.served.polls.len() == all
@@ -434,7 +438,7 @@ impl Simulation<'_> {
         first.is_some() && applied.all(|other| other == first)
     }
 
-    fn now(&self) -> Moment {
+    fn now(&self) -> SimTimeUs {
         u64::try_from(self.sim.elapsed().as_micros()).expect("a simulation lasts minutes")
     }
 
@@ -483,7 +487,7 @@ impl Simulation<'_> {
 static FIRST_PANIC: Mutex<Option<String>> = Mutex::new(None);
 
 /// Installs a hook that records panics in any task, which tokio would swallow.
-pub fn watch_panics() {
+pub fn install_panic_hook() {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         print(panic);

@@ -3,7 +3,7 @@
 //! It covers only the lengths of messages. Appends, votes and responses are events of their own, and a
 //! snapshot's files have random names from RocksDB.
 
-use super::history::{Event, Moment};
+use super::history::{Event, SimTimeUs};
 use std::{fs::File, io::Write};
 
 /// A hash over everything that happened so far.
@@ -25,7 +25,7 @@ impl Trace {
         }
     }
 
-    pub fn add(&mut self, at: Moment, event: &Event) {
+    pub fn add(&mut self, at: SimTimeUs, event: &Event) {
         let line = format!("{at} {event:?}\n");
         self.hasher.update(line.as_bytes());
         self.events += 1;
@@ -48,8 +48,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn order_and_moment_count() {
-        let hash = |events: &[(Moment, Event)]| {
+    fn the_hash_depends_on_order_and_time() {
+        let hash = |events: &[(SimTimeUs, Event)]| {
             let mut trace = Trace::new();
             events.iter().for_each(|(at, event)| trace.add(*at, event));
             trace.hash()

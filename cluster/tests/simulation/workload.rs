@@ -2,18 +2,20 @@
 //! numbered commands, and record the responses.
 
 use super::{
-    dice::SeededRng,
-    history::{Answer, Event, History, Operation, now},
-    holders::{Holder, Leases},
-    machine::{Mark, World},
+    history::{ClientResponse, Event, History, Operation, now},
+    lease_workload::{LeaseClient, Leases},
+    machine::{SignalFlag, World},
+    rng::SeededRng,
 };
 use bytes::Bytes;
 use conclave_cluster::{
     command::{
-        Activation, Command, Create, Done, Expected, Look, NumberChoice, Operation as Ask, Outcome, Put,
-        SameValue, Step, Which,
+        Activation, Command, Create, MetadataRead, NumberChoice, Operation as Ask, Outcome, Put, SameValue,
+        SecretRef, Step, StepResult, VersionRef,
     },
-    model::{Action, AuditStub, Place, Sealed, SecretId, SecretSettings, Token, ValueDigest, ValueId},
+    model::{
+        Action, AuditStub, Ciphertext, NameHmac, NameKey, SecretId, SecretSettings, ValueDigest, ValueId,
+    },
     node::{self, Cluster, ProposeError},
 };
 use conclave_raft::runtime::{AsyncRuntime, Runtime};
@@ -31,9 +33,9 @@ pub struct Workload {
     /// The longest pause between two commands of a client, in milliseconds.
     pub pause_ms: u64,
     /// Tells the clients to stop.
-    pub quiet: Mark,
+    pub quiet: SignalFlag,
     /// Tells the clients that all leases have ended, so they resend the grants.
-    pub late: Mark,
+    pub late: SignalFlag,
     pub leases: Leases,
 }
 
@@ -48,7 +50,7 @@ impl Clients {
 }
 
 /// Starts a node's clients. They run until the node stops or `quiet` is set.
-pub fn serve(number: usize, node: &Cluster, world: &World) -> Clients {
+pub fn start_clients(number: usize, node: &Cluster, world: &World) -> Clients {
     let mut clients = JoinSet::new();
     for _ in 0..world.workload.clients_per_node {
         let mut client = Client {
@@ -59,13 +61,13 @@ pub fn serve(number: usize, node: &Cluster, world: &World) -> Clients {
         };
         clients.spawn(Runtime::inherited(async move { client.work().await }));
     }
-    let mut holder = Holder {
+    let mut holder = LeaseClient {
         number,
         node: node.clone(),
         world: world.clone(),
         dice: SeededRng::new(Runtime::thread_rng().next_u64()),
     };
-    clients.spawn(Runtime::inherited(async move { holder.hold().await }));
+    clients.spawn(Runtime::inherited(async move { holder.run().await }));
     Clients(clients)
 }
 
@@ -86,9 +88,9 @@ impl Client {
                 .expect("a few places");
             let ask = match self.dice.between(1, 100) {
                 1..=40 => self.put(place),
-                41..=65 => disclose(place),
+                41..=65 => read_secret(place),
                 66..=67 => delete(place),
-                68..=71 => look(place),
+                68..=71 => read_metadata(place),
                 72..=85 => {
                     self.poll(deadline).await;
                     continue;
@@ -103,7 +105,7 @@ impl Client {
                 }
             };
             if self.dice.percent(10) {
-                self.copies(ask, place, deadline).await;
+                self.send_duplicates(ask, place, deadline).await;
             } else {
                 self.command(ask, place, deadline).await;
             }
@@ -111,29 +113,34 @@ impl Client {
     }
 
     async fn command(&mut self, ask: (Ask, Action), place: u32, deadline: Instant) {
-        let (operation, command) = numbered(&self.world.history, ask);
+        let (operation, command) = numbered_command(&self.world.history, ask);
         let answer = self.node.propose(command, deadline).await;
-        self.answered(operation, place, answer);
+        self.record_response(operation, place, answer);
     }
 
     /// Sends a command several times, like a network that duplicates messages.
-    async fn copies(&mut self, ask: (Ask, Action), place: u32, deadline: Instant) {
-        let (operation, command) = numbered(&self.world.history, ask);
+    async fn send_duplicates(&mut self, ask: (Ask, Action), place: u32, deadline: Instant) {
+        let (operation, command) = numbered_command(&self.world.history, ask);
         let copies = self.dice.index(2) + 2;
         for answer in self.node.propose_copies(command, copies, deadline).await {
-            self.answered(operation, place, answer);
+            self.record_response(operation, place, answer);
         }
     }
 
-    fn answered(&self, operation: Operation, place: u32, answer: Result<node::Answer, ProposeError>) {
-        answered(&self.world.history, operation, place, answer);
+    fn record_response(
+        &self,
+        operation: Operation,
+        place: u32,
+        answer: Result<node::CommandResponse, ProposeError>,
+    ) {
+        record_response(&self.world.history, operation, place, answer);
     }
 
     async fn poll(&mut self, deadline: Instant) {
         if self.node.poll_barrier(deadline).await.is_ok() {
             let applied = self.node.view().applied_index().unwrap_or(0);
             let node = self.number;
-            self.world.history.note(Event::Polled { node, applied });
+            self.world.history.record(Event::Polled { node, applied });
         }
     }
 
@@ -142,16 +149,19 @@ impl Client {
         if self.node.read_barrier(deadline).await.is_ok() {
             let applied = self.node.view().applied_index().unwrap_or(0);
             let node = self.number;
-            self.world.history.note(Event::Read { node, asked, applied });
+            self.world.history.record(Event::Read { node, asked, applied });
         }
     }
 
     async fn transfer(&mut self, deadline: Instant) {
-        let (operation, command) = numbered(&self.world.history, (Ask::Look(Look::Other), Action::Operate));
+        let (operation, command) = numbered_command(
+            &self.world.history,
+            (Ask::Look(MetadataRead::Other), Action::Operate),
+        );
         let Ok(answer) = self.node.propose(command, deadline).await else {
             return;
         };
-        self.answered(operation, 0, Ok(answer.clone()));
+        self.record_response(operation, 0, Ok(answer.clone()));
         if !self.node.wait_applied(answer.index, deadline).await {
             return;
         }
@@ -165,16 +175,18 @@ impl Client {
     /// A put as the API layer would build it from the local state.
     fn put(&mut self, number: u32) -> (Ask, Action) {
         let view = self.node.view();
-        let lies_there = view.place(&place(number)).expect("the state can be read");
+        let lies_there = view
+            .name_key_record(&name_key_of(number))
+            .expect("the state can be read");
         let secret = lies_there.and_then(|record| record.secret);
         let mut fresh = [0; 16];
         fresh[..8].copy_from_slice(&self.dice.number().to_be_bytes());
         fresh[8..].copy_from_slice(&self.dice.number().to_be_bytes());
         let put = Put {
-            place: place(number),
+            place: name_key_of(number),
             secret: secret.unwrap_or(SecretId(fresh)),
             create: Some(Create {
-                name: sealed(Bytes::from_static(b"name")),
+                name: ciphertext_of(Bytes::from_static(b"name")),
                 metadata: None,
                 settings: SecretSettings::default(),
             }),
@@ -183,7 +195,7 @@ impl Client {
             same_value: SameValue::Store,
             check_and_set: None,
             // `numbered` fills in the operation's number.
-            value: sealed(Bytes::new()),
+            value: ciphertext_of(Bytes::new()),
             digest: ValueDigest { key: 1, mac: [0; 32] },
             metadata: None,
             lifetime_ms: None,
@@ -194,10 +206,10 @@ impl Client {
     }
 }
 
-fn disclose(number: u32) -> (Ask, Action) {
+fn read_secret(number: u32) -> (Ask, Action) {
     let ask = Ask::Disclose {
-        at: Expected::At(place(number)),
-        which: Which::Active,
+        at: SecretRef::At(name_key_of(number)),
+        which: VersionRef::Active,
         unless_active_is: None,
     };
     (ask, Action::Get)
@@ -205,42 +217,42 @@ fn disclose(number: u32) -> (Ask, Action) {
 
 fn delete(number: u32) -> (Ask, Action) {
     let ask = Ask::Delete {
-        at: Expected::At(place(number)),
+        at: SecretRef::At(name_key_of(number)),
         recoverable_ms: None,
     };
     (ask, Action::Delete)
 }
 
-fn look(number: u32) -> (Ask, Action) {
-    let ask = Ask::Look(Look::Secret(Expected::At(place(number))));
+fn read_metadata(number: u32) -> (Ask, Action) {
+    let ask = Ask::Look(MetadataRead::Secret(SecretRef::At(name_key_of(number))));
     (ask, Action::Info)
 }
 
 /// Records a client's response.
-pub fn answered(
+pub fn record_response(
     history: &History,
     operation: Operation,
     place: u32,
-    answer: Result<node::Answer, ProposeError>,
+    answer: Result<node::CommandResponse, ProposeError>,
 ) {
-    let answer = answer.map_or(Answer::Failed, |answer| told(answer, place));
-    history.note(Event::Answered { operation, answer });
+    let answer = answer.map_or(ClientResponse::Failed, |answer| to_client_response(answer, place));
+    history.record(Event::Answered { operation, answer });
 }
 
 /// Builds a command with a unique number, stored in the audit commitment and as the value.
-pub fn numbered(history: &History, (mut ask, action): (Ask, Action)) -> (Operation, Command) {
+pub fn numbered_command(history: &History, (mut ask, action): (Ask, Action)) -> (Operation, Command) {
     let operation = history.next_operation();
     if let Ask::Put(put) = &mut ask {
-        put.value = sealed(Bytes::copy_from_slice(&operation.to_be_bytes()));
+        put.value = ciphertext_of(Bytes::copy_from_slice(&operation.to_be_bytes()));
         put.digest.mac[..8].copy_from_slice(&operation.to_be_bytes());
     }
     let mut commitment = [0; 32];
     commitment[..8].copy_from_slice(&operation.to_be_bytes());
     let stub = AuditStub {
         action,
-        principal: Token([3; 16]),
+        principal: NameHmac([3; 16]),
         commitment,
-        sealed: sealed(Bytes::from_static(b"who")),
+        sealed: ciphertext_of(Bytes::from_static(b"who")),
     };
     let command = Command {
         guards: vec![],
@@ -258,33 +270,33 @@ pub fn operation_of(commitment: &[u8; 32]) -> Operation {
     Operation::from_be_bytes(*commitment.first_chunk().expect("it has 32 bytes"))
 }
 
-fn told(answer: node::Answer, place: u32) -> Answer {
+fn to_client_response(answer: node::CommandResponse, place: u32) -> ClientResponse {
     let index = answer.index;
     let answers = match answer.outcome {
         Outcome::Done(answers) => answers,
-        Outcome::Refused { .. } => return Answer::Refused { index },
+        Outcome::Refused { .. } => return ClientResponse::Refused { index },
     };
     match answers.into_iter().next() {
-        Some(Done::Version { version, .. }) => Answer::Stored {
+        Some(StepResult::Version { version, .. }) => ClientResponse::Stored {
             index,
             place,
             version: version.get(),
         },
-        Some(Done::Disclosed(disclosed)) => {
+        Some(StepResult::Disclosed(disclosed)) => {
             let value = disclosed.value.ciphertext.first_chunk();
-            Answer::Disclosed {
+            ClientResponse::Disclosed {
                 index,
                 place,
                 version: disclosed.version.get(),
                 value: Operation::from_be_bytes(*value.expect("a put's value is a number")),
             }
         }
-        _ => Answer::Done { index },
+        _ => ClientResponse::Done { index },
     }
 }
 
-pub fn sealed(ciphertext: Bytes) -> Sealed {
-    Sealed {
+pub fn ciphertext_of(ciphertext: Bytes) -> Ciphertext {
+    Ciphertext {
         key_term: 1,
         value_id: ValueId([5; 16]),
         nonce: [6; 24],
@@ -292,18 +304,18 @@ pub fn sealed(ciphertext: Bytes) -> Sealed {
     }
 }
 
-pub fn place(number: u32) -> Place {
+pub fn name_key_of(number: u32) -> NameKey {
     let mut name = [0; 16];
     name[..4].copy_from_slice(&number.to_be_bytes());
     name[15] = 1;
-    Place {
-        namespace: Token([1; 16]),
-        store: Token([2; 16]),
-        name: Token(name),
+    NameKey {
+        namespace: NameHmac([1; 16]),
+        store: NameHmac([2; 16]),
+        name: NameHmac(name),
     }
 }
 
 /// The number of a name key.
-pub fn number_of(place: &Place) -> u32 {
+pub fn number_of(place: &NameKey) -> u32 {
     u32::from_be_bytes(*place.name.0.first_chunk().expect("it has 16 bytes"))
 }

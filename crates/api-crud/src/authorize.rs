@@ -3,16 +3,16 @@
 //! permits or denies.
 
 use super::{
-    caller::Call, errors::CrudError, location::Location, prefetched::PrefetchedDecision, purpose::Purpose,
-    uri::SecretUri,
+    caller::Call, crud_operation::CrudOperation, errors::CrudError, location::Location,
+    prefetched::PrefetchedDecision, uri::SecretUri,
 };
 use conclave_audit::Subject;
 use conclave_cluster::command::Precondition;
 use conclave_identity::{
-    By, Decision, Effect, Undecided, Verdict,
-    policy_point::{Entity, Named, Question},
+    Decision, DecisionPointError, Effect, PreconditionGranularity, Verdict,
+    policy_point::{ActionName, Entity, EvaluationRequest},
 };
-use conclave_raft::transport::strangers::Reports;
+use conclave_raft::transport::log_throttle::LogThrottle;
 use conclave_service::operations::{Caller, OperationError, SecretMetadata};
 use conclave_types::name::{FullName, StorePath};
 use hyper::StatusCode;
@@ -35,12 +35,12 @@ pub(super) const CREATED_BY: &str = SecretMetadata::CREATED_BY;
 pub(super) const CREATED_AT: &str = SecretMetadata::CREATED_AT;
 pub(super) const OWNER: &str = SecretMetadata::OWNER;
 /// The resource type in requests to the policy decision point.
-const SECRET: &str = "secret";
+const RESOURCE_TYPE: &str = "secret";
 
 impl Authorization {
     /// Adds the preconditions of `other`, so that the operation fails if either secret or mount changes.
-    pub(super) fn beside(self, call: &Call, other: &Self) -> Self {
-        let place = self.place.beside(&other.place);
+    pub(super) fn merge_preconditions(self, call: &Call, other: &Self) -> Self {
+        let place = self.place.merge_preconditions(&other.place);
         Self {
             caller: place.bind(&call.edge, self.caller),
             name: self.name,
@@ -51,15 +51,26 @@ impl Authorization {
 
 impl Call {
     /// Authorizes `purpose` on the secret that the URI names.
-    pub(super) async fn allow(&self, purpose: Purpose, uri: &SecretUri) -> Result<Authorization, CrudError> {
-        let place = Location::of(&self.edge, uri).await?;
+    pub(super) async fn authorize(
+        &self,
+        purpose: CrudOperation,
+        uri: &SecretUri,
+    ) -> Result<Authorization, CrudError> {
+        let place = Location::resolve(&self.edge, uri).await?;
         let name = place.secret(uri)?;
         let standing = match &self.edge.crud.decision_point {
-            Some(_) => Some(self.edge.operations.standing(&name, self.edge.deadline()).await?),
+            Some(_) => Some(
+                self.edge
+                    .operations
+                    .same_secret_precondition(&name, self.edge.deadline())
+                    .await?,
+            ),
             None => None,
         };
         let decision = self.decide(purpose, uri, Some(&name), standing).await;
-        let caller = self.follow(purpose, Subject::Secret(&name), decision).await?;
+        let caller = self
+            .enforce_decision(purpose, Subject::Secret(&name), decision)
+            .await?;
         let place = place.with_precondition(standing);
         Ok(Authorization {
             caller: place.bind(&self.edge, caller),
@@ -70,17 +81,19 @@ impl Call {
 
     /// Authorizes listing a mount, or a directory in it.
     pub(super) async fn authorize_listing(&self, uri: &SecretUri) -> Result<(Caller, StorePath), CrudError> {
-        let place = Location::of(&self.edge, uri).await?;
-        let decision = self.decide(Purpose::ReadMetadata, uri, None, None).await;
+        let place = Location::resolve(&self.edge, uri).await?;
+        let decision = self.decide(CrudOperation::ReadMetadata, uri, None, None).await;
         let subject = Subject::Store(&place.store);
-        let caller = self.follow(Purpose::ReadMetadata, subject, decision).await?;
+        let caller = self
+            .enforce_decision(CrudOperation::ReadMetadata, subject, decision)
+            .await?;
         Ok((place.bind(&self.edge, caller), place.store))
     }
 
     /// Returns the caller with the decision attached if it permits. Otherwise audits the denial.
-    async fn follow(
+    async fn enforce_decision(
         &self,
-        purpose: Purpose,
+        purpose: CrudOperation,
         subject: Subject<'_>,
         decided: Result<Decision, Denial>,
     ) -> Result<Caller, CrudError> {
@@ -106,7 +119,7 @@ impl Call {
 
     async fn decide(
         &self,
-        purpose: Purpose,
+        purpose: CrudOperation,
         uri: &SecretUri,
         name: Option<&FullName>,
         standing: Option<Precondition>,
@@ -133,7 +146,10 @@ impl Call {
             let is_allowed = self.is_granted(purpose, uri, name) || {
                 // Another node may have just granted the permission. If that cannot be checked, the denial
                 // cannot be audited either.
-                let judging = self.caller.basis.judge_again(By::Records, self.edge.deadline());
+                let judging = self
+                    .caller
+                    .basis
+                    .reauthorize(PreconditionGranularity::Records, self.edge.deadline());
                 judging.await.is_ok() && self.is_granted(purpose, uri, name)
             };
             let effect = if is_allowed { Effect::Permit } else { Effect::Deny };
@@ -155,13 +171,13 @@ impl Call {
             let verdict = match self.foreseen.as_ref().filter(is_this) {
                 Some(foreseen) => foreseen.verdict.clone(),
                 None => {
-                    let question = self.question(purpose, uri, name).await?;
+                    let question = self.evaluation_request(purpose, uri, name).await?;
                     let (calls, id) = (self.edge.identifier.providers().calls(), &self.caller.request_id);
                     point.ask(calls, &question, id, self.edge.deadline()).await
                 }
             };
             verdict.map_err(|error| {
-                report_undecided(&error);
+                log_decision_point_error(&error);
                 CrudError::Undecided
             })
         };
@@ -178,9 +194,9 @@ impl Call {
         }
     }
 
-    fn is_granted(&self, purpose: Purpose, uri: &SecretUri, name: Option<&FullName>) -> bool {
-        let grants = self.caller.rights();
-        let rights = purpose.rights(uri.fragment.is_some());
+    fn is_granted(&self, purpose: CrudOperation, uri: &SecretUri, name: Option<&FullName>) -> bool {
+        let grants = self.caller.current_grants();
+        let rights = purpose.required_permissions(uri.fragment.is_some());
         let allows = |name| rights.iter().all(|right| grants.allows(*right, name));
         // A listing authorizes each name separately later.
         name.map_or(!grants.is_empty(), allows)
@@ -188,7 +204,10 @@ impl Call {
 
     /// Returns a copy of this call for each operation of a bulk request. If the policy decision point
     /// supports batches, all decisions are fetched in one request. `None` entries are skipped.
-    pub(super) async fn prefetch_decisions(&self, wanted: &[Option<(Purpose, SecretUri)>]) -> Vec<Self> {
+    pub(super) async fn prefetch_decisions(
+        &self,
+        wanted: &[Option<(CrudOperation, SecretUri)>],
+    ) -> Vec<Self> {
         let mut calls = vec![self.clone(); wanted.len()];
         let Some(point) = &self.edge.crud.decision_point else {
             return calls;
@@ -204,16 +223,21 @@ impl Call {
                 continue;
             };
             // Skip on error; the operation reports it when it runs.
-            let Ok(name) = Location::of(&self.edge, uri)
+            let Ok(name) = Location::resolve(&self.edge, uri)
                 .await
                 .and_then(|place| place.secret(uri))
             else {
                 continue;
             };
-            let Ok(standing) = self.edge.operations.standing(&name, deadline).await else {
+            let Ok(standing) = self
+                .edge
+                .operations
+                .same_secret_precondition(&name, deadline)
+                .await
+            else {
                 continue;
             };
-            if let Ok(question) = self.question(*purpose, uri, Some(&name)).await {
+            if let Ok(question) = self.evaluation_request(*purpose, uri, Some(&name)).await {
                 asked.push((position, *purpose, uri, standing));
                 questions.push(question);
             }
@@ -226,7 +250,7 @@ impl Call {
         let verdicts = match answered.await {
             Ok(verdicts) => verdicts,
             // The batch endpoint is optional. Without it, each operation is authorized separately.
-            Err(Undecided::Refused(
+            Err(DecisionPointError::Refused(
                 StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED | StatusCode::NOT_IMPLEMENTED,
             )) => return calls,
             Err(error) => vec![Err(error); asked.len()],
@@ -243,14 +267,19 @@ impl Call {
     }
 
     /// Builds the request to the policy decision point. It never contains a secret's value or a token.
-    async fn question(
+    async fn evaluation_request(
         &self,
-        purpose: Purpose,
+        purpose: CrudOperation,
         uri: &SecretUri,
         name: Option<&FullName>,
-    ) -> Result<Question, OperationError> {
+    ) -> Result<EvaluationRequest, OperationError> {
         let said = match name {
-            Some(name) => self.edge.operations.said_of(name, self.edge.deadline()).await?,
+            Some(name) => {
+                self.edge
+                    .operations
+                    .metadata_for_authorization(name, self.edge.deadline())
+                    .await?
+            }
             None => None,
         };
         let claim = |name: &str| {
@@ -271,22 +300,22 @@ impl Call {
             context.extend(value.map(|value| (field.to_owned(), value)));
         }
         let action = match purpose {
-            Purpose::Read => &self.edge.crud.read_purpose,
+            CrudOperation::Read => &self.edge.crud.read_purpose,
             purpose => purpose.as_str(),
         };
-        Ok(Question {
+        Ok(EvaluationRequest {
             subject: Entity {
                 kind: if is_client { "client" } else { "user" }.to_owned(),
                 id: self.subject(),
                 properties: Map::new(),
             },
-            action: Named {
+            action: ActionName {
                 name: action.to_owned(),
             },
             resource: Entity {
-                kind: SECRET.to_owned(),
+                kind: RESOURCE_TYPE.to_owned(),
                 id: uri.resource(),
-                properties: said.as_ref().map(properties).unwrap_or_default(),
+                properties: said.as_ref().map(secret_properties).unwrap_or_default(),
             },
             context,
         })
@@ -299,9 +328,9 @@ impl Call {
 }
 
 /// Logs that the decision point failed. Throttled, because every request fails during an outage.
-fn report_undecided(error: &Undecided) {
-    static REPORTS: Reports = Reports::new();
-    if let Some(undecided) = REPORTS.count(Instant::now()) {
+fn log_decision_point_error(error: &DecisionPointError) {
+    static LOG_THROTTLE: LogThrottle = LogThrottle::new();
+    if let Some(undecided) = LOG_THROTTLE.count(Instant::now()) {
         tracing::warn!(target: LOG_TARGET, %error, undecided, "rejected a request: no policy decision");
     }
 }
@@ -313,7 +342,7 @@ struct Denial {
 }
 
 /// The properties of an existing secret. `exists` lets a policy tell one without an owner from a new one.
-fn properties(said: &SecretMetadata) -> Map<String, Value> {
+fn secret_properties(said: &SecretMetadata) -> Map<String, Value> {
     let pairs = [OWNER, CREATED_BY, CREATED_AT].into_iter();
     let known = pairs.filter_map(|name| Some((name.to_owned(), said.custom.get(name)?.as_str().into())));
     known.chain([("exists".to_owned(), Value::Bool(true))]).collect()

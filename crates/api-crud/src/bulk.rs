@@ -4,10 +4,10 @@
 use super::{
     HandlerResult,
     caller::Call,
+    crud_operation::CrudOperation,
     errors::{self, CrudError},
     fields::CrudBody,
     metadata,
-    purpose::Purpose,
     secrets::{self, ok},
     uri::SecretUri,
 };
@@ -27,7 +27,7 @@ pub(super) async fn bulk(call: Call, fields: CrudBody) -> HandlerResult {
         );
         return Err(CrudError::field(OPERATIONS, reason));
     }
-    let wanted: Vec<_> = operations.iter().map(wanted).collect();
+    let wanted: Vec<_> = operations.iter().map(authorization_target).collect();
     let calls = call.prefetch_decisions(&wanted).await;
     let mut results = Vec::with_capacity(operations.len());
     let mut is_cut_off = false;
@@ -36,7 +36,7 @@ pub(super) async fn bulk(call: Call, fields: CrudBody) -> HandlerResult {
         // has already retried at another node.
         let done = match is_cut_off {
             true => Err(OperationError::NoMajority.into()),
-            false => one(call, operation).await,
+            false => run_operation(call, operation).await,
         };
         is_cut_off |= matches!(
             done,
@@ -44,7 +44,7 @@ pub(super) async fn bulk(call: Call, fields: CrudBody) -> HandlerResult {
                 OperationError::NoMajority | OperationError::OutcomeUnknown
             ))
         );
-        results.push(result(done));
+        results.push(operation_result(done));
     }
     ok(json!({ "results": results }))
 }
@@ -52,17 +52,17 @@ pub(super) async fn bulk(call: Call, fields: CrudBody) -> HandlerResult {
 const OPERATIONS: &str = "operations";
 
 /// The purpose and URI that an operation must be authorized for. `None` if the operation is malformed.
-fn wanted(operation: &CrudBody) -> Option<(Purpose, SecretUri)> {
-    Some((purpose(operation).ok()?, operation.uri("uri").ok()?))
+fn authorization_target(operation: &CrudBody) -> Option<(CrudOperation, SecretUri)> {
+    Some((parse_operation(operation).ok()?, operation.uri("uri").ok()?))
 }
 
-fn purpose(operation: &CrudBody) -> Result<Purpose, CrudError> {
+fn parse_operation(operation: &CrudBody) -> Result<CrudOperation, CrudError> {
     Ok(match operation.text("op")?.as_str() {
-        "set" => Purpose::Write,
-        "rotate" => Purpose::Rotate,
-        "delete" => Purpose::Delete,
-        "undelete" => Purpose::Undelete,
-        "destroy" => Purpose::DestroyVersions,
+        "set" => CrudOperation::Write,
+        "rotate" => CrudOperation::Rotate,
+        "delete" => CrudOperation::Delete,
+        "undelete" => CrudOperation::Undelete,
+        "destroy" => CrudOperation::DestroyVersions,
         _ => {
             let reason = "must be set, rotate, delete, undelete or destroy";
             return Err(CrudError::field("op", reason));
@@ -70,23 +70,25 @@ fn purpose(operation: &CrudBody) -> Result<Purpose, CrudError> {
     })
 }
 
-async fn one(call: &Call, operation: &CrudBody) -> Result<Value, CrudError> {
-    match purpose(operation)? {
-        Purpose::Delete => secrets::remove(call, &operation.uri("uri")?, false).await,
-        purpose @ (Purpose::Write | Purpose::Rotate) => secrets::put(call, purpose, operation).await,
+async fn run_operation(call: &Call, operation: &CrudBody) -> Result<Value, CrudError> {
+    match parse_operation(operation)? {
+        CrudOperation::Delete => secrets::remove(call, &operation.uri("uri")?, false).await,
+        purpose @ (CrudOperation::Write | CrudOperation::Rotate) => {
+            secrets::put(call, purpose, operation).await
+        }
         purpose => metadata::change_versions(call, purpose, operation).await,
     }
 }
 
 /// One operation's result: its status and the body that it would get as a separate request.
-fn result(done: Result<Value, CrudError>) -> Value {
+fn operation_result(done: Result<Value, CrudError>) -> Value {
     match done {
         Ok(mut done) => {
             done["status"] = StatusCode::OK.as_u16().into();
             done
         }
         Err(refusal) => {
-            let (status, code, message) = errors::told(&refusal);
+            let (status, code, message) = errors::describe_error(&refusal);
             json!({ "status": status.as_u16(), "error": { "code": code, "message": message } })
         }
     }

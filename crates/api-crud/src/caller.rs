@@ -3,14 +3,14 @@
 
 use super::{errors::CrudError, prefetched::PrefetchedDecision};
 use axum::extract::FromRequestParts;
-use conclave_api::{Edge, admission, keyed};
+use conclave_api::{AppState, admission, api_key_auth};
 use conclave_cluster::model::Action;
 use conclave_identity::{
-    CrudSettings, Identity, Unidentified,
-    jwt::{Algorithm, Claims, Expected, Jwt, Keys, VerifyError, each},
+    CallerAuthError, CrudSettings, Identity,
+    jwt::{Algorithm, Claims, ExpectedClaims, Jwt, VerificationKeys, VerifyError, as_list},
 };
-use conclave_server::Arrival;
-use conclave_service::operations::{Caller, Dialect, OperationError};
+use conclave_server::RequestContext;
+use conclave_service::operations::{ApiKind, Caller, OperationError};
 use conclave_types::grants::{Principal, PrincipalKind};
 use hyper::http::request::Parts;
 use jiff::Timestamp;
@@ -20,7 +20,7 @@ use std::{net::IpAddr, sync::Arc};
 /// A request that is authenticated and within its caller's limits. Extract it before reading the body.
 #[derive(Clone)]
 pub(super) struct Call {
-    pub(super) edge: Arc<Edge>,
+    pub(super) edge: Arc<AppState>,
     pub(super) caller: Caller,
     /// The claims of the caller's JWT. `None` if the caller authenticated without one.
     pub(super) claims: Option<Arc<Claims>>,
@@ -28,12 +28,12 @@ pub(super) struct Call {
     pub(super) foreseen: Option<Arc<PrefetchedDecision>>,
 }
 
-impl FromRequestParts<Arc<Edge>> for Call {
+impl FromRequestParts<Arc<AppState>> for Call {
     type Rejection = CrudError;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, CrudError> {
-        let action = Arrival::of(&parts.extensions)
-            .asked()
+    async fn from_request_parts(parts: &mut Parts, edge: &Arc<AppState>) -> Result<Self, CrudError> {
+        let action = RequestContext::of(&parts.extensions)
+            .route_labels()
             .action
             .unwrap_or(Action::Info);
         // A sealed node must report that it is sealed, not that the caller is unknown.
@@ -42,27 +42,28 @@ impl FromRequestParts<Arc<Edge>> for Call {
         let needs_token = edge.crud.needs_token || !edge.identifier.is_for_development();
         // Ignore the token if none is required and there is no provider to verify it with.
         let is_looked_at = needs_token || edge.crud.provider.is_some();
-        let presented = keyed::bearer(&parts.headers);
-        let presented = presented.filter(|token| is_looked_at || keyed::is_one(token.as_bytes()));
+        let presented = api_key_auth::bearer(&parts.headers);
+        let presented =
+            presented.filter(|token| is_looked_at || api_key_auth::has_key_prefix(token.as_bytes()));
         let (caller, claims) = match presented {
             // An API key is authorized by its grants, even if a policy decision point is configured.
-            Some(key) if keyed::is_one(key.as_bytes()) => {
-                let admitting = keyed::admit(edge, parts, key.as_bytes(), Dialect::Crud, action);
+            Some(key) if api_key_auth::has_key_prefix(key.as_bytes()) => {
+                let admitting = api_key_auth::admit(edge, parts, key.as_bytes(), ApiKind::Crud, action);
                 (Box::pin(admitting).await?, None)
             }
             None if needs_token => {
                 // Called only to log and count the failure.
-                let missing = Err(Unidentified::TokenMissing);
-                let _ = admission::admit_as(edge, parts, missing, Dialect::Crud, action);
+                let missing = Err(CallerAuthError::TokenMissing);
+                let _ = admission::admit_as(edge, parts, missing, ApiKind::Crud, action);
                 return Err(CrudError::TokenMissing);
             }
-            None => (admission::admit(edge, parts, Dialect::Crud, action).await?, None),
+            None => (admission::admit(edge, parts, ApiKind::Crud, action).await?, None),
             Some(token) => {
-                let from = Arrival::of(&parts.extensions).connection.remote.ip();
+                let from = RequestContext::of(&parts.extensions).connection.remote.ip();
                 let verified = verify(edge, token, from).await;
                 if let Err(CrudError::TokenInvalid(_)) = &verified {
-                    let unknown = Err(Unidentified::TokenUnknown);
-                    let _ = admission::admit_as(edge, parts, unknown, Dialect::Crud, action);
+                    let unknown = Err(CallerAuthError::TokenUnknown);
+                    let _ = admission::admit_as(edge, parts, unknown, ApiKind::Crud, action);
                 }
                 let (principal, claims) = verified?;
                 let identity = Identity {
@@ -74,7 +75,7 @@ impl FromRequestParts<Arc<Edge>> for Call {
                     principal,
                     device: None,
                 };
-                let caller = admission::admit_as(edge, parts, Ok(identity), Dialect::Crud, action)?;
+                let caller = admission::admit_as(edge, parts, Ok(identity), ApiKind::Crud, action)?;
                 (
                     admission::resolve_mounts(edge, caller).await?,
                     Some(Arc::new(claims)),
@@ -105,7 +106,7 @@ impl Call {
             return true;
         }
         let says = |claim: &str| {
-            let said = claims.named(claim).map(each).unwrap_or_default();
+            let said = claims.named(claim).map(as_list).unwrap_or_default();
             let mut texts = said.iter().filter_map(Value::as_str);
             texts.any(|text| text.split(' ').any(|one| one == scope))
         };
@@ -114,7 +115,7 @@ impl Call {
 }
 
 /// Verifies a JWT's signature, issuer, audience and validity period, and returns its subject and claims.
-async fn verify(edge: &Edge, token: &str, from: IpAddr) -> Result<(Principal, Claims), CrudError> {
+async fn verify(edge: &AppState, token: &str, from: IpAddr) -> Result<(Principal, Claims), CrudError> {
     let invalid = |reason: &dyn std::fmt::Display| CrudError::TokenInvalid(reason.to_string());
     let CrudSettings {
         provider, audiences, ..
@@ -125,7 +126,7 @@ async fn verify(edge: &Edge, token: &str, from: IpAddr) -> Result<(Principal, Cl
         ));
     };
     let jwt = Jwt::read(token).map_err(|error| invalid(&error))?;
-    let keys = Keys::Published(provider.keys.clone());
+    let keys = VerificationKeys::Published(provider.keys.clone());
     let providers = edge.identifier.providers();
     // An unknown key ID causes a request to the provider, so failures are rate-limited per address.
     let is_asked = !providers.hold_key_of(&jwt, &keys);
@@ -144,10 +145,10 @@ async fn verify(edge: &Edge, token: &str, from: IpAddr) -> Result<(Principal, Cl
         VerifyError::Provider(_) => CrudError::ProviderUnavailable,
     })?;
     let says_for_whom = claims.audiences().is_none_or(|audiences| !audiences.is_empty());
-    let expected = Expected {
+    let expected = ExpectedClaims {
         issuer: &provider.issuer,
         audiences: if says_for_whom { audiences } else { &[] },
-        ..Expected::default()
+        ..ExpectedClaims::default()
     };
     let now_s = Timestamp::now().as_second();
     expected.check(&claims, now_s).map_err(|error| invalid(&error))?;

@@ -3,50 +3,54 @@
 
 use super::{HandlerResult, caller::Call, errors::CrudError, fields::CrudQuery, secrets::ok, uri::SecretUri};
 use axum::Extension;
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_audit::AuditQuery;
 use conclave_proto::audit_entry::AuditEntry;
-use conclave_server::Arrival;
+use conclave_server::RequestContext;
 use conclave_service::{
-    operations::Streamed,
-    stream::{Beginning, Filter, Telling},
+    operations::StreamKind,
+    stream::{Filter, StreamSession, StreamStart},
 };
 use serde_json::json;
 use std::sync::Arc;
 
 /// The maximum number of audit entries returned.
-const RECORDS: usize = AuditQuery::LIMIT;
+const AUDIT_ENTRIES_MAX: usize = AuditQuery::LIMIT;
 /// The resource for which the change stream is authorized.
-const EVERYTHING: &str = "openbao+kv2://secret";
+const ALL_SECRETS_RESOURCE: &str = "openbao+kv2://secret";
 
-pub(super) async fn events(call: Call, Extension(arrival): Extension<Arc<Arrival>>) -> HandlerResult {
-    let call = for_development(call)?;
-    let (caller, _) = call.authorize_listing(&SecretUri::parse(EVERYTHING)?).await?;
+pub(super) async fn events(call: Call, Extension(arrival): Extension<Arc<RequestContext>>) -> HandlerResult {
+    let call = require_development(call)?;
+    let (caller, _) = call
+        .authorize_listing(&SecretUri::parse(ALL_SECRETS_RESOURCE)?)
+        .await?;
     let (edge, deadline) = (&call.edge, call.edge.deadline());
     let open = edge.streams.open(&caller.principal);
     let open = open.map_err(|refusal| CrudError::Busy(refusal.to_string()))?;
     edge.operations
-        .open_stream(&caller, Streamed::Changes, deadline)
+        .open_stream(&caller, StreamKind::Changes, deadline)
         .await?;
-    let position = edge.streams.position(Beginning::Now)?;
+    let position = edge.streams.position(StreamStart::Now)?;
     let expires_s = call
         .claims
         .as_ref()
         .and_then(|claims| claims.named("exp")?.as_f64());
     let filter = Filter {
         until_ms: expires_s.map(|expires_s| (expires_s * 1_000.0) as u64),
-        ..Filter::of(Streamed::Changes)
+        ..Filter::of(StreamKind::Changes)
     };
     let connection = arrival.connection.clone();
-    let telling = Telling::new(&edge.streams, connection, caller, filter, position, open)?;
-    Ok(Answer::events(telling.parts()))
+    let telling = StreamSession::new(&edge.streams, connection, caller, filter, position, open)?;
+    Ok(ApiResponse::events(telling.parts()))
 }
 
 pub(super) async fn audit(call: Call, query: CrudQuery) -> HandlerResult {
-    let call = for_development(call)?;
-    let limit = query.number("limit")?.map_or(RECORDS, |limit| limit as usize);
+    let call = require_development(call)?;
+    let limit = query
+        .number("limit")?
+        .map_or(AUDIT_ENTRIES_MAX, |limit| limit as usize);
     let wanted = AuditQuery {
-        limit: limit.clamp(1, RECORDS),
+        limit: limit.clamp(1, AUDIT_ENTRIES_MAX),
         newest_first: true,
         ..AuditQuery::default()
     };
@@ -56,7 +60,7 @@ pub(super) async fn audit(call: Call, query: CrudQuery) -> HandlerResult {
     ok(json!({ "records": records }))
 }
 
-fn for_development(call: Call) -> Result<Call, CrudError> {
+fn require_development(call: Call) -> Result<Call, CrudError> {
     if call.edge.crud.is_for_development {
         Ok(call)
     } else {

@@ -4,13 +4,13 @@
 use super::uri::{UriCode, UriError};
 use axum::response::{IntoResponse, Response};
 use conclave_api::{
-    Answer,
-    admission::NotAdmitted,
+    ApiResponse,
+    admission::CallerAdmissionError,
     retry,
-    routes::{About, Refuse, tell_later},
+    routes::{RequestInfo, RouteError, defer_error},
 };
 use conclave_server::BodyError;
-use conclave_service::operations::{Dialect, OperationError};
+use conclave_service::operations::{ApiKind, OperationError};
 use conclave_types::object::ObjectError;
 use hyper::{
     StatusCode,
@@ -39,7 +39,7 @@ pub(super) enum CrudError {
     /// The policy decision point gave no decision.
     Undecided,
     /// The caller is unauthenticated or over a limit.
-    NotAdmitted(NotAdmitted),
+    NotAdmitted(CallerAdmissionError),
     /// The body could not be read.
     Body(BodyError),
     /// The body is not a JSON object.
@@ -75,8 +75,8 @@ impl From<UriError> for CrudError {
     }
 }
 
-impl From<NotAdmitted> for CrudError {
-    fn from(refusal: NotAdmitted) -> Self {
+impl From<CallerAdmissionError> for CrudError {
+    fn from(refusal: CallerAdmissionError) -> Self {
         Self::NotAdmitted(refusal)
     }
 }
@@ -101,20 +101,20 @@ impl From<OperationError> for CrudError {
 
 impl IntoResponse for CrudError {
     fn into_response(self) -> Response {
-        tell_later(self)
+        defer_error(self)
     }
 }
 
-impl Refuse for CrudError {
-    const API: Dialect = Dialect::Crud;
+impl RouteError for CrudError {
+    const API: ApiKind = ApiKind::Crud;
 
-    fn at_entrance(status: StatusCode, message: &str) -> Answer {
+    fn at_entrance(status: StatusCode, message: &str) -> ApiResponse {
         let code = match status {
             StatusCode::SERVICE_UNAVAILABLE => UNAVAILABLE,
             StatusCode::FORBIDDEN => "FORBIDDEN",
             _ => INVALID,
         };
-        refused(status, code, message)
+        rejection_response(status, code, message)
     }
 
     fn no_such_path() -> Self {
@@ -126,13 +126,13 @@ impl Refuse for CrudError {
         Self::NoSuchMethod { allowed }
     }
 
-    fn answer(&self, _: &About) -> Answer {
-        answer(self)
+    fn answer(&self, _: &RequestInfo) -> ApiResponse {
+        error_response(self)
     }
 }
 
-fn refused(status: StatusCode, code: &str, message: &str) -> Answer {
-    Answer::json(status, &json!({ "error": { "code": code, "message": message } }))
+fn rejection_response(status: StatusCode, code: &str, message: &str) -> ApiResponse {
+    ApiResponse::json(status, &json!({ "error": { "code": code, "message": message } }))
 }
 
 const INVALID: &str = "INVALID_REQUEST";
@@ -141,15 +141,15 @@ const NOT_FOUND: &str = "SECRET_NOT_FOUND";
 const NOT_SERVED: &str = "NOT_IMPLEMENTED";
 
 /// The response for an error. `bulk` embeds the same status and body in its results.
-pub(super) fn answer(refusal: &CrudError) -> Answer {
-    let (status, code, message) = told(refusal);
-    let answer = refused(status, code, &message);
+pub(super) fn error_response(refusal: &CrudError) -> ApiResponse {
+    let (status, code, message) = describe_error(refusal);
+    let answer = rejection_response(status, code, &message);
     match refusal {
         CrudError::TokenMissing
-        | CrudError::NotAdmitted(NotAdmitted::Unidentified | NotAdmitted::UnknownDevice) => {
+        | CrudError::NotAdmitted(CallerAdmissionError::Unidentified | CallerAdmissionError::UnknownDevice) => {
             answer.with_header(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))
         }
-        CrudError::TokenInvalid(_) | CrudError::NotAdmitted(NotAdmitted::UnknownKey) => {
+        CrudError::TokenInvalid(_) | CrudError::NotAdmitted(CallerAdmissionError::UnknownKey) => {
             let invalid = HeaderValue::from_static("Bearer error=\"invalid_token\"");
             answer.with_header(WWW_AUTHENTICATE, invalid)
         }
@@ -161,20 +161,21 @@ pub(super) fn answer(refusal: &CrudError) -> Answer {
         CrudError::Undecided
         | CrudError::ProviderUnavailable
         | CrudError::Busy(_)
-        | CrudError::NotAdmitted(NotAdmitted::Busy) => answer.retry_after(retry::SOON),
-        CrudError::NotAdmitted(NotAdmitted::Limited(error)) | CrudError::Operation(error) => match error {
-            OperationError::RateLimited { retry_after } | OperationError::TooManyRecords { retry_after } => {
-                answer.retry_after(*retry_after)
+        | CrudError::NotAdmitted(CallerAdmissionError::Busy) => answer.retry_after(retry::TRANSIENT_OUTAGE),
+        CrudError::NotAdmitted(CallerAdmissionError::Limited(error)) | CrudError::Operation(error) => {
+            match error {
+                OperationError::RateLimited { retry_after }
+                | OperationError::TooManyRecords { retry_after } => answer.retry_after(*retry_after),
+                error if status == StatusCode::SERVICE_UNAVAILABLE => answer.outage(retry::for_outage(error)),
+                _ => answer,
             }
-            error if status == StatusCode::SERVICE_UNAVAILABLE => answer.outage(retry::after_outage(error)),
-            _ => answer,
-        },
+        }
         _ => answer,
     }
 }
 
 /// An error's HTTP status, code and message.
-pub(super) fn told(refusal: &CrudError) -> (StatusCode, &'static str, String) {
+pub(super) fn describe_error(refusal: &CrudError) -> (StatusCode, &'static str, String) {
     let bad = |code, message: String| (StatusCode::BAD_REQUEST, code, message);
     match refusal {
         CrudError::Uri(UriError { code, reason }) => {
@@ -215,13 +216,15 @@ pub(super) fn told(refusal: &CrudError) -> (StatusCode, &'static str, String) {
             )
         }
         CrudError::NotAdmitted(refusal) => match refusal {
-            NotAdmitted::Unidentified | NotAdmitted::UnknownDevice => told(&CrudError::TokenMissing),
-            NotAdmitted::UnknownKey => told(&CrudError::TokenInvalid(refusal.to_string())),
-            NotAdmitted::KeyWithoutSecrets => {
+            CallerAdmissionError::Unidentified | CallerAdmissionError::UnknownDevice => {
+                describe_error(&CrudError::TokenMissing)
+            }
+            CallerAdmissionError::UnknownKey => describe_error(&CrudError::TokenInvalid(refusal.to_string())),
+            CallerAdmissionError::KeyWithoutSecrets => {
                 (StatusCode::FORBIDDEN, "INSUFFICIENT_SCOPE", refusal.to_string())
             }
-            NotAdmitted::Limited(error) => describe_operation_error(error),
-            NotAdmitted::Busy => (StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE, refusal.to_string()),
+            CallerAdmissionError::Limited(error) => describe_operation_error(error),
+            CallerAdmissionError::Busy => (StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE, refusal.to_string()),
         },
         CrudError::Body(error) => {
             let status = match error {
@@ -260,7 +263,7 @@ fn describe_operation_error(error: &OperationError) -> (StatusCode, &'static str
         OperationError::NotAvailable | OperationError::Deleted => {
             with(StatusCode::NOT_FOUND, "SECRET_VERSION_DELETED")
         }
-        OperationError::Denied => told(&CrudError::Denied),
+        OperationError::Denied => describe_error(&CrudError::Denied),
         OperationError::Invalid(_) | OperationError::MetadataTooLarge { .. } => {
             with(StatusCode::BAD_REQUEST, INVALID)
         }
@@ -314,11 +317,15 @@ mod tests {
         };
         for (refusal, status, code) in [
             (
-                UriCode::InvalidWildcard.because("why").into(),
+                UriCode::InvalidWildcard.with_reason("why").into(),
                 400,
                 "INVALID_WILDCARD",
             ),
-            (UriCode::NotServed.because("why").into(), 501, "NOT_IMPLEMENTED"),
+            (
+                UriCode::NotServed.with_reason("why").into(),
+                501,
+                "NOT_IMPLEMENTED",
+            ),
             (CrudError::TokenMissing, 401, "UNAUTHENTICATED"),
             (CrudError::TokenInvalid("why".to_owned()), 401, "INVALID_TOKEN"),
             (CrudError::ScopeMissing("secrets.read"), 403, "INSUFFICIENT_SCOPE"),
@@ -335,7 +342,7 @@ mod tests {
                 "INTERNAL",
             ),
         ] {
-            let answer = answer(&refusal);
+            let answer = error_response(&refusal);
             assert_eq!(answer.status().as_u16(), status, "{refusal:?}");
             let body: serde_json::Value = serde_json::from_slice(answer.body()).expect("the body is JSON");
             assert_eq!(body["error"]["code"], code);

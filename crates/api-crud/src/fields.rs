@@ -2,9 +2,9 @@
 
 use super::{errors::CrudError, uri::SecretUri};
 use axum::extract::{FromRequest, FromRequestParts, Request};
-use conclave_api::{Edge, body, fields::Fields, query::Query};
+use conclave_api::{AppState, body, fields::Fields, query::Query};
 use conclave_cluster::model::Version;
-use conclave_server::Arrival;
+use conclave_server::RequestContext;
 use conclave_types::object::Object;
 use hyper::http::request::Parts;
 use std::{convert::Infallible, sync::Arc};
@@ -13,11 +13,11 @@ use zeroize::Zeroizing;
 /// The fields of a JSON body, zeroized on drop. Must be a handler's last argument.
 pub(super) struct CrudBody(Fields);
 
-impl FromRequest<Arc<Edge>> for CrudBody {
+impl FromRequest<Arc<AppState>> for CrudBody {
     type Rejection = CrudError;
 
-    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, CrudError> {
-        let body = body::read(edge, Arrival::of(request.extensions())).await?;
+    async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, CrudError> {
+        let body = body::read(edge, RequestContext::of(request.extensions())).await?;
         Ok(Object::parse(&body)?.into())
     }
 }
@@ -42,12 +42,12 @@ impl CrudBody {
 
     /// A required URI field. It must not name a version, because writes always create the newest.
     pub(super) fn uri(&self, name: &'static str) -> Result<SecretUri, CrudError> {
-        unversioned(name, SecretUri::parse(&self.text(name)?)?)
+        reject_version(name, SecretUri::parse(&self.text(name)?)?)
     }
 
     /// A required URI field that names a whole secret, without a fragment.
-    pub(super) fn whole_uri(&self, name: &'static str) -> Result<SecretUri, CrudError> {
-        whole(name, self.uri(name)?)
+    pub(super) fn uri_without_fragment(&self, name: &'static str) -> Result<SecretUri, CrudError> {
+        reject_fragment(name, self.uri(name)?)
     }
 
     /// The `versions` field, which must not be empty.
@@ -86,12 +86,12 @@ impl<S: Sync> FromRequestParts<S> for CrudQuery {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        Ok(Self::of(parts.uri.query().unwrap_or_default()))
+        Ok(Self::parse(parts.uri.query().unwrap_or_default()))
     }
 }
 
 impl CrudQuery {
-    fn of(query: &str) -> Self {
+    fn parse(query: &str) -> Self {
         Self(Query::parse(query))
     }
 
@@ -123,12 +123,12 @@ impl CrudQuery {
     /// The URI to change. It must not name a version.
     pub(super) fn uri(&self) -> Result<SecretUri, CrudError> {
         let text = required(URI, self.text(URI)?)?;
-        unversioned(URI, SecretUri::parse(text)?)
+        reject_version(URI, SecretUri::parse(text)?)
     }
 
     /// The URI of a whole secret, without a fragment.
-    pub(super) fn whole_uri(&self) -> Result<SecretUri, CrudError> {
-        whole(URI, self.uri()?)
+    pub(super) fn uri_without_fragment(&self) -> Result<SecretUri, CrudError> {
+        reject_fragment(URI, self.uri()?)
     }
 
     /// An integer parameter.
@@ -152,7 +152,7 @@ impl CrudQuery {
 const URI: &str = "uri";
 const VERSION: &str = "version";
 
-fn unversioned(name: &'static str, uri: SecretUri) -> Result<SecretUri, CrudError> {
+fn reject_version(name: &'static str, uri: SecretUri) -> Result<SecretUri, CrudError> {
     match uri.version {
         None => Ok(uri),
         Some(_) => Err(CrudError::field(
@@ -162,7 +162,7 @@ fn unversioned(name: &'static str, uri: SecretUri) -> Result<SecretUri, CrudErro
     }
 }
 
-fn whole(name: &'static str, uri: SecretUri) -> Result<SecretUri, CrudError> {
+fn reject_fragment(name: &'static str, uri: SecretUri) -> Result<SecretUri, CrudError> {
     match uri.fragment {
         None => Ok(uri),
         Some(_) => Err(CrudError::field(
@@ -182,7 +182,7 @@ mod tests {
             .into()
     }
 
-    fn wrong<T>(read: Result<T, CrudError>) -> Option<&'static str> {
+    fn invalid_field<T>(read: Result<T, CrudError>) -> Option<&'static str> {
         match read {
             Err(CrudError::Field { name, .. }) => Some(name),
             _ => None,
@@ -203,7 +203,7 @@ mod tests {
             "1",
             "[4294967296]",
         ] {
-            assert_eq!(wrong(versions(none)), Some(VERSIONS), "{none}");
+            assert_eq!(invalid_field(versions(none)), Some(VERSIONS), "{none}");
         }
     }
 
@@ -211,16 +211,22 @@ mod tests {
     fn whole_secret_uris_reject_fragments_and_versions() {
         let uri = |uri: &str| fields(&format!(r#"{{"uri":"{uri}"}}"#));
         assert!(uri("openbao+kv2://secret/a#b").uri(URI).is_ok());
-        assert_eq!(wrong(uri("openbao+kv2://secret/a#b").whole_uri(URI)), Some(URI));
-        assert_eq!(wrong(uri("openbao+kv2://secret/a?version=1").uri(URI)), Some(URI));
+        assert_eq!(
+            invalid_field(uri("openbao+kv2://secret/a#b").uri_without_fragment(URI)),
+            Some(URI)
+        );
+        assert_eq!(
+            invalid_field(uri("openbao+kv2://secret/a?version=1").uri(URI)),
+            Some(URI)
+        );
         for none in ["{}", r#"{"uri":null}"#, r#"{"uri":1}"#] {
-            assert_eq!(wrong(fields(none).uri(URI)), Some(URI), "{none}");
+            assert_eq!(invalid_field(fields(none).uri(URI)), Some(URI), "{none}");
         }
     }
 
     #[test]
     fn repeated_query_parameters_are_rejected() {
-        let read = |query: &str| CrudQuery::of(query).uri_to_read();
+        let read = |query: &str| CrudQuery::parse(query).uri_to_read();
         let uri = "uri=openbao%2Bkv2%3A%2F%2Fsecret%2Fa%23b";
         assert_eq!(
             read(&format!("{uri}&version=3"))
@@ -237,13 +243,13 @@ mod tests {
             ("uri=openbao://secret/a&version=x", VERSION),
             ("uri=openbao://secret/a%3Fversion=1&version=2", VERSION),
         ] {
-            assert_eq!(wrong(read(query)), Some(name), "{query}");
+            assert_eq!(invalid_field(read(query)), Some(name), "{query}");
         }
         assert!(
-            CrudQuery::of("destroy=True")
+            CrudQuery::parse("destroy=True")
                 .flag("destroy")
                 .expect("the flag is valid")
         );
-        assert!(CrudQuery::of("destroy=perhaps").flag("destroy").is_err());
+        assert!(CrudQuery::parse("destroy=perhaps").flag("destroy").is_err());
     }
 }

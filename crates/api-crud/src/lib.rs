@@ -25,6 +25,7 @@
 mod authorize;
 mod bulk;
 mod caller;
+mod crud_operation;
 mod development;
 mod errors;
 mod fields;
@@ -32,13 +33,12 @@ mod lists;
 mod location;
 mod metadata;
 mod prefetched;
-mod purpose;
 mod secrets;
 mod transfer;
 mod uri;
 
 use axum::Router;
-use conclave_api::{Answer, Edge, routes};
+use conclave_api::{ApiResponse, AppState, routes};
 use conclave_cluster::model::Action::{
     AuditRead, Configure, Delete, DeleteVersion, Get, Info, List, Put, Restore,
 };
@@ -46,11 +46,11 @@ use errors::CrudError;
 use std::sync::Arc;
 
 type Routes = routes::Routes<CrudError>;
-type HandlerResult = Result<Answer, CrudError>;
+type HandlerResult = Result<ApiResponse, CrudError>;
 
 /// The routes of the CRUD API, under `/api/secrets`.
-pub fn router() -> Router<Arc<Edge>> {
-    let secrets = Routes::below("")
+pub fn router() -> Router<Arc<AppState>> {
+    let secrets = Routes::with_prefix("")
         .get("/", Get, secrets::read_yaml)
         .post("/", Put, secrets::write)
         .delete("/", Delete, secrets::delete)
@@ -67,11 +67,11 @@ pub fn router() -> Router<Arc<Edge>> {
         .post("/destroy-versions", DeleteVersion, metadata::destroy_versions)
         .post("/bulk", Put, bulk::bulk)
         .post("/copy", Put, transfer::copy)
-        .post("/move", Put, transfer::relocate)
+        .post("/move", Put, transfer::move_secret)
         .get("/search", List, lists::search)
         .get("/events", List, development::events)
         .get("/audit", AuditRead, development::audit);
     Router::new()
-        .nest("/api/secrets", secrets.answering_all())
-        .route("/api/secrets/", routes::nothing::<CrudError>())
+        .nest("/api/secrets", secrets.into_router_with_fallback())
+        .route("/api/secrets/", routes::not_found_route::<CrudError>())
 }

@@ -9,22 +9,22 @@ use super::{
     secrets::ok,
     uri::{Provider, SecretUri},
 };
-use conclave_service::operations::{PageQuery, Search};
+use conclave_service::operations::{PageQuery, SearchQuery};
 use serde_json::json;
 
 pub(super) async fn list(call: Call, query: CrudQuery) -> HandlerResult {
-    names(&call, &query, String::new()).await
+    list_page(&call, &query, String::new()).await
 }
 
 pub(super) async fn search(call: Call, query: CrudQuery) -> HandlerResult {
     let piece = query.text("q")?.filter(|piece| !piece.is_empty());
     let piece = piece.ok_or_else(|| CrudError::field("q", "is required"))?;
-    names(&call, &query, piece.to_owned()).await
+    list_page(&call, &query, piece.to_owned()).await
 }
 
 /// Responds with one page of URIs. The `after` parameter is the last URI of the previous page.
-async fn names(call: &Call, query: &CrudQuery, piece: String) -> HandlerResult {
-    let (uri, prefix) = below(query.text(PREFIX)?.unwrap_or_default())?;
+async fn list_page(call: &Call, query: &CrudQuery, piece: String) -> HandlerResult {
+    let (uri, prefix) = parse_prefix(query.text(PREFIX)?.unwrap_or_default())?;
     let most = call.edge.crud.list_limit;
     let limit = query.number("limit")?.unwrap_or(most);
     if limit == 0 || limit > most {
@@ -41,7 +41,7 @@ async fn names(call: &Call, query: &CrudQuery, piece: String) -> HandlerResult {
         Some(_) if !is_folder => prefix + "/",
         _ => prefix,
     };
-    let search = Search {
+    let search = SearchQuery {
         prefix,
         piece,
         after,
@@ -57,7 +57,7 @@ async fn names(call: &Call, query: &CrudQuery, piece: String) -> HandlerResult {
         .await?;
     let named = |name: &String| match uri.provider {
         Provider::Yaml => format!("yaml://{name}"),
-        Provider::Objects { .. } => uri.beside(name).to_string(),
+        Provider::Objects { .. } => uri.with_path(name).to_string(),
     };
     let uris: Vec<String> = page.entries.iter().map(named).collect();
     ok(json!({ "uris": uris, "has_more": page.has_more }))
@@ -70,14 +70,14 @@ const YAML: &str = "yaml://";
 
 /// Splits the `prefix` parameter into the URI to authorize and the name prefix. It may end in the middle of a
 /// path segment.
-fn below(said: &str) -> Result<(SecretUri, String), CrudError> {
+fn parse_prefix(said: &str) -> Result<(SecretUri, String), CrudError> {
     let whole = if said.contains("://") {
         said.to_owned()
     } else {
         format!("{DEFAULT_PREFIX}{}", said.trim_start_matches('/'))
     };
     if whole == YAML {
-        return Ok((SecretUri::of_all_yaml(), String::new()));
+        return Ok((SecretUri::yaml_root(), String::new()));
     }
     let uri = SecretUri::parse(&whole)?;
     if uri.fragment.is_some() || uri.version.is_some() {
@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn a_prefix_is_a_path_or_a_uri() {
         let read = |said: &str| {
-            let (uri, prefix) = below(said).unwrap_or_else(|refusal| panic!("{said}: {refusal:?}"));
+            let (uri, prefix) = parse_prefix(said).unwrap_or_else(|refusal| panic!("{said}: {refusal:?}"));
             (uri.to_string(), prefix)
         };
         for (said, uri, prefix) in [
@@ -112,7 +112,7 @@ mod tests {
             assert_eq!(read(said), (uri.to_owned(), prefix.to_owned()), "{said}");
         }
         for climbing in ["../", "app/../..", "a%2fb", "a//", "openbao://secret/a#b", "a*"] {
-            assert!(below(climbing).is_err(), "{climbing}");
+            assert!(parse_prefix(climbing).is_err(), "{climbing}");
         }
     }
 }

@@ -5,9 +5,9 @@ use super::{
     errors::CrudError,
     uri::{Provider, SecretUri, UriCode},
 };
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_cluster::command::Precondition;
-use conclave_identity::{By, Judge, Judgement, Unjudged};
+use conclave_identity::{Authorizer, AuthzDecision, AuthzError, PreconditionGranularity};
 use conclave_service::{
     mounts::{Engine, KvMountPath, MountUnchanged},
     operations::{Caller, OperationError},
@@ -38,7 +38,7 @@ struct ResolvedMount {
 const YAML: &str = "yaml";
 
 impl Location {
-    pub(super) async fn of(edge: &Edge, uri: &SecretUri) -> Result<Self, CrudError> {
+    pub(super) async fn resolve(edge: &AppState, uri: &SecretUri) -> Result<Self, CrudError> {
         if uri.provider == Provider::Yaml {
             return Ok(Self {
                 store: StorePath {
@@ -59,7 +59,7 @@ impl Location {
         }
         let foreign = || {
             UriCode::TenantMountMismatch
-                .because("the URI's mount is not a KV version 2 mount of this cluster")
+                .with_reason("the URI's mount is not a KV version 2 mount of this cluster")
         };
         let (store, mount) = led.ok_or_else(foreign)?;
         Ok(Self {
@@ -74,10 +74,10 @@ impl Location {
         let name = name_in_store(uri);
         if name.is_empty() {
             let reason = "the URI names a mount but no secret";
-            return Err(UriCode::IllegalSegment.because(reason).into());
+            return Err(UriCode::IllegalSegment.with_reason(reason).into());
         }
         let name = SecretName::new(name);
-        let name = name.map_err(|error| UriCode::IllegalSegment.because(error.to_string()))?;
+        let name = name.map_err(|error| UriCode::IllegalSegment.with_reason(error.to_string()))?;
         Ok(self.store.secret(name))
     }
 
@@ -88,14 +88,14 @@ impl Location {
     }
 
     /// Adds the preconditions of `other`.
-    pub(super) fn beside(mut self, other: &Self) -> Self {
+    pub(super) fn merge_preconditions(mut self, other: &Self) -> Self {
         self.decided.extend_from_slice(&other.decided);
         self.mounts.extend_from_slice(&other.mounts);
         self
     }
 
     /// Attaches the preconditions to `caller`, so that its commands fail if a URI resolves differently.
-    pub(super) fn bind(&self, edge: &Arc<Edge>, mut caller: Caller) -> Caller {
+    pub(super) fn bind(&self, edge: &Arc<AppState>, mut caller: Caller) -> Caller {
         // Checked first, so that a client is told to retry if both the secret and the mount have changed.
         if !self.decided.is_empty() {
             let judge = SecretsUnchanged {
@@ -122,35 +122,39 @@ pub(super) fn name_in_store(uri: &SecretUri) -> String {
 }
 
 /// The KV version 2 store at a mount path of the root namespace.
-async fn find_store(edge: &Edge, path: &str) -> Result<Option<(StorePath, ResolvedMount)>, CrudError> {
+async fn find_store(edge: &AppState, path: &str) -> Result<Option<(StorePath, ResolvedMount)>, CrudError> {
     let found = edge.mounts.find("", path, edge.deadline()).await?;
     Ok(found.and_then(|found| {
         let mounted = found.kv_mount();
         let mounted = mounted.filter(|mounted| mounted.path == path && mounted.mount.engine == Engine::KvV2);
-        let (store, path) = (mounted?.store(), Arc::new(KvMountPath::of(&found)));
+        let (store, path) = (mounted?.store(), Arc::new(KvMountPath::from_resolution(&found)));
         Some((store, ResolvedMount { path, by: found.by }))
     }))
 }
 
 /// Checks that each name still refers to the secret that was authorized. If one does not, the client must retry.
 struct SecretsUnchanged {
-    edge: Arc<Edge>,
+    edge: Arc<AppState>,
     decided: Vec<Precondition>,
 }
 
-impl Judge for SecretsUnchanged {
-    fn judge(&self, _: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
+impl Authorizer for SecretsUnchanged {
+    fn judge(
+        &self,
+        _: PreconditionGranularity,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
             self.edge.cluster.read_barrier(deadline).await?;
             let view = self.edge.cluster.view();
             for condition in &self.decided {
                 if let Precondition::StillThere { place, secret } = condition
-                    && view.place(place)?.and_then(|place| place.secret) != *secret
+                    && view.name_key_record(place)?.and_then(|place| place.secret) != *secret
                 {
-                    return Err(Unjudged::Changed);
+                    return Err(AuthzError::Changed);
                 }
             }
-            Ok(Judgement {
+            Ok(AuthzDecision {
                 is_allowed: true,
                 by: self.decided.clone(),
             })

@@ -4,28 +4,30 @@ use super::{
     HandlerResult,
     authorize::OWNER,
     caller::Call,
+    crud_operation::CrudOperation,
     errors::CrudError,
     fields::{CrudBody, CrudQuery},
-    purpose::Purpose,
     secrets::{authorize_write, ok},
     uri::Provider,
 };
 use conclave_api::state_time::timestamp;
 use conclave_cluster::{
-    command::{VersionChange, Which},
+    command::{VersionChange, VersionRef},
     model::VersionState,
 };
 use conclave_service::operations::{
-    Change, Configuration, OperationError, SecretFacts, UNDELETE, VersionFacts,
+    Change, OperationError, SecretConfiguration, SecretFacts, UNDELETE, VersionFacts,
 };
 use conclave_types::object::Object;
 use serde_json::{Value, json};
 
 pub(super) async fn detail(call: Call, query: CrudQuery) -> HandlerResult {
-    let uri = query.whole_uri()?;
-    let allowed = call.allow(Purpose::ReadMetadata, &uri).await?;
+    let uri = query.uri_without_fragment()?;
+    let allowed = call.authorize(CrudOperation::ReadMetadata, &uri).await?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
-    let seen = operations.look(&allowed.caller, &allowed.name, deadline).await?;
+    let seen = operations
+        .describe(&allowed.caller, &allowed.name, deadline)
+        .await?;
     ok(json!({
         "uri": uri.to_string(),
         "current_version": seen.secret.active.map(|version| version.get()),
@@ -36,11 +38,13 @@ pub(super) async fn detail(call: Call, query: CrudQuery) -> HandlerResult {
 }
 
 pub(super) async fn versions(call: Call, query: CrudQuery) -> HandlerResult {
-    let uri = query.whole_uri()?;
-    let allowed = call.allow(Purpose::ReadMetadata, &uri).await?;
+    let uri = query.uri_without_fragment()?;
+    let allowed = call.authorize(CrudOperation::ReadMetadata, &uri).await?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
-    let seen = operations.look(&allowed.caller, &allowed.name, deadline).await?;
-    let versions: Vec<Value> = seen.versions.iter().map(version).collect();
+    let seen = operations
+        .describe(&allowed.caller, &allowed.name, deadline)
+        .await?;
+    let versions: Vec<Value> = seen.versions.iter().map(render_version).collect();
     ok(json!({
         "uri": uri.to_string(),
         "current_version": seen.secret.active.map(|version| version.get()),
@@ -50,16 +54,16 @@ pub(super) async fn versions(call: Call, query: CrudQuery) -> HandlerResult {
 
 /// Lists a secret's field names. Only for `yaml://`, because elsewhere they count as part of the value.
 pub(super) async fn keys(call: Call, query: CrudQuery) -> HandlerResult {
-    let uri = query.whole_uri()?;
+    let uri = query.uri_without_fragment()?;
     if uri.provider != Provider::Yaml {
         let reason = "field names are part of the value, so they are listed only for yaml://; use GET \
              /api/secrets/value";
         return Err(CrudError::NotServed(reason));
     }
-    let allowed = call.allow(Purpose::ReadMetadata, &uri).await?;
+    let allowed = call.authorize(CrudOperation::ReadMetadata, &uri).await?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     let fetched = operations
-        .fetch(&allowed.caller, &allowed.name, Which::Active, deadline)
+        .fetch(&allowed.caller, &allowed.name, VersionRef::Active, deadline)
         .await?;
     let value = fetched.value.ok_or(OperationError::NotAvailable)?;
     let object = Object::of_value(&value);
@@ -68,24 +72,24 @@ pub(super) async fn keys(call: Call, query: CrudQuery) -> HandlerResult {
 }
 
 pub(super) async fn undelete(call: Call, fields: CrudBody) -> HandlerResult {
-    ok(change_versions(&call, Purpose::Undelete, &fields).await?)
+    ok(change_versions(&call, CrudOperation::Undelete, &fields).await?)
 }
 
 pub(super) async fn destroy_versions(call: Call, fields: CrudBody) -> HandlerResult {
-    ok(change_versions(&call, Purpose::DestroyVersions, &fields).await?)
+    ok(change_versions(&call, CrudOperation::DestroyVersions, &fields).await?)
 }
 
 /// Undeletes or destroys the versions that a body names.
 pub(super) async fn change_versions(
     call: &Call,
-    purpose: Purpose,
+    purpose: CrudOperation,
     fields: &CrudBody,
 ) -> Result<Value, CrudError> {
-    let (uri, versions) = (fields.whole_uri("uri")?, fields.versions()?);
+    let (uri, versions) = (fields.uri_without_fragment("uri")?, fields.versions()?);
     let allowed = authorize_write(call, purpose, &uri).await?;
     let numbers: Vec<u32> = versions.iter().map(|version| version.get()).collect();
     let change = match purpose {
-        Purpose::Undelete => UNDELETE,
+        CrudOperation::Undelete => UNDELETE,
         _ => VersionChange::Destroy,
     };
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
@@ -101,13 +105,13 @@ pub(super) async fn change_versions(
 }
 
 pub(super) async fn set_owner(call: Call, fields: CrudBody) -> HandlerResult {
-    let (uri, owner) = (fields.whole_uri("uri")?, fields.text(OWNER)?);
+    let (uri, owner) = (fields.uri_without_fragment("uri")?, fields.text(OWNER)?);
     if owner.trim().is_empty() {
         return Err(CrudError::field(OWNER, "is empty"));
     }
-    let allowed = authorize_write(&call, Purpose::OwnerUpdate, &uri).await?;
+    let allowed = authorize_write(&call, CrudOperation::OwnerUpdate, &uri).await?;
     let configure = |present: Option<&SecretFacts>| {
-        let mut configuration = Configuration::of(present.ok_or(OperationError::NotFound)?);
+        let mut configuration = SecretConfiguration::of(present.ok_or(OperationError::NotFound)?);
         configuration
             .metadata
             .custom
@@ -122,7 +126,7 @@ pub(super) async fn set_owner(call: Call, fields: CrudBody) -> HandlerResult {
     ok(json!({ "uri": uri.to_string(), "owner": *owner }))
 }
 
-fn version(facts: &VersionFacts) -> Value {
+fn render_version(facts: &VersionFacts) -> Value {
     let state = match facts.state {
         VersionState::Enabled => "active",
         VersionState::Disabled => "disabled",

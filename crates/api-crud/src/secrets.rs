@@ -4,15 +4,16 @@ use super::{
     HandlerResult,
     authorize::{Authorization, CREATED_AT, CREATED_BY, OWNER},
     caller::Call,
+    crud_operation::CrudOperation,
     errors::CrudError,
     fields::{CrudBody, CrudQuery},
-    purpose::Purpose,
     uri::{Provider, SecretUri},
 };
-use conclave_api::Answer;
-use conclave_cluster::{apply::CHANGED_VERSIONS_MAX, command::Which, model::Version};
+use conclave_api::ApiResponse;
+use conclave_cluster::{apply::CHANGED_VERSIONS_MAX, command::VersionRef, model::Version};
 use conclave_service::operations::{
-    Change, Follows, New, NewVersion, OperationError, Rules, SecretMetadata, Versions, Written,
+    CasCondition, Change, NewValue, NewVersion, OperationError, SecretMetadata, VersionSelection,
+    WriteResult, WriteRules,
 };
 use conclave_types::{object::Object, plaintext::Plaintext};
 use hyper::StatusCode;
@@ -21,11 +22,11 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 pub(super) async fn write(call: Call, fields: CrudBody) -> HandlerResult {
-    ok(put(&call, Purpose::Write, &fields).await?)
+    ok(put(&call, CrudOperation::Write, &fields).await?)
 }
 
 pub(super) async fn rotate(call: Call, fields: CrudBody) -> HandlerResult {
-    ok(put(&call, Purpose::Rotate, &fields).await?)
+    ok(put(&call, CrudOperation::Rotate, &fields).await?)
 }
 
 /// Reads from the `yaml://` development store. A whole secret is returned without an envelope.
@@ -38,15 +39,19 @@ pub(super) async fn read_yaml(call: Call, query: CrudQuery) -> HandlerResult {
     }
     let (value, _) = read_value(&call, &uri).await?;
     Ok(match uri.fragment {
-        Some(_) => json_around(&[b"{\"value\":", &value, b"}"]),
-        None => json_around(&[&value]),
+        Some(_) => concat_json_response(&[b"{\"value\":", &value, b"}"]),
+        None => concat_json_response(&[&value]),
     })
 }
 
 pub(super) async fn read(call: Call, query: CrudQuery) -> HandlerResult {
     let (value, version) = read_value(&call, &query.uri_to_read()?).await?;
     let version = format!(",\"version\":{version}}}");
-    Ok(json_around(&[b"{\"value\":", &value, version.as_bytes()]))
+    Ok(concat_json_response(&[
+        b"{\"value\":",
+        &value,
+        version.as_bytes(),
+    ]))
 }
 
 pub(super) async fn delete(call: Call, query: CrudQuery) -> HandlerResult {
@@ -55,11 +60,11 @@ pub(super) async fn delete(call: Call, query: CrudQuery) -> HandlerResult {
 }
 
 pub(super) fn ok(answer: Value) -> HandlerResult {
-    Ok(Answer::json(StatusCode::OK, &answer))
+    Ok(ApiResponse::json(StatusCode::OK, &answer))
 }
 
 /// Writes a whole secret, or one field if the URI has a fragment.
-pub(super) async fn put(call: &Call, purpose: Purpose, fields: &CrudBody) -> Result<Value, CrudError> {
+pub(super) async fn put(call: &Call, purpose: CrudOperation, fields: &CrudBody) -> Result<Value, CrudError> {
     let uri = fields.uri("uri")?;
     let value = fields
         .json("value")
@@ -68,11 +73,11 @@ pub(super) async fn put(call: &Call, purpose: Purpose, fields: &CrudBody) -> Res
     let written = match &uri.fragment {
         Some(key) => put_field(call, &allowed, key, value).await?,
         None => {
-            write_as(
+            write_version(
                 call,
                 &allowed,
-                New::Value(whole(value)?.into_value()),
-                Follows::Anything,
+                NewValue::Value(to_stored_object(value)?.into_value()),
+                CasCondition::Anything,
             )
             .await?
         }
@@ -83,9 +88,9 @@ pub(super) async fn put(call: &Call, purpose: Purpose, fields: &CrudBody) -> Res
 /// Soft-deletes the current version, destroys all versions, or writes a new version without one field.
 pub(super) async fn remove(call: &Call, uri: &SecretUri, destroy: bool) -> Result<Value, CrudError> {
     let purpose = if destroy {
-        Purpose::DestroyVersions
+        CrudOperation::DestroyVersions
     } else {
-        Purpose::Delete
+        CrudOperation::Delete
     };
     if destroy && uri.fragment.is_some() {
         let reason = "applies only to whole secrets; remove the field (#…) from the URI";
@@ -99,11 +104,11 @@ pub(super) async fn remove(call: &Call, uri: &SecretUri, destroy: bool) -> Resul
             let without = object.without(key).ok_or(OperationError::NotFound)?;
             Ok(without.into_value())
         };
-        let written = write_as(call, &allowed, New::Of(&without), Follows::Anything).await?;
+        let written = write_version(call, &allowed, NewValue::Of(&without), CasCondition::Anything).await?;
         return Ok(json!({ "uri": uri.to_string(), "version": written.version.version.get() }));
     }
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
-    let mut changes = vec![Change::Delete(Versions::Active)];
+    let mut changes = vec![Change::Delete(VersionSelection::Active)];
     if destroy {
         let versions = operations.versions_of(&allowed.name, deadline).await?.with_value;
         let parts = versions.chunks(CHANGED_VERSIONS_MAX);
@@ -124,18 +129,18 @@ pub(super) async fn remove(call: &Call, uri: &SecretUri, destroy: bool) -> Resul
 /// Authorizes a write to the URI.
 pub(super) async fn authorize_write(
     call: &Call,
-    purpose: Purpose,
+    purpose: CrudOperation,
     uri: &SecretUri,
 ) -> Result<Authorization, CrudError> {
     if uri.provider == Provider::Yaml && !call.edge.crud.is_for_development {
         return Err(CrudError::ReadOnly);
     }
-    call.allow(purpose, uri).await
+    call.authorize(purpose, uri).await
 }
 
 async fn read_value(call: &Call, uri: &SecretUri) -> Result<(Zeroizing<Vec<u8>>, Version), CrudError> {
-    let allowed = call.allow(Purpose::Read, uri).await?;
-    let which = uri.version.map_or(Which::Active, Which::Number);
+    let allowed = call.authorize(CrudOperation::Read, uri).await?;
+    let which = uri.version.map_or(VersionRef::Active, VersionRef::Number);
     let fetched = call
         .edge
         .operations
@@ -151,7 +156,7 @@ async fn read_value(call: &Call, uri: &SecretUri) -> Result<(Zeroizing<Vec<u8>>,
 }
 
 /// Converts a body's `value` to the stored object. A scalar becomes an object with the single field `value`.
-fn whole(value: &str) -> Result<Object, CrudError> {
+fn to_stored_object(value: &str) -> Result<Object, CrudError> {
     if value.starts_with('{') {
         return Ok(Object::parse(value.as_bytes())?);
     }
@@ -173,26 +178,26 @@ async fn put_field(
     allowed: &Authorization,
     key: &str,
     value: &str,
-) -> Result<Written, CrudError> {
+) -> Result<WriteResult, CrudError> {
     let with = |present: Plaintext| Ok(Object::of_value(&present).with(key, value).into_value());
     for _ in 0..ATTEMPTS_MAX {
-        let written = write_as(call, allowed, New::Of(&with), Follows::Anything).await;
+        let written = write_version(call, allowed, NewValue::Of(&with), CasCondition::Anything).await;
         let missing = match written {
             Err(CrudError::Operation(error)) => error,
             written => return written,
         };
         let follows = match missing {
-            OperationError::NotFound | OperationError::VersionNotFound => Follows::Nothing,
+            OperationError::NotFound | OperationError::VersionNotFound => CasCondition::Nothing,
             // The active version is deleted or expired, so the new one inherits no fields.
             OperationError::NotAvailable => {
                 let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
                 let active = operations.versions_of(&allowed.name, deadline).await?.active;
-                active.map_or(Follows::Nothing, Follows::Version)
+                active.map_or(CasCondition::Nothing, CasCondition::Version)
             }
             error => return Err(error.into()),
         };
         let alone = Object::parse(b"{}")?.with(key, value).into_value();
-        match write_as(call, allowed, New::Value(alone), follows).await {
+        match write_version(call, allowed, NewValue::Value(alone), follows).await {
             Err(CrudError::Operation(OperationError::CheckAndSet)) => {}
             written => return written,
         }
@@ -201,14 +206,14 @@ async fn put_field(
 }
 
 /// Writes a version. If that creates the secret, the caller becomes its owner.
-async fn write_as(
+async fn write_version(
     call: &Call,
     allowed: &Authorization,
-    new: New<'_>,
-    follows: Follows,
-) -> Result<Written, CrudError> {
-    let stamp = stamp(call);
-    let rules = Rules::activating(Some(Rules::KEEP_VERSIONS)).following(follows);
+    new: NewValue<'_>,
+    follows: CasCondition,
+) -> Result<WriteResult, CrudError> {
+    let stamp = set_creation_metadata(call);
+    let rules = WriteRules::activating(Some(WriteRules::KEEP_VERSIONS)).following(follows);
     let (caller, name) = (&allowed.caller, &allowed.name);
     let new = NewVersion {
         on_creation: Some(&stamp),
@@ -222,7 +227,7 @@ async fn write_as(
 }
 
 /// Sets the creator, creation time and owner of a new secret.
-pub(super) fn stamp(
+pub(super) fn set_creation_metadata(
     call: &Call,
 ) -> impl Fn(&mut SecretMetadata) -> Result<(), OperationError> + Send + Sync + use<> {
     let (subject, now) = (call.subject(), format!("{:.0}", Timestamp::now()));
@@ -235,11 +240,11 @@ pub(super) fn stamp(
 }
 
 /// Concatenates JSON fragments into a response. The buffer never reallocates, so no copy escapes zeroization.
-fn json_around(pieces: &[&[u8]]) -> Answer {
+fn concat_json_response(pieces: &[&[u8]]) -> ApiResponse {
     let length = pieces.iter().map(|piece| piece.len()).sum();
     let mut body = Zeroizing::new(Vec::with_capacity(length));
     pieces.iter().for_each(|piece| body.extend_from_slice(piece));
-    Answer::json_bytes(StatusCode::OK, body)
+    ApiResponse::json_bytes(StatusCode::OK, body)
 }
 
 #[cfg(test)]
@@ -248,7 +253,11 @@ mod tests {
 
     #[test]
     fn a_scalar_is_an_object_with_one_field() {
-        let stored = |value: &str| whole(value).map(|object| object.as_str().to_owned()).ok();
+        let stored = |value: &str| {
+            to_stored_object(value)
+                .map(|object| object.as_str().to_owned())
+                .ok()
+        };
         assert_eq!(stored(r#"{"a":1}"#).as_deref(), Some(r#"{"a":1}"#));
         assert_eq!(stored(r#""x""#).as_deref(), Some(r#"{"value":"x"}"#));
         assert_eq!(stored("1.50").as_deref(), Some(r#"{"value":1.50}"#));

@@ -3,9 +3,9 @@
 use super::{
     HandlerResult,
     caller::Call,
+    crud_operation::CrudOperation,
     fields::CrudBody,
-    purpose::Purpose,
-    secrets::{authorize_write, ok, stamp},
+    secrets::{authorize_write, ok, set_creation_metadata},
 };
 use conclave_service::operations::Transfer;
 use serde_json::json;
@@ -15,20 +15,23 @@ pub(super) async fn copy(call: Call, fields: CrudBody) -> HandlerResult {
 }
 
 /// Moves a secret. The source's current version is only soft-deleted, so it can be restored.
-pub(super) async fn relocate(call: Call, fields: CrudBody) -> HandlerResult {
+pub(super) async fn move_secret(call: Call, fields: CrudBody) -> HandlerResult {
     transfer(&call, &fields, true).await
 }
 
 async fn transfer(call: &Call, fields: &CrudBody, is_moved: bool) -> HandlerResult {
-    let (source, destination) = (fields.whole_uri("source")?, fields.whole_uri("destination")?);
-    let from = call.allow(Purpose::Read, &source).await?;
+    let (source, destination) = (
+        fields.uri_without_fragment("source")?,
+        fields.uri_without_fragment("destination")?,
+    );
+    let from = call.authorize(CrudOperation::Read, &source).await?;
     let leaving = if is_moved {
-        Some(authorize_write(call, Purpose::MoveAway, &source).await?)
+        Some(authorize_write(call, CrudOperation::MoveAway, &source).await?)
     } else {
         None
     };
-    let to = authorize_write(call, Purpose::Write, &destination).await?;
-    let to = to.beside(call, &from);
+    let to = authorize_write(call, CrudOperation::Write, &destination).await?;
+    let to = to.merge_preconditions(call, &from);
     let transfer = leaving.as_ref().map_or(Transfer::Copy, |leaving| Transfer::Move {
         deleter: &leaving.caller,
     });
@@ -38,7 +41,7 @@ async fn transfer(call: &Call, fields: &CrudBody, is_moved: bool) -> HandlerResu
             (&from.caller, &from.name),
             (&to.caller, &to.name),
             transfer,
-            &stamp(call),
+            &set_creation_metadata(call),
             deadline,
         )
         .await?;

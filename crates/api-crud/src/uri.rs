@@ -68,13 +68,13 @@ impl SecretUri {
     pub(super) fn parse(text: &str) -> Result<Self, UriError> {
         if text.len() > BYTES_MAX {
             let reason = format!("the URI has more than {BYTES_MAX} bytes");
-            return Err(UriCode::IllegalSegment.because(reason));
+            return Err(UriCode::IllegalSegment.with_reason(reason));
         }
-        let illegal = |reason: &str| UriCode::IllegalSegment.because(reason);
+        let illegal = |reason: &str| UriCode::IllegalSegment.with_reason(reason);
         let (scheme, rest) = text
             .split_once("://")
             .ok_or_else(|| illegal("the URI must start with a scheme, such as openbao+kv2://"))?;
-        let provider = Provider::named(scheme)?;
+        let provider = Provider::parse(scheme)?;
         let (named, query) = rest
             .split_once('?')
             .map_or((rest, None), |(named, query)| (named, Some(query)));
@@ -84,10 +84,10 @@ impl SecretUri {
         if fragment.is_some_and(|fragment| fragment.contains('#')) {
             return Err(illegal("the URI must not have more than one fragment"));
         }
-        let parameters = parameters(query.unwrap_or_default())?;
-        let (mount, path) = parts(path)?;
+        let parameters = parse_query(query.unwrap_or_default())?;
+        let (mount, path) = split_mount(path)?;
         // The official parser's checks come first, so that its error codes take precedence.
-        let version = version_in(&parameters)?;
+        let version = parse_version(&parameters)?;
         Ok(Self {
             provider: provider?,
             mount,
@@ -123,7 +123,7 @@ impl SecretUri {
     }
 
     /// The URI of the whole development store, which has no mounts.
-    pub(super) fn of_all_yaml() -> Self {
+    pub(super) fn yaml_root() -> Self {
         Self {
             provider: Provider::Yaml,
             mount: String::new(),
@@ -134,7 +134,7 @@ impl SecretUri {
     }
 
     /// The URI of another secret in the same store.
-    pub(super) fn beside(&self, path: &str) -> Self {
+    pub(super) fn with_path(&self, path: &str) -> Self {
         Self {
             path: path.to_owned(),
             ..self.without_fragment()
@@ -161,21 +161,21 @@ impl fmt::Display for SecretUri {
 impl Provider {
     /// Parses a scheme. The outer error means that it is invalid. The inner error means that the provider is
     /// known but unsupported, and is reported only if the rest of the URI is valid.
-    fn named(scheme: &str) -> Result<Result<Self, UriError>, UriError> {
+    fn parse(scheme: &str) -> Result<Result<Self, UriError>, UriError> {
         // In a query a `+` stands for a space.
         let scheme = scheme.to_ascii_lowercase().replace(' ', "+");
         if scheme.is_empty() {
-            return Err(UriCode::IllegalSegment.because("the URI's scheme is empty"));
+            return Err(UriCode::IllegalSegment.with_reason("the URI's scheme is empty"));
         }
         let (name, engine) = scheme.split_once('+').unwrap_or((&scheme, ""));
         let known = PROVIDERS.iter().find(|(known, _)| *known == name);
         let Some((name, engines)) = known else {
             let reason = "the URI's scheme names an unknown provider; use openbao+kv2://";
-            return Err(UriCode::UnsupportedEngine.because(reason));
+            return Err(UriCode::UnsupportedEngine.with_reason(reason));
         };
         if !engine.is_empty() && !engines.contains(&engine) {
             let reason = format!("{name} has no such engine; use openbao+kv2://");
-            return Err(UriCode::UnsupportedEngine.because(reason));
+            return Err(UriCode::UnsupportedEngine.with_reason(reason));
         }
         Ok(match *name {
             "openbao" | "hashicorp" => Ok(Self::Objects {
@@ -183,7 +183,7 @@ impl Provider {
                 has_engine: !engine.is_empty(),
             }),
             "yaml" => Ok(Self::Yaml),
-            name => Err(UriCode::NotServed.because(format!(
+            name => Err(UriCode::NotServed.with_reason(format!(
                 "the provider {name}:// is not supported; use openbao+kv2://"
             ))),
         })
@@ -204,7 +204,7 @@ impl fmt::Display for Provider {
 }
 
 impl UriCode {
-    pub(super) fn because(self, reason: impl Into<String>) -> UriError {
+    pub(super) fn with_reason(self, reason: impl Into<String>) -> UriError {
         UriError {
             code: self,
             reason: reason.into(),
@@ -226,25 +226,25 @@ impl UriCode {
 }
 
 /// Parses a URI's query. Rejects repeated parameters and `mount`.
-fn parameters(query: &str) -> Result<Vec<(&str, &str)>, UriError> {
+fn parse_query(query: &str) -> Result<Vec<(&str, &str)>, UriError> {
     let mut said: Vec<(&str, &str)> = Vec::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         if said.iter().any(|(known, _)| *known == name) {
-            return Err(UriCode::AmbiguousQuery.because("the URI has a repeated parameter"));
+            return Err(UriCode::AmbiguousQuery.with_reason("the URI has a repeated parameter"));
         }
         said.push((name, value));
     }
     if said.iter().any(|(name, _)| *name == "mount") {
         let reason = "the mount must be the first segment of the URI's path, not a parameter";
-        return Err(UriCode::DoubleMountSource.because(reason));
+        return Err(UriCode::DoubleMountSource.with_reason(reason));
     }
     Ok(said)
 }
 
 /// The `version` parameter. Any other parameter is rejected.
-fn version_in(parameters: &[(&str, &str)]) -> Result<Option<Version>, UriError> {
-    let ambiguous = |reason: &str| UriCode::AmbiguousQuery.because(reason);
+fn parse_version(parameters: &[(&str, &str)]) -> Result<Option<Version>, UriError> {
+    let ambiguous = |reason: &str| UriCode::AmbiguousQuery.with_reason(reason);
     let value = match parameters {
         [] => return Ok(None),
         [("version", value)] => value,
@@ -265,8 +265,8 @@ fn version_in(parameters: &[(&str, &str)]) -> Result<Option<Version>, UriError> 
 }
 
 /// Splits a path into the mount and the path within it.
-fn parts(path: &str) -> Result<(String, String), UriError> {
-    let illegal = |reason: &str| UriCode::IllegalSegment.because(reason);
+fn split_mount(path: &str) -> Result<(String, String), UriError> {
+    let illegal = |reason: &str| UriCode::IllegalSegment.with_reason(reason);
     if path.contains("..") || path.to_ascii_lowercase().contains("%2f") {
         return Err(illegal("the URI's path must not contain .. or %2f"));
     }
@@ -282,7 +282,7 @@ fn parts(path: &str) -> Result<(String, String), UriError> {
     for part in path.split('/') {
         if part.contains('*') {
             return Err(UriCode::InvalidWildcard
-                .because("the URI must name one secret; the wildcard * is not allowed"));
+                .with_reason("the URI must name one secret; the wildcard * is not allowed"));
         }
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
         if !part.bytes().all(is_allowed) {
@@ -300,7 +300,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn code(text: &str) -> Option<&'static str> {
+    fn error_code(text: &str) -> Option<&'static str> {
         SecretUri::parse(text).err().map(|error| error.code.as_str())
     }
 
@@ -366,10 +366,10 @@ mod tests {
             ("openbao://secret/a?version=%2B1", "AMBIGUOUS_QUERY"),
             ("openbao://secret/a?ttl=1", "AMBIGUOUS_QUERY"),
         ] {
-            assert_eq!(code(text), Some(expected), "{text}");
+            assert_eq!(error_code(text), Some(expected), "{text}");
         }
         assert_eq!(
-            code(&format!("openbao://secret/{}", "a".repeat(BYTES_MAX))),
+            error_code(&format!("openbao://secret/{}", "a".repeat(BYTES_MAX))),
             Some("ILLEGAL_SEGMENT")
         );
     }

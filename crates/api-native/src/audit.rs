@@ -6,9 +6,9 @@ use super::{
     errors::NativeError,
 };
 use conclave_audit::{
-    AccessFilter, AuditQuery, action_named,
-    entry_id::{read, written},
-    outcome_named,
+    AccessFilter, AuditQuery,
+    entry_id::{format_entry_id, parse_entry_id},
+    parse_action, parse_outcome,
 };
 use conclave_cluster::model::AuditKey;
 use conclave_identity::Effect;
@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 const DEFAULT_LIMIT: usize = 100;
 
 pub(super) async fn list(call: Call) -> Result<Json<AuditList>, NativeError> {
-    let query = query(&call.message()?)?;
+    let query = parse_audit_query(&call.parse_body()?)?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     let page = operations.audit_list(&call.caller, &query, deadline).await?;
     let mounts = mounts_by_store(&call).await?;
@@ -31,7 +31,7 @@ pub(super) async fn list(call: Call) -> Result<Json<AuditList>, NativeError> {
         records: records
             .map(|entry| AuditEntry::with_access(entry, mount_of))
             .collect(),
-        next: page.next.map(|key| written(&key)),
+        next: page.next.map(|key| format_entry_id(&key)),
     }))
 }
 
@@ -53,7 +53,7 @@ pub(super) async fn limit(call: Call) -> Result<Json<AuditLimit>, NativeError> {
         limit_bytes,
         at_limit,
         keep_days,
-    } = call.message()?;
+    } = call.parse_body()?;
     let operations = &call.edge.operations;
     let (now, days) = operations
         .set_audit_limit(
@@ -71,10 +71,13 @@ pub(super) async fn limit(call: Call) -> Result<Json<AuditLimit>, NativeError> {
     }))
 }
 
-pub(super) fn query(request: &AuditListRequest) -> Result<AuditQuery, NativeError> {
+pub(super) fn parse_audit_query(request: &AuditListRequest) -> Result<AuditQuery, NativeError> {
     let limit = request.limit.unwrap_or(DEFAULT_LIMIT);
     if !(1..=AuditQuery::LIMIT).contains(&limit) {
-        return Err(invalid("limit", &format!("must be 1 to {}", AuditQuery::LIMIT)));
+        return Err(invalid_field(
+            "limit",
+            &format!("must be 1 to {}", AuditQuery::LIMIT),
+        ));
     }
     let principal = request
         .principal
@@ -84,38 +87,39 @@ pub(super) fn query(request: &AuditListRequest) -> Result<AuditQuery, NativeErro
     let action = request
         .action
         .as_deref()
-        .map(|word| action_named(word).ok_or_else(|| invalid("action", "is not a known value")));
+        .map(|word| parse_action(word).ok_or_else(|| invalid_field("action", "is not a known value")));
     let outcome = request
         .outcome
         .as_deref()
-        .map(|word| outcome_named(word).ok_or_else(|| invalid("outcome", "is not a known value")));
+        .map(|word| parse_outcome(word).ok_or_else(|| invalid_field("outcome", "is not a known value")));
     Ok(AuditQuery {
         since_ms: request.since_ms,
         until_ms: request.until_ms,
         name: match &request.store {
-            None => secret_named(request.secret.as_deref())?,
-            Some(store) => Some(secret_in(store, request.secret.as_deref())?),
+            None => parse_secret_name(request.secret.as_deref())?,
+            Some(store) => Some(parse_secret_in_store(store, request.secret.as_deref())?),
         },
         principal: principal.map_err(|error: conclave_types::grants::PrincipalError| {
-            invalid("principal", &error.to_string())
+            invalid_field("principal", &error.to_string())
         })?,
         actions: action.transpose()?.into_iter().collect(),
         outcome: outcome.transpose()?,
-        access: access(&request.subject, &request.purpose, request.effect.as_deref())?,
+        access: parse_access_filter(&request.subject, &request.purpose, request.effect.as_deref())?,
         limit,
-        cursor: cursor(request.cursor.as_deref())?,
+        cursor: parse_cursor(request.cursor.as_deref())?,
         newest_first: request.newest_first,
     })
 }
 
 /// Parses the filter on a policy decision's subject, purpose and effect.
-pub(super) fn access(
+pub(super) fn parse_access_filter(
     subject: &Option<String>,
     purpose: &Option<String>,
     effect: Option<&str>,
 ) -> Result<AccessFilter, NativeError> {
-    let named =
-        |word| Effect::named(word).ok_or_else(|| invalid("effect", "must be permit, deny or indeterminate"));
+    let named = |word| {
+        Effect::named(word).ok_or_else(|| invalid_field("effect", "must be permit, deny or indeterminate"))
+    };
     Ok(AccessFilter {
         subject: subject.clone(),
         purpose: purpose.clone(),
@@ -124,26 +128,28 @@ pub(super) fn access(
 }
 
 /// Parses the name of a secret in an explicitly named store.
-fn secret_in(store: &str, name: Option<&str>) -> Result<FullName, NativeError> {
-    let store = StorePath::of_told(store).map_err(|error| invalid("store", &error.to_string()))?;
-    let name = name.ok_or_else(|| invalid("store", "requires `secret`"))?;
-    let name = SecretName::new(name).map_err(|error| invalid("secret", &error.to_string()))?;
+fn parse_secret_in_store(store: &str, name: Option<&str>) -> Result<FullName, NativeError> {
+    let store =
+        StorePath::from_store_field(store).map_err(|error| invalid_field("store", &error.to_string()))?;
+    let name = name.ok_or_else(|| invalid_field("store", "requires `secret`"))?;
+    let name = SecretName::new(name).map_err(|error| invalid_field("secret", &error.to_string()))?;
     Ok(store.secret(name))
 }
 
-pub(super) fn secret_named(name: Option<&str>) -> Result<Option<FullName>, NativeError> {
+pub(super) fn parse_secret_name(name: Option<&str>) -> Result<Option<FullName>, NativeError> {
     let name = name.map(FullName::setec).transpose();
-    name.map_err(|error| invalid("secret", &error.to_string()))
+    name.map_err(|error| invalid_field("secret", &error.to_string()))
 }
 
-pub(super) fn cursor(text: Option<&str>) -> Result<Option<AuditKey>, NativeError> {
+pub(super) fn parse_cursor(text: Option<&str>) -> Result<Option<AuditKey>, NativeError> {
     let key = text.map(|text| {
-        read(text).ok_or_else(|| invalid("cursor", "must be the `next` value of a previous page"))
+        parse_entry_id(text)
+            .ok_or_else(|| invalid_field("cursor", "must be the `next` value of a previous page"))
     });
     key.transpose()
 }
 
-pub(super) fn invalid(field: &str, reason: &str) -> NativeError {
+pub(super) fn invalid_field(field: &str, reason: &str) -> NativeError {
     let message = format!("invalid request: {field}: {reason}");
     NativeError::new(ErrorCode::InvalidRequest, message)
 }
@@ -164,7 +170,7 @@ mod tests {
             limit: Some(1000),
             ..AuditListRequest::default()
         };
-        let query = query(&request).unwrap();
+        let query = parse_audit_query(&request).unwrap();
         assert_eq!(query.actions, [Action::CreateVersion]);
         assert_eq!(query.outcome, Some(OutcomeKind::NotFound));
         assert_eq!(
@@ -235,7 +241,9 @@ mod tests {
                 },
             ),
         ] {
-            let failure = super::query(&request).unwrap_err().answer();
+            let failure = super::parse_audit_query(&request)
+                .unwrap_err()
+                .into_api_response();
             assert_eq!(failure.status(), 400);
             assert!(String::from_utf8_lossy(failure.body()).contains(field), "{field}");
         }

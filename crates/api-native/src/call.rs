@@ -6,11 +6,11 @@ use axum::{
     extract::{FromRequest, Request},
     response::{IntoResponse, Response},
 };
-use conclave_api::{Answer, Edge, admission, body};
+use conclave_api::{ApiResponse, AppState, admission, body};
 use conclave_cluster::model::Action;
 use conclave_proto::messages::ErrorCode;
-use conclave_server::Arrival;
-use conclave_service::operations::{Caller, Dialect};
+use conclave_server::RequestContext;
+use conclave_service::operations::{ApiKind, Caller};
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 use std::{sync::Arc, time::Duration};
@@ -18,9 +18,9 @@ use zeroize::Zeroizing;
 
 /// An authenticated request with its body.
 pub(super) struct Call {
-    pub(super) edge: Arc<Edge>,
+    pub(super) edge: Arc<AppState>,
     pub(super) caller: Caller,
-    pub(super) arrival: Arc<Arrival>,
+    pub(super) arrival: Arc<RequestContext>,
     body: Zeroizing<Vec<u8>>,
 }
 
@@ -33,42 +33,42 @@ pub(super) struct Json<T>(pub(super) T);
 /// The longest timeout that a request may set for a cluster operation.
 const TIMEOUT_MAX: Duration = Duration::from_secs(60 * 60);
 
-impl FromRequest<Arc<Edge>> for Call {
+impl FromRequest<Arc<AppState>> for Call {
     type Rejection = NativeError;
 
-    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, NativeError> {
+    async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, NativeError> {
         let (parts, _) = request.into_parts();
-        let arrival = Arrival::of(&parts.extensions);
-        let caller = admission::admit(edge, &parts, Dialect::Conclave, action(arrival)).await?;
-        note_attempt(&parts.extensions, &caller.principal, action(arrival));
-        Self::of(edge, caller, arrival).await
+        let arrival = RequestContext::of(&parts.extensions);
+        let caller = admission::admit(edge, &parts, ApiKind::Conclave, audit_action(arrival)).await?;
+        note_attempt(&parts.extensions, &caller.principal, audit_action(arrival));
+        Self::from_caller(edge, caller, arrival).await
     }
 }
 
-impl FromRequest<Arc<Edge>> for PartitionTolerantCall {
+impl FromRequest<Arc<AppState>> for PartitionTolerantCall {
     type Rejection = NativeError;
 
-    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, NativeError> {
+    async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, NativeError> {
         let (parts, _) = request.into_parts();
-        let arrival = Arrival::of(&parts.extensions);
-        let api = Dialect::Conclave;
-        let caller = admission::admit_though_cut_off(edge, &parts, api, action(arrival)).await?;
-        note_attempt(&parts.extensions, &caller.principal, action(arrival));
-        Ok(Self(Call::of(edge, caller, arrival).await?))
+        let arrival = RequestContext::of(&parts.extensions);
+        let api = ApiKind::Conclave;
+        let caller = admission::admit_without_quorum(edge, &parts, api, audit_action(arrival)).await?;
+        note_attempt(&parts.extensions, &caller.principal, audit_action(arrival));
+        Ok(Self(Call::from_caller(edge, caller, arrival).await?))
     }
 }
 
 impl<T: Serialize> IntoResponse for Json<T> {
     fn into_response(self) -> Response {
-        Answer::json(StatusCode::OK, &self.0).into_response()
+        ApiResponse::json(StatusCode::OK, &self.0).into_response()
     }
 }
 
 impl Call {
-    pub(super) async fn of(
-        edge: &Arc<Edge>,
+    pub(super) async fn from_caller(
+        edge: &Arc<AppState>,
         caller: Caller,
-        arrival: &Arc<Arrival>,
+        arrival: &Arc<RequestContext>,
     ) -> Result<Self, NativeError> {
         Ok(Self {
             body: body::read(edge, arrival).await?,
@@ -79,23 +79,23 @@ impl Call {
     }
 
     /// Parses the body.
-    pub(super) fn message<'m, T: Deserialize<'m>>(&'m self) -> Result<T, NativeError> {
-        read_message(&self.body)
+    pub(super) fn parse_body<'m, T: Deserialize<'m>>(&'m self) -> Result<T, NativeError> {
+        parse_message(&self.body)
     }
 }
 
 /// The timeout of a cluster operation.
-pub(super) fn patience(timeout_ms: Option<u64>, default: Duration) -> Duration {
+pub(super) fn operation_timeout(timeout_ms: Option<u64>, default: Duration) -> Duration {
     timeout_ms.map_or(default, Duration::from_millis).min(TIMEOUT_MAX)
 }
 
-fn action(arrival: &Arrival) -> Action {
-    let action = arrival.asked().action;
+fn audit_action(arrival: &RequestContext) -> Action {
+    let action = arrival.route_labels().action;
     action.expect("every route except health has an audit action")
 }
 
 /// Parses a JSON message. An empty body counts as an empty object.
-pub(super) fn read_message<'m, T: Deserialize<'m>>(body: &'m [u8]) -> Result<T, NativeError> {
+pub(super) fn parse_message<'m, T: Deserialize<'m>>(body: &'m [u8]) -> Result<T, NativeError> {
     let body = match body.trim_ascii_start().first() {
         None => b"{}",
         Some(b'{') => body,
@@ -107,14 +107,14 @@ pub(super) fn read_message<'m, T: Deserialize<'m>>(body: &'m [u8]) -> Result<T, 
     };
     serde_json::from_slice(body).map_err(|error| {
         // Truncate, because the error quotes the name of an unknown field, which may be long.
-        let reason = without_value(&error.to_string());
+        let reason = redact_quoted_value(&error.to_string());
         let message: String = format!("invalid request: {reason}").chars().take(300).collect();
         NativeError::new(ErrorCode::InvalidRequest, message)
     })
 }
 
 /// Removes the quoted value from a serde error, because it may be a secret in the wrong field.
-fn without_value(message: &str) -> String {
+fn redact_quoted_value(message: &str) -> String {
     let quotes_value = ["invalid type: ", "invalid value: ", "unknown variant "];
     if !quotes_value.iter().any(|start| message.starts_with(start)) {
         return message.to_owned();
@@ -135,11 +135,11 @@ mod tests {
     #[test]
     fn messages_are_read_strictly() {
         assert_eq!(
-            read_message::<AuditListRequest>(b"").unwrap(),
+            parse_message::<AuditListRequest>(b"").unwrap(),
             AuditListRequest::default()
         );
         assert_eq!(
-            read_message::<MemberId>(b"{\"id\":3}").unwrap(),
+            parse_message::<MemberId>(b"{\"id\":3}").unwrap(),
             MemberId {
                 id: 3,
                 timeout_ms: None
@@ -154,7 +154,7 @@ mod tests {
             b"null",
         ] {
             assert_eq!(
-                read_message::<MemberId>(body).unwrap_err().code,
+                parse_message::<MemberId>(body).unwrap_err().code,
                 ErrorCode::InvalidRequest
             );
         }
@@ -171,7 +171,7 @@ mod tests {
             (r#"{"secret": 31337}"#, "invalid type: integer, expected"),
             (r#"{"limits": "hunter2"}"#, "unknown field `limits`"),
         ] {
-            let failure = read_message::<AuditListRequest>(body.as_bytes()).unwrap_err();
+            let failure = parse_message::<AuditListRequest>(body.as_bytes()).unwrap_err();
             let shown = format!("{failure:?}");
             assert!(shown.contains(reason), "{shown}");
             assert!(!shown.contains("hunter2") && !shown.contains("31337"), "{shown}");
@@ -181,7 +181,7 @@ mod tests {
     proptest! {
         #[test]
         fn garbage_never_panics(body: Vec<u8>) {
-            let _ = read_message::<AuditListRequest>(&body);
+            let _ = parse_message::<AuditListRequest>(&body);
         }
     }
 }

@@ -5,16 +5,16 @@ use super::{
     errors::NativeError,
 };
 use conclave_files::pem;
-use conclave_identity::{ClientCertificate, Revoked};
+use conclave_identity::{ClientCertificate, RevokedCertificate};
 use conclave_proto::messages::{
     AuthorityRotated, CertificateList, CertificateRevoked, ErrorCode, KnownCertificate, RevokeCertificate,
     RotateAuthority,
 };
 use conclave_raft::transport::{
-    certificates::{Fingerprint, ShownBy, ShownCertificate},
+    certificates::{CertificatePresenter, Fingerprint, SeenCertificate},
     tls::certified_name,
 };
-use conclave_service::{devices::Replaced, operator::Revoking};
+use conclave_service::{devices::PreviousCaTrust, operator::RevocationRequest};
 use rustls_pki_types::CertificateDer;
 use std::{
     collections::BTreeMap,
@@ -27,19 +27,19 @@ pub(super) async fn list(
 ) -> Result<Json<CertificateList>, NativeError> {
     let found = call.edge.operator.certificates(&call.caller).await?;
     Ok(Json(CertificateList {
-        certificates: known(&found.revoked, &found.shown),
+        certificates: merge_certificates(&found.revoked, &found.shown),
     }))
 }
 
 pub(super) async fn revoke(call: Call) -> Result<Json<CertificateRevoked>, NativeError> {
-    let request: RevokeCertificate = call.message()?;
+    let request: RevokeCertificate = call.parse_body()?;
     let RevocationTarget {
         fingerprint,
         name,
         chain,
     } = RevocationTarget::read(&request)?;
     let own = call.arrival.connection.certificate.as_ref();
-    let revoking = Revoking {
+    let revoking = RevocationRequest {
         fingerprint,
         name,
         chain,
@@ -55,10 +55,10 @@ pub(super) async fn revoke(call: Call) -> Result<Json<CertificateRevoked>, Nativ
 }
 
 pub(super) async fn rotate(call: Call) -> Result<Json<AuthorityRotated>, NativeError> {
-    let request: RotateAuthority = call.message()?;
+    let request: RotateAuthority = call.parse_body()?;
     let replaced = match request.after_leak {
-        true => Replaced::IsDistrusted,
-        false => Replaced::StaysTrusted,
+        true => PreviousCaTrust::IsDistrusted,
+        false => PreviousCaTrust::StaysTrusted,
     };
     let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
     let rotated = devices.rotate_authority(&call.caller, replaced, deadline).await?;
@@ -115,7 +115,10 @@ impl RevocationTarget {
 }
 
 /// Merges the revoked and the seen certificates into one list without duplicates.
-fn known(revoked: &[Revoked], shown: &BTreeMap<Fingerprint, ShownCertificate>) -> Vec<KnownCertificate> {
+fn merge_certificates(
+    revoked: &[RevokedCertificate],
+    shown: &BTreeMap<Fingerprint, SeenCertificate>,
+) -> Vec<KnownCertificate> {
     let by_start: BTreeMap<_, _> = shown
         .iter()
         .map(|(fingerprint, shown)| (fingerprint.start(), (fingerprint, shown)))
@@ -133,34 +136,36 @@ fn known(revoked: &[Revoked], shown: &BTreeMap<Fingerprint, ShownCertificate>) -
         let certificate = KnownCertificate {
             revoked: true,
             revoked_ms: revoked.revoked_ms,
-            ..described(fingerprint, found.map(|(_, shown)| *shown))
+            ..describe_certificate(fingerprint, found.map(|(_, shown)| *shown))
         };
         all.insert(revoked.start, certificate);
     }
     for (start, (fingerprint, shown)) in by_start {
         all.entry(start)
-            .or_insert_with(|| described(fingerprint.to_string(), Some(shown)));
+            .or_insert_with(|| describe_certificate(fingerprint.to_string(), Some(shown)));
     }
     all.into_values().collect()
 }
 
-fn described(fingerprint: String, shown: Option<&ShownCertificate>) -> KnownCertificate {
+fn describe_certificate(fingerprint: String, shown: Option<&SeenCertificate>) -> KnownCertificate {
     KnownCertificate {
         fingerprint,
         revoked: false,
         revoked_ms: None,
         name: shown.map(|shown| shown.name.clone()),
-        expires_ms: shown.map(|shown| since_1970_ms(shown.expires)),
-        last_shown_ms: shown.map(|shown| since_1970_ms(shown.last_shown)),
+        expires_ms: shown.map(|shown| to_unix_ms(shown.expires)),
+        last_shown_ms: shown.map(|shown| to_unix_ms(shown.last_shown)),
         shown_from: shown.and_then(|shown| match &shown.by {
-            ShownBy::Client(address) | ShownBy::Node(address) => Some(address.clone()),
-            ShownBy::Itself => None,
+            CertificatePresenter::Client(address) | CertificatePresenter::Node(address) => {
+                Some(address.clone())
+            }
+            CertificatePresenter::Itself => None,
         }),
         open_connections: shown.map_or(0, |shown| shown.open),
     }
 }
 
-fn since_1970_ms(time: SystemTime) -> u64 {
+fn to_unix_ms(time: SystemTime) -> u64 {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
@@ -168,13 +173,13 @@ fn since_1970_ms(time: SystemTime) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_pki::{Authority, AuthorityKind, ClientName, NodeName, Validity};
+    use conclave_pki::{CaKind, CertificateAuthority, ClientName, NodeName, Validity};
     use rustls_pki_types::pem::PemObject;
 
     #[test]
     fn revocation_takes_the_first_certificate_and_rejects_a_ca() {
-        let make = |kind| Authority::generate(kind, "test", Validity::days(2)).unwrap();
-        let (clients, nodes) = (make(AuthorityKind::Clients), make(AuthorityKind::Nodes));
+        let make = |kind| CertificateAuthority::generate(kind, "test", Validity::days(2)).unwrap();
+        let (clients, nodes) = (make(CaKind::Clients), make(CaKind::Nodes));
         let client = clients
             .issue_client(&ClientName::parse("cn:a").unwrap(), Validity::days(1))
             .unwrap();

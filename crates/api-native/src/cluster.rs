@@ -2,7 +2,7 @@
 //! audited.
 
 use super::{
-    call::{Call, Json, PartitionTolerantCall, patience},
+    call::{Call, Json, PartitionTolerantCall, operation_timeout},
     errors::NativeError,
 };
 use conclave_cluster::node;
@@ -55,76 +55,79 @@ pub(super) async fn members(
 pub(super) async fn versions(
     PartitionTolerantCall(call): PartitionTolerantCall,
 ) -> Result<Json<ClusterVersions>, NativeError> {
-    Ok(Json(ask_versions(&call).await?))
+    Ok(Json(query_member_versions(&call).await?))
 }
 
 /// Asks every member which state machine version it supports.
-pub(super) async fn ask_versions(call: &Call) -> Result<ClusterVersions, NativeError> {
+pub(super) async fn query_member_versions(call: &Call) -> Result<ClusterVersions, NativeError> {
     let members = call.edge.operator.supported_versions(&call.caller).await?;
-    Ok(ClusterVersions::new(call.edge.cluster.rules_in_force(), members))
+    Ok(ClusterVersions::new(
+        call.edge.cluster.state_machine_version(),
+        members,
+    ))
 }
 
 pub(super) async fn add(call: Call) -> MemberResult {
-    let AddMember { name, timeout_ms } = call.message()?;
-    if !conclave_pki::is_name(&name) {
+    let AddMember { name, timeout_ms } = call.parse_body()?;
+    if !conclave_pki::is_valid_node_name(&name) {
         return Err(NativeError::new(
             ErrorCode::InvalidRequest,
             "invalid request: name: is not a node name",
         ));
     }
-    let timeout = patience(timeout_ms, CHANGE_TIMEOUT);
+    let timeout = operation_timeout(timeout_ms, CHANGE_TIMEOUT);
     let added = call.edge.operator.add_member(&call.caller, &name, timeout);
-    Ok(changed(added.await?))
+    Ok(member_changed_response(added.await?))
 }
 
 pub(super) async fn promote(call: Call) -> MemberResult {
-    let (id, timeout) = member(&call)?;
+    let (id, timeout) = parse_member_request(&call)?;
     let promoted = call.edge.operator.promote_member(&call.caller, id, timeout);
     promoted.await?;
-    Ok(changed(id))
+    Ok(member_changed_response(id))
 }
 
 pub(super) async fn remove(call: Call) -> MemberResult {
-    let (id, timeout) = member(&call)?;
+    let (id, timeout) = parse_member_request(&call)?;
     let removed = call.edge.operator.remove_member(&call.caller, id, timeout);
     removed.await?;
-    Ok(changed(id))
+    Ok(member_changed_response(id))
 }
 
 pub(super) async fn replace(call: Call) -> MemberResult {
-    let (id, timeout) = member(&call)?;
+    let (id, timeout) = parse_member_request(&call)?;
     let replaced = call.edge.operator.replace_member(&call.caller, id, timeout);
-    Ok(changed(replaced.await?))
+    Ok(member_changed_response(replaced.await?))
 }
 
 pub(super) async fn transfer(call: Call) -> MemberResult {
-    let TransferLeadership { to, timeout_ms } = call.message()?;
-    let timeout = patience(timeout_ms, CHANGE_TIMEOUT);
+    let TransferLeadership { to, timeout_ms } = call.parse_body()?;
+    let timeout = operation_timeout(timeout_ms, CHANGE_TIMEOUT);
     let operator = &call.edge.operator;
     let transferred = operator.transfer_leadership(&call.caller, to.map(RaftId), timeout);
-    Ok(changed(transferred.await?))
+    Ok(member_changed_response(transferred.await?))
 }
 
 pub(super) async fn verify(call: Call) -> Result<Json<Verification>, NativeError> {
-    let Verify { timeout_ms } = call.message()?;
-    let timeout = patience(timeout_ms, VERIFY_TIMEOUT);
+    let Verify { timeout_ms } = call.parse_body()?;
+    let timeout = operation_timeout(timeout_ms, VERIFY_TIMEOUT);
     let verification = call.edge.operator.verify(&call.caller, timeout).await?;
-    Ok(Json(verdict(verification)))
+    Ok(Json(summarize_verification(verification)))
 }
 
-fn member(call: &Call) -> Result<(RaftId, Duration), NativeError> {
-    let MemberId { id, timeout_ms } = call.message()?;
-    Ok((RaftId(id), patience(timeout_ms, CHANGE_TIMEOUT)))
+fn parse_member_request(call: &Call) -> Result<(RaftId, Duration), NativeError> {
+    let MemberId { id, timeout_ms } = call.parse_body()?;
+    Ok((RaftId(id), operation_timeout(timeout_ms, CHANGE_TIMEOUT)))
 }
 
-fn changed(id: RaftId) -> Json<MemberChanged> {
+fn member_changed_response(id: RaftId) -> Json<MemberChanged> {
     Json(MemberChanged { id: id.0 })
 }
 
 /// Summarizes a verification, which checks that each node's disk matches what the node applied. Nodes scan at
 /// different log indexes, so their digests generally cannot be compared here. They are compared continuously
 /// elsewhere, and a node that differs halts (rule 9).
-fn verdict(verification: node::Verification) -> Verification {
+fn summarize_verification(verification: node::Verification) -> Verification {
     let nodes: Vec<NodeVerification> = verification
         .nodes
         .into_iter()
@@ -176,7 +179,8 @@ mod tests {
 
     #[test]
     fn nodes_agree_when_each_disk_holds_what_was_applied() {
-        let agreed = |nodes: Vec<node::NodeVerification>| verdict(node::Verification { nodes }).agreed;
+        let agreed =
+            |nodes: Vec<node::NodeVerification>| summarize_verification(node::Verification { nodes }).agreed;
         assert!(agreed(vec![
             node(1, Ok((7, 1, 1))),
             node(2, Ok((7, 1, 1))),

@@ -8,22 +8,22 @@ use axum::{
     response::Response,
     routing::MethodRouter,
 };
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_proto::messages::ErrorCode;
 use hyper::header::{ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue, ORIGIN};
 use std::sync::Arc;
 
 /// Rejects cross-origin requests to a route.
-pub(super) fn deny_cross_origin(methods: MethodRouter<Arc<Edge>>) -> MethodRouter<Arc<Edge>> {
-    methods.layer(from_fn(refused))
+pub(super) fn deny_cross_origin(methods: MethodRouter<Arc<AppState>>) -> MethodRouter<Arc<AppState>> {
+    methods.layer(from_fn(reject_cross_origin_request))
 }
 
 /// Lets allowed origins read a route's responses.
-pub(super) fn allow_cross_origin(methods: MethodRouter<Arc<Edge>>) -> MethodRouter<Arc<Edge>> {
-    methods.layer(from_fn(readable))
+pub(super) fn allow_cross_origin(methods: MethodRouter<Arc<AppState>>) -> MethodRouter<Arc<AppState>> {
+    methods.layer(from_fn(add_cors_headers))
 }
 
-async fn refused(request: Request, next: Next) -> Result<Response, NativeError> {
+async fn reject_cross_origin_request(request: Request, next: Next) -> Result<Response, NativeError> {
     if request.headers().contains_key(ORIGIN) {
         let message = "cross-origin requests may only read streams";
         return Err(NativeError::new(ErrorCode::Denied, message));
@@ -33,7 +33,7 @@ async fn refused(request: Request, next: Next) -> Result<Response, NativeError> 
 
 /// Adds the CORS headers, with credentials because the browser sends its user's certificate. The server has
 /// already checked the origin. The response is never cached, so it needs no `Vary`.
-async fn readable(request: Request, next: Next) -> Response {
+async fn add_cors_headers(request: Request, next: Next) -> Response {
     let origin = request.headers().get(ORIGIN).cloned();
     let mut response = next.run(request).await;
     if let Some(origin) = origin {

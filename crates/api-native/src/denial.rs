@@ -11,8 +11,8 @@ use axum::{
     response::{IntoResponse, Response},
     routing::MethodRouter,
 };
-use conclave_api::Edge;
-use conclave_audit::action_word;
+use conclave_api::AppState;
+use conclave_audit::action_name;
 use conclave_cluster::model::Action;
 use conclave_proto::messages::{ErrorCode, access_denied_message};
 use conclave_types::grants::Principal;
@@ -30,7 +30,7 @@ pub(super) struct Denial {
 struct Attempt(Arc<OnceLock<(Principal, Action)>>);
 
 /// Adds the details to a route's denials.
-pub(super) fn explain_denials(methods: MethodRouter<Arc<Edge>>) -> MethodRouter<Arc<Edge>> {
+pub(super) fn explain_denials(methods: MethodRouter<Arc<AppState>>) -> MethodRouter<Arc<AppState>> {
     methods.layer(from_fn(explain))
 }
 
@@ -54,6 +54,6 @@ async fn explain(mut request: Request, next: Next) -> Response {
         Some(secret) => format!("the secret {secret:?}"),
         None => path,
     };
-    let message = access_denied_message(&principal.to_string(), action_word(*action), &target);
+    let message = access_denied_message(&principal.to_string(), action_name(*action), &target);
     NativeError::new(ErrorCode::Denied, message).into_response()
 }

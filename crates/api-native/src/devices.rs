@@ -17,7 +17,7 @@ use tokio::time::Instant;
 const PAGE_SIZE_MAX: usize = 1_000;
 
 pub(super) async fn list(call: Call) -> Result<Json<DeviceList>, NativeError> {
-    let request: ListDevices = call.message()?;
+    let request: ListDevices = call.parse_body()?;
     let limit = request.limit.unwrap_or(PAGE_SIZE_MAX);
     if !(1..=PAGE_SIZE_MAX).contains(&limit) {
         let message = format!("limit: must be 1 to {PAGE_SIZE_MAX}");
@@ -27,17 +27,17 @@ pub(super) async fn list(call: Call) -> Result<Json<DeviceList>, NativeError> {
     let _turn = devices.begin_listing(&call.caller, deadline).await?;
     let all = |_: &str, _: &Device| true;
     let page = devices
-        .some(request.after.as_deref(), limit, all, deadline)
+        .list_page(request.after.as_deref(), limit, all, deadline)
         .await?;
     Ok(Json(DeviceList {
-        devices: page.devices.iter().map(entry).collect(),
+        devices: page.devices.iter().map(to_device_entry).collect(),
         has_more: page.has_more,
     }))
 }
 
 pub(super) async fn approve(call: Call) -> Result<Json<DeviceEntry>, NativeError> {
-    let request: ApproveDevice = call.message()?;
-    changed(&call, &request.device, async |devices, id, deadline| {
+    let request: ApproveDevice = call.parse_body()?;
+    change_device(&call, &request.device, async |devices, id, deadline| {
         devices
             .approve(&call.caller, id, request.approved, deadline)
             .await
@@ -46,15 +46,15 @@ pub(super) async fn approve(call: Call) -> Result<Json<DeviceEntry>, NativeError
 }
 
 pub(super) async fn delete(call: Call) -> Result<Json<DeviceEntry>, NativeError> {
-    let request: DeleteDevice = call.message()?;
-    changed(&call, &request.device, async |devices, id, deadline| {
+    let request: DeleteDevice = call.parse_body()?;
+    change_device(&call, &request.device, async |devices, id, deadline| {
         devices.delete(&call.caller, id, deadline).await
     })
     .await
 }
 
 /// Applies `change` to the device with this ID or name, and returns the changed device.
-async fn changed(
+async fn change_device(
     call: &Call,
     id_or_name: &str,
     change: impl AsyncFnOnce(&Devices, &str, Instant) -> Result<KnownDevice, OperationError>,
@@ -64,11 +64,11 @@ async fn changed(
         Ok(id) => change(devices, &id, deadline).await,
         Err(error) => Err(error),
     };
-    let changed = changed.map_err(|error| NativeError::from(error).about("device"))?;
-    Ok(Json(entry(&changed)))
+    let changed = changed.map_err(|error| NativeError::from(error).reword_not_found("device"))?;
+    Ok(Json(to_device_entry(&changed)))
 }
 
-fn entry(KnownDevice { id, device }: &KnownDevice) -> DeviceEntry {
+fn to_device_entry(KnownDevice { id, device }: &KnownDevice) -> DeviceEntry {
     DeviceEntry {
         id: id.clone(),
         name: device.name.clone(),

@@ -2,7 +2,7 @@
 
 use super::denial::Denial;
 use axum::response::{IntoResponse, Response};
-use conclave_api::{Answer, admission::NotAdmitted, retry};
+use conclave_api::{ApiResponse, admission::CallerAdmissionError, retry};
 use conclave_cluster::node::OperateError;
 use conclave_proto::messages::{ErrorBody, ErrorCode, ErrorDetail};
 use conclave_seal::{KeyFileError, SealError, SealedReason};
@@ -26,7 +26,9 @@ pub(super) struct NativeError {
 impl NativeError {
     pub(super) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         let retry_after = match code {
-            ErrorCode::OutcomeUnknown | ErrorCode::Unavailable | ErrorCode::Sealed => Some(retry::SOON),
+            ErrorCode::OutcomeUnknown | ErrorCode::Unavailable | ErrorCode::Sealed => {
+                Some(retry::TRANSIENT_OUTAGE)
+            }
             _ => None,
         };
         Self {
@@ -46,7 +48,7 @@ impl NativeError {
     }
 
     /// Rewords a not-found error for something other than a secret, such as a key.
-    pub(super) fn about(self, what: &str) -> Self {
+    pub(super) fn reword_not_found(self, what: &str) -> Self {
         match self.code {
             ErrorCode::NotFound => Self::new(self.code, format!("no such {what}")),
             _ => self,
@@ -54,21 +56,21 @@ impl NativeError {
     }
 
     /// Sets `Retry-After`, but only if the error is retryable.
-    fn retried_after(self, after: Duration) -> Self {
+    fn with_retry_after(self, after: Duration) -> Self {
         Self {
             retry_after: self.retry_after.map(|_| after),
             ..self
         }
     }
 
-    pub(super) fn answer(self) -> Answer {
+    pub(super) fn into_api_response(self) -> ApiResponse {
         let status =
             StatusCode::from_u16(self.code.http_status()).expect("every error code has a valid HTTP status");
         let detail = ErrorDetail {
             code: self.code,
             message: self.message,
         };
-        let answer = Answer::json(status, &ErrorBody { error: detail });
+        let answer = ApiResponse::json(status, &ErrorBody { error: detail });
         match self.retry_after {
             Some(after) => answer.retry_after(after),
             None => answer,
@@ -79,7 +81,7 @@ impl NativeError {
 impl IntoResponse for NativeError {
     fn into_response(mut self) -> Response {
         let denial = self.denial.take();
-        let mut response = self.answer().into_response();
+        let mut response = self.into_api_response().into_response();
         if let Some(denial) = denial {
             response.extensions_mut().insert(denial);
         }
@@ -88,7 +90,7 @@ impl IntoResponse for NativeError {
 }
 
 /// The response for a request that was rejected before it reached a handler.
-pub(super) fn refuse(status: StatusCode, message: &str) -> Answer {
+pub(super) fn rejection_response(status: StatusCode, message: &str) -> ApiResponse {
     let code = match status {
         StatusCode::MISDIRECTED_REQUEST => ErrorCode::UnknownHost,
         StatusCode::FORBIDDEN => ErrorCode::Denied,
@@ -96,7 +98,7 @@ pub(super) fn refuse(status: StatusCode, message: &str) -> Answer {
         StatusCode::INTERNAL_SERVER_ERROR => ErrorCode::Internal,
         _ => ErrorCode::InvalidRequest,
     };
-    NativeError::new(code, message).answer()
+    NativeError::new(code, message).into_api_response()
 }
 
 impl From<OperationError> for NativeError {
@@ -150,7 +152,7 @@ impl From<OperationError> for NativeError {
                 return Self::new(ErrorCode::Internal, "internal error; see the node's log");
             }
         };
-        Self::new(code, error.to_string()).retried_after(retry::after_outage(&error))
+        Self::new(code, error.to_string()).with_retry_after(retry::for_outage(&error))
     }
 }
 
@@ -180,7 +182,7 @@ impl From<OperateError> for NativeError {
 impl From<SealedReason> for NativeError {
     fn from(reason: SealedReason) -> Self {
         let message = format!("the node is sealed: {reason}");
-        Self::new(ErrorCode::Sealed, message).retried_after(retry::after_seal(&reason))
+        Self::new(ErrorCode::Sealed, message).with_retry_after(retry::for_sealed_node(&reason))
     }
 }
 
@@ -204,15 +206,15 @@ impl From<SealError> for NativeError {
     }
 }
 
-impl From<NotAdmitted> for NativeError {
-    fn from(refusal: NotAdmitted) -> Self {
+impl From<CallerAdmissionError> for NativeError {
+    fn from(refusal: CallerAdmissionError) -> Self {
         match refusal {
-            NotAdmitted::Unidentified
-            | NotAdmitted::UnknownDevice
-            | NotAdmitted::UnknownKey
-            | NotAdmitted::KeyWithoutSecrets => Self::new(ErrorCode::Denied, refusal.to_string()),
-            NotAdmitted::Limited(error) => error.into(),
-            NotAdmitted::Busy => Self::new(ErrorCode::Unavailable, refusal.to_string()),
+            CallerAdmissionError::Unidentified
+            | CallerAdmissionError::UnknownDevice
+            | CallerAdmissionError::UnknownKey
+            | CallerAdmissionError::KeyWithoutSecrets => Self::new(ErrorCode::Denied, refusal.to_string()),
+            CallerAdmissionError::Limited(error) => error.into(),
+            CallerAdmissionError::Busy => Self::new(ErrorCode::Unavailable, refusal.to_string()),
         }
     }
 }
@@ -234,7 +236,7 @@ mod tests {
 
     #[test]
     fn failures_are_json_with_code_status_and_retry() {
-        let answer = NativeError::from(OperationError::NoMajority).answer();
+        let answer = NativeError::from(OperationError::NoMajority).into_api_response();
         assert_eq!(answer.status(), 503);
         assert_eq!(answer.headers()[hyper::header::RETRY_AFTER], "1");
         let body: ErrorBody = serde_json::from_slice(answer.body()).unwrap();
@@ -246,7 +248,7 @@ mod tests {
             OperationError::TooManyRecords { retry_after },
         ] {
             let reason = limited.to_string();
-            let answer = NativeError::from(limited).answer();
+            let answer = NativeError::from(limited).into_api_response();
             assert_eq!(answer.status(), 429);
             assert_eq!(answer.headers()[hyper::header::RETRY_AFTER], "7");
             let body: ErrorBody = serde_json::from_slice(answer.body()).unwrap();
@@ -258,7 +260,7 @@ mod tests {
             retried(SealedReason::NoKeyConfigured),
             Some(Duration::from_secs(30))
         );
-        let damaged = NativeError::from(OperationError::Damaged("the path".into())).answer();
+        let damaged = NativeError::from(OperationError::Damaged("the path".into())).into_api_response();
         assert_eq!(damaged.status(), 500);
         assert!(!String::from_utf8_lossy(damaged.body()).contains("the path"));
     }

@@ -1,8 +1,8 @@
 //! Fuzz test of the parsers for request bodies and audit cursors.
 
-use super::{audit, call::read_message};
+use super::{audit, call::parse_message};
 use conclave_api::base64_value;
-use conclave_audit::entry_id::{read as read_key, written};
+use conclave_audit::entry_id::{format_entry_id, parse_entry_id as read_key};
 use conclave_fuzz::{explore, in_bounded_memory};
 use conclave_proto::messages::{
     AddMember, AuditArchived, AuditLimit, AuditListRequest, CreateApiKey, CreateAuthKey, CreateScalewayKey,
@@ -25,15 +25,15 @@ fn messages() {
     ];
     explore!("messages", seeds, |input: &[u8]| {
         fn read<T: DeserializeOwned + Serialize + PartialEq + std::fmt::Debug>(input: &[u8]) -> Option<T> {
-            match in_bounded_memory(input.len(), || read_message::<T>(input)) {
+            match in_bounded_memory(input.len(), || parse_message::<T>(input)) {
                 Ok(message) => {
                     let written = serde_json::to_vec(&message).expect("messages have a JSON form");
-                    let again = read_message::<T>(&written).ok();
+                    let again = parse_message::<T>(&written).ok();
                     assert_eq!(again.as_ref(), Some(&message));
                     Some(message)
                 }
                 Err(failure) => {
-                    assert_eq!(failure.answer().status(), 400);
+                    assert_eq!(failure.into_api_response().status(), 400);
                     None
                 }
             }
@@ -50,21 +50,21 @@ fn messages() {
         read::<CreateApiKey>(input);
         read::<DeleteApiKey>(input);
         in_bounded_memory(input.len(), || {
-            if let Ok(request) = read_message::<CreateVersion<'_>>(input) {
+            if let Ok(request) = parse_message::<CreateVersion<'_>>(input) {
                 let _ = base64_value::read(request.value.get());
             }
         });
         if let Some(request) = read::<AuditListRequest>(input) {
-            match audit::query(&request) {
+            match audit::parse_audit_query(&request) {
                 Ok(query) => {
                     let principal = query.principal.map(|principal| principal.to_string());
                     assert_eq!(principal, request.principal);
                     let name = query.name.map(|name| name.name.as_str().to_owned());
                     assert_eq!(name, request.secret);
-                    let cursor = query.cursor.map(|cursor| read_key(&written(&cursor)));
+                    let cursor = query.cursor.map(|cursor| read_key(&format_entry_id(&cursor)));
                     assert_eq!(cursor, cursor.map(|_| query.cursor));
                 }
-                Err(failure) => assert_eq!(failure.answer().status(), 400),
+                Err(failure) => assert_eq!(failure.into_api_response().status(), 400),
             }
         }
     });

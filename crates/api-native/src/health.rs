@@ -1,7 +1,7 @@
 //! The health check for load balancers. It also accepts OPTIONS, which HAProxy uses.
 
 use axum::extract::State;
-use conclave_api::{Answer, Edge};
+use conclave_api::{ApiResponse, AppState};
 use conclave_cluster::node::ClusterStatus;
 use conclave_proto::messages::{Health, HealthState};
 use conclave_raft::node::Role;
@@ -14,14 +14,14 @@ const METHODS: [Method; 3] = [Method::GET, Method::HEAD, Method::OPTIONS];
 
 /// Reports the node's state, each with its own HTTP status. With `voter=true` a learner is unhealthy, so that
 /// a rolling restart waits until the node votes.
-pub(super) async fn show(State(edge): State<Arc<Edge>>, uri: Uri) -> Answer {
+pub(super) async fn show(State(edge): State<Arc<AppState>>, uri: Uri) -> ApiResponse {
     let state = state(&edge);
     let is_learner = edge.cluster.status().borrow().raft.role == Role::Learner;
     if is_learner && status_of(state).is_success() && wants_voter(&uri) {
         let state = HealthState::Learner;
-        return Answer::json(StatusCode::TOO_EARLY, &Health { state });
+        return ApiResponse::json(StatusCode::TOO_EARLY, &Health { state });
     }
-    Answer::json(status_of(state), &Health { state })
+    ApiResponse::json(status_of(state), &Health { state })
 }
 
 fn wants_voter(uri: &Uri) -> bool {
@@ -31,9 +31,9 @@ fn wants_voter(uri: &Uri) -> bool {
 
 /// The health check at `/`, which load balancers probe by default. Many accept only 200, so every healthy
 /// node returns that. `None` if the method is not one of a health check.
-pub fn answer_at_root(edge: &Edge, method: &Method) -> Option<Answer> {
+pub fn root_health_response(edge: &AppState, method: &Method) -> Option<ApiResponse> {
     let state = state(edge);
-    let answer = || Answer::json(plain(status_of(state)), &Health { state });
+    let answer = || ApiResponse::json(normalize_success_status(status_of(state)), &Health { state });
     METHODS.contains(method).then(answer)
 }
 
@@ -41,7 +41,7 @@ fn status_of(state: HealthState) -> StatusCode {
     StatusCode::from_u16(state.http_status()).expect("every health state has a valid HTTP status")
 }
 
-fn plain(status: StatusCode) -> StatusCode {
+fn normalize_success_status(status: StatusCode) -> StatusCode {
     if status.is_success() {
         StatusCode::OK
     } else {
@@ -49,7 +49,7 @@ fn plain(status: StatusCode) -> StatusCode {
     }
 }
 
-fn state(edge: &Edge) -> HealthState {
+fn state(edge: &AppState) -> HealthState {
     let without_keys = edge.sealer.status().borrow().sealed.clone();
     state_of(&edge.cluster.status().borrow(), without_keys.as_ref())
 }
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn states_that_matter_to_a_load_balancer_have_statuses_of_their_own() {
+    fn load_balancer_states_have_distinct_statuses() {
         let no_key = SealedReason::NoKeyConfigured;
         let state = |status: ClusterStatus, is_sealed: bool| {
             state_of(&status, is_sealed.then_some(&no_key)).http_status()
@@ -141,12 +141,12 @@ mod tests {
             (HealthState::Sealed, 503),
             (HealthState::Removed, 410),
         ] {
-            assert_eq!(plain(status_of(state)), status);
+            assert_eq!(normalize_success_status(status_of(state)), status);
         }
     }
 
     #[test]
-    fn every_state_is_in_the_document() {
+    fn every_state_is_documented() {
         let document = include_str!("../../../docs/api/conclave.md");
         for state in [
             HealthState::Leader,
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_clock_shows() {
+    fn a_wrong_clock_is_reported() {
         let status = ClusterStatus {
             clock_refuses_lead: true,
             ..status(Role::Follower, Some(1))

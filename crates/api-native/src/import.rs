@@ -1,16 +1,16 @@
 //! The handler that imports a secret from another server, with its versions, version numbers and states.
 
 use super::{
-    audit::invalid,
+    audit::invalid_field,
     call::{Call, Json},
     errors::NativeError,
 };
-use conclave_api::{Edge, base64_value};
+use conclave_api::{AppState, base64_value};
 use conclave_catalog::metadata::SecretMetadata;
 use conclave_cluster::model::{SecretSettings, Version};
-use conclave_identity::By;
+use conclave_identity::PreconditionGranularity;
 use conclave_proto::messages::{
-    AboutSecret, ErrorCode, ImportSecret, ImportVersion, SecretImported, StateThere,
+    ErrorCode, ImportMetadata, ImportSecret, ImportVersion, SecretImported, SourceVersionState,
 };
 use conclave_service::{
     mounts::{KvMountPath, MountUnchanged},
@@ -23,8 +23,8 @@ use conclave_types::{
 use serde_json::value::RawValue;
 use std::{collections::BTreeMap, sync::Arc};
 
-pub(super) async fn secret(call: Call) -> Result<Json<SecretImported>, NativeError> {
-    let request: ImportSecret<&RawValue> = call.message()?;
+pub(super) async fn import_secret(call: Call) -> Result<Json<SecretImported>, NativeError> {
+    let request: ImportSecret<&RawValue> = call.parse_body()?;
     let edge = &call.edge;
     if let Some((key, _)) = request
         .about
@@ -33,20 +33,20 @@ pub(super) async fn secret(call: Call) -> Result<Json<SecretImported>, NativeErr
         .find(|(key, _)| edge.crud.decides_by(key))
     {
         let reason = format!("{key:?} is used for authorization, so only the CRUD secrets API may set it");
-        return Err(invalid("custom", &reason));
+        return Err(invalid_field("custom", &reason));
     }
     let name = SecretName::new(request.secret.as_str());
-    let name = name.map_err(|error| invalid("secret", &error.to_string()))?;
+    let name = name.map_err(|error| invalid_field("secret", &error.to_string()))?;
     // The length prefix keeps one source from being a prefix of another.
     let source = format!("{}:{}", request.source.len(), request.source);
     let there = ImportedSecret {
-        active: request.active.map(number).transpose()?,
+        active: request.active.map(parse_version_number).transpose()?,
         metadata: metadata(&request.about),
         settings: settings(&request.about),
-        versions: versions(&request.versions, &source)?,
+        versions: parse_versions(&request.versions, &source)?,
         source,
     };
-    let (store, caller) = lead(edge, &call.caller, &request.mount).await?;
+    let (store, caller) = resolve_mount(edge, &call.caller, &request.mount).await?;
     let imported = edge
         .operations
         .import(
@@ -71,7 +71,11 @@ pub(super) async fn secret(call: Call) -> Result<Json<SecretImported>, NativeErr
 
 /// The store at a mount path, and the caller, whose request succeeds only while it is mounted there. An administrator can
 /// create a root token, and so may import into every mount.
-async fn lead(edge: &Arc<Edge>, caller: &Caller, mount: &str) -> Result<(StorePath, Caller), NativeError> {
+async fn resolve_mount(
+    edge: &Arc<AppState>,
+    caller: &Caller,
+    mount: &str,
+) -> Result<(StorePath, Caller), NativeError> {
     let path = format!("{}/", mount.trim_matches('/'));
     let deadline = edge.deadline();
     let mut found = edge.mounts.find("", &path, deadline).await?;
@@ -82,14 +86,17 @@ async fn lead(edge: &Arc<Edge>, caller: &Caller, mount: &str) -> Result<(StorePa
     {
         let barrier = edge.cluster.read_barrier(deadline).await;
         barrier.map_err(OperationError::from)?;
-        found = edge.mounts.look("", &path, By::Namespaces, deadline).await?;
+        found = edge
+            .mounts
+            .find_local("", &path, PreconditionGranularity::Namespaces, deadline)
+            .await?;
     }
     let led = found.and_then(|found| Some((found.kv_mount()?.store(), found)));
     let Some((store, found)) = led else {
         let message = format!("there is no KV mount at {path:?}");
         return Err(NativeError::new(ErrorCode::NotFound, message));
     };
-    let rights = caller.rights();
+    let rights = caller.current_grants();
     let caller = Caller {
         grants: match rights.is_administrator() {
             true => Arc::new(Grants::all()),
@@ -97,49 +104,52 @@ async fn lead(edge: &Arc<Edge>, caller: &Caller, mount: &str) -> Result<(StorePa
         },
         ..caller.clone()
     };
-    let resolved = Arc::new(KvMountPath::of(&found));
+    let resolved = Arc::new(KvMountPath::from_resolution(&found));
     Ok((
         store,
         MountUnchanged::require(&edge.mounts, resolved, found.by, caller),
     ))
 }
 
-fn number(version: u32) -> Result<Version, NativeError> {
-    Version::new(version).ok_or_else(|| invalid("version", "must be greater than 0"))
+fn parse_version_number(version: u32) -> Result<Version, NativeError> {
+    Version::new(version).ok_or_else(|| invalid_field("version", "must be greater than 0"))
 }
 
-fn versions(said: &[ImportVersion<&RawValue>], source: &str) -> Result<ImportedVersions, NativeError> {
+fn parse_versions(said: &[ImportVersion<&RawValue>], source: &str) -> Result<ImportedVersions, NativeError> {
     if let [only @ ImportVersion { version: None, .. }] = said {
         if only.value.is_none() {
-            return Err(invalid("value", "is required for a version without a number"));
+            return Err(invalid_field(
+                "value",
+                "is required for a version without a number",
+            ));
         }
-        return Ok(ImportedVersions::Only(version(only, source)?));
+        return Ok(ImportedVersions::Only(parse_version(only, source)?));
     }
     let mut versions = BTreeMap::new();
     for one in said {
-        let missing = || invalid("version", "is required if there is more than one version");
-        let number = number(one.version.ok_or_else(missing)?)?;
-        if versions.insert(number, version(one, source)?).is_some() {
-            return Err(invalid("version", "occurs more than once"));
+        let missing = || invalid_field("version", "is required if there is more than one version");
+        let number = parse_version_number(one.version.ok_or_else(missing)?)?;
+        if versions.insert(number, parse_version(one, source)?).is_some() {
+            return Err(invalid_field("version", "occurs more than once"));
         }
     }
     Ok(ImportedVersions::Numbered(versions))
 }
 
-fn version(said: &ImportVersion<&RawValue>, source: &str) -> Result<ImportedVersion, NativeError> {
+fn parse_version(said: &ImportVersion<&RawValue>, source: &str) -> Result<ImportedVersion, NativeError> {
     let value = said.value.map(|value| base64_value::read(value.get()));
     let state = match said.state {
-        StateThere::Enabled => ImportedState::Enabled,
-        StateThere::Disabled => ImportedState::Disabled,
-        StateThere::Deleted => ImportedState::Deleted,
-        StateThere::Recoverable => ImportedState::Recoverable,
-        StateThere::Destroyed => ImportedState::Destroyed,
+        SourceVersionState::Enabled => ImportedState::Enabled,
+        SourceVersionState::Disabled => ImportedState::Disabled,
+        SourceVersionState::Deleted => ImportedState::Deleted,
+        SourceVersionState::Recoverable => ImportedState::Recoverable,
+        SourceVersionState::Destroyed => ImportedState::Destroyed,
     };
     if value.is_some() && !state.has_value() {
-        return Err(invalid("value", "is allowed only for a readable version"));
+        return Err(invalid_field("value", "is allowed only for a readable version"));
     }
     let value = match value {
-        Some(None) => return Err(invalid("value", "must be a string in standard base64")),
+        Some(None) => return Err(invalid_field("value", "must be a string in standard base64")),
         value => value.flatten(),
     };
     Ok(ImportedVersion {
@@ -155,7 +165,7 @@ fn version(said: &ImportVersion<&RawValue>, source: &str) -> Result<ImportedVers
     })
 }
 
-fn metadata(about: &AboutSecret) -> SecretMetadata {
+fn metadata(about: &ImportMetadata) -> SecretMetadata {
     SecretMetadata {
         description: about.description.clone(),
         tags: about.tags.clone(),
@@ -168,7 +178,7 @@ fn metadata(about: &AboutSecret) -> SecretMetadata {
     }
 }
 
-fn settings(about: &AboutSecret) -> SecretSettings {
+fn settings(about: &ImportMetadata) -> SecretSettings {
     SecretSettings {
         keep_versions: about.keep_versions_in_force,
         check_and_set_required: about.check_and_set_required,

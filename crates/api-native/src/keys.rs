@@ -6,13 +6,13 @@ use super::{
 };
 use conclave_proto::{
     messages::{
-        ApiKeyEntry, ApiKeyList, CreateApiKey, CreateAuthKey, CreateScalewayKey, DeleteApiKey, DeletedApiKey,
-        ErrorCode, KeyAllows, MadeKey, ScalewayKey,
+        ApiKeyEntry, ApiKeyList, CreateApiKey, CreateAuthKey, CreateScalewayKey, CreatedKey, DeleteApiKey,
+        DeletedApiKey, ErrorCode, KeyCapabilities, ScalewayKey,
     },
-    tailnet_rights::{EnrolsMachines, TailnetRights},
+    tailnet_permissions::{AuthKeyCapabilities, TailnetPermissions},
 };
 use conclave_service::{
-    leases::{Allowed, ApiKey, Lease},
+    leases::{ApiKey, KeyPermissions, Lease},
     operator::{NewScalewayKey, NewTailnetKey},
 };
 use conclave_types::name::Folder;
@@ -20,7 +20,7 @@ use std::time::Duration;
 
 pub(super) async fn list(call: Call) -> Result<Json<ApiKeyList>, NativeError> {
     let found = call.edge.operator.api_keys(&call.caller).await?;
-    let mut keys: Vec<_> = found.keys.iter().map(entry).collect();
+    let mut keys: Vec<_> = found.keys.iter().map(to_key_entry).collect();
     keys.sort_unstable_by(|a, b| (a.created_ms, &a.id).cmp(&(b.created_ms, &b.id)));
     Ok(Json(ApiKeyList {
         keys,
@@ -29,7 +29,7 @@ pub(super) async fn list(call: Call) -> Result<Json<ApiKeyList>, NativeError> {
 }
 
 pub(super) async fn create_scaleway(call: Call) -> Result<Json<ScalewayKey>, NativeError> {
-    let request: CreateScalewayKey = call.message()?;
+    let request: CreateScalewayKey = call.parse_body()?;
     let invalid = |reason: String| NativeError::new(ErrorCode::InvalidRequest, reason);
     let folder = Folder::new(request.path.as_deref().unwrap_or_default());
     let project = request.project_id.as_deref().map(str::parse).transpose();
@@ -52,9 +52,9 @@ pub(super) async fn create_scaleway(call: Call) -> Result<Json<ScalewayKey>, Nat
 }
 
 /// Creates an auth key, which enrolls devices.
-pub(super) async fn create_auth(call: Call) -> Result<Json<MadeKey>, NativeError> {
-    let request: CreateAuthKey = call.message()?;
-    let allows = Allowed::Machines(EnrolsMachines {
+pub(super) async fn create_auth(call: Call) -> Result<Json<CreatedKey>, NativeError> {
+    let request: CreateAuthKey = call.parse_body()?;
+    let allows = KeyPermissions::Machines(AuthKeyCapabilities {
         reusable: request.reusable,
         ephemeral: request.ephemeral,
         preauthorized: request.preauthorized,
@@ -64,15 +64,15 @@ pub(super) async fn create_auth(call: Call) -> Result<Json<MadeKey>, NativeError
 }
 
 /// Creates an API key, with which users and applications authenticate.
-pub(super) async fn create_api(call: Call) -> Result<Json<MadeKey>, NativeError> {
-    let request: CreateApiKey = call.message()?;
+pub(super) async fn create_api(call: Call) -> Result<Json<CreatedKey>, NativeError> {
+    let request: CreateApiKey = call.parse_body()?;
     if request.scopes.is_empty() {
         return Err(NativeError::new(
             ErrorCode::InvalidRequest,
             "scopes: a key needs at least one scope",
         ));
     }
-    let allows = Allowed::Tailnet(TailnetRights {
+    let allows = KeyPermissions::Tailnet(TailnetPermissions {
         scopes: request.scopes,
         tags: request.tags,
     });
@@ -80,44 +80,44 @@ pub(super) async fn create_api(call: Call) -> Result<Json<MadeKey>, NativeError>
 }
 
 pub(super) async fn delete(call: Call) -> Result<Json<DeletedApiKey>, NativeError> {
-    let request: DeleteApiKey = call.message()?;
+    let request: DeleteApiKey = call.parse_body()?;
     let operator = &call.edge.operator;
     let devices = operator.delete_api_key(&call.caller, &request.id, request.with_devices);
     let devices = devices.await;
     Ok(Json(DeletedApiKey {
-        devices: devices.map_err(|error| NativeError::from(error).about("key"))?,
+        devices: devices.map_err(|error| NativeError::from(error).reword_not_found("key"))?,
         id: request.id,
     }))
 }
 
 async fn create(
     call: &Call,
-    allows: Allowed,
+    allows: KeyPermissions,
     (description, ttl_ms): (String, Option<u64>),
-) -> Result<Json<MadeKey>, NativeError> {
+) -> Result<Json<CreatedKey>, NativeError> {
     let new = NewTailnetKey {
         description,
         allows,
         lifetime: ttl_ms.map(Duration::from_millis),
     };
     let granted = call.edge.operator.make_tailnet_key(&call.caller, new).await?;
-    Ok(Json(MadeKey {
+    Ok(Json(CreatedKey {
         id: granted.lease.handle.to_string(),
         key: granted.bearer,
         expires_ms: granted.lease.ends_ms,
     }))
 }
 
-fn entry(key: &Lease<ApiKey>) -> ApiKeyEntry {
+fn to_key_entry(key: &Lease<ApiKey>) -> ApiKeyEntry {
     let allows = match &key.content.allows {
-        Allowed::Project(rights) => KeyAllows::Scaleway {
+        KeyPermissions::Project(rights) => KeyCapabilities::Scaleway {
             project_id: rights.project.to_string(),
             permission: rights.permission,
             path: rights.folder.to_string(),
         },
-        Allowed::Machines(enrols) => KeyAllows::Auth(enrols.clone()),
-        Allowed::Tailnet(rights) => KeyAllows::Api(rights.clone()),
-        Allowed::Client(client) => KeyAllows::Client(client.rights.clone()),
+        KeyPermissions::Machines(enrols) => KeyCapabilities::Auth(enrols.clone()),
+        KeyPermissions::Tailnet(rights) => KeyCapabilities::Api(rights.clone()),
+        KeyPermissions::Client(client) => KeyCapabilities::Client(client.rights.clone()),
     };
     ApiKeyEntry {
         id: key.handle.to_string(),

@@ -51,37 +51,41 @@ mod status;
 mod streams;
 mod vault;
 
-pub use health::answer_at_root;
+pub use health::root_health_response;
 
 use axum::{
     Router,
     handler::Handler,
     routing::{self, MethodRouter},
 };
-use conclave_api::{Answer, Edge, entering::Routes};
+use conclave_api::{ApiResponse, AppState, middleware::Routes};
 use conclave_cluster::model::Action::{AuditRead, CreateVersion, Delete, Login, Operate};
-use conclave_service::operations::{Dialect, Streamed};
+use conclave_service::operations::{ApiKind, StreamKind};
 use hyper::{
     Method, Uri,
     header::{ALLOW, HeaderValue},
 };
 use std::sync::Arc;
 
-type Methods = MethodRouter<Arc<Edge>>;
+type Methods = MethodRouter<Arc<AppState>>;
 
 /// The routes of the native API.
-pub fn router() -> Router<Arc<Edge>> {
-    let (audited, changed) = (Streamed::Audit.action(), Streamed::Changes.action());
+pub fn router() -> Router<Arc<AppState>> {
+    let (audited, changed) = (StreamKind::Audit.action(), StreamKind::Changes.action());
     let health = routing::get(health::show).options(health::show);
-    let joining = routing::get(join::authorities).post(join::join);
-    let checkpoint = routing::get(proofs::note).post(proofs::checkpoint);
-    Routes::new(Dialect::Conclave, "/conclave/v1/", errors::refuse)
-        .open_route("health", taking("GET, HEAD, OPTIONS", health))
+    let joining = routing::get(join::ca_certificates).post(join::join);
+    let checkpoint = routing::get(proofs::checkpoint_note).post(proofs::checkpoint);
+    Routes::new(ApiKind::Conclave, "/conclave/v1/", errors::rejection_response)
+        .unauthenticated_route("health", same_origin_route("GET, HEAD, OPTIONS", health))
         .route("status", Operate, get(status::show))
         .route("audit/list", AuditRead, post(audit::list))
         .route("audit/limit", Operate, post(audit::limit))
         .route("audit/key", AuditRead, get(proofs::key))
-        .route("audit/checkpoint", AuditRead, taking("GET, POST", checkpoint))
+        .route(
+            "audit/checkpoint",
+            AuditRead,
+            same_origin_route("GET, POST", checkpoint),
+        )
         .route("audit/tile", AuditRead, get(proofs::tile))
         .route("audit/tile/", AuditRead, get(proofs::tile))
         .route("audit/tile/{*tile}", AuditRead, get(proofs::tile))
@@ -91,7 +95,7 @@ pub fn router() -> Router<Arc<Edge>> {
         .route("events/stream", changed, get_cross_origin(streams::changes))
         .route("secrets/create-version", CreateVersion, post(secrets::create))
         .route("secrets/delete", Delete, post(secrets::delete))
-        .route("secrets/import", CreateVersion, post(import::secret))
+        .route("secrets/import", CreateVersion, post(import::import_secret))
         .route("cluster", Operate, get(cluster::members))
         .route("cluster/versions", Operate, get(cluster::versions))
         .route("cluster/add", Operate, post(cluster::add))
@@ -100,7 +104,7 @@ pub fn router() -> Router<Arc<Edge>> {
         .route("cluster/replace", Operate, post(cluster::replace))
         .route("cluster/transfer", Operate, post(cluster::transfer))
         .route("cluster/verify", Operate, post(cluster::verify))
-        .route("backup", Operate, get(backup::take))
+        .route("backup", Operate, get(backup::download))
         .route("seal", Operate, get(seal::show))
         .route("seal/retry", Operate, post(seal::retry))
         .route("seal/rotate", Operate, post(seal::rotate))
@@ -109,10 +113,10 @@ pub fn router() -> Router<Arc<Edge>> {
         .route("certificates", Operate, get(certificates::list))
         .route("certificates/revoke", Operate, post(certificates::revoke))
         .route("certificates/rotate", Operate, post(certificates::rotate))
-        .route("mounts/removed", Operate, get(mounts::removed))
+        .route("mounts/removed", Operate, get(mounts::list_removed))
         .route("mounts/restore", Operate, post(mounts::restore))
         .route("vault/root-token", Operate, post(vault::root_token))
-        .route("join", Login, taking("GET, POST", joining))
+        .route("join", Login, same_origin_route("GET, POST", joining))
         .route("renew", Login, post(join::renew))
         .route("device", Login, get(join::own_device))
         .route("devices/list", Operate, post(devices::list))
@@ -126,27 +130,27 @@ pub fn router() -> Router<Arc<Edge>> {
         .into()
 }
 
-fn get<H: Handler<T, Arc<Edge>>, T: 'static>(handler: H) -> Methods {
-    taking("GET", routing::get(handler))
+fn get<H: Handler<T, Arc<AppState>>, T: 'static>(handler: H) -> Methods {
+    same_origin_route("GET", routing::get(handler))
 }
 
-fn post<H: Handler<T, Arc<Edge>>, T: 'static>(handler: H) -> Methods {
-    taking("POST", routing::post(handler))
+fn post<H: Handler<T, Arc<AppState>>, T: 'static>(handler: H) -> Methods {
+    same_origin_route("POST", routing::post(handler))
 }
 
 /// Like [`get`], but allowed origins may read the response.
-fn get_cross_origin<H: Handler<T, Arc<Edge>>, T: 'static>(handler: H) -> Methods {
-    cors::allow_cross_origin(only("GET", routing::get(handler)))
+fn get_cross_origin<H: Handler<T, Arc<AppState>>, T: 'static>(handler: H) -> Methods {
+    cors::allow_cross_origin(allow_only_methods("GET", routing::get(handler)))
 }
 
-fn taking(allowed: &'static str, methods: Methods) -> Methods {
-    cors::deny_cross_origin(only(allowed, methods))
+fn same_origin_route(allowed: &'static str, methods: Methods) -> Methods {
+    cors::deny_cross_origin(allow_only_methods(allowed, methods))
 }
 
 /// Responds to other methods with 405 and `Allow`. HEAD is rejected unless it is listed, because it would run
 /// the GET handler, which is audited and may take long.
-fn only(allowed: &'static str, methods: Methods) -> Methods {
-    let refuse = move |uri: Uri, method: Method| async move { not_allowed(allowed, &uri, &method) };
+fn allow_only_methods(allowed: &'static str, methods: Methods) -> Methods {
+    let refuse = move |uri: Uri, method: Method| async move { method_not_allowed(allowed, &uri, &method) };
     let methods = if allowed.contains("HEAD") {
         methods
     } else {
@@ -155,9 +159,9 @@ fn only(allowed: &'static str, methods: Methods) -> Methods {
     denial::explain_denials(methods.fallback(refuse))
 }
 
-fn not_allowed(allowed: &'static str, uri: &Uri, method: &Method) -> Answer {
+fn method_not_allowed(allowed: &'static str, uri: &Uri, method: &Method) -> ApiResponse {
     let message = format!("{} does not support {method}", uri.path());
     errors::NativeError::new(conclave_proto::messages::ErrorCode::MethodNotAllowed, message)
-        .answer()
+        .into_api_response()
         .with_header(ALLOW, HeaderValue::from_static(allowed))
 }

@@ -5,23 +5,23 @@ use super::{
     errors::NativeError,
 };
 use conclave_proto::messages::{ErrorCode, RemovedMount, RemovedMounts, RestoreMount};
-use conclave_service::{mounts::Restorable, operations::OperationError};
+use conclave_service::{mounts::RestorableMount, operations::OperationError};
 
-pub(super) async fn removed(call: Call) -> Result<Json<RemovedMounts>, NativeError> {
+pub(super) async fn list_removed(call: Call) -> Result<Json<RemovedMounts>, NativeError> {
     let (mounts, deadline) = (&call.edge.mounts, call.edge.deadline());
     let found = mounts.restorable(&call.caller, None, deadline).await?;
-    let mounts = found.iter().map(shown).collect();
+    let mounts = found.iter().map(to_removed_mount).collect();
     Ok(Json(RemovedMounts { mounts }))
 }
 
 pub(super) async fn restore(call: Call) -> Result<Json<RemovedMount>, NativeError> {
-    let request: RestoreMount = call.message()?;
+    let request: RestoreMount = call.parse_body()?;
     let (mounts, deadline) = (&call.edge.mounts, call.edge.deadline());
     // Without a slash the argument may be an accessor.
     if !request.mount.contains('/') {
         match mounts.restore(&call.caller, &request.mount, deadline).await {
             Err(OperationError::NotFound) => {}
-            restored => return Ok(Json(shown(&restored?))),
+            restored => return Ok(Json(to_removed_mount(&restored?))),
         }
     }
     let path = format!("{}/", request.mount.trim_matches('/'));
@@ -33,10 +33,10 @@ pub(super) async fn restore(call: Call) -> Result<Json<RemovedMount>, NativeErro
     // If several mounts had this path, restore the latest.
     let accessor = &found.first().ok_or_else(missing)?.mount.accessor;
     let restored = mounts.restore(&call.caller, accessor, deadline).await?;
-    Ok(Json(shown(&restored)))
+    Ok(Json(to_removed_mount(&restored)))
 }
 
-fn shown(removed: &Restorable) -> RemovedMount {
+fn to_removed_mount(removed: &RestorableMount) -> RemovedMount {
     RemovedMount {
         accessor: removed.mount.accessor.clone(),
         kind: removed.mount.engine.name().to_owned(),

@@ -5,12 +5,12 @@
 //! bundles are not, because a leaf's preimage reveals when each name key was used.
 
 use super::{
-    audit::{cursor, secret_named},
+    audit::{parse_cursor, parse_secret_name},
     call::{Call, Json},
     errors::NativeError,
 };
-use conclave_api::Answer;
-use conclave_audit::{self as audit, entry_id::written, tile_at};
+use conclave_api::ApiResponse;
+use conclave_audit::{self as audit, entry_id::format_entry_id, parse_tile_path};
 use conclave_proto::{
     bundle::Hash,
     messages::{
@@ -32,8 +32,8 @@ pub(super) async fn key(call: Call) -> Result<Json<AuditKey>, NativeError> {
 }
 
 pub(super) async fn checkpoint(call: Call) -> Result<Json<AuditCheckpoint>, NativeError> {
-    let request: AuditCheckpointRequest = call.message()?;
-    let about = secret_named(request.secret.as_deref())?;
+    let request: AuditCheckpointRequest = call.parse_body()?;
+    let about = parse_secret_name(request.secret.as_deref())?;
     let operations = &call.edge.operations;
     let made = operations
         .audit_checkpoint(
@@ -54,32 +54,32 @@ pub(super) async fn checkpoint(call: Call) -> Result<Json<AuditCheckpoint>, Nati
 }
 
 /// Returns a new checkpoint as a plain signed note.
-pub(super) async fn note(call: Call) -> Result<Answer, NativeError> {
+pub(super) async fn checkpoint_note(call: Call) -> Result<ApiResponse, NativeError> {
     let operations = &call.edge.operations;
     let made = operations
         .audit_checkpoint(&call.caller, None, None, call.edge.deadline())
         .await?;
-    Ok(Answer::text(StatusCode::OK, made.note.trim_end()))
+    Ok(ApiResponse::text(StatusCode::OK, made.note.trim_end()))
 }
 
 /// Returns the hash tile that the request's path names.
-pub(super) async fn tile(uri: Uri, call: Call) -> Result<Answer, NativeError> {
+pub(super) async fn tile(uri: Uri, call: Call) -> Result<ApiResponse, NativeError> {
     let path = uri.path();
     let none = || {
         let message = format!("{path}: no such tile; its audit entries may have been pruned");
         NativeError::new(ErrorCode::NotFound, message)
     };
     let (_, below) = path.split_once("/audit/").ok_or_else(none)?;
-    let tile = tile_at(below).ok_or_else(none)?;
+    let tile = parse_tile_path(below).ok_or_else(none)?;
     let operations = &call.edge.operations;
     let hashes = operations
         .audit_tile(&call.caller, tile, call.edge.deadline())
         .await?;
-    hashes.map(Answer::bytes).ok_or_else(none)
+    hashes.map(ApiResponse::bytes).ok_or_else(none)
 }
 
 pub(super) async fn archived(call: Call) -> Result<Json<AuditArchived>, NativeError> {
-    let AuditArchived { records } = call.message()?;
+    let AuditArchived { records } = call.parse_body()?;
     let operations = &call.edge.operations;
     let noted = operations.note_archived(&call.caller, records, call.edge.deadline());
     Ok(Json(AuditArchived {
@@ -88,15 +88,15 @@ pub(super) async fn archived(call: Call) -> Result<Json<AuditArchived>, NativeEr
 }
 
 pub(super) async fn export(call: Call) -> Result<Json<AuditExport>, NativeError> {
-    let request: AuditExportRequest = call.message()?;
-    let about = secret_named(request.secret.as_deref())?;
+    let request: AuditExportRequest = call.parse_body()?;
+    let about = parse_secret_name(request.secret.as_deref())?;
     let export = audit::AuditExport {
         size: request.size,
         place: None,
         since_ms: request.since_ms,
         until_ms: request.until_ms,
         first: request.first,
-        cursor: cursor(request.cursor.as_deref())?,
+        cursor: parse_cursor(request.cursor.as_deref())?,
     };
     let operations = &call.edge.operations;
     let page = operations
@@ -104,7 +104,7 @@ pub(super) async fn export(call: Call) -> Result<Json<AuditExport>, NativeError>
         .await?;
     Ok(Json(AuditExport {
         records: page.records,
-        next: page.next.map(|key| written(&key)),
+        next: page.next.map(|key| format_entry_id(&key)),
         pruned: page.pruned,
     }))
 }

@@ -7,37 +7,45 @@ use super::{
 use conclave_proto::messages::{ErrorCode, Rekey, ResealProgress, SealStatus};
 use conclave_raft::node::RaftStatus;
 use conclave_seal::SealedReason;
-use conclave_service::operator::SealStanding;
+use conclave_service::operator::SealReport;
 use std::path::PathBuf;
 
 type SealResult = Result<Json<SealStatus>, NativeError>;
 
 pub(super) async fn show(PartitionTolerantCall(call): PartitionTolerantCall) -> SealResult {
-    Ok(Json(shown(call.edge.operator.seal(&call.caller).await?)))
+    Ok(Json(to_seal_status(
+        call.edge.operator.seal_status(&call.caller).await?,
+    )))
 }
 
 pub(super) async fn retry(PartitionTolerantCall(call): PartitionTolerantCall) -> SealResult {
-    Ok(Json(shown(call.edge.operator.retry_seal(&call.caller).await?)))
+    Ok(Json(to_seal_status(
+        call.edge.operator.retry_seal(&call.caller).await?,
+    )))
 }
 
 pub(super) async fn rotate(call: Call) -> SealResult {
-    Ok(rotated(call.edge.operator.rotate_keys(&call.caller).await?))
+    Ok(rotation_response(
+        call.edge.operator.rotate_keys(&call.caller).await?,
+    ))
 }
 
 pub(super) async fn rotate_after_leak(call: Call) -> SealResult {
     let operator = &call.edge.operator;
-    Ok(rotated(operator.rotate_keys_after_leak(&call.caller).await?))
+    Ok(rotation_response(
+        operator.rotate_keys_after_leak(&call.caller).await?,
+    ))
 }
 
-fn rotated((key_term, standing): (u32, SealStanding)) -> Json<SealStatus> {
+fn rotation_response((key_term, standing): (u32, SealReport)) -> Json<SealStatus> {
     Json(SealStatus {
         key_term: Some(key_term),
-        ..shown(standing)
+        ..to_seal_status(standing)
     })
 }
 
 pub(super) async fn rekey(call: Call) -> SealResult {
-    let Rekey { key_file } = call.message()?;
+    let Rekey { key_file } = call.parse_body()?;
     let key_file = PathBuf::from(key_file);
     if !key_file.is_absolute() {
         let message =
@@ -45,7 +53,7 @@ pub(super) async fn rekey(call: Call) -> SealResult {
         return Err(NativeError::new(ErrorCode::InvalidRequest, message));
     }
     let standing = call.edge.operator.rekey(&call.caller, key_file).await?;
-    Ok(Json(shown(standing)))
+    Ok(Json(to_seal_status(standing)))
 }
 
 /// The seal fields of a node's status. A sealed node reports either what it waits for or what is wrong with
@@ -58,7 +66,7 @@ pub(super) struct SealFields {
 }
 
 impl SealFields {
-    pub(super) fn of(reason: Option<&SealedReason>, raft: &RaftStatus) -> Self {
+    pub(super) fn from_status(reason: Option<&SealedReason>, raft: &RaftStatus) -> Self {
         let sealed = reason.is_some();
         let (awaited, reason) = match reason {
             Some(reason) if reason.is_awaited() => (Some(reason.to_string()), None),
@@ -73,8 +81,8 @@ impl SealFields {
     }
 }
 
-fn shown(standing: SealStanding) -> SealStatus {
-    let without_keys = SealFields::of(standing.seal.sealed.as_ref(), &standing.raft);
+fn to_seal_status(standing: SealReport) -> SealStatus {
+    let without_keys = SealFields::from_status(standing.seal.sealed.as_ref(), &standing.raft);
     let status = standing.seal;
     SealStatus {
         sealed: without_keys.sealed,

@@ -2,7 +2,7 @@
 //! whether a deletion found the secret.
 
 use super::{
-    audit::invalid,
+    audit::invalid_field,
     call::{Call, Json},
     errors::NativeError,
 };
@@ -12,13 +12,13 @@ use conclave_proto::messages::{CreateVersion, DeleteSecret, SecretDeleted, Versi
 use conclave_types::name::FullName;
 
 pub(super) async fn create(call: Call) -> Result<Json<VersionCreated>, NativeError> {
-    let request: CreateVersion<'_> = call.message()?;
+    let request: CreateVersion<'_> = call.parse_body()?;
     let name = FullName::setec(request.secret.as_str());
-    let name = name.map_err(|error| invalid("secret", &error.to_string()))?;
+    let name = name.map_err(|error| invalid_field("secret", &error.to_string()))?;
     let version = Version::new(request.version);
-    let version = version.ok_or_else(|| invalid("version", "must be greater than 0"))?;
+    let version = version.ok_or_else(|| invalid_field("version", "must be greater than 0"))?;
     let value = base64_value::read(request.value.get());
-    let value = value.ok_or_else(|| invalid("value", "must be a string in standard base64"))?;
+    let value = value.ok_or_else(|| invalid_field("value", "must be a string in standard base64"))?;
     let activate = request.activate;
     let edge = &call.edge;
     let made = edge
@@ -33,9 +33,9 @@ pub(super) async fn create(call: Call) -> Result<Json<VersionCreated>, NativeErr
 }
 
 pub(super) async fn delete(call: Call) -> Result<Json<SecretDeleted>, NativeError> {
-    let request: DeleteSecret = call.message()?;
-    let name =
-        FullName::setec(request.secret.as_str()).map_err(|error| invalid("secret", &error.to_string()))?;
+    let request: DeleteSecret = call.parse_body()?;
+    let name = FullName::setec(request.secret.as_str())
+        .map_err(|error| invalid_field("secret", &error.to_string()))?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     let deleted = operations.delete_if_exists(&call.caller, &name, deadline).await;
     let deleted = deleted.map_err(|error| NativeError::from(error).on_secret(&request.secret))?;

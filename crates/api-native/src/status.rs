@@ -5,8 +5,8 @@ use super::{
     errors::NativeError,
     seal::SealFields,
 };
-use conclave_api::Edge;
-use conclave_audit::AuditRoom;
+use conclave_api::AppState;
+use conclave_audit::AuditCapacity;
 use conclave_config::keep_days;
 use conclave_proto::messages::{NodeRole, Status, VerificationProgress};
 use conclave_raft::node::Role;
@@ -23,16 +23,19 @@ pub(super) async fn show(
     Ok(Json(status))
 }
 
-fn status(edge: &Edge) -> Status {
-    let status = edge.cluster.present_status();
+fn status(edge: &AppState) -> Status {
+    let status = edge.cluster.current_status();
     let seal = edge.sealer.status().borrow().clone();
     let grants = edge.grants.status();
     // Read errors are ignored here, because the node detects and reports corruption itself.
     let view = edge.cluster.view();
-    let room = AuditRoom::of(&view).unwrap_or_default();
-    let keeping = view.audit_keeping().unwrap_or_default().unwrap_or_default();
+    let room = AuditCapacity::of(&view).unwrap_or_default();
+    let keeping = view
+        .audit_retention_state()
+        .unwrap_or_default()
+        .unwrap_or_default();
     let raft = status.raft;
-    let without_keys = SealFields::of(seal.sealed.as_ref(), &raft);
+    let without_keys = SealFields::from_status(seal.sealed.as_ref(), &raft);
     Status {
         cluster_id: raft.cluster_id.map(|id| id.to_string()),
         cluster_name: edge.cluster_name.clone(),

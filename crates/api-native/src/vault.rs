@@ -3,7 +3,7 @@
 
 use super::{
     call::{Call, Json},
-    cluster::ask_versions,
+    cluster::query_member_versions,
     errors::NativeError,
 };
 use conclave_proto::messages::{ErrorCode, RootToken};
@@ -12,7 +12,7 @@ use conclave_service::operations::OperationError;
 pub(super) async fn root_token(call: Call) -> Result<Json<RootToken>, NativeError> {
     let made = call.edge.operator.make_root_token(&call.caller).await;
     if matches!(made, Err(OperationError::NeedsUpgrade))
-        && let Some(reason) = ask_versions(&call).await?.waiting_for()
+        && let Some(reason) = query_member_versions(&call).await?.waiting_for()
     {
         return Err(NativeError::new(ErrorCode::Unavailable, reason));
     }

@@ -3,20 +3,20 @@
 
 use super::{
     HandlerResult,
-    address::{Revision, VersionParams},
     argument::Reason,
     caller::Call,
     errors::ScalewayError,
+    path_params::{Revision, VersionParams},
     query::ScalewayQuery,
     responses,
     types::SecretType,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
-use conclave_api::Answer;
-use conclave_cluster::command::Which;
-use conclave_service::operations::{Fetched, OperationError, Target, Unavailable};
+use conclave_api::ApiResponse;
+use conclave_cluster::command::VersionRef;
+use conclave_service::operations::{FetchedVersion, OperationError, Target, UnavailableReason};
 use conclave_types::{
-    name::{Unsayable, Uuid},
+    name::{SecretPathError, Uuid},
     plaintext::{self, Plaintext},
 };
 use hyper::StatusCode;
@@ -35,7 +35,7 @@ struct AccessResponse<'a> {
 }
 
 pub(super) async fn access(call: Call, version: VersionParams) -> HandlerResult {
-    disclose(&call, version.secret.at(&call.place), version.which).await
+    read_version(&call, version.secret.target(&call.place), version.which).await
 }
 
 pub(super) async fn access_by_path(
@@ -45,9 +45,9 @@ pub(super) async fn access_by_path(
 ) -> HandlerResult {
     const PROJECT: &str = "project_id";
     let project = query.text(PROJECT).map(str::parse).transpose();
-    let project = project.map_err(|_| Reason::Format.of(PROJECT, "must be a UUID"))?;
+    let project = project.map_err(|_| Reason::Format.error(PROJECT, "must be a UUID"))?;
     let name = query.text("secret_name").ok_or_else(|| {
-        Reason::Required.of(
+        Reason::Required.error(
             "secret_name",
             "give the secret's name, and its directory in `secret_path`",
         )
@@ -57,51 +57,51 @@ pub(super) async fn access_by_path(
         .place
         .secret(path, name)
         .map_err(|unsayable| match unsayable {
-            Unsayable::Path(help) => Reason::Format.of("secret_path", help),
-            Unsayable::Name(help) => Reason::Format.of("secret_name", help),
+            SecretPathError::Path(help) => Reason::Format.error("secret_path", help),
+            SecretPathError::Name(help) => Reason::Format.error("secret_name", help),
         })?;
-    if !call.place.is_asked(project, None) {
+    if !call.place.matches_ids(project, None) {
         return Err(OperationError::NotFound.into());
     }
-    disclose(&call, Target::Named(&name), which).await
+    read_version(&call, Target::Named(&name), which).await
 }
 
-async fn disclose(call: &Call, target: Target<'_>, which: Which) -> HandlerResult {
+async fn read_version(call: &Call, target: Target<'_>, which: VersionRef) -> HandlerResult {
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     let fetched = operations.fetch(&call.caller, target, which, deadline).await?;
     match &fetched.value {
-        Some(value) => Ok(shown(&fetched, value)),
-        None => Err(refusal(fetched.version.unavailable)),
+        Some(value) => Ok(access_response(&fetched, value)),
+        None => Err(unavailable_error(fetched.version.unavailable)),
     }
 }
 
-fn shown(fetched: &Fetched, value: &Plaintext) -> Answer {
+fn access_response(fetched: &FetchedVersion, value: &Plaintext) -> ApiResponse {
     let data = Zeroizing::new(STANDARD.encode(value.as_bytes()));
     let accessed = AccessResponse {
         secret_id: responses::uuid(fetched.secret.secret),
         revision: fetched.version.version.get(),
         data: &data,
         data_crc32: fetched.version.metadata.crc32,
-        secret_type: SecretType::of_kind(&fetched.secret.metadata.kind).as_str(),
+        secret_type: SecretType::from_kind(&fetched.secret.metadata.kind).as_str(),
     };
-    Answer::json_bytes(StatusCode::OK, plaintext::json(&accessed))
+    ApiResponse::json_bytes(StatusCode::OK, plaintext::json(&accessed))
 }
 
 /// The error for a version that exists but cannot be read.
-fn refusal(unavailable: Option<Unavailable>) -> ScalewayError {
+fn unavailable_error(unavailable: Option<UnavailableReason>) -> ScalewayError {
     let (precondition, help) = match unavailable {
-        Some(Unavailable::Expired { since_ms }) => return ScalewayError::Expired { since_ms },
-        None | Some(Unavailable::Destroyed) => return OperationError::VersionNotFound.into(),
-        Some(Unavailable::Disabled) => (
+        Some(UnavailableReason::Expired { since_ms }) => return ScalewayError::Expired { since_ms },
+        None | Some(UnavailableReason::Destroyed) => return OperationError::VersionNotFound.into(),
+        Some(UnavailableReason::Disabled) => (
             "version_not_enabled",
             "the version is disabled: enable it, or request `latest_enabled`",
         ),
-        Some(Unavailable::UsedUp) => (
+        Some(UnavailableReason::UsedUp) => (
             "version_already_accessed",
             "the version could be accessed only once and has been: create a new one, or enable this one \
              again",
         ),
-        Some(Unavailable::Deleted { .. }) => (
+        Some(UnavailableReason::Deleted { .. }) => (
             "version_scheduled_for_deletion",
             "the version is scheduled for deletion: restore it, or request `latest_enabled`",
         ),

@@ -36,7 +36,7 @@ impl Reason {
     }
 
     /// Builds the error for `argument`.
-    pub(super) fn of(self, argument: &'static str, help: impl Into<String>) -> ArgumentError {
+    pub(super) fn error(self, argument: &'static str, help: impl Into<String>) -> ArgumentError {
         let help = help.into();
         ArgumentError {
             argument,

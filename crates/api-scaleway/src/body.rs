@@ -7,8 +7,8 @@ use super::{
     errors::{BODY, ScalewayError},
 };
 use axum::extract::{FromRequest, Request};
-use conclave_api::{Edge, body, fields::Fields};
-use conclave_server::Arrival;
+use conclave_api::{AppState, body, fields::Fields};
+use conclave_server::RequestContext;
 use conclave_types::object::{Object, ObjectError};
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -16,23 +16,23 @@ use zeroize::Zeroizing;
 /// The fields of a JSON body, zeroized on drop. Must be a handler's last argument.
 pub(super) struct ScalewayBody(Fields);
 
-impl FromRequest<Arc<Edge>> for ScalewayBody {
+impl FromRequest<Arc<AppState>> for ScalewayBody {
     type Rejection = ScalewayError;
 
-    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, ScalewayError> {
-        Self::read(&body::read(edge, Arrival::of(request.extensions())).await?)
+    async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, ScalewayError> {
+        Self::parse(&body::read(edge, RequestContext::of(request.extensions())).await?)
     }
 }
 
 impl ScalewayBody {
-    fn read(body: &[u8]) -> Result<Self, ScalewayError> {
+    fn parse(body: &[u8]) -> Result<Self, ScalewayError> {
         match body.trim_ascii() {
             b"" | b"null" => Ok(Self(Fields::default())),
             _ => match Object::parse(body) {
                 Ok(object) => Ok(Self(object.into())),
                 Err(ObjectError::Malformed { at }) if is_wrapped_at(body, at) => {
                     let help = "a string contains a line break; encode long values with `base64 -w 0`";
-                    Err(Reason::Format.of(BODY, help).into())
+                    Err(Reason::Format.error(BODY, help).into())
                 }
                 Err(error) => Err(error.into()),
             },
@@ -46,33 +46,35 @@ impl ScalewayBody {
 
     /// A string field.
     pub(super) fn text(&self, name: &'static str) -> Result<Option<Zeroizing<String>>, ArgumentError> {
-        self.0.string(name).map_err(|_| expected(name, "a string"))
+        self.0.string(name).map_err(|_| format_error(name, "a string"))
     }
 
     /// A field that is a list of strings.
     pub(super) fn texts(&self, name: &'static str) -> Result<Option<Vec<String>>, ArgumentError> {
-        let wrong = |_| expected(name, "a list of strings: [\"a\", \"b\"]");
+        let wrong = |_| format_error(name, "a list of strings: [\"a\", \"b\"]");
         self.0.parse(name).map_err(wrong)
     }
 
     /// A boolean field.
     pub(super) fn flag(&self, name: &'static str) -> Result<Option<bool>, ArgumentError> {
-        self.0.parse(name).map_err(|_| expected(name, "true or false"))
+        self.0
+            .parse(name)
+            .map_err(|_| format_error(name, "true or false"))
     }
 
     /// An integer field.
     pub(super) fn number(&self, name: &'static str) -> Result<Option<u32>, ArgumentError> {
-        let wrong = |_| expected(name, "an integer from 0 to 4294967295");
+        let wrong = |_| format_error(name, "an integer from 0 to 4294967295");
         self.0.parse(name).map_err(wrong)
     }
 
     /// An object field.
     pub(super) fn object(&self, name: &'static str) -> Result<Option<Object>, ArgumentError> {
-        self.0.object(name).map_err(|_| expected(name, "an object"))
+        self.0.object(name).map_err(|_| format_error(name, "an object"))
     }
 
     /// The names of unknown fields. Very long ones are left out.
-    pub(super) fn others(&self, known: &[&str]) -> Vec<String> {
+    pub(super) fn unknown_fields(&self, known: &[&str]) -> Vec<String> {
         const NAME_BYTES_MAX: usize = 64;
         let names = self.0.names();
         let others = names.filter(|name| name.len() <= NAME_BYTES_MAX && !known.contains(&name.as_str()));
@@ -80,8 +82,8 @@ impl ScalewayBody {
     }
 }
 
-fn expected(name: &'static str, form: &str) -> ArgumentError {
-    Reason::Format.of(name, format!("must be {form}"))
+fn format_error(name: &'static str, form: &str) -> ArgumentError {
+    Reason::Format.error(name, format!("must be {form}"))
 }
 
 /// Whether the string at this offset contains a line break, as the wrapped output of `base64` does.
@@ -96,7 +98,7 @@ mod tests {
     use super::*;
 
     fn fields(body: &str) -> ScalewayBody {
-        ScalewayBody::read(body.as_bytes()).unwrap_or_else(|refusal| panic!("{refusal:?}"))
+        ScalewayBody::parse(body.as_bytes()).unwrap_or_else(|refusal| panic!("{refusal:?}"))
     }
 
     #[test]
@@ -127,7 +129,10 @@ mod tests {
         assert_eq!(said.flag("protected"), Ok(Some(true)));
         assert_eq!(said.number("data_crc32"), Ok(Some(u32::MAX)));
         assert_eq!(said.object("o").unwrap().unwrap().field("p"), Some("1"));
-        assert_eq!(said.others(&["name", "tags", "protected", "o"]), ["data_crc32"]);
+        assert_eq!(
+            said.unknown_fields(&["name", "tags", "protected", "o"]),
+            ["data_crc32"]
+        );
 
         for (field, wrong) in [
             ("text", "1"),
@@ -146,7 +151,7 @@ mod tests {
             ("object", "[]"),
             ("object", "\"{}\""),
         ] {
-            let said = ScalewayBody::read(format!("{{\"{field}\":{wrong}}}").as_bytes());
+            let said = ScalewayBody::parse(format!("{{\"{field}\":{wrong}}}").as_bytes());
             let Ok(said) = said else {
                 // This case is not a valid string at all.
                 continue;
@@ -178,15 +183,16 @@ mod tests {
             "{} {}",
             "name=hidden",
         ] {
-            let refused = ScalewayBody::read(body.as_bytes()).err();
+            let refused = ScalewayBody::parse(body.as_bytes()).err();
             let Some(ScalewayError::Argument(refused)) = refused else {
                 panic!("{body} was accepted");
             };
             assert_eq!((refused.argument, refused.reason), ("body", Reason::Format));
             assert!(!refused.help.contains("hidden"), "{}", refused.help);
         }
-        assert!(ScalewayBody::read(b"{\"name\":\"\xff\"}").is_err());
-        let Err(ScalewayError::Argument(wrapped)) = ScalewayBody::read(b"{\"data\":\"aGlk\nZGVu\n\"}") else {
+        assert!(ScalewayBody::parse(b"{\"name\":\"\xff\"}").is_err());
+        let Err(ScalewayError::Argument(wrapped)) = ScalewayBody::parse(b"{\"data\":\"aGlk\nZGVu\n\"}")
+        else {
             panic!("a line break was accepted");
         };
         assert!(wrapped.help.contains("base64 -w 0"), "{}", wrapped.help);

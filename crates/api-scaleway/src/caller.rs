@@ -11,17 +11,20 @@ use super::{
     path_segments,
 };
 use axum::extract::FromRequestParts;
-use conclave_api::{Edge, admission, guesses, keyed};
+use conclave_api::{AppState, admission, api_key_auth, failed_auth_limiter};
 use conclave_cluster::{
     command::Precondition,
     model::{Action, LeaseId},
 };
-use conclave_identity::{Basis, By, Identity, Judge, Judgement, Unidentified, Unjudged};
+use conclave_identity::{
+    Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, CallerAuthError, Identity,
+    PreconditionGranularity,
+};
 use conclave_proto::Permission;
-use conclave_server::Arrival;
+use conclave_server::RequestContext;
 use conclave_service::{
-    leases::{self, Allowed, ApiKey, Lease, ProjectRights, Reminder},
-    operations::{Caller, Dialect, OperationError},
+    leases::{self, ApiKey, ExpiredKeyMarker, KeyPermissions, Lease, ProjectPermissions},
+    operations::{ApiKind, Caller, OperationError},
 };
 use conclave_types::{
     grants::{Principal, PrincipalKind},
@@ -36,17 +39,17 @@ use zeroize::Zeroizing;
 /// A request that is authenticated and within its caller's limits, with its project and region. Extract it
 /// before reading the body.
 pub(super) struct Call {
-    pub(super) edge: Arc<Edge>,
+    pub(super) edge: Arc<AppState>,
     pub(super) caller: Caller,
     pub(super) place: Location,
 }
 
 const HEADER: &str = "x-auth-token";
 
-impl FromRequestParts<Arc<Edge>> for Call {
+impl FromRequestParts<Arc<AppState>> for Call {
     type Rejection = ScalewayError;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, ScalewayError> {
+    async fn from_request_parts(parts: &mut Parts, edge: &Arc<AppState>) -> Result<Self, ScalewayError> {
         Ok(Self::admit_request(parts, edge).await?)
     }
 }
@@ -58,27 +61,27 @@ impl Call {
         let judging = self
             .caller
             .basis
-            .judge_again(By::Namespaces, self.edge.deadline());
+            .reauthorize(PreconditionGranularity::Namespaces, self.edge.deadline());
         let is_known = judging.await.map_err(OperationError::from)?;
         is_known
             .then_some(())
             .ok_or_else(|| AuthenticationError::Unknown.into())
     }
 
-    async fn admit_request(parts: &Parts, edge: &Arc<Edge>) -> Result<Self, AdmissionError> {
+    async fn admit_request(parts: &Parts, edge: &Arc<AppState>) -> Result<Self, AdmissionError> {
         let presented = parts.headers.get(HEADER).map(HeaderValue::as_bytes);
-        if let Some(presented) = presented.filter(|presented| keyed::is_one(presented)) {
+        if let Some(presented) = presented.filter(|presented| api_key_auth::has_key_prefix(presented)) {
             return Box::pin(Self::admit_to_default_project(parts, edge, presented)).await;
         }
         let deadline = edge.deadline();
-        let (key, rights) = identify(edge, parts, deadline).await?;
-        key_recheck::note(&parts.extensions, edge, &key);
+        let (key, rights) = authenticate(edge, parts, deadline).await?;
+        key_recheck::remember_key(&parts.extensions, edge, &key);
         let (region, mounted_at) = region(edge, parts)?;
-        let led = location::led(edge, &rights, &mounted_at, deadline).await?;
+        let led = location::resolve_region(edge, &rights, &mounted_at, deadline).await?;
         let mut led = led.ok_or(AuthenticationError::Unknown)?;
         let is_included = rights.includes_mount(&mounted_at);
         let identity = Identity {
-            principal: named(&key),
+            principal: key_principal(&key),
             device: None,
             grants: if is_included {
                 rights.grants(&led.store).into()
@@ -86,12 +89,18 @@ impl Call {
                 Arc::default()
             },
         };
-        let mut caller = admission::admit_as(edge, parts, Ok(identity), Dialect::Scaleway, asked(parts))?;
+        let mut caller = admission::admit_as(
+            edge,
+            parts,
+            Ok(identity),
+            ApiKind::Scaleway,
+            request_action(parts),
+        )?;
         let holder = KeyStillValid {
             edge: edge.clone(),
             key: key.id,
         };
-        caller.basis = Basis::new(Arc::new(holder.clone()), holder.living());
+        caller.basis = AuthzPreconditions::new(Arc::new(holder.clone()), holder.preconditions());
         let may_make = is_included && rights.permission >= Permission::Write && creates_a_secret(parts);
         if let Some(namespace) = led.free.take().filter(|_| may_make) {
             let maker = led.bind(edge, caller.clone());
@@ -100,18 +109,19 @@ impl Call {
             led = made.ok_or(AuthenticationError::Unknown)?;
             caller.grants = rights.grants(&led.store).into();
         }
-        Ok(Self::at(edge, rights.project, region, led, caller))
+        Ok(Self::new(edge, rights.project, region, led, caller))
     }
 
     async fn admit_to_default_project(
         parts: &Parts,
-        edge: &Arc<Edge>,
+        edge: &Arc<AppState>,
         presented: &[u8],
     ) -> Result<Self, AdmissionError> {
-        let caller = keyed::admit(edge, parts, presented, Dialect::Scaleway, asked(parts)).await?;
+        let caller =
+            api_key_auth::admit(edge, parts, presented, ApiKind::Scaleway, request_action(parts)).await?;
         let (region, mounted_at) = region(edge, parts)?;
         let project = edge.scaleway.default_project;
-        let rights = ProjectRights {
+        let rights = ProjectPermissions {
             project,
             namespace: edge
                 .scaleway
@@ -122,12 +132,18 @@ impl Call {
             only_mounts: None,
         };
         let deadline = edge.deadline();
-        let led = location::led(edge, &rights, &mounted_at, deadline).await?;
+        let led = location::resolve_region(edge, &rights, &mounted_at, deadline).await?;
         let led = led.ok_or(AuthenticationError::Unknown)?;
-        Ok(Self::at(edge, project, region, led, caller))
+        Ok(Self::new(edge, project, region, led, caller))
     }
 
-    fn at(edge: &Arc<Edge>, project_id: Uuid, region: Arc<str>, led: ResolvedRegion, caller: Caller) -> Self {
+    fn new(
+        edge: &Arc<AppState>,
+        project_id: Uuid,
+        region: Arc<str>,
+        led: ResolvedRegion,
+        caller: Caller,
+    ) -> Self {
         Self {
             edge: edge.clone(),
             caller: led.bind(edge, caller),
@@ -142,11 +158,11 @@ impl Call {
 }
 
 /// Looks up the presented key and its permissions.
-async fn identify(
-    edge: &Edge,
+async fn authenticate(
+    edge: &AppState,
     parts: &Parts,
     deadline: Instant,
-) -> Result<(Lease<ApiKey>, ProjectRights), AdmissionError> {
+) -> Result<(Lease<ApiKey>, ProjectPermissions), AdmissionError> {
     // A sealed node cannot look up keys, and must not report that the key is unknown.
     edge.sealer
         .keyring_by(deadline)
@@ -154,17 +170,20 @@ async fn identify(
         .map_err(OperationError::from)?;
     let denied = |denied: AuthenticationError| {
         let reason = match denied {
-            AuthenticationError::Missing => Unidentified::TokenMissing,
-            _ => Unidentified::TokenUnknown,
+            AuthenticationError::Missing => CallerAuthError::TokenMissing,
+            _ => CallerAuthError::TokenUnknown,
         };
         // Called only to log and count the failure.
-        let _ = admission::admit_as(edge, parts, Err(reason), Dialect::Scaleway, asked(parts));
+        let _ = admission::admit_as(edge, parts, Err(reason), ApiKind::Scaleway, request_action(parts));
         AdmissionError::from(denied)
     };
-    let presented = presented(&parts.headers).map_err(denied)?;
-    let (root, by) = (NamespacePath::root(), leases::By::Bearer(presented.as_bytes()));
+    let presented = presented_key(&parts.headers).map_err(denied)?;
+    let (root, by) = (
+        NamespacePath::root(),
+        leases::LeaseSelector::Bearer(presented.as_bytes()),
+    );
     let with_rights = |key: Lease<ApiKey>| match &key.content.allows {
-        Allowed::Project(rights) => {
+        KeyPermissions::Project(rights) => {
             let rights = rights.clone();
             Some((key, rights))
         }
@@ -176,31 +195,34 @@ async fn identify(
     }
     // Another node may have just created the key. Checking takes a read barrier, so it is rate-limited per
     // address.
-    admission::admit_anybody(edge, parts, Dialect::Scaleway, Action::Login)?;
-    let from = Arrival::of(&parts.extensions).connection.remote.ip();
-    guesses::allow_lookup(edge, presented.as_bytes(), from, deadline).await?;
+    admission::admit_anonymous(edge, parts, ApiKind::Scaleway, Action::Login)?;
+    let from = RequestContext::of(&parts.extensions).connection.remote.ip();
+    failed_auth_limiter::allow_lookup(edge, presented.as_bytes(), from, deadline).await?;
     let found = edge.leases.find_now::<ApiKey>(&root, by, deadline).await?;
     if let Some(found) = found.and_then(with_rights) {
         return Ok(found);
     }
     edge.guesses.count(from);
-    let reminder = Reminder::bearer(&presented);
-    let by = leases::By::Bearer(reminder.as_bytes());
-    let expired = edge.leases.find::<Reminder>(&root, by, 0, deadline).await?;
+    let reminder = ExpiredKeyMarker::bearer(&presented);
+    let by = leases::LeaseSelector::Bearer(reminder.as_bytes());
+    let expired = edge
+        .leases
+        .find::<ExpiredKeyMarker>(&root, by, 0, deadline)
+        .await?;
     Err(denied(expired.map_or(AuthenticationError::Unknown, |_| {
         AuthenticationError::Expired
     })))
 }
 
 /// The presented secret key, in lower case.
-fn presented(headers: &HeaderMap) -> Result<Zeroizing<String>, AuthenticationError> {
+fn presented_key(headers: &HeaderMap) -> Result<Zeroizing<String>, AuthenticationError> {
     let token = headers
         .get(HEADER)
         .map(|token| token.as_bytes())
         .unwrap_or_default();
     match token {
         b"" => Err(AuthenticationError::Missing),
-        token if Uuid::is_one(token) => {
+        token if Uuid::is_valid(token) => {
             let text = String::from_utf8_lossy(token);
             Ok(Zeroizing::new(text.to_ascii_lowercase()))
         }
@@ -209,8 +231,8 @@ fn presented(headers: &HeaderMap) -> Result<Zeroizing<String>, AuthenticationErr
     }
 }
 
-fn region(edge: &Edge, parts: &Parts) -> Result<(Arc<str>, StoreName), AdmissionError> {
-    let region = path_segments::decoded(parts, path_segments::REGIONS);
+fn region(edge: &AppState, parts: &Parts) -> Result<(Arc<str>, StoreName), AdmissionError> {
+    let region = path_segments::decoded_segment_after(parts, path_segments::REGIONS);
     let (region, mounted_at) = edge
         .scaleway
         .region(&region)
@@ -219,15 +241,15 @@ fn region(edge: &Edge, parts: &Parts) -> Result<(Arc<str>, StoreName), Admission
 }
 
 /// The action under which a request is counted: the route's, or else one derived from the HTTP method.
-fn asked(parts: &Parts) -> Action {
+fn request_action(parts: &Parts) -> Action {
     let by_method = || match parts.method {
         Method::POST => Action::Put,
         Method::PATCH => Action::Configure,
         Method::DELETE => Action::Delete,
         _ => Action::Info,
     };
-    Arrival::of(&parts.extensions)
-        .asked()
+    RequestContext::of(&parts.extensions)
+        .route_labels()
         .action
         .unwrap_or_else(by_method)
 }
@@ -237,7 +259,7 @@ fn creates_a_secret(parts: &Parts) -> bool {
     parts.method == Method::POST && parts.uri.path().ends_with("/secrets")
 }
 
-fn named(key: &Lease<ApiKey>) -> Principal {
+fn key_principal(key: &Lease<ApiKey>) -> Principal {
     let principal = Principal::new(PrincipalKind::Key, key.handle.clone());
     principal.expect("a key ID is a valid principal name")
 }
@@ -245,24 +267,28 @@ fn named(key: &Lease<ApiKey>) -> Principal {
 /// Makes a request's commands conditional on its API key still being valid.
 #[derive(Clone)]
 struct KeyStillValid {
-    edge: Arc<Edge>,
+    edge: Arc<AppState>,
     key: LeaseId,
 }
 
 impl KeyStillValid {
-    fn living(&self) -> Vec<Precondition> {
+    fn preconditions(&self) -> Vec<Precondition> {
         vec![Precondition::Living { lease: self.key }]
     }
 }
 
-impl Judge for KeyStillValid {
-    fn judge(&self, _: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
+impl Authorizer for KeyStillValid {
+    fn judge(
+        &self,
+        _: PreconditionGranularity,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
-            let (root, id) = (NamespacePath::root(), leases::By::Id(self.key));
+            let (root, id) = (NamespacePath::root(), leases::LeaseSelector::Id(self.key));
             let key = self.edge.leases.find_now::<ApiKey>(&root, id, deadline).await?;
-            Ok(Judgement {
+            Ok(AuthzDecision {
                 is_allowed: key.is_some(),
-                by: self.living(),
+                by: self.preconditions(),
             })
         })
     }

@@ -19,7 +19,7 @@ const TIME_TO_LIVE_MS_MAX: u64 = 366 * DAY_MS;
 /// The default expiry of a secret's versions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub(super) struct EphemeralPolicy {
-    #[serde(rename = "time_to_live", serialize_with = "written_seconds")]
+    #[serde(rename = "time_to_live", serialize_with = "serialize_seconds")]
     time_to_live_ms: Option<u64>,
     expires_once_accessed: bool,
     action: OnExpiry,
@@ -64,12 +64,12 @@ impl From<EndAction> for OnExpiry {
 
 impl EphemeralPolicy {
     /// Parses `ephemeral_policy`. Clients send an empty one to mean none.
-    pub(super) fn read(policy: &Object) -> Result<Option<Self>, ArgumentError> {
+    pub(super) fn parse(policy: &Object) -> Result<Option<Self>, ArgumentError> {
         let time_to_live_ms = match field(policy, "time_to_live") {
             None => None,
-            Some(text) => Some(time_to_live(text)?),
+            Some(text) => Some(parse_ttl_ms(text)?),
         };
-        let end = Expiry::read(policy, time_to_live_ms.is_some(), &POLICY)?;
+        let end = Expiry::parse(policy, time_to_live_ms.is_some(), &POLICY)?;
         Ok(end.map(|end| Self {
             time_to_live_ms,
             expires_once_accessed: end.once_accessed,
@@ -78,7 +78,7 @@ impl EphemeralPolicy {
     }
 
     /// A secret's policy, whichever API set it.
-    pub(super) fn of(settings: &SecretSettings) -> Option<Self> {
+    pub(super) fn from_settings(settings: &SecretSettings) -> Option<Self> {
         let ends = settings.default_lifetime_ms.is_some() || settings.default_disclosures.is_some();
         ends.then(|| Self {
             time_to_live_ms: settings.default_lifetime_ms,
@@ -97,17 +97,17 @@ impl EphemeralPolicy {
 
 impl EphemeralProperties {
     /// Parses `ephemeral_properties`. `None` if the version does not expire.
-    pub(super) fn read(properties: &Object) -> Result<Option<Self>, ArgumentError> {
+    pub(super) fn parse(properties: &Object) -> Result<Option<Self>, ArgumentError> {
         const EXPIRES_AT: &str = "ephemeral_properties.expires_at";
         let expires_at = match field(properties, "expires_at") {
             None => None,
             Some(text) => {
-                let read = object::text_of(text).and_then(|text| TimeText::read(&text));
+                let read = object::decode_json_string(text).and_then(|text| TimeText::parse(&text));
                 let help = "must be an RFC 3339 time, such as `2030-01-31T12:00:00Z`";
-                Some(read.ok_or_else(|| Reason::Format.of(EXPIRES_AT, help))?)
+                Some(read.ok_or_else(|| Reason::Format.error(EXPIRES_AT, help))?)
             }
         };
-        let end = Expiry::read(properties, expires_at.is_some(), &PROPERTIES)?;
+        let end = Expiry::parse(properties, expires_at.is_some(), &PROPERTIES)?;
         Ok(end.map(|end| Self {
             expires_at,
             expires_once_accessed: end.once_accessed,
@@ -116,14 +116,14 @@ impl EphemeralProperties {
     }
 
     /// A version's properties, whichever API set them.
-    pub(super) fn of(version: &VersionFacts) -> Option<Self> {
+    pub(super) fn from_version(version: &VersionFacts) -> Option<Self> {
         let ends = version.expires_ms.is_some() || version.disclosures_left.is_some();
         ends.then(|| Self {
             expires_at: version.expires_ms.map(|expires_ms| {
-                let said = TimeText::read(&version.metadata.expires_at);
+                let said = TimeText::parse(&version.metadata.expires_at);
                 // Another API may have changed the expiry without updating the original text.
                 said.filter(|said| said.time_ms == expires_ms)
-                    .unwrap_or_else(|| TimeText::at(expires_ms))
+                    .unwrap_or_else(|| TimeText::from_ms(expires_ms))
             }),
             expires_once_accessed: version.disclosures_left.is_some_and(|left| left <= 1),
             action: version.on_end.into(),
@@ -174,7 +174,7 @@ const PROPERTIES: ArgumentNames = ArgumentNames {
 };
 
 impl Expiry {
-    fn read(
+    fn parse(
         object: &Object,
         ends_in_time: bool,
         names: &ArgumentNames,
@@ -182,18 +182,19 @@ impl Expiry {
         let once_accessed = match field(object, "expires_once_accessed") {
             None | Some("false") => false,
             Some("true") => true,
-            Some(_) => return Err(Reason::Format.of(names.once_accessed, "must be true or false")),
+            Some(_) => return Err(Reason::Format.error(names.once_accessed, "must be true or false")),
         };
         const ACTIONS: &str = "must be `disable` or `delete`";
         let action = match field(object, "action") {
             None => None,
             Some(text) => {
-                let text = object::text_of(text).ok_or_else(|| Reason::Format.of(names.action, ACTIONS))?;
+                let text = object::decode_json_string(text)
+                    .ok_or_else(|| Reason::Format.error(names.action, ACTIONS))?;
                 match text.as_str() {
                     "" | "unknown_action" => None,
                     "disable" => Some(OnExpiry::Disable),
                     "delete" => Some(OnExpiry::Delete),
-                    _ => return Err(Reason::Unknown.of(names.action, ACTIONS)),
+                    _ => return Err(Reason::Unknown.error(names.action, ACTIONS)),
                 }
             }
         };
@@ -203,10 +204,10 @@ impl Expiry {
                 once_accessed,
                 action,
             })),
-            (true, None) => Err(Reason::Required.of(names.action, ACTIONS)),
+            (true, None) => Err(Reason::Required.error(names.action, ACTIONS)),
             (false, Some(_)) => {
                 let help = "must specify when versions expire: after a time, once accessed, or both";
-                Err(Reason::Required.of(names.whole, help))
+                Err(Reason::Required.error(names.whole, help))
             }
         }
     }
@@ -218,10 +219,10 @@ fn field<'a>(object: &'a Object, name: &str) -> Option<&'a str> {
 }
 
 /// Parses a Scaleway duration (seconds with up to nine decimals) into milliseconds.
-fn time_to_live(json: &str) -> Result<u64, ArgumentError> {
+fn parse_ttl_ms(json: &str) -> Result<u64, ArgumentError> {
     const ARGUMENT: &str = "ephemeral_policy.time_to_live";
-    let format = || Reason::Format.of(ARGUMENT, "must be a string of seconds, such as `3600s`");
-    let text = object::text_of(json).ok_or_else(format)?;
+    let format = || Reason::Format.error(ARGUMENT, "must be a string of seconds, such as `3600s`");
+    let text = object::decode_json_string(json).ok_or_else(format)?;
     let number = text.strip_suffix('s').ok_or_else(format)?;
     let (negative, number) = match number.strip_prefix('-') {
         Some(number) => (true, number),
@@ -235,7 +236,7 @@ fn time_to_live(json: &str) -> Result<u64, ArgumentError> {
     let (ms, finer) = decimals.split_at(decimals.len().min(3));
     if finer.contains(|digit| digit != '0') {
         let help = "must be a whole number of milliseconds";
-        return Err(Reason::Constraint.of(ARGUMENT, help));
+        return Err(Reason::Constraint.error(ARGUMENT, help));
     }
     let ms: u64 = format!("{ms:0<3}")
         .parse()
@@ -244,7 +245,7 @@ fn time_to_live(json: &str) -> Result<u64, ArgumentError> {
     let all_ms = seconds.and_then(|seconds| seconds.checked_mul(1_000)?.checked_add(ms));
     match all_ms {
         Some(all_ms) if !negative && (1_000..=TIME_TO_LIVE_MS_MAX).contains(&all_ms) => Ok(all_ms),
-        _ => Err(Reason::Constraint.of(ARGUMENT, "must be between one second and one year")),
+        _ => Err(Reason::Constraint.error(ARGUMENT, "must be between one second and one year")),
     }
 }
 
@@ -252,7 +253,7 @@ fn time_to_live(json: &str) -> Result<u64, ArgumentError> {
     clippy::ref_option,
     reason = "serde's serialize_with passes the field by reference"
 )]
-fn written_seconds<S: serde::Serializer>(ms: &Option<u64>, serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_seconds<S: serde::Serializer>(ms: &Option<u64>, serializer: S) -> Result<S::Ok, S::Error> {
     let text = ms.map(|ms| match ms % 1_000 {
         0 => format!("{}s", ms / 1_000),
         part => format!("{}.{part:03}s", ms / 1_000),
@@ -264,16 +265,16 @@ fn written_seconds<S: serde::Serializer>(ms: &Option<u64>, serializer: S) -> Res
 mod tests {
     use super::*;
 
-    fn read(json: &str) -> Result<Option<EphemeralPolicy>, ArgumentError> {
-        EphemeralPolicy::read(&Object::parse(json.as_bytes()).expect("the input is an object"))
+    fn parse_policy(json: &str) -> Result<Option<EphemeralPolicy>, ArgumentError> {
+        EphemeralPolicy::parse(&Object::parse(json.as_bytes()).expect("the input is an object"))
     }
 
     fn properties(json: &str) -> Result<Option<EphemeralProperties>, ArgumentError> {
-        EphemeralProperties::read(&Object::parse(json.as_bytes()).expect("the input is an object"))
+        EphemeralProperties::parse(&Object::parse(json.as_bytes()).expect("the input is an object"))
     }
 
     fn with_ttl(ttl: &str) -> Result<Option<EphemeralPolicy>, ArgumentError> {
-        read(&format!(r#"{{"time_to_live":{ttl},"action":"disable"}}"#))
+        parse_policy(&format!(r#"{{"time_to_live":{ttl},"action":"disable"}}"#))
     }
 
     /// The first two cases are what the Terraform provider sends and what Scaleway returns.
@@ -297,10 +298,10 @@ mod tests {
                 r#"{"time_to_live":null,"expires_once_accessed":true,"action":"disable"}"#,
             ),
         ] {
-            let policy = read(sent).expect(sent);
+            let policy = parse_policy(sent).expect(sent);
             let mut settings = SecretSettings::default();
             EphemeralPolicy::set(policy, &mut settings);
-            assert_eq!(EphemeralPolicy::of(&settings), policy);
+            assert_eq!(EphemeralPolicy::from_settings(&settings), policy);
             assert_eq!(serde_json::to_string(&policy).unwrap(), answered);
         }
     }
@@ -312,7 +313,7 @@ mod tests {
             r#"{"time_to_live":null,"expires_once_accessed":null,"action":"unknown_action"}"#,
             r#"{"expires_once_accessed":false,"action":""}"#,
         ] {
-            assert_eq!(read(json), Ok(None), "{json}");
+            assert_eq!(parse_policy(json), Ok(None), "{json}");
         }
         let mut settings = SecretSettings {
             default_lifetime_ms: Some(1),
@@ -371,7 +372,7 @@ mod tests {
                 Reason::Format,
             ),
         ] {
-            let refused = read(json).expect_err(json);
+            let refused = parse_policy(json).expect_err(json);
             assert_eq!((refused.argument, refused.reason), (argument, reason));
         }
     }
@@ -394,7 +395,7 @@ mod tests {
             default_on_end: EndAction::Delete,
             ..SecretSettings::default()
         };
-        let shown = serde_json::to_string(&EphemeralPolicy::of(&settings)).unwrap();
+        let shown = serde_json::to_string(&EphemeralPolicy::from_settings(&settings)).unwrap();
         assert_eq!(
             shown,
             r#"{"time_to_live":"60s","expires_once_accessed":false,"action":"delete"}"#

@@ -8,11 +8,11 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use conclave_api::{
-    Edge,
-    routes::{About, Refuse},
+    AppState,
+    routes::{RequestInfo, RouteError},
 };
 use conclave_service::{
-    leases::{ApiKey, By, Lease, Reminder},
+    leases::{ApiKey, ExpiredKeyMarker, Lease, LeaseSelector},
     operations::OperationError,
 };
 use conclave_types::name::NamespacePath;
@@ -21,10 +21,10 @@ use std::sync::{Arc, OnceLock};
 
 /// The request extension that holds the key with which the caller authenticated.
 #[derive(Clone, Default)]
-struct AuthenticatedKey(Arc<OnceLock<(Arc<Edge>, Lease<ApiKey>)>>);
+struct AuthenticatedKey(Arc<OnceLock<(Arc<AppState>, Lease<ApiKey>)>>);
 
 /// Remembers the request's key for the recheck.
-pub(super) fn note(extensions: &Extensions, edge: &Arc<Edge>, key: &Lease<ApiKey>) {
+pub(super) fn remember_key(extensions: &Extensions, edge: &Arc<AppState>, key: &Lease<ApiKey>) {
     if let Some(known_by) = extensions.get::<AuthenticatedKey>() {
         let _ = known_by.0.set((edge.clone(), key.clone()));
     }
@@ -40,29 +40,33 @@ pub(super) async fn recheck_key(mut request: Request, next: Next) -> Response {
     let Some((edge, key)) = known_by.0.get().filter(|_| is_refused) else {
         return response;
     };
-    let refusal = match why_invalid(edge, key).await {
+    let refusal = match key_rejection(edge, key).await {
         Ok(None) => return response,
         Ok(Some(denied)) => AdmissionError::from(denied),
         Err(error) => error.into(),
     };
-    let about = About { action: None, uri };
+    let about = RequestInfo { action: None, uri };
     ScalewayError::from(refusal).answer(&about).into_response()
 }
 
 /// Looks the key up after a read barrier. `None` if it is still valid.
-async fn why_invalid(
-    edge: &Edge,
+async fn key_rejection(
+    edge: &AppState,
     key: &Lease<ApiKey>,
 ) -> Result<Option<AuthenticationError>, OperationError> {
     let (root, deadline) = (NamespacePath::root(), edge.deadline());
-    let living = edge.leases.find_now::<ApiKey>(&root, By::Id(key.id), deadline);
+    let living = edge
+        .leases
+        .find_now::<ApiKey>(&root, LeaseSelector::Id(key.id), deadline);
     if living.await?.is_some() {
         return Ok(None);
     }
     // The reminder outlives an expired key, but is deleted together with a deleted one.
     let reminder = match key.parent {
         Some(parent) => {
-            let found = edge.leases.find::<Reminder>(&root, By::Id(parent), 0, deadline);
+            let found = edge
+                .leases
+                .find::<ExpiredKeyMarker>(&root, LeaseSelector::Id(parent), 0, deadline);
             found.await?
         }
         None => None,

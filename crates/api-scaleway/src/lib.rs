@@ -5,12 +5,12 @@
 //! | `caller` | authentication by API key |
 //! | `key_recheck` | rechecking the key before a 4xx response |
 //! | `location` | resolving a project and region to a KV mount |
-//! | `address` | the secret ID and revision in a path |
+//! | `path_params` | the secret ID and revision in a path |
 //! | `path_segments` | reading the segments of a path |
 //! | `revision` | parsing a revision |
 //! | `body` | body fields |
 //! | `query` | query parameters |
-//! | `subject` | the resource that an error names |
+//! | `error_subject` | the resource that an error names |
 //! | `argument` | the error for an invalid argument |
 //! | `errors` | error statuses and bodies |
 //! | `responses` | the JSON of secrets and versions |
@@ -31,16 +31,17 @@
 //! May depend on `conclave-api` and the crates below it, never on another API.
 
 mod access;
-mod address;
 mod argument;
 mod body;
 mod caller;
 mod ephemeral;
+mod error_subject;
 mod errors;
 mod key_recheck;
 mod lists;
 mod location;
 mod metadata;
+mod path_params;
 mod path_segments;
 mod payload;
 mod pem;
@@ -49,28 +50,27 @@ mod responses;
 mod revision;
 mod secret_fields;
 mod secrets;
-mod subject;
 mod time_text;
 mod types;
 mod versions;
 
 use axum::{Router, middleware::from_fn};
-use conclave_api::{Answer, Edge, routes};
+use conclave_api::{ApiResponse, AppState, routes};
 use conclave_cluster::model::Action::{Configure, Delete, DeleteVersion, Get, Info, List, Put, Restore};
 use errors::ScalewayError;
 use std::sync::Arc;
 
 type Routes = routes::Routes<ScalewayError>;
-type HandlerResult = Result<Answer, ScalewayError>;
+type HandlerResult = Result<ApiResponse, ScalewayError>;
 
 /// The routes of the Scaleway API.
-pub fn router() -> Router<Arc<Edge>> {
-    let secrets = Routes::below("/v1beta1/regions/{region}")
+pub fn router() -> Router<Arc<AppState>> {
+    let secrets = Routes::with_prefix("/v1beta1/regions/{region}")
         .get("/secrets", List, lists::secrets)
         .post("/secrets", Put, secrets::create)
         .get("/secrets/browse", List, lists::browse)
         .get("/secrets/{secret}", Info, secrets::show)
-        .patch("/secrets/{secret}", Configure, secrets::change)
+        .patch("/secrets/{secret}", Configure, secrets::update)
         .delete("/secrets/{secret}", Delete, secrets::delete)
         .post("/secrets/{secret}/restore", Restore, secrets::restore)
         .post("/secrets/{secret}/protect", Configure, secrets::protect)
@@ -82,7 +82,7 @@ pub fn router() -> Router<Arc<Edge>> {
         .patch(
             "/secrets/{secret}/versions/{revision}",
             Configure,
-            versions::change,
+            versions::update,
         )
         .delete(
             "/secrets/{secret}/versions/{revision}",
@@ -119,10 +119,15 @@ pub fn router() -> Router<Arc<Edge>> {
     Router::new()
         .nest(
             PREFIX,
-            secrets.answering_all().layer(from_fn(key_recheck::recheck_key)),
+            secrets
+                .into_router_with_fallback()
+                .layer(from_fn(key_recheck::recheck_key)),
         )
-        .route("/secret-manager/", routes::nothing::<ScalewayError>())
-        .route("/metadata", routes::open::<ScalewayError, _, _>(metadata::show))
+        .route("/secret-manager/", routes::not_found_route::<ScalewayError>())
+        .route(
+            "/metadata",
+            routes::unauthenticated_get::<ScalewayError, _, _>(metadata::show),
+        )
 }
 
 /// Every path under this prefix, even an unknown one, gets a response in this API's format.

@@ -9,12 +9,12 @@ use super::{
     location::Location,
     query::{Page, ScalewayQuery},
     responses::{self, Secret, SecretSummary, uuid},
-    time_text::time,
+    time_text::format_time,
     types::SecretType,
 };
 use conclave_service::{
     metric_definitions,
-    operations::{Kind, OrderBy, Part, Selected, SelectedSecret, Selection},
+    operations::{Kind, OrderBy, Pagination, SelectedSecret, Selection, SelectionPage},
 };
 use conclave_types::name::{Folder, Uuid};
 use serde::Serialize;
@@ -27,7 +27,7 @@ pub(super) async fn secrets(call: Call, query: ScalewayQuery) -> HandlerResult {
         folder: folder(&query, "path")?,
         is_ephemeral: query.flag("ephemeral")?,
         is_deleted: query.flag("scheduled_for_deletion")?.unwrap_or(false),
-        ..selection(&query)?
+        ..parse_selection(&query)?
     };
     let is_deleted = selection.is_deleted;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
@@ -35,10 +35,10 @@ pub(super) async fn secrets(call: Call, query: ScalewayQuery) -> HandlerResult {
         .select(&call.caller, &place.store, selection, deadline)
         .await?;
     if !is_deleted {
-        count_left_out(place, &selected);
+        update_omitted_gauge(place, &selected);
     }
     let secrets = selected.secrets.iter().map(SecretSummary::from);
-    Ok(responses::one(&Secrets {
+    Ok(responses::json_response(&SecretList {
         secrets: secrets.filter_map(|known| Secret::new(place, known)).collect(),
         total_count: selected.total,
     }))
@@ -50,15 +50,15 @@ pub(super) async fn browse(call: Call, query: ScalewayQuery) -> HandlerResult {
     let place = &call.place;
     names_project(place, &query)?;
     let folder = folder(&query, "prefix")?.unwrap_or_default();
-    let (current_path, selection) = (folder.to_string(), selection(&query)?);
+    let (current_path, selection) = (folder.to_string(), parse_selection(&query)?);
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     let level = operations
         .browse(&call.caller, &place.store, folder, selection, deadline)
         .await?;
-    count_left_out(place, &level.selected);
-    let folders = level.folders.iter().map(|name| Item::of_folder(name));
-    let secrets = level.selected.secrets.iter().filter_map(Item::of_secret);
-    Ok(responses::one(&Items {
+    update_omitted_gauge(place, &level.selected);
+    let folders = level.folders.iter().map(|name| BrowseItem::from_folder(name));
+    let secrets = level.selected.secrets.iter().filter_map(BrowseItem::from_secret);
+    Ok(responses::json_response(&BrowseResponse {
         items: folders.chain(secrets).collect(),
         current_path,
         total_count: level.selected.total,
@@ -70,8 +70,8 @@ pub(super) async fn tags(call: Call, query: ScalewayQuery) -> HandlerResult {
     let page = query.page()?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     let tags = operations.tags(&call.caller, &call.place.store, deadline).await?;
-    Ok(responses::one(&Tags {
-        tags: part_of(&tags, page),
+    Ok(responses::json_response(&TagList {
+        tags: paginate(&tags, page),
         total_count: tags.len(),
     }))
 }
@@ -80,51 +80,51 @@ pub(super) async fn types(call: Call, query: ScalewayQuery) -> HandlerResult {
     check_project(&call.place, &query)?;
     call.check_key().await?;
     let types = SecretType::ALL.map(SecretType::as_str);
-    Ok(responses::one(&Types {
-        types: part_of(&types, query.page()?),
+    Ok(responses::json_response(&TypeList {
+        types: paginate(&types, query.page()?),
         total_count: types.len(),
     }))
 }
 
 #[derive(Serialize)]
-struct Secrets<'a> {
+struct SecretList<'a> {
     secrets: Vec<Secret<'a>>,
     total_count: usize,
 }
 
 #[derive(Serialize)]
-struct Items<'a> {
-    items: Vec<Item<'a>>,
+struct BrowseResponse<'a> {
+    items: Vec<BrowseItem<'a>>,
     current_path: String,
     total_count: usize,
 }
 
 #[derive(Serialize)]
-struct Tags<'a> {
+struct TagList<'a> {
     tags: &'a [String],
     total_count: usize,
 }
 
 #[derive(Serialize)]
-struct Types<'a> {
+struct TypeList<'a> {
     types: &'a [&'static str],
     total_count: usize,
 }
 
 /// One entry of a directory.
 #[derive(Serialize)]
-struct Item<'a> {
+struct BrowseItem<'a> {
     name: &'a str,
     /// `None` for a directory, which exists only implicitly.
     created_at: Option<String>,
     updated_at: Option<String>,
     #[serde(flatten)]
-    details: Details<'a>,
+    details: BrowseItemDetails<'a>,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
-enum Details<'a> {
+enum BrowseItemDetails<'a> {
     Folder {},
     Secret {
         id: Uuid,
@@ -137,30 +137,30 @@ enum Details<'a> {
     },
 }
 
-impl<'a> Item<'a> {
-    const fn of_folder(name: &'a str) -> Self {
+impl<'a> BrowseItem<'a> {
+    const fn from_folder(name: &'a str) -> Self {
         Self {
             name,
             created_at: None,
             updated_at: None,
-            details: Details::Folder {},
+            details: BrowseItemDetails::Folder {},
         }
     }
 
     /// `None` if the secret's name cannot be expressed as a Scaleway path and name.
-    fn of_secret(secret: &'a SelectedSecret) -> Option<Self> {
+    fn from_secret(secret: &'a SelectedSecret) -> Option<Self> {
         let (_, name) = Folder::of(&secret.name)?;
         Some(Self {
             name,
-            created_at: Some(time(secret.made_ms)),
-            updated_at: Some(time(secret.updated_ms)),
-            details: Details::Secret {
+            created_at: Some(format_time(secret.made_ms)),
+            updated_at: Some(format_time(secret.updated_ms)),
+            details: BrowseItemDetails::Secret {
                 id: uuid(secret.secret),
                 tags: &secret.tags,
                 version_count: secret.version_count,
                 protected: secret.settings.protected,
-                ephemeral_policy: EphemeralPolicy::of(&secret.settings),
-                secret_type: SecretType::of_kind(&secret.kind).as_str(),
+                ephemeral_policy: EphemeralPolicy::from_settings(&secret.settings),
+                secret_type: SecretType::from_kind(&secret.kind).as_str(),
             },
         })
     }
@@ -190,17 +190,17 @@ fn check_project(place: &Location, query: &ScalewayQuery) -> Result<(), Scaleway
         return Ok(());
     }
     let help = "specify the project (project_id) or the organization (organization_id)";
-    Err(Reason::Required.of(PROJECT, help).into())
+    Err(Reason::Required.error(PROJECT, help).into())
 }
 
 /// Whether the request names a project or an organization. Fails if it is not the key's.
 fn names_project(place: &Location, query: &ScalewayQuery) -> Result<bool, ScalewayError> {
     let named = |argument: &'static str| {
         let id = query.text(argument).map(str::parse::<Uuid>).transpose();
-        id.map_err(|error| Reason::Format.of(argument, error.to_string()))
+        id.map_err(|error| Reason::Format.error(argument, error.to_string()))
     };
     let (project, organization) = (named(PROJECT)?, named("organization_id")?);
-    if place.is_asked(project, organization) {
+    if place.matches_ids(project, organization) {
         Ok(project.is_some() || organization.is_some())
     } else {
         Err(ScalewayError::OtherProject)
@@ -211,11 +211,11 @@ const PROJECT: &str = "project_id";
 
 fn folder(query: &ScalewayQuery, argument: &'static str) -> Result<Option<Folder>, ArgumentError> {
     let folder = query.text(argument).map(Folder::new).transpose();
-    folder.map_err(|unsayable| Reason::Format.of(argument, unsayable.to_string()))
+    folder.map_err(|unsayable| Reason::Format.error(argument, unsayable.to_string()))
 }
 
 /// Parses the parameters that listing and browsing share: tags, type, order and page.
-fn selection(query: &ScalewayQuery) -> Result<Selection, ArgumentError> {
+fn parse_selection(query: &ScalewayQuery) -> Result<Selection, ArgumentError> {
     let Page { skip, limit } = query.page()?;
     let (order, is_descending) = match query.text("order_by") {
         None | Some("name_asc") => (OrderBy::Name, false),
@@ -226,13 +226,13 @@ fn selection(query: &ScalewayQuery) -> Result<Selection, ArgumentError> {
         Some("updated_at_desc") => (OrderBy::Updated, true),
         Some(_) => {
             let help = "must be name, created_at or updated_at, followed by _asc or _desc";
-            return Err(Reason::Unknown.of("order_by", help));
+            return Err(Reason::Unknown.error("order_by", help));
         }
     };
     Ok(Selection {
         tags: query.texts("tags").map(ToOwned::to_owned).collect(),
-        kind: kind(query)?,
-        part: Part {
+        kind: parse_type_filter(query)?,
+        part: Pagination {
             order,
             is_descending,
             skip,
@@ -243,13 +243,13 @@ fn selection(query: &ScalewayQuery) -> Result<Selection, ArgumentError> {
 }
 
 /// Parses the `type` filter. Clients send `unknown_type` to mean all types.
-fn kind(query: &ScalewayQuery) -> Result<Option<Kind>, ArgumentError> {
+fn parse_type_filter(query: &ScalewayQuery) -> Result<Option<Kind>, ArgumentError> {
     let Some(wanted) = query.text("type").filter(|wanted| *wanted != "unknown_type") else {
         return Ok(None);
     };
     let unknown = || {
         let known = SecretType::ALL.map(SecretType::as_str).join(", ");
-        Reason::Unknown.of("type", format!("must be one of {known}"))
+        Reason::Unknown.error("type", format!("must be one of {known}"))
     };
     Ok(Some(match SecretType::parse(wanted).ok_or_else(unknown)? {
         // Kinds that other APIs set count as opaque too.
@@ -263,39 +263,41 @@ fn kind(query: &ScalewayQuery) -> Result<Option<Kind>, ArgumentError> {
     }))
 }
 
-fn part_of<T>(all: &[T], page: Page) -> &[T] {
+fn paginate<T>(all: &[T], page: Page) -> &[T] {
     let from_here = all.get(page.skip..).unwrap_or_default();
     &from_here[..page.limit.min(from_here.len())]
 }
 
 /// Updates the gauge of secrets that this API omits, because their names cannot be expressed as a path and
 /// name.
-fn count_left_out(place: &Location, selected: &Selected) {
-    metric_definitions::show_without_path(place.project_id, &place.region, selected.left_out);
+fn update_omitted_gauge(place: &Location, selected: &SelectionPage) {
+    metric_definitions::set_secrets_without_path(place.project_id, &place.region, selected.left_out);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn asked(query: &str) -> Result<Selection, ArgumentError> {
-        selection(&ScalewayQuery::read(query))
+    fn selection_for(query: &str) -> Result<Selection, ArgumentError> {
+        parse_selection(&ScalewayQuery::parse(query))
     }
 
     #[test]
     fn the_sdks_default_parameters_filter_nothing() {
-        let all = asked("type=unknown_type&order_by=name_asc&tags=&page_size=0").expect("the input is valid");
+        let all = selection_for("type=unknown_type&order_by=name_asc&tags=&page_size=0")
+            .expect("the input is valid");
         assert!(all.kind.is_none() && all.tags.is_empty() && !all.part.is_descending);
         assert_eq!((all.part.order, all.part.skip), (OrderBy::Name, 0));
     }
 
     #[test]
     fn opaque_matches_every_unknown_kind() {
-        let Some(Kind::IsNoneOf(others)) = asked("type=opaque").expect("the type is valid").kind else {
+        let Some(Kind::IsNoneOf(others)) = selection_for("type=opaque").expect("the type is valid").kind
+        else {
             panic!("kinds of other APIs are opaque too");
         };
         assert_eq!(others.len(), SecretType::ALL.len() - 1);
-        let of_kind = asked("type=ssh_key").expect("the type is valid").kind;
+        let of_kind = selection_for("type=ssh_key").expect("the type is valid").kind;
         assert!(matches!(of_kind, Some(Kind::Is(kind)) if kind == "ssh_key"));
     }
 
@@ -307,7 +309,7 @@ mod tests {
             ("page=0", "page"),
             ("page_size=101", "page_size"),
         ] {
-            let refused = asked(query).err().map(|refused| refused.argument);
+            let refused = selection_for(query).err().map(|refused| refused.argument);
             assert_eq!(refused, Some(argument), "{query}");
         }
     }
@@ -315,7 +317,7 @@ mod tests {
     #[test]
     fn a_page_past_the_end_is_empty() {
         let all = ["a", "b", "c"];
-        let part = |skip, limit| part_of(&all, Page { skip, limit });
+        let part = |skip, limit| paginate(&all, Page { skip, limit });
         assert_eq!(part(0, 2), ["a", "b"]);
         assert_eq!(part(2, 2), ["c"]);
         assert_eq!(part(4, 2), [""; 0]);

@@ -1,16 +1,16 @@
 //! Resolves a Scaleway project and region to a store. A project is a namespace, and a region is a KV mount in
 //! it, which the Vault API can read too. The default project's first region is the default mount.
 
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_cluster::command::Precondition;
 use conclave_service::{
-    leases::ProjectRights,
+    leases::ProjectPermissions,
     mounts::{Engine, KvMountPath, Mount, MountUnchanged, Namespace},
     operations::{Caller, OperationError},
 };
 use conclave_types::{
     grants::Grants,
-    name::{Folder, FullName, StoreName, StorePath, Unsayable, Uuid},
+    name::{Folder, FullName, SecretPathError, StoreName, StorePath, Uuid},
 };
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -37,7 +37,7 @@ pub(super) struct ResolvedRegion {
 
 impl ResolvedRegion {
     /// A caller whose request succeeds only while the region resolves to this store.
-    pub(super) fn bind(&self, edge: &Edge, caller: Caller) -> Caller {
+    pub(super) fn bind(&self, edge: &AppState, caller: Caller) -> Caller {
         match &self.mount {
             Some((path, by)) => MountUnchanged::require(&edge.mounts, path.clone(), by.clone(), caller),
             None => caller,
@@ -47,21 +47,21 @@ impl ResolvedRegion {
 
 impl Location {
     /// The full name of the secret with this path and name.
-    pub(super) fn secret(&self, path: &str, name: &str) -> Result<FullName, Unsayable> {
+    pub(super) fn secret(&self, path: &str, name: &str) -> Result<FullName, SecretPathError> {
         Ok(self.store.secret(Folder::new(path)?.secret(name)?))
     }
 
     /// Whether the project and organization that a request names, if any, are these.
-    pub(super) fn is_asked(&self, project: Option<Uuid>, organization: Option<Uuid>) -> bool {
+    pub(super) fn matches_ids(&self, project: Option<Uuid>, organization: Option<Uuid>) -> bool {
         project.is_none_or(|project| project == self.project_id)
             && organization.is_none_or(|organization| organization == self.organization_id)
     }
 }
 
 /// Resolves a region in the key's namespace. `None` if the namespace was deleted.
-pub(super) async fn led(
-    edge: &Edge,
-    rights: &ProjectRights,
+pub(super) async fn resolve_region(
+    edge: &AppState,
+    rights: &ProjectPermissions,
     region: &StoreName,
     deadline: Instant,
 ) -> Result<Option<ResolvedRegion>, OperationError> {
@@ -90,15 +90,15 @@ pub(super) async fn led(
             (store, Some(found.namespace.clone()))
         }
     };
-    let mount = Some((Arc::new(KvMountPath::of(&found)), found.by));
+    let mount = Some((Arc::new(KvMountPath::from_resolution(&found)), found.by));
     Ok(Some(ResolvedRegion { store, mount, free }))
 }
 
 /// Creates the region's mount for its first secret, and resolves the region again.
 pub(super) async fn create_mount(
-    edge: &Edge,
+    edge: &AppState,
     caller: &Caller,
-    rights: &ProjectRights,
+    rights: &ProjectPermissions,
     region: &StoreName,
     namespace: &Namespace,
     deadline: Instant,
@@ -124,7 +124,7 @@ pub(super) async fn create_mount(
         Err(refused @ OperationError::Invalid(_)) => Some(refused),
         Err(error) => return Err(error),
     };
-    let led = led(edge, rights, region, deadline).await?;
+    let led = resolve_region(edge, rights, region, deadline).await?;
     let is_still_free = led.as_ref().is_some_and(|led| led.free.is_some());
     match refused.filter(|_| is_still_free) {
         Some(refused) => Err(refused),

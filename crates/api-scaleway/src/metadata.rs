@@ -1,7 +1,7 @@
 //! The `/metadata` route, which describes the platform. The Go SDK requests it with every call until it
 //! succeeds.
 
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use hyper::StatusCode;
 use serde::Serialize;
 
@@ -14,11 +14,11 @@ struct Metadata {
 
 /// The domain is the same for every cluster, because clients embed it in resource names
 /// (`srn://secret-manager.conclave/…`).
-pub(super) async fn show() -> Answer {
+pub(super) async fn show() -> ApiResponse {
     let metadata = Metadata {
         platform: "conclave",
         partition: "conclave",
         domain: "conclave",
     };
-    Answer::json(StatusCode::OK, &metadata)
+    ApiResponse::json(StatusCode::OK, &metadata)
 }

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 
 /// The path segment that follows `word`. The router's path parameters are not used, because if one is invalid
 /// UTF-8 all are lost, and the error could not say which.
-pub(super) fn part<'p>(path: &'p str, word: &str) -> Option<&'p str> {
+pub(super) fn segment_after<'p>(path: &'p str, word: &str) -> Option<&'p str> {
     let (_, region_on) = path.split_once(&format!("/{REGIONS}/"))?;
     let mut parts = region_on.split('/');
     let region = parts.next();
@@ -17,9 +17,9 @@ pub(super) fn part<'p>(path: &'p str, word: &str) -> Option<&'p str> {
     parts.next()
 }
 
-/// Like [`part`], percent-decoded. Invalid UTF-8 gives an empty string, which every parser rejects.
-pub(super) fn decoded(parts: &Parts, word: &str) -> String {
-    let part = part(parts.uri.path(), word).unwrap_or_default();
+/// Like [`segment_after`], percent-decoded. Invalid UTF-8 gives an empty string, which every parser rejects.
+pub(super) fn decoded_segment_after(parts: &Parts, word: &str) -> String {
+    let part = segment_after(parts.uri.path(), word).unwrap_or_default();
     let decoded = percent_decode_str(part).decode_utf8();
     decoded.map(Cow::into_owned).unwrap_or_default()
 }

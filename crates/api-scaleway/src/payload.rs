@@ -13,17 +13,17 @@ pub(super) const DATA: &str = "data";
 pub(super) const DATA_CRC32: &str = "data_crc32";
 
 /// Decodes the raw JSON of `data`.
-pub(super) fn read(json: &str) -> Result<Plaintext, ArgumentError> {
+pub(super) fn decode(json: &str) -> Result<Plaintext, ArgumentError> {
     let data = base64_value::read(json).ok_or_else(|| {
         let help = "must be a string in standard base64, with padding";
-        Reason::Format.of(DATA, help)
+        Reason::Format.error(DATA, help)
     })?;
     match data.len() {
-        0 => Err(Reason::Required.of(DATA, "must contain at least 1 byte")),
+        0 => Err(Reason::Required.error(DATA, "must contain at least 1 byte")),
         1..=DATA_BYTES_MAX => Ok(data),
         bytes => {
             let help = format!("has {bytes} bytes; a version may have at most {DATA_BYTES_MAX}");
-            Err(Reason::Constraint.of(DATA, help))
+            Err(Reason::Constraint.error(DATA, help))
         }
     }
 }
@@ -35,7 +35,7 @@ pub(super) fn check_crc32(data: &Plaintext, expected: u32) -> Result<(), Argumen
     }
     // The actual checksum is not returned, because it would leak information about the data.
     let help = "does not match the CRC-32 (IEEE 802.3) of the decoded data; send both again";
-    Err(Reason::Constraint.of(DATA_CRC32, help))
+    Err(Reason::Constraint.error(DATA_CRC32, help))
 }
 
 #[cfg(test)]
@@ -43,23 +43,23 @@ mod tests {
     use super::*;
     use base64::{Engine, engine::general_purpose::STANDARD};
 
-    fn of_bytes(bytes: usize) -> Result<Plaintext, ArgumentError> {
-        read(&format!("\"{}\"", STANDARD.encode(vec![7; bytes])))
+    fn decode_with_size(bytes: usize) -> Result<Plaintext, ArgumentError> {
+        decode(&format!("\"{}\"", STANDARD.encode(vec![7; bytes])))
     }
 
     #[test]
     fn data_is_base64_of_limited_size() {
-        assert!(read("\"aGk=\"").is_ok_and(|data| data.as_bytes() == b"hi"));
+        assert!(decode("\"aGk=\"").is_ok_and(|data| data.as_bytes() == b"hi"));
         for bytes in [1, DATA_BYTES_MAX] {
-            assert!(of_bytes(bytes).is_ok_and(|data| data.len() == bytes));
+            assert!(decode_with_size(bytes).is_ok_and(|data| data.len() == bytes));
         }
         for (read, reason) in [
-            (of_bytes(0), Reason::Required),
-            (of_bytes(DATA_BYTES_MAX + 1), Reason::Constraint),
-            (read("\"aGk\""), Reason::Format),
-            (read("\"a-_=\""), Reason::Format),
-            (read("12"), Reason::Format),
-            (read("{}"), Reason::Format),
+            (decode_with_size(0), Reason::Required),
+            (decode_with_size(DATA_BYTES_MAX + 1), Reason::Constraint),
+            (decode("\"aGk\""), Reason::Format),
+            (decode("\"a-_=\""), Reason::Format),
+            (decode("12"), Reason::Format),
+            (decode("{}"), Reason::Format),
         ] {
             let Err(refused) = read else {
                 panic!("the data is rejected");

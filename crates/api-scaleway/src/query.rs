@@ -25,7 +25,7 @@ impl<S: Sync> FromRequestParts<S> for ScalewayQuery {
     type Rejection = ScalewayError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ScalewayError> {
-        Ok(Self::read(parts.uri.query().unwrap_or_default()))
+        Ok(Self::parse(parts.uri.query().unwrap_or_default()))
     }
 }
 
@@ -35,7 +35,7 @@ impl ScalewayQuery {
     const PAGE_SIZE: u32 = 50;
     const PAGE_SIZE_MAX: u32 = 100;
 
-    pub(super) fn read(query: &str) -> Self {
+    pub(super) fn parse(query: &str) -> Self {
         Self(Query::parse(query).without_empty_values())
     }
 
@@ -54,7 +54,7 @@ impl ScalewayQuery {
         let flag = |text: &str| match text {
             "true" | "True" | "1" => Ok(true),
             "false" | "False" | "0" => Ok(false),
-            _ => Err(Reason::Format.of(name, "must be true or false")),
+            _ => Err(Reason::Format.error(name, "must be true or false")),
         };
         self.text(name).map(flag).transpose()
     }
@@ -63,14 +63,14 @@ impl ScalewayQuery {
     pub(super) fn page(&self) -> Result<Page, ArgumentError> {
         let number = self.number("page")?.unwrap_or(1);
         if number == 0 {
-            return Err(Reason::Constraint.of("page", "the first page is 1"));
+            return Err(Reason::Constraint.error("page", "the first page is 1"));
         }
         let size = match self.number("page_size")?.unwrap_or_default() {
             0 => Self::PAGE_SIZE,
             size if size <= Self::PAGE_SIZE_MAX => size,
             _ => {
                 let help = format!("must be at most {}", Self::PAGE_SIZE_MAX);
-                return Err(Reason::Constraint.of("page_size", help));
+                return Err(Reason::Constraint.error("page_size", help));
             }
         };
         let (number, size) = (number as usize, size as usize);
@@ -84,7 +84,7 @@ impl ScalewayQuery {
         let number = |text: &str| {
             let is_number = text.bytes().all(|digit| digit.is_ascii_digit());
             let number = is_number.then(|| text.parse().ok()).flatten();
-            number.ok_or_else(|| Reason::Format.of(name, "must be a non-negative integer"))
+            number.ok_or_else(|| Reason::Format.error(name, "must be a non-negative integer"))
         };
         self.text(name).map(number).transpose()
     }
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn parameters_are_read_as_clients_write_them() {
-        let query = ScalewayQuery::read(
+        let query = ScalewayQuery::parse(
             "tags=a&tags=b+c&ephemeral=True&scheduled_for_deletion=false&name=&path=%2Fa",
         );
         assert_eq!(query.texts("tags").collect::<Vec<_>>(), ["a", "b c"]);
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn pages_have_a_number_and_a_size() {
-        let page = |query| ScalewayQuery::read(query).page();
+        let page = |query| ScalewayQuery::parse(query).page();
         for (query, skip, limit) in [
             ("", 0, 50),
             ("page=1&page_size=0", 0, 50),

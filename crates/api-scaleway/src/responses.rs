@@ -4,12 +4,12 @@
 use super::{
     ephemeral::{EphemeralPolicy, EphemeralProperties},
     location::Location,
-    time_text::time,
+    time_text::format_time,
     types::SecretType,
 };
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::{SecretId, SecretSettings, VersionState};
-use conclave_service::operations::{Removal, SecretFacts, Seen, VersionFacts};
+use conclave_service::operations::{SecretDetails, SecretFacts, SoftDelete, VersionFacts};
 use conclave_types::name::{Folder, SecretName, Uuid};
 use hyper::StatusCode;
 use serde::Serialize;
@@ -23,7 +23,7 @@ pub(super) struct SecretSummary<'a> {
     pub(super) updated_ms: u64,
     pub(super) version_count: usize,
     pub(super) settings: &'a SecretSettings,
-    pub(super) deletion: Option<Removal>,
+    pub(super) deletion: Option<SoftDelete>,
     pub(super) description: &'a str,
     pub(super) tags: Vec<&'a str>,
     pub(super) kind: &'a str,
@@ -70,8 +70,8 @@ pub(super) struct Version<'a> {
     region: Arc<str>,
 }
 
-impl<'a> From<&'a Seen> for SecretSummary<'a> {
-    fn from(seen: &'a Seen) -> Self {
+impl<'a> From<&'a SecretDetails> for SecretSummary<'a> {
+    fn from(seen: &'a SecretDetails) -> Self {
         let secret = &seen.secret;
         Self {
             secret: secret.secret,
@@ -98,18 +98,18 @@ impl<'a> Secret<'a> {
             project_id: place.project_id,
             name,
             status: "ready",
-            created_at: time(known.made_ms),
-            updated_at: time(known.updated_ms),
+            created_at: format_time(known.made_ms),
+            updated_at: format_time(known.updated_ms),
             tags: known.tags,
             version_count: known.version_count,
             description: known.description,
             managed: false,
-            secret_type: SecretType::of_kind(known.kind).as_str(),
+            secret_type: SecretType::from_kind(known.kind).as_str(),
             protected: known.settings.protected,
             path: folder.to_string(),
-            ephemeral_policy: EphemeralPolicy::of(known.settings),
+            ephemeral_policy: EphemeralPolicy::from_settings(known.settings),
             used_by: known.used_by,
-            deletion_requested_at: known.deletion.map(|deletion| time(deletion.since_ms)),
+            deletion_requested_at: known.deletion.map(|deletion| format_time(deletion.since_ms)),
             key_id: None,
             region: place.region.clone(),
         })
@@ -138,13 +138,13 @@ impl<'a> Version<'a> {
             revision: version.version.get(),
             secret_id: uuid(secret.secret),
             status,
-            created_at: time(version.made_ms),
-            updated_at: time(version.updated_ms()),
-            deleted_at: deleted_ms.map(time),
+            created_at: format_time(version.made_ms),
+            updated_at: format_time(version.updated_ms()),
+            deleted_at: deleted_ms.map(format_time),
             description: &version.metadata.description,
             latest: is_latest,
-            ephemeral_properties: EphemeralProperties::of(version),
-            deletion_requested_at: requested_ms.map(time),
+            ephemeral_properties: EphemeralProperties::from_version(version),
+            deletion_requested_at: requested_ms.map(format_time),
             region: place.region.clone(),
         }
     }
@@ -156,13 +156,13 @@ impl<'a> Version<'a> {
 }
 
 /// A 200 response with a JSON body.
-pub(super) fn one(shown: &impl Serialize) -> Answer {
-    Answer::json(StatusCode::OK, shown)
+pub(super) fn json_response(shown: &impl Serialize) -> ApiResponse {
+    ApiResponse::json(StatusCode::OK, shown)
 }
 
 /// A 204 response.
-pub(super) fn done() -> Answer {
-    Answer::empty(StatusCode::NO_CONTENT)
+pub(super) fn no_content() -> ApiResponse {
+    ApiResponse::empty(StatusCode::NO_CONTENT)
 }
 
 /// A secret's ID as a UUID.
@@ -175,7 +175,7 @@ mod tests {
     use super::*;
     use conclave_types::name::StorePath;
 
-    fn place() -> Location {
+    fn test_location() -> Location {
         let project = Uuid::from_bytes([0x11; 16]);
         Location {
             project_id: project,
@@ -185,7 +185,7 @@ mod tests {
         }
     }
 
-    fn shown(name: &str, settings: &SecretSettings, deletion: Option<Removal>) -> Option<String> {
+    fn render_secret(name: &str, settings: &SecretSettings, deletion: Option<SoftDelete>) -> Option<String> {
         let name = SecretName::new(name).expect("the input is valid");
         let known = SecretSummary {
             secret: SecretId([0xab; 16]),
@@ -200,8 +200,8 @@ mod tests {
             kind: "",
             used_by: &[],
         };
-        let secret = Secret::new(&place(), known)?;
-        Some(String::from_utf8(one(&secret).body().to_vec()).expect("the body is JSON"))
+        let secret = Secret::new(&test_location(), known)?;
+        Some(String::from_utf8(json_response(&secret).body().to_vec()).expect("the body is JSON"))
     }
 
     /// The fields, their order and their empty values match recorded responses of Scaleway's service.
@@ -209,7 +209,7 @@ mod tests {
     fn a_secret_has_all_fields_in_the_real_services_order() {
         let plain = r#"{"id":"abababab-abab-abab-abab-abababababab","project_id":"11111111-1111-1111-1111-111111111111","name":"c","status":"ready","created_at":"2026-01-01T00:00:00.000000Z","updated_at":"2026-01-01T00:00:01.050000Z","tags":["b","a"],"version_count":2,"description":"","managed":false,"type":"opaque","protected":false,"path":"/a/b","ephemeral_policy":null,"used_by":[],"deletion_requested_at":null,"key_id":null,"region":"fr-par"}"#;
         assert_eq!(
-            shown("a/b/c", &SecretSettings::default(), None).as_deref(),
+            render_secret("a/b/c", &SecretSettings::default(), None).as_deref(),
             Some(plain)
         );
 
@@ -218,11 +218,11 @@ mod tests {
             default_lifetime_ms: Some(1_800_000),
             ..SecretSettings::default()
         };
-        let deletion = Removal {
+        let deletion = SoftDelete {
             since_ms: 0,
             until_ms: 1,
         };
-        let deleted = shown("c", &settings, Some(deletion)).expect("the name has a valid path");
+        let deleted = render_secret("c", &settings, Some(deletion)).expect("the name has a valid path");
         for part in [
             r#""path":"/","#,
             r#""protected":true"#,
@@ -236,7 +236,11 @@ mod tests {
     #[test]
     fn secrets_without_a_valid_path_are_hidden() {
         for name in ["/c", "a//c", "a/../c", "c/"] {
-            assert_eq!(shown(name, &SecretSettings::default(), None), None, "{name}");
+            assert_eq!(
+                render_secret(name, &SecretSettings::default(), None),
+                None,
+                "{name}"
+            );
         }
     }
 }

@@ -1,16 +1,16 @@
 //! Parses the revision in a request's path.
 
 use super::argument::{ArgumentError, Reason};
-use conclave_cluster::{command::Which, model::Version};
+use conclave_cluster::{command::VersionRef, model::Version};
 
 const ARGUMENT: &str = "revision";
 
 /// Parses `latest`, `latest_enabled` or a version number.
-pub(super) fn read(text: &str) -> Result<Which, ArgumentError> {
+pub(super) fn parse(text: &str) -> Result<VersionRef, ArgumentError> {
     const FORMS: &str = "`latest`, `latest_enabled` or an integer from 1 to 4294967295";
     match text {
-        "latest" => return Ok(Which::Highest),
-        "latest_enabled" => return Ok(Which::LatestEnabled),
+        "latest" => return Ok(VersionRef::Highest),
+        "latest_enabled" => return Ok(VersionRef::LatestEnabled),
         _ => {}
     }
     let digits = text.strip_prefix('-').unwrap_or(text);
@@ -19,12 +19,12 @@ pub(super) fn read(text: &str) -> Result<Which, ArgumentError> {
             "latest" | "latest_enabled" => ", in lower case",
             _ => "",
         };
-        return Err(Reason::Format.of(ARGUMENT, format!("must be {FORMS}{hint}")));
+        return Err(Reason::Format.error(ARGUMENT, format!("must be {FORMS}{hint}")));
     }
     let number = text.parse().ok().and_then(Version::new);
     number
-        .map(Which::Number)
-        .ok_or_else(|| Reason::Constraint.of(ARGUMENT, format!("is out of range; must be {FORMS}")))
+        .map(VersionRef::Number)
+        .ok_or_else(|| Reason::Constraint.error(ARGUMENT, format!("is out of range; must be {FORMS}")))
 }
 
 #[cfg(test)]
@@ -33,14 +33,14 @@ mod tests {
 
     #[test]
     fn a_revision_is_a_number_or_one_of_two_words() {
-        let number = |number| Which::Number(Version::new(number).expect("0 is not a revision"));
+        let number = |number| VersionRef::Number(Version::new(number).expect("0 is not a revision"));
         for (text, which) in [
-            ("latest", Which::Highest),
-            ("latest_enabled", Which::LatestEnabled),
+            ("latest", VersionRef::Highest),
+            ("latest_enabled", VersionRef::LatestEnabled),
             ("1", number(1)),
             ("4294967295", number(u32::MAX)),
         ] {
-            assert_eq!(read(text), Ok(which), "{text}");
+            assert_eq!(parse(text), Ok(which), "{text}");
         }
     }
 
@@ -61,10 +61,10 @@ mod tests {
             ("\u{661}", Reason::Format),
             ("newest", Reason::Format),
         ] {
-            let refused = read(text).expect_err(text);
+            let refused = parse(text).expect_err(text);
             assert_eq!((refused.argument, refused.reason), (ARGUMENT, reason), "{text}");
             assert!(refused.help.contains("`latest`"));
         }
-        assert!(read("LATEST").is_err_and(|refused| refused.help.ends_with("in lower case")));
+        assert!(parse("LATEST").is_err_and(|refused| refused.help.ends_with("in lower case")));
     }
 }

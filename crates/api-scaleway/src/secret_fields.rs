@@ -8,7 +8,7 @@ use super::{
     location::Location,
     types::SecretType,
 };
-use conclave_service::operations::{Configuration, OperationError, SecretFacts};
+use conclave_service::operations::{OperationError, SecretConfiguration, SecretFacts};
 use conclave_types::name::{Folder, FullName, Uuid};
 use std::collections::BTreeSet;
 
@@ -25,34 +25,34 @@ pub(super) struct SecretFields {
 /// A request to create a secret.
 pub(super) struct NewSecret {
     pub(super) name: FullName,
-    pub(super) configuration: Configuration,
+    pub(super) configuration: SecretConfiguration,
 }
 
 impl NewSecret {
-    pub(super) fn read(fields: &ScalewayBody, place: &Location) -> Result<Self, ScalewayError> {
+    pub(super) fn parse(fields: &ScalewayBody, place: &Location) -> Result<Self, ScalewayError> {
         check_project(fields, place)?;
-        let said = SecretFields::read(fields, place)?;
+        let said = SecretFields::parse(fields, place)?;
         let name = said
             .name
             .as_deref()
-            .ok_or_else(|| Reason::Required.of("name", "a secret must have a name"))?;
+            .ok_or_else(|| Reason::Required.error("name", "a secret must have a name"))?;
         let name = place
             .store
             .secret(said.folder.clone().unwrap_or_default().secret(name)?);
-        let mut configuration = Configuration::default();
+        let mut configuration = SecretConfiguration::default();
         configuration.settings.protected = fields.flag("protected")?.unwrap_or_default();
         configuration.metadata.kind = kind(fields)?.to_owned();
-        said.describe(&mut configuration);
+        said.apply_metadata(&mut configuration);
         Ok(Self { name, configuration })
     }
 }
 
 impl SecretFields {
-    pub(super) fn read(fields: &ScalewayBody, place: &Location) -> Result<Self, ScalewayError> {
+    pub(super) fn parse(fields: &ScalewayBody, place: &Location) -> Result<Self, ScalewayError> {
         // The name and the path are checked separately, so that the error names the right argument.
         let check_new = |argument, folder: &Folder, name: &str| -> Result<(), ScalewayError> {
             let checked = place.store.secret(folder.secret(name)?).check_new();
-            checked.map_err(|error| Reason::Format.of(argument, error.to_string()).into())
+            checked.map_err(|error| Reason::Format.error(argument, error.to_string()).into())
         };
         let name = fields.text("name")?.map(|name| name.to_string());
         if let Some(name) = &name {
@@ -65,7 +65,7 @@ impl SecretFields {
         if fields.text("key_id")?.is_some_and(|key| !key.is_empty()) {
             let help = "Key Manager is not supported; omit this field (every secret is encrypted with the \
                  cluster's own keys)";
-            return Err(Reason::Constraint.of("key_id", help).into());
+            return Err(Reason::Constraint.error("key_id", help).into());
         }
         let policy = fields.object("ephemeral_policy")?;
         Ok(Self {
@@ -74,8 +74,8 @@ impl SecretFields {
             description: fields
                 .text("description")?
                 .map(|description| description.to_string()),
-            tags: fields.texts("tags")?.map(checked_tags).transpose()?,
-            ephemeral_policy: policy.map(|policy| EphemeralPolicy::read(&policy)).transpose()?,
+            tags: fields.texts("tags")?.map(validate_tags).transpose()?,
+            ephemeral_policy: policy.map(|policy| EphemeralPolicy::parse(&policy)).transpose()?,
         })
     }
 
@@ -84,9 +84,9 @@ impl SecretFields {
         &self,
         place: &Location,
         present: &SecretFacts,
-    ) -> Result<Configuration, OperationError> {
-        let mut wanted = Configuration::of(present);
-        self.describe(&mut wanted);
+    ) -> Result<SecretConfiguration, OperationError> {
+        let mut wanted = SecretConfiguration::of(present);
+        self.apply_metadata(&mut wanted);
         if self.name.is_some() || self.folder.is_some() {
             let (folder, name) = Folder::of(&present.name.name).ok_or(OperationError::NotFound)?;
             let folder = self.folder.as_ref().unwrap_or(&folder);
@@ -99,7 +99,7 @@ impl SecretFields {
         Ok(wanted)
     }
 
-    fn describe(&self, wanted: &mut Configuration) {
+    fn apply_metadata(&self, wanted: &mut SecretConfiguration) {
         let metadata = &mut wanted.metadata;
         if let Some(description) = &self.description {
             metadata.description.clone_from(description);
@@ -121,7 +121,7 @@ fn check_project(fields: &ScalewayBody, place: &Location) -> Result<(), Scaleway
     let said = said.as_ref().map_or("", |said| said.as_str());
     if said.is_empty() {
         let help = format!("must be the project's UUID; the API key's project is {own}");
-        return Err(Reason::Required.of(PROJECT, help).into());
+        return Err(Reason::Required.error(PROJECT, help).into());
     }
     let project: Uuid = said.parse().map_err(|_| {
         let help = if said.contains('$') {
@@ -130,9 +130,9 @@ fn check_project(fields: &ScalewayBody, place: &Location) -> Result<(), Scaleway
         } else {
             "must be a UUID"
         };
-        Reason::Format.of(PROJECT, format!("{help}; the API key's project is {own}"))
+        Reason::Format.error(PROJECT, format!("{help}; the API key's project is {own}"))
     })?;
-    if place.is_asked(Some(project), None) {
+    if place.matches_ids(Some(project), None) {
         Ok(())
     } else {
         Err(ScalewayError::OtherProject)
@@ -148,15 +148,15 @@ fn kind(fields: &ScalewayBody) -> Result<&'static str, ArgumentError> {
         Some(known) => Ok(known.as_str()),
         None => {
             let known = SecretType::ALL.map(SecretType::as_str).join(", ");
-            Err(Reason::Unknown.of("type", format!("must be one of {known}")))
+            Err(Reason::Unknown.error("type", format!("must be one of {known}")))
         }
     }
 }
 
 /// Validates tags and removes duplicates. Their order is preserved, because clients compare it.
-fn checked_tags(tags: Vec<String>) -> Result<Vec<String>, ArgumentError> {
+fn validate_tags(tags: Vec<String>) -> Result<Vec<String>, ArgumentError> {
     if tags.iter().any(|tag| tag.is_empty()) {
-        return Err(Reason::Constraint.of("tags", "a tag must not be empty"));
+        return Err(Reason::Constraint.error("tags", "a tag must not be empty"));
     }
     let mut known = BTreeSet::new();
     let is_first: Vec<bool> = tags.iter().map(|tag| known.insert(tag.as_str())).collect();

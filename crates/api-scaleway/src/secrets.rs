@@ -2,42 +2,44 @@
 
 use super::{
     HandlerResult,
-    address::SecretParam,
     argument::Reason,
     body::ScalewayBody,
     caller::Call,
     ephemeral::RESTORABLE_MS,
     errors::ScalewayError,
+    path_params::SecretParam,
     responses::{self, Secret},
     secret_fields::{NewSecret, SecretFields},
 };
-use conclave_service::operations::{Change, Configuration, Configure, OperationError, SecretFacts, Seen};
+use conclave_service::operations::{
+    Change, ConfigureSecretFn, OperationError, SecretConfiguration, SecretDetails, SecretFacts,
+};
 use conclave_types::name::{Folder, FullName};
 
 pub(super) async fn create(call: Call, fields: ScalewayBody) -> HandlerResult {
-    let NewSecret { name, configuration } = NewSecret::read(&fields, &call.place)?;
+    let NewSecret { name, configuration } = NewSecret::parse(&fields, &call.place)?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     match operations
         .create(&call.caller, &name, configuration, deadline)
         .await
     {
-        Err(OperationError::AlreadyExists) => Err(taken(&call, &name, TAKE_ANOTHER).await),
-        made => shown(&call, &made?),
+        Err(OperationError::AlreadyExists) => Err(name_taken_error(&call, &name, NAME_TAKEN_HELP).await),
+        made => secret_response(&call, &made?),
     }
 }
 
 pub(super) async fn show(call: Call, secret: SecretParam) -> HandlerResult {
-    shown(&call, &look(&call, secret).await?)
+    secret_response(&call, &read_metadata(&call, secret).await?)
 }
 
-pub(super) async fn change(call: Call, secret: SecretParam, fields: ScalewayBody) -> HandlerResult {
-    let said = SecretFields::read(&fields, &call.place)?;
+pub(super) async fn update(call: Call, secret: SecretParam, fields: ScalewayBody) -> HandlerResult {
+    let said = SecretFields::parse(&fields, &call.place)?;
     let configure = |present: &SecretFacts| said.apply(&call.place, present);
-    match configured(&call, secret, &configure).await {
+    match configure_secret(&call, secret, &configure).await {
         Err(ScalewayError::Operation(OperationError::AlreadyExists)) => {
-            let present = look(&call, secret).await?.secret;
+            let present = read_metadata(&call, secret).await?.secret;
             let name = configure(&present)?.name.unwrap_or(present.name);
-            Err(taken(&call, &name, TAKE_ANOTHER).await)
+            Err(name_taken_error(&call, &name, NAME_TAKEN_HELP).await)
         }
         answered => answered,
     }
@@ -50,38 +52,38 @@ pub(super) async fn delete(call: Call, secret: SecretParam) -> HandlerResult {
     };
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     match operations
-        .change(&call.caller, secret.at(&call.place), change, deadline)
+        .change(&call.caller, secret.target(&call.place), change, deadline)
         .await
     {
         // A repeated deletion succeeds, so that a client can retry after a lost response.
-        Ok(()) | Err(OperationError::Deleted) => Ok(responses::done()),
+        Ok(()) | Err(OperationError::Deleted) => Ok(responses::no_content()),
         Err(error) => Err(error.into()),
     }
 }
 
 pub(super) async fn restore(call: Call, secret: SecretParam) -> HandlerResult {
-    match changed(&call, secret, Change::Restore).await {
+    match apply_change(&call, secret, Change::Restore).await {
         Err(ScalewayError::Operation(OperationError::AlreadyExists)) => {
-            let name = look(&call, secret).await?.secret.name;
-            Err(taken(&call, &name, "rename or delete that one first").await)
+            let name = read_metadata(&call, secret).await?.secret.name;
+            Err(name_taken_error(&call, &name, "rename or delete that one first").await)
         }
         answered => answered,
     }
 }
 
 pub(super) async fn protect(call: Call, secret: SecretParam) -> HandlerResult {
-    configured(&call, secret, &protecting(true)).await
+    configure_secret(&call, secret, &set_protected(true)).await
 }
 
 pub(super) async fn unprotect(call: Call, secret: SecretParam) -> HandlerResult {
-    configured(&call, secret, &protecting(false)).await
+    configure_secret(&call, secret, &set_protected(false)).await
 }
 
 /// Adds a product to the secret's `used_by`. No product runs here, so that grants nothing.
 pub(super) async fn add_owner(call: Call, secret: SecretParam, fields: ScalewayBody) -> HandlerResult {
     let product = product(&fields)?;
     let add = |present: &SecretFacts| {
-        let mut wanted = Configuration::of(present);
+        let mut wanted = SecretConfiguration::of(present);
         let used_by = &mut wanted.metadata.used_by;
         if let Some(product) = product.as_ref().filter(|product| !used_by.contains(product)) {
             if used_by.len() >= OWNERS_MAX {
@@ -93,8 +95,8 @@ pub(super) async fn add_owner(call: Call, secret: SecretParam, fields: ScalewayB
         }
         Ok(wanted)
     };
-    configured(&call, secret, &add).await?;
-    Ok(responses::done())
+    configure_secret(&call, secret, &add).await?;
+    Ok(responses::no_content())
 }
 
 const OWNERS_MAX: usize = 16;
@@ -110,56 +112,56 @@ fn product(fields: &ScalewayBody) -> Result<Option<String>, ScalewayError> {
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
     if product.len() > PRODUCT_BYTES_MAX || !product.bytes().all(is_allowed) {
         let help = "must name a product, such as `edge_services` or `s2s_vpn`";
-        return Err(Reason::Format.of(PRODUCT, help).into());
+        return Err(Reason::Format.error(PRODUCT, help).into());
     }
     Ok(Some(product).filter(|product| !matches!(product.as_str(), "" | "unknown_product")))
 }
 
-fn protecting(protected: bool) -> impl Fn(&SecretFacts) -> Result<Configuration, OperationError> {
+fn set_protected(protected: bool) -> impl Fn(&SecretFacts) -> Result<SecretConfiguration, OperationError> {
     move |present| {
-        let mut wanted = Configuration::of(present);
+        let mut wanted = SecretConfiguration::of(present);
         wanted.settings.protected = protected;
         Ok(wanted)
     }
 }
 
 /// Computes a secret's new configuration from its current one.
-type ConfigurePresent<'a> = dyn Fn(&SecretFacts) -> Result<Configuration, OperationError> + Send + Sync + 'a;
+type ConfigureFn<'a> = dyn Fn(&SecretFacts) -> Result<SecretConfiguration, OperationError> + Send + Sync + 'a;
 
-async fn configured(call: &Call, secret: SecretParam, configure: &ConfigurePresent<'_>) -> HandlerResult {
+async fn configure_secret(call: &Call, secret: SecretParam, configure: &ConfigureFn<'_>) -> HandlerResult {
     let configure = |present: Option<&SecretFacts>| configure(present.ok_or(OperationError::NotFound)?);
-    let configure: &Configure<'_> = &configure;
-    changed(call, secret, Change::Configure(configure)).await
+    let configure: &ConfigureSecretFn<'_> = &configure;
+    apply_change(call, secret, Change::Configure(configure)).await
 }
 
-async fn changed(call: &Call, secret: SecretParam, change: Change<'_>) -> HandlerResult {
+async fn apply_change(call: &Call, secret: SecretParam, change: Change<'_>) -> HandlerResult {
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
-    let target = secret.at(&call.place);
+    let target = secret.target(&call.place);
     let seen = operations
         .change_and_see(&call.caller, target, change, deadline)
         .await?;
-    shown(call, &seen)
+    secret_response(call, &seen)
 }
 
-async fn look(call: &Call, secret: SecretParam) -> Result<Seen, OperationError> {
+async fn read_metadata(call: &Call, secret: SecretParam) -> Result<SecretDetails, OperationError> {
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     operations
-        .look(&call.caller, secret.at(&call.place), deadline)
+        .describe(&call.caller, secret.target(&call.place), deadline)
         .await
 }
 
-fn shown(call: &Call, seen: &Seen) -> HandlerResult {
+fn secret_response(call: &Call, seen: &SecretDetails) -> HandlerResult {
     // A secret whose name this API cannot express does not exist for its clients.
     let secret = Secret::new(&call.place, seen.into()).ok_or(OperationError::NotFound)?;
-    Ok(responses::one(&secret))
+    Ok(responses::json_response(&secret))
 }
 
-const TAKE_ANOTHER: &str = "choose another name or path, or add a version to that secret";
+const NAME_TAKEN_HELP: &str = "choose another name or path, or add a version to that secret";
 
 /// The error for a name that is taken. It includes the other secret's ID if the caller may see it.
-async fn taken(call: &Call, name: &FullName, instead: &str) -> ScalewayError {
+async fn name_taken_error(call: &Call, name: &FullName, instead: &str) -> ScalewayError {
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
-    let seen = operations.look(&call.caller, name, deadline).await;
+    let seen = operations.describe(&call.caller, name, deadline).await;
     let id = seen.map_or_else(
         |_| String::new(),
         |seen| responses::uuid(seen.secret.secret).to_string(),

@@ -14,7 +14,7 @@ pub(super) struct TimeText {
 }
 
 /// Formats a state time as RFC 3339 with microsecond precision.
-pub(super) fn time(time_ms: u64) -> String {
+pub(super) fn format_time(time_ms: u64) -> String {
     format!("{:.6}", timestamp(time_ms))
 }
 
@@ -26,7 +26,7 @@ impl From<TimeText> for String {
 
 impl TimeText {
     /// Parses a timestamp. One without a zone, as Python clients may send, is UTC and gets a `Z` appended.
-    pub(super) fn read(text: &str) -> Option<Self> {
+    pub(super) fn parse(text: &str) -> Option<Self> {
         if !is_strict_rfc_3339(text) {
             return None;
         }
@@ -42,8 +42,8 @@ impl TimeText {
     }
 
     /// The timestamp of a state time in milliseconds.
-    pub(super) fn at(time_ms: u64) -> Self {
-        let text = time(time_ms);
+    pub(super) fn from_ms(time_ms: u64) -> Self {
+        let text = format_time(time_ms);
         Self { text, time_ms }
     }
 
@@ -106,9 +106,9 @@ mod tests {
                 1_700_000_000_000,
             ),
         ] {
-            let moment = TimeText::read(sent).expect(sent);
+            let moment = TimeText::parse(sent).expect(sent);
             assert_eq!((moment.as_str(), moment.time_ms), (answered, time_ms));
-            assert_eq!(TimeText::read(answered), Some(moment));
+            assert_eq!(TimeText::parse(answered), Some(moment));
         }
     }
 
@@ -129,7 +129,7 @@ mod tests {
             "1969-12-31T23:59:59Z",
             "\u{e9}023-11-14T22:13:20Z",
         ] {
-            assert_eq!(TimeText::read(text), None, "{text}");
+            assert_eq!(TimeText::parse(text), None, "{text}");
         }
     }
 }

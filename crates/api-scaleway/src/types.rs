@@ -60,7 +60,7 @@ impl SecretType {
     }
 
     /// The type of a secret with this `kind` in its metadata. Kinds that other APIs set are opaque.
-    pub(super) fn of_kind(kind: &str) -> Self {
+    pub(super) fn from_kind(kind: &str) -> Self {
         Self::parse(kind).unwrap_or(Self::Opaque)
     }
 
@@ -81,14 +81,16 @@ impl SecretType {
         let checked = match self {
             Self::Opaque => Ok(()),
             Self::Certificate => pem::check(data).map_err(|wrong| wrong.to_string()),
-            Self::KeyValue => FlatObject::read(data).map(drop),
+            Self::KeyValue => FlatObject::parse(data).map(drop),
             Self::BasicCredentials => {
-                FlatObject::read(data).and_then(|flat| flat.has_texts(&["username", "password"]))
+                FlatObject::parse(data).and_then(|flat| flat.require_strings(&["username", "password"]))
             }
-            Self::DatabaseCredentials => FlatObject::read(data).and_then(|flat| database(&flat)),
-            Self::SshKey => FlatObject::read(data).and_then(|flat| {
+            Self::DatabaseCredentials => {
+                FlatObject::parse(data).and_then(|flat| check_database_credentials(&flat))
+            }
+            Self::SshKey => FlatObject::parse(data).and_then(|flat| {
                 let key = flat.text("ssh_private_key")?;
-                not_empty(&key, "ssh_private_key")
+                require_non_empty(&key, "ssh_private_key")
             }),
         };
         checked.map_err(|because| SecretTypeError {
@@ -102,7 +104,7 @@ impl SecretType {
 struct FlatObject(Object);
 
 impl FlatObject {
-    fn read(data: &[u8]) -> Result<Self, String> {
+    fn parse(data: &[u8]) -> Result<Self, String> {
         let object = Object::parse(data)
             .map_err(|error| format!("the data must be a flat JSON object, but {error}"))?;
         for (name, value) in object.fields() {
@@ -112,7 +114,7 @@ impl FlatObject {
                 Some(b'n') => "null",
                 _ => continue,
             };
-            let name = shown(&name);
+            let name = quote_field_name(&name);
             return Err(format!(
                 "{name} must be a string, a number or a boolean, but is {given}"
             ));
@@ -122,26 +124,26 @@ impl FlatObject {
 
     fn text(&self, name: &str) -> Result<Zeroizing<String>, String> {
         let value = self.0.field(name).ok_or_else(|| format!("{name} is missing"))?;
-        object::text_of(value).ok_or_else(|| format!("{name} must be a string"))
+        object::decode_json_string(value).ok_or_else(|| format!("{name} must be a string"))
     }
 
-    fn has_texts(&self, names: &[&str]) -> Result<(), String> {
+    fn require_strings(&self, names: &[&str]) -> Result<(), String> {
         names.iter().try_for_each(|name| self.text(name).map(drop))
     }
 }
 
 /// A field's name for an error message. A long one is withheld, because it may be a misplaced secret.
-fn shown(name: &str) -> String {
-    const SHOWN_MAX: usize = 64;
-    if name.len() <= SHOWN_MAX {
+fn quote_field_name(name: &str) -> String {
+    const QUOTED_NAME_MAX: usize = 64;
+    if name.len() <= QUOTED_NAME_MAX {
         format!("{name:?}")
     } else {
         "a field with a long name".to_owned()
     }
 }
 
-fn database(flat: &FlatObject) -> Result<(), String> {
-    flat.has_texts(&["username", "password", "host", "dbname"])?;
+fn check_database_credentials(flat: &FlatObject) -> Result<(), String> {
+    flat.require_strings(&["username", "password", "host", "dbname"])?;
     let engine = flat.text("engine")?.to_ascii_lowercase();
     // Scaleway's managed databases have engine names such as "PostgreSQL-15", which users copy.
     if engine != "other" && !engine.starts_with("postgres") && !engine.starts_with("mysql") {
@@ -156,7 +158,7 @@ fn database(flat: &FlatObject) -> Result<(), String> {
     }
 }
 
-fn not_empty(text: &str, name: &str) -> Result<(), String> {
+fn require_non_empty(text: &str, name: &str) -> Result<(), String> {
     if text.trim().is_empty() {
         return Err(format!("{name} is empty"));
     }
@@ -171,7 +173,7 @@ mod tests {
     const DATABASE: &str =
         r#"{"engine":"mysql","username":"u","password":"p","host":"h","dbname":"d","port":"8080"}"#;
 
-    fn refusal(secret_type: SecretType, data: &str) -> String {
+    fn error_message(secret_type: SecretType, data: &str) -> String {
         match secret_type.check(data.as_bytes()) {
             Ok(()) => panic!("{data} is a {}", secret_type.as_str()),
             Err(refused) => refused.to_string(),
@@ -188,7 +190,7 @@ mod tests {
         }
         for unknown in ["Opaque", "password", "opaque "] {
             assert_eq!(SecretType::parse(unknown), None);
-            assert_eq!(SecretType::of_kind(unknown), Opaque);
+            assert_eq!(SecretType::from_kind(unknown), Opaque);
         }
     }
 
@@ -248,11 +250,11 @@ mod tests {
             ),
             (Certificate, "hunter2", "PEM"),
         ] {
-            let refused = refusal(secret_type, data);
+            let refused = error_message(secret_type, data);
             assert!(refused.contains(said), "{data}: {refused}");
             assert!(refused.contains(secret_type.as_str()) && !refused.contains("hunter2"));
         }
         let misplaced = format!(r#"{{"{}":{{}}}}"#, "s".repeat(65));
-        assert!(refusal(KeyValue, &misplaced).contains("a field with a long name"));
+        assert!(error_message(KeyValue, &misplaced).contains("a field with a long name"));
     }
 }

@@ -2,24 +2,24 @@
 
 use super::{
     HandlerResult,
-    address::{SecretParam, VersionParams},
     argument::{ArgumentError, Reason},
     body::ScalewayBody,
     caller::Call,
     ephemeral::{EphemeralProperties, RESTORABLE_MS},
     errors::ScalewayError,
+    path_params::{SecretParam, VersionParams},
     payload,
     query::ScalewayQuery,
     responses::{self, Version},
     types::SecretType,
 };
 use conclave_cluster::{
-    command::{VersionChange, Which},
+    command::{VersionChange, VersionRef},
     model::VersionState,
 };
 use conclave_service::operations::{
-    Change, ConfigureVersion, New, NewVersion, OperationError, Rules, SecretMetadata, Seen,
-    VersionConfiguration, VersionFacts, VersionMetadata,
+    Change, ConfigureVersionFn, NewValue, NewVersion, OperationError, SecretDetails, SecretMetadata,
+    VersionConfiguration, VersionFacts, VersionMetadata, WriteRules,
 };
 use conclave_types::plaintext::Plaintext;
 use serde::Serialize;
@@ -34,21 +34,21 @@ struct VersionList<'a> {
 /// Lists versions, newest first. Destroyed ones are included only if the `status` filter asks for them.
 pub(super) async fn list(call: Call, secret: SecretParam, query: ScalewayQuery) -> HandlerResult {
     let page = query.page()?;
-    let statuses = statuses(&query)?;
+    let statuses = parse_status_filter(&query)?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
     let seen = operations
-        .look(&call.caller, secret.at(&call.place), deadline)
+        .describe(&call.caller, secret.target(&call.place), deadline)
         .await?;
     let is_wanted = |version: &Version<'_>| match statuses.as_slice() {
         [] => version.status() != DELETED,
         statuses => statuses.contains(&version.status()),
     };
     let versions = seen.versions.iter().rev();
-    let versions = versions.map(|version| of(&call, &seen, version));
+    let versions = versions.map(|version| version_view(&call, &seen, version));
     let versions: Vec<Version<'_>> = versions.filter(is_wanted).collect();
     let from = page.skip.min(versions.len());
     let to = page.skip.saturating_add(page.limit).min(versions.len());
-    Ok(responses::one(&VersionList {
+    Ok(responses::json_response(&VersionList {
         versions: &versions[from..to],
         total_count: versions.len(),
     }))
@@ -56,44 +56,44 @@ pub(super) async fn list(call: Call, secret: SecretParam, query: ScalewayQuery) 
 
 /// Creates a version and activates it for all APIs.
 pub(super) async fn create(call: Call, secret: SecretParam, fields: ScalewayBody) -> HandlerResult {
-    let said = CreateVersionRequest::read(&fields)?;
+    let said = CreateVersionRequest::parse(&fields)?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
-    let rules = Rules {
+    let rules = WriteRules {
         disable_previous: said.disables_previous,
-        ..Rules::activating(None)
+        ..WriteRules::activating(None)
     };
     // The type check needs its own copy, because the write consumes the value.
     let data = Plaintext::new(said.data.as_bytes().to_vec());
     let check_type = |secret: &mut SecretMetadata| {
-        let checked = SecretType::of_kind(&secret.kind).check(data.as_bytes());
+        let checked = SecretType::from_kind(&secret.kind).check(data.as_bytes());
         checked.map_err(|wrong| OperationError::Invalid(wrong.to_string()))
     };
     let new = NewVersion {
         metadata: said.metadata,
         about: Some(&check_type),
-        ..New::Value(said.data).into()
+        ..NewValue::Value(said.data).into()
     };
-    let written = operations.write(&call.caller, secret.at(&call.place), new, &rules, deadline);
+    let written = operations.write(&call.caller, secret.target(&call.place), new, &rules, deadline);
     let written = written.await.map_err(|error| match error {
-        OperationError::Invalid(why) => Reason::Format.of(payload::DATA, why).into(),
+        OperationError::Invalid(why) => Reason::Format.error(payload::DATA, why).into(),
         error => ScalewayError::from(error),
     })?;
     let version = Version::new(&call.place, &written.secret, &written.version, true);
-    Ok(responses::one(&version))
+    Ok(responses::json_response(&version))
 }
 
 pub(super) async fn show(call: Call, version: VersionParams) -> HandlerResult {
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
-    let secret = version.secret.at(&call.place);
-    let seen = operations.look(&call.caller, secret, deadline).await?;
-    shown(&call, &seen, version.which)
+    let secret = version.secret.target(&call.place);
+    let seen = operations.describe(&call.caller, secret, deadline).await?;
+    version_response(&call, &seen, version.which)
 }
 
 /// Updates a version. Absent fields stay unchanged, and `ephemeral_properties` is replaced as a whole.
-pub(super) async fn change(call: Call, version: VersionParams, fields: ScalewayBody) -> HandlerResult {
+pub(super) async fn update(call: Call, version: VersionParams, fields: ScalewayBody) -> HandlerResult {
     let description = fields.text("description")?;
     let properties = fields.object("ephemeral_properties")?;
-    let properties = properties.map(|properties| EphemeralProperties::read(&properties));
+    let properties = properties.map(|properties| EphemeralProperties::parse(&properties));
     let properties = properties.transpose()?;
     let configure = |present: &VersionFacts| {
         if is_deleted(present) {
@@ -109,66 +109,70 @@ pub(super) async fn change(call: Call, version: VersionParams, fields: ScalewayB
         }
         Ok(wanted)
     };
-    let configure: &ConfigureVersion<'_> = &configure;
+    let configure: &ConfigureVersionFn<'_> = &configure;
     let which = version.which;
-    changed(&call, version, Change::ConfigureVersion { which, configure }).await
+    apply_change(&call, version, Change::ConfigureVersion { which, configure }).await
 }
 
 /// Schedules a version for deletion. It can be restored for seven days, and its number is never reused.
 pub(super) async fn delete(call: Call, version: VersionParams) -> HandlerResult {
     let recoverable_ms = Some(RESTORABLE_MS);
-    switched(&call, version, VersionChange::Delete { recoverable_ms }).await?;
-    Ok(responses::done())
+    change_status(&call, version, VersionChange::Delete { recoverable_ms }).await?;
+    Ok(responses::no_content())
 }
 
 /// A version keeps limits that are still running. Otherwise it gets those of the secret's current policy.
 pub(super) async fn enable(call: Call, version: VersionParams) -> HandlerResult {
-    switched(&call, version, VersionChange::Enable).await
+    change_status(&call, version, VersionChange::Enable).await
 }
 
 /// Disables a version. If it was the newest, readers get the previous one.
 pub(super) async fn disable(call: Call, version: VersionParams) -> HandlerResult {
-    switched(&call, version, VersionChange::Disable).await
+    change_status(&call, version, VersionChange::Disable).await
 }
 
 pub(super) async fn restore(call: Call, version: VersionParams) -> HandlerResult {
-    switched(&call, version, VersionChange::Undelete).await
+    change_status(&call, version, VersionChange::Undelete).await
 }
 
-async fn switched(call: &Call, version: VersionParams, change: VersionChange) -> HandlerResult {
+async fn change_status(call: &Call, version: VersionParams, change: VersionChange) -> HandlerResult {
     let which = version.which;
-    changed(call, version, Change::Switch { which, change }).await
+    apply_change(call, version, Change::Switch { which, change }).await
 }
 
 /// Applies a change and responds with the changed version, which `latest_enabled` may no longer name.
-async fn changed(call: &Call, version: VersionParams, change: Change<'_>) -> HandlerResult {
+async fn apply_change(call: &Call, version: VersionParams, change: Change<'_>) -> HandlerResult {
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
-    let secret = version.secret.at(&call.place);
+    let secret = version.secret.target(&call.place);
     let seen = operations
         .change_and_see(&call.caller, secret, change, deadline)
         .await?;
-    shown(call, &seen, seen.changed.map_or(version.which, Which::Number))
+    version_response(
+        call,
+        &seen,
+        seen.changed.map_or(version.which, VersionRef::Number),
+    )
 }
 
-fn shown(call: &Call, seen: &Seen, which: Which) -> HandlerResult {
-    let version = pick(seen, which).ok_or(OperationError::VersionNotFound)?;
-    Ok(responses::one(&of(call, seen, version)))
+fn version_response(call: &Call, seen: &SecretDetails, which: VersionRef) -> HandlerResult {
+    let version = select_version(seen, which).ok_or(OperationError::VersionNotFound)?;
+    Ok(responses::json_response(&version_view(call, seen, version)))
 }
 
-fn of<'a>(call: &Call, seen: &Seen, version: &'a VersionFacts) -> Version<'a> {
+fn version_view<'a>(call: &Call, seen: &SecretDetails, version: &'a VersionFacts) -> Version<'a> {
     let is_latest = seen.secret.highest == Some(version.version);
     Version::new(&call.place, &seen.secret, version, is_latest)
 }
 
 /// The version that `which` selects, if it exists.
-fn pick(seen: &Seen, which: Which) -> Option<&VersionFacts> {
+fn select_version(seen: &SecretDetails, which: VersionRef) -> Option<&VersionFacts> {
     let mut versions = seen.versions.iter();
     match which {
-        Which::Number(number) => versions.find(|version| version.version == number),
-        Which::Active => versions.find(|version| Some(version.version) == seen.secret.active),
-        Which::Highest => versions.find(|version| Some(version.version) == seen.secret.highest),
-        Which::Latest => versions.rfind(|version| version.state != VersionState::Destroyed),
-        Which::LatestEnabled => versions.rfind(|version| version.unavailable.is_none()),
+        VersionRef::Number(number) => versions.find(|version| version.version == number),
+        VersionRef::Active => versions.find(|version| Some(version.version) == seen.secret.active),
+        VersionRef::Highest => versions.find(|version| Some(version.version) == seen.secret.highest),
+        VersionRef::Latest => versions.rfind(|version| version.state != VersionState::Destroyed),
+        VersionRef::LatestEnabled => versions.rfind(|version| version.unavailable.is_none()),
     }
 }
 
@@ -182,13 +186,13 @@ fn is_deleted(version: &VersionFacts) -> bool {
 const DELETED: &str = "deleted";
 
 /// Parses the `status` filter. Empty if there is none.
-fn statuses(query: &ScalewayQuery) -> Result<Vec<&str>, ArgumentError> {
+fn parse_status_filter(query: &ScalewayQuery) -> Result<Vec<&str>, ArgumentError> {
     const STATUS: &str = "status";
-    const KNOWN: [&str; 4] = ["enabled", "disabled", "scheduled_for_deletion", DELETED];
+    const KNOWN_STATUSES: [&str; 4] = ["enabled", "disabled", "scheduled_for_deletion", DELETED];
     let asked = query.texts(STATUS).filter(|status| *status != "unknown_status");
-    let statuses = asked.map(|status| match KNOWN.contains(&status) {
+    let statuses = asked.map(|status| match KNOWN_STATUSES.contains(&status) {
         true => Ok(status),
-        false => Err(Reason::Unknown.of(STATUS, format!("must be one of {}", KNOWN.join(", ")))),
+        false => Err(Reason::Unknown.error(STATUS, format!("must be one of {}", KNOWN_STATUSES.join(", ")))),
     });
     statuses.collect()
 }
@@ -201,12 +205,12 @@ struct CreateVersionRequest {
 }
 
 impl CreateVersionRequest {
-    fn read(fields: &ScalewayBody) -> Result<Self, ScalewayError> {
+    fn parse(fields: &ScalewayBody) -> Result<Self, ScalewayError> {
         let description = fields.text("description")?;
         let disables_previous = fields.flag("disable_previous")?.unwrap_or_default();
         let crc32 = fields.number(payload::DATA_CRC32)?;
         let json = fields.json(payload::DATA).ok_or_else(|| missing_data(fields))?;
-        let data = payload::read(json)?;
+        let data = payload::decode(json)?;
         if let Some(crc32) = crc32 {
             payload::check_crc32(&data, crc32)?;
         }
@@ -224,7 +228,7 @@ impl CreateVersionRequest {
 
 /// The error for a missing `data`. Scaleway's quickstart calls the field `your-data`, and users copy that.
 fn missing_data(fields: &ScalewayBody) -> ArgumentError {
-    let others = fields.others(&[
+    let others = fields.unknown_fields(&[
         "description",
         "disable_previous",
         payload::DATA_CRC32,
@@ -234,5 +238,5 @@ fn missing_data(fields: &ScalewayBody) -> ArgumentError {
         [other] => format!("put the base64-encoded value in this field: rename `{other}` to `data`"),
         _ => "put the base64-encoded value in this field".to_owned(),
     };
-    Reason::Required.of(payload::DATA, help)
+    Reason::Required.error(payload::DATA, help)
 }

@@ -7,33 +7,33 @@ use super::{
     requests::{ParseError, Request},
 };
 use axum::extract::{self, FromRequest};
-use conclave_api::{Edge, admission, body};
+use conclave_api::{AppState, admission, body};
 use conclave_proto::setec::{NO_BROWSERS, NO_BROWSERS_VALUE};
-use conclave_server::Arrival;
-use conclave_service::operations::{Caller, Dialect};
+use conclave_server::RequestContext;
+use conclave_service::operations::{ApiKind, Caller};
 use hyper::{HeaderMap, Method, StatusCode, header};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// A well-formed, authenticated request with its body.
 pub(super) struct Call {
-    pub(super) edge: Arc<Edge>,
+    pub(super) edge: Arc<AppState>,
     pub(super) caller: Caller,
     body: Zeroizing<Vec<u8>>,
 }
 
-impl FromRequest<Arc<Edge>> for Call {
+impl FromRequest<Arc<AppState>> for Call {
     type Rejection = SetecError;
 
-    async fn from_request(request: extract::Request, edge: &Arc<Edge>) -> Result<Self, SetecError> {
+    async fn from_request(request: extract::Request, edge: &Arc<AppState>) -> Result<Self, SetecError> {
         let (parts, _) = request.into_parts();
-        check_form(&parts.method, &parts.headers)?;
-        let arrival = Arrival::of(&parts.extensions);
+        check_method_and_headers(&parts.method, &parts.headers)?;
+        let arrival = RequestContext::of(&parts.extensions);
         let action = arrival
-            .asked()
+            .route_labels()
             .action
             .expect("every setec route has an audit action");
-        let caller = admission::admit(edge, &parts, Dialect::Setec, action).await?;
+        let caller = admission::admit(edge, &parts, ApiKind::Setec, action).await?;
         Ok(Self {
             body: body::read(edge, arrival).await?,
             edge: edge.clone(),
@@ -44,17 +44,17 @@ impl FromRequest<Arc<Edge>> for Call {
 
 impl Call {
     /// Parses the body.
-    pub(super) fn request(&self) -> Result<Request, ParseError> {
+    pub(super) fn parse_request(&self) -> Result<Request, ParseError> {
         Request::parse(&self.body)
     }
 
     /// Validates the body of `list`, which may be empty.
-    pub(super) fn listing(&self) -> Result<(), ParseError> {
+    pub(super) fn validate_list_body(&self) -> Result<(), ParseError> {
         Request::parse_list(&self.body)
     }
 }
 
-pub(super) fn check_form(method: &Method, headers: &HeaderMap) -> Result<(), HeaderError> {
+pub(super) fn check_method_and_headers(method: &Method, headers: &HeaderMap) -> Result<(), HeaderError> {
     if method != Method::POST {
         return Err(HeaderError(
             StatusCode::BAD_REQUEST,
@@ -91,7 +91,7 @@ mod tests {
                 HeaderValue::from_str(value).unwrap(),
             );
         }
-        let checked = check_form(&method.parse().unwrap(), &map);
+        let checked = check_method_and_headers(&method.parse().unwrap(), &map);
         checked.err().map(|HeaderError(status, _)| status.as_u16())
     }
 

@@ -6,7 +6,7 @@
 
 use super::requests::ParseError;
 use axum::response::{IntoResponse, Response};
-use conclave_api::{Answer, admission::NotAdmitted, retry};
+use conclave_api::{ApiResponse, admission::CallerAdmissionError, retry};
 use conclave_server::BodyError;
 use conclave_service::operations::OperationError;
 use hyper::StatusCode;
@@ -20,7 +20,7 @@ pub(super) struct HeaderError(pub(super) StatusCode, pub(super) &'static str);
 /// Why a setec API request failed.
 pub(super) enum SetecError {
     Form(HeaderError),
-    NotAdmitted(NotAdmitted),
+    NotAdmitted(CallerAdmissionError),
     Body(BodyError),
     Malformed(ParseError),
     Operation(OperationError),
@@ -29,14 +29,14 @@ pub(super) enum SetecError {
 impl IntoResponse for SetecError {
     fn into_response(self) -> Response {
         let answer = match self {
-            Self::Form(HeaderError(status, message)) => Answer::text(status, message),
-            Self::NotAdmitted(refusal) => not_admitted(&refusal),
+            Self::Form(HeaderError(status, message)) => ApiResponse::text(status, message),
+            Self::NotAdmitted(refusal) => admission_error_response(&refusal),
             Self::Body(error @ BodyError::TooSlow { .. }) => {
-                Answer::text(StatusCode::REQUEST_TIMEOUT, &error.to_string())
+                ApiResponse::text(StatusCode::REQUEST_TIMEOUT, &error.to_string())
             }
-            Self::Body(error) => Answer::text(StatusCode::BAD_REQUEST, &error.to_string()),
-            Self::Malformed(error) => Answer::text(StatusCode::BAD_REQUEST, &error.to_string()),
-            Self::Operation(error) => answer(&error),
+            Self::Body(error) => ApiResponse::text(StatusCode::BAD_REQUEST, &error.to_string()),
+            Self::Malformed(error) => ApiResponse::text(StatusCode::BAD_REQUEST, &error.to_string()),
+            Self::Operation(error) => operation_error_response(&error),
         };
         answer.into_response()
     }
@@ -48,8 +48,8 @@ impl From<HeaderError> for SetecError {
     }
 }
 
-impl From<NotAdmitted> for SetecError {
-    fn from(refusal: NotAdmitted) -> Self {
+impl From<CallerAdmissionError> for SetecError {
+    fn from(refusal: CallerAdmissionError) -> Self {
         Self::NotAdmitted(refusal)
     }
 }
@@ -72,8 +72,8 @@ impl From<OperationError> for SetecError {
     }
 }
 
-fn answer(error: &OperationError) -> Answer {
-    let with = |status: StatusCode| Answer::text(status, &error.to_string());
+fn operation_error_response(error: &OperationError) -> ApiResponse {
+    let with = |status: StatusCode| ApiResponse::text(status, &error.to_string());
     match error {
         OperationError::NotFound | OperationError::VersionNotFound | OperationError::NotAvailable => {
             with(StatusCode::NOT_FOUND)
@@ -102,15 +102,17 @@ fn answer(error: &OperationError) -> Answer {
         | OperationError::Sealed { .. }
         | OperationError::NoSpace
         | OperationError::AuditFull => {
-            with(StatusCode::INTERNAL_SERVER_ERROR).outage(retry::after_outage(error))
+            with(StatusCode::INTERNAL_SERVER_ERROR).outage(retry::for_outage(error))
         }
         OperationError::PreconditionFailed(_)
         | OperationError::Changing
         | OperationError::JudgedAnew
-        | OperationError::NeedsUpgrade => with(StatusCode::INTERNAL_SERVER_ERROR).retry_after(retry::SOON),
+        | OperationError::NeedsUpgrade => {
+            with(StatusCode::INTERNAL_SERVER_ERROR).retry_after(retry::TRANSIENT_OUTAGE)
+        }
         OperationError::Damaged(reason) => {
             tracing::error!(target: LOG_TARGET, reason, "an operation failed on corrupt data");
-            Answer::text(
+            ApiResponse::text(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "internal error; see the node's log",
             )
@@ -119,15 +121,18 @@ fn answer(error: &OperationError) -> Answer {
 }
 
 /// The response for a request that was rejected before its body was read.
-fn not_admitted(refusal: &NotAdmitted) -> Answer {
+fn admission_error_response(refusal: &CallerAdmissionError) -> ApiResponse {
     match refusal {
-        NotAdmitted::Unidentified
-        | NotAdmitted::UnknownDevice
-        | NotAdmitted::UnknownKey
-        | NotAdmitted::KeyWithoutSecrets => Answer::text(StatusCode::FORBIDDEN, &refusal.to_string()),
-        NotAdmitted::Limited(error) => answer(error),
-        NotAdmitted::Busy => {
-            Answer::text(StatusCode::SERVICE_UNAVAILABLE, &refusal.to_string()).retry_after(retry::SOON)
+        CallerAdmissionError::Unidentified
+        | CallerAdmissionError::UnknownDevice
+        | CallerAdmissionError::UnknownKey
+        | CallerAdmissionError::KeyWithoutSecrets => {
+            ApiResponse::text(StatusCode::FORBIDDEN, &refusal.to_string())
+        }
+        CallerAdmissionError::Limited(error) => operation_error_response(error),
+        CallerAdmissionError::Busy => {
+            ApiResponse::text(StatusCode::SERVICE_UNAVAILABLE, &refusal.to_string())
+                .retry_after(retry::TRANSIENT_OUTAGE)
         }
     }
 }
@@ -140,7 +145,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn statuses_are_those_of_the_document() {
+    fn statuses_match_the_documentation() {
         let sealed = |reason| OperationError::Sealed { reason };
         let limited = OperationError::RateLimited {
             retry_after: Duration::from_millis(1500),
@@ -172,7 +177,7 @@ mod tests {
             (OperationError::AuditFull, 500, Some("30")),
             (OperationError::Damaged("the path".into()), 500, None),
         ] {
-            let answer = answer(&error);
+            let answer = operation_error_response(&error);
             assert_eq!(answer.status().as_u16(), status, "{error}");
             let found = answer
                 .headers()
@@ -186,7 +191,7 @@ mod tests {
 
     #[test]
     fn corruption_is_not_described_to_callers() {
-        let answer = answer(&OperationError::Damaged("the path".into()));
+        let answer = operation_error_response(&OperationError::Damaged("the path".into()));
         assert!(!String::from_utf8_lossy(answer.body()).contains("the path"));
     }
 }

@@ -1,7 +1,7 @@
 //! Fuzz tests of the setec API. They compare the body parser with a simple reference parser, and test the
 //! header checks.
 
-use super::{call::check_form, requests::Request};
+use super::{call::check_method_and_headers, requests::Request};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_cluster::model::Version;
 use conclave_fuzz::{explore, header, in_bounded_memory};
@@ -25,7 +25,9 @@ fn bodies() {
         r#"{"Value":"","Version":4294967295,"UpdateIfChanged":null}"#,
     ];
     explore!("bodies", seeds, |input: &[u8]| {
-        let read = in_bounded_memory(input.len(), || Request::parse(input).map(ParsedFields::of));
+        let read = in_bounded_memory(input.len(), || {
+            Request::parse(input).map(ParsedFields::from_request)
+        });
         if let Some(reference_parse) = reference_parse(input) {
             assert_eq!(read.as_ref().ok(), reference_parse.as_ref());
         }
@@ -51,7 +53,7 @@ fn forms() {
         let method = lines.next().and_then(|line| hyper::Method::from_bytes(line).ok());
         let Some(method) = method else { return };
         let headers: HeaderMap = lines.filter_map(header).collect();
-        if check_form(&method, &headers).is_ok() {
+        if check_method_and_headers(&method, &headers).is_ok() {
             assert_eq!(method, hyper::Method::POST);
             assert_eq!(headers["sec-x-tailscale-no-browsers"], "setec");
             let content_type = headers["content-type"].to_str().expect("it was read as text");
@@ -71,7 +73,7 @@ struct ParsedFields {
 }
 
 impl ParsedFields {
-    fn of(request: Request) -> Self {
+    fn from_request(request: Request) -> Self {
         let name = request.name().ok();
         Self {
             name: name.map(|name| name.name.as_str().to_owned()),
@@ -135,9 +137,9 @@ struct Pairs(Vec<(String, Value)>);
 
 impl<'de> Deserialize<'de> for Pairs {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Object;
+        struct PairsVisitor;
 
-        impl<'de> Visitor<'de> for Object {
+        impl<'de> Visitor<'de> for PairsVisitor {
             type Value = Pairs;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -153,6 +155,6 @@ impl<'de> Deserialize<'de> for Pairs {
             }
         }
 
-        deserializer.deserialize_map(Object)
+        deserializer.deserialize_map(PairsVisitor)
     }
 }

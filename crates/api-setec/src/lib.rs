@@ -20,13 +20,13 @@ mod methods;
 mod requests;
 mod responses;
 
-use conclave_api::{Answer, entering::Routes};
+use conclave_api::{ApiResponse, middleware::Routes};
 use conclave_cluster::model::Action;
-use conclave_service::operations::Dialect;
+use conclave_service::operations::ApiKind;
 
 /// The routes of the setec API. They match any HTTP method, so that a wrong one gets setec's error.
 pub fn router() -> Routes {
-    Routes::new(Dialect::Setec, "/api/", Answer::text)
+    Routes::new(ApiKind::Setec, "/api/", ApiResponse::text)
         .route("list", Action::List, methods::list)
         .route("get", Action::Get, methods::get)
         .route("info", Action::Info, methods::info)

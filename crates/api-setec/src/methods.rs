@@ -1,48 +1,48 @@
 //! The handlers of setec's eight methods.
 
 use super::{call::Call, errors::SetecError, responses};
-use conclave_api::Answer;
-use conclave_cluster::command::Which;
-use conclave_service::operations::Polled;
+use conclave_api::ApiResponse;
+use conclave_cluster::command::VersionRef;
+use conclave_service::operations::PollResult;
 use conclave_types::name::StorePath;
 use hyper::StatusCode;
 
-type HandlerResult = Result<Answer, SetecError>;
+type HandlerResult = Result<ApiResponse, SetecError>;
 
 pub(super) async fn list(call: Call) -> HandlerResult {
-    call.listing()?;
+    call.validate_list_body()?;
     let (store, deadline) = (StorePath::setec(), call.edge.deadline());
     let infos = call.edge.operations.list(&call.caller, &store, deadline).await?;
     Ok(responses::list(&infos))
 }
 
 pub(super) async fn get(call: Call) -> HandlerResult {
-    let request = call.request()?;
+    let request = call.parse_request()?;
     let (name, deadline) = (request.name()?, call.edge.deadline());
     let operations = &call.edge.operations;
     Ok(match request.optional_version() {
         Some(have) if request.update_if_changed() => {
             match operations.poll(&call.caller, &name, have, deadline).await? {
-                Polled::NotModified => Answer::empty(StatusCode::NOT_MODIFIED),
-                Polled::Changed(value) => responses::value(&value),
+                PollResult::NotModified => ApiResponse::empty(StatusCode::NOT_MODIFIED),
+                PollResult::Changed(value) => responses::value(&value),
             }
         }
         wanted => {
-            let which = wanted.map_or(Which::Active, Which::Number);
+            let which = wanted.map_or(VersionRef::Active, VersionRef::Number);
             responses::value(&operations.get(&call.caller, &name, which, deadline).await?)
         }
     })
 }
 
 pub(super) async fn info(call: Call) -> HandlerResult {
-    let name = call.request()?.name()?;
+    let name = call.parse_request()?.name()?;
     let deadline = call.edge.deadline();
     let info = call.edge.operations.info(&call.caller, &name, deadline).await?;
     Ok(responses::info(&info))
 }
 
 pub(super) async fn put(call: Call) -> HandlerResult {
-    let request = call.request()?;
+    let request = call.parse_request()?;
     let (name, value) = (request.name()?, request.into_value());
     let deadline = call.edge.deadline();
     let put = call
@@ -54,7 +54,7 @@ pub(super) async fn put(call: Call) -> HandlerResult {
 }
 
 pub(super) async fn create_version(call: Call) -> HandlerResult {
-    let request = call.request()?;
+    let request = call.parse_request()?;
     let (name, version, value) = (request.name()?, request.version()?, request.into_value());
     let deadline = call.edge.deadline();
     call.edge
@@ -65,7 +65,7 @@ pub(super) async fn create_version(call: Call) -> HandlerResult {
 }
 
 pub(super) async fn activate(call: Call) -> HandlerResult {
-    let request = call.request()?;
+    let request = call.parse_request()?;
     let (name, version) = (request.name()?, request.version()?);
     let deadline = call.edge.deadline();
     call.edge
@@ -76,14 +76,14 @@ pub(super) async fn activate(call: Call) -> HandlerResult {
 }
 
 pub(super) async fn delete(call: Call) -> HandlerResult {
-    let name = call.request()?.name()?;
+    let name = call.parse_request()?.name()?;
     let deadline = call.edge.deadline();
     call.edge.operations.delete(&call.caller, &name, deadline).await?;
     Ok(responses::null())
 }
 
 pub(super) async fn delete_version(call: Call) -> HandlerResult {
-    let request = call.request()?;
+    let request = call.parse_request()?;
     let (name, version) = (request.name()?, request.version()?);
     let deadline = call.edge.deadline();
     call.edge

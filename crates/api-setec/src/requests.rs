@@ -126,9 +126,9 @@ fn read_value(raw: &str) -> Result<Option<Plaintext>, ParseError> {
 
 impl<'de: 'a, 'a> Deserialize<'de> for Fields<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Object;
+        struct FieldsVisitor;
 
-        impl<'de> Visitor<'de> for Object {
+        impl<'de> Visitor<'de> for FieldsVisitor {
             type Value = Fields<'de>;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -137,13 +137,13 @@ impl<'de: 'a, 'a> Deserialize<'de> for Fields<'a> {
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Fields<'de>, A::Error> {
                 let mut fields = Fields::default();
-                while let Some(key) = map.next_key::<Key>()? {
+                while let Some(key) = map.next_key::<FieldName>()? {
                     let field = match key {
-                        Key::Name => &mut fields.name,
-                        Key::Version => &mut fields.version,
-                        Key::UpdateIfChanged => &mut fields.update_if_changed,
-                        Key::Value => &mut fields.value,
-                        Key::Unknown => {
+                        FieldName::Name => &mut fields.name,
+                        FieldName::Version => &mut fields.version,
+                        FieldName::UpdateIfChanged => &mut fields.update_if_changed,
+                        FieldName::Value => &mut fields.value,
+                        FieldName::Unknown => {
                             map.next_value::<IgnoredAny>()?;
                             continue;
                         }
@@ -158,11 +158,11 @@ impl<'de: 'a, 'a> Deserialize<'de> for Fields<'a> {
             }
         }
 
-        deserializer.deserialize_map(Object)
+        deserializer.deserialize_map(FieldsVisitor)
     }
 }
 
-enum Key {
+enum FieldName {
     Name,
     Version,
     UpdateIfChanged,
@@ -170,34 +170,34 @@ enum Key {
     Unknown,
 }
 
-impl<'de> Deserialize<'de> for Key {
+impl<'de> Deserialize<'de> for FieldName {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Text;
+        struct FieldNameVisitor;
 
-        impl Visitor<'_> for Text {
-            type Value = Key;
+        impl Visitor<'_> for FieldNameVisitor {
+            type Value = FieldName;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("a key")
             }
 
-            fn visit_str<E: Error>(self, key: &str) -> Result<Key, E> {
+            fn visit_str<E: Error>(self, key: &str) -> Result<FieldName, E> {
                 let is = |name: &str| is_key(key, name);
                 Ok(if is("name") {
-                    Key::Name
+                    FieldName::Name
                 } else if is("version") {
-                    Key::Version
+                    FieldName::Version
                 } else if is("updateifchanged") {
-                    Key::UpdateIfChanged
+                    FieldName::UpdateIfChanged
                 } else if is("value") {
-                    Key::Value
+                    FieldName::Value
                 } else {
-                    Key::Unknown
+                    FieldName::Unknown
                 })
             }
         }
 
-        deserializer.deserialize_str(Text)
+        deserializer.deserialize_str(FieldNameVisitor)
     }
 }
 

@@ -2,7 +2,7 @@
 //! `{"Name":"…","Versions":[1,2],"ActiveVersion":2}`, lists, integers and `null`.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::Version;
 use conclave_service::operations::{ListedSecret, SecretInfo, SecretValue};
 use hyper::StatusCode;
@@ -18,35 +18,35 @@ struct Info<'a> {
 }
 
 /// A secret's value.
-pub(super) fn value(value: &SecretValue) -> Answer {
+pub(super) fn value(value: &SecretValue) -> ApiResponse {
     write_value(value.value.as_bytes(), value.version)
 }
 
 /// A secret's metadata.
-pub(super) fn info(info: &SecretInfo) -> Answer {
-    let shown = shown(info.name.name.as_str(), info.held_versions(), info.active);
-    Answer::json(StatusCode::OK, &shown)
+pub(super) fn info(info: &SecretInfo) -> ApiResponse {
+    let shown = to_info(info.name.name.as_str(), info.held_versions(), info.active);
+    ApiResponse::json(StatusCode::OK, &shown)
 }
 
 /// Metadata of several secrets.
-pub(super) fn list(secrets: &[ListedSecret]) -> Answer {
+pub(super) fn list(secrets: &[ListedSecret]) -> ApiResponse {
     let listed = secrets
         .iter()
-        .map(|ListedSecret { name, versions }| shown(name.as_str(), versions.numbers(), versions.active()));
-    Answer::json(StatusCode::OK, &listed.collect::<Vec<_>>())
+        .map(|ListedSecret { name, versions }| to_info(name.as_str(), versions.numbers(), versions.active()));
+    ApiResponse::json(StatusCode::OK, &listed.collect::<Vec<_>>())
 }
 
 /// A version's number.
-pub(super) fn version(version: Version) -> Answer {
-    Answer::json(StatusCode::OK, &version.get())
+pub(super) fn version(version: Version) -> ApiResponse {
+    ApiResponse::json(StatusCode::OK, &version.get())
 }
 
 /// The response of a method without a result.
-pub(super) fn null() -> Answer {
-    Answer::json(StatusCode::OK, &())
+pub(super) fn null() -> ApiResponse {
+    ApiResponse::json(StatusCode::OK, &())
 }
 
-fn shown(name: &str, held: impl Iterator<Item = Version>, active: Option<Version>) -> Info<'_> {
+fn to_info(name: &str, held: impl Iterator<Item = Version>, active: Option<Version>) -> Info<'_> {
     Info {
         name,
         versions: held.map(Version::get).collect(),
@@ -55,7 +55,7 @@ fn shown(name: &str, held: impl Iterator<Item = Version>, active: Option<Version
 }
 
 /// Writes into a buffer that never reallocates, so that no copy of the value escapes zeroization.
-fn write_value(value: &[u8], version: Version) -> Answer {
+fn write_value(value: &[u8], version: Version) -> ApiResponse {
     let encoded_bytes = value.len().div_ceil(3) * 4;
     let mut body = Zeroizing::new(Vec::with_capacity(encoded_bytes + 64));
     body.extend_from_slice(b"{\"Value\":\"");
@@ -65,7 +65,7 @@ fn write_value(value: &[u8], version: Version) -> Answer {
         .encode_slice(value, &mut body[start..])
         .expect("the buffer fits padded base64");
     body.extend_from_slice(format!("\",\"Version\":{version}}}").as_bytes());
-    Answer::json_bytes(StatusCode::OK, body)
+    ApiResponse::json_bytes(StatusCode::OK, body)
 }
 
 #[cfg(test)]
@@ -75,11 +75,11 @@ mod tests {
         command::VersionView,
         model::{EndAction, VersionState},
     };
-    use conclave_service::operations::HeldVersions;
+    use conclave_service::operations::VersionRanges;
     use conclave_types::name::FullName;
     use proptest::prelude::*;
 
-    fn text(answer: &Answer) -> &str {
+    fn text(answer: &ApiResponse) -> &str {
         std::str::from_utf8(answer.body()).unwrap()
     }
 
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn shapes_are_those_of_the_document() {
+    fn responses_match_the_documentation() {
         let version = Version::new(15).unwrap();
         assert_eq!(
             text(&write_value(b"hello, world", version)),
@@ -130,7 +130,7 @@ mod tests {
         assert_eq!(
             text(&list(&[ListedSecret {
                 name: secret(&[], None).name.name,
-                versions: HeldVersions::default(),
+                versions: VersionRanges::default(),
             }])),
             r#"[{"Name":"a\"<é","Versions":[],"ActiveVersion":0}]"#
         );

@@ -5,17 +5,17 @@ use super::errors::TailscaleError;
 use axum::extract::{FromRequestParts, RawPathParams};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_api::{
-    Edge, admission,
-    keyed::{self, bearer},
+    AppState, admission,
+    api_key_auth::{self, bearer},
 };
 use conclave_audit::Subject;
 use conclave_cluster::model::Action;
-use conclave_identity::{Identity, Unidentified};
-use conclave_proto::tailnet_rights::{Access, Scope, Scopes};
-use conclave_server::Arrival;
+use conclave_identity::{CallerAuthError, Identity};
+use conclave_proto::tailnet_permissions::{Access, Scope, Scopes};
+use conclave_server::RequestContext;
 use conclave_service::{
     leases::KeyHolder,
-    operations::{Caller, Dialect, OperationError},
+    operations::{ApiKind, Caller, OperationError},
 };
 use conclave_types::grants::Grants;
 use hyper::{HeaderMap, header::AUTHORIZATION, http::request::Parts};
@@ -26,7 +26,7 @@ use zeroize::Zeroizing;
 /// A request that is authenticated and within its caller's limits. Extract it before reading the body. Each
 /// handler authorizes it with [`Self::require`].
 pub(super) struct Call {
-    pub(super) edge: Arc<Edge>,
+    pub(super) edge: Arc<AppState>,
     pub(super) caller: Caller,
     pub(super) holder: KeyHolder,
     /// The action for audit entries.
@@ -35,23 +35,24 @@ pub(super) struct Call {
     path: Vec<(String, String)>,
 }
 
-impl FromRequestParts<Arc<Edge>> for Call {
+impl FromRequestParts<Arc<AppState>> for Call {
     type Rejection = TailscaleError;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, TailscaleError> {
+    async fn from_request_parts(parts: &mut Parts, edge: &Arc<AppState>) -> Result<Self, TailscaleError> {
         let deadline = edge.deadline();
         // A sealed node cannot look up keys, and must not report that the key is unknown.
         let keyring = edge.sealer.keyring_by(deadline).await;
         keyring.map_err(OperationError::from)?;
-        let action = asked(parts);
-        let unknown = |reason: Unidentified| {
+        let action = request_action(parts);
+        let unknown = |reason: CallerAuthError| {
             // Called only to log and count the failure.
-            let _ = admission::admit_as(edge, parts, Err(reason), Dialect::Tailscale, action);
+            let _ = admission::admit_as(edge, parts, Err(reason), ApiKind::Tailscale, action);
             TailscaleError::UnknownCaller
         };
-        let presented = presented(&parts.headers).ok_or_else(|| unknown(Unidentified::TokenMissing))?;
-        let holder = identify(edge, parts, presented.as_bytes(), deadline).await?;
-        let holder = holder.ok_or_else(|| unknown(Unidentified::TokenUnknown))?;
+        let presented =
+            presented_key(&parts.headers).ok_or_else(|| unknown(CallerAuthError::TokenMissing))?;
+        let holder = authenticate(edge, parts, presented.as_bytes(), deadline).await?;
+        let holder = holder.ok_or_else(|| unknown(CallerAuthError::TokenUnknown))?;
         let identity = Identity {
             principal: holder.principal(),
             device: None,
@@ -60,7 +61,7 @@ impl FromRequestParts<Arc<Edge>> for Call {
         };
         let caller = Caller {
             basis: holder.basis(),
-            ..admission::admit_as(edge, parts, Ok(identity), Dialect::Tailscale, action)?
+            ..admission::admit_as(edge, parts, Ok(identity), ApiKind::Tailscale, action)?
         };
         let path = RawPathParams::from_request_parts(parts, edge).await;
         let path = path.map_err(|_| TailscaleError::NoSuchPath)?;
@@ -75,7 +76,10 @@ impl FromRequestParts<Arc<Edge>> for Call {
             path: path.collect(),
         };
         let is_ours = |tailnet: &str| tailnet == OWN_TAILNET || tailnet == edge.tailnet;
-        if call.named("tailnet").is_some_and(|tailnet| !is_ours(tailnet)) {
+        if call
+            .find_path_parameter("tailnet")
+            .is_some_and(|tailnet| !is_ours(tailnet))
+        {
             return Err(TailscaleError::NotFound("tailnet"));
         }
         Ok(call)
@@ -87,18 +91,18 @@ const OWN_TAILNET: &str = "-";
 
 impl Call {
     /// The value of the path parameter `{name}`.
-    pub(super) fn path(&self, name: &str) -> &str {
-        self.named(name).unwrap_or_default()
+    pub(super) fn path_parameter(&self, name: &str) -> &str {
+        self.find_path_parameter(name).unwrap_or_default()
     }
 
-    fn named(&self, name: &str) -> Option<&str> {
+    fn find_path_parameter(&self, name: &str) -> Option<&str> {
         let mut path = self.path.iter();
         path.find_map(|(known, value)| (known == name).then_some(value.as_str()))
     }
 
     /// Fails, and audits the denial, unless the caller has this scope.
     pub(super) async fn require(&self, scope: Scope, access: Access) -> Result<(), TailscaleError> {
-        if self.may(scope, access) {
+        if self.has_scope(scope, access) {
             return Ok(());
         }
         let needed = Scopes::new([(scope, access)]).to_string();
@@ -107,7 +111,7 @@ impl Call {
     }
 
     /// Whether the caller has this scope.
-    pub(super) fn may(&self, scope: Scope, access: Access) -> bool {
+    pub(super) fn has_scope(&self, scope: Scope, access: Access) -> bool {
         self.holder.rights.scopes.allow(scope, access)
     }
 
@@ -124,34 +128,34 @@ impl Call {
 }
 
 /// The action under which a request is counted and audited.
-fn asked(parts: &Parts) -> Action {
-    let asked = Arrival::of(&parts.extensions).asked();
+fn request_action(parts: &Parts) -> Action {
+    let asked = RequestContext::of(&parts.extensions).route_labels();
     asked.action.unwrap_or(Action::Info)
 }
 
 /// Looks up a key after a read barrier, so that an acknowledged deletion applies on every node.
-async fn identify(
-    edge: &Edge,
+async fn authenticate(
+    edge: &AppState,
     parts: &Parts,
     presented: &[u8],
     deadline: Instant,
 ) -> Result<Option<KeyHolder>, TailscaleError> {
-    if keyed::find(edge, parts, presented).await?.is_none() {
+    if api_key_auth::find(edge, parts, presented).await?.is_none() {
         return Ok(None);
     }
     Ok(edge.leases.holder_now(presented, deadline).await?)
 }
 
 /// The presented key: the bearer token, or else the user name of basic authentication.
-fn presented(headers: &HeaderMap) -> Option<Zeroizing<String>> {
+fn presented_key(headers: &HeaderMap) -> Option<Zeroizing<String>> {
     if let Some(token) = bearer(headers) {
         return Some(Zeroizing::new(token.to_owned()));
     }
-    basic(headers).map(|(user, _)| user)
+    basic_credentials(headers).map(|(user, _)| user)
 }
 
 /// User and password of basic authentication.
-pub(super) fn basic(headers: &HeaderMap) -> Option<(Zeroizing<String>, Zeroizing<String>)> {
+pub(super) fn basic_credentials(headers: &HeaderMap) -> Option<(Zeroizing<String>, Zeroizing<String>)> {
     let credential = headers.get(AUTHORIZATION)?.to_str().ok()?;
     let (scheme, encoded) = credential.split_once(' ')?;
     if !scheme.eq_ignore_ascii_case("basic") {
@@ -178,7 +182,7 @@ mod tests {
 
     #[test]
     fn a_key_is_the_bearer_token_or_the_basic_user_name() {
-        let found = |credential: &str| presented(&headers(credential)).map(|key| key.to_string());
+        let found = |credential: &str| presented_key(&headers(credential)).map(|key| key.to_string());
         let encoded = |text: &str| format!("Basic {}", STANDARD.encode(text));
         assert_eq!(found("Bearer tskey-api-a-b").as_deref(), Some("tskey-api-a-b"));
         assert_eq!(
@@ -189,6 +193,6 @@ mod tests {
         for nothing in ["Basic", "Basic ?", "Digest a", &encoded("key"), "Basic /zo="] {
             assert_eq!(found(nothing), None, "{nothing}");
         }
-        assert!(presented(&HeaderMap::new()).is_none());
+        assert!(presented_key(&HeaderMap::new()).is_none());
     }
 }

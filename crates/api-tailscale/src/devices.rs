@@ -1,8 +1,8 @@
 //! Handlers that list, read, authorize, tag and delete devices.
 
 use super::{HandlerResult, caller::Call, errors::TailscaleError, fields::TailscaleBody};
-use conclave_api::{Answer, query::Query, state_time};
-use conclave_proto::tailnet_rights::{Access, Scope};
+use conclave_api::{ApiResponse, query::Query, state_time};
+use conclave_proto::tailnet_permissions::{Access, Scope};
 use conclave_service::devices::{Device, KnownDevice};
 use conclave_types::name::Tags;
 use hyper::StatusCode;
@@ -45,22 +45,23 @@ const PAGE_SIZE: usize = 1_024;
 /// Lists the devices that match the query.
 pub(super) async fn list(call: Call, query: Query) -> HandlerResult {
     call.require(Scope::Devices, Access::Read).await?;
-    let wanted = DeviceFilter::read(&query)?;
+    let wanted = DeviceFilter::parse(&query)?;
     let devices = &call.edge.devices;
     let _turn = devices.begin_listing(&call.caller, call.edge.deadline()).await?;
     let (mut body, mut after) = (b"{\"devices\":[".to_vec(), None::<String>);
     loop {
         let wanted = wanted.clone();
-        let are_wanted = move |id: &str, device: &Device| wanted.include(id, device);
+        let are_wanted = move |id: &str, device: &Device| wanted.matches(id, device);
         let page = devices
             // Each page gets a new deadline, because 100,000 devices take longer than one request timeout.
-            .some(after.as_deref(), PAGE_SIZE, are_wanted, call.edge.deadline())
+            .list_page(after.as_deref(), PAGE_SIZE, are_wanted, call.edge.deadline())
             .await?;
         for device in &page.devices {
             if !body.ends_with(b"[") {
                 body.push(b',');
             }
-            serde_json::to_writer(&mut body, &shown(device)).expect("a device always serializes to JSON");
+            serde_json::to_writer(&mut body, &device_view(device))
+                .expect("a device always serializes to JSON");
         }
         if !page.has_more {
             break;
@@ -68,22 +69,22 @@ pub(super) async fn list(call: Call, query: Query) -> HandlerResult {
         after = page.devices.last().map(|known| known.device.name.clone());
     }
     body.extend_from_slice(b"]}");
-    Ok(Answer::json_bytes(StatusCode::OK, Zeroizing::new(body)))
+    Ok(ApiResponse::json_bytes(StatusCode::OK, Zeroizing::new(body)))
 }
 
 pub(super) async fn show(call: Call) -> HandlerResult {
     call.require(Scope::Devices, Access::Read).await?;
     let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
-    let device = devices.find(&call.caller, id(&call)?, deadline).await?;
-    Ok(Answer::json(StatusCode::OK, &shown(&device)))
+    let device = devices.find(&call.caller, device_id(&call)?, deadline).await?;
+    Ok(ApiResponse::json(StatusCode::OK, &device_view(&device)))
 }
 
 /// Deletes a device. After the response, every node rejects it.
 pub(super) async fn delete(call: Call) -> HandlerResult {
     call.require(Scope::Devices, Access::Write).await?;
     let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
-    devices.delete(&call.caller, id(&call)?, deadline).await?;
-    Ok(done())
+    devices.delete(&call.caller, device_id(&call)?, deadline).await?;
+    Ok(empty_response())
 }
 
 /// Gives or withdraws a device's approval.
@@ -98,9 +99,9 @@ pub(super) async fn authorize(call: Call, body: TailscaleBody) -> HandlerResult 
     let is_authorized = body.flag("authorized")?;
     let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
     devices
-        .approve(&call.caller, id(&call)?, is_authorized, deadline)
+        .approve(&call.caller, device_id(&call)?, is_authorized, deadline)
         .await?;
-    Ok(done())
+    Ok(empty_response())
 }
 
 /// Replaces a device's tags.
@@ -120,22 +121,22 @@ pub(super) async fn set_tags(call: Call, body: TailscaleBody) -> HandlerResult {
     }
     let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
     devices
-        .set_tags(&call.caller, id(&call)?, &tags, deadline)
+        .set_tags(&call.caller, device_id(&call)?, &tags, deadline)
         .await?;
-    Ok(done())
+    Ok(empty_response())
 }
 
 /// The device ID in the path. A malformed one is not found, without a lookup.
-fn id(call: &Call) -> Result<&str, TailscaleError> {
-    let id = Some(call.path("device")).filter(|id| Device::is_id(id));
+fn device_id(call: &Call) -> Result<&str, TailscaleError> {
+    let id = Some(call.path_parameter("device")).filter(|id| Device::is_id(id));
     id.ok_or(TailscaleError::NotFound("device"))
 }
 
-fn done() -> Answer {
-    Answer::json(StatusCode::OK, &json!({}))
+fn empty_response() -> ApiResponse {
+    ApiResponse::json(StatusCode::OK, &json!({}))
 }
 
-fn shown(KnownDevice { id, device }: &KnownDevice) -> DeviceView<'_> {
+fn device_view(KnownDevice { id, device }: &KnownDevice) -> DeviceView<'_> {
     DeviceView {
         id,
         node_id: id,
@@ -146,8 +147,10 @@ fn shown(KnownDevice { id, device }: &KnownDevice) -> DeviceView<'_> {
         tags: &device.tags,
         authorized: device.is_authorized(),
         is_ephemeral: device.is_ephemeral,
-        created: state_time::in_seconds(device.made_ms),
-        expires: device.expires_ms.map_or_else(String::new, state_time::in_seconds),
+        created: state_time::rfc3339_seconds(device.made_ms),
+        expires: device
+            .expires_ms
+            .map_or_else(String::new, state_time::rfc3339_seconds),
         addresses: [],
         client_version: "",
         update_available: false,
@@ -178,7 +181,7 @@ enum FilterField {
 }
 
 impl DeviceFilter {
-    fn read(query: &Query) -> Result<Self, TailscaleError> {
+    fn parse(query: &Query) -> Result<Self, TailscaleError> {
         let mut wanted = BTreeMap::<_, Vec<String>>::new();
         for (name, value) in query.pairs() {
             let selecting = match name {
@@ -204,7 +207,7 @@ impl DeviceFilter {
         Ok(Self(wanted))
     }
 
-    fn include(&self, id: &str, device: &Device) -> bool {
+    fn matches(&self, id: &str, device: &Device) -> bool {
         self.0.iter().all(|(selecting, values)| {
             let is = |said: &str| values.iter().any(|value| value == said);
             match selecting {

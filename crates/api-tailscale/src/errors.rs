@@ -2,13 +2,13 @@
 
 use axum::response::{IntoResponse, Response};
 use conclave_api::{
-    Answer,
-    admission::NotAdmitted,
+    ApiResponse,
+    admission::CallerAdmissionError,
     retry,
-    routes::{About, Refuse, tell_later},
+    routes::{RequestInfo, RouteError, defer_error},
 };
 use conclave_server::BodyError;
-use conclave_service::operations::{Dialect, OperationError};
+use conclave_service::operations::{ApiKind, OperationError};
 use conclave_types::object::ObjectError;
 use hyper::{
     StatusCode,
@@ -38,7 +38,7 @@ pub(super) enum TailscaleError {
     /// The body could not be read.
     Body(BodyError),
     /// The caller or the node is over a limit.
-    NotAdmitted(NotAdmitted),
+    NotAdmitted(CallerAdmissionError),
     /// The service layer rejected the operation.
     Operation(OperationError),
     /// A token request failed.
@@ -82,15 +82,15 @@ impl OauthError {
 
 impl IntoResponse for TailscaleError {
     fn into_response(self) -> Response {
-        tell_later(self)
+        defer_error(self)
     }
 }
 
-impl Refuse for TailscaleError {
-    const API: Dialect = Dialect::Tailscale;
+impl RouteError for TailscaleError {
+    const API: ApiKind = ApiKind::Tailscale;
 
-    fn at_entrance(status: StatusCode, message: &str) -> Answer {
-        told(status, message)
+    fn at_entrance(status: StatusCode, message: &str) -> ApiResponse {
+        message_response(status, message)
     }
 
     fn no_such_path() -> Self {
@@ -102,39 +102,41 @@ impl Refuse for TailscaleError {
         Self::NoSuchMethod { allowed }
     }
 
-    fn answer(&self, _: &About) -> Answer {
+    fn answer(&self, _: &RequestInfo) -> ApiResponse {
         match self {
-            Self::UnknownCaller => unknown_caller(),
-            Self::Denied(reason) => told(StatusCode::FORBIDDEN, reason),
-            Self::Field { name, help } => told(StatusCode::BAD_REQUEST, &format!("{name}: {help}")),
+            Self::UnknownCaller => unauthenticated_response(),
+            Self::Denied(reason) => message_response(StatusCode::FORBIDDEN, reason),
+            Self::Field { name, help } => {
+                message_response(StatusCode::BAD_REQUEST, &format!("{name}: {help}"))
+            }
             Self::NoObject(error) => {
                 let message = format!("the body must be a JSON object: {error}");
-                told(StatusCode::BAD_REQUEST, &message)
+                message_response(StatusCode::BAD_REQUEST, &message)
             }
-            Self::NotFound(what) => told(StatusCode::NOT_FOUND, &format!("{what} not found")),
-            Self::NoSuchPath => told(StatusCode::NOT_FOUND, "no such route"),
+            Self::NotFound(what) => message_response(StatusCode::NOT_FOUND, &format!("{what} not found")),
+            Self::NoSuchPath => message_response(StatusCode::NOT_FOUND, "no such route"),
             Self::NoSuchMethod { allowed } => {
                 let message = format!("method not allowed; this route supports {allowed}");
-                told(StatusCode::METHOD_NOT_ALLOWED, &message)
+                message_response(StatusCode::METHOD_NOT_ALLOWED, &message)
             }
-            Self::Body(error) => of_body(*error),
-            Self::NotAdmitted(refusal) => not_admitted(refusal),
-            Self::Operation(error) => of_operation(error),
+            Self::Body(error) => body_error_response(*error),
+            Self::NotAdmitted(refusal) => admission_error_response(refusal),
+            Self::Operation(error) => operation_error_response(error),
             Self::Oauth { code, help } => {
                 let body = json!({ "message": help, "error": code.as_str(), "error_description": help });
-                challenged(code.status(), Answer::json(code.status(), &body))
+                with_auth_challenge(code.status(), ApiResponse::json(code.status(), &body))
             }
         }
     }
 }
 
-fn unknown_caller() -> Answer {
+fn unauthenticated_response() -> ApiResponse {
     let status = StatusCode::UNAUTHORIZED;
-    challenged(status, told(status, "API token invalid"))
+    with_auth_challenge(status, message_response(status, "API token invalid"))
 }
 
 /// Adds `WWW-Authenticate` to a 401 response.
-fn challenged(status: StatusCode, answer: Answer) -> Answer {
+fn with_auth_challenge(status: StatusCode, answer: ApiResponse) -> ApiResponse {
     if status != StatusCode::UNAUTHORIZED {
         return answer;
     }
@@ -144,34 +146,33 @@ fn challenged(status: StatusCode, answer: Answer) -> Answer {
     )
 }
 
-fn of_body(error: BodyError) -> Answer {
+fn body_error_response(error: BodyError) -> ApiResponse {
     let status = match error {
         BodyError::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
         BodyError::TooSlow { .. } => StatusCode::REQUEST_TIMEOUT,
         BodyError::Broken => StatusCode::BAD_REQUEST,
     };
-    told(status, &error.to_string())
+    message_response(status, &error.to_string())
 }
 
-fn not_admitted(refusal: &NotAdmitted) -> Answer {
+fn admission_error_response(refusal: &CallerAdmissionError) -> ApiResponse {
     match refusal {
-        NotAdmitted::Unidentified
-        | NotAdmitted::UnknownDevice
-        | NotAdmitted::UnknownKey
-        | NotAdmitted::KeyWithoutSecrets => unknown_caller(),
-        NotAdmitted::Limited(error) => of_operation(error),
-        NotAdmitted::Busy => {
-            told(StatusCode::SERVICE_UNAVAILABLE, &refusal.to_string()).retry_after(retry::SOON)
-        }
+        CallerAdmissionError::Unidentified
+        | CallerAdmissionError::UnknownDevice
+        | CallerAdmissionError::UnknownKey
+        | CallerAdmissionError::KeyWithoutSecrets => unauthenticated_response(),
+        CallerAdmissionError::Limited(error) => operation_error_response(error),
+        CallerAdmissionError::Busy => message_response(StatusCode::SERVICE_UNAVAILABLE, &refusal.to_string())
+            .retry_after(retry::TRANSIENT_OUTAGE),
     }
 }
 
-fn of_operation(error: &OperationError) -> Answer {
+fn operation_error_response(error: &OperationError) -> ApiResponse {
     let message = error.to_string();
-    let with = |status| told(status, &message);
+    let with = |status| message_response(status, &message);
     match error {
         OperationError::NotFound | OperationError::VersionNotFound => {
-            told(StatusCode::NOT_FOUND, "not found")
+            message_response(StatusCode::NOT_FOUND, "not found")
         }
         OperationError::Denied => with(StatusCode::FORBIDDEN),
         OperationError::Invalid(_)
@@ -199,23 +200,21 @@ fn of_operation(error: &OperationError) -> Answer {
         | OperationError::Overloaded
         | OperationError::Stopping
         | OperationError::NoSpace
-        | OperationError::AuditFull => {
-            with(StatusCode::SERVICE_UNAVAILABLE).outage(retry::after_outage(error))
-        }
+        | OperationError::AuditFull => with(StatusCode::SERVICE_UNAVAILABLE).outage(retry::for_outage(error)),
         OperationError::JudgedAnew | OperationError::Changing | OperationError::NeedsUpgrade => {
-            with(StatusCode::SERVICE_UNAVAILABLE).retry_after(retry::SOON)
+            with(StatusCode::SERVICE_UNAVAILABLE).retry_after(retry::TRANSIENT_OUTAGE)
         }
         OperationError::Damaged(reason) => {
             tracing::error!(target: LOG_TARGET, reason, "an operation failed on corrupt data");
             let message = "internal error; see the node's log";
-            told(StatusCode::INTERNAL_SERVER_ERROR, message)
+            message_response(StatusCode::INTERNAL_SERVER_ERROR, message)
         }
     }
 }
 
-fn told(status: StatusCode, message: &str) -> Answer {
+fn message_response(status: StatusCode, message: &str) -> ApiResponse {
     let body: Value = json!({ "message": message });
-    Answer::json(status, &body)
+    ApiResponse::json(status, &body)
 }
 
 impl From<OperationError> for TailscaleError {
@@ -224,8 +223,8 @@ impl From<OperationError> for TailscaleError {
     }
 }
 
-impl From<NotAdmitted> for TailscaleError {
-    fn from(refusal: NotAdmitted) -> Self {
+impl From<CallerAdmissionError> for TailscaleError {
+    fn from(refusal: CallerAdmissionError) -> Self {
         Self::NotAdmitted(refusal)
     }
 }
@@ -248,8 +247,8 @@ mod tests {
     use conclave_seal::SealedReason;
     use hyper::header::{CONTENT_TYPE, RETRY_AFTER};
 
-    fn answer(refusal: impl Into<TailscaleError>) -> (u16, Value, Option<String>) {
-        let about = About {
+    fn response_parts(refusal: impl Into<TailscaleError>) -> (u16, Value, Option<String>) {
+        let about = RequestInfo {
             action: None,
             uri: "/api/v2/tailnet/-/keys".parse().expect("a path"),
         };
@@ -264,20 +263,20 @@ mod tests {
 
     #[test]
     fn every_error_has_a_message() {
-        let status = |refusal: TailscaleError| answer(refusal).0;
+        let status = |refusal: TailscaleError| response_parts(refusal).0;
         assert_eq!(status(TailscaleError::UnknownCaller), 401);
         assert_eq!(status(TailscaleError::Denied("why".to_owned())), 403);
         assert_eq!(status(TailscaleError::NoSuchPath), 404);
         assert_eq!(status(TailscaleError::NotFound("key")), 404);
         assert_eq!(status(TailscaleError::no_such_method("GET")), 405);
         assert_eq!(status(BodyError::TooLarge { limit_bytes: 1 }.into()), 413);
-        let (status, body, _) = answer(TailscaleError::invalid("expirySeconds", "why"));
+        let (status, body, _) = response_parts(TailscaleError::invalid("expirySeconds", "why"));
         assert_eq!((status, &body["message"]), (400, &json!("expirySeconds: why")));
         let sealed = OperationError::Sealed {
             reason: SealedReason::Starting,
         };
         for outage in [sealed, OperationError::NoMajority, OperationError::Changing] {
-            let (status, _, after) = answer(outage);
+            let (status, _, after) = response_parts(outage);
             assert_eq!((status, after.as_deref()), (503, Some("1")));
         }
     }
@@ -285,7 +284,7 @@ mod tests {
     #[test]
     fn oauth_errors_have_the_rfc_fields() {
         let (code, help) = (OauthError::InvalidClient, "why".to_owned());
-        let (status, body, _) = answer(TailscaleError::Oauth { code, help });
+        let (status, body, _) = response_parts(TailscaleError::Oauth { code, help });
         let expected = json!({ "message": "why", "error": "invalid_client", "error_description": "why" });
         assert_eq!((status, body), (401, expected));
     }

@@ -3,9 +3,9 @@
 
 use super::errors::TailscaleError;
 use axum::extract::{FromRequest, Request};
-use conclave_api::{Edge, fields::Fields, query::Query};
-use conclave_proto::tailnet_rights::Scopes;
-use conclave_server::Arrival;
+use conclave_api::{AppState, fields::Fields, query::Query};
+use conclave_proto::tailnet_permissions::Scopes;
+use conclave_server::RequestContext;
 use conclave_types::{
     name::{Tag, Tags},
     object::Object,
@@ -20,17 +20,20 @@ pub(super) struct TailscaleBody(Fields);
 /// The maximum size of a request body.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
-impl FromRequest<Arc<Edge>> for TailscaleBody {
+impl FromRequest<Arc<AppState>> for TailscaleBody {
     type Rejection = TailscaleError;
 
-    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, TailscaleError> {
-        let body = read_body(edge, Arrival::of(request.extensions())).await?;
+    async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, TailscaleError> {
+        let body = read_body(edge, RequestContext::of(request.extensions())).await?;
         Ok(Self(Object::parse(&body)?.into()))
     }
 }
 
 /// Reads a body, within this API's smaller limit.
-pub(super) async fn read_body(edge: &Edge, arrival: &Arrival) -> Result<Zeroizing<Vec<u8>>, TailscaleError> {
+pub(super) async fn read_body(
+    edge: &AppState,
+    arrival: &RequestContext,
+) -> Result<Zeroizing<Vec<u8>>, TailscaleError> {
     let limit_bytes = BODY_BYTES_MAX.min(edge.limits.body_bytes);
     let read = arrival.read_body(limit_bytes, edge.limits.body_timeout_ms);
     Ok(read.await?)

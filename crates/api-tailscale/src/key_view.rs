@@ -1,8 +1,8 @@
 //! The JSON of a key in responses, and the key types.
 
 use conclave_api::state_time;
-use conclave_proto::tailnet_rights::Scope;
-use conclave_service::leases::{Allowed, ApiKey, KnownKey};
+use conclave_proto::tailnet_permissions::Scope;
+use conclave_service::leases::{ApiKey, KeyPermissions, KnownKey};
 use conclave_types::name::Tags;
 use serde::Serialize;
 
@@ -29,7 +29,7 @@ pub(super) struct KeyView<'a> {
     capabilities: Option<Capabilities<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     scopes: Option<Vec<String>>,
-    #[serde(skip_serializing_if = "are_none")]
+    #[serde(skip_serializing_if = "has_no_tags")]
     tags: Option<&'a Tags>,
     user_id: &'a str,
 }
@@ -41,16 +41,16 @@ pub(super) struct KeyList<'a> {
 
 #[derive(Serialize)]
 struct Capabilities<'a> {
-    devices: Devices<'a>,
+    devices: DeviceCapabilities<'a>,
 }
 
 #[derive(Serialize)]
-struct Devices<'a> {
-    create: Create<'a>,
+struct DeviceCapabilities<'a> {
+    create: CreateCapability<'a>,
 }
 
 #[derive(Serialize)]
-struct Create<'a> {
+struct CreateCapability<'a> {
     reusable: bool,
     ephemeral: bool,
     preauthorized: bool,
@@ -58,7 +58,7 @@ struct Create<'a> {
     tags: &'a Tags,
 }
 
-fn are_none(tags: &Option<&Tags>) -> bool {
+fn has_no_tags(tags: &Option<&Tags>) -> bool {
     tags.is_none_or(Tags::is_empty)
 }
 
@@ -74,12 +74,12 @@ impl KeyType {
     pub(super) const ALL: [Self; 3] = [Self::Auth, Self::Api, Self::Client];
 
     /// `None` for a Scaleway key.
-    pub(super) fn of(key: &ApiKey) -> Option<Self> {
+    pub(super) fn from_key(key: &ApiKey) -> Option<Self> {
         match key.allows {
-            Allowed::Project(_) => None,
-            Allowed::Machines(_) => Some(Self::Auth),
-            Allowed::Tailnet(_) => Some(Self::Api),
-            Allowed::Client(_) => Some(Self::Client),
+            KeyPermissions::Project(_) => None,
+            KeyPermissions::Machines(_) => Some(Self::Auth),
+            KeyPermissions::Tailnet(_) => Some(Self::Api),
+            KeyPermissions::Client(_) => Some(Self::Client),
         }
     }
 
@@ -101,17 +101,17 @@ impl KeyType {
 }
 
 /// Builds the response for a key. `None` for a Scaleway key.
-pub(super) fn shown<'a>(key: &'a KnownKey, secret: Option<&'a str>) -> Option<KeyView<'a>> {
-    let kind = KeyType::of(&key.key)?;
+pub(super) fn render_key<'a>(key: &'a KnownKey, secret: Option<&'a str>) -> Option<KeyView<'a>> {
+    let kind = KeyType::from_key(&key.key)?;
     let rights = match &key.key.allows {
-        Allowed::Tailnet(rights) => Some(rights),
-        Allowed::Client(client) => Some(&client.rights),
-        Allowed::Project(_) | Allowed::Machines(_) => None,
+        KeyPermissions::Tailnet(rights) => Some(rights),
+        KeyPermissions::Client(client) => Some(&client.rights),
+        KeyPermissions::Project(_) | KeyPermissions::Machines(_) => None,
     };
     let capabilities = match &key.key.allows {
-        Allowed::Machines(enrols) => Some(Capabilities {
-            devices: Devices {
-                create: Create {
+        KeyPermissions::Machines(enrols) => Some(Capabilities {
+            devices: DeviceCapabilities {
+                create: CreateCapability {
                     reusable: enrols.reusable,
                     ephemeral: enrols.ephemeral,
                     preauthorized: enrols.preauthorized,
@@ -126,12 +126,12 @@ pub(super) fn shown<'a>(key: &'a KnownKey, secret: Option<&'a str>) -> Option<Ke
         key_type: kind.as_str(),
         key: secret,
         description: &key.key.description,
-        created: state_time::in_seconds(key.made_ms),
-        expires: key.ends_ms.map(state_time::in_seconds),
+        created: state_time::rfc3339_seconds(key.made_ms),
+        expires: key.ends_ms.map(state_time::rfc3339_seconds),
         expiry_seconds: key
             .ends_ms
             .map(|ends_ms| ends_ms.saturating_sub(key.made_ms) / 1_000),
-        revoked: key.deleted_ms.map(state_time::in_seconds),
+        revoked: key.deleted_ms.map(state_time::rfc3339_seconds),
         invalid: key.living.is_none(),
         capabilities,
         scopes: rights.map(|rights| rights.scopes.texts().collect()),

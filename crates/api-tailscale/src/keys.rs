@@ -5,12 +5,12 @@ use super::{
     caller::Call,
     errors::TailscaleError,
     fields::{TailscaleBody, query_flag},
-    key_view::{KeyList, KeyType, shown},
+    key_view::{KeyList, KeyType, render_key},
 };
-use conclave_api::{Answer, query::Query};
-use conclave_proto::tailnet_rights::{Access, EnrolsMachines, Scope, TailnetRights};
+use conclave_api::{ApiResponse, query::Query};
+use conclave_proto::tailnet_permissions::{Access, AuthKeyCapabilities, Scope, TailnetPermissions};
 use conclave_service::{
-    leases::{Allowed, ApiKey, Granted, KnownKey, Lease},
+    leases::{ApiKey, GrantedLease, KeyPermissions, KnownKey, Lease},
     operations::OperationError,
 };
 use conclave_types::name::NamespacePath;
@@ -25,14 +25,14 @@ use std::{ops::ControlFlow, time::Duration};
 /// keys and OAuth clients too.
 pub(super) async fn list(call: Call, query: Query) -> HandlerResult {
     let all = query_flag(&query, "all")?;
-    let seen = KeyType::ALL.map(|kind| call.may(kind.scope(), Access::Read));
+    let seen = KeyType::ALL.map(|kind| call.has_scope(kind.scope(), Access::Read));
     if !seen.contains(&true) {
         call.require(Scope::AuthKeys, Access::Read).await?;
     }
     let is_listed = |key: &ApiKey| {
-        KeyType::of(key).is_some_and(|kind| {
+        KeyType::from_key(key).is_some_and(|kind| {
             let is_own = kind != KeyType::Client && key.owner == call.holder.owner;
-            (all || is_own) && call.may(kind.scope(), Access::Read)
+            (all || is_own) && call.has_scope(kind.scope(), Access::Read)
         })
     };
     let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
@@ -48,8 +48,8 @@ pub(super) async fn list(call: Call, query: Query) -> HandlerResult {
         .each::<ApiKey>(&NamespacePath::root(), None, take, deadline)
         .await?;
     found.sort_unstable_by(|a, b| (a.made_ms, &a.id).cmp(&(b.made_ms, &b.id)));
-    let keys: Vec<_> = found.iter().filter_map(|key| shown(key, None)).collect();
-    Ok(Answer::json(StatusCode::OK, &KeyList { keys }))
+    let keys: Vec<_> = found.iter().filter_map(|key| render_key(key, None)).collect();
+    Ok(ApiResponse::json(StatusCode::OK, &KeyList { keys }))
 }
 
 /// Creates an auth key or an OAuth client. API keys are created by `conclave keys create-api`.
@@ -66,7 +66,7 @@ pub(super) async fn create(call: Call, body: TailscaleBody) -> HandlerResult {
             let about = (call.holder.owner.clone(), description);
             let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
             let made = leases.make_client(&call.caller, about, rights, deadline);
-            answer_with_secret(made.await?)
+            key_response_with_secret(made.await?)
         }
         "api" => Err(TailscaleError::invalid(
             "keyType",
@@ -87,8 +87,8 @@ async fn create_auth_key(call: &Call, body: &TailscaleBody) -> HandlerResult {
         None => None,
     };
     let enrols = match devices.ok_or_else(missing)?.object("create")? {
-        None => EnrolsMachines::default(),
-        Some(create) => EnrolsMachines {
+        None => AuthKeyCapabilities::default(),
+        Some(create) => AuthKeyCapabilities {
             reusable: create.flag("reusable")?,
             ephemeral: create.flag("ephemeral")?,
             preauthorized: create.flag("preauthorized")?,
@@ -106,10 +106,10 @@ async fn create_auth_key(call: &Call, body: &TailscaleBody) -> HandlerResult {
     let key = ApiKey {
         owner: holder.owner.clone(),
         description,
-        allows: Allowed::Machines(enrols),
+        allows: KeyPermissions::Machines(enrols),
     };
     let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
-    answer_with_secret(leases.make_key(&call.caller, key, lifetime, deadline).await?)
+    key_response_with_secret(leases.make_key(&call.caller, key, lifetime, deadline).await?)
 }
 
 /// Returns a key's metadata, which is retained for a while after the key expires or is deleted. Every key may
@@ -118,11 +118,11 @@ pub(super) async fn show(call: Call) -> HandlerResult {
     let key = find(&call, Access::Read).await?;
     let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
     leases.record_look_at_key(&call.caller, &key, deadline).await?;
-    answer(&key)
+    key_response(&key)
 }
 
 /// Updates an OAuth client.
-pub(super) async fn change(call: Call, body: TailscaleBody) -> HandlerResult {
+pub(super) async fn update(call: Call, body: TailscaleBody) -> HandlerResult {
     if !["", "client"].contains(&body.text("keyType")?.as_str()) {
         return Err(TailscaleError::invalid(
             "keyType",
@@ -130,7 +130,7 @@ pub(super) async fn change(call: Call, body: TailscaleBody) -> HandlerResult {
         ));
     }
     let key = find(&call, Access::Write).await?;
-    if KeyType::of(&key.key) != Some(KeyType::Client) {
+    if KeyType::from_key(&key.key) != Some(KeyType::Client) {
         return Err(TailscaleError::invalid(
             "keyType",
             "the key is not an OAuth client, and only OAuth clients can be changed",
@@ -140,7 +140,7 @@ pub(super) async fn change(call: Call, body: TailscaleBody) -> HandlerResult {
     let client = key.living.as_ref().ok_or(TailscaleError::NotFound("key"))?;
     let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
     let changed = leases.change_client(&call.caller, client, said, deadline).await?;
-    answer(&changed.into())
+    key_response(&changed.into())
 }
 
 /// Deletes a key. After the response, every node rejects it.
@@ -150,16 +150,16 @@ pub(super) async fn delete(call: Call) -> HandlerResult {
         let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
         leases.delete_key(&call.caller, &key, deadline).await?;
     }
-    Ok(Answer::json(StatusCode::OK, &json!({})))
+    Ok(ApiResponse::json(StatusCode::OK, &json!({})))
 }
 
 /// The key that the path names, if the caller's scopes cover its kind.
 async fn find(call: &Call, access: Access) -> Result<KnownKey, TailscaleError> {
-    let id = call.path("key");
+    let id = call.path_parameter("key");
     let found = call.edge.leases.known_key(id, call.edge.deadline()).await?;
-    let kind = found.as_ref().and_then(|key| KeyType::of(&key.key));
+    let kind = found.as_ref().and_then(|key| KeyType::from_key(&key.key));
     let is_own = access == Access::Read && id == &*call.holder.key_id;
-    let is_reached = |kind: KeyType| call.may(kind.scope(), access);
+    let is_reached = |kind: KeyType| call.has_scope(kind.scope(), access);
     if !is_own && !KeyType::ALL.into_iter().any(is_reached) {
         // A caller without any key scope must not learn whether the key exists.
         call.require(kind.unwrap_or(KeyType::Auth).scope(), access)
@@ -172,8 +172,11 @@ async fn find(call: &Call, access: Access) -> Result<KnownKey, TailscaleError> {
     Ok(key)
 }
 
-async fn client_fields(call: &Call, body: &TailscaleBody) -> Result<(String, TailnetRights), TailscaleError> {
-    let rights = TailnetRights {
+async fn client_fields(
+    call: &Call,
+    body: &TailscaleBody,
+) -> Result<(String, TailnetPermissions), TailscaleError> {
+    let rights = TailnetPermissions {
         scopes: body.scopes("scopes")?,
         tags: body.tags("tags")?,
     };
@@ -215,18 +218,18 @@ fn lifetime(body: &TailscaleBody) -> Result<Duration, TailscaleError> {
     }
 }
 
-fn answer(key: &KnownKey) -> HandlerResult {
-    let shown = shown(key, None).ok_or(TailscaleError::NotFound("key"))?;
-    Ok(Answer::json(StatusCode::OK, &shown))
+fn key_response(key: &KnownKey) -> HandlerResult {
+    let shown = render_key(key, None).ok_or(TailscaleError::NotFound("key"))?;
+    Ok(ApiResponse::json(StatusCode::OK, &shown))
 }
 
 /// The response to a creation, which is the only one that contains the key's secret.
-fn answer_with_secret(made: Granted<ApiKey>) -> HandlerResult {
+fn key_response_with_secret(made: GrantedLease<ApiKey>) -> HandlerResult {
     let key = KnownKey::from(made.lease);
-    let shown = shown(&key, Some(&made.bearer)).ok_or_else(|| {
+    let shown = render_key(&key, Some(&made.bearer)).ok_or_else(|| {
         let what = "the created key has a different type than requested";
         OperationError::Damaged(what.to_owned())
     })?;
     let no_store = HeaderValue::from_static("no-store");
-    Ok(Answer::json(StatusCode::OK, &shown).with_header(CACHE_CONTROL, no_store))
+    Ok(ApiResponse::json(StatusCode::OK, &shown).with_header(CACHE_CONTROL, no_store))
 }

@@ -23,21 +23,21 @@ mod keys;
 mod oauth;
 
 use axum::Router;
-use conclave_api::{Answer, Edge, routes};
+use conclave_api::{ApiResponse, AppState, routes};
 use conclave_cluster::model::Action::{Configure, Delete, Grant, Info, List, Login, Refill, Revoke};
 use errors::TailscaleError;
 use std::sync::Arc;
 
 type Routes = routes::Routes<TailscaleError>;
-type HandlerResult = Result<Answer, TailscaleError>;
+type HandlerResult = Result<ApiResponse, TailscaleError>;
 
 /// The routes of the Tailscale API.
-pub fn router() -> Router<Arc<Edge>> {
-    let routes = Routes::below("")
+pub fn router() -> Router<Arc<AppState>> {
+    let routes = Routes::with_prefix("")
         .get("/tailnet/{tailnet}/keys", List, keys::list)
         .post("/tailnet/{tailnet}/keys", Grant, keys::create)
         .get("/tailnet/{tailnet}/keys/{key}", Info, keys::show)
-        .put("/tailnet/{tailnet}/keys/{key}", Refill, keys::change)
+        .put("/tailnet/{tailnet}/keys/{key}", Refill, keys::update)
         .delete("/tailnet/{tailnet}/keys/{key}", Revoke, keys::delete)
         .post("/oauth/token", Login, oauth::token)
         .get("/tailnet/{tailnet}/devices", List, devices::list)
@@ -46,8 +46,8 @@ pub fn router() -> Router<Arc<Edge>> {
         .post("/device/{device}/authorized", Configure, devices::authorize)
         .post("/device/{device}/tags", Configure, devices::set_tags);
     Router::new()
-        .nest(PREFIX, routes.answering_all())
-        .route("/api/v2/", routes::nothing::<TailscaleError>())
+        .nest(PREFIX, routes.into_router_with_fallback())
+        .route("/api/v2/", routes::not_found_route::<TailscaleError>())
 }
 
 /// Every path under this prefix, even an unknown one, gets a response in this API's format.

@@ -3,19 +3,19 @@
 
 use super::{
     HandlerResult,
-    caller::basic,
+    caller::basic_credentials,
     errors::{OauthError, TailscaleError},
     fields::read_body,
 };
 use axum::extract::{FromRequest, Request};
-use conclave_api::{Answer, Edge, admission};
+use conclave_api::{ApiResponse, AppState, admission};
 use conclave_cluster::model::Action;
-use conclave_identity::{Identity, Unidentified};
-use conclave_proto::tailnet_rights::{Scopes, TailnetRights};
-use conclave_server::Arrival;
+use conclave_identity::{CallerAuthError, Identity};
+use conclave_proto::tailnet_permissions::{Scopes, TailnetPermissions};
+use conclave_server::RequestContext;
 use conclave_service::{
     leases::{AccessToken, OauthClient},
-    operations::{Caller, Dialect, OperationError},
+    operations::{ApiKind, Caller, OperationError},
 };
 use conclave_types::{
     grants::{Grants, Principal, PrincipalKind},
@@ -32,15 +32,15 @@ use zeroize::Zeroizing;
 
 /// A token request from an authenticated OAuth client.
 pub(super) struct TokenRequest {
-    edge: Arc<Edge>,
+    edge: Arc<AppState>,
     caller: Caller,
     client_id: Arc<str>,
     client: OauthClient,
-    form: Form,
+    form: TokenForm,
 }
 
 #[derive(Serialize)]
-struct Token<'a> {
+struct TokenResponse<'a> {
     access_token: &'a str,
     token_type: &'static str,
     expires_in: u64,
@@ -48,21 +48,21 @@ struct Token<'a> {
 }
 
 /// The client secret may be in the body, so here the body is read before authentication.
-impl FromRequest<Arc<Edge>> for TokenRequest {
+impl FromRequest<Arc<AppState>> for TokenRequest {
     type Rejection = TailscaleError;
 
-    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, TailscaleError> {
+    async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, TailscaleError> {
         let (parts, _) = request.into_parts();
         let deadline = edge.deadline();
         // A sealed node cannot look up clients, and must not report that the client is unknown.
         let keyring = edge.sealer.keyring_by(deadline).await;
         keyring.map_err(OperationError::from)?;
-        let arrival = Arrival::of(&parts.extensions);
+        let arrival = RequestContext::of(&parts.extensions);
         let from = arrival.connection.remote.ip();
         edge.guesses.allow(from)?;
-        admission::admit_anybody(edge, &parts, Dialect::Tailscale, Action::Login)?;
-        let form = Form::read(&read_body(edge, arrival).await?)?;
-        let secret = secret(&parts.headers, &form)?;
+        admission::admit_anonymous(edge, &parts, ApiKind::Tailscale, Action::Login)?;
+        let form = TokenForm::parse(&read_body(edge, arrival).await?)?;
+        let secret = presented_secret(&parts.headers, &form)?;
         let found = edge
             .leases
             .oauth_client(secret.as_bytes(), from, deadline)
@@ -70,9 +70,9 @@ impl FromRequest<Arc<Edge>> for TokenRequest {
         let Some((client_id, client, basis)) = found else {
             edge.guesses.count(from);
             // Called only to log and count the failure.
-            let _ = admit(edge, &parts, Err(Unidentified::TokenUnknown));
+            let _ = admit(edge, &parts, Err(CallerAuthError::TokenUnknown));
             let help = "the OAuth client secret is unknown, or its client was deleted";
-            return Err(refused(OauthError::InvalidClient, help));
+            return Err(oauth_error(OauthError::InvalidClient, help));
         };
         let principal = Principal::new(PrincipalKind::Key, &client_id);
         let identity = Identity {
@@ -95,11 +95,11 @@ impl FromRequest<Arc<Edge>> for TokenRequest {
 }
 
 fn admit(
-    edge: &Edge,
+    edge: &AppState,
     parts: &Parts,
-    identified: Result<Identity, Unidentified>,
+    identified: Result<Identity, CallerAuthError>,
 ) -> Result<Caller, TailscaleError> {
-    let admitted = admission::admit_as(edge, parts, identified, Dialect::Tailscale, Action::Login);
+    let admitted = admission::admit_as(edge, parts, identified, ApiKind::Tailscale, Action::Login);
     Ok(admitted?)
 }
 
@@ -112,7 +112,7 @@ pub(super) async fn token(asking: TokenRequest) -> HandlerResult {
         client,
         form,
     } = asking;
-    let rights = wanted(&form, &client.rights)?;
+    let rights = requested_permissions(&form, &client.rights)?;
     let scope = rights.scopes.to_string();
     let made = edge
         .leases
@@ -123,19 +123,19 @@ pub(super) async fn token(asking: TokenRequest) -> HandlerResult {
         OperationError::NotFound => OperationError::JudgedAnew,
         error => error,
     })?;
-    let token = Token {
+    let token = TokenResponse {
         access_token: &made.bearer,
         token_type: "Bearer",
         expires_in: AccessToken::LIFETIME.as_secs(),
         scope,
     };
-    Ok(Answer::json(StatusCode::OK, &token)
+    Ok(ApiResponse::json(StatusCode::OK, &token)
         .with_header(CACHE_CONTROL, HeaderValue::from_static("no-store"))
         .with_header(PRAGMA, HeaderValue::from_static("no-cache")))
 }
 
 /// The form fields of a token request.
-struct Form {
+struct TokenForm {
     grant_type: Option<String>,
     scope: Option<String>,
     tags: Option<String>,
@@ -144,8 +144,8 @@ struct Form {
     client_secret: Option<Zeroizing<String>>,
 }
 
-impl Form {
-    fn read(body: &[u8]) -> Result<Self, TailscaleError> {
+impl TokenForm {
+    fn parse(body: &[u8]) -> Result<Self, TailscaleError> {
         let mut form = Self {
             grant_type: None,
             scope: None,
@@ -165,7 +165,7 @@ impl Form {
             };
             if !is_new {
                 let help = format!("{name} occurs more than once in the form");
-                return Err(refused(OauthError::InvalidRequest, &help));
+                return Err(oauth_error(OauthError::InvalidRequest, &help));
             }
         }
         Ok(form)
@@ -173,12 +173,12 @@ impl Form {
 }
 
 /// The client's secret: in the form, or as the password of basic authentication.
-fn secret(headers: &HeaderMap, form: &Form) -> Result<Zeroizing<String>, TailscaleError> {
+fn presented_secret(headers: &HeaderMap, form: &TokenForm) -> Result<Zeroizing<String>, TailscaleError> {
     let in_form = form.client_secret.clone().filter(|secret| !secret.is_empty());
-    match (basic(headers), in_form) {
+    match (basic_credentials(headers), in_form) {
         (Some(_), Some(_)) => {
             let help = "the client secret is in both the form and the Authorization header; send only one";
-            Err(refused(OauthError::InvalidRequest, help))
+            Err(oauth_error(OauthError::InvalidRequest, help))
         }
         // Section 2.3.1 form-encodes the user and password, but a valid secret has no character that this
         // changes.
@@ -187,13 +187,16 @@ fn secret(headers: &HeaderMap, form: &Form) -> Result<Zeroizing<String>, Tailsca
         (None, None) => {
             let help =
                 "the client secret is missing; send client_secret in the form, or use basic authentication";
-            Err(refused(OauthError::InvalidClient, help))
+            Err(oauth_error(OauthError::InvalidClient, help))
         }
     }
 }
 
 /// The token's scopes and tags: the requested ones, which the client must have.
-fn wanted(form: &Form, held: &TailnetRights) -> Result<TailnetRights, TailscaleError> {
+fn requested_permissions(
+    form: &TokenForm,
+    held: &TailnetPermissions,
+) -> Result<TailnetPermissions, TailscaleError> {
     // `grant_type` is optional, because Tailscale's own examples omit it.
     if form
         .grant_type
@@ -201,9 +204,9 @@ fn wanted(form: &Form, held: &TailnetRights) -> Result<TailnetRights, TailscaleE
         .is_some_and(|kind| kind != "client_credentials")
     {
         let help = "grant_type must be client_credentials";
-        return Err(refused(OauthError::UnsupportedGrantType, help));
+        return Err(oauth_error(OauthError::UnsupportedGrantType, help));
     }
-    let invalid = |help: &dyn std::fmt::Display| refused(OauthError::InvalidScope, &help.to_string());
+    let invalid = |help: &dyn std::fmt::Display| oauth_error(OauthError::InvalidScope, &help.to_string());
     let said = |text: &Option<String>| text.clone().filter(|text| !text.trim().is_empty());
     let scopes = match said(&form.scope) {
         Some(text) => text.parse::<Scopes>().map_err(|error| invalid(&error))?,
@@ -217,14 +220,14 @@ fn wanted(form: &Form, held: &TailnetRights) -> Result<TailnetRights, TailscaleE
         }
         None => held.tags.clone(),
     };
-    let wanted = TailnetRights { scopes, tags };
+    let wanted = TailnetPermissions { scopes, tags };
     if !wanted.are_within(held) {
         return Err(invalid(&"the client does not have all of these scopes and tags"));
     }
     Ok(wanted)
 }
 
-fn refused(code: OauthError, help: &str) -> TailscaleError {
+fn oauth_error(code: OauthError, help: &str) -> TailscaleError {
     let help = help.to_owned();
     TailscaleError::Oauth { code, help }
 }
@@ -233,15 +236,16 @@ fn refused(code: OauthError, help: &str) -> TailscaleError {
 mod tests {
     use super::*;
 
-    fn held() -> TailnetRights {
-        TailnetRights {
+    fn client_permissions() -> TailnetPermissions {
+        TailnetPermissions {
             scopes: "auth_keys devices:core:read".parse().expect("scopes"),
             tags: Tags::new(["tag:a".parse().expect("a tag"), "tag:b".parse().expect("a tag")]).expect("two"),
         }
     }
 
-    fn asked(form: &str) -> Result<TailnetRights, OauthError> {
-        let wanted = Form::read(form.as_bytes()).and_then(|form| wanted(&form, &held()));
+    fn permissions_for(form: &str) -> Result<TailnetPermissions, OauthError> {
+        let wanted = TokenForm::parse(form.as_bytes())
+            .and_then(|form| requested_permissions(&form, &client_permissions()));
         wanted.map_err(|refusal| match refusal {
             TailscaleError::Oauth { code, .. } => code,
             _ => panic!("expected an OAuth error"),
@@ -251,11 +255,11 @@ mod tests {
     #[test]
     fn a_token_gets_the_requested_subset_of_the_clients_permissions() {
         for all in ["", "grant_type=client_credentials", "scope=&tags="] {
-            assert_eq!(asked(all).expect(all), held());
+            assert_eq!(permissions_for(all).expect(all), client_permissions());
         }
-        let fewer = asked("scope=auth_keys:read&tags=tag:a").expect("fewer");
+        let fewer = permissions_for("scope=auth_keys:read&tags=tag:a").expect("fewer");
         assert_eq!(fewer.scopes.to_string(), "auth_keys:read");
-        assert!(fewer.are_within(&held()) && !held().are_within(&fewer));
+        assert!(fewer.are_within(&client_permissions()) && !client_permissions().are_within(&fewer));
         for (form, code) in [
             ("grant_type=password", OauthError::UnsupportedGrantType),
             ("scope=all", OauthError::InvalidScope),
@@ -264,7 +268,7 @@ mod tests {
             ("tags=a", OauthError::InvalidScope),
             ("scope=auth_keys&scope=auth_keys", OauthError::InvalidRequest),
         ] {
-            assert_eq!(asked(form), Err(code), "{form}");
+            assert_eq!(permissions_for(form), Err(code), "{form}");
         }
     }
 }

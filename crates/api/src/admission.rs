@@ -1,28 +1,38 @@
 //! Admission of a request: authenticates the caller and takes a concurrency slot within the caller's limits.
 //! It runs before the body is read, because the body may never arrive.
 
-pub use super::caller_limits::{NotAdmitted, admit_anybody, admit_as, admit_on_account, resolve_mounts};
+pub use super::caller_limits::{
+    CallerAdmissionError, admit_anonymous, admit_as, admit_with_shared_limits, resolve_mounts,
+};
 
-use super::{Edge, keyed};
+use super::{AppState, api_key_auth};
 use axum::http::request::Parts;
 use conclave_cluster::model::Action;
-use conclave_identity::{By, Recognised, Unidentified};
-use conclave_server::Arrival;
-use conclave_service::operations::{Caller, Dialect, OperationError};
+use conclave_identity::{AuthenticatedCaller, CallerAuthError, PreconditionGranularity};
+use conclave_server::RequestContext;
+use conclave_service::operations::{ApiKind, Caller, OperationError};
 use conclave_types::grants::PrincipalKind;
 
 /// Admits the caller that the connection identifies, or the bearer of a Tailscale API key. `action` is the
 /// requested action.
-pub async fn admit(edge: &Edge, parts: &Parts, api: Dialect, action: Action) -> Result<Caller, NotAdmitted> {
+pub async fn admit(
+    edge: &AppState,
+    parts: &Parts,
+    api: ApiKind,
+    action: Action,
+) -> Result<Caller, CallerAdmissionError> {
     let caller = admit_caller(edge, parts, api, action).await?;
     // A client certificate is accepted only if this node's revocation list is current. A sealed node is
     // exempt because it reads and changes nothing, unless it is merely waiting for the keyring.
     let keyring = edge.sealer.keyring();
-    if Arrival::of(&parts.extensions).connection.certificate.is_some()
+    if RequestContext::of(&parts.extensions)
+        .connection
+        .certificate
+        .is_some()
         && keyring.map_or_else(|reason| reason.is_awaited(), |_| true)
         && !edge.revocations.are_known(edge.deadline()).await
     {
-        return Err(NotAdmitted::Limited(OperationError::NoMajority));
+        return Err(CallerAdmissionError::Limited(OperationError::NoMajority));
     }
     // A key's mounts were resolved when it was admitted.
     if caller.principal.kind() == PrincipalKind::Key {
@@ -33,50 +43,54 @@ pub async fn admit(edge: &Edge, parts: &Parts, api: Dialect, action: Action) -> 
 
 /// Like [`admit`], but also succeeds while this node may have missed revocations. For diagnostic routes that
 /// are needed most without a quorum, and that neither return a secret nor change stored data.
-pub async fn admit_though_cut_off(
-    edge: &Edge,
+pub async fn admit_without_quorum(
+    edge: &AppState,
     parts: &Parts,
-    api: Dialect,
+    api: ApiKind,
     action: Action,
-) -> Result<Caller, NotAdmitted> {
+) -> Result<Caller, CallerAdmissionError> {
     let caller = admit_caller(edge, parts, api, action).await?;
     // The permissions of a device or key are stored in the cluster, and this request may run no command whose
     // preconditions would check them.
     if !caller.basis.is_empty() {
-        let judging = caller.basis.judge_again(By::Records, edge.deadline());
+        let judging = caller
+            .basis
+            .reauthorize(PreconditionGranularity::Records, edge.deadline());
         let is_allowed = judging
             .await
-            .map_err(|error| NotAdmitted::Limited(error.into()))?;
+            .map_err(|error| CallerAdmissionError::Limited(error.into()))?;
         if !is_allowed {
-            return Err(NotAdmitted::Unidentified);
+            return Err(CallerAdmissionError::Unidentified);
         }
     }
     Ok(caller)
 }
 
 async fn admit_caller(
-    edge: &Edge,
+    edge: &AppState,
     parts: &Parts,
-    api: Dialect,
+    api: ApiKind,
     action: Action,
-) -> Result<Caller, NotAdmitted> {
-    if let Some(key) = keyed::bearer(&parts.headers).filter(|key| keyed::is_one(key.as_bytes())) {
+) -> Result<Caller, CallerAdmissionError> {
+    if let Some(key) =
+        api_key_auth::bearer(&parts.headers).filter(|key| api_key_auth::has_key_prefix(key.as_bytes()))
+    {
         // Boxed, because most callers use a certificate.
-        return Box::pin(keyed::admit(edge, parts, key.as_bytes(), api, action)).await;
+        return Box::pin(api_key_auth::admit(edge, parts, key.as_bytes(), api, action)).await;
     }
-    let connection = &Arrival::of(&parts.extensions).connection;
-    match edge.identifier.recognise(connection, edge.deadline()).await {
-        Ok(Recognised { identity, basis }) => Ok(Caller {
+    let connection = &RequestContext::of(&parts.extensions).connection;
+    match edge.identifier.authenticate(connection, edge.deadline()).await {
+        Ok(AuthenticatedCaller { identity, basis }) => Ok(Caller {
             basis,
             ..admit_as(edge, parts, Ok(identity), api, action)?
         }),
-        Err(Unidentified::Unjudged(error)) => Err(NotAdmitted::Limited(error.into())),
+        Err(CallerAuthError::Unjudged(error)) => Err(CallerAdmissionError::Limited(error.into())),
         Err(unidentified) => {
-            let is_device = matches!(unidentified, Unidentified::DeviceUnknown);
+            let is_device = matches!(unidentified, CallerAuthError::DeviceUnknown);
             let refused = admit_as(edge, parts, Err(unidentified), api, action);
             refused.map_err(|refusal| {
                 if is_device {
-                    NotAdmitted::UnknownDevice
+                    CallerAdmissionError::UnknownDevice
                 } else {
                     refusal
                 }

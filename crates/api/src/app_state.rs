@@ -1,12 +1,12 @@
 //! The router state that the handlers of all APIs share.
 
-use super::{Exposition, Guesses};
+use super::{FailedAuthLimiter, MetricsRenderer};
 use conclave_cluster::node::Cluster;
 use conclave_config::{LimitsSection, ScalewaySection};
-use conclave_identity::{CrudSettings, Identifier, Revocations};
+use conclave_identity::{Authenticator, CrudSettings, Revocations};
 use conclave_process::telemetry::in_current_span;
 use conclave_seal::{KeyFiles, Sealer};
-use conclave_server::{ApiAuthorities, Slots};
+use conclave_server::{ApiCaFiles, Slots};
 use conclave_service::{
     devices::Devices, leases::Leases, mounts::Mounts, operations::Operations, operator::Operator,
     stream::Streams,
@@ -19,7 +19,7 @@ use std::{
 use tokio::{task::spawn_blocking, time::Instant};
 
 /// One node's services and settings, as handlers use them.
-pub struct Edge {
+pub struct AppState {
     /// The operations on secrets that every API maps to.
     pub operations: Arc<Operations>,
     /// Tokens, API keys and other expiring credentials.
@@ -41,21 +41,21 @@ pub struct Edge {
     /// The grants from the grants file.
     pub grants: Arc<ConfiguredGrants>,
     /// The errors of the last reload, except those of the grants file.
-    pub not_reloaded: NotReloaded,
+    pub not_reloaded: ReloadErrors,
     /// Authenticates callers.
-    pub identifier: Arc<Identifier>,
+    pub identifier: Arc<Authenticator>,
     /// The revoked certificates.
     pub revocations: Arc<Revocations>,
     /// The limit on concurrent requests.
     pub slots: Slots,
     /// The limit on failed authentication attempts per source address.
-    pub guesses: Guesses,
+    pub guesses: FailedAuthLimiter,
     /// The CA certificates with which clients verify the nodes.
-    pub api_authorities: ApiAuthorities,
+    pub api_authorities: ApiCaFiles,
     /// The origins from which browsers may send requests.
     pub allowed_origins: Vec<String>,
     /// Renders the Prometheus metrics.
-    pub exposition: Exposition,
+    pub exposition: MetricsRenderer,
     /// The projects and regions of the Scaleway API.
     pub scaleway: Arc<ScalewaySection>,
     /// The configured request limits.
@@ -72,9 +72,9 @@ pub struct Edge {
 /// The errors of the last configuration reload, one message each. Errors in the grants file are reported
 /// separately.
 #[derive(Default)]
-pub struct NotReloaded(RwLock<Vec<String>>);
+pub struct ReloadErrors(RwLock<Vec<String>>);
 
-impl NotReloaded {
+impl ReloadErrors {
     /// The error messages.
     pub fn reasons(&self) -> Vec<String> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
@@ -86,7 +86,7 @@ impl NotReloaded {
     }
 }
 
-impl Edge {
+impl AppState {
     /// All metrics in Prometheus's text format. `None` if rendering panicked.
     pub async fn metrics(self: &Arc<Self>) -> Option<String> {
         let edge = self.clone();

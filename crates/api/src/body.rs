@@ -1,11 +1,11 @@
 //! Reads a request's body completely, within the size and time limits, into memory that is zeroized on drop.
 
-use super::Edge;
+use super::AppState;
 use axum::{
     extract::{FromRequest, Request},
     response::IntoResponse,
 };
-use conclave_server::{Arrival, BodyError};
+use conclave_server::{BodyError, RequestContext};
 use std::{marker::PhantomData, ops::Deref, sync::Arc};
 use zeroize::Zeroizing;
 
@@ -18,17 +18,20 @@ pub struct Body<Refusal> {
     refusal: PhantomData<fn() -> Refusal>,
 }
 
-impl<Refusal: From<BodyError> + IntoResponse> FromRequest<Arc<Edge>> for Body<Refusal> {
+impl<Refusal: From<BodyError> + IntoResponse> FromRequest<Arc<AppState>> for Body<Refusal> {
     type Rejection = Refusal;
 
-    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Refusal> {
-        let (bytes, refusal) = (read(edge, Arrival::of(request.extensions())).await?, PhantomData);
+    async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, Refusal> {
+        let (bytes, refusal) = (
+            read(edge, RequestContext::of(request.extensions())).await?,
+            PhantomData,
+        );
         Ok(Self { bytes, refusal })
     }
 }
 
 /// Reads a request's body.
-pub async fn read(edge: &Edge, arrival: &Arrival) -> Result<Zeroizing<Vec<u8>>, BodyError> {
+pub async fn read(edge: &AppState, arrival: &RequestContext) -> Result<Zeroizing<Vec<u8>>, BodyError> {
     let limits = &edge.limits;
     arrival.read_body(limits.body_bytes, limits.body_timeout_ms).await
 }

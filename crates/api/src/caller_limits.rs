@@ -1,14 +1,14 @@
 //! The steps of admission that follow identification, whatever the credential was: the caller's limits, its slot, and
 //! the mounts that its grants name.
 
-use super::Edge;
+use super::AppState;
 use axum::http::request::Parts;
-use conclave_audit::action_word;
+use conclave_audit::action_name;
 use conclave_cluster::model::Action;
-use conclave_identity::{Basis, Identity, Unidentified, source_of};
-use conclave_raft::transport::strangers::ReportsByKind;
-use conclave_server::Arrival;
-use conclave_service::operations::{Caller, Dialect, OperationError};
+use conclave_identity::{AuthzPreconditions, CallerAuthError, Identity, source_of};
+use conclave_raft::transport::log_throttle::LogThrottleByKind;
+use conclave_server::RequestContext;
+use conclave_service::operations::{ApiKind, Caller, OperationError};
 use conclave_types::grants::{Grants, Principal, PrincipalKind};
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -18,7 +18,7 @@ const LOG_TARGET: &str = "conclave::server::call";
 
 /// Why a request was rejected before its body was read. The messages are sent to the caller.
 #[derive(Debug, Clone, thiserror::Error)]
-pub enum NotAdmitted {
+pub enum CallerAdmissionError {
     /// The caller could not be authenticated. The reason has already been logged and counted.
     #[error(
         "access denied: the caller could not be identified; present a client certificate issued by the \
@@ -49,7 +49,7 @@ pub enum NotAdmitted {
 
 /// Binds the caller's `mount` rules to the stores at their paths. The read barrier makes every mount change that was
 /// acknowledged before the request count. A caller without such a rule pays nothing.
-pub async fn resolve_mounts(edge: &Edge, mut caller: Caller) -> Result<Caller, NotAdmitted> {
+pub async fn resolve_mounts(edge: &AppState, mut caller: Caller) -> Result<Caller, CallerAdmissionError> {
     if caller.grants.mount_paths().next().is_none() {
         return Ok(caller);
     }
@@ -60,20 +60,20 @@ pub async fn resolve_mounts(edge: &Edge, mut caller: Caller) -> Result<Caller, N
         edge.mounts.resolve_grants(&caller.grants, deadline).await
     };
     // Boxed, because few callers get here.
-    let resolved = Box::pin(resolving).await.map_err(NotAdmitted::Limited)?;
+    let resolved = Box::pin(resolving).await.map_err(CallerAdmissionError::Limited)?;
     caller.grants = resolved;
     Ok(caller)
 }
 
 /// Admits an unauthenticated caller, for a login or a credential lookup. All callers at one address share its
 /// limits. It gets all grants, so the API must restrict what it does.
-pub fn admit_anybody(
-    edge: &Edge,
+pub fn admit_anonymous(
+    edge: &AppState,
     parts: &Parts,
-    api: Dialect,
+    api: ApiKind,
     action: Action,
-) -> Result<Caller, NotAdmitted> {
-    let source = source_of(Arrival::of(&parts.extensions).connection.remote.ip());
+) -> Result<Caller, CallerAdmissionError> {
+    let source = source_of(RequestContext::of(&parts.extensions).connection.remote.ip());
     let principal = Principal::new(PrincipalKind::Address, source.to_string());
     let identity = Identity {
         principal: principal.expect("an IP address is a valid principal name"),
@@ -86,37 +86,37 @@ pub fn admit_anybody(
 /// Admits a caller that the API authenticated by a credential in the request. The connection's own identity
 /// is ignored, because the permissions of two identities are never combined.
 pub fn admit_as(
-    edge: &Edge,
+    edge: &AppState,
     parts: &Parts,
-    identified: Result<Identity, Unidentified>,
-    api: Dialect,
+    identified: Result<Identity, CallerAuthError>,
+    api: ApiKind,
     action: Action,
-) -> Result<Caller, NotAdmitted> {
-    admit_on_account(edge, parts, identified, None, api, action)
+) -> Result<Caller, CallerAdmissionError> {
+    admit_with_shared_limits(edge, parts, identified, None, api, action)
 }
 
 /// Like [`admit_as`], but the limits apply to `account`, so that one user's credentials share them.
-pub fn admit_on_account(
-    edge: &Edge,
+pub fn admit_with_shared_limits(
+    edge: &AppState,
     parts: &Parts,
-    identified: Result<Identity, Unidentified>,
+    identified: Result<Identity, CallerAuthError>,
     account: Option<Principal>,
-    api: Dialect,
+    api: ApiKind,
     action: Action,
-) -> Result<Caller, NotAdmitted> {
-    let arrival = Arrival::of(&parts.extensions);
-    arrival.count_as(action_word(action));
+) -> Result<Caller, CallerAdmissionError> {
+    let arrival = RequestContext::of(&parts.extensions);
+    arrival.count_as(action_name(action));
     let identity = identified.map_err(|reason| {
-        conclave_service::metric_definitions::count_unidentified(&reason);
-        report_unidentified(arrival, &reason);
-        NotAdmitted::Unidentified
+        conclave_service::metric_definitions::count_authentication_failure(&reason);
+        log_authentication_failure(arrival, &reason);
+        CallerAdmissionError::Unidentified
     })?;
     let caller = Caller {
         principal: identity.principal,
         account,
         device: identity.device,
         grants: identity.grants,
-        basis: Basis::default(),
+        basis: AuthzPreconditions::default(),
         decision: None,
         asked: None,
         remote: arrival.connection.remote,
@@ -124,14 +124,14 @@ pub fn admit_on_account(
         request_id: arrival.request_id.clone(),
     };
     let permit = edge.operations.admit(&caller, action);
-    let permit = permit.map_err(NotAdmitted::Limited)?;
+    let permit = permit.map_err(CallerAdmissionError::Limited)?;
     let slot = edge.slots.take(&caller, permit);
-    arrival.keep(slot.ok_or(NotAdmitted::Busy)?);
+    arrival.hold_slot(slot.ok_or(CallerAdmissionError::Busy)?);
     Ok(caller)
 }
 
-fn report_unidentified(arrival: &Arrival, reason: &Unidentified) {
-    static REPORTS: ReportsByKind = ReportsByKind::new();
+fn log_authentication_failure(arrival: &RequestContext, reason: &CallerAuthError) {
+    static REPORTS: LogThrottleByKind = LogThrottleByKind::new();
     let (remote, request_id) = (&arrival.connection.remote, &arrival.request_id);
     let what = "rejected an unauthenticated caller";
     match REPORTS.count(reason.kind(), Instant::now()) {

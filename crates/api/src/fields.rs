@@ -1,7 +1,7 @@
 //! Typed access to the fields of a JSON request body.
 //!
 //! A missing field and `null` are both `None`, unknown fields are ignored, and no value is converted to another type. Each
-//! API turns [`WrongType`] into an error message of its own.
+//! API turns [`FieldTypeError`] into an error message of its own.
 
 use conclave_types::object::{self, Object};
 use serde::Deserialize;
@@ -13,7 +13,7 @@ pub struct Fields(Option<Object>);
 
 /// A field's value does not have the requested type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct WrongType;
+pub struct FieldTypeError;
 
 impl From<Object> for Fields {
     fn from(object: Object) -> Self {
@@ -38,17 +38,17 @@ impl Fields {
     }
 
     /// A string, which may be a secret.
-    pub fn string(&self, name: &str) -> Result<Option<Zeroizing<String>>, WrongType> {
-        self.read(name, object::text_of)
+    pub fn string(&self, name: &str) -> Result<Option<Zeroizing<String>>, FieldTypeError> {
+        self.read(name, object::decode_json_string)
     }
 
     /// A nested object.
-    pub fn object(&self, name: &str) -> Result<Option<Object>, WrongType> {
+    pub fn object(&self, name: &str) -> Result<Option<Object>, FieldTypeError> {
         self.read(name, |_| self.0.as_ref()?.object_in(name))
     }
 
     /// A boolean, a number or a list. Not for secrets: serde does not wipe its copies.
-    pub fn parse<'a, T: Deserialize<'a>>(&'a self, name: &str) -> Result<Option<T>, WrongType> {
+    pub fn parse<'a, T: Deserialize<'a>>(&'a self, name: &str) -> Result<Option<T>, FieldTypeError> {
         self.read(name, |json| serde_json::from_str(json).ok())
     }
 
@@ -56,9 +56,9 @@ impl Fields {
         &'a self,
         name: &str,
         convert: impl FnOnce(&'a str) -> Option<T>,
-    ) -> Result<Option<T>, WrongType> {
+    ) -> Result<Option<T>, FieldTypeError> {
         self.json(name)
-            .map(|json| convert(json).ok_or(WrongType))
+            .map(|json| convert(json).ok_or(FieldTypeError))
             .transpose()
     }
 }

@@ -1,27 +1,27 @@
-//! What all HTTP APIs share: the router state ([`Edge`]), the middleware around each route, authentication of a request,
+//! What all HTTP APIs share: the router state ([`AppState`]), the middleware around each route, authentication of a request,
 //! the limit on failed attempts, and queries, request bodies and responses.
 //!
 //! May depend on `conclave-server`, `conclave-service` and the crates below them. It knows no particular API.
 
 pub mod admission;
-mod answer;
+pub mod api_key_auth;
+mod api_response;
 mod app_state;
 pub mod base64_value;
 pub mod body;
 mod caller_limits;
-pub mod entering;
-mod exposition;
+pub mod failed_auth_limiter;
 pub mod fields;
-pub mod guesses;
-pub mod keyed;
+mod metrics_renderer;
+pub mod middleware;
 pub mod nested;
 pub mod query;
 pub mod retry;
 pub mod routes;
 pub mod state_time;
 
-pub use answer::Answer;
-pub use app_state::{Edge, NotReloaded};
+pub use api_response::ApiResponse;
+pub use app_state::{AppState, ReloadErrors};
 pub use body::Body;
-pub use exposition::Exposition;
-pub use guesses::Guesses;
+pub use failed_auth_limiter::FailedAuthLimiter;
+pub use metrics_renderer::MetricsRenderer;

@@ -3,7 +3,7 @@
 //! Vault clients may send the methods `LIST`, `SCAN` and `HELP`, which axum cannot route. They are rewritten
 //! to the equivalent `GET` with `list=true`, `scan=true` or `help=1`.
 
-use super::entering::{Answering, Entering};
+use super::middleware::{GuardedFuture, MiddlewareSettings};
 use axum::{Router, extract::Request, response::Response, routing::future::RouteFuture};
 use futures::{
     FutureExt, TryFutureExt,
@@ -18,17 +18,18 @@ use tower::Service;
 
 /// The router, to be passed to `nest_service`.
 #[derive(Clone)]
-pub struct Nested {
-    pub entering: Entering,
+pub struct NestedRouter {
+    pub entering: MiddlewareSettings,
     /// Whether a request is a health check, for which any `Host` is accepted.
     pub is_by_any_name: fn(&Uri) -> bool,
     pub router: Router,
 }
 
-impl Service<Request> for Nested {
+impl Service<Request> for NestedRouter {
     type Response = Response;
     type Error = Infallible;
-    type Future = NeverError<Answering<UnwrapOrElse<RouteFuture<Infallible>, fn(Infallible) -> Response>>>;
+    type Future =
+        NeverError<GuardedFuture<UnwrapOrElse<RouteFuture<Infallible>, fn(Infallible) -> Response>>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
@@ -41,23 +42,23 @@ impl Service<Request> for Nested {
             "HELP" => Some("help=1"),
             _ => None,
         };
-        if let Some(uri) = asked.and_then(|asked| asking(request.uri(), asked)) {
+        if let Some(uri) = asked.and_then(|asked| prepend_query_parameter(request.uri(), asked)) {
             *request.method_mut() = Method::GET;
             *request.uri_mut() = uri;
         }
         let never: fn(Infallible) -> Response = |never| match never {};
-        let entering = Entering {
+        let entering = MiddlewareSettings {
             by_any_name: (self.is_by_any_name)(request.uri()),
             ..self.entering
         };
         entering
-            .enter(request, |request| self.router.call(request).unwrap_or_else(never))
+            .run_guarded(request, |request| self.router.call(request).unwrap_or_else(never))
             .never_error()
     }
 }
 
 /// Prepends a parameter to the URI's query. `None` if the URI would be too long.
-fn asking(uri: &Uri, asked: &str) -> Option<Uri> {
+fn prepend_query_parameter(uri: &Uri, asked: &str) -> Option<Uri> {
     let query = uri.query().map_or_else(String::new, |query| format!("&{query}"));
     let path_and_query = format!("{}?{asked}{query}", uri.path());
     let mut parts = uri.clone().into_parts();
@@ -76,7 +77,10 @@ mod tests {
             ("/x?after=a&limit=1", "/x?list=true&after=a&limit=1"),
             ("https://node:8200/x", "https://node:8200/x?list=true"),
         ] {
-            assert_eq!(asking(&asked.parse().unwrap(), "list=true").unwrap(), arrives);
+            assert_eq!(
+                prepend_query_parameter(&asked.parse().unwrap(), "list=true").unwrap(),
+                arrives
+            );
         }
     }
 }

@@ -3,8 +3,8 @@
 //! so that it can name the resource.
 
 use super::{
-    Answer, Edge,
-    entering::{Entered, Entering},
+    ApiResponse, AppState,
+    middleware::{GuardedHandler, MiddlewareSettings},
 };
 use axum::{
     Router,
@@ -14,8 +14,8 @@ use axum::{
     routing::{MethodRouter, any, get},
 };
 use conclave_cluster::model::Action;
-use conclave_server::Asked;
-use conclave_service::operations::Dialect;
+use conclave_server::RouteLabels;
+use conclave_service::operations::ApiKind;
 use hyper::{
     StatusCode, Uri,
     header::{ALLOW, HeaderValue},
@@ -28,12 +28,12 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-/// An API's error type. Its `IntoResponse` must call [`tell_later`].
-pub trait Refuse: IntoResponse + Clone + Send + Sync + 'static {
-    const API: Dialect;
+/// An API's error type. Its `IntoResponse` must call [`defer_error`].
+pub trait RouteError: IntoResponse + Clone + Send + Sync + 'static {
+    const API: ApiKind;
 
     /// The response for a request that was rejected outside its handler.
-    fn at_entrance(status: StatusCode, message: &str) -> Answer;
+    fn at_entrance(status: StatusCode, message: &str) -> ApiResponse;
 
     /// The error for an unknown path.
     fn no_such_path() -> Self;
@@ -43,11 +43,11 @@ pub trait Refuse: IntoResponse + Clone + Send + Sync + 'static {
     fn no_such_method(allowed: &str) -> Self;
 
     /// Renders this error for the given request.
-    fn answer(&self, about: &About) -> Answer;
+    fn answer(&self, about: &RequestInfo) -> ApiResponse;
 }
 
 /// The facts about a request that an error response may name.
-pub struct About {
+pub struct RequestInfo {
     /// The route's audit action.
     pub action: Option<Action>,
     pub uri: Uri,
@@ -65,7 +65,7 @@ struct PathHandlers {
     path: &'static str,
     /// The value of the `Allow` header.
     allowed: String,
-    methods: MethodRouter<Arc<Edge>>,
+    methods: MethodRouter<Arc<AppState>>,
 }
 
 /// Defines one builder method per HTTP method.
@@ -73,17 +73,17 @@ macro_rules! methods {
     ($($name:ident $method:ident)*) => {$(
         pub fn $name<H, T>(self, path: &'static str, action: Action, handler: H) -> Self
         where
-            H: Handler<T, Arc<Edge>, Future: Unpin>,
+            H: Handler<T, Arc<AppState>, Future: Unpin>,
             T: 'static,
         {
-            let handler = entered::<R, _>(Some(action), handler);
+            let handler = with_middleware::<R, _>(Some(action), handler);
             self.add(stringify!($method), path, |methods| methods.$name(handler))
         }
     )*};
 }
 
-impl<R: Refuse> Routes<R> {
-    pub const fn below(below: &'static str) -> Self {
+impl<R: RouteError> Routes<R> {
+    pub const fn with_prefix(below: &'static str) -> Self {
         Self {
             below,
             paths: Vec::new(),
@@ -97,7 +97,7 @@ impl<R: Refuse> Routes<R> {
         mut self,
         method: &str,
         path: &'static str,
-        add: impl FnOnce(MethodRouter<Arc<Edge>>) -> MethodRouter<Arc<Edge>>,
+        add: impl FnOnce(MethodRouter<Arc<AppState>>) -> MethodRouter<Arc<AppState>>,
     ) -> Self {
         match self.paths.iter_mut().find(|at| at.path == path) {
             Some(at) => {
@@ -114,23 +114,23 @@ impl<R: Refuse> Routes<R> {
     }
 
     /// Builds the router, with a fallback that returns the API's 404 for every other path.
-    pub fn answering_all(self) -> Router<Arc<Edge>> {
-        Router::from(self).fallback(nothing::<R>())
+    pub fn into_router_with_fallback(self) -> Router<Arc<AppState>> {
+        Router::from(self).fallback(not_found_route::<R>())
     }
 }
 
-impl<R: Refuse> From<Routes<R>> for Router<Arc<Edge>> {
+impl<R: RouteError> From<Routes<R>> for Router<Arc<AppState>> {
     fn from(routes: Routes<R>) -> Self {
         let add = |router: Self, at: PathHandlers| {
             let path = format!("{}{}", routes.below, at.path);
-            router.route(&path, only::<R>(&at.allowed, at.methods))
+            router.route(&path, allow_only_methods::<R>(&at.allowed, at.methods))
         };
         routes.paths.into_iter().fold(Self::new(), add)
     }
 }
 
 /// Stores an error in an empty response. The route's wrapper renders it, with the request's details.
-pub fn tell_later(refusal: impl Refuse) -> Response {
+pub fn defer_error(refusal: impl RouteError) -> Response {
     let mut response = Response::default();
     response.extensions_mut().insert(refusal);
     response
@@ -138,36 +138,42 @@ pub fn tell_later(refusal: impl Refuse) -> Response {
 
 /// A route that returns the API's 404. Add it for the prefix with a trailing slash, which a nested router
 /// does not match.
-pub fn nothing<R: Refuse>() -> MethodRouter<Arc<Edge>> {
-    any(entered::<R, _>(None, async || R::no_such_path()))
+pub fn not_found_route<R: RouteError>() -> MethodRouter<Arc<AppState>> {
+    any(with_middleware::<R, _>(None, async || R::no_such_path()))
 }
 
 /// An unauthenticated GET route.
-pub fn open<R, H, T>(handler: H) -> MethodRouter<Arc<Edge>>
+pub fn unauthenticated_get<R, H, T>(handler: H) -> MethodRouter<Arc<AppState>>
 where
-    R: Refuse,
-    H: Handler<T, Arc<Edge>, Future: Unpin>,
+    R: RouteError,
+    H: Handler<T, Arc<AppState>, Future: Unpin>,
     T: 'static,
 {
-    only::<R>("GET", get(entered::<R, _>(None, handler)))
+    allow_only_methods::<R>("GET", get(with_middleware::<R, _>(None, handler)))
 }
 
 /// Responds to other methods with 405 and `Allow`. HEAD is rejected too, because it would be audited as a
 /// read that returned nothing.
-fn only<R: Refuse>(allowed: &str, methods: MethodRouter<Arc<Edge>>) -> MethodRouter<Arc<Edge>> {
+fn allow_only_methods<R: RouteError>(
+    allowed: &str,
+    methods: MethodRouter<Arc<AppState>>,
+) -> MethodRouter<Arc<AppState>> {
     let header = HeaderValue::from_str(allowed).expect("HTTP method names are a valid header value");
     let refusal = R::no_such_method(allowed);
-    let refuse = entered::<R, _>(None, move || async move { ([(ALLOW, header)], refusal) });
+    let refuse = with_middleware::<R, _>(None, move || async move { ([(ALLOW, header)], refusal) });
     methods.head(refuse.clone()).fallback(refuse)
 }
 
-fn entered<R: Refuse, H>(action: Option<Action>, handler: H) -> Entered<ErrorRenderer<R, H>> {
-    let asked = Asked {
+fn with_middleware<R: RouteError, H>(
+    action: Option<Action>,
+    handler: H,
+) -> GuardedHandler<ErrorRenderer<R, H>> {
+    let asked = RouteLabels {
         api: R::API.as_str(),
         counted: None,
         action,
     };
-    let entering = Entering {
+    let entering = MiddlewareSettings {
         asked,
         refuse: R::at_entrance,
         by_any_name: false,
@@ -177,7 +183,7 @@ fn entered<R: Refuse, H>(action: Option<Action>, handler: H) -> Entered<ErrorRen
         action,
         refusal: PhantomData,
     };
-    Entered { entering, handler }
+    GuardedHandler { entering, handler }
 }
 
 /// A handler wrapper that renders errors with the request's URI and action.
@@ -194,15 +200,15 @@ impl<R, H: Clone> Clone for ErrorRenderer<R, H> {
     }
 }
 
-impl<R, H, T> Handler<T, Arc<Edge>> for ErrorRenderer<R, H>
+impl<R, H, T> Handler<T, Arc<AppState>> for ErrorRenderer<R, H>
 where
-    R: Refuse,
-    H: Handler<T, Arc<Edge>, Future: Unpin>,
+    R: RouteError,
+    H: Handler<T, Arc<AppState>, Future: Unpin>,
 {
     type Future = RenderErrorFuture<R, H::Future>;
 
-    fn call(self, request: Request, edge: Arc<Edge>) -> Self::Future {
-        let about = About {
+    fn call(self, request: Request, edge: Arc<AppState>) -> Self::Future {
+        let about = RequestInfo {
             action: self.action,
             uri: request.uri().clone(),
         };
@@ -215,12 +221,12 @@ where
 }
 
 struct RenderErrorFuture<R, F> {
-    about: About,
+    about: RequestInfo,
     answering: F,
     refusal: PhantomData<fn() -> R>,
 }
 
-impl<R: Refuse, F: Future<Output = Response> + Unpin> Future for RenderErrorFuture<R, F> {
+impl<R: RouteError, F: Future<Output = Response> + Unpin> Future for RenderErrorFuture<R, F> {
     type Output = Response;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Response> {

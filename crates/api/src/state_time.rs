@@ -8,7 +8,7 @@ pub fn timestamp(time_ms: u64) -> Timestamp {
 }
 
 /// A state time as RFC 3339, in whole seconds.
-pub fn in_seconds(time_ms: u64) -> String {
+pub fn rfc3339_seconds(time_ms: u64) -> String {
     format!("{:.0}", timestamp(time_ms))
 }
 
@@ -18,7 +18,7 @@ mod tests {
 
     #[test]
     fn fractions_of_a_second_are_truncated() {
-        assert_eq!(in_seconds(1_639_092_159_999), "2021-12-09T23:22:39Z");
+        assert_eq!(rfc3339_seconds(1_639_092_159_999), "2021-12-09T23:22:39Z");
         assert_eq!(timestamp(u64::MAX), Timestamp::MAX);
     }
 }

@@ -10,7 +10,7 @@ use std::{fmt, str::FromStr};
 /// What happens when the audit log reaches its size limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum AtAuditLimit {
+pub enum AuditLimitAction {
     /// The oldest entries are pruned, and the gap is logged.
     #[default]
     PruneOldest,
@@ -20,13 +20,13 @@ pub enum AtAuditLimit {
     PruneArchived,
 }
 
-const ALL: [AtAuditLimit; 3] = [
-    AtAuditLimit::PruneOldest,
-    AtAuditLimit::RefuseDisclosures,
-    AtAuditLimit::PruneArchived,
+const ALL: [AuditLimitAction; 3] = [
+    AuditLimitAction::PruneOldest,
+    AuditLimitAction::RefuseDisclosures,
+    AuditLimitAction::PruneArchived,
 ];
 
-impl fmt::Display for AtAuditLimit {
+impl fmt::Display for AuditLimitAction {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             Self::PruneOldest => "prune-oldest",
@@ -36,7 +36,7 @@ impl fmt::Display for AtAuditLimit {
     }
 }
 
-impl FromStr for AtAuditLimit {
+impl FromStr for AuditLimitAction {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -49,7 +49,7 @@ impl FromStr for AtAuditLimit {
 /// What happens to a version when it expires or its reads are used up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum OnEnd {
+pub enum ExpiryAction {
     /// It is disabled.
     #[default]
     Disable,
@@ -70,6 +70,6 @@ mod tests {
             assert_eq!(serde_json::to_value(at_limit).unwrap(), word);
             assert_eq!(word.parse(), Ok(at_limit));
         }
-        assert!("prune".parse::<AtAuditLimit>().is_err());
+        assert!("prune".parse::<AuditLimitAction>().is_err());
     }
 }

@@ -30,7 +30,7 @@ pub struct AccessFilter {
 }
 
 /// The audit `detail` of a soft delete. For versions, it has the prefix `deleted, `.
-pub const RECOVERABLY: &str = "recoverably";
+pub const SOFT_DELETE_DETAIL: &str = "recoverably";
 const DELETED: &str = "deleted, ";
 const DELETE: &str = "delete";
 
@@ -62,7 +62,7 @@ const PURPOSES: [(Action, &str); Action::ALL.len()] = [
 impl AuditEntry {
     /// Returns the entry's access, or `None` if the entry has no caller or cannot be decrypted.
     pub fn access(&self) -> Option<Access> {
-        let plain = self.plain()?;
+        let plain = self.details()?;
         if let Some(decision) = &plain.decision {
             return Some(Access {
                 subject: decision.subject.clone(),
@@ -81,7 +81,7 @@ impl AuditEntry {
         Some(Access {
             subject: subject.to_owned(),
             purpose: purpose.to_owned(),
-            effect: self.effect_after(Effect::Permit),
+            effect: self.final_effect(Effect::Permit),
         })
     }
 
@@ -90,7 +90,7 @@ impl AuditEntry {
     /// A recorded decision has the URI that was requested. Otherwise the URI is built from the store's
     /// current mount path, which `mount_of` supplies, because entries record only the store.
     pub fn resource_ref(&self, mount_of: impl Fn(&StorePath) -> Option<String>) -> Option<String> {
-        let plain = self.plain()?;
+        let plain = self.details()?;
         if let Some(decision) = &plain.decision {
             return Some(decision.resource_ref.clone());
         }
@@ -101,17 +101,17 @@ impl AuditEntry {
         })
     }
 
-    fn plain(&self) -> Option<&PlainRecord> {
+    fn details(&self) -> Option<&PlainRecord> {
         self.plain.as_ref().ok()?.as_ref()
     }
 
     /// Returns the final effect of a decision. A permitted request can still be denied later, for example if
     /// a permission was revoked while it ran.
     pub fn effect_of(&self, decision: &Decision) -> Effect {
-        self.effect_after(decision.effect)
+        self.final_effect(decision.effect)
     }
 
-    fn effect_after(&self, effect: Effect) -> Effect {
+    fn final_effect(&self, effect: Effect) -> Effect {
         match (effect, self.outcome) {
             (Effect::Permit, OutcomeKind::Denied) => Effect::Deny,
             (effect, _) => effect,
@@ -124,18 +124,18 @@ impl AuditEntry {
 fn is_soft_delete(plain: &PlainRecord) -> bool {
     let detail = plain.detail.as_deref().filter(|_| plain.name.is_some());
     let verb = detail.and_then(|detail| detail.split(':').next());
-    verb.is_some_and(|verb| verb.strip_prefix(DELETED).unwrap_or(verb) == RECOVERABLY)
+    verb.is_some_and(|verb| verb.strip_prefix(DELETED).unwrap_or(verb) == SOFT_DELETE_DETAIL)
 }
 
 impl AccessFilter {
     /// Whether the filter matches every entry.
-    pub fn is_open(&self) -> bool {
+    pub fn matches_all(&self) -> bool {
         *self == Self::default()
     }
 
     /// Whether the filter matches this entry.
-    pub fn wants(&self, entry: &AuditEntry) -> bool {
-        if self.is_open() {
+    pub fn matches(&self, entry: &AuditEntry) -> bool {
+        if self.matches_all() {
             return true;
         }
         let is = |wanted: &Option<String>, said: &str| wanted.as_deref().is_none_or(|wanted| wanted == said);
@@ -144,6 +144,18 @@ impl AccessFilter {
                 && is(&self.purpose, &access.purpose)
                 && self.effect.is_none_or(|effect| effect == access.effect)
         })
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `matches_all`")]
+    pub fn is_open(&self) -> bool {
+        self.matches_all()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `matches`")]
+    pub fn wants(&self, entry: &AuditEntry) -> bool {
+        self.matches(entry)
     }
 }
 
@@ -154,7 +166,7 @@ mod tests {
     use serde_json::{Value, json};
 
     /// Builds an entry about a secret in the default mount. `fields` overrides the defaults.
-    fn record(action: Action, fields: Value) -> AuditEntry {
+    fn audit_entry(action: Action, fields: Value) -> AuditEntry {
         let mut plain = json!({
             "api": "vault", "format": 2, "name": "app", "namespace": "", "node": "n1", "principal": "cn:ann",
             "remote": "192.0.2.7:4711", "request_id": "r-1", "store": "secret",
@@ -183,7 +195,7 @@ mod tests {
     fn user_text_cannot_mark_a_delete_as_soft() {
         let nothing = Value::Null;
         for (action, name, detail, purpose) in [
-            (Action::Delete, json!("app"), json!(RECOVERABLY), "delete"),
+            (Action::Delete, json!("app"), json!(SOFT_DELETE_DETAIL), "delete"),
             (
                 Action::DeleteVersion,
                 json!("app"),
@@ -211,17 +223,27 @@ mod tests {
                 "destroy_versions",
             ),
             (Action::Move, json!("app"), json!("to recoverably"), "write"),
-            (Action::Configure, json!("app"), json!(RECOVERABLY), "write"),
-            (Action::Get, json!(RECOVERABLY), json!(RECOVERABLY), "read"),
+            (
+                Action::Configure,
+                json!("app"),
+                json!(SOFT_DELETE_DETAIL),
+                "write",
+            ),
+            (
+                Action::Get,
+                json!(SOFT_DELETE_DETAIL),
+                json!(SOFT_DELETE_DETAIL),
+                "read",
+            ),
         ] {
-            let record = record(action, json!({ "name": name, "detail": detail }));
+            let record = audit_entry(action, json!({ "name": name, "detail": detail }));
             let access = record.access().expect("the entry has a caller");
             assert_eq!(access.purpose, purpose, "{action:?} {detail}");
             let wanted = AccessFilter {
                 purpose: Some(DELETE.to_owned()),
                 ..AccessFilter::default()
             };
-            assert_eq!(wanted.wants(&record), purpose == DELETE, "{action:?} {detail}");
+            assert_eq!(wanted.matches(&record), purpose == DELETE, "{action:?} {detail}");
         }
     }
 
@@ -255,7 +277,7 @@ mod tests {
             (json!({ "namespace": "team~1" }), None),
             (json!({ "namespace": null, "store": null, "name": null }), None),
         ] {
-            let found = record(Action::Get, fields.clone()).resource_ref(mounts);
+            let found = audit_entry(Action::Get, fields.clone()).resource_ref(mounts);
             assert_eq!(found.as_deref(), expected, "{fields}");
         }
     }

@@ -35,31 +35,31 @@ const OUTCOMES: [(OutcomeKind, &str); OutcomeKind::ALL.len()] = [
 ];
 
 /// Returns the name of an action.
-pub fn action_word(action: Action) -> &'static str {
-    word(&ACTIONS, action)
+pub fn action_name(action: Action) -> &'static str {
+    name_of(&ACTIONS, action)
 }
 
 /// Returns the name of an outcome.
-pub fn outcome_word(outcome: OutcomeKind) -> &'static str {
-    word(&OUTCOMES, outcome)
+pub fn outcome_name(outcome: OutcomeKind) -> &'static str {
+    name_of(&OUTCOMES, outcome)
 }
 
 /// Parses the name of an action.
-pub fn action_named(word: &str) -> Option<Action> {
-    named(&ACTIONS, word)
+pub fn parse_action(word: &str) -> Option<Action> {
+    find_by_name(&ACTIONS, word)
 }
 
 /// Parses the name of an outcome.
-pub fn outcome_named(word: &str) -> Option<OutcomeKind> {
-    named(&OUTCOMES, word)
+pub fn parse_outcome(word: &str) -> Option<OutcomeKind> {
+    find_by_name(&OUTCOMES, word)
 }
 
-fn named<T: Copy>(words: &[(T, &'static str)], word: &str) -> Option<T> {
+fn find_by_name<T: Copy>(words: &[(T, &'static str)], word: &str) -> Option<T> {
     let found = words.iter().find(|(_, known)| *known == word);
     found.map(|(value, _)| *value)
 }
 
-fn word<T: Copy + PartialEq>(words: &[(T, &'static str)], value: T) -> &'static str {
+fn name_of<T: Copy + PartialEq>(words: &[(T, &'static str)], value: T) -> &'static str {
     let found = words.iter().find(|(known, _)| *known == value);
     found.map_or("unknown", |(_, word)| word)
 }
@@ -71,11 +71,11 @@ mod tests {
     #[test]
     fn action_and_outcome_names_are_unique() {
         for action in Action::ALL {
-            assert_eq!(action_named(action_word(action)), Some(action));
+            assert_eq!(parse_action(action_name(action)), Some(action));
         }
         for outcome in OutcomeKind::ALL {
-            assert_eq!(outcome_named(outcome_word(outcome)), Some(outcome));
+            assert_eq!(parse_outcome(outcome_name(outcome)), Some(outcome));
         }
-        assert_eq!(action_named("unknown"), None);
+        assert_eq!(parse_action("unknown"), None);
     }
 }

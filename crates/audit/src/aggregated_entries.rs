@@ -6,9 +6,9 @@
 //! writes few entries with an exact count, and even a flood that lasts for days cannot push other entries out
 //! of the log. Once the budget is spent, one aggregated entry covers five minutes.
 
-use super::{KeptSubject, Subject};
+use super::{OwnedSubject, Subject};
 use conclave_cluster::model::Action;
-use conclave_identity::{Basis, Caller};
+use conclave_identity::{AuthzPreconditions, Caller};
 use conclave_types::grants::Principal;
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -17,14 +17,14 @@ use std::{
 use tokio::time::Instant;
 
 /// Counts requests per caller and action.
-pub struct SharedRecords {
+pub struct EntryAggregator {
     own_records: u32,
-    callers: BTreeMap<(Principal, Action), Counted>,
+    callers: BTreeMap<(Principal, Action), RequestCounter>,
 }
 
 /// How a request is to be audited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub enum AggregationDecision {
     /// The request needs its own entry.
     Record,
     /// The request was counted and will be part of an aggregated entry.
@@ -32,22 +32,22 @@ pub enum Verdict {
 }
 
 /// Requests that share one audit entry.
-pub struct SharedRecord {
+pub struct AggregatedEntry {
     /// The caller's details from the first request.
     pub caller: Caller,
     /// The requested action.
     pub action: Action,
     /// The subject of the requests.
-    pub subject: KeptSubject,
+    pub subject: OwnedSubject,
     /// The number of requests.
     pub attempts: u32,
 }
 
-struct Counted {
+struct RequestCounter {
     own: Budget,
     shared: Budget,
     /// The start of the current window, and the requests counted in it.
-    pending: Option<(Instant, SharedRecord)>,
+    pending: Option<(Instant, AggregatedEntry)>,
 }
 
 /// A token bucket of audit entries.
@@ -57,16 +57,16 @@ pub(super) struct Budget {
     filled: Instant,
 }
 
-impl SharedRecords {
+impl EntryAggregator {
     /// The minimum length of an aggregation window.
     pub const WINDOW: Duration = Duration::from_secs(10);
     /// The time in which a budget gains one entry.
-    const REFILL: Duration = Duration::from_secs(300);
+    const REFILL_INTERVAL: Duration = Duration::from_secs(300);
     /// The burst of aggregated entries per caller and action: five minutes of windows.
-    pub(super) const SHARED: u32 = 30;
+    pub(super) const AGGREGATED_BURST: u32 = 30;
     /// The maximum number of tracked pairs of caller and action. Beyond it, each denial gets its own entry,
     /// bounded only by the per-caller limits.
-    pub(super) const LIMIT: usize = 16_384;
+    pub(super) const TRACKED_MAX: usize = 16_384;
 
     /// `own_records` is the burst of individual entries per caller and action.
     pub fn new(own_records: u32) -> Self {
@@ -76,25 +76,31 @@ impl SharedRecords {
         }
     }
 
-    /// Counts a request, or returns [`Verdict::Record`] if it needs its own entry.
-    pub fn count(&mut self, caller: &Caller, action: Action, subject: Subject<'_>, now: Instant) -> Verdict {
-        let Some(counted) = self.counted(caller, action, now) else {
-            return Verdict::Record;
+    /// Counts a request, or returns [`AggregationDecision::Record`] if it needs its own entry.
+    pub fn count(
+        &mut self,
+        caller: &Caller,
+        action: Action,
+        subject: Subject<'_>,
+        now: Instant,
+    ) -> AggregationDecision {
+        let Some(counted) = self.counter(caller, action, now) else {
+            return AggregationDecision::Record;
         };
         if counted.own.take(now) {
-            return Verdict::Record;
+            return AggregationDecision::Record;
         }
-        counted.share(caller, action, subject, now);
-        Verdict::Counted
+        counted.aggregate(caller, action, subject, now);
+        AggregationDecision::Counted
     }
 
     /// Counts a request without ever giving it its own entry. Returns false if too many callers are tracked.
     #[must_use]
     pub fn share(&mut self, caller: &Caller, action: Action, subject: Subject<'_>, now: Instant) -> bool {
-        let counted = self.counted(caller, action, now);
+        let counted = self.counter(caller, action, now);
         let is_counted = counted.is_some();
         if let Some(counted) = counted {
-            counted.share(caller, action, subject, now);
+            counted.aggregate(caller, action, subject, now);
         }
         is_counted
     }
@@ -106,7 +112,7 @@ impl SharedRecords {
     }
 
     /// Removes and returns the entries whose windows have ended.
-    pub fn take_ended(&mut self, now: Instant) -> Vec<SharedRecord> {
+    pub fn take_ended(&mut self, now: Instant) -> Vec<AggregatedEntry> {
         let mut taken = Vec::new();
         self.callers.retain(|_, counted| {
             taken.extend(counted.take_ended(now));
@@ -116,21 +122,21 @@ impl SharedRecords {
     }
 
     /// Removes and returns all pending entries, at shutdown.
-    pub fn take_all(&mut self) -> Vec<SharedRecord> {
+    pub fn take_all(&mut self) -> Vec<AggregatedEntry> {
         let callers = std::mem::take(&mut self.callers);
         let pending = callers.into_values().filter_map(|counted| counted.pending);
         pending.map(|(_, shared)| shared).collect()
     }
 
     /// Requeues an entry that could not be written.
-    pub fn put_back(&mut self, unwritten: SharedRecord, now: Instant) {
+    pub fn put_back(&mut self, unwritten: AggregatedEntry, now: Instant) {
         let key = (unwritten.caller.principal.clone(), unwritten.action);
         let own_records = self.own_records;
         let counted = self
             .callers
             .entry(key)
-            .or_insert_with(|| Counted::new(own_records, now));
-        counted.shared.give_back();
+            .or_insert_with(|| RequestCounter::new(own_records, now));
+        counted.shared.refund();
         match &mut counted.pending {
             Some((_, shared)) => shared.add(unwritten.attempts, unwritten.subject.subject()),
             none => *none = Some((now, unwritten)),
@@ -146,34 +152,36 @@ impl SharedRecords {
         pending.map(|(_, shared)| u64::from(shared.attempts)).sum()
     }
 
-    fn counted(&mut self, caller: &Caller, action: Action, now: Instant) -> Option<&mut Counted> {
-        let has_room = self.callers.len() < Self::LIMIT;
+    fn counter(&mut self, caller: &Caller, action: Action, now: Instant) -> Option<&mut RequestCounter> {
+        let has_room = self.callers.len() < Self::TRACKED_MAX;
         match self.callers.entry((caller.principal.clone(), action)) {
             Entry::Occupied(entry) => Some(entry.into_mut()),
-            Entry::Vacant(entry) => has_room.then(|| entry.insert(Counted::new(self.own_records, now))),
+            Entry::Vacant(entry) => {
+                has_room.then(|| entry.insert(RequestCounter::new(self.own_records, now)))
+            }
         }
     }
 }
 
-impl Counted {
+impl RequestCounter {
     fn new(own_records: u32, now: Instant) -> Self {
         Self {
             own: Budget::full(own_records, now),
-            shared: Budget::full(SharedRecords::SHARED, now),
+            shared: Budget::full(EntryAggregator::AGGREGATED_BURST, now),
             pending: None,
         }
     }
 
-    fn share(&mut self, caller: &Caller, action: Action, subject: Subject<'_>, now: Instant) {
+    fn aggregate(&mut self, caller: &Caller, action: Action, subject: Subject<'_>, now: Instant) {
         match &mut self.pending {
             Some((_, shared)) => shared.add(1, subject),
-            none => *none = Some((now, SharedRecord::of(caller, action, subject))),
+            none => *none = Some((now, AggregatedEntry::of(caller, action, subject))),
         }
     }
 
-    fn take_ended(&mut self, now: Instant) -> Option<SharedRecord> {
+    fn take_ended(&mut self, now: Instant) -> Option<AggregatedEntry> {
         let (began, _) = self.pending.as_ref()?;
-        let has_ended = now.saturating_duration_since(*began) >= SharedRecords::WINDOW;
+        let has_ended = now.saturating_duration_since(*began) >= EntryAggregator::WINDOW;
         if has_ended && self.shared.take(now) {
             self.pending.take().map(|(_, shared)| shared)
         } else {
@@ -197,25 +205,27 @@ impl Budget {
     }
 
     pub(super) fn take(&mut self, now: Instant) -> bool {
-        self.fill(now);
+        self.refill(now);
         let has_one = self.left > 0;
         self.left -= u32::from(has_one);
         has_one
     }
 
-    pub(super) fn give_back(&mut self) {
+    pub(super) fn refund(&mut self) {
         self.left = self.most.min(self.left + 1);
     }
 
     pub(super) fn is_full(&mut self, now: Instant) -> bool {
-        self.fill(now);
+        self.refill(now);
         self.left == self.most
     }
 
-    fn fill(&mut self, now: Instant) {
-        while self.left < self.most && now.saturating_duration_since(self.filled) >= SharedRecords::REFILL {
+    fn refill(&mut self, now: Instant) {
+        while self.left < self.most
+            && now.saturating_duration_since(self.filled) >= EntryAggregator::REFILL_INTERVAL
+        {
             self.left += 1;
-            self.filled += SharedRecords::REFILL;
+            self.filled += EntryAggregator::REFILL_INTERVAL;
         }
         if self.left == self.most {
             self.filled = now;
@@ -223,13 +233,13 @@ impl Budget {
     }
 }
 
-impl SharedRecord {
+impl AggregatedEntry {
     /// Starts an aggregated entry with one request.
     pub(super) fn of(caller: &Caller, action: Action, subject: Subject<'_>) -> Self {
         Self {
             // Authorization preconditions apply only to the original request.
             caller: Caller {
-                basis: Basis::default(),
+                basis: AuthzPreconditions::default(),
                 ..caller.clone()
             },
             action,
@@ -242,7 +252,7 @@ impl SharedRecord {
         self.attempts = self.attempts.saturating_add(attempts);
         self.caller.asked = None;
         if self.subject.subject() != subject {
-            self.subject = KeptSubject::Several;
+            self.subject = OwnedSubject::Several;
             // The decision covered only the first subject.
             self.caller.decision = None;
         }
@@ -252,7 +262,7 @@ impl SharedRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_identity::Dialect;
+    use conclave_identity::ApiKind;
     use conclave_types::name::FullName;
 
     fn caller(principal: &str) -> Caller {
@@ -265,14 +275,14 @@ mod tests {
             decision: None,
             asked: None,
             remote: "192.0.2.7:4711".parse().unwrap(),
-            api: Dialect::Setec,
+            api: ApiKind::Setec,
             request_id: "r".into(),
         }
     }
 
     #[test]
-    fn a_flood_writes_few_records_with_the_right_count() {
-        let mut refusals = SharedRecords::new(3);
+    fn a_flood_writes_few_entries_with_the_right_count() {
+        let mut refusals = EntryAggregator::new(3);
         let (began, name) = (Instant::now(), FullName::setec("a").unwrap());
         let mallory = caller("cn:mallory");
         let (mut records, mut attempts) = (0, 0);
@@ -282,7 +292,9 @@ mod tests {
                 (records, attempts) = (records + 1, attempts + shared.attempts);
                 assert!(shared.subject.subject() == Subject::Secret(&name));
             }
-            if refusals.count(&mallory, Action::Get, Subject::Secret(&name), now) == Verdict::Record {
+            if refusals.count(&mallory, Action::Get, Subject::Secret(&name), now)
+                == AggregationDecision::Record
+            {
                 (records, attempts) = (records + 1, attempts + 1);
             }
         }
@@ -298,36 +310,38 @@ mod tests {
         let mallory = caller("cn:mallory");
         // Twenty attempts per ten-second window: first in every window, then in every second one.
         for pause_windows in [1, 2] {
-            let mut refusals = SharedRecords::new(10);
+            let mut refusals = EntryAggregator::new(10);
             let (began, mut records, mut attempts) = (Instant::now(), 0_u64, 0_u64);
             let mut asked = 0;
             for window in (0..DAYS * 8_640).step_by(pause_windows) {
-                let now = began + SharedRecords::WINDOW * u32::try_from(window).unwrap();
+                let now = began + EntryAggregator::WINDOW * u32::try_from(window).unwrap();
                 for shared in refusals.take_ended(now) {
                     (records, attempts) = (records + 1, attempts + u64::from(shared.attempts));
                 }
                 for _ in 0..20 {
                     asked += 1;
-                    if refusals.count(&mallory, Action::Get, Subject::Several, now) == Verdict::Record {
+                    if refusals.count(&mallory, Action::Get, Subject::Several, now)
+                        == AggregationDecision::Record
+                    {
                         (records, attempts) = (records + 1, attempts + 1);
                     }
                 }
             }
             assert_eq!(attempts + refusals.attempts(), asked);
-            let refilled = DAYS * 86_400 / SharedRecords::REFILL.as_secs();
-            let most = 10 + u64::from(SharedRecords::SHARED) + 2 * refilled;
+            let refilled = DAYS * 86_400 / EntryAggregator::REFILL_INTERVAL.as_secs();
+            let most = 10 + u64::from(EntryAggregator::AGGREGATED_BURST) + 2 * refilled;
             assert!(records <= most && most < asked / 100, "{records} of {asked}");
             // An idle caller is dropped and regains the full budget.
             let rested = began + Duration::from_secs((DAYS + 1) * 86_400);
             refusals.take_ended(rested);
-            refusals.take_ended(rested + SharedRecords::REFILL);
+            refusals.take_ended(rested + EntryAggregator::REFILL_INTERVAL);
             assert!(refusals.callers.is_empty());
         }
     }
 
     #[test]
     fn callers_and_actions_are_counted_apart_and_names_only_shown_when_equal() {
-        let mut refusals = SharedRecords::new(0);
+        let mut refusals = EntryAggregator::new(0);
         let now = Instant::now();
         let (a, b) = (FullName::setec("a").unwrap(), FullName::setec("b").unwrap());
         refusals.count(&caller("cn:x"), Action::Get, Subject::Secret(&a), now);
@@ -335,12 +349,12 @@ mod tests {
         refusals.count(&caller("cn:x"), Action::Put, Subject::Secret(&a), now);
         refusals.count(&caller("cn:y"), Action::Get, Subject::Secret(&a), now);
         assert!(refusals.take_ended(now).is_empty());
-        let mut shared = refusals.take_ended(now + SharedRecords::WINDOW);
+        let mut shared = refusals.take_ended(now + EntryAggregator::WINDOW);
         assert_eq!(
             shared.iter().map(|shared| shared.attempts).collect::<Vec<_>>(),
             [2, 1, 1]
         );
-        assert!(shared[0].subject == KeptSubject::Several);
+        assert!(shared[0].subject == OwnedSubject::Several);
         assert!(shared[1].subject.subject() == Subject::Secret(&a));
 
         refusals.count(&caller("cn:x"), Action::Get, Subject::Several, now);
@@ -355,7 +369,7 @@ mod tests {
 
     #[test]
     fn share_aggregates_from_the_first_request() {
-        let mut looks = SharedRecords::new(10);
+        let mut looks = EntryAggregator::new(10);
         let (now, alice) = (Instant::now(), caller("cn:alice"));
         for _ in 0..3 {
             assert!(looks.share(&alice, Action::Operate, Subject::Other("status"), now));
@@ -365,7 +379,7 @@ mod tests {
         assert!(all[0].subject.subject() == Subject::Other("status"));
 
         // The number of tracked callers is bounded.
-        for number in 0..SharedRecords::LIMIT {
+        for number in 0..EntryAggregator::TRACKED_MAX {
             assert!(looks.share(
                 &caller(&format!("cn:{number}")),
                 Action::Operate,

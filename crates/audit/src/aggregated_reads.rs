@@ -9,9 +9,9 @@
 //! Aggregated entries have a slowly refilling budget, as those of denials do. A caller who repeats one read
 //! for days ends up with one entry every five minutes.
 
-use super::{SharedRecord, SharedRecords, Subject, Verdict, aggregated_entries::Budget};
-use conclave_cluster::model::{Action, Place};
-use conclave_identity::{Caller, Decision, Dialect};
+use super::{AggregatedEntry, AggregationDecision, EntryAggregator, Subject, aggregated_entries::Budget};
+use conclave_cluster::model::{Action, NameKey};
+use conclave_identity::{ApiKind, Caller, Decision};
 use conclave_types::grants::Principal;
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 /// Counts metadata reads per caller and target.
 #[derive(Default)]
-pub struct SharedLooks(BTreeMap<(ReaderIdentity, Place), ReadCounter>);
+pub struct ReadAggregator(BTreeMap<(ReaderIdentity, NameKey), ReadCounter>);
 
 /// The caller's details, without those that change with each connection or request.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -31,15 +31,15 @@ struct ReaderIdentity {
     principal: Principal,
     device: Option<String>,
     address: IpAddr,
-    api: Dialect,
+    api: ApiKind,
 }
 
 /// Metadata reads that share one audit entry.
-pub struct SharedLook {
+pub struct AggregatedRead {
     /// The name key of their target.
-    pub place: Place,
+    pub place: NameKey,
     /// The caller and the number of reads.
-    pub record: SharedRecord,
+    pub record: AggregatedEntry,
 }
 
 struct ReadCounter {
@@ -48,57 +48,57 @@ struct ReadCounter {
     /// When an identical read was last known to be logged. `None` if the next read needs its own entry.
     recorded: Option<Instant>,
     /// The start of the current window, and the reads counted in it.
-    pending: Option<(Instant, SharedRecord)>,
+    pending: Option<(Instant, AggregatedEntry)>,
 }
 
-impl SharedLooks {
+impl ReadAggregator {
     /// The burst of identical reads that get an entry each. It refills by one every five minutes.
-    const OWN: u32 = 10;
-    const WINDOW: Duration = SharedRecords::WINDOW;
+    const INDIVIDUAL_BURST: u32 = 10;
+    const WINDOW: Duration = EntryAggregator::WINDOW;
 
-    /// Counts a read, or returns [`Verdict::Record`] if it needs its own entry. In that case, call
+    /// Counts a read, or returns [`AggregationDecision::Record`] if it needs its own entry. In that case, call
     /// [`Self::note_recorded`] after the entry is committed.
     pub fn count(
         &mut self,
         caller: &Caller,
         action: Action,
-        (subject, place): (Subject<'_>, Place),
+        (subject, place): (Subject<'_>, NameKey),
         now: Instant,
-    ) -> Verdict {
+    ) -> AggregationDecision {
         // An external decision point must be able to find each of its decisions in the log.
-        let is_decided_elsewhere = |decision: &Arc<Decision>| decision.is_of_others();
+        let is_decided_elsewhere = |decision: &Arc<Decision>| decision.is_external();
         if caller.decision.as_ref().is_some_and(is_decided_elsewhere) {
-            return Verdict::Record;
+            return AggregationDecision::Record;
         }
-        let has_room = self.0.len() < SharedRecords::LIMIT;
+        let has_room = self.0.len() < EntryAggregator::TRACKED_MAX;
         let looked = match self.0.entry((ReaderIdentity::of(caller), place)) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) if has_room => entry.insert(ReadCounter::new(now)),
-            Entry::Vacant(_) => return Verdict::Record,
+            Entry::Vacant(_) => return AggregationDecision::Record,
         };
         if looked.own.take(now) || !looked.is_recorded(now) {
-            return Verdict::Record;
+            return AggregationDecision::Record;
         }
         match &mut looked.pending {
             Some((_, record)) => record.add(1, subject),
-            none => *none = Some((now, SharedRecord::of(caller, action, subject))),
+            none => *none = Some((now, AggregatedEntry::of(caller, action, subject))),
         }
-        Verdict::Counted
+        AggregationDecision::Counted
     }
 
     /// Notes that the cluster has logged this caller's read of `place`.
-    pub fn note_recorded(&mut self, caller: &Caller, place: Place, now: Instant) {
+    pub fn note_recorded(&mut self, caller: &Caller, place: NameKey, now: Instant) {
         if let Some(looked) = self.0.get_mut(&(ReaderIdentity::of(caller), place)) {
             looked.recorded = Some(now);
         }
     }
 
     /// Removes and returns the entries whose windows have ended.
-    pub fn take_ended(&mut self, now: Instant) -> Vec<SharedLook> {
+    pub fn take_ended(&mut self, now: Instant) -> Vec<AggregatedRead> {
         let mut taken = Vec::new();
         self.0.retain(|(_, place), looked| {
             let record = looked.take_ended(now);
-            taken.extend(record.map(|record| SharedLook {
+            taken.extend(record.map(|record| AggregatedRead {
                 place: *place,
                 record,
             }));
@@ -108,21 +108,21 @@ impl SharedLooks {
     }
 
     /// Removes and returns all pending entries, at shutdown.
-    pub fn take_all(&mut self) -> Vec<SharedLook> {
+    pub fn take_all(&mut self) -> Vec<AggregatedRead> {
         let looks = std::mem::take(&mut self.0).into_iter();
         let pending = looks.filter_map(|((_, place), looked)| {
             let (_, record) = looked.pending?;
-            Some(SharedLook { place, record })
+            Some(AggregatedRead { place, record })
         });
         pending.collect()
     }
 
     /// Requeues an entry that could not be written. Until a write succeeds, each read needs its own entry and
     /// fails without one.
-    pub fn put_back(&mut self, SharedLook { place, record }: SharedLook, now: Instant) {
+    pub fn put_back(&mut self, AggregatedRead { place, record }: AggregatedRead, now: Instant) {
         let key = (ReaderIdentity::of(&record.caller), place);
         let looked = self.0.entry(key).or_insert_with(|| ReadCounter::new(now));
-        looked.shared.give_back();
+        looked.shared.refund();
         looked.recorded = None;
         match &mut looked.pending {
             Some((_, pending)) => pending.add(record.attempts, record.subject.subject()),
@@ -151,8 +151,8 @@ impl ReaderIdentity {
 impl ReadCounter {
     fn new(now: Instant) -> Self {
         Self {
-            own: Budget::full(SharedLooks::OWN, now),
-            shared: Budget::full(SharedRecords::SHARED, now),
+            own: Budget::full(ReadAggregator::INDIVIDUAL_BURST, now),
+            shared: Budget::full(EntryAggregator::AGGREGATED_BURST, now),
             recorded: None,
             pending: None,
         }
@@ -161,13 +161,13 @@ impl ReadCounter {
     /// Whether an identical read was logged within the window. The window stays open while reads are pending.
     fn is_recorded(&self, now: Instant) -> bool {
         self.recorded.is_some_and(|recorded| {
-            self.pending.is_some() || now.saturating_duration_since(recorded) < SharedLooks::WINDOW
+            self.pending.is_some() || now.saturating_duration_since(recorded) < ReadAggregator::WINDOW
         })
     }
 
-    fn take_ended(&mut self, now: Instant) -> Option<SharedRecord> {
+    fn take_ended(&mut self, now: Instant) -> Option<AggregatedEntry> {
         let (began, _) = self.pending.as_ref()?;
-        let has_ended = now.saturating_duration_since(*began) >= SharedLooks::WINDOW;
+        let has_ended = now.saturating_duration_since(*began) >= ReadAggregator::WINDOW;
         if !has_ended || !self.shared.take(now) {
             return None;
         }
@@ -191,10 +191,10 @@ mod tests {
 
     /// One caller who reads one secret's metadata.
     struct Alice {
-        looks: SharedLooks,
+        looks: ReadAggregator,
         caller: Caller,
         name: FullName,
-        place: Place,
+        place: NameKey,
         now: Instant,
     }
 
@@ -202,7 +202,7 @@ mod tests {
         fn new() -> Self {
             let name = FullName::setec("app").unwrap();
             Self {
-                looks: SharedLooks::default(),
+                looks: ReadAggregator::default(),
                 caller: Caller {
                     principal: "cn:alice".parse().unwrap(),
                     account: None,
@@ -212,20 +212,20 @@ mod tests {
                     decision: None,
                     asked: None,
                     remote: "192.0.2.7:4711".parse().unwrap(),
-                    api: Dialect::Setec,
+                    api: ApiKind::Setec,
                     request_id: "r-1".into(),
                 },
-                place: Keyring::generate().place(&name),
+                place: Keyring::generate().name_key(&name),
                 name,
                 now: Instant::now(),
             }
         }
 
         /// Reads once, and simulates writing the entry if the read needs its own.
-        fn look(&mut self) -> Verdict {
+        fn read_metadata(&mut self) -> AggregationDecision {
             let subject = (Subject::Secret(&self.name), self.place);
             let verdict = self.looks.count(&self.caller, Action::Info, subject, self.now);
-            if verdict == Verdict::Record {
+            if verdict == AggregationDecision::Record {
                 self.looks.note_recorded(&self.caller, self.place, self.now);
             }
             verdict
@@ -235,17 +235,26 @@ mod tests {
     #[test]
     fn a_read_is_aggregated_only_after_an_identical_one_was_logged() {
         let mut alice = Alice::new();
-        let alone = (0..100).filter(|_| alice.look() == Verdict::Record).count();
-        assert_eq!((alone as u32, alice.looks.attempts()), (SharedLooks::OWN, 90));
+        let alone = (0..100)
+            .filter(|_| alice.read_metadata() == AggregationDecision::Record)
+            .count();
+        assert_eq!(
+            (alone as u32, alice.looks.attempts()),
+            (ReadAggregator::INDIVIDUAL_BURST, 90)
+        );
 
         // An entry that could not be written is retained, but allows no further read to be aggregated.
-        alice.now += SharedLooks::WINDOW;
+        alice.now += ReadAggregator::WINDOW;
         let unwritten = alice.looks.take_ended(alice.now).pop().unwrap();
         assert_eq!(unwritten.record.attempts, 90);
-        assert_eq!(alice.look(), Verdict::Counted, "its record is on its way");
+        assert_eq!(
+            alice.read_metadata(),
+            AggregationDecision::Counted,
+            "its record is on its way"
+        );
         alice.looks.put_back(unwritten, alice.now);
-        assert_eq!(alice.look(), Verdict::Record);
-        assert_eq!(alice.look(), Verdict::Counted);
+        assert_eq!(alice.read_metadata(), AggregationDecision::Record);
+        assert_eq!(alice.read_metadata(), AggregationDecision::Counted);
         assert_eq!(alice.looks.take_all()[0].record.attempts, 92);
     }
 
@@ -262,34 +271,39 @@ mod tests {
                 resource_ref: "openbao+kv2://secret/app".to_owned(),
                 subject: "alice".to_owned(),
             }));
-            (0..100).filter(|_| alice.look() == Verdict::Record).count()
+            (0..100)
+                .filter(|_| alice.read_metadata() == AggregationDecision::Record)
+                .count()
         };
         assert_eq!(decided_by("pdp.example"), 100);
-        assert_eq!(decided_by(Decision::GRANTS), SharedLooks::OWN as usize);
+        assert_eq!(
+            decided_by(Decision::GRANTS),
+            ReadAggregator::INDIVIDUAL_BURST as usize
+        );
     }
 
     #[test]
     fn the_same_principal_from_another_source_gets_separate_entries() {
         let mut alice = Alice::new();
-        while alice.look() == Verdict::Record {}
+        while alice.read_metadata() == AggregationDecision::Record {}
         let hers = alice.caller.clone();
         let elsewhere: [fn(&mut Caller); 3] = [
             |caller| caller.remote = "192.0.2.8:4711".parse().unwrap(),
             |caller| caller.device = Some("another".to_owned()),
-            |caller| caller.api = Dialect::Conclave,
+            |caller| caller.api = ApiKind::Conclave,
         ];
         for change in elsewhere {
             alice.caller = hers.clone();
             change(&mut alice.caller);
-            assert_eq!(alice.look(), Verdict::Record);
-            while alice.look() == Verdict::Record {}
+            assert_eq!(alice.read_metadata(), AggregationDecision::Record);
+            while alice.read_metadata() == AggregationDecision::Record {}
         }
         // The port changes with each connection, so it is ignored.
         alice.caller = hers;
         alice.caller.remote.set_port(4712);
-        assert_eq!(alice.look(), Verdict::Counted);
+        assert_eq!(alice.read_metadata(), AggregationDecision::Counted);
 
-        alice.now += SharedLooks::WINDOW;
+        alice.now += ReadAggregator::WINDOW;
         let unwritten = alice.looks.take_ended(alice.now);
         let mut attempts: Vec<u32> = unwritten.iter().map(|look| look.record.attempts).collect();
         attempts.sort_unstable();
@@ -305,8 +319,8 @@ mod tests {
     fn infrequent_reads_get_an_entry_each() {
         let mut alice = Alice::new();
         for _ in 0..100 {
-            assert_eq!(alice.look(), Verdict::Record);
-            alice.now += SharedLooks::WINDOW;
+            assert_eq!(alice.read_metadata(), AggregationDecision::Record);
+            alice.now += ReadAggregator::WINDOW;
             assert!(alice.looks.take_ended(alice.now).is_empty());
         }
     }
@@ -318,7 +332,7 @@ mod tests {
         let (mut records, mut looks) = (0, 0);
         for _ in 0..SECONDS {
             for _ in 0..3 {
-                if alice.look() == Verdict::Record {
+                if alice.read_metadata() == AggregationDecision::Record {
                     records += 1;
                     looks += 1;
                 }
@@ -336,7 +350,7 @@ mod tests {
     #[test]
     fn idle_counters_are_dropped() {
         let mut alice = Alice::new();
-        alice.look();
+        alice.read_metadata();
         alice.now += Duration::from_secs(600);
         assert!(alice.looks.take_ended(alice.now).is_empty());
         assert!(alice.looks.0.is_empty());

@@ -4,7 +4,7 @@
 //! address is paid from this budget. When it is empty, requests are counted under the principal `address:*`,
 //! which gets a few aggregated entries per action. No request is rejected because of the budget.
 
-use super::{SharedRecords, Subject, Verdict};
+use super::{AggregationDecision, EntryAggregator, Subject};
 use conclave_cluster::model::Action;
 use conclave_identity::Caller;
 use conclave_types::grants::{Principal, PrincipalKind};
@@ -40,29 +40,29 @@ impl AnonymousBudget {
         caller.principal.kind() == PrincipalKind::Address
     }
 
-    /// Like [`SharedRecords::count`], within the budget.
+    /// Like [`EntryAggregator::count`], within the budget.
     pub fn count(
         &mut self,
-        records: &mut SharedRecords,
+        records: &mut EntryAggregator,
         caller: &Caller,
         action: Action,
         subject: Subject<'_>,
         now: Instant,
-    ) -> Verdict {
+    ) -> AggregationDecision {
         if !records.is_pending(caller, action) && self.take(1, 0, now) {
             return records.count(caller, action, subject, now);
         }
         if !self.share(records, caller, action, subject, now) {
             tracing::warn!(target: LOG_TARGET, "a rejected request could not be counted: too many callers are being rejected");
         }
-        Verdict::Counted
+        AggregationDecision::Counted
     }
 
-    /// Like [`SharedRecords::share`], within the budget.
+    /// Like [`EntryAggregator::share`], within the budget.
     #[must_use]
     pub fn share(
         &mut self,
-        records: &mut SharedRecords,
+        records: &mut EntryAggregator,
         caller: &Caller,
         action: Action,
         subject: Subject<'_>,
@@ -106,7 +106,7 @@ impl AnonymousBudget {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_identity::Dialect;
+    use conclave_identity::ApiKind;
 
     fn caller(number: u32) -> Caller {
         let address = Ipv4Addr::from_bits(number);
@@ -119,7 +119,7 @@ mod tests {
             decision: None,
             asked: None,
             remote: (address, 4711).into(),
-            api: Dialect::Vault,
+            api: ApiKind::Vault,
             request_id: "r".into(),
         }
     }
@@ -129,14 +129,14 @@ mod tests {
         const SECONDS: u32 = 3_600;
         const REQUESTS_PER_S: u32 = 20;
         let began = Instant::now();
-        let (mut budget, mut records) = (AnonymousBudget::new(10, began), SharedRecords::new(10));
+        let (mut budget, mut records) = (AnonymousBudget::new(10, began), EntryAggregator::new(10));
         let (mut entries, mut attempts, mut entries_of_any_address) = (0, 0, 0);
         for second in 0..SECONDS {
             let now = began + Duration::from_secs(second.into());
             for number in 0..REQUESTS_PER_S {
                 let caller = caller(second * REQUESTS_PER_S + number);
                 if budget.count(&mut records, &caller, Action::Login, Subject::Several, now)
-                    == Verdict::Record
+                    == AggregationDecision::Record
                 {
                     (entries, attempts) = (entries + 1, attempts + 1);
                 }
@@ -149,13 +149,13 @@ mod tests {
         }
         assert_eq!(attempts + records.attempts(), u64::from(SECONDS * REQUESTS_PER_S));
         assert_eq!(entries, AnonymousBudget::BURST_ENTRIES + (SECONDS - 1) / 10);
-        assert!((1..=SharedRecords::SHARED + SECONDS / 300).contains(&entries_of_any_address));
+        assert!((1..=EntryAggregator::AGGREGATED_BURST + SECONDS / 300).contains(&entries_of_any_address));
     }
 
     #[test]
-    fn one_address_leaves_room_for_the_others() {
+    fn one_address_leaves_budget_for_the_others() {
         let now = Instant::now();
-        let (mut budget, mut records) = (AnonymousBudget::new(10, now), SharedRecords::new(10));
+        let (mut budget, mut records) = (AnonymousBudget::new(10, now), EntryAggregator::new(10));
         let mut count = |number| {
             budget.count(
                 &mut records,
@@ -165,8 +165,13 @@ mod tests {
                 now,
             )
         };
-        assert_eq!((0..1_000).filter(|_| count(1) == Verdict::Record).count(), 10);
-        assert_eq!(count(2), Verdict::Record);
+        assert_eq!(
+            (0..1_000)
+                .filter(|_| count(1) == AggregationDecision::Record)
+                .count(),
+            10
+        );
+        assert_eq!(count(2), AggregationDecision::Record);
     }
 
     #[test]

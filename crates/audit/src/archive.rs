@@ -12,7 +12,7 @@ use super::{
     signatures::VerifierKeys,
     verify::{Fault, Report, VerifyError},
 };
-use conclave_proto::bundle::{Beginning, Continues, FORMAT, Hash, ProvenRecord};
+use conclave_proto::bundle::{BundleHeader, ConsistencyProof, FORMAT, Hash, ProvenRecord};
 use conclave_types::random::random_bytes;
 use std::{
     ffi::OsStr,
@@ -25,7 +25,7 @@ use std::{
 };
 
 /// The prefix of the audit `detail` that records archive progress.
-pub const ARCHIVED: &str = "audit archived";
+pub const ARCHIVED_DETAIL_PREFIX: &str = "audit archived";
 
 /// An archive directory. All methods block.
 #[derive(Clone, Debug)]
@@ -36,7 +36,7 @@ pub struct Archive {
 
 /// The progress of an archive.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Archived {
+pub struct ArchiveProgress {
     /// The number of entries archived, counted from the log's first.
     pub records: u64,
     /// Entries that were pruned before they could be archived.
@@ -117,7 +117,7 @@ pub enum ArchiveError<E> {
 }
 
 /// A bundle ends at a multiple of this entry number, or at the end of the log.
-const BUNDLE_RECORDS: u64 = 50_000;
+const BUNDLE_ENTRIES: u64 = 50_000;
 const BUNDLE: &str = "bundle";
 /// The number of digits in a bundle's file name. Files with other names are ignored.
 const NAME_DIGITS: usize = 16;
@@ -139,7 +139,7 @@ impl Drop for TemporaryBundle {
 
 /// The result of writing one bundle.
 struct Step {
-    archived: Archived,
+    archived: ArchiveProgress,
     /// Whether the end of the log was reached.
     is_all: bool,
 }
@@ -159,8 +159,8 @@ impl Archive {
     }
 
     /// Archives all entries that are not archived yet.
-    pub fn catch_up<S: ArchiveSource>(&self, source: &S) -> Result<Archived, ArchiveError<S::Error>> {
-        self.remove_abandoned().map_err(self.named())?;
+    pub fn catch_up<S: ArchiveSource>(&self, source: &S) -> Result<ArchiveProgress, ArchiveError<S::Error>> {
+        self.remove_abandoned().map_err(self.file_error())?;
         let keys = source.keys().map_err(ArchiveError::Source)?;
         let (mut missing, mut lost_races, mut last) = (None, 0, None);
         while lost_races < LOST_RACES_MAX {
@@ -172,7 +172,7 @@ impl Archive {
             missing = missing.or(archived.missing);
             if is_all {
                 let records = archived.records;
-                return Ok(Archived { records, missing });
+                return Ok(ArchiveProgress { records, missing });
             }
         }
         Err(ArchiveError::Contended(self.folder.clone()))
@@ -224,7 +224,7 @@ impl Archive {
         let first = present.max(roots.first);
         let end = end_of_bundle(first, roots.size);
         if first < end {
-            let beginning = Beginning {
+            let beginning = BundleHeader {
                 conclave_audit_bundle: FORMAT,
                 checkpoint: made.note,
                 secret: None,
@@ -235,7 +235,7 @@ impl Archive {
                 pruned: None,
                 continues: previous_size
                     .zip(made.consistency)
-                    .map(|(size, proof)| Continues { size, proof }),
+                    .map(|(size, proof)| ConsistencyProof { size, proof }),
             };
             let unfinished = self.write(source, &beginning, first..end, roots.size)?;
             let report = verify_bundle(&unfinished.0, &all_keys, previous)?;
@@ -245,7 +245,7 @@ impl Archive {
             let path = self.folder.join(format!("{present:0NAME_DIGITS$}.{BUNDLE}"));
             match fs::hard_link(&unfinished.0, &path) {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(None),
-                linked => linked.map_err(self.named())?,
+                linked => linked.map_err(self.file_error())?,
             }
             *known = Some(LastBundle {
                 path,
@@ -256,13 +256,13 @@ impl Archive {
         // The cluster may prune these entries next, so the bundle must survive a power cut, whichever process
         // wrote it.
         let synced = File::open(&self.folder).and_then(|folder| folder.sync_all());
-        synced.map_err(self.named())?;
+        synced.map_err(self.file_error())?;
         let archived = first.max(end);
         if archived > noted {
             source.note_archived(archived).map_err(ArchiveError::Source)?;
         }
         Ok(Some(Step {
-            archived: Archived {
+            archived: ArchiveProgress {
                 records: archived,
                 missing: (present < first).then_some(present..first),
             },
@@ -274,7 +274,7 @@ impl Archive {
     fn write<S: ArchiveSource>(
         &self,
         source: &S,
-        beginning: &Beginning,
+        beginning: &BundleHeader,
         leaves: Range<u64>,
         size: u64,
     ) -> Result<TemporaryBundle, ArchiveError<S::Error>> {
@@ -287,8 +287,8 @@ impl Archive {
             .create_new(true)
             .mode(0o600)
             .open(&unfinished.0);
-        let file = file.map_err(self.named())?;
-        let mut bundle = BundleWriter::begin(file, beginning).map_err(self.named())?;
+        let file = file.map_err(self.file_error())?;
+        let mut bundle = BundleWriter::begin(file, beginning).map_err(self.file_error())?;
         let mut next = leaves.start;
         while next < leaves.end {
             let records = source.records(next, size).map_err(ArchiveError::Source)?;
@@ -296,12 +296,12 @@ impl Archive {
                 return Err(ArchiveError::Pruned(next));
             }
             for record in records.iter().take_while(|record| record.leaf < leaves.end) {
-                bundle.add(record).map_err(self.named())?;
+                bundle.add(record).map_err(self.file_error())?;
             }
             next = records.last().map_or(next, |last| last.leaf + 1);
         }
         let synced = bundle.finish().and_then(|(file, _)| file.sync_all());
-        synced.map_err(self.named())?;
+        synced.map_err(self.file_error())?;
         Ok(unfinished)
     }
 
@@ -311,7 +311,7 @@ impl Archive {
         keys: &VerifierKeys,
         known: Option<LastBundle>,
     ) -> Result<Option<LastBundle>, ArchiveError<E>> {
-        let Some(path) = self.bundles().map_err(self.named())?.pop() else {
+        let Some(path) = self.bundles().map_err(self.file_error())?.pop() else {
             return Ok(None);
         };
         if known.as_ref().is_some_and(|known| known.path == path) {
@@ -366,7 +366,7 @@ impl Archive {
         Ok(files)
     }
 
-    fn named<E>(&self) -> impl Fn(io::Error) -> ArchiveError<E> {
+    fn file_error<E>(&self) -> impl Fn(io::Error) -> ArchiveError<E> {
         |error| ArchiveError::File {
             path: self.folder.clone(),
             error,
@@ -387,7 +387,7 @@ fn has_extension(path: &Path, ending: &str) -> bool {
 
 /// Returns the exclusive end of the bundle that starts at `first`, in a log of `size` entries.
 fn end_of_bundle(first: u64, size: u64) -> u64 {
-    size.min((first / BUNDLE_RECORDS + 1) * BUNDLE_RECORDS)
+    size.min((first / BUNDLE_ENTRIES + 1) * BUNDLE_ENTRIES)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use super::{
     verify::{Report, Verifier, VerifyError},
 };
 use conclave_cluster::audit::{HASH_BYTES, leaf_hash};
-use conclave_proto::bundle::{Beginning, End, ProvenRecord};
+use conclave_proto::bundle::{BundleHeader, BundleTrailer, ProvenRecord};
 use serde::Serialize;
 use std::{
     fs::File,
@@ -26,7 +26,7 @@ pub struct BundleWriter<W: Write> {
 
 impl<W: Write> BundleWriter<W> {
     /// Writes the header line.
-    pub fn begin(file: W, beginning: &Beginning) -> io::Result<Self> {
+    pub fn begin(file: W, beginning: &BundleHeader) -> io::Result<Self> {
         let mut file = BufWriter::new(file);
         write_line(&mut file, beginning)?;
         Ok(Self { file, records: 0 })
@@ -41,7 +41,7 @@ impl<W: Write> BundleWriter<W> {
     /// Writes the trailer. Returns the file, which is not synced, and the number of entries.
     pub fn finish(mut self) -> io::Result<(W, u64)> {
         let records = self.records;
-        write_line(&mut self.file, &End { records })?;
+        write_line(&mut self.file, &BundleTrailer { records })?;
         Ok((self.file.into_inner()?, records))
     }
 }
@@ -60,7 +60,7 @@ pub fn verify_bundles(
     let (mut number, mut reports) = (1, Vec::new());
     while let Some(line) = next_line(&mut lines)? {
         number += 1;
-        if verifier.has_ended() && serde_json::from_str::<Beginning>(&line).is_ok() {
+        if verifier.has_ended() && serde_json::from_str::<BundleHeader>(&line).is_ok() {
             let next = Verifier::begin(&line, keys, previous)?;
             reports.push(mem::replace(&mut verifier, next).finish(allow_pruned));
         } else {
@@ -88,7 +88,7 @@ pub fn verify_bundle(
 
 /// Computes the Merkle root of the log's first `size` entries from consecutive bundles. Returns `None` if one
 /// of those entries is missing. This does not verify the entries; use [`verify_bundles`] for that.
-pub fn root_by_records(bundles: &[PathBuf], size: u64) -> Result<Option<[u8; HASH_BYTES]>, VerifyError> {
+pub fn root_from_bundles(bundles: &[PathBuf], size: u64) -> Result<Option<[u8; HASH_BYTES]>, VerifyError> {
     let mut tree = IncrementalTree::default();
     for bundle in bundles {
         let mut lines = BufReader::new(File::open(bundle)?);

@@ -2,7 +2,7 @@
 //! operators long before secret reads are rejected.
 
 use conclave_cluster::{
-    command::AtAuditLimit,
+    command::AuditLimitAction,
     state::{AuditFilter, StateView},
     time::{Clocks, SystemClocks},
 };
@@ -10,7 +10,7 @@ use std::io;
 
 /// The audit log's usage and capacity forecast.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct AuditRoom {
+pub struct AuditCapacity {
     /// The number of entries ever written, including pruned ones.
     pub records: u64,
     /// The number of entries archived, counted from the first.
@@ -36,21 +36,21 @@ const RECENT_ENTRIES_MIN: u64 = 1000;
 /// The rate is averaged over at least this long, so that a short burst does not distort the forecast.
 const RECENT_MS_MIN: u64 = 60 * 60 * 1000;
 
-impl AuditRoom {
+impl AuditCapacity {
     /// Computes the forecast from the state.
     pub fn of(view: &StateView) -> io::Result<Self> {
         let (audit, retention) = (view.meta().audit, view.meta().retention);
         let records = view.audit_tree()?.size();
-        let keeping = view.audit_keeping()?.unwrap_or_default();
+        let keeping = view.audit_retention_state()?.unwrap_or_default();
         let archived = keeping.archived;
         let oldest = view.audit(&AuditFilter::default(), None, 1, false)?.records;
         let since_ms = oldest.first().map_or(0, |(_, oldest)| oldest.time_ms);
         let bytes_per_ms = audit.bytes as f64 / view.time_ms().saturating_sub(since_ms).max(1) as f64;
         // The fraction that may not be pruned. Archived entries are pruned when space is needed.
         let staying = match retention.at_limit {
-            AtAuditLimit::PruneOldest => None,
-            AtAuditLimit::RefuseDisclosures => Some(1.0),
-            AtAuditLimit::PruneArchived => {
+            AuditLimitAction::PruneOldest => None,
+            AuditLimitAction::RefuseDisclosures => Some(1.0),
+            AuditLimitAction::PruneArchived => {
                 let unarchived = records.saturating_sub(archived).min(audit.records);
                 Some(unarchived as f64 / audit.records.max(1) as f64)
             }
@@ -61,20 +61,22 @@ impl AuditRoom {
         });
         let staying_bytes = staying.map_or(0, |part| (part * audit.bytes as f64) as u64);
         let is_never_full = match retention.at_limit {
-            AtAuditLimit::PruneOldest => true,
+            AuditLimitAction::PruneOldest => true,
             // The age limit prunes entries before the size limit is reached.
-            AtAuditLimit::RefuseDisclosures => keeping
+            AuditLimitAction::RefuseDisclosures => keeping
                 .keep_ms
                 .is_some_and(|keep_ms| bytes_per_ms * (keep_ms as f64) < retention.limit_bytes as f64),
             // The archive keeps up.
-            AtAuditLimit::PruneArchived => staying_bytes < retention.limit_bytes / ARCHIVE_BACKLOG_DIVISOR,
+            AuditLimitAction::PruneArchived => {
+                staying_bytes < retention.limit_bytes / ARCHIVE_BACKLOG_DIVISOR
+            }
         };
         let full_in_ms = full_in_ms.filter(|_| !is_never_full);
         let unarchived_bytes = {
             let unarchived = records.saturating_sub(archived).min(audit.records);
             unarchived as f64 / audit.records.max(1) as f64 * audit.bytes as f64
         };
-        let goes_unarchived = retention.at_limit == AtAuditLimit::PruneOldest
+        let goes_unarchived = retention.at_limit == AuditLimitAction::PruneOldest
             && (archived == 0
                 || unarchived_bytes >= (retention.limit_bytes / ARCHIVE_BACKLOG_DIVISOR) as f64);
         let kept_ms = if goes_unarchived {

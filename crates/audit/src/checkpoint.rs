@@ -22,9 +22,9 @@
 //! The log signs first, as C2SP requires, with a key derived from the keyring. Then each node signs with its
 //! own key. Only the nodes' keys distinguish a quorum from a single unsealed node.
 
-use super::log::{Continued, Log, log_name};
+use super::log::{ContinuedLog, Log, log_name};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use conclave_cluster::audit::{HASH_BYTES, KeptRoots};
+use conclave_cluster::audit::{HASH_BYTES, SavedRoots};
 use conclave_seal::{Key, Keyring};
 use ed25519_dalek::{Signer, SigningKey};
 use signed_note::{Note, NoteError, Signature, StandardVerifier, Verifier, VerifierList};
@@ -39,11 +39,11 @@ pub struct Checkpoint {
     /// The index of the Raft entry after which the roots were taken.
     pub entry: u64,
     /// The tree's size and the root hashes.
-    pub roots: KeptRoots,
+    pub roots: SavedRoots,
     /// The SHA-256 of the backup, if the checkpoint was signed at the end of one.
     pub backup: Option<[u8; 32]>,
     /// The earlier logs that this log continues.
-    pub continues: Vec<Continued>,
+    pub continues: Vec<ContinuedLog>,
 }
 
 /// A key that signs checkpoints.
@@ -77,7 +77,7 @@ pub enum CheckpointError {
 
 impl Checkpoint {
     /// Builds the checkpoint to sign after the Raft entry with index `entry`.
-    pub fn new(log: &Log, entry: u64, roots: KeptRoots) -> Self {
+    pub fn new(log: &Log, entry: u64, roots: SavedRoots) -> Self {
         Self {
             origin: log.name.clone(),
             entry,
@@ -100,7 +100,7 @@ impl Checkpoint {
     /// it is the only key given, because every node has it.
     pub fn open(note: &str, keys: &[String]) -> Result<Self, CheckpointError> {
         let note = Note::from_bytes(note.as_bytes()).map_err(|_| CheckpointError::Malformed)?;
-        let checkpoint = Self::read(note.text()).ok_or(CheckpointError::Malformed)?;
+        let checkpoint = Self::parse(note.text()).ok_or(CheckpointError::Malformed)?;
         // Key lists from files and commands often end with an empty line.
         let keys: BTreeSet<&str> = keys.iter().map(|key| key.trim()).collect();
         let keys = keys.into_iter().filter(|key| !key.is_empty());
@@ -143,10 +143,10 @@ impl Checkpoint {
     /// Parses a signed note without checking its signatures.
     pub fn read_unverified(note: &str) -> Result<Self, CheckpointError> {
         let note = Note::from_bytes(note.as_bytes()).map_err(|_| CheckpointError::Malformed)?;
-        Self::read(note.text()).ok_or(CheckpointError::Malformed)
+        Self::parse(note.text()).ok_or(CheckpointError::Malformed)
     }
 
-    fn read(text: &[u8]) -> Option<Self> {
+    fn parse(text: &[u8]) -> Option<Self> {
         let head = TreeHead::from_bytes(text).ok()?;
         let mut lines = head.extension().lines();
         let mut value = |name: &str| lines.next()?.strip_prefix(name)?.strip_prefix(' ');
@@ -158,7 +158,7 @@ impl Checkpoint {
                 Some(("backup", hash)) => backup = BASE64_STANDARD.decode(hash).ok(),
                 Some(("continues", continued)) => {
                     let (log, records) = continued.rsplit_once(':')?;
-                    continues.push(Continued {
+                    continues.push(ContinuedLog {
                         log: log.to_owned(),
                         records: records.parse().ok()?,
                     });
@@ -171,7 +171,7 @@ impl Checkpoint {
             continues,
             origin: head.origin().to_owned(),
             entry: entry.parse().ok()?,
-            roots: KeptRoots {
+            roots: SavedRoots {
                 time_ms: time_ms.parse().ok()?,
                 size: head.size(),
                 first: first.parse().ok()?,
@@ -190,7 +190,7 @@ impl Checkpoint {
 
     /// The bytes that signatures cover.
     pub(super) fn text(&self) -> Vec<u8> {
-        let KeptRoots {
+        let SavedRoots {
             time_ms,
             size,
             first,
@@ -206,7 +206,7 @@ impl Checkpoint {
         if let Some(backup) = self.backup {
             extension += &format!("backup {}\n", BASE64_STANDARD.encode(backup));
         }
-        for Continued { log, records } in &self.continues {
+        for ContinuedLog { log, records } in &self.continues {
             extension += &format!("continues {log}:{records}\n");
         }
         TreeHead::new(&self.origin, size, Hash(tree), &extension)
@@ -274,7 +274,7 @@ fn log_of(key_name: &str) -> &str {
 mod tests {
     use super::*;
 
-    const ROOTS: KeptRoots = KeptRoots {
+    const ROOTS: SavedRoots = SavedRoots {
         time_ms: 1_797_600_000_000,
         size: 4711,
         first: 300,
@@ -397,7 +397,7 @@ mod tests {
         let made_up = Checkpoint::new(
             &Log::first(&keyring),
             12,
-            KeptRoots {
+            SavedRoots {
                 tree: [3; 32],
                 ..ROOTS
             },
@@ -411,12 +411,12 @@ mod tests {
 
     /// A verifier can hold the keys from before and after a restore, even if the nodes have the same names.
     #[test]
-    fn keys_of_a_log_from_before_a_restore_do_not_count() {
+    fn keys_of_a_log_from_before_a_restore_are_not_accepted() {
         let keyring = Keyring::generate();
         let first = Log::first(&keyring);
         let restored = Log {
             name: "conclave/00112233445566778899aabbccddeeff".to_owned(),
-            continues: vec![Continued {
+            continues: vec![ContinuedLog {
                 log: first.name.clone(),
                 records: 4000,
             }],

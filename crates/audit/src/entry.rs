@@ -1,8 +1,8 @@
 //! An audit entry after it has been decrypted and checked.
 
 use super::{
-    Doubt, PlainRecord,
-    forged_records::{Commitments, ForgeryDetector},
+    ForgeryEvidence, PlainRecord,
+    forged_records::{CommitmentCache, ForgeryDetector},
 };
 use conclave_cluster::{
     model::{Action, AuditKey, AuditRecord, LeaseId, OutcomeKind, Version},
@@ -34,7 +34,7 @@ pub struct AuditEntry {
     /// cluster wrote itself, such as one that records pruning.
     pub plain: Result<Option<PlainRecord>, String>,
     /// Evidence that the details belong to a different request.
-    pub doubt: Option<Doubt>,
+    pub doubt: Option<ForgeryEvidence>,
 }
 
 impl AuditEntry {
@@ -42,20 +42,20 @@ impl AuditEntry {
     pub fn open_all(
         view: &StateView,
         keyring: &Keyring,
-        commitments: &Commitments,
+        commitments: &CommitmentCache,
         records: &[(AuditKey, AuditRecord)],
     ) -> io::Result<Vec<Self>> {
-        let doubts = ForgeryDetector::about(view, keyring, commitments, records)?;
+        let doubts = ForgeryDetector::for_entries(view, keyring, commitments, records)?;
         let entries = records.iter().map(|(key, record)| {
-            let entry = Self::open(keyring, *key, record);
+            let entry = Self::decrypt(keyring, *key, record);
             let plain = entry.plain.as_ref().ok().and_then(Option::as_ref);
-            let doubt = plain.and_then(|plain| doubts.of(*key, record, plain));
+            let doubt = plain.and_then(|plain| doubts.check(*key, record, plain));
             Self { doubt, ..entry }
         });
         Ok(entries.collect())
     }
 
-    fn open(keyring: &Keyring, key: AuditKey, record: &AuditRecord) -> Self {
+    fn decrypt(keyring: &Keyring, key: AuditKey, record: &AuditRecord) -> Self {
         let plain = if record.sealed.ciphertext.is_empty() {
             Ok(None)
         } else {

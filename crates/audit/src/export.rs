@@ -1,16 +1,16 @@
 //! Reads pages of audit entries with their inclusion proofs, for export as a bundle.
 
 use super::{
-    action_names::{action_word, outcome_word},
+    action_names::{action_name, outcome_name},
     plain_record::PlainRecord,
 };
 use conclave_cluster::{
     audit::{AuditTree, preimage},
-    model::{AuditKey, AuditRecord, Place},
+    model::{AuditKey, AuditRecord, NameKey},
     state::{AuditFilter, StateView},
 };
 use conclave_proto::bundle::{Hash, Opening, Preimage, ProvenRecord};
-use conclave_seal::{Keyring, OpenError};
+use conclave_seal::{DecryptError, Keyring};
 use std::io;
 
 /// A query for audit entries with inclusion proofs.
@@ -19,7 +19,7 @@ pub struct AuditExport {
     /// The size of the tree that the proofs refer to.
     pub size: u64,
     /// Selects the entries of this name key. `None` selects all.
-    pub place: Option<Place>,
+    pub place: Option<NameKey>,
     /// The start in state time, in milliseconds, inclusive.
     pub since_ms: Option<u64>,
     /// The end in state time, in milliseconds, exclusive.
@@ -44,7 +44,7 @@ pub struct ExportPage {
 
 impl AuditExport {
     /// The number of entries per page.
-    const PAGE: usize = 1000;
+    const PAGE_ENTRIES: usize = 1000;
 
     /// Reads one page from the local state, decrypts the entries and adds their proofs.
     pub fn run(&self, view: &StateView, keyring: &Keyring) -> io::Result<ExportPage> {
@@ -85,7 +85,7 @@ impl AuditExport {
             },
             (cursor, _) => cursor,
         };
-        let page = view.audit(&wanted, start, Self::PAGE, false)?;
+        let page = view.audit(&wanted, start, Self::PAGE_ENTRIES, false)?;
         let found = self.prove((view, &tree), Some(keyring), &page.records)?;
         let last = page.records.last();
         // Stop at the end of the tree. Later entries, such as those for reading the earlier pages, are not in
@@ -128,14 +128,14 @@ impl AuditExport {
                 continue;
             };
             let opening = match keyring.filter(|_| !record.sealed.ciphertext.is_empty()) {
-                Some(keyring) => open(view, keyring, record)?,
+                Some(keyring) => decrypt(view, keyring, record)?,
                 None => None,
             };
             proven.push(ProvenRecord {
                 leaf,
                 time_ms: record.time_ms,
-                action: action_word(record.action).to_owned(),
-                outcome: outcome_word(record.outcome).to_owned(),
+                action: action_name(record.action).to_owned(),
+                outcome: outcome_name(record.outcome).to_owned(),
                 preimage: preimage(*key, record).to_vec(),
                 proof: proof.into_iter().map(Hash).collect(),
                 opening,
@@ -147,14 +147,16 @@ impl AuditExport {
 
 /// Decrypts an entry. Returns `None` if no node can: an attacker with a node certificate but no keys can
 /// write such entries, and they must not block the export.
-fn open(view: &StateView, keyring: &Keyring, record: &AuditRecord) -> io::Result<Option<Opening>> {
+fn decrypt(view: &StateView, keyring: &Keyring, record: &AuditRecord) -> io::Result<Option<Opening>> {
     match PlainRecord::open_text(keyring, &record.sealed, &record.commitment) {
         Ok((salt, plain)) => Ok(Some(Opening {
             salt: Hash(salt),
             plain,
         })),
         // Other nodes may have newer keys.
-        Err(error @ OpenError::UnknownTerm(_)) if !keyring.is_stored(view)? => Err(io::Error::other(error)),
+        Err(error @ DecryptError::UnknownTerm(_)) if !keyring.is_stored(view)? => {
+            Err(io::Error::other(error))
+        }
         Err(_) => Ok(None),
     }
 }

@@ -2,12 +2,12 @@
 //!
 //! An entry's caller details are encrypted and committed to, so they cannot be invented without keys. But an
 //! attacker with a node certificate sees all entries in the Raft log, and can attach one entry's encrypted
-//! details to their own command. Such an entry is flagged with a [`Doubt`] and never hidden, because the
+//! details to their own command. Such an entry is flagged with a [`ForgeryEvidence`] and never hidden, because the
 //! command did run.
 
-use super::{claim::Doubt, plain_record::PlainRecord};
+use super::{command_binding::ForgeryEvidence, plain_record::PlainRecord};
 use conclave_cluster::{
-    model::{AuditKey, AuditRecord, Token},
+    model::{AuditKey, AuditRecord, NameHmac},
     state::StateView,
 };
 use conclave_raft::{identity::RaftId, types::decode_membership};
@@ -21,7 +21,7 @@ use std::{
 
 /// A bounded cache from recently read commitments to the first entry that had each. Clones share the cache.
 #[derive(Clone, Default)]
-pub struct Commitments(Arc<Mutex<Generations>>);
+pub struct CommitmentCache(Arc<Mutex<Generations>>);
 
 /// Two generations of the cache. When the young one is full, the old one is dropped.
 #[derive(Default)]
@@ -33,21 +33,21 @@ struct Generations {
 /// Checks a batch of entries for forgery.
 pub(super) struct ForgeryDetector<'a> {
     keyring: &'a Keyring,
-    commitments: &'a Commitments,
+    commitments: &'a CommitmentCache,
     /// The members' names by Raft ID.
     nodes: BTreeMap<u64, String>,
 }
 
 impl<'a> ForgeryDetector<'a> {
     /// Prepares to check `records`.
-    pub(super) fn about(
+    pub(super) fn for_entries(
         view: &StateView,
         keyring: &'a Keyring,
-        commitments: &'a Commitments,
+        commitments: &'a CommitmentCache,
         records: &[(AuditKey, AuditRecord)],
     ) -> io::Result<Self> {
         // Record all commitments before checking any entry, because entries can be read newest first.
-        commitments.note(records);
+        commitments.insert_all(records);
         let membership = view.membership()?;
         let membership = membership.and_then(|(_, membership)| decode_membership(&membership).ok());
         let nodes = membership.iter().flat_map(|membership| membership.nodes());
@@ -59,45 +59,50 @@ impl<'a> ForgeryDetector<'a> {
     }
 
     /// Returns evidence that the entry is forged, if there is any.
-    pub(super) fn of(&self, key: AuditKey, record: &AuditRecord, plain: &PlainRecord) -> Option<Doubt> {
+    pub(super) fn check(
+        &self,
+        key: AuditKey,
+        record: &AuditRecord,
+        plain: &PlainRecord,
+    ) -> Option<ForgeryEvidence> {
         let RaftId(node) = record.node;
         let is_other_node = |name: &String| *name != plain.node;
         if self.nodes.get(&node).is_some_and(is_other_node) {
-            return Some(Doubt::OtherNode(plain.node.clone()));
+            return Some(ForgeryEvidence::OtherNode(plain.node.clone()));
         }
-        if let Some(doubt) = plain.doubt(record) {
+        if let Some(doubt) = plain.forgery_evidence(record) {
             return Some(doubt);
         }
         // If the entry has a digest, that already covers the caller and the secret.
         if plain.operation.is_none() {
-            if self.token_of_caller(plain) != Some(record.principal) {
-                return Some(Doubt::OtherCaller);
+            if self.caller_hmac(plain) != Some(record.principal) {
+                return Some(ForgeryEvidence::OtherCaller);
             }
             if let Some(name) = plain.full_name()
-                && record.place != Some(self.keyring.place(&name))
+                && record.place != Some(self.keyring.name_key(&name))
             {
-                return Some(Doubt::OtherSecret);
+                return Some(ForgeryEvidence::OtherSecret);
             }
         }
         let first = self.commitments.first(&record.commitment);
-        first.filter(|first| *first < key).map(Doubt::Repeated)
+        first.filter(|first| *first < key).map(ForgeryEvidence::Repeated)
     }
 
-    fn token_of_caller(&self, plain: &PlainRecord) -> Option<Token> {
+    fn caller_hmac(&self, plain: &PlainRecord) -> Option<NameHmac> {
         let principal: Principal = plain.principal.parse().ok()?;
         Some(self.keyring.principal(&principal))
     }
 }
 
-impl Commitments {
+impl CommitmentCache {
     /// The capacity of each of the two generations.
     const GENERATION_CAPACITY: usize = 32_768;
 
-    fn note(&self, records: &[(AuditKey, AuditRecord)]) {
+    fn insert_all(&self, records: &[(AuditKey, AuditRecord)]) {
         let mut generations = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // Entries that the cluster writes itself have no commitment.
         for (key, record) in records.iter().filter(|(_, record)| record.commitment != [0; 32]) {
-            generations.note(record.commitment, *key);
+            generations.insert(record.commitment, *key);
         }
     }
 
@@ -113,8 +118,8 @@ impl Generations {
         found.into_iter().flatten().min()
     }
 
-    fn note(&mut self, commitment: [u8; 32], key: AuditKey) {
-        if self.young.len() >= Commitments::GENERATION_CAPACITY {
+    fn insert(&mut self, commitment: [u8; 32], key: AuditKey) {
+        if self.young.len() >= CommitmentCache::GENERATION_CAPACITY {
             self.old = mem::take(&mut self.young);
         }
         let first = self.first(&commitment).map_or(key, |first| first.min(key));

@@ -44,12 +44,12 @@ mod tests {
     use super::*;
 
     /// Computes the root by the RFC's recursive definition.
-    fn defined(leaves: &[Hash]) -> Hash {
+    fn root_by_definition(leaves: &[Hash]) -> Hash {
         if let [leaf] = leaves {
             return *leaf;
         }
         let (left, right) = leaves.split_at(leaves.len().next_power_of_two() / 2);
-        node_hash(defined(left), defined(right))
+        node_hash(root_by_definition(left), root_by_definition(right))
     }
 
     #[test]
@@ -60,7 +60,7 @@ mod tests {
         for size in 1..=leaves.len() {
             tree.add(leaves[size - 1].0);
             assert_eq!(tree.size(), size as u64);
-            assert_eq!(tree.root(), Some(defined(&leaves[..size]).0), "{size}");
+            assert_eq!(tree.root(), Some(root_by_definition(&leaves[..size]).0), "{size}");
         }
     }
 }

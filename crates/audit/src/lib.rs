@@ -3,12 +3,12 @@
 //! An entry has two parts. The state machine stores what it knows itself, such as the action and the outcome,
 //! unencrypted. This crate adds the encrypted details: caller, address, API and secret name. They are
 //! canonical JSON (RFC 8785) under a commitment that is computed before the outcome is known, so an entry can
-//! be proven without revealing them. Many type names call an entry a record, and a name key a place.
+//! be proven without revealing them. Stored formats call an entry a record, and a name key a place.
 //!
 //! | module | purpose |
 //! |---|---|
 //! | `plain_record` | an entry's details, with their commitment and encryption |
-//! | `claim` | the digest that binds the details to their command |
+//! | `command_binding` | the digest that binds the details to their command |
 //! | `forged_records` | detection of entries that are attributed to the wrong caller |
 //! | `aggregated_entries` | aggregation of repeated denials |
 //! | `aggregated_reads` | aggregation of repeated metadata reads |
@@ -42,7 +42,7 @@ mod archive;
 mod bundle_file;
 mod capacity;
 mod checkpoint;
-mod claim;
+mod command_binding;
 mod entry;
 pub mod entry_id;
 mod export;
@@ -58,24 +58,26 @@ mod tile_path;
 mod verify;
 mod wire_entry;
 
-pub use access::{Access, AccessFilter, RECOVERABLY};
-pub use action_names::{action_named, action_word, outcome_named, outcome_word};
-pub use aggregated_entries::{SharedRecord, SharedRecords, Verdict};
-pub use aggregated_reads::{SharedLook, SharedLooks};
+pub use access::{Access, AccessFilter, SOFT_DELETE_DETAIL};
+pub use action_names::{action_name, outcome_name, parse_action, parse_outcome};
+pub use aggregated_entries::{AggregatedEntry, AggregationDecision, EntryAggregator};
+pub use aggregated_reads::{AggregatedRead, ReadAggregator};
 pub use anonymous_budget::AnonymousBudget;
-pub use archive::{ARCHIVED, Archive, ArchiveError, ArchiveSource, Archived, SignedCheckpoint};
-pub use bundle_file::{BundleWriter, root_by_records, verify_bundles};
-pub use capacity::AuditRoom;
+pub use archive::{
+    ARCHIVED_DETAIL_PREFIX, Archive, ArchiveError, ArchiveProgress, ArchiveSource, SignedCheckpoint,
+};
+pub use bundle_file::{BundleWriter, root_from_bundles, verify_bundles};
+pub use capacity::AuditCapacity;
 pub use checkpoint::{Checkpoint, CheckpointError, CheckpointKey};
-pub use claim::Doubt;
+pub use command_binding::ForgeryEvidence;
 pub use entry::AuditEntry;
 pub use export::{AuditExport, ExportPage};
-pub use forged_records::Commitments;
-pub use log::{Continued, Log, log_name};
-pub use mirror::{Mirror, MirrorError, Mirrored};
+pub use forged_records::CommitmentCache;
+pub use log::{ContinuedLog, Log, log_name};
+pub use mirror::{Mirror, MirrorError, MirrorUpdate};
 pub use node_key::{NodeKey, SignError};
-pub use plain_record::{KeptSubject, NewRecord, PlainRecord, Subject};
+pub use plain_record::{NewRecord, OwnedSubject, PlainRecord, Subject};
 pub use query::{AuditPage, AuditQuery};
-pub use signatures::{Cosigned, NodeSignatures, VerifierKeys};
-pub use tile_path::tile_at;
-pub use verify::{Fault, Report, Verifier, VerifyError, no_later_one, written};
+pub use signatures::{CheckpointSignatures, NodeSignatures, VerifierKeys};
+pub use tile_path::parse_tile_path;
+pub use verify::{Fault, Report, Verifier, VerifyError, continuation_fault, format_time_ms};

@@ -15,12 +15,12 @@ pub struct Log {
     /// The log's name, which C2SP calls its origin.
     pub name: String,
     /// The logs that this one continues, oldest first.
-    pub continues: Vec<Continued>,
+    pub continues: Vec<ContinuedLog>,
 }
 
 /// An earlier log that a restored or recovered log continues.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Continued {
+pub struct ContinuedLog {
     /// The earlier log's name.
     pub log: String,
     /// The number of entries that the two logs share.
@@ -29,7 +29,7 @@ pub struct Continued {
 
 impl Log {
     /// The maximum number of earlier logs to list. The newest are retained.
-    const CONTINUED: usize = 16;
+    const CONTINUED_MAX: usize = 16;
 
     /// Returns the log of a cluster that was never restored or recovered.
     pub fn first(keyring: &Keyring) -> Self {
@@ -43,13 +43,13 @@ impl Log {
     pub fn of(view: &StateView, keyring: &Keyring) -> io::Result<Self> {
         let mut log = Self::first(keyring);
         for founded in view.renamed_logs()? {
-            log.continues.push(Continued {
+            log.continues.push(ContinuedLog {
                 log: log.name,
                 records: founded.records,
             });
             log.name = format!("conclave/{}", founded.cluster);
         }
-        let excess = log.continues.len().saturating_sub(Self::CONTINUED);
+        let excess = log.continues.len().saturating_sub(Self::CONTINUED_MAX);
         log.continues.drain(..excess);
         Ok(log)
     }

@@ -6,10 +6,10 @@
 //! interrupted run are checked again by the next run.
 
 use super::{
-    Checkpoint, CheckpointError, no_later_one,
+    Checkpoint, CheckpointError, continuation_fault,
     tile_path::{FULL_WIDTH, tile_path},
 };
-use conclave_cluster::audit::{HASH_BYTES, KeptRoots, TILE_HASHES, TILE_HEIGHT};
+use conclave_cluster::audit::{HASH_BYTES, SavedRoots, TILE_HASHES, TILE_HEIGHT};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use serde::Serialize;
 use std::{
@@ -27,7 +27,7 @@ pub struct Mirror {
 
 /// The result of updating a mirror.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-pub struct Mirrored {
+pub struct MirrorUpdate {
     /// The number of entries in the log.
     pub size: u64,
     /// The number of tiles written.
@@ -70,7 +70,7 @@ struct SignedNote {
     says: Checkpoint,
 }
 
-/// The tiles that [`ends`] selects, verified against the checkpoint's root.
+/// The tiles that [`edge_tiles`] selects, verified against the checkpoint's root.
 struct EdgeTiles {
     size: u64,
     tiles: HashMap<Tile, Vec<u8>>,
@@ -98,14 +98,14 @@ impl Mirror {
         self,
         keys: &[String],
         fetch: impl AsyncFn(String) -> Result<Vec<u8>, E>,
-    ) -> Result<Mirrored, E> {
+    ) -> Result<MirrorUpdate, E> {
         let _lock = self.lock()?;
         let before = self.checkpoint()?;
-        let now = SignedNote::read(fetch(CHECKPOINT.to_owned()).await?)?;
+        let now = SignedNote::parse(fetch(CHECKPOINT.to_owned()).await?)?;
         Checkpoint::open(&now.note, keys).map_err(MirrorError::from)?;
         let (old_size, size) = (before.as_ref().map_or(0, SignedNote::size), now.size());
         let mut tiles = HashMap::new();
-        for tile in ends(old_size, size) {
+        for tile in edge_tiles(old_size, size) {
             tiles.insert(tile, fetch(tile_path(&tile)).await?);
         }
         let ends = EdgeTiles::check(&now.says.roots, tiles)?;
@@ -130,7 +130,7 @@ impl Mirror {
             }
         }
         self.replace_checkpoint(&now.note)?;
-        Ok(Mirrored { size, new_tiles })
+        Ok(MirrorUpdate { size, new_tiles })
     }
 
     /// Computes the root of the log's first `size` entries. A majority of `keys` must have signed the
@@ -150,7 +150,7 @@ impl Mirror {
                 Err(error) => Err(error.into()),
             }
         };
-        let tiles: Result<_, MirrorError> = ends(size, mirrored.size).map(read).collect();
+        let tiles: Result<_, MirrorError> = edge_tiles(size, mirrored.size).map(read).collect();
         EdgeTiles::check(&mirrored, tiles?)?.root(size)
     }
 
@@ -161,7 +161,7 @@ impl Mirror {
         size: u64,
         fetch: &impl AsyncFn(String) -> Result<Vec<u8>, E>,
     ) -> Result<Option<(Tile, Vec<u8>)>, E> {
-        let expected = self.hash_above(&tile, size)?;
+        let expected = self.read_hash_from_parent(&tile, size)?;
         let is_right = |hashes: &[u8]| {
             hashes.len() == FULL_WIDTH as usize * HASH_BYTES && Tile::subtree_hash(hashes).0[..] == expected
         };
@@ -178,7 +178,7 @@ impl Mirror {
     }
 
     /// Reads a full tile's hash from its parent tile.
-    fn hash_above(&self, tile: &Tile, size: u64) -> Result<Vec<u8>, MirrorError> {
+    fn read_hash_from_parent(&self, tile: &Tile, size: u64) -> Result<Vec<u8>, MirrorError> {
         let above = tile.parent(1, size).ok_or(MirrorError::WrongTiles)?;
         let hashes = fs::read(self.folder.join(tile_path(&above)))?;
         let hash = hash_of(tile, &hashes).ok_or(MirrorError::WrongTiles)?;
@@ -188,7 +188,7 @@ impl Mirror {
     /// Reads the mirror's checkpoint. There is none until the first run completes.
     fn checkpoint(&self) -> Result<Option<SignedNote>, MirrorError> {
         match fs::read(self.folder.join(CHECKPOINT)) {
-            Ok(note) => SignedNote::read(note).map(Some),
+            Ok(note) => SignedNote::parse(note).map(Some),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error.into()),
         }
@@ -235,13 +235,13 @@ impl Mirror {
 impl EdgeTiles {
     /// Checks the tiles at the right edge against the root, and each full tile against its parent. The
     /// library's `TileHashReader` leaves some full tiles unchecked, as Go's did (CVE-2026-56865).
-    fn check(roots: &KeptRoots, tiles: HashMap<Tile, Vec<u8>>) -> Result<Self, MirrorError> {
+    fn check(roots: &SavedRoots, tiles: HashMap<Tile, Vec<u8>>) -> Result<Self, MirrorError> {
         let size = roots.size;
         let ends = Self { size, tiles };
         let is_right = |(tile, hashes): (&Tile, &Vec<u8>)| {
             hashes.len() == tile.width() as usize * HASH_BYTES
                 && (tile.width() < FULL_WIDTH
-                    || ends.hash_above(tile) == Some(&Tile::subtree_hash(hashes).0[..]))
+                    || ends.hash_from_parent(tile) == Some(&Tile::subtree_hash(hashes).0[..]))
         };
         if ends.tiles.iter().all(is_right) && ends.root(size)? == roots.tree {
             Ok(ends)
@@ -256,7 +256,7 @@ impl EdgeTiles {
         root.map(|root| root.0).map_err(|_| MirrorError::WrongTiles)
     }
 
-    fn hash_above(&self, tile: &Tile) -> Option<&[u8]> {
+    fn hash_from_parent(&self, tile: &Tile) -> Option<&[u8]> {
         hash_of(tile, self.tiles.get(&tile.parent(1, self.size)?)?)
     }
 }
@@ -275,7 +275,7 @@ impl HashReader for EdgeTiles {
 
 impl SignedNote {
     /// Parses a note. The caller checks its signatures where that is needed.
-    fn read(note: Vec<u8>) -> Result<Self, MirrorError> {
+    fn parse(note: Vec<u8>) -> Result<Self, MirrorError> {
         let note = String::from_utf8(note).map_err(|_| CheckpointError::Malformed)?;
         let says = Checkpoint::read_unverified(&note)?;
         Ok(Self { note, says })
@@ -295,7 +295,7 @@ fn check_continuation(
     let Some(before) = before else {
         return Ok(());
     };
-    let is_continued = no_later_one(&now.says, &before.says).is_none()
+    let is_continued = continuation_fault(&now.says, &before.says).is_none()
         && ends.root(before.size())? == before.says.roots.tree;
     if is_continued {
         Ok(())
@@ -320,7 +320,7 @@ fn full_tiles(size: u64, level: u8) -> u64 {
 
 /// Selects the tiles needed to compute two roots: those at the right edge of the tree for `size`, and those
 /// in which the tree ended at `old_size`, with their ancestors.
-fn ends(old_size: u64, size: u64) -> impl Iterator<Item = Tile> {
+fn edge_tiles(old_size: u64, size: u64) -> impl Iterator<Item = Tile> {
     let tile_of = move |record: u64, level: u8| {
         let number = full_tiles(record, level);
         let hashes = (size >> (level * TILE_HEIGHT)).saturating_sub(number * TILE_HASHES);
@@ -338,7 +338,7 @@ fn ends(old_size: u64, size: u64) -> impl Iterator<Item = Tile> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{CheckpointKey, log_name, tile_at};
+    use crate::{CheckpointKey, log_name, parse_tile_path};
     use conclave_cluster::audit::leaf_hash;
     use conclave_seal::Keyring;
     use std::{cell::RefCell, path::Path};
@@ -372,7 +372,7 @@ mod tests {
         }
 
         fn note(&self) -> String {
-            let roots = KeptRoots {
+            let roots = SavedRoots {
                 time_ms: 1,
                 size: self.leaves.len() as u64,
                 first: self.first,
@@ -397,14 +397,14 @@ mod tests {
             if path == CHECKPOINT {
                 return Ok(self.note().into_bytes());
             }
-            let tile = tile_at(&path).expect("a path of a tile");
+            let tile = parse_tile_path(&path).expect("a path of a tile");
             let span = 1 << (tile.level() * TILE_HEIGHT);
             let from = tile.level_index() as usize * FULL_WIDTH as usize * span;
             let leaves = &self.leaves[from..from + tile.width() as usize * span];
             Ok(leaves.chunks(span).flat_map(root).collect())
         }
 
-        async fn mirror(&self, folder: &Path) -> Result<Mirrored, MirrorError> {
+        async fn mirror(&self, folder: &Path) -> Result<MirrorUpdate, MirrorError> {
             let mirror = Mirror::new(folder.to_owned());
             let keys = [self.verifier_key()];
             mirror.update(&keys, async |path| self.serve(path).await).await
@@ -439,13 +439,13 @@ mod tests {
         }
     }
 
-    fn folder() -> TempDir {
+    fn temp_directory() -> TempDir {
         tempfile::tempdir().expect("a temporary folder")
     }
 
     #[tokio::test]
     async fn the_mirror_grows_with_the_log() {
-        let (mut log, folder) = (Log::new(1), folder());
+        let (mut log, folder) = (Log::new(1), temp_directory());
         for size in [1, 2, 256, 257, 300, 768, 65_536, 66_000] {
             log.grow(size, "record");
             let mirrored = log.mirror(folder.path()).await.expect("it grows");
@@ -456,7 +456,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_new_tiles_are_fetched() {
-        let (mut log, folder) = (Log::new(700), folder());
+        let (mut log, folder) = (Log::new(700), temp_directory());
         log.mirror(folder.path()).await.expect("it is made");
         log.grow(701, "record");
         log.asked.take();
@@ -478,7 +478,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_wrong_tile_is_detected_and_an_interrupted_run_resumes() {
-        let (mut log, folder) = (Log::new(300), folder());
+        let (mut log, folder) = (Log::new(300), temp_directory());
         log.mirror(folder.path()).await.expect("it is made");
         let before = fs::read(folder.path().join(CHECKPOINT)).expect("a checkpoint");
         log.grow(1_500, "record");
@@ -518,8 +518,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_fork_is_refused_with_both_checkpoints() {
-        let (mut log, folder) = (Log::new(600), folder());
+    async fn a_fork_is_rejected_with_both_checkpoints() {
+        let (mut log, folder) = (Log::new(600), temp_directory());
         log.mirror(folder.path()).await.expect("it is made");
         let mirrored = log.note();
         log.leaves.truncate(599);
@@ -539,7 +539,7 @@ mod tests {
     /// The server returns a forged tile once, with the hashes that the mirror already has.
     #[tokio::test]
     async fn a_fork_is_not_hidden_by_a_forged_tile() {
-        let (mut log, folder) = (Log::new(200), folder());
+        let (mut log, folder) = (Log::new(200), temp_directory());
         log.mirror(folder.path()).await.expect("it is made");
         let mirrored = std::mem::take(&mut log.leaves);
         log.grow(350, "another record");
@@ -558,7 +558,7 @@ mod tests {
 
     #[tokio::test]
     async fn concurrent_updates_are_rejected() {
-        let (log, folder) = (Log::new(1), folder());
+        let (log, folder) = (Log::new(1), temp_directory());
         let _running = Mirror::new(folder.path().to_owned()).lock().expect("it is free");
         let refused = log.mirror(folder.path()).await;
         assert!(matches!(refused, Err(MirrorError::Busy)));

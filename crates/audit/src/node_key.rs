@@ -11,10 +11,10 @@ use super::{
 };
 use conclave_cluster::{
     audit::HASH_BYTES,
-    model::{Sealed, SecretId},
+    model::{Ciphertext, SecretId},
 };
 use conclave_raft::{codec, storage::durable_directory::replace_file};
-use conclave_seal::{Binding, Key, Keyring, Kind, OpenError};
+use conclave_seal::{Binding, DecryptError, Key, Keyring, Kind};
 use signed_note::Signature;
 use std::{
     fs, io,
@@ -70,10 +70,10 @@ impl NodeKey {
     pub fn open(data_dir: &Path, log: &Log, node: &str, keyring: &Keyring) -> io::Result<Self> {
         let path = data_dir.join(Self::FILE);
         let (seed, last) = match fs::read(&path) {
-            Ok(bytes) => match read(keyring, &bytes) {
+            Ok(bytes) => match decrypt_key_file(keyring, &bytes) {
                 Ok((seed, last)) => (Some(seed), last),
                 // This node has not loaded the newer keyring yet.
-                Err(error @ OpenError::UnknownTerm(_)) => return Err(io::Error::other(error)),
+                Err(error @ DecryptError::UnknownTerm(_)) => return Err(io::Error::other(error)),
                 Err(error) => {
                     tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "cannot decrypt this node's audit signing key; generating a new one");
                     (None, None)
@@ -145,7 +145,7 @@ impl NodeKey {
         });
         let size = last.size.to_be_bytes();
         let plain = Zeroizing::new([&self.seed.as_bytes()[..], &size, &last.root].concat());
-        let sealed = codec::encode(&keyring.seal(&BINDING, &plain));
+        let sealed = codec::encode(&keyring.encrypt(&BINDING, &plain));
         replace_file(&self.data_dir, Self::FILE, &sealed)
     }
 }
@@ -186,9 +186,9 @@ impl SignedTree {
 
 /// Decrypts the key file: a seed, then the size and root of the last signed tree. Size 0 means that nothing
 /// was signed.
-fn read(keyring: &Keyring, bytes: &[u8]) -> Result<(Key, Option<SignedTree>), OpenError> {
-    let sealed: Sealed = codec::decode(bytes).map_err(|_| OpenError::Malformed)?;
-    let plain = keyring.open(&BINDING, &sealed)?;
+fn decrypt_key_file(keyring: &Keyring, bytes: &[u8]) -> Result<(Key, Option<SignedTree>), DecryptError> {
+    let sealed: Ciphertext = codec::decode(bytes).map_err(|_| DecryptError::Malformed)?;
+    let plain = keyring.decrypt(&BINDING, &sealed)?;
     let parts = || {
         let (seed, rest) = plain.split_at_checked(32)?;
         let (size, root) = rest.split_first_chunk()?;
@@ -196,13 +196,13 @@ fn read(keyring: &Keyring, bytes: &[u8]) -> Result<(Key, Option<SignedTree>), Op
         let last = Some(SignedTree { size, root }).filter(|_| size > 0);
         Some((Key::from_slice(seed)?, last))
     };
-    parts().ok_or(OpenError::Malformed)
+    parts().ok_or(DecryptError::Malformed)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_cluster::audit::KeptRoots;
+    use conclave_cluster::audit::SavedRoots;
     use std::os::unix::fs::PermissionsExt;
     use tlog_tiles::HashReader;
 
@@ -235,7 +235,7 @@ mod tests {
         }
 
         fn checkpoint(&self, keyring: &Keyring, size: u64) -> Checkpoint {
-            let roots = KeptRoots {
+            let roots = SavedRoots {
                 time_ms: 1,
                 size,
                 first: 0,
@@ -323,8 +323,8 @@ mod tests {
     fn the_layout_is_fixed() {
         let keyring = Keyring::generate();
         let plain = [&[7; 32][..], &9_u64.to_be_bytes(), &[8; HASH_BYTES]].concat();
-        let written = codec::encode(&keyring.seal(&BINDING, &plain));
-        let (seed, last) = read(&keyring, &written).unwrap();
+        let written = codec::encode(&keyring.encrypt(&BINDING, &plain));
+        let (seed, last) = decrypt_key_file(&keyring, &written).unwrap();
         assert!(seed == Key::from([7; 32]));
         let root = [8; HASH_BYTES];
         assert_eq!(last, Some(SignedTree { size: 9, root }));

@@ -1,15 +1,15 @@
 //! The details of an audit entry that only the API layer can read, with their commitment, encryption and
 //! decryption.
 
-use super::{Doubt, action_names::action_word, claim::Claim};
+use super::{ForgeryEvidence, action_names::action_name, command_binding::CommandBinding};
 use conclave_cluster::{
     command::{Activation, Operation, Put, Step},
-    model::{Action, AuditRecord, AuditStub, Sealed, SecretId, Token},
+    model::{Action, AuditRecord, AuditStub, Ciphertext, NameHmac, SecretId},
 };
 use conclave_identity::{Caller, Decision};
-use conclave_proto::audit_entry::AskedPath;
+use conclave_proto::audit_entry::AuditedVaultRequest;
 use conclave_raft::identity::RaftId;
-use conclave_seal::{Binding, Keyring, Kind, OpenError, mac_once};
+use conclave_seal::{Binding, DecryptError, Keyring, Kind, mac_once};
 use conclave_types::name::{FullName, NamespacePath, SecretName, StoreName, StorePath};
 use serde::{Deserialize, Serialize};
 use std::{borrow::Cow, fmt::Write};
@@ -30,7 +30,7 @@ pub struct PlainRecord<Text = String> {
     pub api: Text,
     /// The request in that API's own terms, if the API has paths.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub asked: Option<AskedPath>,
+    pub asked: Option<AuditedVaultRequest>,
     /// The number of aggregated metadata reads, if the unencrypted part does not have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempts: Option<u32>,
@@ -53,7 +53,7 @@ pub struct PlainRecord<Text = String> {
     pub namespace: Option<Text>,
     /// The name of the node that received the request.
     pub node: Text,
-    /// The digest of the command's [`Claim`]. Absent in format 1.
+    /// The digest of the command's [`CommandBinding`]. Absent in format 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<Text>,
     /// The caller, as `type:name`.
@@ -85,7 +85,7 @@ pub enum Subject<'a> {
 
 /// An owned [`Subject`].
 #[derive(Clone, PartialEq, Eq)]
-pub enum KeptSubject {
+pub enum OwnedSubject {
     /// One secret.
     Secret(FullName),
     /// A whole store.
@@ -143,7 +143,7 @@ impl<'a> NewRecord<'a> {
     }
 
     /// Sets the number of metadata reads that the entry represents.
-    pub fn standing_for(self, attempts: u32) -> Self {
+    pub fn with_attempts(self, attempts: u32) -> Self {
         let attempts = Some(attempts);
         Self { attempts, ..self }
     }
@@ -167,20 +167,20 @@ impl<'a> NewRecord<'a> {
             self.detail = Some(NOT_ACTIVATED.into());
         }
         let principal = keyring.principal(&caller.principal);
-        let claim = node.and_then(|node| Claim::of(&operation, node, principal));
-        self.action = Some(action_word(action).into());
+        let claim = node.and_then(|node| CommandBinding::of(&operation, node, principal));
+        self.action = Some(action_name(action).into());
         self.operation = claim.map(|claim| claim.digest().into());
         Step {
             preconditions: Vec::new(),
             operation,
-            audit: Some(self.seal(keyring, action, principal)),
+            audit: Some(self.encrypt(keyring, action, principal)),
         }
     }
 
     /// Commits to the details under a fresh salt, and encrypts the salt and the details.
-    fn seal(&self, keyring: &Keyring, action: Action, principal: Token) -> AuditStub {
+    fn encrypt(&self, keyring: &Keyring, action: Action, principal: NameHmac) -> AuditStub {
         let mut committed = [0; 32];
-        let sealed = keyring.seal_salted(&BINDING, |salt| {
+        let sealed = keyring.encrypt_salted(&BINDING, |salt| {
             let mut salted = Zeroizing::new(Vec::with_capacity(SALTED_BYTES));
             salted.extend_from_slice(salt);
             serde_json::to_writer(&mut *salted, self).expect("strings and a number always have a JSON form");
@@ -194,45 +194,51 @@ impl<'a> NewRecord<'a> {
             sealed,
         }
     }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `with_attempts`")]
+    pub fn standing_for(self, attempts: u32) -> Self {
+        self.with_attempts(attempts)
+    }
 }
 
 impl PlainRecord {
     /// Decrypts the details and checks them against their commitment.
-    pub fn open(keyring: &Keyring, sealed: &Sealed, committed: &[u8; 32]) -> Result<Self, OpenError> {
+    pub fn open(keyring: &Keyring, sealed: &Ciphertext, committed: &[u8; 32]) -> Result<Self, DecryptError> {
         let (_, json) = Self::open_text(keyring, sealed, committed)?;
-        serde_json::from_str(&json).map_err(|_| OpenError::Malformed)
+        serde_json::from_str(&json).map_err(|_| DecryptError::Malformed)
     }
 
     /// Like [`Self::open`], but returns the salt and the canonical JSON that the commitment covers.
     pub fn open_text(
         keyring: &Keyring,
-        sealed: &Sealed,
+        sealed: &Ciphertext,
         committed: &[u8; 32],
-    ) -> Result<([u8; SALT_BYTES], String), OpenError> {
-        let plaintext = keyring.open(&BINDING, sealed)?;
+    ) -> Result<([u8; SALT_BYTES], String), DecryptError> {
+        let plaintext = keyring.decrypt(&BINDING, sealed)?;
         let (salt, json) = plaintext
             .split_first_chunk::<SALT_BYTES>()
-            .ok_or(OpenError::Malformed)?;
+            .ok_or(DecryptError::Malformed)?;
         let equal: bool = commitment(*salt, json).ct_eq(committed).into();
         if !equal {
-            return Err(OpenError::WrongDigest);
+            return Err(DecryptError::WrongDigest);
         }
-        let json = str::from_utf8(json).map_err(|_| OpenError::Malformed)?;
+        let json = str::from_utf8(json).map_err(|_| DecryptError::Malformed)?;
         Ok((*salt, json.to_owned()))
     }
 
     /// Returns evidence that these details do not belong to `record`. It needs no keys, and finds nothing in
     /// format 1.
-    pub(super) fn doubt(&self, record: &AuditRecord) -> Option<Doubt> {
-        let is_other = |action: &&String| action.as_str() != action_word(record.action);
+    pub(super) fn forgery_evidence(&self, record: &AuditRecord) -> Option<ForgeryEvidence> {
+        let is_other = |action: &&String| action.as_str() != action_name(record.action);
         if let Some(action) = self.action.as_ref().filter(is_other) {
-            return Some(Doubt::OtherAction(action.clone()));
+            return Some(ForgeryEvidence::OtherAction(action.clone()));
         }
-        let is_other = |digest: &String| !Claim::fits(record, digest);
+        let is_other = |digest: &String| !CommandBinding::matches(record, digest);
         self.operation
             .as_ref()
             .is_some_and(is_other)
-            .then_some(Doubt::OtherRequest)
+            .then_some(ForgeryEvidence::OtherRequest)
     }
 
     /// Whether the request created a version without activating it, whatever the action's name suggests.
@@ -262,7 +268,7 @@ impl PlainRecord {
     }
 }
 
-impl KeptSubject {
+impl OwnedSubject {
     /// Borrows the subject.
     pub fn subject(&self) -> Subject<'_> {
         match self {
@@ -274,7 +280,7 @@ impl KeptSubject {
     }
 }
 
-impl From<Subject<'_>> for KeptSubject {
+impl From<Subject<'_>> for OwnedSubject {
     fn from(subject: Subject<'_>) -> Self {
         match subject {
             Subject::Secret(name) => Self::Secret(name.clone()),
@@ -301,7 +307,7 @@ pub(super) fn commitment(salt: [u8; SALT_BYTES], json: &[u8]) -> [u8; 32] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_identity::{Dialect, Effect};
+    use conclave_identity::{ApiKind, Effect};
     use proptest::prelude::*;
 
     fn caller() -> Caller {
@@ -314,7 +320,7 @@ mod tests {
             decision: None,
             asked: None,
             remote: "192.0.2.7:4711".parse().unwrap(),
-            api: Dialect::Setec,
+            api: ApiKind::Setec,
             request_id: "r-1".into(),
         }
     }
@@ -349,7 +355,7 @@ mod tests {
                 resource_ref: text.clone(),
                 subject: text.clone(),
             };
-            let asked = AskedPath {
+            let asked = AuditedVaultRequest {
                 namespace: other.clone(),
                 operation: text.clone(),
                 path: text.clone(),
@@ -380,17 +386,17 @@ mod tests {
     }
 
     #[test]
-    fn opens_only_with_its_own_commitment() {
+    fn decrypts_only_with_its_own_commitment() {
         let (keyring, caller) = (Keyring::generate(), caller());
         let record = PlainRecord::new(&caller, "n1", Subject::Other("status"));
-        let stub = record.seal(&keyring, Action::Operate, Token::NONE);
-        let again = record.seal(&keyring, Action::Operate, Token::NONE);
+        let stub = record.encrypt(&keyring, Action::Operate, NameHmac::NONE);
+        let again = record.encrypt(&keyring, Action::Operate, NameHmac::NONE);
         assert_ne!(stub.commitment, again.commitment, "each has a salt of its own");
         let opened = PlainRecord::open(&keyring, &stub.sealed, &stub.commitment).unwrap();
         let written = serde_json::to_string(&record).unwrap();
         assert_eq!(serde_json::to_string(&opened).unwrap(), written);
         let other = PlainRecord::open(&keyring, &stub.sealed, &again.commitment);
-        assert_eq!(other.err(), Some(OpenError::WrongDigest));
+        assert_eq!(other.err(), Some(DecryptError::WrongDigest));
         assert!(PlainRecord::open(&Keyring::generate(), &stub.sealed, &stub.commitment).is_err());
     }
 
@@ -409,8 +415,11 @@ mod tests {
     #[test]
     fn the_ciphertext_contains_no_plaintext() {
         let keyring = Keyring::generate();
-        let stub =
-            PlainRecord::new(&caller(), "n1", Subject::Several).seal(&keyring, Action::Get, Token::NONE);
+        let stub = PlainRecord::new(&caller(), "n1", Subject::Several).encrypt(
+            &keyring,
+            Action::Get,
+            NameHmac::NONE,
+        );
         let bytes = conclave_raft::codec::encode(&stub);
         for marker in ["alice", "192.0.2.7", "setec", "several"] {
             assert!(

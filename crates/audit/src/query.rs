@@ -1,6 +1,6 @@
 //! Filtered, paginated listing of audit entries.
 
-use super::{AccessFilter, AuditEntry, forged_records::Commitments};
+use super::{AccessFilter, AuditEntry, forged_records::CommitmentCache};
 use conclave_cluster::{
     model::{Action, AuditKey, OutcomeKind},
     state::{AuditFilter, StateView},
@@ -46,12 +46,12 @@ impl AuditQuery {
         &self,
         view: &StateView,
         keyring: &Keyring,
-        commitments: &Commitments,
+        commitments: &CommitmentCache,
     ) -> io::Result<AuditPage> {
         let filter = AuditFilter {
             since_ms: self.since_ms,
             until_ms: self.until_ms,
-            place: self.name.as_ref().map(|name| keyring.place(name)),
+            place: self.name.as_ref().map(|name| keyring.name_key(name)),
             lease: None,
             principal: self
                 .principal
@@ -61,14 +61,18 @@ impl AuditQuery {
             outcome: self.outcome,
         };
         let limit = self.limit.clamp(1, Self::LIMIT);
-        let at_once = if self.access.is_open() { limit } else { Self::LIMIT };
+        let at_once = if self.access.matches_all() {
+            limit
+        } else {
+            Self::LIMIT
+        };
         let (mut entries, mut next, mut looked_at) = (Vec::new(), self.cursor, 0);
         loop {
             let page = view.audit(&filter, next, at_once, self.newest_first)?;
             looked_at += page.records.len();
             next = page.next;
             for entry in AuditEntry::open_all(view, keyring, commitments, &page.records)? {
-                if !self.access.wants(&entry) {
+                if !self.access.matches(&entry) {
                     continue;
                 }
                 if entries.len() == limit {

@@ -11,7 +11,7 @@ use super::{
 use bytes::Bytes;
 use conclave_cluster::{
     command::{Activation, Create, NumberChoice, Operation, Put, SameValue},
-    model::{Place, Sealed, SecretId, SecretSettings, Token},
+    model::{Ciphertext, NameHmac, NameKey, SecretId, SecretSettings},
     node::Cluster,
     state::StateView,
 };
@@ -47,7 +47,7 @@ pub struct VerifierKeys {
 
 /// The members' signatures of one checkpoint.
 #[derive(Default)]
-pub struct Cosigned {
+pub struct CheckpointSignatures {
     /// The valid signatures.
     pub signatures: Vec<Signature>,
     /// The members whose signature is missing.
@@ -77,17 +77,20 @@ impl NodeSignatures {
     /// Reads the named node's signatures. Returns `None` if there are none, or they were not written with the
     /// keyring.
     pub fn read(view: &StateView, keyring: &Keyring, node: &str) -> io::Result<Option<Self>> {
-        let Some(secret) = view.place(&place(node))?.and_then(|place| place.secret) else {
+        let Some(secret) = view
+            .name_key_record(&name_key(node))?
+            .and_then(|place| place.secret)
+        else {
             return Ok(None);
         };
         let Some(number) = view.secret(&secret)?.and_then(|record| record.active) else {
             return Ok(None);
         };
-        let value = view.sealed_value(&secret, number)?;
+        let value = view.encrypted_value(&secret, number)?;
         let digest = view.version(&secret, number)?.and_then(|version| version.digest);
         let opened = value
             .zip(digest)
-            .and_then(|(value, digest)| keyring.open_value(secret, &value, &digest).ok());
+            .and_then(|(value, digest)| keyring.decrypt_value(secret, &value, &digest).ok());
         Ok(opened.and_then(|opened| codec::decode(opened.as_bytes()).ok()))
     }
 
@@ -103,13 +106,13 @@ impl NodeSignatures {
 
     /// Builds the operation that replaces the node's stored signatures with these.
     pub fn put(&self, view: &StateView, keyring: &Keyring, node: &str) -> io::Result<Operation> {
-        let place = place(node);
-        let present = view.place(&place)?.and_then(|place| place.secret);
+        let place = name_key(node);
+        let present = view.name_key_record(&place)?.and_then(|place| place.secret);
         let secret = present.unwrap_or_else(|| SecretId(random_bytes()));
-        let (value, digest) = keyring.seal_value(secret, &Plaintext::new(codec::encode(self)));
+        let (value, digest) = keyring.encrypt_value(secret, &Plaintext::new(codec::encode(self)));
         let create = Create {
             // The name key identifies the record, so it needs no encrypted name.
-            name: Sealed::nothing(),
+            name: Ciphertext::nothing(),
             metadata: None,
             settings: SecretSettings {
                 keep_versions: Some(1),
@@ -133,7 +136,7 @@ impl NodeSignatures {
         }))
     }
 
-    fn standing(&self, checkpoint: &Checkpoint, node: &str) -> SignatureStatus {
+    fn status(&self, checkpoint: &Checkpoint, node: &str) -> SignatureStatus {
         let signed = self
             .signatures
             .iter()
@@ -193,7 +196,7 @@ impl VerifierKeys {
     }
 }
 
-impl Cosigned {
+impl CheckpointSignatures {
     /// Waits until every member has signed the checkpoint. After [`ALL_SIGNATURES_TIMEOUT`] a quorum is
     /// enough, and at the deadline it returns whatever it has.
     pub async fn collect(
@@ -231,7 +234,7 @@ impl Cosigned {
         for node in members {
             let stored = NodeSignatures::read(view, keyring, &node)?;
             let standing = stored.map_or(SignatureStatus::Missing, |stored| {
-                stored.standing(checkpoint, &node)
+                stored.status(checkpoint, &node)
             });
             match standing {
                 SignatureStatus::Signed(signature) => {
@@ -262,27 +265,27 @@ pub fn members(cluster: &Cluster) -> BTreeSet<String> {
 
 /// Returns the name key of a node's signatures. A plain hash is enough, because the state machine knows the
 /// nodes' names.
-fn place(node: &str) -> Place {
+fn name_key(node: &str) -> NameKey {
     let hash = Sha256::digest(node);
     let mut name = [0; 16];
     name.copy_from_slice(&hash[..16]);
-    Place {
+    NameKey {
         namespace: SYSTEM_NAMESPACE,
-        store: Token::AUDIT_SIGNATURES,
-        name: Token(name),
+        store: NameHmac::AUDIT_SIGNATURES,
+        name: NameHmac(name),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_cluster::audit::KeptRoots;
+    use conclave_cluster::audit::SavedRoots;
     use conclave_seal::Key;
 
     #[test]
-    fn a_signature_counts_for_its_own_node_and_tree_only() {
+    fn a_signature_is_valid_only_for_its_own_node_and_tree() {
         let keyring = Keyring::generate();
-        let roots = KeptRoots {
+        let roots = SavedRoots {
             time_ms: 1,
             size: 2,
             first: 0,
@@ -300,18 +303,18 @@ mod tests {
             signatures: vec![(5, signature.signature().to_vec().into())],
         };
         assert_eq!(
-            stored.standing(&checkpoint, "n1"),
+            stored.status(&checkpoint, "n1"),
             SignatureStatus::Signed(signature)
         );
-        assert_eq!(stored.standing(&checkpoint, "n2"), SignatureStatus::Missing);
+        assert_eq!(stored.status(&checkpoint, "n2"), SignatureStatus::Missing);
         let later = Checkpoint::new(&log, 6, roots);
-        assert_eq!(stored.standing(&later, "n1"), SignatureStatus::Missing);
-        let other_tree = KeptRoots {
+        assert_eq!(stored.status(&later, "n1"), SignatureStatus::Missing);
+        let other_tree = SavedRoots {
             tree: [9; 32],
             ..roots
         };
         let other = Checkpoint::new(&log, 5, other_tree);
-        assert_eq!(stored.standing(&other, "n1"), SignatureStatus::Contradicts);
+        assert_eq!(stored.status(&other, "n1"), SignatureStatus::Contradicts);
     }
 
     /// The stored bytes and the name key must not change, so that existing data stays readable.
@@ -323,7 +326,7 @@ mod tests {
         };
         assert_eq!(codec::encode(&stored), [1, 1, b'k', 1, 7, 2, b'a', b'b']);
         // The beginning of SHA-256 of "node-1".
-        let Token(name) = place("node-1").name;
+        let NameHmac(name) = name_key("node-1").name;
         assert_eq!(
             u128::from_be_bytes(name),
             0x3597_1be6_e9bb_024a_8955_82fe_0e42_e048

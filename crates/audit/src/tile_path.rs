@@ -14,7 +14,7 @@ pub fn tile_path(tile: &Tile) -> String {
 }
 
 /// Parses a tile path, or returns `None` if it is invalid. The library's own parser panics on some paths.
-pub fn tile_at(path: &str) -> Option<Tile> {
+pub fn parse_tile_path(path: &str) -> Option<Tile> {
     let (level, rest) = path.strip_prefix("tile/")?.split_once('/')?;
     let (number, width) = match rest.split_once(".p/") {
         Some((number, width)) => (number, width.parse().ok()?),
@@ -61,7 +61,7 @@ mod tests {
             "tile/entries/005",
             "tile/0/x018/x446/x744/x073/x709/x551/616",
         ] {
-            assert_eq!(tile_at(wrong), None, "{wrong}");
+            assert_eq!(parse_tile_path(wrong), None, "{wrong}");
         }
     }
 
@@ -69,12 +69,12 @@ mod tests {
         #[test]
         fn tile_paths_round_trip(level in 0_u8..64, number: u64, width in 1..=FULL_WIDTH) {
             let tile = Tile::new(TILE_HEIGHT, level, number, width, false);
-            prop_assert_eq!(tile_at(&tile_path(&tile)), Some(tile));
+            prop_assert_eq!(parse_tile_path(&tile_path(&tile)), Some(tile));
         }
 
         #[test]
         fn garbage_never_panics(path in "tile/[0-9x/.p]*") {
-            let _ = tile_at(&path);
+            let _ = parse_tile_path(&path);
         }
     }
 }

@@ -6,16 +6,16 @@
 
 use super::{
     PlainRecord,
-    action_names::{action_word, outcome_word},
+    action_names::{action_name, outcome_name},
     checkpoint::{Checkpoint, CheckpointError},
-    log::Continued,
+    log::ContinuedLog,
     plain_record::commitment,
 };
 use conclave_cluster::{
-    audit::{HASH_BYTES, PlaceLeaf, PlacePath, PlaceProof, leaf_hash, read_preimage},
-    model::{AuditRecord, Place},
+    audit::{HASH_BYTES, NameKeyLeaf, NameKeyPath, NameKeyProof, leaf_hash, parse_preimage},
+    model::{AuditRecord, NameKey},
 };
-use conclave_proto::bundle::{Beginning, End, FORMAT, Preimage, ProvenRecord};
+use conclave_proto::bundle::{BundleHeader, BundleTrailer, FORMAT, Preimage, ProvenRecord};
 use conclave_types::{name::FullName, time::timestamp};
 use std::{
     cmp::Ordering,
@@ -27,7 +27,7 @@ use tlog_tiles::Hash;
 
 /// Verifies a bundle line by line.
 pub struct Verifier {
-    beginning: Beginning,
+    beginning: BundleHeader,
     checkpoint: Checkpoint,
     secret: Option<FullName>,
     /// The positions seen: leaf indexes or, in a bundle about one secret, that secret's sequence numbers.
@@ -88,9 +88,9 @@ pub enum Fault {
     MadeUp { leaf: u64 },
     #[error("record {leaf} was moved: it belongs further up")]
     Moved { leaf: u64 },
-    #[error("{}", missing(.0))]
+    #[error("{}", describe_missing(.0))]
     Missing(RangeInclusive<u64>),
-    #[error("of those about this secret, counted from its first, {}", missing(.0))]
+    #[error("of those about this secret, counted from its first, {}", describe_missing(.0))]
     MissingAbout(RangeInclusive<u64>),
     #[error("record {leaf} is not shown to be about this secret")]
     OtherSecret { leaf: u64 },
@@ -100,11 +100,11 @@ pub enum Fault {
     OtherPart { leaf: u64 },
     #[error("record {leaf} is of a kind that this version does not know")]
     Unknown { leaf: u64 },
-    #[error("records up to {} are gone: pruned, or older than the tree", written(*.until_ms))]
+    #[error("records up to {} are gone: pruned, or older than the tree", format_time_ms(*.until_ms))]
     Gone { until_ms: u64 },
-    #[error("{}: not archived yet, or removed", missing(.0))]
+    #[error("{}: not archived yet, or removed", describe_missing(.0))]
     NotArchived(RangeInclusive<u64>),
-    #[error("{}: pruned before they were archived, or moved away", missing(.0))]
+    #[error("{}: pruned before they were archived, or moved away", describe_missing(.0))]
     BeforeArchive(RangeInclusive<u64>),
     #[error("nothing shows that there is no record after the last one")]
     EndUnproven,
@@ -145,7 +145,7 @@ const FAULTS_MAX: usize = 1000;
 struct VerifiedEntry {
     position: u64,
     time_ms: u64,
-    place: Option<Place>,
+    place: Option<NameKey>,
     leaf_hash: [u8; HASH_BYTES],
     /// The leaf hash of the previous entry with the same name key.
     previous_leaf: [u8; HASH_BYTES],
@@ -154,7 +154,8 @@ struct VerifiedEntry {
 impl Verifier {
     /// Parses the header line and verifies its checkpoint. The log must continue the checkpoint `previous`.
     pub fn begin(line: &str, keys: &[String], previous: Option<&Checkpoint>) -> Result<Self, VerifyError> {
-        let beginning: Beginning = serde_json::from_str(line).map_err(|error| no_bundle(&error))?;
+        let beginning: BundleHeader =
+            serde_json::from_str(line).map_err(|error| not_a_bundle_error(&error))?;
         if beginning.conclave_audit_bundle != FORMAT {
             return Err(VerifyError::Format(beginning.conclave_audit_bundle));
         }
@@ -163,13 +164,13 @@ impl Verifier {
     }
 
     /// Starts without checking signatures, so that a bundle's writer can check that it is complete.
-    pub fn of_own(beginning: Beginning) -> Result<Self, VerifyError> {
+    pub fn of_own(beginning: BundleHeader) -> Result<Self, VerifyError> {
         let checkpoint = Checkpoint::read_unverified(&beginning.checkpoint)?;
         Self::of(beginning, checkpoint, None)
     }
 
     fn of(
-        beginning: Beginning,
+        beginning: BundleHeader,
         checkpoint: Checkpoint,
         previous: Option<&Checkpoint>,
     ) -> Result<Self, VerifyError> {
@@ -204,15 +205,15 @@ impl Verifier {
             reason: reason.escape_debug().to_string(),
         };
         if self.has_ended {
-            return self.fault(malformed("it follows the end"));
+            return self.add_fault(malformed("it follows the end"));
         }
-        if let Ok(End { records }) = serde_json::from_str(line) {
+        if let Ok(BundleTrailer { records }) = serde_json::from_str(line) {
             self.has_ended = records >= self.positions.len() as u64;
             return;
         }
         match serde_json::from_str(line) {
             Ok(record) => self.add(&record),
-            Err(error) => self.fault(malformed(&error.to_string())),
+            Err(error) => self.add_fault(malformed(&error.to_string())),
         }
     }
 
@@ -230,13 +231,13 @@ impl Verifier {
     /// set.
     pub fn finish(mut self, allow_pruned: bool) -> Report {
         if !self.has_ended {
-            self.fault(Fault::CutOff);
+            self.add_fault(Fault::CutOff);
         }
         // An entry with a bad proof was inserted if the real one is present too. Otherwise it replaced the
         // real one.
         for (leaf, position) in mem::take(&mut self.altered) {
             let is_added = position.is_some_and(|position| !self.positions.insert(position));
-            self.fault(if is_added {
+            self.add_fault(if is_added {
                 Fault::MadeUp { leaf }
             } else {
                 Fault::Altered { leaf }
@@ -245,23 +246,23 @@ impl Verifier {
         let positions: Vec<u64> = self.positions.iter().copied().collect();
         for neighbours in positions.windows(2) {
             if neighbours[0] + 1 < neighbours[1] {
-                self.fault(self.missing(neighbours[0] + 1..=neighbours[1] - 1));
+                self.add_fault(self.missing(neighbours[0] + 1..=neighbours[1] - 1));
             }
         }
         let mut allowed = None;
         match self.first.and_then(|first| self.missing_before(&first)) {
             gone @ Some(Fault::Gone { .. }) if allow_pruned => allowed = gone,
-            missing => missing.into_iter().for_each(|fault| self.fault(fault)),
+            missing => missing.into_iter().for_each(|fault| self.add_fault(fault)),
         }
         let is_the_end = self.last.is_some_and(|last| self.is_the_end(&last));
         match (is_the_end, self.signed_end(), positions.last()) {
             (true, ..) => {}
             (false, Some(end), Some(last)) if last + 1 < end => {
-                self.fault(Fault::Missing(last + 1..=end - 1))
+                self.add_fault(Fault::Missing(last + 1..=end - 1))
             }
             // An altered entry is in the last position and was already reported.
             (false, Some(end), Some(last)) if last + 1 == end => {}
-            (false, ..) => self.fault(Fault::EndUnproven),
+            (false, ..) => self.add_fault(Fault::EndUnproven),
         }
         Report {
             checkpoint: self.checkpoint,
@@ -279,14 +280,14 @@ impl Verifier {
     pub fn add(&mut self, line: &ProvenRecord) {
         let (leaf, size) = (line.leaf, self.checkpoint.roots.size);
         if leaf >= size {
-            return self.fault(Fault::Added { leaf, size });
+            return self.add_fault(Fault::Added { leaf, size });
         }
         let leaf_hash = leaf_hash(&line.preimage);
         let proof = line.proof.iter().map(|hash| Hash(hash.0)).collect();
         let root = Hash(self.checkpoint.roots.tree);
         let is_in_tree = tlog_tiles::check_record(&proof, size, root, leaf, Hash(leaf_hash)).is_ok();
         if !is_in_tree {
-            let claimed = read_preimage(&line.preimage).map(|(_, record)| record.place_count);
+            let claimed = parse_preimage(&line.preimage).map(|(_, record)| record.place_count);
             let position = if self.secret.is_some() {
                 claimed
             } else {
@@ -295,17 +296,17 @@ impl Verifier {
             self.altered.push((leaf, position));
             return;
         }
-        let Some((_, record)) = read_preimage(&line.preimage) else {
-            return self.fault(Fault::Unknown { leaf });
+        let Some((_, record)) = parse_preimage(&line.preimage) else {
+            return self.add_fault(Fault::Unknown { leaf });
         };
         let is_of_the_part = |leaves: &Range<u64>| leaves.contains(&leaf);
         if !self.beginning.leaves.as_ref().is_none_or(is_of_the_part) {
-            return self.fault(Fault::OtherPart { leaf });
+            return self.add_fault(Fault::OtherPart { leaf });
         }
         self.check_readable_fields(line, &record);
         self.check_time(leaf, record.time_ms);
         if self.secret.is_some() && !self.is_about_the_secret(line, &record) {
-            return self.fault(Fault::OtherSecret { leaf });
+            return self.add_fault(Fault::OtherSecret { leaf });
         }
         let seen = VerifiedEntry {
             position: if self.secret.is_some() {
@@ -329,12 +330,12 @@ impl Verifier {
         let leaf = line.leaf;
         let plain = line.opening.as_ref();
         let plain = plain.and_then(|opening| serde_json::from_str::<PlainRecord>(&opening.plain).ok());
-        let is_doubtful = plain.is_some_and(|plain| plain.doubt(record).is_some());
+        let is_doubtful = plain.is_some_and(|plain| plain.forgery_evidence(record).is_some());
         let beginning = record.commitment.first_chunk().copied().map(u128::from_be_bytes);
         let is_new = record.commitment == [0; HASH_BYTES]
             || beginning.is_none_or(|beginning| self.commitments.insert(beginning));
         if is_doubtful || !is_new {
-            self.fault(Fault::Forged { leaf });
+            self.add_fault(Fault::Forged { leaf });
         }
     }
 
@@ -346,19 +347,19 @@ impl Verifier {
             None => {
                 // Entries that the cluster writes itself have no encrypted details.
                 if record.commitment != [0; HASH_BYTES] && self.outside(record.time_ms).is_none() {
-                    self.fault(Fault::Unopened { leaf });
+                    self.add_fault(Fault::Unopened { leaf });
                 }
                 true
             }
         };
         for (is_recorded, field) in [
             (line.time_ms == record.time_ms, "time"),
-            (line.action == action_word(record.action), "action"),
-            (line.outcome == outcome_word(record.outcome), "outcome"),
+            (line.action == action_name(record.action), "action"),
+            (line.outcome == outcome_name(record.outcome), "outcome"),
             (is_opened, "opening (who, from where, about what)"),
         ] {
             if !is_recorded {
-                self.fault(Fault::FieldAltered { leaf, field });
+                self.add_fault(Fault::FieldAltered { leaf, field });
             }
         }
     }
@@ -370,7 +371,7 @@ impl Verifier {
         };
         self.neighbours[side] += 1;
         if self.neighbours[side] > 1 {
-            self.fault(Fault::OtherTime { leaf });
+            self.add_fault(Fault::OtherTime { leaf });
         }
     }
 
@@ -391,7 +392,7 @@ impl Verifier {
         if self.last.is_none_or(|last| last.position < seen.position) {
             self.last = Some(seen);
         } else {
-            self.fault(if is_new {
+            self.add_fault(if is_new {
                 Fault::Moved { leaf }
             } else {
                 Fault::Repeated { leaf }
@@ -435,7 +436,7 @@ impl Verifier {
     /// Returns the time of the secret's previous entry, if that was pruned.
     fn pruned_before(&self, first: &VerifiedEntry) -> Option<u64> {
         let Preimage(pruned) = self.beginning.pruned.as_ref()?;
-        let (_, record) = read_preimage(pruned).filter(|_| leaf_hash(pruned) == first.previous_leaf)?;
+        let (_, record) = parse_preimage(pruned).filter(|_| leaf_hash(pruned) == first.previous_leaf)?;
         Some(record.time_ms).filter(|time_ms| *time_ms <= self.checkpoint.roots.gone_until_ms)
     }
 
@@ -449,7 +450,7 @@ impl Verifier {
     /// Returns the exclusive leaf index at which the bundle must end, unless that depends on a secret or an
     /// end time.
     fn signed_end(&self) -> Option<u64> {
-        let Beginning { leaves, until_ms, .. } = &self.beginning;
+        let BundleHeader { leaves, until_ms, .. } = &self.beginning;
         let end = leaves
             .as_ref()
             .map_or(self.checkpoint.roots.size, |leaves| leaves.end);
@@ -469,17 +470,17 @@ impl Verifier {
         let Some(place) = last.place.filter(|_| self.secret.is_some()) else {
             return self.secret.is_none() && last.position + 1 == self.signed_end().unwrap_or(roots.size);
         };
-        let path = PlacePath::of(place);
-        let proof = PlaceProof {
+        let path = NameKeyPath::of(place);
+        let proof = NameKeyProof {
             siblings: self.beginning.place_proof.iter().map(|hash| hash.0).collect(),
-            found: Some(PlaceLeaf::new(path, last.position, &last.leaf_hash)),
+            found: Some(NameKeyLeaf::new(path, last.position, &last.leaf_hash)),
         };
         proof.root(path) == Some(roots.places)
     }
 
     /// Returns 0 if the time is before the requested range, 1 if it is after, and `None` if it is inside.
     fn outside(&self, time_ms: u64) -> Option<usize> {
-        let Beginning {
+        let BundleHeader {
             since_ms, until_ms, ..
         } = self.beginning;
         match (since_ms, until_ms) {
@@ -489,7 +490,7 @@ impl Verifier {
         }
     }
 
-    fn fault(&mut self, fault: Fault) {
+    fn add_fault(&mut self, fault: Fault) {
         if self.faults.len() < FAULTS_MAX {
             self.faults.push(fault);
         }
@@ -520,14 +521,15 @@ impl Report {
     }
 }
 
-fn no_bundle(reason: &serde_json::Error) -> VerifyError {
+fn not_a_bundle_error(reason: &serde_json::Error) -> VerifyError {
     // The reason can quote untrusted input.
     VerifyError::NoBundle(reason.to_string().escape_debug().to_string())
 }
 
 /// Returns a fault if the names and sizes alone show that `now` cannot continue `previous`.
-pub fn no_later_one(now: &Checkpoint, previous: &Checkpoint) -> Option<Fault> {
-    let goes_on = |before: &Continued| before.log == previous.origin && previous.roots.size <= before.records;
+pub fn continuation_fault(now: &Checkpoint, previous: &Checkpoint) -> Option<Fault> {
+    let goes_on =
+        |before: &ContinuedLog| before.log == previous.origin && previous.roots.size <= before.records;
     if previous.origin != now.origin && !now.continues.iter().any(goes_on) {
         Some(Fault::NotContinued)
     } else if previous.roots.size > now.roots.size {
@@ -538,8 +540,8 @@ pub fn no_later_one(now: &Checkpoint, previous: &Checkpoint) -> Option<Fault> {
 }
 
 /// Returns a fault unless the bundle proves that its log continues `previous`.
-fn broken_continuation(beginning: &Beginning, now: &Checkpoint, previous: &Checkpoint) -> Option<Fault> {
-    if let Some(fault) = no_later_one(now, previous) {
+fn broken_continuation(beginning: &BundleHeader, now: &Checkpoint, previous: &Checkpoint) -> Option<Fault> {
+    if let Some(fault) = continuation_fault(now, previous) {
         return Some(fault);
     }
     let (old, new) = (&previous.roots, &now.roots);
@@ -555,11 +557,11 @@ fn broken_continuation(beginning: &Beginning, now: &Checkpoint, previous: &Check
 }
 
 /// Formats a time in Unix milliseconds for display.
-pub fn written(time_ms: u64) -> String {
+pub fn format_time_ms(time_ms: u64) -> String {
     timestamp(time_ms).map_or_else(|| time_ms.to_string(), |time| format!("{time:.3}"))
 }
 
-fn missing(positions: &RangeInclusive<u64>) -> String {
+fn describe_missing(positions: &RangeInclusive<u64>) -> String {
     match (positions.start(), positions.end()) {
         (first, last) if first == last => format!("record {first} is missing"),
         (first, last) => format!("records {first} to {last} are missing"),

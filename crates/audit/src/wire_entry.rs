@@ -1,8 +1,8 @@
 //! Conversion of a decrypted audit entry to the form that listings and streams return.
 
-use crate::{action_word, entry_id::written, outcome_word};
+use crate::{action_name, entry_id::format_entry_id, outcome_name};
 use conclave_cluster::model::Version;
-use conclave_proto::audit_entry::{AuditEntry, DecryptedEntry, ToldAccess};
+use conclave_proto::audit_entry::{AccessDecision, AuditEntry, DecryptedEntry};
 use conclave_types::name::StorePath;
 
 impl From<&crate::AuditEntry> for AuditEntry {
@@ -10,12 +10,12 @@ impl From<&crate::AuditEntry> for AuditEntry {
         let plain = entry.plain.as_ref().ok().and_then(Option::as_ref);
         let decision = plain.and_then(|plain| plain.decision.as_ref());
         Self {
-            id: written(&entry.key),
+            id: format_entry_id(&entry.key),
             time_ms: entry.time_ms,
-            action: action_word(entry.action).to_owned(),
-            outcome: outcome_word(entry.outcome).to_owned(),
+            action: action_name(entry.action).to_owned(),
+            outcome: outcome_name(entry.outcome).to_owned(),
             secret: plain.and_then(|plain| plain.name.clone()),
-            store: plain.and_then(|plain| plain.store_path()?.told()),
+            store: plain.and_then(|plain| plain.store_path()?.store_field()),
             version: entry.version.map(Version::get),
             principal: plain.map(|plain| plain.principal.clone()),
             device: plain.and_then(|plain| plain.device.clone()),
@@ -31,9 +31,9 @@ impl From<&crate::AuditEntry> for AuditEntry {
             node: plain.map(|plain| plain.node.clone()),
             node_id: entry.node_id,
             detail: plain.and_then(|plain| plain.detail.clone()),
-            access: decision.map_or_else(ToldAccess::default, |decision| ToldAccess {
+            access: decision.map_or_else(AccessDecision::default, |decision| AccessDecision {
                 effect: Some(entry.effect_of(decision).to_string()),
-                ..ToldAccess::from(decision)
+                ..AccessDecision::from(decision)
             }),
             attempts: entry.attempts,
             error: match (&entry.plain, &entry.doubt) {

@@ -4,15 +4,15 @@
 mod target;
 
 use super::{
-    Failure, backup_file,
+    CliError, backup_file,
     connection::Connection,
     new_file::NewFile,
     output::{Format, Stream},
-    progress::{Progress, mebibytes},
+    progress::{Progress, to_mib},
 };
 use bytes::{Buf, Bytes};
 use clap::{Args, Subcommand};
-use conclave_audit::{Checkpoint, written};
+use conclave_audit::{Checkpoint, format_time_ms};
 use conclave_cluster::backup::{self, BackupError, Contents, Header};
 use conclave_seal::{describe_seal_key, seal_key_id_of};
 use serde::Serialize;
@@ -92,30 +92,30 @@ struct BackupSummary<'c> {
 }
 
 impl Backup {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         match (self.action, self.file) {
             (Some(Action::Verify(verify)), _) => verify_file(&verify.backup, &verify.signers, format),
-            (None, Some(file)) => take(&file, &self.connection, format).await,
+            (None, Some(file)) => download_backup(&file, &self.connection, format).await,
             (None, None) => unreachable!("clap requires one of them"),
         }
     }
 }
 
-async fn take(file: &Path, connection: &Connection, format: Format) -> Result<(), Failure> {
+async fn download_backup(file: &Path, connection: &Connection, format: Format) -> Result<(), CliError> {
     target::check_name(file)?;
     let mut download = connection.client()?.backup().await?;
     let mut output = NewFile::begin(file, 0o600)?;
     let progress = Progress::start(format, "taking a backup".to_owned());
     let (chunks, received) = sync_channel(UNREAD_CHUNKS);
-    let verified = spawn_blocking(|| backup::verify(Chunks::new(received), |_, _| {}));
+    let verified = spawn_blocking(|| backup::verify(ChunkReader::new(received), |_, _| {}));
     let (mut bytes, mut about_bytes) = (0, None);
     while let Some(chunk) = download.next().await? {
         if bytes == 0 {
-            about_bytes = backup::begins_as(&chunk).map(|header| header.approximate_bytes);
+            about_bytes = backup::parse_header(&chunk).map(|header| header.approximate_bytes);
         }
         output.write_all(&chunk)?;
         bytes += chunk.len() as u64;
-        progress.say(progress_text("taking a backup", bytes, about_bytes));
+        progress.set_message(progress_text("taking a backup", bytes, about_bytes));
         // The verifier stops at the first error, which is reported below.
         if chunks.send(chunk).is_err() {
             break;
@@ -124,19 +124,19 @@ async fn take(file: &Path, connection: &Connection, format: Format) -> Result<()
     drop((progress, chunks));
     let verified = verified
         .await
-        .map_err(|error| Failure::Other(error.to_string()))?;
-    let contents = verified.map_err(|error| failure(file, error))?;
+        .map_err(|error| CliError::Other(error.to_string()))?;
+    let contents = verified.map_err(|error| backup_error(file, error))?;
     let checkpoint = Signers::default().check(&contents);
-    let checkpoint = checkpoint.map_err(|reason| failure(file, BackupError::Unsound(reason)))?;
+    let checkpoint = checkpoint.map_err(|reason| backup_error(file, BackupError::Unsound(reason)))?;
     let stream = output.summary_stream();
-    let replaced = if output.can_be_repeated() {
+    let replaced = if output.is_restartable() {
         target::prepare_to_replace(file, &contents.header)?
     } else {
         None
     };
     output.finish()?;
     if let (Some(ReplacedFile::Preserved(saved)), Format::Text) = (&replaced, format) {
-        format.say(&format!(
+        format.print_stderr(&format!(
             "Warning: {} was not a backup of this cluster. It was saved as {}.",
             file.display(),
             saved.display()
@@ -149,19 +149,19 @@ async fn take(file: &Path, connection: &Connection, format: Format) -> Result<()
 const UNREAD_CHUNKS: usize = 64;
 
 /// Feeds the downloaded chunks to the verifier, because the output may be a pipe that cannot be read back.
-struct Chunks {
+struct ChunkReader {
     received: Receiver<Bytes>,
     rest: Bytes,
 }
 
-impl Chunks {
+impl ChunkReader {
     fn new(received: Receiver<Bytes>) -> Self {
         let rest = Bytes::new();
         Self { received, rest }
     }
 }
 
-impl Read for Chunks {
+impl Read for ChunkReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.rest.is_empty() {
             match self.received.recv() {
@@ -175,12 +175,12 @@ impl Read for Chunks {
     }
 }
 
-fn verify_file(file: &Path, signers: &Signers, format: Format) -> Result<(), Failure> {
+fn verify_file(file: &Path, signers: &Signers, format: Format) -> Result<(), CliError> {
     let opened = backup_file::open(file).map_err(BackupError::from);
     let contents = opened.and_then(|opened| backup::verify(opened, progress(format, "verifying")));
-    let contents = contents.map_err(|error| failure(file, error))?;
+    let contents = contents.map_err(|error| backup_error(file, error))?;
     let checkpoint = signers.check(&contents);
-    let checkpoint = checkpoint.map_err(|reason| failure(file, BackupError::Unsound(reason)))?;
+    let checkpoint = checkpoint.map_err(|reason| backup_error(file, BackupError::Unsound(reason)))?;
     print(
         &contents,
         &checkpoint,
@@ -225,23 +225,23 @@ impl Signers {
 /// Returns a callback that shows the progress of reading a backup.
 pub fn progress(format: Format, what: &'static str) -> impl FnMut(&Header, u64) {
     let progress = Progress::start(format, what.to_owned());
-    move |header, bytes| progress.say(progress_text(what, bytes, Some(header.approximate_bytes)))
+    move |header, bytes| progress.set_message(progress_text(what, bytes, Some(header.approximate_bytes)))
 }
 
 fn progress_text(what: &str, bytes: u64, about_bytes: Option<u64>) -> String {
-    let about = about_bytes.map(|bytes| format!(" of about {}", mebibytes(bytes)));
-    format!("{what}: {}{} MiB", mebibytes(bytes), about.unwrap_or_default())
+    let about = about_bytes.map(|bytes| format!(" of about {}", to_mib(bytes)));
+    format!("{what}: {}{} MiB", to_mib(bytes), about.unwrap_or_default())
 }
 
 /// Converts a backup error into one that names the file.
-pub fn failure(file: &Path, error: BackupError) -> Failure {
+pub fn backup_error(file: &Path, error: BackupError) -> CliError {
     let file = file.display();
     match error {
-        BackupError::Unsound(reason) => Failure::Invalid(format!("{file}: {reason}")),
+        BackupError::Unsound(reason) => CliError::Invalid(format!("{file}: {reason}")),
         BackupError::Io(error) if error.kind() == io::ErrorKind::InvalidData => {
-            Failure::Invalid(format!("{file}: {error}"))
+            CliError::Invalid(format!("{file}: {error}"))
         }
-        BackupError::Io(error) => Failure::Other(format!("{file}: {error}")),
+        BackupError::Io(error) => CliError::Other(format!("{file}: {error}")),
     }
 }
 
@@ -253,7 +253,7 @@ fn print(
     replaced: Option<&ReplacedFile>,
     format: Format,
     stream: Stream,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let header = &contents.header;
     let described = BackupSummary {
         cluster_id: header.cluster_id.to_string(),
@@ -281,17 +281,17 @@ fn print(
         let seal_key = described.seal_key_id.as_deref();
         let seal_key = seal_key.map_or_else(|| "none".to_owned(), describe_seal_key);
         let replaced = match replaced {
-            Some(ReplacedFile::EarlierBackup { time_ms }) => format!("\nreplaced the backup of {}", written(*time_ms)),
+            Some(ReplacedFile::EarlierBackup { time_ms }) => format!("\nreplaced the backup of {}", format_time_ms(*time_ms)),
             _ => String::new(),
         };
         format!(
             "cluster {:?} ({}) on {}, up to entry {}\n{} rows in {} MiB, and {} audit records\ndigest {}\nseal key {seal_key}{signed}{replaced}",
             described.cluster_name,
             described.cluster_id,
-            written(described.time_ms),
+            format_time_ms(described.time_ms),
             described.entry,
             described.rows,
-            mebibytes(described.bytes),
+            to_mib(described.bytes),
             described.audit_records,
             described.digest,
         )

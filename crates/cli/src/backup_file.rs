@@ -11,9 +11,9 @@ use std::{
 
 /// Opens a backup in either format.
 pub fn open(path: &Path) -> io::Result<Box<dyn Read>> {
-    const ZIPPED: [u8; 2] = [0x1f, 0x8b];
+    const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
     let mut file = BufReader::new(File::open(path)?);
-    if file.fill_buf()?.starts_with(&ZIPPED) {
+    if file.fill_buf()?.starts_with(&GZIP_MAGIC) {
         Ok(Box::new(TarBackupReader::new(MultiGzDecoder::new(file))))
     } else {
         Ok(Box::new(file))
@@ -53,7 +53,7 @@ impl<R: Read> TarBackupReader<R> {
                 self.is_over = true;
                 return Ok(());
             }
-            let bytes = size(&header)
+            let bytes = parse_file_size(&header)
                 .ok_or_else(|| invalid_data("not a backup: the gzip file does not contain a tar archive"))?;
             self.padding_bytes = bytes.next_multiple_of(BLOCK_BYTES) - bytes;
             if header.starts_with(b"state.bin\0") {
@@ -74,11 +74,11 @@ impl<R: Read> TarBackupReader<R> {
     /// Skips the protobuf framing that makes each part the value of one Vault storage entry. Returns its
     /// length in bytes.
     fn skip_frame(&mut self) -> io::Result<u64> {
-        const VALUE: u8 = (2 << 3) | 2;
+        const VALUE_FIELD_TAG: u8 = (2 << 3) | 2;
         let of_entry = self.skip_length()?;
         let mut field = [0];
         self.archive.read_exact(&mut field)?;
-        if field != [VALUE] {
+        if field != [VALUE_FIELD_TAG] {
             return Err(foreign_snapshot());
         }
         Ok(of_entry + 1 + self.skip_length()?)
@@ -119,7 +119,7 @@ impl<R: Read> Read for TarBackupReader<R> {
 }
 
 /// Parses the octal file size in a tar header.
-fn size(header: &[u8]) -> Option<u64> {
+fn parse_file_size(header: &[u8]) -> Option<u64> {
     let digits = str::from_utf8(&header[124..136]).ok()?;
     u64::from_str_radix(digits.trim_matches(['\0', ' ']), 8).ok()
 }

@@ -1,13 +1,15 @@
 //! `conclave bench`: measures a cluster's throughput and latency.
 
 use super::{
-    Failure,
+    CliError,
     connection::Connection,
     output::{Format, table},
     progress::Progress as ProgressLine,
 };
 use clap::Args;
-use conclave_load::{Caller, Drawing, Driver, Kind, Measured, Pace, Plan, Progress, Secrets, Target, run};
+use conclave_load::{
+    Driver, Measurement, Pace, Plan, Progress, RandomSampler, Secrets, Target, Workload, WorkloadClient, run,
+};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// How often the progress line is updated.
@@ -21,7 +23,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Args, Debug)]
 pub struct Bench {
     /// The workload
-    kind: Kind,
+    kind: Workload,
     /// Number of clients, each with one connection and one request at a time
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     clients: u32,
@@ -52,20 +54,22 @@ pub struct Bench {
 }
 
 impl Bench {
-    pub fn run(self, format: Format) -> Result<(), Failure> {
+    pub fn run(self, format: Format) -> Result<(), CliError> {
         // Unlike the other commands, this one needs several threads.
         tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .build()
-            .map_err(|error| Failure::Other(format!("cannot start: {error}")))?
+            .map_err(|error| CliError::Other(format!("cannot start: {error}")))?
             .block_on(self.measure(format))
     }
 
-    async fn measure(self, format: Format) -> Result<(), Failure> {
+    async fn measure(self, format: Format) -> Result<(), CliError> {
         let targets = Target::all(&self.connection.settings()?, Target::HTTP_1)?;
         let secrets = Secrets::new(&self.prefix, self.secrets as usize, self.value_bytes as usize);
         if !self.filled {
-            let fillers = self.callers(&targets, |target| Caller::filling(target, secrets.clone()));
+            let fillers = self.create_clients(&targets, |target| {
+                WorkloadClient::filling(target, secrets.clone())
+            });
             let filled = run_with_progress(
                 format,
                 "filling",
@@ -78,9 +82,9 @@ impl Bench {
         // The time seeds the run, so that each run has different values and random choices.
         let started_ns = SystemTime::now().duration_since(UNIX_EPOCH);
         let started_ns = started_ns.map_or(0, |since| since.as_nanos() as u64);
-        let callers = self.callers(&targets, |target| {
-            let caller = Caller::working(target, secrets.clone(), self.kind, started_ns);
-            Drawing::new(caller, started_ns)
+        let callers = self.create_clients(&targets, |target| {
+            let caller = WorkloadClient::working(target, secrets.clone(), self.kind, started_ns);
+            RandomSampler::new(caller, started_ns)
         });
         let plan = Plan {
             pace: self.rate.map_or(Pace::Closed, |rate| Pace::Open {
@@ -102,13 +106,18 @@ impl Bench {
         }
     }
 
-    fn callers<D>(&self, targets: &[Target], make: impl Fn(Target) -> D) -> Vec<D> {
+    fn create_clients<D>(&self, targets: &[Target], make: impl Fn(Target) -> D) -> Vec<D> {
         let spread = targets.iter().cycle().take(self.clients as usize);
         spread.map(|target| make(target.clone())).collect()
     }
 }
 
-async fn run_with_progress<D: Driver>(format: Format, what: &str, plan: Plan, drivers: Vec<D>) -> Measured {
+async fn run_with_progress<D: Driver>(
+    format: Format,
+    what: &str,
+    plan: Plan,
+    drivers: Vec<D>,
+) -> Measurement {
     let line = ProgressLine::start(format, what.to_owned());
     let progress = Progress::default();
     let looked_at = progress.clone();
@@ -118,7 +127,7 @@ async fn run_with_progress<D: Driver>(format: Format, what: &str, plan: Plan, dr
             tokio::time::sleep(PROGRESS_INTERVAL).await;
             let now = looked_at.operations();
             let per_second = (now - before) as f64 / PROGRESS_INTERVAL.as_secs_f64();
-            line.say(format!("{what}: {now} operations, {per_second:.0}/s"));
+            line.set_message(format!("{what}: {now} operations, {per_second:.0}/s"));
             before = now;
         }
     };
@@ -129,7 +138,7 @@ async fn run_with_progress<D: Driver>(format: Format, what: &str, plan: Plan, dr
     }
 }
 
-fn text(measured: &Measured) -> String {
+fn text(measured: &Measurement) -> String {
     let headings = [
         "PER SECOND",
         "OPERATIONS",
@@ -162,9 +171,9 @@ fn text(measured: &Measured) -> String {
 }
 
 /// Fails if any request in the run failed.
-fn fail_on_errors(measured: &Measured) -> Result<(), Failure> {
+fn fail_on_errors(measured: &Measurement) -> Result<(), CliError> {
     match measured.reasons().iter().next() {
-        Some((reason, _)) => Err(Failure::Other(format!(
+        Some((reason, _)) => Err(CliError::Other(format!(
             "{} requests failed, for example: {reason}",
             measured.errors()
         ))),

@@ -5,53 +5,58 @@ mod credentials;
 mod lease_kinds;
 mod seal_key;
 
-pub use credentials::{CredentialCounts, CredentialOptions, Survivors};
+pub use credentials::{CredentialCounts, CredentialOptions, CredentialRetention};
 pub use seal_key::{ConfiguredSeal, KeyringAccess, SealCheck};
 
-use super::{Failure, config::Source, output::Format};
-use conclave_audit::written;
-use conclave_cluster::founding::{Founded, Founder};
-use conclave_config::{self as config, make_data_dir};
+use super::{CliError, config::ConfigOptions, output::Format};
+use conclave_audit::format_time_ms;
+use conclave_cluster::disaster_recovery::{RecoveryNode, RestoreReport};
+use conclave_config::{self as config, create_data_dir};
 use rustix::process::geteuid;
 use serde_json::json;
 use std::{fs, os::unix::fs::MetadataExt};
 
 /// Loads the node's configuration and prepares its data directory. Returns `None`, after reporting it, if
 /// this completed an interrupted earlier run.
-pub fn find(source: &Source, format: Format) -> Result<Option<(Founder, ConfiguredSeal)>, Failure> {
+pub fn prepare_bootstrap(
+    source: &ConfigOptions,
+    format: Format,
+) -> Result<Option<(RecoveryNode, ConfiguredSeal)>, CliError> {
     // Load without validating: keys and certificates do not have to exist yet.
     let config = config::load(&source.file, &source.overrides());
-    let config = config.map_err(|error| Failure::Invalid(error.to_string()))?;
+    let config = config.map_err(|error| CliError::Invalid(error.to_string()))?;
     let address = config.advertised_address().ok_or_else(|| {
         let (file, node) = (source.file.display(), &config.node_name);
-        Failure::Invalid(format!("{file}: cluster.nodes has no node {node:?}"))
+        CliError::Invalid(format!("{file}: cluster.nodes has no node {node:?}"))
     })?;
     let data_dir = config.data_dir.clone();
-    let named = |error: std::io::Error| Failure::Other(format!("{}: {error}", data_dir.display()));
-    make_data_dir(&config).map_err(named)?;
+    let named = |error: std::io::Error| CliError::Other(format!("{}: {error}", data_dir.display()));
+    create_data_dir(&config).map_err(named)?;
     // The node could not use files that root writes. A root-owned volume is fine: the node then has access
     // through its group.
     let owner = fs::metadata(&data_dir).map_err(named)?.uid();
     if geteuid().is_root() && owner != 0 {
-        return Err(Failure::Usage(format!(
+        return Err(CliError::Usage(format!(
             "{} belongs to the user with id {owner}: run this as that user, so that the node can use the \
              files that it writes",
             data_dir.display()
         )));
     }
-    let seal = ConfiguredSeal::of(&config);
-    let founder = Founder {
+    let seal = ConfiguredSeal::from_config(&config);
+    let founder = RecoveryNode {
         address: address.to_owned(),
         cluster_name: config.cluster_name,
         node_name: config.node_name,
         data_dir,
     };
-    match founder.finish_earlier()? {
+    match founder.finish_interrupted()? {
         None => Ok(Some((founder, seal))),
         Some(cluster_id) => {
             let cluster_id = cluster_id.to_string();
             format.print(&json!({"cluster_id": cluster_id}), || {
-                format!("an earlier run is finished: cluster {cluster_id} is founded on this node\n{NEXT}")
+                format!(
+                    "an earlier run is finished: cluster {cluster_id} is founded on this node\n{NEXT_STEPS}"
+                )
             })?;
             Ok(None)
         }
@@ -60,11 +65,11 @@ pub fn find(source: &Source, format: Format) -> Result<Option<(Founder, Configur
 
 /// Prints the new cluster's summary and the next steps.
 pub fn report(
-    founded: &Founded,
+    founded: &RestoreReport,
     seal: &SealCheck,
     counts: &CredentialCounts,
     format: Format,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let cluster_id = founded.cluster_id.to_string();
     let digest = hex::encode(founded.digest);
     let set_aside = founded.set_aside.as_ref().map(|path| path.display().to_string());
@@ -78,15 +83,15 @@ pub fn report(
         let mut text = format!(
             "cluster {cluster_id} is founded on this node, with everything up to entry {}, of {}\ndigest {digest}\n",
             founded.entry,
-            written(founded.time_ms)
+            format_time_ms(founded.time_ms)
         );
-        text += &format!("seal key {}\n{}", seal.needed(), counts.to_text());
+        text += &format!("seal key {}\n{}", seal.required_key_description(), counts.to_text());
         if let Some(path) = set_aside {
             text += &format!("what the node had before lies in {path}\n");
         }
-        text + NEXT
+        text + NEXT_STEPS
     })
 }
 
-const NEXT: &str = "Start it. Then empty the other nodes' data directories, start them, and let them in one by one: \
+const NEXT_STEPS: &str = "Start it. Then empty the other nodes' data directories, start them, and let them in one by one: \
                     conclave cluster add NAME, conclave cluster promote NAME";

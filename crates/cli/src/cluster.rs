@@ -1,11 +1,11 @@
 //! `conclave cluster`: membership changes, leadership transfer and replica verification.
 
 use super::{
-    Failure,
+    CliError,
     connection::Connection,
     input::Confirmation,
     output::{Format, table},
-    progress::{Progress, mebibytes},
+    progress::{Progress, to_mib},
     recover::Recover,
 };
 use clap::{Args, Subcommand};
@@ -36,14 +36,14 @@ enum Action {
         /// The node's `node_name`
         name: String,
         #[command(flatten)]
-        long: Long,
+        long: WaitOptions,
     },
     /// Promote a learner that has caught up to a voter
     Promote {
         /// The member's ID or name
         member: String,
         #[command(flatten)]
-        long: Long,
+        long: WaitOptions,
     },
     /// Remove a member. Fails if the remaining members would have no quorum
     Remove {
@@ -52,7 +52,7 @@ enum Action {
         #[command(flatten)]
         confirmation: Confirmation,
         #[command(flatten)]
-        long: Long,
+        long: WaitOptions,
     },
     /// Replace a member with the node of the same name that is running with an empty data directory
     Replace {
@@ -61,14 +61,14 @@ enum Action {
         #[command(flatten)]
         confirmation: Confirmation,
         #[command(flatten)]
-        long: Long,
+        long: WaitOptions,
     },
     /// Transfer leadership to another member
     Transfer {
         /// The new leader's ID or name. Default: the most up-to-date voter
         member: Option<String>,
         #[command(flatten)]
-        long: Long,
+        long: WaitOptions,
     },
     /// Scan every node's stored state, and fail if the replicas differ
     ///
@@ -85,7 +85,7 @@ enum Action {
 
 /// The options of a long-running operation.
 #[derive(Args, Debug)]
-struct Long {
+struct WaitOptions {
     /// How long to wait for the result, in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     wait_s: u64,
@@ -93,23 +93,23 @@ struct Long {
     connection: Connection,
 }
 
-impl Long {
+impl WaitOptions {
     fn timeout_ms(&self) -> Option<u64> {
         Some(self.wait_s * 1_000)
     }
 
-    fn waiting_client(&self) -> Result<Client, Failure> {
+    fn waiting_client(&self) -> Result<Client, CliError> {
         waiting_client(&self.connection, self.wait_s)
     }
 }
 
 /// A client whose timeout is slightly longer than the node's, so that the node can report the outcome.
-fn waiting_client(connection: &Connection, wait_s: u64) -> Result<Client, Failure> {
+fn waiting_client(connection: &Connection, wait_s: u64) -> Result<Client, CliError> {
     Ok(connection.client()?.with_timeout(Duration::from_secs(wait_s + 5)))
 }
 
 impl Cluster {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         match self.action {
             Action::List { connection } => list(&connection.client()?, format).await,
             Action::Add { name, long } => {
@@ -208,7 +208,7 @@ impl Cluster {
                     format,
                     "scanning every node's state".into(),
                     client.verify(),
-                    async || scanned(&statuses(&look).await),
+                    async || describe_scan_progress(&statuses(&look).await),
                 )
                 .await?;
                 report_verification(format, &verification)
@@ -218,7 +218,7 @@ impl Cluster {
     }
 }
 
-async fn list(client: &Client, format: Format) -> Result<(), Failure> {
+async fn list(client: &Client, format: Format) -> Result<(), CliError> {
     let members = best_member_list(client).await?;
     format.print(&members, || {
         let rows: Vec<_> = members
@@ -299,9 +299,9 @@ fn row(members: &ClusterMembers, member: &MemberEntry) -> [String; 8] {
 async fn resolve_member(
     client: &Client,
     member: &str,
-    long: &Long,
+    long: &WaitOptions,
     part: RoleFilter,
-) -> Result<MemberId, Failure> {
+) -> Result<MemberId, CliError> {
     let timeout_ms = long.timeout_ms();
     if let Ok(id) = member.parse() {
         return Ok(MemberId { id, timeout_ms });
@@ -324,7 +324,7 @@ async fn resolve_member(
             "no member is called {member:?}; see `conclave cluster list`"
         ))
         .into()),
-        _ => Err(Failure::Usage(format!(
+        _ => Err(CliError::Usage(format!(
             "several members are called {member:?} ({ids:?}); specify one by its ID"
         ))),
     }
@@ -345,7 +345,7 @@ async fn confirmed_members(client: &Client, timeout: Duration) -> Result<Cluster
         let node = client.at(position).with_timeout(POLL_TIMEOUT);
         match node.members().await {
             Ok(answer) => members = answer,
-            Err(_) => tokio::time::sleep(FIRST_PAUSE).await,
+            Err(_) => tokio::time::sleep(POLL_INTERVAL_MIN).await,
         }
     }
     let reason = "cannot look up the member by name, because no quorum confirmed the member list; check `conclave \
@@ -367,10 +367,10 @@ async fn watch_members<T>(
     client: &Client,
     message: String,
     change: impl Future<Output = Result<T, ClientError>>,
-) -> Result<T, Failure> {
+) -> Result<T, CliError> {
     let look = client.with_timeout(POLL_TIMEOUT);
     watch(format, message, change, async || {
-        behind(&best_member_list(&look).await.ok()?)
+        describe_learner_lag(&best_member_list(&look).await.ok()?)
     })
     .await
 }
@@ -382,13 +382,13 @@ async fn watch<T>(
     message: String,
     work: impl Future<Output = Result<T, ClientError>>,
     look: impl AsyncFn() -> Option<String>,
-) -> Result<T, Failure> {
+) -> Result<T, CliError> {
     let progress = Progress::start(format, message.clone());
     let mut work = std::pin::pin!(work);
     if !progress.is_shown() {
         return Ok(work.await?);
     }
-    let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE).growing_by_percent(50);
+    let mut backoff = Backoff::new(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX).growing_by_percent(50);
     loop {
         tokio::select! {
             result = &mut work => return Ok(result?),
@@ -398,14 +398,14 @@ async fn watch<T>(
             result = &mut work => return Ok(result?),
             found = look() => {
                 let line = found.map_or_else(|| message.clone(), |found| format!("{message}: {found}"));
-                progress.say(line);
+                progress.set_message(line);
             }
         }
     }
 }
 
-const FIRST_PAUSE: Duration = Duration::from_millis(500);
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// The timeout of a progress poll, so that a node that is down does not block the display.
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -423,7 +423,7 @@ async fn statuses(client: &Client) -> Vec<Status> {
 }
 
 /// Describes each node's progress in a verification.
-fn scanned(statuses: &[Status]) -> Option<String> {
+fn describe_scan_progress(statuses: &[Status]) -> Option<String> {
     let lines: Vec<String> = statuses
         .iter()
         .filter_map(|status| {
@@ -431,15 +431,15 @@ fn scanned(statuses: &[Status]) -> Option<String> {
             Some(format!(
                 "{} read {} of about {} MiB",
                 status.node_name,
-                mebibytes(progress.scanned_bytes),
-                mebibytes(progress.total_bytes)
+                to_mib(progress.scanned_bytes),
+                to_mib(progress.total_bytes)
             ))
         })
         .collect();
     (!lines.is_empty()).then(|| lines.join(", "))
 }
 
-fn behind(members: &ClusterMembers) -> Option<String> {
+fn describe_learner_lag(members: &ClusterMembers) -> Option<String> {
     let furthest = members
         .members
         .iter()
@@ -449,7 +449,7 @@ fn behind(members: &ClusterMembers) -> Option<String> {
     let lines: Vec<String> = learners
         .map(|member| {
             if let (Some(sent), Some(total)) = (member.snapshot_sent_bytes, member.snapshot_total_bytes) {
-                let (sent, total) = (mebibytes(sent), mebibytes(total));
+                let (sent, total) = (to_mib(sent), to_mib(total));
                 return format!("{} has received {sent} of {total} MiB of a snapshot", member.name);
             }
             let entries = furthest.saturating_sub(member.matched_index.unwrap_or(0));
@@ -459,11 +459,11 @@ fn behind(members: &ClusterMembers) -> Option<String> {
     (!lines.is_empty()).then(|| lines.join(", "))
 }
 
-fn report(format: Format, changed: MemberChanged, text: impl FnOnce(u64) -> String) -> Result<(), Failure> {
+fn report(format: Format, changed: MemberChanged, text: impl FnOnce(u64) -> String) -> Result<(), CliError> {
     format.print(&changed, || text(changed.id))
 }
 
-fn report_verification(format: Format, verification: &Verification) -> Result<(), Failure> {
+fn report_verification(format: Format, verification: &Verification) -> Result<(), CliError> {
     let short = |digest: &Option<String>| {
         digest
             .as_deref()
@@ -494,7 +494,7 @@ fn report_verification(format: Format, verification: &Verification) -> Result<()
         }
         return Ok(());
     }
-    Err(Failure::Other(
+    Err(CliError::Other(
         "verification failed: the replicas differ, or a node could not be scanned".into(),
     ))
 }
@@ -532,11 +532,11 @@ mod tests {
             serde_json::from_value::<ClusterMembers>(members).expect("members")
         };
         assert_eq!(
-            behind(&members(learner(Some(58)))).as_deref(),
+            describe_learner_lag(&members(learner(Some(58)))).as_deref(),
             Some("node-4 is 42 entries behind")
         );
         assert_eq!(
-            behind(&members(learner(None))).as_deref(),
+            describe_learner_lag(&members(learner(None))).as_deref(),
             Some("node-4 is 100 entries behind")
         );
         let receiving = MemberEntry {
@@ -545,7 +545,7 @@ mod tests {
             ..learner(None)
         };
         assert_eq!(
-            behind(&members(receiving)).as_deref(),
+            describe_learner_lag(&members(receiving)).as_deref(),
             Some("node-4 has received 3 of 40 MiB of a snapshot")
         );
 
@@ -557,9 +557,9 @@ mod tests {
             });
             status
         };
-        assert_eq!(scanned(&[status(None)]), None);
+        assert_eq!(describe_scan_progress(&[status(None)]), None);
         assert_eq!(
-            scanned(&[status(Some(7 << 20)), status(None)]).as_deref(),
+            describe_scan_progress(&[status(Some(7 << 20)), status(None)]).as_deref(),
             Some("node-1 read 7 of about 300 MiB")
         );
     }

@@ -1,6 +1,6 @@
 //! `conclave completions SHELL`: generates a shell completion script.
 
-use super::Failure;
+use super::CliError;
 use clap::Args;
 use clap_complete::{Shell, generate};
 
@@ -11,7 +11,7 @@ pub struct Completions {
 }
 
 impl Completions {
-    pub fn run(self, mut definition: clap::Command) -> Result<(), Failure> {
+    pub fn run(self, mut definition: clap::Command) -> Result<(), CliError> {
         let mut script = Vec::new();
         generate(self.shell, &mut definition, "conclave", &mut script);
         super::output::write_bytes(&script)

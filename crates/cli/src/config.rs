@@ -1,7 +1,7 @@
 //! `conclave config check`, and the `--config` and `--set` options that other commands share.
 
 use super::{
-    Failure,
+    CliError,
     output::{Format, write_line},
 };
 use clap::{Args, Subcommand};
@@ -24,13 +24,13 @@ enum Action {
     /// files that it names are. Warnings do not fail the check.
     Check {
         #[command(flatten)]
-        source: Source,
+        source: ConfigOptions,
     },
 }
 
 /// A node's configuration: a file, overridden by environment variables (CONCLAVE_SECTION__KEY) and flags.
 #[derive(Args, Debug)]
-pub struct Source {
+pub struct ConfigOptions {
     /// The configuration file (TOML)
     #[arg(long = "config", value_name = "FILE", env = "CONCLAVE_CONFIG")]
     pub file: PathBuf,
@@ -39,7 +39,7 @@ pub struct Source {
     flags: Vec<Override>,
 }
 
-impl Source {
+impl ConfigOptions {
     /// The overrides from the environment and the flags. Later ones take precedence.
     pub fn overrides(&self) -> Vec<Override> {
         let variables = std::env::vars_os()
@@ -51,7 +51,7 @@ impl Source {
 }
 
 impl Config {
-    pub fn run(self, format: Format) -> Result<(), Failure> {
+    pub fn run(self, format: Format) -> Result<(), CliError> {
         let Action::Check { source } = self.action;
         let findings = config_check::check_strictly(&source.file, &source.overrides());
         for finding in &findings {
@@ -65,9 +65,9 @@ impl Config {
             let message = format!("{} has {} error(s)", source.file.display(), errors.len());
             let are_in_named_files = errors.iter().all(|error| error.may_pass);
             return Err(if are_in_named_files {
-                Failure::Other(message)
+                CliError::Other(message)
             } else {
-                Failure::Invalid(message)
+                CliError::Invalid(message)
             });
         }
         match format {

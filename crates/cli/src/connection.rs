@@ -1,7 +1,7 @@
 //! The connection options that all client commands share.
 
 use super::{
-    Failure,
+    CliError,
     join::{self, DeviceDirectory},
 };
 use clap::Args;
@@ -56,13 +56,13 @@ pub struct Connection {
 
 impl Connection {
     /// Creates the client.
-    pub fn client(&self) -> Result<Client, Failure> {
+    pub fn client(&self) -> Result<Client, CliError> {
         Ok(Client::new(&self.settings()?)?)
     }
 
     /// Builds the client's settings. On an enrolled device, its directory supplies what the options omit. It
     /// is not used if a CA is given, because the caller may mean another cluster.
-    pub fn settings(&self) -> Result<Settings, Failure> {
+    pub fn settings(&self) -> Result<Settings, CliError> {
         let given = self.addresses.iter().filter(|text| !text.trim().is_empty());
         let given: Vec<String> = given.cloned().collect();
         let identity = self.client_cert.clone().zip(self.client_key.clone());
@@ -70,7 +70,7 @@ impl Connection {
             return self.device_settings(given, identity);
         };
         if given.is_empty() {
-            return Err(Failure::Usage(NO_ADDRESS.into()));
+            return Err(CliError::Usage(NO_ADDRESS.into()));
         }
         Ok(Settings {
             addresses: given,
@@ -84,16 +84,16 @@ impl Connection {
         &self,
         addresses: Vec<String>,
         identity: Option<(PathBuf, PathBuf)>,
-    ) -> Result<Settings, Failure> {
-        let folder = DeviceDirectory::of(self.device_dir.as_deref());
+    ) -> Result<Settings, CliError> {
+        let folder = DeviceDirectory::locate(self.device_dir.as_deref());
         let joined = folder
             .as_ref()
-            .map(DeviceDirectory::joined)
+            .map(DeviceDirectory::read_enrollment)
             .transpose()?
             .flatten();
         let (Some(folder), Some((joined, certificate))) = (folder, joined) else {
             let missing = if addresses.is_empty() { NO_ADDRESS } else { NO_CA };
-            return Err(Failure::Usage(missing.into()));
+            return Err(CliError::Usage(missing.into()));
         };
         let mut settings = folder.settings(&joined, self.timeout());
         if !addresses.is_empty() {

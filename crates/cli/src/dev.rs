@@ -2,16 +2,16 @@
 //! point clients at it.
 
 use super::{
-    Failure,
+    CliError,
     output::{Format, write_line},
     progress::Progress,
 };
 use clap::{Args, Subcommand};
-use conclave_config::{NoToken, RootToken};
+use conclave_config::{InvalidTokenError, RootToken};
 use conclave_dev::{
-    Announcement, DevError, Folder, Keys, Layout, LayoutOptions, NodeProcess, PortChoice, Ports, Readiness,
-    ScalewayAccess, Seal, api_key_file, default_folder, find_leader, find_strays, open_with_shares,
-    wait_until_serving,
+    ClusterDirectory, DevClusterInfo, DevError, Keys, Layout, LayoutOptions, NodeProcess, PortChoice, Ports,
+    Readiness, ScalewayCredentials, Seal, api_key_file, default_directory, find_leader, find_orphans,
+    unseal_with_shares, wait_until_ready,
 };
 use futures::{StreamExt, stream::FuturesUnordered};
 use std::{
@@ -44,7 +44,7 @@ pub struct Dev {
     #[arg(long)]
     fresh: bool,
     /// Set a configuration key on every node of a new cluster, as in: --set limits.value_bytes=65536
-    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = key_and_value)]
+    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_key_value)]
     settings: Vec<(String, String)>,
     /// The seal of a new cluster: keyfile (default) or shamir. A Shamir cluster is initialized and unsealed
     /// automatically, and its unseal keys are in dev.json
@@ -52,7 +52,7 @@ pub struct Dev {
     seal: Option<Seal>,
     /// The Vault root token. Prefer the variable, because other local users can see arguments. Default:
     /// random, or an existing cluster's token
-    #[arg(long, value_name = "ID", value_parser = token, env = "CONCLAVE_ROOT_TOKEN", hide_env_values = true)]
+    #[arg(long, value_name = "ID", value_parser = parse_root_token, env = "CONCLAVE_ROOT_TOKEN", hide_env_values = true)]
     root_token: Option<String>,
 }
 
@@ -63,9 +63,9 @@ enum Action {
 }
 
 impl Dev {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
-        let path = self.data_dir.clone().or_else(default_folder).ok_or_else(|| {
-            Failure::Usage(
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
+        let path = self.data_dir.clone().or_else(default_directory).ok_or_else(|| {
+            CliError::Usage(
                 "neither XDG_DATA_HOME nor HOME is set: specify a directory with --data-dir".into(),
             )
         })?;
@@ -75,20 +75,20 @@ impl Dev {
         }
     }
 
-    async fn run_cluster(self, path: &Path, format: Format) -> Result<(), Failure> {
+    async fn run_cluster(self, path: &Path, format: Format) -> Result<(), CliError> {
         // Install the handlers before starting any node, so that no Ctrl-C is missed.
         let mut interrupts = signal(SignalKind::interrupt())?;
         let mut terminations = signal(SignalKind::terminate())?;
-        let folder = Folder::open(path)?;
-        if let Some(stray) = find_strays(folder.path()).first() {
-            return Err(Failure::Other(format!(
+        let folder = ClusterDirectory::open(path)?;
+        if let Some(stray) = find_orphans(folder.path()).first() {
+            return Err(CliError::Other(format!(
                 "{} is already running as process {pid}; stop it first: kill {pid}",
                 stray.name(),
                 pid = stray.pid()
             )));
         }
         if self.fresh {
-            folder.empty()?;
+            folder.clear()?;
         }
         let (layout, _ports) = self.layout(&folder)?;
         layout.set_root_token(self.root_token.as_deref())?;
@@ -99,8 +99,8 @@ impl Dev {
         }
         let announced = tokio::select! {
             result = announce(&layout, &mut nodes, &program, path, format) => result,
-            _ = interrupts.recv() => Err(Failure::Other("interrupted".into())),
-            _ = terminations.recv() => Err(Failure::Other("interrupted".into())),
+            _ = interrupts.recv() => Err(CliError::Other("interrupted".into())),
+            _ = terminations.recv() => Err(CliError::Other("interrupted".into())),
         };
         if announced.is_ok() {
             tokio::select! {
@@ -116,7 +116,7 @@ impl Dev {
     }
 
     /// Finds the cluster in the directory, or creates one.
-    fn layout(&self, folder: &Folder) -> Result<(Layout, Option<Ports>), Failure> {
+    fn layout(&self, folder: &ClusterDirectory) -> Result<(Layout, Option<Ports>), CliError> {
         if let Some(layout) = Layout::find(folder)? {
             let nodes = layout.nodes().len();
             if self.nodes.is_some_and(|wanted| usize::from(wanted) != nodes) {
@@ -124,19 +124,19 @@ impl Dev {
                     "{} holds a cluster of {nodes} nodes; --fresh deletes it",
                     folder.path().display()
                 );
-                return Err(Failure::Usage(message));
+                return Err(CliError::Usage(message));
             }
             if self.seal.is_some_and(|wanted| wanted != layout.seal()) {
-                return Err(Failure::Usage(
+                return Err(CliError::Usage(
                     "--seal applies only to a new cluster; add --fresh to delete the existing one".into(),
                 ));
             }
             if !self.settings.is_empty() {
-                return Err(Failure::Usage(
+                return Err(CliError::Usage(
                     "--set applies only to a new cluster; add --fresh to delete the existing one".into(),
                 ));
             }
-            return self.moved(layout);
+            return self.apply_port_base(layout);
         }
         let choice = match self.port_base {
             Some(0) => PortChoice::Free,
@@ -154,7 +154,7 @@ impl Dev {
     }
 
     /// Moves an existing cluster to other ports if `--port-base` asks for that.
-    fn moved(&self, layout: Layout) -> Result<(Layout, Option<Ports>), Failure> {
+    fn apply_port_base(&self, layout: Layout) -> Result<(Layout, Option<Ports>), CliError> {
         let here: Vec<_> = layout.nodes().iter().map(|node| node.ports).collect();
         let choice = match self.port_base {
             None => return Ok((layout, None)),
@@ -185,14 +185,14 @@ async fn announce(
     program: &Path,
     path: &Path,
     format: Format,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let progress = Progress::start(format, format!("starting {} nodes", nodes.len()));
     let (readiness, keys) = {
-        let ends: FuturesUnordered<_> = nodes.iter_mut().map(end).collect();
+        let ends: FuturesUnordered<_> = nodes.iter_mut().map(describe_exit).collect();
         let mut ends = ends;
         tokio::select! {
-            ready = serving(layout) => ready?,
-            Some(message) = ends.next() => return Err(Failure::Other(message)),
+            ready = wait_until_cluster_ready(layout) => ready?,
+            Some(message) = ends.next() => return Err(CliError::Other(message)),
         }
     };
     drop(progress);
@@ -200,24 +200,24 @@ async fn announce(
     let announced = announced
         .map(|((node, id), process)| node.announce(*id, process.pid()))
         .collect();
-    let announcement = Announcement::new(layout, readiness.cluster_id, announced, keys)?;
+    let announcement = DevClusterInfo::new(layout, readiness.cluster_id, announced, keys)?;
     announcement.write(&layout.announcement())?;
     match format {
         Format::Json => {
             eprintln!("{WARNING}");
             format.write_line(&announcement.to_json()).map(drop)
         }
-        Format::Text => write_line(&welcome(&announcement, layout, program, path)),
+        Format::Text => write_line(&welcome_message(&announcement, layout, program, path)),
     }
 }
 
 /// Waits until the cluster is unsealed and ready, and obtains its API keys.
-async fn serving(layout: &Layout) -> Result<(Readiness, Keys), DevError> {
-    let unseal_keys = open_with_shares(layout, START_TIMEOUT).await?;
-    let ready = wait_until_serving(layout, START_TIMEOUT).await?;
+async fn wait_until_cluster_ready(layout: &Layout) -> Result<(Readiness, Keys), DevError> {
+    let unseal_keys = unseal_with_shares(layout, START_TIMEOUT).await?;
+    let ready = wait_until_ready(layout, START_TIMEOUT).await?;
     let keys = Keys {
         unseal_keys,
-        scaleway: ScalewayAccess::of(layout).await?,
+        scaleway: ScalewayCredentials::of(layout).await?,
         api_key_file: api_key_file(layout).await?,
     };
     Ok((ready, keys))
@@ -227,9 +227,9 @@ async fn serving(layout: &Layout) -> Result<(Readiness, Keys), DevError> {
 const WARNING: &str = "WARNING: this is a development cluster. Any local process that connects without a\ncertificate is \
      `dev` and has ALL PERMISSIONS, on every secret and on the cluster.";
 
-async fn end(node: &mut NodeProcess) -> String {
+async fn describe_exit(node: &mut NodeProcess) -> String {
     let stopped = node.wait().await;
-    format!("{} {stopped}:\n{}", node.name(), node.last_words())
+    format!("{} {stopped}:\n{}", node.name(), node.log_tail())
 }
 
 /// Reports each node that exits and how to restart it. Never returns, and restarts nothing.
@@ -243,8 +243,8 @@ async fn report_exits(nodes: &mut [NodeProcess], program: &Path) {
                  (Ctrl-C here stops that one, too.)",
                 node.name(),
                 node.pid(),
-                quoted(program),
-                quoted(node.config()),
+                shell_quote(program),
+                shell_quote(node.config()),
             )
         })
         .collect();
@@ -263,7 +263,7 @@ async fn stop_all(nodes: &mut [NodeProcess], layout: &Layout, format: Format) {
     }
     // Also stop nodes that the user restarted manually.
     let pids: Vec<u32> = nodes.iter().map(NodeProcess::pid).collect();
-    let strays = find_strays(layout.folder())
+    let strays = find_orphans(layout.folder())
         .into_iter()
         .filter(|stray| !pids.contains(&stray.pid()));
     let others = futures::future::join_all(strays.map(|stray| stray.stop(STOP_TIMEOUT)));
@@ -272,7 +272,7 @@ async fn stop_all(nodes: &mut [NodeProcess], layout: &Layout, format: Format) {
     drop(progress);
 }
 
-fn welcome(announcement: &Announcement, layout: &Layout, program: &Path, path: &Path) -> String {
+fn welcome_message(announcement: &DevClusterInfo, layout: &Layout, program: &Path, path: &Path) -> String {
     let mut text = format!("{WARNING}\n\nCluster {} serves:\n", announcement.cluster_id);
     let mut line = |line: String| {
         text.push_str(&line);
@@ -297,15 +297,15 @@ fn welcome(announcement: &Announcement, layout: &Layout, program: &Path, path: &
         announcement.client_key.display()
     ));
     line("\nIn another terminal:".to_owned());
-    let folder = if Some(path) == default_folder().as_deref() {
+    let folder = if Some(path) == default_directory().as_deref() {
         String::new()
     } else {
         format!(
             " --data-dir {}",
-            quoted(layout.announcement().parent().unwrap_or(path))
+            shell_quote(layout.announcement().parent().unwrap_or(path))
         )
     };
-    line(format!("  eval \"$({} dev env{folder})\"", quoted(program)));
+    line(format!("  eval \"$({} dev env{folder})\"", shell_quote(program)));
     for command in [
         "printf s3cret | conclave put demo/password",
         "conclave get demo/password",
@@ -317,7 +317,7 @@ fn welcome(announcement: &Announcement, layout: &Layout, program: &Path, path: &
     }
     line("\nWith Vault's clients, at any of the nodes:".to_owned());
     for (name, value) in announcement.vault_environment() {
-        line(format!("  export {name}={}", quoted(Path::new(&value))));
+        line(format!("  export {name}={}", shell_quote(Path::new(&value))));
     }
     line("  vault kv put secret/demo/login user=me password=s3cret".to_owned());
     if !announcement.unseal_keys.is_empty() {
@@ -332,20 +332,20 @@ fn welcome(announcement: &Announcement, layout: &Layout, program: &Path, path: &
     if let Some(path) = &announcement.api_key_file {
         line(format!(
             "\nA key for Tailscale's API (keys and machines): {}",
-            quoted(path)
+            shell_quote(path)
         ));
     }
     line("\n`dev env` also sets the variables for Scaleway's SDKs. To make them trust the CA:".to_owned());
     line(format!(
         "  export SSL_CERT_FILE={ca} REQUESTS_CA_BUNDLE={ca} NODE_EXTRA_CA_CERTS={ca}",
-        ca = quoted(&announcement.ca)
+        ca = shell_quote(&announcement.ca)
     ));
     text.push_str("\nCtrl-C stops all nodes.");
     text
 }
 
-fn print_environment(path: &Path, format: Format) -> Result<(), Failure> {
-    let variables = Announcement::read(path)?.environment();
+fn print_environment(path: &Path, format: Format) -> Result<(), CliError> {
+    let variables = DevClusterInfo::read(path)?.environment();
     let json: serde_json::Map<_, _> = variables
         .iter()
         .map(|(name, value)| ((*name).to_owned(), value.as_str().into()))
@@ -353,7 +353,7 @@ fn print_environment(path: &Path, format: Format) -> Result<(), Failure> {
     format.print(&json, || {
         let mut lines = String::new();
         for (name, value) in &variables {
-            let _ = writeln!(lines, "export {name}={}", quoted(Path::new(value)));
+            let _ = writeln!(lines, "export {name}={}", shell_quote(Path::new(value)));
         }
         lines.push_str(&path_line());
         lines.trim_end().to_owned()
@@ -369,13 +369,13 @@ fn path_line() -> String {
         std::env::var_os("PATH").is_some_and(|path| std::env::split_paths(&path).any(|part| part == *folder))
     };
     match folder {
-        Some(folder) if !known(&folder) => format!("export PATH={}:\"$PATH\"", quoted(&folder)),
+        Some(folder) if !known(&folder) => format!("export PATH={}:\"$PATH\"", shell_quote(&folder)),
         _ => String::new(),
     }
 }
 
 /// Quotes a path for a POSIX shell.
-fn quoted(path: &Path) -> String {
+fn shell_quote(path: &Path) -> String {
     let text = path.to_string_lossy();
     let plain = |character: char| character.is_ascii_alphanumeric() || "/._-:,+@%=".contains(character);
     if !text.is_empty() && text.chars().all(plain) {
@@ -385,18 +385,18 @@ fn quoted(path: &Path) -> String {
     }
 }
 
-fn key_and_value(text: &str) -> Result<(String, String), String> {
+fn parse_key_value(text: &str) -> Result<(String, String), String> {
     let (key, value) = text
         .split_once('=')
         .ok_or_else(|| format!("{text:?} is not KEY=VALUE"))?;
     Ok((key.trim().to_owned(), value.to_owned()))
 }
 
-fn token(text: &str) -> Result<String, NoToken> {
+fn parse_root_token(text: &str) -> Result<String, InvalidTokenError> {
     RootToken::check(text).map(|()| text.to_owned())
 }
 
-impl From<DevError> for Failure {
+impl From<DevError> for CliError {
     fn from(error: DevError) -> Self {
         Self::Other(error.to_string())
     }
@@ -408,8 +408,8 @@ mod tests {
 
     #[test]
     fn paths_are_quoted_for_the_shell() {
-        assert_eq!(quoted(Path::new("/a/b-c")), "/a/b-c");
-        assert_eq!(quoted(Path::new("/a b")), "'/a b'");
-        assert_eq!(quoted(Path::new("/it's")), r"'/it'\''s'");
+        assert_eq!(shell_quote(Path::new("/a/b-c")), "/a/b-c");
+        assert_eq!(shell_quote(Path::new("/a b")), "'/a b'");
+        assert_eq!(shell_quote(Path::new("/it's")), r"'/it'\''s'");
     }
 }

@@ -1,12 +1,12 @@
 //! `conclave devices`: lists, approves and deletes enrolled devices.
 
 use super::{
-    Failure,
+    CliError,
     connection::Connection,
     output::{Format, table},
 };
 use clap::{Args, Subcommand};
-use conclave_audit::written;
+use conclave_audit::format_time_ms;
 use conclave_proto::{
     Approval,
     messages::{ApproveDevice, DeleteDevice, DeviceEntry, DeviceList, ListDevices},
@@ -49,10 +49,10 @@ enum Action {
 }
 
 impl Devices {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         match self.action {
             Action::List { waiting, connection } => {
-                let mut devices = all(&connection).await?;
+                let mut devices = list_all_devices(&connection).await?;
                 devices.retain(|device| !waiting || matches!(device.approval, Approval::Awaited { .. }));
                 devices.sort_unstable_by(|a, b| a.name.cmp(&b.name));
                 let has_more = false;
@@ -91,7 +91,7 @@ impl Devices {
     }
 }
 
-async fn all(connection: &Connection) -> Result<Vec<DeviceEntry>, Failure> {
+async fn list_all_devices(connection: &Connection) -> Result<Vec<DeviceEntry>, CliError> {
     let (client, mut request, mut all) = (connection.client()?, ListDevices::default(), Vec::new());
     loop {
         let page = client.devices(&request).await?;
@@ -105,7 +105,7 @@ async fn all(connection: &Connection) -> Result<Vec<DeviceEntry>, Failure> {
 
 fn row(device: &DeviceEntry) -> [String; 8] {
     let state = match device.approval {
-        Approval::Awaited { until_ms } => format!("waits for approval until {}", written(until_ms)),
+        Approval::Awaited { until_ms } => format!("waits for approval until {}", format_time_ms(until_ms)),
         Approval::Withdrawn => "not approved any more".to_owned(),
         Approval::Given if device.ephemeral => "ephemeral".to_owned(),
         Approval::Given => "approved".to_owned(),
@@ -118,7 +118,7 @@ fn row(device: &DeviceEntry) -> [String; 8] {
         tags.join(" "),
         state,
         device.key.clone(),
-        written(device.joined_ms),
-        device.expires_ms.map_or_else(String::new, written),
+        format_time_ms(device.joined_ms),
+        device.expires_ms.map_or_else(String::new, format_time_ms),
     ]
 }

@@ -1,8 +1,8 @@
 //! `conclave events follow`: streams changes to secrets.
 
 use super::{
-    Failure,
-    follow::{Following, data},
+    CliError,
+    follow::{FollowOptions, data},
     output::Format,
 };
 use clap::{Args, Subcommand};
@@ -31,13 +31,13 @@ struct Follow {
     #[arg(long)]
     action: Option<String>,
     #[command(flatten)]
-    following: Following,
+    following: FollowOptions,
 }
 
 const HEADINGS: [&str; 4] = ["TIME", "SECRET", "VERSION", "CHANGE"];
 
 impl Events {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let Action::Follow(follow) = self.action;
         let request = StreamRequest {
             action: follow.action,

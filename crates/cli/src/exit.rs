@@ -16,7 +16,7 @@ use std::process::ExitCode;
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
-pub enum Failure {
+pub enum CliError {
     /// A request to the cluster failed.
     #[error(transparent)]
     Client(#[from] ClientError),
@@ -31,7 +31,7 @@ pub enum Failure {
     Other(String),
 }
 
-impl Failure {
+impl CliError {
     /// The process's exit code.
     pub fn exit_code(&self) -> ExitCode {
         ExitCode::from(match self {
@@ -58,13 +58,13 @@ impl Failure {
     }
 }
 
-impl From<SettingsError> for Failure {
+impl From<SettingsError> for CliError {
     fn from(error: SettingsError) -> Self {
         Self::Usage(error.0)
     }
 }
 
-impl From<ArchiveError<ClientError>> for Failure {
+impl From<ArchiveError<ClientError>> for CliError {
     fn from(error: ArchiveError<ClientError>) -> Self {
         match error {
             ArchiveError::Source(error) => error.into(),
@@ -74,7 +74,7 @@ impl From<ArchiveError<ClientError>> for Failure {
     }
 }
 
-impl From<MirrorError> for Failure {
+impl From<MirrorError> for CliError {
     fn from(error: MirrorError) -> Self {
         match error {
             MirrorError::File(error) => error.into(),
@@ -83,7 +83,7 @@ impl From<MirrorError> for Failure {
     }
 }
 
-impl From<std::io::Error> for Failure {
+impl From<std::io::Error> for CliError {
     fn from(error: std::io::Error) -> Self {
         Self::Other(error.to_string())
     }

@@ -1,6 +1,6 @@
 //! `conclave health`: the health check for supervisors and probes.
 
-use super::{Failure, connection::Connection, output::Format};
+use super::{CliError, connection::Connection, output::Format};
 use clap::Args;
 use conclave_client::ClientError;
 use serde_json::json;
@@ -17,7 +17,7 @@ pub struct Health {
 }
 
 impl Health {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let client = self.connection.client()?;
         let timeout = self.connection.timeout().min(NODE_TIMEOUT);
         let asked = (0..client.addresses().len()).map(|position| {
@@ -34,7 +34,7 @@ impl Health {
                     let line = json!({"address": address, "state": health.state});
                     let state = line["state"].as_str().unwrap_or_default();
                     format.print(&line, || format!("{address} {state}"))?;
-                    if !health.state.serves() {
+                    if !health.state.is_ready() {
                         is_only_refused = false;
                         complaints.push(format!("{address} is not ready: {state}"));
                     }

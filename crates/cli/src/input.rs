@@ -4,8 +4,8 @@
 //! and the shell history would see.
 
 use super::{
-    Failure,
-    output::{Format, say},
+    CliError,
+    output::{Format, print_stderr},
 };
 use clap::Args;
 use std::{
@@ -37,17 +37,17 @@ pub struct Confirmation {
 
 impl ValueSource {
     /// Reads the value.
-    pub fn read(&self) -> Result<Zeroizing<Vec<u8>>, Failure> {
+    pub fn read(&self) -> Result<Zeroizing<Vec<u8>>, CliError> {
         let value = self.read_any()?;
         if self.not_empty && value.is_empty() {
-            return Err(Failure::Invalid("the value is empty; nothing was done".into()));
+            return Err(CliError::Invalid("the value is empty; nothing was done".into()));
         }
         Ok(value)
     }
 
     /// Reads the value for the secret `name`. Without `--file` or piped input, a name with `=` is most likely Vault's
     /// `NAME=VALUE`, and sending it would put the value into the audit log.
-    pub fn read_for(&self, name: &str) -> Result<Zeroizing<Vec<u8>>, Failure> {
+    pub fn read_for(&self, name: &str) -> Result<Zeroizing<Vec<u8>>, CliError> {
         if self.file.is_some() || !name.contains('=') {
             return self.read();
         }
@@ -57,7 +57,7 @@ impl ValueSource {
                 return Ok(value);
             }
         }
-        Err(Failure::Usage(
+        Err(CliError::Usage(
             "the argument looks like NAME=VALUE, but all of it would be the secret's name; nothing was sent. Give only \
              the name, and the value at the prompt or on standard input. If the name does contain `=`, use --file"
                 .to_owned(),
@@ -68,22 +68,22 @@ impl ValueSource {
     /// on purpose and the two cases look the same.
     pub fn warn_if_empty(&self, value: &[u8], version: u32, format: Format) {
         if value.is_empty() && self.file.is_none() && format == Format::Text {
-            say(&format!(
+            print_stderr(&format!(
                 "Version {version} is empty because standard input was empty. Did the command before the \
                  pipe fail? --not-empty rejects empty values."
             ));
         }
     }
 
-    fn read_any(&self) -> Result<Zeroizing<Vec<u8>>, Failure> {
+    fn read_any(&self) -> Result<Zeroizing<Vec<u8>>, CliError> {
         match self.file.as_deref() {
             Some(path) if path != Path::new("-") => {
-                let named = |error: io::Error| Failure::Invalid(format!("{}: {error}", path.display()));
+                let named = |error: io::Error| CliError::Invalid(format!("{}: {error}", path.display()));
                 read_all(File::open(path).map_err(named)?).map_err(named)
             }
             None if io::stdin().is_terminal() => prompt_twice(),
             _ => read_all(io::stdin().lock())
-                .map_err(|error| Failure::Invalid(format!("standard input: {error}"))),
+                .map_err(|error| CliError::Invalid(format!("standard input: {error}"))),
         }
     }
 }
@@ -93,12 +93,12 @@ impl Confirmation {
     ///
     /// # Errors
     /// The user declines, or standard input is not a terminal.
-    pub fn require(&self, question: &str) -> Result<(), Failure> {
+    pub fn require(&self, question: &str) -> Result<(), CliError> {
         if self.yes {
             return Ok(());
         }
         if !io::stdin().is_terminal() {
-            return Err(Failure::Usage(format!(
+            return Err(CliError::Usage(format!(
                 "{question} Standard input is not a terminal, so add --yes to confirm."
             )));
         }
@@ -107,7 +107,7 @@ impl Confirmation {
 }
 
 /// Asks for confirmation only if standard input is a terminal. For commands that scripts run without `--yes`.
-pub fn confirm_on_terminal(question: &str) -> Result<(), Failure> {
+pub fn confirm_on_terminal(question: &str) -> Result<(), CliError> {
     if !io::stdin().is_terminal() {
         return Ok(());
     }
@@ -118,28 +118,30 @@ pub fn confirm_on_terminal(question: &str) -> Result<(), Failure> {
     if answer.trim() == "yes" {
         Ok(())
     } else {
-        Err(Failure::Other("nothing was done".into()))
+        Err(CliError::Other("nothing was done".into()))
     }
 }
 
 /// Far above any cluster's limit, so that a wrong file does not fill memory.
-const LARGEST_VALUE_BYTES: u64 = 64 << 20;
+const VALUE_BYTES_MAX: u64 = 64 << 20;
 
 fn read_all(reader: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
     let mut value = Zeroizing::new(Vec::new());
-    reader.take(LARGEST_VALUE_BYTES + 1).read_to_end(&mut value)?;
-    if value.len() as u64 > LARGEST_VALUE_BYTES {
-        return Err(io::Error::other(format!("more than {LARGEST_VALUE_BYTES} bytes")));
+    reader.take(VALUE_BYTES_MAX + 1).read_to_end(&mut value)?;
+    if value.len() as u64 > VALUE_BYTES_MAX {
+        return Err(io::Error::other(format!("more than {VALUE_BYTES_MAX} bytes")));
     }
     Ok(value)
 }
 
-fn prompt_twice() -> Result<Zeroizing<Vec<u8>>, Failure> {
+fn prompt_twice() -> Result<Zeroizing<Vec<u8>>, CliError> {
     let ask = |prompt: &str| rpassword::prompt_password(prompt).map(Zeroizing::new);
     let first = ask("Value: ")?;
     let second = ask("Value again: ")?;
     if first != second {
-        return Err(Failure::Invalid("the two values differ; nothing was done".into()));
+        return Err(CliError::Invalid(
+            "the two values differ; nothing was done".into(),
+        ));
     }
     Ok(Zeroizing::new(first.as_bytes().to_vec()))
 }
@@ -163,7 +165,7 @@ mod tests {
         assert!(from("empty", false).expect("an empty value").is_empty());
         for (name, not_empty, part) in [("missing", false, "missing"), ("empty", true, "empty")] {
             let refused = from(name, not_empty).err();
-            assert!(matches!(refused, Some(Failure::Invalid(message)) if message.contains(part)));
+            assert!(matches!(refused, Some(CliError::Invalid(message)) if message.contains(part)));
         }
     }
 }

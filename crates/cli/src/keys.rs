@@ -1,20 +1,21 @@
 //! `conclave keys`: manages auth keys for devices, and keys for the Tailscale and Scaleway APIs.
 
 use super::{
-    Failure,
+    CliError,
     audit::time::parse_duration,
     connection::Connection,
     new_file::NewFile,
-    output::{Format, say, table},
+    output::{Format, print_stderr, table},
 };
 use clap::{Args, Subcommand, ValueEnum};
-use conclave_audit::written;
+use conclave_audit::format_time_ms;
 use conclave_proto::{
     Permission,
     messages::{
-        ApiKeyEntry, CreateApiKey, CreateAuthKey, CreateScalewayKey, DeleteApiKey, KeyAllows, MadeKey,
+        ApiKeyEntry, CreateApiKey, CreateAuthKey, CreateScalewayKey, CreatedKey, DeleteApiKey,
+        KeyCapabilities,
     },
-    tailnet_rights::{EnrolsMachines, Scopes, TailnetRights},
+    tailnet_permissions::{AuthKeyCapabilities, Scopes, TailnetPermissions},
 };
 use conclave_types::name::{Tag, Tags};
 use serde_json::json;
@@ -44,7 +45,7 @@ enum Action {
         #[arg(long)]
         preauthorized: bool,
         #[command(flatten)]
-        said: Said,
+        said: KeyOptions,
     },
     /// Create a key for the Tailscale API
     ///
@@ -56,7 +57,7 @@ enum Action {
         #[arg(long, value_name = "SCOPE", required = true)]
         scope: Vec<String>,
         #[command(flatten)]
-        said: Said,
+        said: KeyOptions,
     },
     /// Create a key for the Scaleway API
     ///
@@ -68,7 +69,7 @@ enum Action {
         project: Option<String>,
         /// read: read values and metadata. write: also write them. full: also delete
         #[arg(long, value_name = "WHAT")]
-        permission: May,
+        permission: ScalewayPermission,
         /// Restrict the key to the secrets in this folder and below. Default: the whole project
         #[arg(long, value_name = "PATH")]
         path: Option<String>,
@@ -97,7 +98,7 @@ enum Action {
 
 /// The options that auth keys and Tailscale API keys share.
 #[derive(Args, Debug)]
-struct Said {
+struct KeyOptions {
     /// A tag that grants can name, such as tag:ci. Can be repeated
     #[arg(long, value_name = "TAG")]
     tag: Vec<Tag>,
@@ -116,14 +117,14 @@ struct Said {
 
 /// The permission of a Scaleway API key.
 #[derive(Clone, Copy, ValueEnum, Debug)]
-enum May {
+enum ScalewayPermission {
     Read,
     Write,
     Full,
 }
 
 impl Keys {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         match self.action {
             Action::Create {
                 reusable,
@@ -136,7 +137,7 @@ impl Keys {
                     ephemeral,
                     preauthorized,
                     tags: said.tags()?,
-                    ttl_ms: said.ttl.map(in_ms),
+                    ttl_ms: said.ttl.map(to_ms),
                     description: said.description.clone(),
                 };
                 let file = said.file()?;
@@ -145,11 +146,11 @@ impl Keys {
             }
             Action::CreateApi { scope, said } => {
                 let scopes =
-                    Scopes::read(&scope).map_err(|error| Failure::Usage(format!("--scope: {error}")))?;
+                    Scopes::read(&scope).map_err(|error| CliError::Usage(format!("--scope: {error}")))?;
                 let request = CreateApiKey {
                     scopes,
                     tags: said.tags()?,
-                    ttl_ms: said.ttl.map(in_ms),
+                    ttl_ms: said.ttl.map(to_ms),
                     description: said.description.clone(),
                 };
                 let file = said.file()?;
@@ -167,7 +168,7 @@ impl Keys {
                     project_id: project,
                     permission: permission.into(),
                     path,
-                    ttl_ms: ttl.map(in_ms),
+                    ttl_ms: ttl.map(to_ms),
                 };
                 let made = connection.client()?.create_scaleway_key(&request).await?;
                 format.print(&made, || {
@@ -195,7 +196,7 @@ impl Keys {
                     )
                 })?;
                 if list.has_more && format == Format::Text {
-                    say("There are more keys than are listed.");
+                    print_stderr("There are more keys than are listed.");
                 }
                 Ok(())
             }
@@ -219,21 +220,21 @@ impl Keys {
     }
 }
 
-impl Said {
+impl KeyOptions {
     /// Opens the output file. Call it before creating the key, so that a bad path does not leave a valid key
     /// that no one has.
-    fn file(&self) -> Result<Option<NewFile>, Failure> {
+    fn file(&self) -> Result<Option<NewFile>, CliError> {
         let file = self.out.as_deref().map(|path| NewFile::begin(path, 0o600));
         Ok(file.transpose()?)
     }
 
-    fn tags(&self) -> Result<Tags, Failure> {
-        Tags::new(self.tag.iter().cloned()).map_err(|error| Failure::Usage(format!("--tag: {error}")))
+    fn tags(&self) -> Result<Tags, CliError> {
+        Tags::new(self.tag.iter().cloned()).map_err(|error| CliError::Usage(format!("--tag: {error}")))
     }
 }
 
 /// Writes the key to the file, or alone to standard output so that it can be redirected.
-fn output_key(made: &MadeKey, file: Option<NewFile>, format: Format) -> Result<(), Failure> {
+fn output_key(made: &CreatedKey, file: Option<NewFile>, format: Format) -> Result<(), CliError> {
     if let Some(mut file) = file {
         file.write_all(made.key.as_bytes())?;
         file.write_all(b"\n")?;
@@ -248,19 +249,19 @@ fn output_key(made: &MadeKey, file: Option<NewFile>, format: Format) -> Result<(
     if format == Format::Text {
         let until = made
             .expires_ms
-            .map(|time_ms| format!(", valid until {}", written(time_ms)));
-        say(&format!("Key {}{}.", made.id, until.unwrap_or_default()));
+            .map(|time_ms| format!(", valid until {}", format_time_ms(time_ms)));
+        print_stderr(&format!("Key {}{}.", made.id, until.unwrap_or_default()));
     }
     Ok(())
 }
 
-fn in_ms(duration: Duration) -> u64 {
+fn to_ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn row(key: &ApiKeyEntry) -> [String; 7] {
     let (kind, allows) = match &key.allows {
-        KeyAllows::Scaleway {
+        KeyCapabilities::Scaleway {
             project_id,
             permission,
             path,
@@ -268,22 +269,22 @@ fn row(key: &ApiKeyEntry) -> [String; 7] {
             "scaleway",
             format!("{} {path} of project {project_id}", permission.as_str()),
         ),
-        KeyAllows::Auth(enrols) => ("auth", describe_auth_key(enrols)),
-        KeyAllows::Api(rights) => ("api", describe_api_key(rights)),
-        KeyAllows::Client(rights) => ("client", describe_api_key(rights)),
+        KeyCapabilities::Auth(enrols) => ("auth", describe_auth_key(enrols)),
+        KeyCapabilities::Api(rights) => ("api", describe_api_key(rights)),
+        KeyCapabilities::Client(rights) => ("client", describe_api_key(rights)),
     };
     [
         key.id.clone(),
         kind.to_owned(),
         allows,
         key.owner.clone().unwrap_or_default(),
-        written(key.created_ms),
-        key.expires_ms.map_or_else(|| "never".to_owned(), written),
+        format_time_ms(key.created_ms),
+        key.expires_ms.map_or_else(|| "never".to_owned(), format_time_ms),
         key.description.clone(),
     ]
 }
 
-fn describe_auth_key(enrols: &EnrolsMachines) -> String {
+fn describe_auth_key(enrols: &AuthKeyCapabilities) -> String {
     let count = if enrols.reusable {
         "machines"
     } else {
@@ -303,17 +304,17 @@ fn describe_auth_key(enrols: &EnrolsMachines) -> String {
         .join(" ")
 }
 
-fn describe_api_key(rights: &TailnetRights) -> String {
+fn describe_api_key(rights: &TailnetPermissions) -> String {
     let tags = rights.tags.iter().map(ToString::to_string);
     rights.scopes.texts().chain(tags).collect::<Vec<_>>().join(" ")
 }
 
-impl From<May> for Permission {
-    fn from(may: May) -> Self {
+impl From<ScalewayPermission> for Permission {
+    fn from(may: ScalewayPermission) -> Self {
         match may {
-            May::Read => Self::Read,
-            May::Write => Self::Write,
-            May::Full => Self::Full,
+            ScalewayPermission::Read => Self::Read,
+            ScalewayPermission::Write => Self::Write,
+            ScalewayPermission::Full => Self::Full,
         }
     }
 }

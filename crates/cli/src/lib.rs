@@ -41,7 +41,7 @@ mod vault;
 mod version;
 mod write;
 
-pub use exit::Failure;
+pub use exit::CliError;
 
 use clap::Subcommand;
 use output::Format;
@@ -84,7 +84,7 @@ pub enum Command {
 impl Command {
     /// Runs the command. It is not `async`, so that its futures are compiled only in this crate. `definition`
     /// builds the whole command line, for shell completions and man pages.
-    pub fn run(self, format: Format, definition: fn() -> clap::Command) -> Result<(), Failure> {
+    pub fn run(self, format: Format, definition: fn() -> clap::Command) -> Result<(), CliError> {
         match self {
             // These build a runtime of their own, or need none.
             Self::Restore(command) => command.run(format),
@@ -96,12 +96,12 @@ impl Command {
             other => tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()
-                .map_err(|error| Failure::Other(format!("cannot start: {error}")))?
+                .map_err(|error| CliError::Other(format!("cannot start: {error}")))?
                 .block_on(join::run_and_renew(other.run_client(format), format)),
         }
     }
 
-    async fn run_client(self, format: Format) -> Result<(), Failure> {
+    async fn run_client(self, format: Format) -> Result<(), CliError> {
         match self {
             Self::Dev(command) => command.run(format).await,
             Self::List(command) => command.run(format).await,

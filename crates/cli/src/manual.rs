@@ -1,6 +1,6 @@
 //! `conclave manual DIR`: generates man pages.
 
-use super::Failure;
+use super::CliError;
 use clap::Args;
 use std::{fs, path::PathBuf};
 
@@ -13,9 +13,9 @@ pub struct Manual {
 }
 
 impl Manual {
-    pub fn run(self, definition: clap::Command) -> Result<(), Failure> {
+    pub fn run(self, definition: clap::Command) -> Result<(), CliError> {
         fs::create_dir_all(&self.folder)
             .and_then(|()| clap_mangen::generate_to(definition, &self.folder))
-            .map_err(|error| Failure::Other(format!("{}: {error}", self.folder.display())))
+            .map_err(|error| CliError::Other(format!("{}: {error}", self.folder.display())))
     }
 }

@@ -1,7 +1,7 @@
 //! `conclave mount`: lists and restores mounts that were disabled through the Vault API.
 
 use super::{
-    Failure,
+    CliError,
     connection::Connection,
     output::{Format, table},
 };
@@ -35,7 +35,7 @@ enum Action {
 }
 
 impl Mount {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         match self.action {
             Action::Removed { connection } => {
                 let removed = connection.client()?.removed_mounts().await?;

@@ -34,7 +34,7 @@ enum Sink {
 /// The path that means standard output.
 const STANDARD_OUTPUT: &str = "-";
 /// The maximum number of symbolic links to follow, as in Linux.
-const LINKS: usize = 40;
+const SYMLINKS_MAX: usize = 40;
 
 impl NewFile {
     /// Starts a file with this path and mode, or opens the pipe or device at that path. "-" is standard
@@ -42,14 +42,14 @@ impl NewFile {
     pub fn begin(path: &Path, mode: u32) -> io::Result<Self> {
         match Self::special(path)? {
             Some(special) => Ok(special),
-            None => Self::unfinished(&resolve_links(path), mode),
+            None => Self::create_temporary(&resolve_links(path), mode),
         }
     }
 
     /// Opens the path if it exists and is not a regular file. A terminal is rejected, because none of these
     /// files is meant for display.
     pub fn special(path: &Path) -> io::Result<Option<Self>> {
-        let special = Self::open_special(path).map_err(named(path))?;
+        let special = Self::open_special(path).map_err(with_path_context(path))?;
         if special.as_ref().is_some_and(|special| special.file.is_terminal()) {
             let reason = format!(
                 "{}: cannot write to a terminal; specify a file or a pipe",
@@ -84,26 +84,28 @@ impl NewFile {
         }
     }
 
-    fn unfinished(path: &Path, mode: u32) -> io::Result<Self> {
+    fn create_temporary(path: &Path, mode: u32) -> io::Result<Self> {
         let mut unfinished = path.to_owned().into_os_string();
         unfinished.push(".unfinished");
         let unfinished = PathBuf::from(unfinished);
         // A leftover temporary file may have other permissions, or be a link.
         match fs::remove_file(&unfinished) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(named(&unfinished)(error)),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                return Err(with_path_context(&unfinished)(error));
+            }
             _ => {}
         }
         let mut options = File::options();
         let file = options.write(true).create_new(true).mode(mode).open(&unfinished);
         Ok(Self {
-            file: file.map_err(named(&unfinished))?,
+            file: file.map_err(with_path_context(&unfinished))?,
             path: path.to_owned(),
             place: Sink::Unfinished(unfinished),
         })
     }
 
     /// Whether the output can be discarded and restarted, which a pipe does not allow.
-    pub fn can_be_repeated(&self) -> bool {
+    pub fn is_restartable(&self) -> bool {
         matches!(self.place, Sink::Unfinished(_))
     }
 
@@ -117,7 +119,7 @@ impl NewFile {
 
     /// Syncs the file and renames it into place, durably.
     pub fn finish(self) -> io::Result<()> {
-        let named = named(&self.path);
+        let named = with_path_context(&self.path);
         if self.file.metadata().map_err(&named)?.is_file() {
             self.file.sync_all().map_err(&named)?;
         }
@@ -153,7 +155,7 @@ impl Drop for NewFile {
 
 impl Write for NewFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.file.write(bytes).map_err(named(&self.path))
+        self.file.write(bytes).map_err(with_path_context(&self.path))
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -168,14 +170,14 @@ fn is_same(a: &Metadata, b: &Metadata) -> bool {
 /// Follows symbolic links to the final path, which need not exist.
 fn resolve_links(path: &Path) -> PathBuf {
     let mut path = path.to_owned();
-    for _ in 0..LINKS {
+    for _ in 0..SYMLINKS_MAX {
         let Ok(target) = fs::read_link(&path) else { break };
         path = path.parent().unwrap_or(Path::new("")).join(target);
     }
     path
 }
 
-fn named(path: &Path) -> impl Fn(io::Error) -> io::Error {
+fn with_path_context(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 

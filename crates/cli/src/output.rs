@@ -1,6 +1,6 @@
 //! CLI output: text and tables, or one JSON value per line, with terminal control characters escaped.
 
-use super::Failure;
+use super::CliError;
 use conclave_process::telemetry;
 use conclave_types::name::is_format_character;
 use serde::Serialize;
@@ -29,7 +29,7 @@ pub enum Stream {
 
 impl Format {
     /// Prints the JSON value, or the text.
-    pub fn print(self, json: &impl Serialize, text: impl FnOnce() -> String) -> Result<(), Failure> {
+    pub fn print(self, json: &impl Serialize, text: impl FnOnce() -> String) -> Result<(), CliError> {
         self.print_to(Stream::Output, json, text)
     }
 
@@ -39,52 +39,56 @@ impl Format {
         stream: Stream,
         json: &impl Serialize,
         text: impl FnOnce() -> String,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CliError> {
         let line = match self {
             Self::Json => serde_json::to_string(json)
-                .map_err(|error| Failure::Other(format!("cannot encode JSON: {error}")))?,
+                .map_err(|error| CliError::Other(format!("cannot encode JSON: {error}")))?,
             Self::Text => text(),
         };
         match stream {
             _ if line.is_empty() => Ok(()),
             Stream::Output => self.write_line(&line).map(drop),
             Stream::Error => {
-                self.say(&line);
+                self.print_stderr(&line);
                 Ok(())
             }
         }
     }
 
     /// Writes a line to standard output. Returns false if the reader has closed the pipe.
-    pub fn write_line(self, line: &str) -> Result<bool, Failure> {
+    pub fn write_line(self, line: &str) -> Result<bool, CliError> {
         let mut out = io::stdout().lock();
-        let line = escape_for_terminal(line, self, Reader::of(&out));
+        let line = escape_for_terminal(line, self, Reader::from_stream(&out));
         match writeln!(out, "{line}") {
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
-            written => done(written).map(|()| true),
+            written => ignore_broken_pipe(written).map(|()| true),
         }
     }
 
     /// Writes a line to standard error.
-    pub fn say(self, line: &str) {
-        telemetry::say(&escape_for_terminal(line, self, Reader::of(&io::stderr())));
+    pub fn print_stderr(self, line: &str) {
+        telemetry::print_stderr(&escape_for_terminal(
+            line,
+            self,
+            Reader::from_stream(&io::stderr()),
+        ));
     }
 }
 
 /// Writes a line of text to standard output.
-pub fn write_line(line: &str) -> Result<(), Failure> {
+pub fn write_line(line: &str) -> Result<(), CliError> {
     Format::Text.write_line(line).map(drop)
 }
 
 /// Writes a line of text to standard error.
-pub fn say(text: &str) {
-    Format::Text.say(text);
+pub fn print_stderr(text: &str) {
+    Format::Text.print_stderr(text);
 }
 
 /// Writes exact bytes to standard output.
-pub fn write_bytes(bytes: &[u8]) -> Result<(), Failure> {
+pub fn write_bytes(bytes: &[u8]) -> Result<(), CliError> {
     let mut out = io::stdout().lock();
-    done(out.write_all(bytes).and_then(|()| out.flush()))
+    ignore_broken_pipe(out.write_all(bytes).and_then(|()| out.flush()))
 }
 
 /// The consumer of an output stream.
@@ -97,7 +101,7 @@ enum Reader {
 }
 
 impl Reader {
-    fn of(stream: &impl io::IsTerminal) -> Self {
+    fn from_stream(stream: &impl io::IsTerminal) -> Self {
         if stream.is_terminal() {
             Self::Person
         } else {
@@ -132,7 +136,7 @@ fn escape_for_terminal(text: &str, format: Format, reader: Reader) -> Cow<'_, st
 }
 
 /// Whether a terminal would interpret this character instead of displaying it.
-pub fn is_command(character: char) -> bool {
+pub fn is_terminal_control(character: char) -> bool {
     is_control(character) || is_format_character(character)
 }
 
@@ -141,10 +145,10 @@ fn is_control(character: char) -> bool {
 }
 
 /// Ignores a closed pipe, as in `conclave list | head -1`.
-fn done(result: io::Result<()>) -> Result<(), Failure> {
+fn ignore_broken_pipe(result: io::Result<()>) -> Result<(), CliError> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        other => other.map_err(|error| Failure::Other(format!("standard output: {error}"))),
+        other => other.map_err(|error| CliError::Other(format!("standard output: {error}"))),
     }
 }
 
@@ -174,12 +178,12 @@ pub struct Columns<const COLUMNS: usize> {
 
 impl<const COLUMNS: usize> Default for Columns<COLUMNS> {
     fn default() -> Self {
-        Self::read_by(Reader::of(&io::stdout()))
+        Self::for_reader(Reader::from_stream(&io::stdout()))
     }
 }
 
 impl<const COLUMNS: usize> Columns<COLUMNS> {
-    fn read_by(reader: Reader) -> Self {
+    fn for_reader(reader: Reader) -> Self {
         let widths = [0; COLUMNS];
         Self { widths, reader }
     }
@@ -255,7 +259,7 @@ mod tests {
     #[test]
     fn column_width_includes_escapes() {
         let rows = [["a\u{200b}b".into(), "1".into()], ["a".into(), "2".into()]];
-        let table = lay_out(Columns::read_by(Reader::Person), ["N", "V"], &rows);
+        let table = lay_out(Columns::for_reader(Reader::Person), ["N", "V"], &rows);
         assert_eq!(table, "N         V\na\\u200bb  1\na         2");
     }
 }

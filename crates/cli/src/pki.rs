@@ -2,7 +2,7 @@
 //! (`list`, `revoke`), and rotates the device CA (`rotate`).
 
 use super::{
-    Failure,
+    CliError,
     connection::Connection,
     input::confirm_on_terminal,
     output::{Format, table, write_line},
@@ -10,7 +10,9 @@ use super::{
 use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand};
 use conclave_files as files;
-use conclave_pki::{Authority, AuthorityKind, ClientName, Issued, NodeName, PkiError, Validity};
+use conclave_pki::{
+    CaKind, CertificateAuthority, ClientName, IssuedCertificate, NodeName, PkiError, Validity,
+};
 use conclave_proto::messages::{KnownCertificate, RevokeCertificate, RotateAuthority};
 use conclave_raft::transport::certificates::Fingerprint;
 use conclave_types::time::timestamp;
@@ -38,7 +40,7 @@ enum Action {
     /// their keys
     Init {
         #[command(flatten)]
-        folder: Folder,
+        folder: PkiDirectory,
         #[command(flatten)]
         cluster: ClusterName,
         /// Validity in days
@@ -53,7 +55,7 @@ enum Action {
         #[arg(long = "host", required = true)]
         hosts: Vec<String>,
         #[command(flatten)]
-        folder: Folder,
+        folder: PkiDirectory,
         #[command(flatten)]
         cluster: ClusterName,
         /// Validity in days
@@ -104,7 +106,7 @@ enum Action {
         #[arg(long, default_value = "client")]
         file: String,
         #[command(flatten)]
-        folder: Folder,
+        folder: PkiDirectory,
         /// Validity in days
         #[arg(long, default_value_t = 397)]
         days: u32,
@@ -112,7 +114,7 @@ enum Action {
 }
 
 #[derive(Args, Debug)]
-struct Folder {
+struct PkiDirectory {
     /// The directory for the CAs and certificates. It is created with mode 0700
     #[arg(long = "dir", value_name = "DIR", default_value = "pki")]
     path: PathBuf,
@@ -125,7 +127,7 @@ struct ClusterName {
     cluster_name: String,
 }
 
-impl Folder {
+impl PkiDirectory {
     fn pem(&self, name: &str) -> PathBuf {
         self.path.join(format!("{name}.pem"))
     }
@@ -134,35 +136,39 @@ impl Folder {
         self.path.join(format!("{name}.key"))
     }
 
-    fn load(&self, kind: AuthorityKind, name: &str) -> Result<Authority, Failure> {
-        Ok(Authority::load(kind, &self.pem(name), &self.key(name))?)
+    fn load(&self, kind: CaKind, name: &str) -> Result<CertificateAuthority, CliError> {
+        Ok(CertificateAuthority::load(
+            kind,
+            &self.pem(name),
+            &self.key(name),
+        )?)
     }
 
     /// Writes a certificate and its key, and records the fingerprint so that it can be revoked even if the
     /// file is lost.
-    fn keep(
+    fn store(
         &self,
-        issued: &Issued,
+        issued: &IssuedCertificate,
         file: &str,
         name: &str,
         validity: Validity,
         format: Format,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CliError> {
         let (certificate, key) = (self.pem(file), self.key(file));
         issued.write(&certificate, &key)?;
         let der = CertificateDer::from_pem_slice(issued.certificate_pem.as_bytes())
-            .map_err(|error| Failure::Other(error.to_string()))?;
+            .map_err(|error| CliError::Other(error.to_string()))?;
         let fingerprint = Fingerprint::of(&der);
-        let until = Timestamp::try_from(validity.until).map_or_else(|_| "?".to_owned(), day);
+        let until = Timestamp::try_from(validity.until).map_or_else(|_| "?".to_owned(), format_date);
         let line = format!(
             "{fingerprint}  until {until}  {name}  {}\n",
             certificate.display()
         );
-        let path = self.path.join(ISSUED);
+        let path = self.path.join(ISSUED_LIST_FILE);
         let noted = OpenOptions::new().append(true).create(true).open(&path);
         noted
             .and_then(|mut noted| noted.write_all(line.as_bytes()))
-            .map_err(|error| Failure::Other(format!("{}: {error}", path.display())))?;
+            .map_err(|error| CliError::Other(format!("{}: {error}", path.display())))?;
         format.print(
             &json!({"certificate": certificate, "key": key, "fingerprint": fingerprint.to_string()}),
             || format!("{} with {}", certificate.display(), key.display()),
@@ -171,7 +177,7 @@ impl Folder {
 }
 
 /// The file that lists each issued certificate on one line.
-const ISSUED: &str = "issued.txt";
+const ISSUED_LIST_FILE: &str = "issued.txt";
 /// The maximum size of a certificate file.
 const CERTIFICATE_BYTES_MAX: u64 = 256 * 1024;
 
@@ -182,17 +188,17 @@ fn read_certificate(path: &Path) -> Result<String, String> {
         return Err(format!("has more than {CERTIFICATE_BYTES_MAX} bytes"));
     }
     let chain = files::pem::certificates(path).map_err(|fault| fault.reason)?;
-    Ok(chain.first().map(|leaf| in_pem(leaf)).unwrap_or_default())
+    Ok(chain.first().map(|leaf| encode_pem(leaf)).unwrap_or_default())
 }
 
-fn in_pem(certificate: &[u8]) -> String {
+fn encode_pem(certificate: &[u8]) -> String {
     let encoded = BASE64_STANDARD.encode(certificate);
     format!("-----BEGIN CERTIFICATE-----\n{encoded}\n-----END CERTIFICATE-----\n")
 }
 
 /// Queries every node, because each knows only the certificates presented to it. Reports nodes that do not
 /// respond.
-async fn list(connection: &Connection, format: Format) -> Result<(), Failure> {
+async fn list(connection: &Connection, format: Format) -> Result<(), CliError> {
     let client = connection.client()?;
     let asked = client.addresses().enumerate().map(|(position, address)| {
         let (node, address) = (
@@ -272,19 +278,19 @@ fn row(certificate: KnownCertificate) -> [String; 7] {
         } else {
             "-".to_owned()
         },
-        or_none(time(certificate.expires_ms).map(day)),
+        or_none(time(certificate.expires_ms).map(format_date)),
         or_none(time(certificate.last_shown_ms).map(second)),
         or_none(certificate.shown_from),
         certificate.open_connections.to_string(),
     ]
 }
 
-fn day(time: Timestamp) -> String {
+fn format_date(time: Timestamp) -> String {
     time.strftime("%Y-%m-%d").to_string()
 }
 
 impl Pki {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         match self.action {
             Action::List { connection } => list(&connection, format).await,
             Action::Revoke {
@@ -295,7 +301,7 @@ impl Pki {
             } => {
                 let read = |path: PathBuf| {
                     read_certificate(&path)
-                        .map_err(|reason| Failure::Invalid(format!("{}: {reason}", path.display())))
+                        .map_err(|reason| CliError::Invalid(format!("{}: {reason}", path.display())))
                 };
                 let request = RevokeCertificate {
                     certificate: certificate.map(read).transpose()?,
@@ -340,11 +346,9 @@ impl Pki {
                 days,
             } => {
                 create_private(&folder.path)?;
-                for (kind, name) in [
-                    (AuthorityKind::Nodes, NODE_CA),
-                    (AuthorityKind::Clients, CLIENT_CA),
-                ] {
-                    let authority = Authority::generate(kind, &cluster.cluster_name, Validity::days(days))?;
+                for (kind, name) in [(CaKind::Nodes, NODE_CA), (CaKind::Clients, CLIENT_CA)] {
+                    let authority =
+                        CertificateAuthority::generate(kind, &cluster.cluster_name, Validity::days(days))?;
                     authority.write(&folder.pem(name), &folder.key(name))?;
                     format.print(
                         &json!({"certificate": folder.pem(name), "key": folder.key(name)}),
@@ -367,14 +371,14 @@ impl Pki {
                 days,
             } => {
                 let node_name = NodeName::new(&cluster.cluster_name, &name)
-                    .map_err(|error| Failure::Invalid(error.to_string()))?;
-                let authority = folder.load(AuthorityKind::Nodes, NODE_CA)?;
+                    .map_err(|error| CliError::Invalid(error.to_string()))?;
+                let authority = folder.load(CaKind::Nodes, NODE_CA)?;
                 let api = format!("{name}-api");
                 let validity = Validity::days(days);
                 let node = authority.issue_node(&node_name, validity)?;
-                folder.keep(&node, &name, &node_name.to_string(), validity, format)?;
+                folder.store(&node, &name, &node_name.to_string(), validity, format)?;
                 let server = authority.issue_api_server(&hosts, validity)?;
-                folder.keep(
+                folder.store(
                     &server,
                     &api,
                     &format!("the API at {}", hosts.join(", ")),
@@ -389,13 +393,13 @@ impl Pki {
                 days,
             } => {
                 let name = ClientName::parse(&principal).ok_or_else(|| {
-                    Failure::Invalid(format!("{principal:?} is not uri:…, email:…, dns:… or cn:…"))
+                    CliError::Invalid(format!("{principal:?} is not uri:…, email:…, dns:… or cn:…"))
                 })?;
                 let validity = Validity::days(days);
                 let issued = folder
-                    .load(AuthorityKind::Clients, CLIENT_CA)?
+                    .load(CaKind::Clients, CLIENT_CA)?
                     .issue_client(&name, validity)?;
-                folder.keep(&issued, &file, &name.to_string(), validity, format)
+                folder.store(&issued, &file, &name.to_string(), validity, format)
             }
         }
     }
@@ -404,16 +408,16 @@ impl Pki {
 const NODE_CA: &str = "node-ca";
 const CLIENT_CA: &str = "client-ca";
 
-fn create_private(folder: &Path) -> Result<(), Failure> {
+fn create_private(folder: &Path) -> Result<(), CliError> {
     match DirBuilder::new().recursive(true).mode(0o700).create(folder) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-            Err(Failure::Other(format!("{}: {error}", folder.display())))
+            Err(CliError::Other(format!("{}: {error}", folder.display())))
         }
         _ => Ok(()),
     }
 }
 
-impl From<PkiError> for Failure {
+impl From<PkiError> for CliError {
     fn from(error: PkiError) -> Self {
         match error {
             PkiError::Name { .. } | PkiError::WrongAuthority(_) => Self::Invalid(error.to_string()),

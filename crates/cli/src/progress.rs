@@ -12,7 +12,7 @@ use std::{
 pub struct Progress {
     bar: ProgressBar,
     /// `None` if the spinner is visible or the output is JSON.
-    lines: Option<Lines>,
+    lines: Option<LineThrottle>,
 }
 
 impl Progress {
@@ -30,29 +30,29 @@ impl Progress {
         let stays = format == Format::Text && bar.is_hidden();
         Self {
             bar,
-            lines: stays.then(|| Lines::after(Instant::now())),
+            lines: stays.then(|| LineThrottle::starting_at(Instant::now())),
         }
     }
 
     /// Whether a message would be displayed now. If not, callers can skip polling for progress.
     pub fn is_shown(&self) -> bool {
-        let is_due = |lines: &Lines| lines.is_due(Instant::now());
+        let is_due = |lines: &LineThrottle| lines.is_due(Instant::now());
         !self.bar.is_hidden() || self.lines.as_ref().is_some_and(is_due)
     }
 
     /// Replaces the message.
-    pub fn say(&self, message: String) {
+    pub fn set_message(&self, message: String) {
         if let Some(lines) = &self.lines
-            && lines.take_turn(Instant::now())
+            && lines.try_acquire(Instant::now())
         {
-            output::say(&message);
+            output::print_stderr(&message);
         }
         self.bar.set_message(message);
     }
 }
 
 /// Converts bytes to MiB, rounding up.
-pub fn mebibytes(bytes: u64) -> u64 {
+pub fn to_mib(bytes: u64) -> u64 {
     bytes.div_ceil(1 << 20)
 }
 
@@ -63,16 +63,16 @@ impl Drop for Progress {
 }
 
 /// Throttles progress lines, so that they do not flood a log.
-struct Lines {
+struct LineThrottle {
     next: Mutex<Instant>,
 }
 
-impl Lines {
-    const EVERY: Duration = Duration::from_secs(60);
+impl LineThrottle {
+    const INTERVAL: Duration = Duration::from_secs(60);
 
-    fn after(began: Instant) -> Self {
+    fn starting_at(began: Instant) -> Self {
         Self {
-            next: Mutex::new(began + Self::EVERY),
+            next: Mutex::new(began + Self::INTERVAL),
         }
     }
 
@@ -81,10 +81,10 @@ impl Lines {
     }
 
     /// Returns whether a line is due, and if so schedules the next one.
-    fn take_turn(&self, now: Instant) -> bool {
+    fn try_acquire(&self, now: Instant) -> bool {
         let is_due = self.is_due(now);
         if is_due {
-            *self.next.lock().unwrap_or_else(PoisonError::into_inner) = now + Self::EVERY;
+            *self.next.lock().unwrap_or_else(PoisonError::into_inner) = now + Self::INTERVAL;
         }
         is_due
     }
@@ -97,8 +97,8 @@ mod tests {
     #[test]
     fn a_log_has_a_line_each_minute() {
         let began = Instant::now();
-        let lines = Lines::after(began);
-        let told = (0..=300).filter(|second| lines.take_turn(began + Duration::from_secs(*second)));
+        let lines = LineThrottle::starting_at(began);
+        let told = (0..=300).filter(|second| lines.try_acquire(began + Duration::from_secs(*second)));
         assert_eq!(told.collect::<Vec<_>>(), [60, 120, 180, 240, 300]);
     }
 

@@ -1,9 +1,9 @@
 //! `conclave list`, `info` and `get`: the commands that read secrets.
 
 use super::{
-    Failure,
+    CliError,
     connection::Connection,
-    output::{Format, is_command, say, table, write_bytes, write_line},
+    output::{Format, is_terminal_control, print_stderr, table, write_bytes, write_line},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::Args;
@@ -56,7 +56,7 @@ struct SecretSummary<'a> {
 }
 
 impl<'a> SecretSummary<'a> {
-    fn of(info: &'a SecretInfo) -> Self {
+    fn from_info(info: &'a SecretInfo) -> Self {
         Self {
             name: &info.name,
             versions: &info.versions,
@@ -82,20 +82,21 @@ impl<'a> SecretSummary<'a> {
 
 /// Whether a terminal would only display the value. CRLF line endings are allowed.
 fn is_text(value: &[u8]) -> bool {
-    std::str::from_utf8(value).is_ok_and(|text| !text.split("\r\n").any(|line| line.contains(is_command)))
+    std::str::from_utf8(value)
+        .is_ok_and(|text| !text.split("\r\n").any(|line| line.contains(is_terminal_control)))
 }
 
 const HEADINGS: [&str; 3] = ["NAME", "ACTIVE", "VERSIONS"];
 
 impl List {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let explain = |error| self.connection.explain_denial(error, "list", None);
         let secrets = self.connection.client()?.list().await.map_err(explain)?;
         // setec's API returns an empty list in both cases.
         if secrets.is_empty() && format == Format::Text {
-            say("No secrets to list: there are none, or you lack the `info` permission for them.");
+            print_stderr("No secrets to list: there are none, or you lack the `info` permission for them.");
         }
-        let described: Vec<_> = secrets.iter().map(SecretSummary::of).collect();
+        let described: Vec<_> = secrets.iter().map(SecretSummary::from_info).collect();
         format.print(&described, || {
             if described.is_empty() {
                 return String::new();
@@ -109,7 +110,7 @@ impl List {
 }
 
 impl Info {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let explain = |error| {
             self.connection
                 .explain_denial(error, "info", Some(self.name.as_str()))
@@ -120,13 +121,13 @@ impl Info {
             .info(&self.name)
             .await
             .map_err(explain)?;
-        let described = SecretSummary::of(&secret);
+        let described = SecretSummary::from_info(&secret);
         format.print(&described, || table(HEADINGS, &[described.row()]))
     }
 }
 
 impl Get {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let client = self.connection.client()?;
         let explain = |error| {
             self.connection
@@ -165,7 +166,7 @@ impl Get {
                 write_bytes(&disclosed.value)?;
                 write_line("")
             }
-            Format::Text => Err(Failure::Invalid(
+            Format::Text => Err(CliError::Invalid(
                 "the value is not plain text and could control the terminal: redirect it to a file or a \
                  pipe, or add --raw"
                     .to_owned(),

@@ -1,15 +1,15 @@
 //! `conclave cluster recover`: disaster recovery from one surviving node.
 
 use super::{
-    Failure,
-    bootstrap::{self, CredentialOptions, Survivors},
-    config::Source,
+    CliError,
+    bootstrap::{self, CredentialOptions, CredentialRetention},
+    config::ConfigOptions,
     input::Confirmation,
     output::Format,
     progress::Progress,
 };
 use clap::Args;
-use conclave_cluster::{founding::Survivor, state::StateView};
+use conclave_cluster::{disaster_recovery::Survivor, state::StateView};
 use conclave_raft::state_machine::LogPosition;
 
 /// Bootstrap a new one-node cluster from this node's data, after quorum is permanently lost
@@ -25,13 +25,13 @@ pub struct Recover {
     #[command(flatten)]
     credentials: CredentialOptions,
     #[command(flatten)]
-    source: Source,
+    source: ConfigOptions,
 }
 
 impl Recover {
-    pub fn run(self, format: Format) -> Result<(), Failure> {
+    pub fn run(self, format: Format) -> Result<(), CliError> {
         let shares = self.credentials.unseal_keys()?;
-        let Some((founder, configured)) = bootstrap::find(&self.source, format)? else {
+        let Some((founder, configured)) = bootstrap::prepare_bootstrap(&self.source, format)? else {
             return Ok(());
         };
         let node = founder.node_name.clone();
@@ -47,7 +47,9 @@ impl Recover {
                  again: they could continue as the old cluster."
             );
         }
-        let survivors = self.credentials.survivors(Survivors::WithOrWithoutExpiry);
+        let survivors = self
+            .credentials
+            .retention(CredentialRetention::WithOrWithoutExpiry);
         let mut progress = Some(Progress::start(format, "reading the log".to_owned()));
         let mut reviewed = None;
         let founded = survivor.recover_reviewed(|view: &StateView| {
@@ -57,13 +59,13 @@ impl Recover {
             drop(progress.take());
             seal.warn(format);
             if format == Format::Text {
-                format.say(counts.to_text().trim_end());
+                format.print_stderr(counts.to_text().trim_end());
             }
             self.confirmation
                 .require("A new cluster will be bootstrapped on this node alone.")?;
             progress = Some(Progress::start(format, "recovering".to_owned()));
             reviewed = Some((seal, counts));
-            Ok::<_, Failure>(selection)
+            Ok::<_, CliError>(selection)
         })?;
         drop(progress);
         let (seal, counts) = reviewed.expect("a recovery is reviewed before it takes effect");

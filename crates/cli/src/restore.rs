@@ -1,11 +1,11 @@
 //! `conclave restore`: bootstraps a new cluster from a backup.
 
 use super::{
-    Failure,
-    backup::{Signers, failure, progress},
+    CliError,
+    backup::{Signers, backup_error, progress},
     backup_file,
-    bootstrap::{self, CredentialOptions, KeyringAccess, Survivors},
-    config::Source,
+    bootstrap::{self, CredentialOptions, CredentialRetention, KeyringAccess},
+    config::ConfigOptions,
     output::Format,
 };
 use clap::Args;
@@ -35,31 +35,32 @@ pub struct Restore {
     #[command(flatten)]
     credentials: CredentialOptions,
     #[command(flatten)]
-    source: Source,
+    source: ConfigOptions,
 }
 
 impl Restore {
-    pub fn run(self, format: Format) -> Result<(), Failure> {
-        let backup = backup_file::open(&self.backup).map_err(|error| failure(&self.backup, error.into()))?;
+    pub fn run(self, format: Format) -> Result<(), CliError> {
+        let backup =
+            backup_file::open(&self.backup).map_err(|error| backup_error(&self.backup, error.into()))?;
         let shares = self.credentials.unseal_keys()?;
-        let Some((founder, configured)) = bootstrap::find(&self.source, format)? else {
+        let Some((founder, configured)) = bootstrap::prepare_bootstrap(&self.source, format)? else {
             return Ok(());
         };
-        let survivors = self.credentials.survivors(if self.keep_credentials {
-            Survivors::WithOrWithoutExpiry
+        let survivors = self.credentials.retention(if self.keep_credentials {
+            CredentialRetention::WithOrWithoutExpiry
         } else {
-            Survivors::WithoutExpiry
+            CredentialRetention::WithoutExpiry
         });
         let accept = |contents: &Contents| self.signers.check(contents).map(drop);
         let mut reviewed = None;
         let review = |view: &StateView| {
             let seal = configured.check(view, shares)?;
             if let KeyringAccess::WrongSeal(reason) = &seal.access {
-                return Err(Failure::Invalid(format!(
+                return Err(CliError::Invalid(format!(
                     "{} needs seal key {}, but {reason}. Configure the seal key that the cluster had when the backup \
                      was taken; nothing was changed",
                     self.backup.display(),
-                    seal.needed()
+                    seal.required_key_description()
                 )));
             }
             let (selection, counts) = survivors.select(view, &seal)?;
@@ -71,7 +72,7 @@ impl Restore {
         let founded = founded.map_err(|error| match error {
             // The error already names its file.
             BackupError::Io(error) => error.into(),
-            unsound @ BackupError::Unsound(_) => failure(&self.backup, unsound),
+            unsound @ BackupError::Unsound(_) => backup_error(&self.backup, unsound),
         })??;
         let (seal, counts) = reviewed.expect("a restore is reviewed before it takes effect");
         bootstrap::report(&founded, &seal, &counts, format)

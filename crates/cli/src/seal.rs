@@ -1,7 +1,7 @@
 //! `conclave seal`: seal key generation, seal status, unseal retries, key rotation and rekeying.
 
 use super::{
-    Failure,
+    CliError,
     connection::Connection,
     new_file::NewFile,
     output::{Format, Stream, table},
@@ -69,7 +69,7 @@ enum Action {
 }
 
 impl Seal {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         match self.action {
             Action::GenerateKey { file } => {
                 let (id, stream) = match NewFile::special(&file)? {
@@ -82,7 +82,7 @@ impl Seal {
                     None => {
                         let made = KeyFile::generate(&file);
                         (
-                            made.map_err(|error| Failure::Other(error.to_string()))?,
+                            made.map_err(|error| CliError::Other(error.to_string()))?,
                             Stream::Output,
                         )
                     }
@@ -92,22 +92,24 @@ impl Seal {
                 })
             }
             Action::Status { connection } => {
-                let answers = each(
-                    &connection.client()?,
-                    |node| async move { node.seal_status().await },
-                )
-                .await;
+                let answers =
+                    query_each_node(
+                        &connection.client()?,
+                        |node| async move { node.seal_status().await },
+                    )
+                    .await;
                 show(&answers, format)?;
-                all_answered(answers).map(drop)
+                require_all_responses(answers).map(drop)
             }
             Action::Retry { connection } => {
-                let answers = each(
-                    &connection.client()?,
-                    |node| async move { node.seal_retry().await },
-                )
-                .await;
+                let answers =
+                    query_each_node(
+                        &connection.client()?,
+                        |node| async move { node.seal_retry().await },
+                    )
+                    .await;
                 show(&answers, format)?;
-                none_is_sealed(&all_answered(answers)?)
+                require_all_unsealed(&require_all_responses(answers)?)
             }
             Action::Rotate {
                 wait,
@@ -116,7 +118,10 @@ impl Seal {
             } => {
                 let client = connection.client()?;
                 let mut status = if after_leak {
-                    client.seal_rotate_after_leak().await.map_err(of_older_node)?
+                    client
+                        .seal_rotate_after_leak()
+                        .await
+                        .map_err(explain_missing_route)?
                 } else {
                     client.seal_rotate().await?
                 };
@@ -128,20 +133,20 @@ impl Seal {
                     );
                 }
                 if wait {
-                    status = wait_until_resealed(&client, &status, format).await?;
+                    status = wait_until_reencrypted(&client, &status, format).await?;
                 }
                 format.print(&status, || {
                     let term = status
                         .key_term
                         .map_or_else(|| "?".to_owned(), |term| term.to_string());
-                    format!("data-key term {term}; {}", progress_of(&status))
+                    format!("data-key term {term}; {}", describe_reencryption(&status))
                 })
             }
             Action::Rekey { key_file, connection } => {
                 let key_file = key_file
                     .into_os_string()
                     .into_string()
-                    .map_err(|_| Failure::Usage("the key file's path must be UTF-8".into()))?;
+                    .map_err(|_| CliError::Usage("the key file's path must be UTF-8".into()))?;
                 let client = connection.client()?;
                 let mut addresses = client
                     .addresses()
@@ -150,7 +155,7 @@ impl Seal {
                     // The path is local to one node, so the request must not fail over to another.
                     let message =
                         "the key file is read on one node: specify exactly that node with --addresses";
-                    return Err(Failure::Usage(message.into()));
+                    return Err(CliError::Usage(message.into()));
                 };
                 let before = client.seal_status().await.ok();
                 let previous = before.and_then(|status| status.seal_key_id);
@@ -158,7 +163,7 @@ impl Seal {
                 let warning =
                     earlier_backups_warning(previous.filter(|id| Some(id) != status.seal_key_id.as_ref()));
                 if format == Format::Text {
-                    format.say(&format!("Warning: {warning}"));
+                    format.print_stderr(&format!("Warning: {warning}"));
                 }
                 format.print(
                     &json!({"address": address, "seal": status, "warning": warning}),
@@ -183,7 +188,7 @@ fn earlier_backups_warning(previous_key_id: Option<String>) -> String {
 }
 
 /// Explains the plain-text 404 of a node that does not have this route.
-fn of_older_node(error: ClientError) -> ClientError {
+fn explain_missing_route(error: ClientError) -> ClientError {
     match error {
         ClientError::Other(said) if said.contains("404") => ClientError::Invalid(
             "the node runs a version that cannot replace these keys; upgrade every node first".to_owned(),
@@ -199,7 +204,7 @@ struct NodeResponse {
 }
 
 /// Sends a request to each configured node.
-async fn each<F: Future<Output = Result<SealStatus, ClientError>>>(
+async fn query_each_node<F: Future<Output = Result<SealStatus, ClientError>>>(
     client: &Client,
     ask: impl Fn(Client) -> F,
 ) -> Vec<NodeResponse> {
@@ -215,7 +220,7 @@ async fn each<F: Future<Output = Result<SealStatus, ClientError>>>(
         .collect()
 }
 
-fn show(answers: &[NodeResponse], format: Format) -> Result<(), Failure> {
+fn show(answers: &[NodeResponse], format: Format) -> Result<(), CliError> {
     match format {
         Format::Json => {
             for NodeResponse { address, answer } in answers {
@@ -238,14 +243,14 @@ fn show(answers: &[NodeResponse], format: Format) -> Result<(), Failure> {
 }
 
 /// Returns each node's address and seal status, or the first error.
-fn all_answered(answers: Vec<NodeResponse>) -> Result<Vec<(String, SealStatus)>, Failure> {
+fn require_all_responses(answers: Vec<NodeResponse>) -> Result<Vec<(String, SealStatus)>, CliError> {
     answers
         .into_iter()
         .map(|node| Ok((node.address, node.answer?)))
         .collect()
 }
 
-fn none_is_sealed(nodes: &[(String, SealStatus)]) -> Result<(), Failure> {
+fn require_all_unsealed(nodes: &[(String, SealStatus)]) -> Result<(), CliError> {
     let without_keys: Vec<String> = nodes
         .iter()
         .filter_map(|(address, status)| match (&status.reason, &status.waits_for) {
@@ -295,12 +300,12 @@ fn row(address: &str, answer: &Result<SealStatus, ClientError>) -> [String; 5] {
             (status.reason.clone())
                 .or_else(|| status.waits_for.clone())
                 .or_else(|| status.warning.clone())
-                .unwrap_or_else(|| progress_of(status)),
+                .unwrap_or_else(|| describe_reencryption(status)),
         ],
     }
 }
 
-fn progress_of(status: &SealStatus) -> String {
+fn describe_reencryption(status: &SealStatus) -> String {
     match &status.reseal {
         None => "nothing is being sealed again".to_owned(),
         Some(reseal) if reseal.finished => format!("everything is sealed under term {}", reseal.key_term),
@@ -315,24 +320,24 @@ fn progress_of(status: &SealStatus) -> String {
 }
 
 /// Each poll writes an audit entry, so the interval backs off.
-const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(100);
-const LONGEST_POLL_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
 /// Polls all nodes, because each reports only its own re-encryption.
-async fn wait_until_resealed(
+async fn wait_until_reencrypted(
     client: &Client,
     rotated: &SealStatus,
     format: Format,
-) -> Result<SealStatus, Failure> {
+) -> Result<SealStatus, CliError> {
     let progress = Progress::start(format, "re-encrypting".into());
-    let mut backoff = Backoff::new(FIRST_POLL_INTERVAL, LONGEST_POLL_INTERVAL);
+    let mut backoff = Backoff::new(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX);
     loop {
         let mut nodes = Vec::new();
         for position in 0..client.addresses().len() {
             let node = client.at(position).with_timeout(Duration::from_secs(2));
             if let Ok(status) = node.seal_status().await {
-                if resealed_term(&status) >= rotated.key_term {
-                    progress.say(progress_of(&status));
+                if reencryption_term(&status) >= rotated.key_term {
+                    progress.set_message(describe_reencryption(&status));
                 }
                 nodes.push(status);
             }
@@ -343,7 +348,7 @@ async fn wait_until_resealed(
             )
             .into());
         }
-        if let Some(status) = resealed(rotated, nodes) {
+        if let Some(status) = completed_rotation_status(rotated, nodes) {
             return Ok(status);
         }
         tokio::time::sleep(backoff.pause()).await;
@@ -353,20 +358,23 @@ async fn wait_until_resealed(
 /// Returns the finishing node's status once the rotation is complete: one node has finished, none is still
 /// working, and every unsealed node has the new key. A node that did no work for this rotation may still
 /// report an earlier one.
-fn resealed(rotated: &SealStatus, nodes: Vec<SealStatus>) -> Option<SealStatus> {
+fn completed_rotation_status(rotated: &SealStatus, nodes: Vec<SealStatus>) -> Option<SealStatus> {
     let has_old_keys = |status: &SealStatus| status.key_term.is_some() && status.key_term < rotated.key_term;
     if nodes.iter().any(has_old_keys) {
         return None;
     }
     let mut at_work = nodes;
-    at_work.retain(|status| resealed_term(status) >= rotated.key_term);
+    at_work.retain(|status| reencryption_term(status) >= rotated.key_term);
     let has_finished = |status: &SealStatus| status.reseal.as_ref().is_some_and(|reseal| reseal.finished);
     let all_have = at_work.iter().all(has_finished);
-    at_work.into_iter().max_by_key(resealed_term).filter(|_| all_have)
+    at_work
+        .into_iter()
+        .max_by_key(reencryption_term)
+        .filter(|_| all_have)
 }
 
 /// The key term of a node's current or last re-encryption.
-fn resealed_term(status: &SealStatus) -> Option<u32> {
+fn reencryption_term(status: &SealStatus) -> Option<u32> {
     status.reseal.as_ref().map(|reseal| reseal.key_term)
 }
 
@@ -375,7 +383,7 @@ mod tests {
     use super::*;
     use conclave_proto::messages::ResealProgress;
 
-    fn open() -> SealStatus {
+    fn unsealed_status() -> SealStatus {
         SealStatus {
             sealed: false,
             reason: None,
@@ -389,16 +397,16 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_stays_sealed_is_named_with_its_reason() {
-        let open = open();
+    fn a_node_that_stays_sealed_is_reported_with_its_reason() {
+        let open = unsealed_status();
         let sealed = SealStatus {
             sealed: true,
             reason: Some("no seal key is configured".to_owned()),
             ..open.clone()
         };
         let named = |address: &str, status: &SealStatus| (address.to_owned(), status.clone());
-        assert!(none_is_sealed(&[named("a", &open)]).is_ok());
-        let failure = none_is_sealed(&[named("a", &open), named("b", &sealed)]).unwrap_err();
+        assert!(require_all_unsealed(&[named("a", &open)]).is_ok());
+        let failure = require_all_unsealed(&[named("a", &open), named("b", &sealed)]).unwrap_err();
         assert_eq!(
             failure.to_string(),
             "unavailable: b stays sealed: no seal key is configured"
@@ -406,16 +414,16 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_waits_for_the_cluster_says_what_helps() {
+    fn a_node_that_waits_for_the_cluster_suggests_a_remedy() {
         let help = "run `conclave cluster replace` to admit it now";
         let waiting = SealStatus {
             sealed: true,
             waits_for: Some(help.to_owned()),
-            ..open()
+            ..unsealed_status()
         };
         let row = row("a", &Ok(waiting.clone()));
         assert_eq!((row[1].as_str(), row[4].as_str()), ("waits", help));
-        let failure = none_is_sealed(&[("a".to_owned(), waiting)]).unwrap_err();
+        let failure = require_all_unsealed(&[("a".to_owned(), waiting)]).unwrap_err();
         let said = failure.to_string();
         assert!(said.contains("a is not sealed") && said.contains(help), "{said}");
     }
@@ -430,12 +438,14 @@ mod tests {
                 parts_resealed: 0,
                 finished,
             }),
-            ..open()
+            ..unsealed_status()
         };
         let (rotated, earlier) = (node(Some(3), Some((3, false))), node(Some(3), Some((2, true))));
         let (idle, sealed) = (node(Some(3), None), node(None, None));
         let finished = node(Some(3), Some((3, true)));
-        let after = |nodes: &[&SealStatus]| resealed(&rotated, nodes.iter().copied().cloned().collect());
+        let after = |nodes: &[&SealStatus]| {
+            completed_rotation_status(&rotated, nodes.iter().copied().cloned().collect())
+        };
         // The re-encrypting node did not respond, or is still working.
         assert_eq!(after(&[&earlier, &idle]), None);
         assert_eq!(after(&[&earlier, &rotated, &finished]), None);
@@ -445,10 +455,10 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_will_start_sealed_says_so() {
+    fn a_node_that_will_start_sealed_is_reported() {
         let status = SealStatus {
             warning: Some("wrong seal key".to_owned()),
-            ..open()
+            ..unsealed_status()
         };
         assert_eq!(row("a", &Ok(status))[4], "wrong seal key");
     }

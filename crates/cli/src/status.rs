@@ -1,13 +1,13 @@
 //! `conclave status`: shows the status and warnings of each configured node.
 
 use super::{
-    Failure,
+    CliError,
     connection::Connection,
     output::{Format, table},
 };
 use clap::Args;
 use conclave_client::{Client, ClientError};
-use conclave_cluster::apply::NEWEST_RULES;
+use conclave_cluster::apply::NEWEST_STATE_MACHINE_VERSION;
 use conclave_proto::messages::{NodeRole, Status as NodeStatus};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ pub struct Status {
 }
 
 impl Status {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let client = self.connection.client()?;
         let asked = (0..client.addresses().len()).map(|position| {
             // A node that is down must not delay the output for long.
@@ -51,7 +51,7 @@ impl Status {
                     .map(|(address, answer)| row(address, answer))
                     .collect();
                 super::output::write_line(&table(HEADINGS, &rows))?;
-                for (address, notes) in addresses.iter().zip(answers.iter().map(notes)) {
+                for (address, notes) in addresses.iter().zip(answers.iter().map(node_warnings)) {
                     for note in notes {
                         super::output::write_line(&format!("{address}: {note}"))?;
                     }
@@ -64,12 +64,12 @@ impl Status {
                 }
             }
         }
-        conclusion(answers).map_err(Failure::from)
+        overall_result(answers).map_err(CliError::from)
     }
 }
 
 /// Succeeds if any node responded. Otherwise returns the most informative error.
-fn conclusion(answers: Vec<Result<NodeStatus, ClientError>>) -> Result<(), ClientError> {
+fn overall_result(answers: Vec<Result<NodeStatus, ClientError>>) -> Result<(), ClientError> {
     let mut errors = Vec::with_capacity(answers.len());
     for answer in answers {
         match answer {
@@ -93,7 +93,7 @@ async fn pending_upgrade(client: &Client, answers: &[Result<NodeStatus, ClientEr
     for (position, answer) in answers.iter().enumerate() {
         if answer
             .as_ref()
-            .is_ok_and(|status| status.rules_version < NEWEST_RULES)
+            .is_ok_and(|status| status.rules_version < NEWEST_STATE_MACHINE_VERSION)
         {
             let node = client
                 .at(position)
@@ -196,7 +196,7 @@ fn role(role: NodeRole) -> &'static str {
 }
 
 /// The warnings to print below the table for one node.
-fn notes(answer: &Result<NodeStatus, ClientError>) -> Vec<String> {
+fn node_warnings(answer: &Result<NodeStatus, ClientError>) -> Vec<String> {
     let status = match answer {
         Err(error) => return vec![error.to_string()],
         Ok(status) => status,
@@ -280,19 +280,19 @@ pub(super) mod tests {
         let hangs = || Err(ClientError::OutcomeUnknown("timed out".into()));
         let denied = || Err(ClientError::Denied("no grant".into()));
         assert_eq!(
-            conclusion(vec![down(), Ok(status("a")), hangs(), denied()]),
+            overall_result(vec![down(), Ok(status("a")), hangs(), denied()]),
             Ok(())
         );
         assert!(matches!(
-            conclusion(vec![down(), down()]),
+            overall_result(vec![down(), down()]),
             Err(ClientError::Unavailable(_))
         ));
         assert!(matches!(
-            conclusion(vec![hangs(), down()]),
+            overall_result(vec![hangs(), down()]),
             Err(ClientError::Unavailable(_))
         ));
         assert!(matches!(
-            conclusion(vec![down(), denied(), hangs()]),
+            overall_result(vec![down(), denied(), hangs()]),
             Err(ClientError::Denied(_))
         ));
     }
@@ -300,14 +300,14 @@ pub(super) mod tests {
     #[test]
     fn leader_without_quorum_is_reported() {
         let mut alone = status("a");
-        assert_eq!(notes(&Ok(alone.clone())), Vec::<String>::new());
+        assert_eq!(node_warnings(&Ok(alone.clone())), Vec::<String>::new());
         alone.quorum_lost = true;
-        let said = notes(&Ok(alone));
+        let said = node_warnings(&Ok(alone));
         assert!(said[0].contains("no majority"), "{said:?}");
     }
 
     #[test]
-    fn a_node_with_other_grants_is_named() {
+    fn a_node_with_different_grants_is_reported() {
         let addresses = ["https://a:1", "https://b:1", "https://c:1"].map(str::to_owned);
         let (old, new) = ("0123456789ab", "ba9876543210");
         let alike = [

@@ -1,6 +1,6 @@
 //! `conclave vault root-token`: issues the first token for the Vault API.
 
-use super::{Failure, connection::Connection, output::Format};
+use super::{CliError, connection::Connection, output::Format};
 use clap::{Args, Subcommand};
 
 /// Set up access to the Vault API
@@ -23,7 +23,7 @@ enum Action {
 }
 
 impl Vault {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let Action::RootToken { connection } = self.action;
         let made = connection.client()?.make_root_token().await?;
         format.print(&made, || made.token.to_string())

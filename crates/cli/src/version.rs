@@ -1,6 +1,6 @@
 //! `conclave version`: prints the version of this binary.
 
-use super::{Failure, output::Format};
+use super::{CliError, output::Format};
 use clap::Args;
 
 /// Print the version
@@ -8,7 +8,7 @@ use clap::Args;
 pub struct Version {}
 
 impl Version {
-    pub fn run(self, format: Format) -> Result<(), Failure> {
+    pub fn run(self, format: Format) -> Result<(), CliError> {
         let version = env!("CARGO_PKG_VERSION");
         format.print(&serde_json::json!({"version": version}), || {
             format!("conclave {version}")

@@ -2,7 +2,7 @@
 //! secrets.
 
 use super::{
-    Failure,
+    CliError,
     connection::Connection,
     input::{Confirmation, ValueSource},
     output::Format,
@@ -76,7 +76,7 @@ pub struct DeleteVersion {
 }
 
 impl Put {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let client = self.connection.client()?;
         let value = self.value.read_for(&self.name)?;
         let explain = |error| {
@@ -92,7 +92,7 @@ impl Put {
 }
 
 impl CreateVersion {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let client = self.connection.client()?;
         let value = self.value.read_for(&self.name)?;
         let explain = |error| {
@@ -111,7 +111,7 @@ impl CreateVersion {
 }
 
 impl Activate {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let explain = |error| {
             self.connection
                 .explain_denial(error, "activate", Some(self.name.as_str()))
@@ -128,7 +128,7 @@ impl Activate {
 }
 
 impl Delete {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let client = self.connection.client()?;
         self.confirmation
             .require(&format!("Every version of {:?} will be destroyed.", self.name))?;
@@ -152,7 +152,7 @@ impl Delete {
 }
 
 impl DeleteVersion {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let client = self.connection.client()?;
         self.confirmation.require(&format!(
             "Version {} of {:?} will be destroyed.",

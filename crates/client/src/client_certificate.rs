@@ -37,7 +37,7 @@ impl ReloadingCertificate {
     /// Loads the certificate and the key, which may be in the same file.
     pub(super) fn read(certificate: &Path, key: &Path) -> Result<Self, SettingsError> {
         let provider = default_provider();
-        let files = states(certificate, key);
+        let files = file_states(certificate, key);
         let certified = read(certificate, key, &provider)?;
         Ok(Self {
             certificate: certificate.to_owned(),
@@ -51,7 +51,7 @@ impl ReloadingCertificate {
 impl ResolvesClientCert for ReloadingCertificate {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
-        let files = states(&self.certificate, &self.key);
+        let files = file_states(&self.certificate, &self.key);
         // If only one of the two files has been replaced so far, keep the old pair until they match.
         if files != shown.files
             && let Ok(certified) = read(&self.certificate, &self.key, &self.provider)
@@ -89,7 +89,7 @@ fn read(
     })
 }
 
-fn states(certificate: &Path, key: &Path) -> [Option<FileState>; 2] {
+fn file_states(certificate: &Path, key: &Path) -> [Option<FileState>; 2] {
     [certificate, key].map(|path| {
         let file = fs::metadata(path).ok()?;
         Some((file.ino(), file.mtime(), file.mtime_nsec()))
@@ -99,13 +99,13 @@ fn states(certificate: &Path, key: &Path) -> [Option<FileState>; 2] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_pki::{Authority, AuthorityKind, ClientName, Issued, Validity};
+    use conclave_pki::{CaKind, CertificateAuthority, ClientName, IssuedCertificate, Validity};
 
     #[test]
     fn renewed_certificate_is_used_once_its_key_matches() {
         let folder = tempfile::tempdir().unwrap();
         let (certificate, key) = (folder.path().join("a.pem"), folder.path().join("a.key"));
-        let authority = Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).unwrap();
+        let authority = CertificateAuthority::generate(CaKind::Clients, "test", Validity::days(2)).unwrap();
         let issue = |name: &str| {
             let name = ClientName::parse(name).unwrap();
             authority.issue_client(&name, Validity::days(1)).unwrap()
@@ -115,7 +115,7 @@ mod tests {
             fs::write(&new, pem).unwrap();
             fs::rename(new, path).unwrap();
         };
-        let write = |issued: &Issued| {
+        let write = |issued: &IssuedCertificate| {
             replace(&certificate, &issued.certificate_pem);
             replace(&key, &issued.private_key_pem);
         };

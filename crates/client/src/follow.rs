@@ -5,9 +5,9 @@
 
 use super::{
     Client, ClientError,
-    native::{ROOT, failure},
+    native::{ROOT, error_from_response},
     tls_diagnosis::CertificateRejection,
-    transport::{FIRST_PAUSE, LONGEST_PAUSE, asks_to_try_again, origin},
+    transport::{BACKOFF_MAX, BACKOFF_MIN, is_retryable_status, origin},
 };
 use bytes::Bytes;
 use conclave_backoff::Backoff;
@@ -74,7 +74,7 @@ pub(super) const STREAM_READ_TIMEOUT: Duration = Duration::from_secs(45);
 /// The timeout for opening a stream on one node.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of a line, and of an error body.
-const LINE_BYTES: usize = 1 << 20;
+const LINE_BYTES_MAX: usize = 1 << 20;
 
 impl Client {
     /// Follows the audit log. The connection is opened by the first [`Follower::next`]. Requires `audit`.
@@ -127,7 +127,7 @@ impl Follower {
     }
 
     /// Waits for the next event or heartbeat. Returns `None` once the stream has reached
-    /// [`StreamRequest::until_ms`].
+    /// [`StreamRequest::restorable_until_ms`].
     ///
     /// The client's timeout applies only to the first connection. After that it reconnects without a limit.
     ///
@@ -144,20 +144,20 @@ impl Follower {
                     none.insert(lines(response))
                 }
             };
-            let Some(block) = next_block(lines).await else {
-                self.leave();
+            let Some(block) = next_event(lines).await else {
+                self.disconnect();
                 continue;
             };
             let event = match &*block.data {
                 "" => None,
-                json => Some(read(json)?),
+                json => Some(parse_event(json)?),
             };
             let Some(after) = block.id else {
-                if event.as_ref().and_then(closing) == Some(ClosingReason::Finished) {
+                if event.as_ref().and_then(closing_reason) == Some(ClosingReason::Finished) {
                     return Ok(None);
                 }
                 if event.is_some() {
-                    self.leave();
+                    self.disconnect();
                 }
                 continue;
             };
@@ -172,7 +172,7 @@ impl Follower {
     }
 
     /// Drops the connection, so that the next one goes to the next node.
-    fn leave(&mut self) {
+    fn disconnect(&mut self) {
         self.open = None;
         self.client.preferred.fetch_add(1, Ordering::Relaxed);
     }
@@ -185,7 +185,7 @@ pub(super) async fn connect(
     was_connected: bool,
 ) -> Result<Response, ClientError> {
     let deadline = Instant::now() + client.timeout();
-    let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+    let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     loop {
         let mut reasons = Vec::new();
         // A rejected client certificate is fatal only if every node rejects it.
@@ -228,7 +228,7 @@ async fn open(client: &Client, address: &Url, target: &str) -> Result<Response, 
     let mut response = match asking.await.map_err(slow)? {
         Ok(response) => response,
         Err(error) => {
-            return Err(match client.refusal(address, &error).await {
+            return Err(match client.certificate_rejection(address, &error).await {
                 Some(CertificateRejection::Ours(reason)) => OpenError::Certificate(reason),
                 Some(CertificateRejection::Nodes(reason)) => OpenError::Here(reason),
                 None => OpenError::Here(outbound::describe(error)),
@@ -240,7 +240,7 @@ async fn open(client: &Client, address: &Url, target: &str) -> Result<Response, 
         return Ok(response);
     }
     let mut body = Vec::new();
-    while body.len() < LINE_BYTES
+    while body.len() < LINE_BYTES_MAX
         && let Some(chunk) = timeout(OPEN_TIMEOUT, response.chunk())
             .await
             .map_err(slow)?
@@ -248,8 +248,8 @@ async fn open(client: &Client, address: &Url, target: &str) -> Result<Response, 
     {
         body.extend_from_slice(&chunk);
     }
-    let error = failure(status, &body);
-    Err(if asks_to_try_again(status, false) {
+    let error = error_from_response(status, &body);
+    Err(if is_retryable_status(status, false) {
         OpenError::Here(error.to_string())
     } else {
         OpenError::Everywhere(error)
@@ -262,12 +262,12 @@ fn lines(response: Response) -> Lines {
         let chunk = chunk.map_err(io::Error::other)?;
         Ok::<_, io::Error>(chunk.map(|chunk| (chunk, response)))
     });
-    let codec = LinesCodec::new_with_max_length(LINE_BYTES);
+    let codec = LinesCodec::new_with_max_length(LINE_BYTES_MAX);
     FramedRead::new(StreamReader::new(chunks.boxed()), codec)
 }
 
 /// Reads the next event. Returns `None` once the stream has ended, for any reason.
-async fn next_block(lines: &mut Lines) -> Option<ServerSentEvent> {
+async fn next_event(lines: &mut Lines) -> Option<ServerSentEvent> {
     let mut block = ServerSentEvent::default();
     loop {
         let line = lines.next().await?.ok()?;
@@ -288,7 +288,7 @@ async fn next_block(lines: &mut Lines) -> Option<ServerSentEvent> {
     }
 }
 
-fn read(json: &str) -> Result<Received, ClientError> {
+fn parse_event(json: &str) -> Result<Received, ClientError> {
     let event = serde_json::from_str(json);
     let event = event.map_err(|error| ClientError::Other(format!("cannot parse an event: {error}")))?;
     Ok(Received {
@@ -297,7 +297,7 @@ fn read(json: &str) -> Result<Received, ClientError> {
     })
 }
 
-fn closing(received: &Received) -> Option<ClosingReason> {
+fn closing_reason(received: &Received) -> Option<ClosingReason> {
     if received.event.kind != ClosingEvent::KIND {
         return None;
     }

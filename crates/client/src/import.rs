@@ -2,7 +2,7 @@
 
 use super::{Client, ClientError, Repetition};
 use bytes::Bytes;
-use conclave_proto::messages::{ImportSecret, InBase64, SecretImported};
+use conclave_proto::messages::{Base64Value, ImportSecret, SecretImported};
 use conclave_types::plaintext;
 use reqwest::Method;
 
@@ -12,7 +12,7 @@ impl Client {
     /// `delete`.
     pub async fn import_secret(
         &self,
-        secret: &ImportSecret<InBase64>,
+        secret: &ImportSecret<Base64Value>,
     ) -> Result<SecretImported, ClientError> {
         let body = Bytes::from_owner(plaintext::json(secret));
         self.exchange(Method::POST, "secrets/import", body, Repetition::Harmless)

@@ -2,7 +2,7 @@
 
 use super::{Client, ClientError, Repetition, SettingsError, settings::parse_address};
 use conclave_outbound::{self as outbound, ServerTrust};
-use conclave_proto::messages::{Authorities, Join, JoinAnswer, MachineCertificate, OwnDevice, Renew};
+use conclave_proto::messages::{Authorities, IssuedDeviceCertificate, Join, JoinResponse, OwnDevice, Renew};
 use std::time::Duration;
 
 impl Client {
@@ -14,8 +14,8 @@ impl Client {
     pub fn of_anybody(addresses: &[String], timeout: Duration) -> Result<Self, SettingsError> {
         let addresses = addresses.iter().map(|address| parse_address(address));
         let addresses: Vec<_> = addresses.collect::<Result<_, _>>()?;
-        let http = outbound::to_nodes(ServerTrust::unverified().tls());
-        Self::with(http, addresses.into(), None, timeout)
+        let http = outbound::node_client_builder(ServerTrust::unverified().tls());
+        Self::from_builder(http, addresses.into(), None, timeout)
     }
 
     /// Returns the CA certificates that sign the nodes' API certificates. Requires no permission.
@@ -25,13 +25,13 @@ impl Client {
 
     /// Enrolls this device with an auth key. If it awaits approval, repeat the same request until it returns
     /// a certificate.
-    pub async fn join(&self, request: &Join) -> Result<JoinAnswer, ClientError> {
+    pub async fn join(&self, request: &Join) -> Result<JoinResponse, ClientError> {
         let joining = self.post_json("join", request, Repetition::Harmless);
         joining.await.map_err(ClientError::of_reading)
     }
 
     /// Returns this device's next certificate. Requires its current certificate.
-    pub async fn renew(&self, request: &Renew) -> Result<MachineCertificate, ClientError> {
+    pub async fn renew(&self, request: &Renew) -> Result<IssuedDeviceCertificate, ClientError> {
         let renewing = self.post_json("renew", request, Repetition::Harmless);
         renewing.await.map_err(ClientError::of_reading)
     }

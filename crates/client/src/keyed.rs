@@ -68,9 +68,9 @@ impl KeyedClient {
         timeout: Duration,
     ) -> Result<Self, SettingsError> {
         let address = parse_server(address, allow_http)?;
-        let http = outbound::to_server(&address, ServerTrust::from_file(authority)?);
+        let http = outbound::server_client_builder(&address, ServerTrust::from_file(authority)?);
         Ok(Self {
-            client: Client::with(http, [address].into(), None, timeout)?,
+            client: Client::from_builder(http, [address].into(), None, timeout)?,
             headers: HeaderMap::new(),
             retries: Some(Arc::default()),
         })
@@ -99,17 +99,22 @@ impl KeyedClient {
     /// Sends a GET to an absolute path, and retries while the server is busy, sealed or unreachable. Other
     /// error statuses are returned as a [`KeyedAnswer`].
     pub async fn get(&self, path: &str) -> Result<KeyedAnswer, ClientError> {
-        let asked = self.ask(Method::GET, path, Bytes::new());
+        let asked = self.send_request(Method::GET, path, Bytes::new());
         asked.await.map_err(ClientError::of_reading)
     }
 
     /// Sends `body` as JSON. The request is retried like [`Self::get`], so **it must be idempotent**.
     pub async fn post(&self, path: &str, body: &impl Serialize) -> Result<KeyedAnswer, ClientError> {
         let body = Bytes::from_owner(plaintext::json(body));
-        self.ask(Method::POST, path, body).await
+        self.send_request(Method::POST, path, body).await
     }
 
-    async fn ask(&self, method: Method, path: &str, body: Bytes) -> Result<KeyedAnswer, ClientError> {
+    async fn send_request(
+        &self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<KeyedAnswer, ClientError> {
         let mut headers = self.headers.clone();
         if !body.is_empty() {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));

@@ -10,8 +10,8 @@ use conclave_proto::messages::{
     AddMember, ApiKeyList, ApproveDevice, AuditArchived, AuditCheckpoint, AuditCheckpointRequest,
     AuditExport, AuditExportRequest, AuditKey, AuditLimit, AuditList, AuditListRequest, AuthorityRotated,
     CertificateList, CertificateRevoked, ClusterMembers, ClusterVersions, CreateApiKey, CreateAuthKey,
-    CreateScalewayKey, DeleteApiKey, DeleteDevice, DeleteSecret, DeletedApiKey, DeviceEntry, DeviceList,
-    ErrorBody, ErrorCode, Health, ListDevices, MadeKey, MemberChanged, MemberId, Rekey, RemovedMount,
+    CreateScalewayKey, CreatedKey, DeleteApiKey, DeleteDevice, DeleteSecret, DeletedApiKey, DeviceEntry,
+    DeviceList, ErrorBody, ErrorCode, Health, ListDevices, MemberChanged, MemberId, Rekey, RemovedMount,
     RemovedMounts, RestoreMount, RevokeCertificate, RootToken, RotateAuthority, ScalewayKey, SealStatus,
     SecretDeleted, Status, TransferLeadership, Verification, Verify, VersionCreated,
 };
@@ -125,7 +125,7 @@ impl Client {
     pub async fn audit_log(&self, path: &str) -> Result<Vec<u8>, ClientError> {
         let path = format!("audit/{path}");
         let body = self
-            .ask(Method::GET, &path, Bytes::new(), Repetition::Harmless)
+            .send_native(Method::GET, &path, Bytes::new(), Repetition::Harmless)
             .await?;
         Ok(body.to_vec())
     }
@@ -332,12 +332,12 @@ impl Client {
     }
 
     /// Creates an auth key, with which devices [join](Self::join). Requires `operate`. **Not idempotent.**
-    pub async fn create_auth_key(&self, request: &CreateAuthKey) -> Result<MadeKey, ClientError> {
+    pub async fn create_auth_key(&self, request: &CreateAuthKey) -> Result<CreatedKey, ClientError> {
         self.post_json("keys/create", request, Repetition::Harmful).await
     }
 
     /// Creates an API key with the given scopes. Requires `operate`. **Not idempotent.**
-    pub async fn create_api_key(&self, request: &CreateApiKey) -> Result<MadeKey, ClientError> {
+    pub async fn create_api_key(&self, request: &CreateApiKey) -> Result<CreatedKey, ClientError> {
         self.post_json("keys/create-api", request, Repetition::Harmful)
             .await
     }
@@ -377,12 +377,12 @@ impl Client {
         body: Bytes,
         repetition: Repetition,
     ) -> Result<T, ClientError> {
-        let answer = self.ask(method, path, body, repetition).await?;
+        let answer = self.send_native(method, path, body, repetition).await?;
         serde_json::from_slice(&answer)
             .map_err(|error| ClientError::Other(format!("cannot parse the node's response: {error}")))
     }
 
-    async fn ask(
+    async fn send_native(
         &self,
         method: Method,
         path: &str,
@@ -404,14 +404,14 @@ impl Client {
         if response.status.is_success() {
             return Ok(response.body);
         }
-        Err(failure(response.status, &response.body))
+        Err(error_from_response(response.status, &response.body))
     }
 }
 
 /// Converts an error response of the native API.
-pub(super) fn failure(status: StatusCode, body: &[u8]) -> ClientError {
+pub(super) fn error_from_response(status: StatusCode, body: &[u8]) -> ClientError {
     match serde_json::from_slice::<ErrorBody>(body) {
-        Ok(ErrorBody { error }) => refusal(error.code, error.message),
+        Ok(ErrorBody { error }) => error_from_code(error.code, error.message),
         Err(_) => {
             let text = String::from_utf8_lossy(body);
             ClientError::Other(format!("the node returned {status}: {}", text.trim()))
@@ -428,7 +428,7 @@ pub(super) const ROOT: &str = "/conclave/v1";
 #[derive(Serialize)]
 struct EmptyBody {}
 
-fn refusal(code: ErrorCode, message: String) -> ClientError {
+fn error_from_code(code: ErrorCode, message: String) -> ClientError {
     match code {
         ErrorCode::NotFound => ClientError::NotFound(message),
         ErrorCode::Denied | ErrorCode::UnknownKey => ClientError::Denied(message),

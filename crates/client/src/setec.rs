@@ -43,14 +43,14 @@ impl Client {
 
     /// Returns a secret's metadata. Requires `info`.
     pub async fn info(&self, name: &str) -> Result<SecretInfo, ClientError> {
-        let body = encode(&Named { name, version: None });
+        let body = encode(&SecretRequest { name, version: None });
         decode(&self.read("info", body).await?)
     }
 
     /// Returns the value of `version`, or of the active version if that is `None`. The read is linearizable,
     /// and a quorum has written it to the audit log before it returns. Requires `get`.
     pub async fn get(&self, name: &str, version: Option<u32>) -> Result<SecretValue, ClientError> {
-        let body = encode(&Named { name, version });
+        let body = encode(&SecretRequest { name, version });
         decode_value(&self.read("get", body).await?)
     }
 
@@ -61,12 +61,12 @@ impl Client {
     pub async fn get_if_changed(&self, name: &str, version: u32) -> Result<Option<SecretValue>, ClientError> {
         #[derive(Serialize)]
         #[serde(rename_all = "PascalCase")]
-        struct Conditional<'a> {
+        struct ConditionalGetRequest<'a> {
             name: &'a str,
             version: u32,
             update_if_changed: bool,
         }
-        let body = encode(&Conditional {
+        let body = encode(&ConditionalGetRequest {
             name,
             version,
             update_if_changed: true,
@@ -119,7 +119,7 @@ impl Client {
     /// # }
     /// ```
     pub async fn activate(&self, name: &str, version: u32) -> Result<(), ClientError> {
-        let body = encode(&Named {
+        let body = encode(&SecretRequest {
             name,
             version: Some(version),
         });
@@ -128,7 +128,7 @@ impl Client {
 
     /// Permanently destroys a version that is not active. Requires `delete`. **Not idempotent.**
     pub async fn delete_version(&self, name: &str, version: u32) -> Result<(), ClientError> {
-        let body = encode(&Named {
+        let body = encode(&SecretRequest {
             name,
             version: Some(version),
         });
@@ -140,7 +140,7 @@ impl Client {
     /// Permanently destroys a secret with all its versions, and succeeds if it does not exist. Requires
     /// `delete`.
     pub async fn delete(&self, name: &str) -> Result<(), ClientError> {
-        let body = encode(&Named { name, version: None });
+        let body = encode(&SecretRequest { name, version: None });
         self.call("delete", body, Repetition::Harmless).await.map(drop)
     }
 
@@ -165,13 +165,16 @@ impl Client {
         let response = self.send(request).await?;
         match response.status {
             StatusCode::OK | StatusCode::NOT_MODIFIED => Ok(response),
-            status => Err(refusal(status, String::from_utf8_lossy(&response.body).trim())),
+            status => Err(error_from_status(
+                status,
+                String::from_utf8_lossy(&response.body).trim(),
+            )),
         }
     }
 }
 
 /// Converts an error status of the setec API, with the same classification as for the native API.
-fn refusal(status: StatusCode, message: &str) -> ClientError {
+fn error_from_status(status: StatusCode, message: &str) -> ClientError {
     let message = message.to_owned();
     match status {
         StatusCode::NOT_FOUND => ClientError::NotFound(message),
@@ -188,7 +191,7 @@ fn refusal(status: StatusCode, message: &str) -> ClientError {
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Named<'a> {
+struct SecretRequest<'a> {
     name: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<u32>,
@@ -231,7 +234,7 @@ fn decode<T: DeserializeOwned>(response: &Response) -> Result<T, ClientError> {
 fn decode_value(response: &Response) -> Result<SecretValue, ClientError> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
-    struct Encoded<'a> {
+    struct ValueResponse<'a> {
         #[serde(borrow)]
         value: Option<std::borrow::Cow<'a, str>>,
         version: u32,
@@ -239,7 +242,8 @@ fn decode_value(response: &Response) -> Result<SecretValue, ClientError> {
     let refuse = |reason: &dyn std::fmt::Display| {
         ClientError::Other(format!("cannot parse the node's response: {reason}"))
     };
-    let encoded: Encoded<'_> = serde_json::from_slice(&response.body).map_err(|error| refuse(&error))?;
+    let encoded: ValueResponse<'_> =
+        serde_json::from_slice(&response.body).map_err(|error| refuse(&error))?;
     // Go writes an empty byte slice as "" or null.
     let base64 = encoded.value.as_deref().unwrap_or_default();
     let value = STANDARD.decode(base64).map_err(|error| refuse(&error))?;
@@ -265,10 +269,10 @@ mod tests {
     fn client_error_statuses_map_to_invalid() {
         for status in [400, 408, 412, 413, 421, 431] {
             let status = StatusCode::from_u16(status).expect("a status");
-            let refused = refusal(status, "why");
+            let refused = error_from_status(status, "why");
             assert_eq!(refused, ClientError::Invalid("why".into()), "{status}");
         }
-        let defect = refusal(StatusCode::INTERNAL_SERVER_ERROR, "why");
+        let defect = error_from_status(StatusCode::INTERNAL_SERVER_ERROR, "why");
         assert!(matches!(defect, ClientError::Other(_)));
     }
 

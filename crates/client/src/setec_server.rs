@@ -19,15 +19,15 @@ impl Client {
         timeout: Duration,
     ) -> Result<Self, SettingsError> {
         let address = parse_address(address)?;
-        let http = outbound::to_server(&address, ServerTrust::from_file(authority)?);
-        Self::with(http, [address].into(), None, timeout)
+        let http = outbound::server_client_builder(&address, ServerTrust::from_file(authority)?);
+        Self::from_builder(http, [address].into(), None, timeout)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_pki::{Authority, AuthorityKind, Validity};
+    use conclave_pki::{CaKind, CertificateAuthority, Validity};
     use std::fs;
 
     #[test]
@@ -35,7 +35,8 @@ mod tests {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("ca.pem");
         let pem = |name| {
-            let authority = Authority::generate(AuthorityKind::Nodes, name, Validity::days(1)).expect("a CA");
+            let authority =
+                CertificateAuthority::generate(CaKind::Nodes, name, Validity::days(1)).expect("a CA");
             authority.certificate_pem().trim_end().to_owned()
         };
         let client = || Client::of_setec_server("setec.example", Some(&path), Duration::from_secs(1));

@@ -1,7 +1,7 @@
 //! The client's configuration: node addresses, the CA of their API certificates, and the client certificate.
 
 use super::client_certificate::ReloadingCertificate;
-use conclave_files::FileFault;
+use conclave_files::FileError;
 use conclave_outbound::{ServerTrust, is_loopback};
 use rustls::ClientConfig;
 use std::{path::PathBuf, sync::Arc, time::Duration};
@@ -54,8 +54,8 @@ impl Settings {
     }
 }
 
-impl From<FileFault> for SettingsError {
-    fn from(fault: FileFault) -> Self {
+impl From<FileError> for SettingsError {
+    fn from(fault: FileError) -> Self {
         Self(fault.to_string())
     }
 }
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_authority_is_named() {
+    fn a_missing_ca_is_reported() {
         let settings = Settings {
             addresses: vec!["a:1".into()],
             authority: "/nowhere/ca.pem".into(),

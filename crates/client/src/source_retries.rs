@@ -3,7 +3,7 @@
 use super::{
     Client, ClientError,
     keyed::error_message,
-    transport::{FIRST_PAUSE, LONGEST_PAUSE, Request, Response},
+    transport::{BACKOFF_MAX, BACKOFF_MIN, Request, Response},
 };
 use conclave_backoff::Backoff;
 use conclave_outbound::jittered;
@@ -16,8 +16,8 @@ use tokio::{
 
 /// The retries of a 500 or 412. There are few, because a corrupt secret always gives 500.
 const ERROR_RETRIES: usize = 4;
-const FIRST_ERROR_PAUSE: Duration = Duration::from_millis(250);
-const LONGEST_ERROR_PAUSE: Duration = Duration::from_secs(2);
+const ERROR_BACKOFF_MIN: Duration = Duration::from_millis(250);
+const ERROR_BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// Shared by all concurrent requests to one server.
 #[derive(Default)]
@@ -34,7 +34,7 @@ impl SourceRetries {
         client: &Client,
         request: impl Fn() -> Request,
     ) -> Result<Response, ClientError> {
-        let backoff = Backoff::new(FIRST_ERROR_PAUSE, LONGEST_ERROR_PAUSE);
+        let backoff = Backoff::new(ERROR_BACKOFF_MIN, ERROR_BACKOFF_MAX);
         let mut pauses = backoff.pauses().take(ERROR_RETRIES);
         loop {
             let response = self.send_within_rate_limit(client, &request).await?;
@@ -58,7 +58,7 @@ impl SourceRetries {
             return Ok(response);
         }
         let mut rejected_since = self.rejected_since.lock().await;
-        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         let mut reason = error_message(&response.body);
         // If the server has stopped responding, the whole queue fails after one timeout, not one for each request.
         while rejected_since.get_or_insert_with(Instant::now).elapsed() < client.timeout() {

@@ -36,7 +36,9 @@ pub(super) async fn explain(
 ) -> Option<CertificateRejection> {
     let said = match (tls_error(error), tls) {
         (Some(said), _) => Some(said),
-        (None, Some(tls)) if !error.is_connect() && !error.is_timeout() => listen(address, tls.clone()).await,
+        (None, Some(tls)) if !error.is_connect() && !error.is_timeout() => {
+            probe_tls_alert(address, tls.clone()).await
+        }
         _ => None,
     };
     let own = tls.and_then(|tls| own_certificate(tls));
@@ -53,7 +55,7 @@ pub(super) async fn explain(
 }
 
 /// Connects without sending a request, and returns the node's TLS alert.
-async fn listen(address: &Url, tls: Arc<ClientConfig>) -> Option<TlsError> {
+async fn probe_tls_alert(address: &Url, tls: Arc<ClientConfig>) -> Option<TlsError> {
     let host = address.host_str()?.trim_matches(['[', ']']);
     let port = address.port_or_known_default()?;
     let name = ServerName::try_from(host.to_owned()).ok()?;
@@ -78,7 +80,7 @@ fn describe_alert(alert: AlertDescription, own: Option<&CertificateDer<'static>>
     let parsed = own.and_then(|own| X509Certificate::from_der(own).ok());
     let parsed = parsed.as_ref().map(|(_, parsed)| parsed);
     let said = match alert {
-        AlertDescription::CertificateExpired => match parsed.and_then(out_of_date) {
+        AlertDescription::CertificateExpired => match parsed.and_then(describe_validity_problem) {
             Some(reason) => format!("the client certificate {reason}"),
             None => "the client certificate is expired or not yet valid by the node's clock, but valid by \
                  this host's; check both clocks"
@@ -95,7 +97,7 @@ fn describe_alert(alert: AlertDescription, own: Option<&CertificateDer<'static>>
         | AlertDescription::UnsupportedCertificate
         | AlertDescription::CertificateUnknown
         | AlertDescription::AccessDenied => {
-            let unnamed = own.and_then(|own| CertificateSubject::of(own).err());
+            let unnamed = own.and_then(|own| CertificateSubject::from_der(own).err());
             match unnamed {
                 Some(reason) => format!("the client certificate was rejected: {reason}"),
                 None if alert == AlertDescription::UnsupportedCertificate => {
@@ -109,7 +111,7 @@ fn describe_alert(alert: AlertDescription, own: Option<&CertificateDer<'static>>
     Some(said)
 }
 
-fn out_of_date(certificate: &X509Certificate<'_>) -> Option<String> {
+fn describe_validity_problem(certificate: &X509Certificate<'_>) -> Option<String> {
     let now_s = i64::try_from(UnixTime::now().as_secs()).ok()?;
     let (from, until) = (
         certificate.validity().not_before.timestamp(),
@@ -127,14 +129,15 @@ fn out_of_date(certificate: &X509Certificate<'_>) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_pki::{Authority, AuthorityKind, ClientName, Validity};
+    use conclave_pki::{CaKind, CertificateAuthority, ClientName, Validity};
     use rustls_pki_types::pem::PemObject;
     use std::time::SystemTime;
 
     const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
     fn certificate(validity: Validity) -> CertificateDer<'static> {
-        let authority = Authority::generate(AuthorityKind::Clients, "test", Validity::days(1)).expect("a CA");
+        let authority =
+            CertificateAuthority::generate(CaKind::Clients, "test", Validity::days(1)).expect("a CA");
         let name = ClientName::parse("cn:app").expect("a name");
         let issued = authority.issue_client(&name, validity).expect("a certificate");
         CertificateDer::from_pem_slice(issued.certificate_pem.as_bytes()).expect("a certificate")

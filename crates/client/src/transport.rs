@@ -98,12 +98,12 @@ impl Client {
     /// An address or a PEM file cannot be used; the message names it.
     pub fn new(settings: &Settings) -> Result<Self, SettingsError> {
         let tls = settings.tls()?;
-        let http = outbound::to_nodes(tls.clone());
+        let http = outbound::node_client_builder(tls.clone());
         let tls = settings.identity.is_some().then(|| Arc::new(tls));
-        Self::with(http, settings.base_urls()?.into(), tls, settings.timeout)
+        Self::from_builder(http, settings.base_urls()?.into(), tls, settings.timeout)
     }
 
-    pub(super) fn with(
+    pub(super) fn from_builder(
         http: ClientBuilder,
         addresses: Arc<[Url]>,
         tls: Option<Arc<ClientConfig>>,
@@ -155,7 +155,7 @@ impl Client {
     pub(super) async fn send(&self, request: Request) -> Result<Response, ClientError> {
         let deadline = Instant::now() + self.timeout;
         let first = self.preferred.load(Ordering::Relaxed);
-        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         let mut perhaps_done = false;
         // The last reason for which each node did not serve the request.
         let mut reasons = BTreeMap::new();
@@ -171,7 +171,7 @@ impl Client {
                     break;
                 }
                 match self
-                    .attempt(address, &request, self.attempt_time(left, request.repetition))
+                    .attempt(address, &request, self.attempt_timeout(left, request.repetition))
                     .await
                 {
                     Attempt::Answered(response) => {
@@ -180,7 +180,7 @@ impl Client {
                     }
                     Attempt::NotDone(reason, retry_after) => {
                         reasons.insert(position, format!("{}: {reason}", origin(address)));
-                        wait = wait.max(retry_after.unwrap_or_default().min(LONGEST_PAUSE));
+                        wait = wait.max(retry_after.unwrap_or_default().min(BACKOFF_MAX));
                     }
                     Attempt::Refused(error) => {
                         reasons.insert(position, error.to_string());
@@ -221,11 +221,11 @@ impl Client {
     /// The timeout of one attempt: all remaining time if the request cannot be retried, and otherwise a
     /// fraction, so that a node that hangs leaves time for the others. By default that is 6 s, and a node
     /// reports within 5 s why it cannot serve.
-    fn attempt_time(&self, left: Duration, repetition: Repetition) -> Duration {
+    fn attempt_timeout(&self, left: Duration, repetition: Repetition) -> Duration {
         match repetition {
             Repetition::Harmful => left,
             Repetition::Harmless if self.addresses.len() == 1 => left,
-            Repetition::Harmless => left.min((self.timeout * 2 / 5).max(SHORTEST_ATTEMPT)),
+            Repetition::Harmless => left.min((self.timeout * 2 / 5).max(ATTEMPT_TIMEOUT_MIN)),
         }
     }
 
@@ -242,20 +242,18 @@ impl Client {
             .send();
         let response = match sending.await {
             Ok(response) => response,
-            Err(error) => return self.not_answered(address, error).await,
+            Err(error) => return self.classify_request_error(address, error).await,
         };
         self.has_answer.store(true, Ordering::Relaxed);
         let status = response.status();
         let headers = response.headers();
         let retry_after = headers
             .contains_key(RETRY_AFTER)
-            .then(|| outbound::retry_after(headers).unwrap_or(FIRST_PAUSE));
-        let body = match outbound::read_body(response, LARGEST_RESPONSE_BYTES).await {
+            .then(|| outbound::retry_after(headers).unwrap_or(BACKOFF_MIN));
+        let body = match outbound::read_body(response, RESPONSE_BYTES_MAX).await {
             Ok(Some(body)) => body,
             Ok(None) => {
-                return Attempt::Unknown(format!(
-                    "the response is larger than {LARGEST_RESPONSE_BYTES} bytes"
-                ));
+                return Attempt::Unknown(format!("the response is larger than {RESPONSE_BYTES_MAX} bytes"));
             }
             Err(error) => return Attempt::Unknown(outbound::describe(error)),
         };
@@ -264,7 +262,7 @@ impl Client {
             Accept::ServedOrRateLimited => status == StatusCode::TOO_MANY_REQUESTS,
             Accept::Any => true,
         };
-        if is_accepted || !asks_to_try_again(status, retry_after.is_some()) {
+        if is_accepted || !is_retryable_status(status, retry_after.is_some()) {
             return Attempt::Answered(Response { status, body });
         }
         let (reason, is_unknown) = match serde_json::from_slice::<ErrorBody>(&body) {
@@ -282,9 +280,9 @@ impl Client {
         }
     }
 
-    async fn not_answered(&self, address: &Url, error: reqwest::Error) -> Attempt {
+    async fn classify_request_error(&self, address: &Url, error: reqwest::Error) -> Attempt {
         let was_taken = self.has_answer.load(Ordering::Relaxed);
-        match self.refusal(address, &error).await {
+        match self.certificate_rejection(address, &error).await {
             // The request may have been sent on an open connection before the certificate was rejected.
             Some(CertificateRejection::Ours(reason)) if was_taken && !error.is_connect() => {
                 self.has_answer.store(false, Ordering::Relaxed);
@@ -302,7 +300,7 @@ impl Client {
     }
 
     /// Returns the certificate problem behind a connection error, if any.
-    pub(super) async fn refusal(
+    pub(super) async fn certificate_rejection(
         &self,
         address: &Url,
         error: &reqwest::Error,
@@ -311,17 +309,17 @@ impl Client {
     }
 }
 
-const SHORTEST_ATTEMPT: Duration = Duration::from_secs(1);
-pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(50);
-pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+pub(super) const BACKOFF_MIN: Duration = Duration::from_millis(50);
+pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// Enough for a listing of 100,000 secrets.
-const LARGEST_RESPONSE_BYTES: usize = 256 << 20;
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// The text with which the setec API reports that a request may have been executed.
 const UNKNOWN_OUTCOME: &str = "outcome is unknown";
 
 /// Whether a response asks for a retry. setec's API has no status but 500 for "temporarily unavailable", so
 /// Conclave marks that case with `Retry-After`.
-pub(super) fn asks_to_try_again(status: StatusCode, has_retry_after: bool) -> bool {
+pub(super) fn is_retryable_status(status: StatusCode, has_retry_after: bool) -> bool {
     match status {
         StatusCode::INTERNAL_SERVER_ERROR => has_retry_after,
         StatusCode::TOO_MANY_REQUESTS => true,
@@ -340,10 +338,10 @@ mod tests {
 
     #[test]
     fn only_retryable_statuses_cause_failover() {
-        assert!(asks_to_try_again(StatusCode::INTERNAL_SERVER_ERROR, true));
-        assert!(!asks_to_try_again(StatusCode::INTERNAL_SERVER_ERROR, false));
-        assert!(asks_to_try_again(StatusCode::SERVICE_UNAVAILABLE, false));
-        assert!(!asks_to_try_again(StatusCode::NOT_FOUND, true));
-        assert!(!asks_to_try_again(StatusCode::OK, true));
+        assert!(is_retryable_status(StatusCode::INTERNAL_SERVER_ERROR, true));
+        assert!(!is_retryable_status(StatusCode::INTERNAL_SERVER_ERROR, false));
+        assert!(is_retryable_status(StatusCode::SERVICE_UNAVAILABLE, false));
+        assert!(!is_retryable_status(StatusCode::NOT_FOUND, true));
+        assert!(!is_retryable_status(StatusCode::OK, true));
     }
 }

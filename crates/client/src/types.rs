@@ -2,17 +2,19 @@
 //! dependency to name them.
 
 #[doc(inline)]
-pub use conclave_audit_retention::AtAuditLimit;
+pub use conclave_audit_retention::AuditLimitAction;
 #[doc(inline)]
 pub use conclave_proto::{
     Approval, Permission,
-    audit_entry::{AskedPath, ToldAccess},
+    audit_entry::{AccessDecision, AuditedVaultRequest},
     bundle::{Hash, Opening, Preimage, ProvenRecord},
-    tailnet_rights::{Access, EnrolsMachines, NoScope, Scope, Scopes, TailnetRights},
+    tailnet_permissions::{
+        Access, AuthKeyCapabilities, InvalidScopeError, Scope, Scopes, TailnetPermissions,
+    },
 };
 #[doc(inline)]
 pub use conclave_types::{
-    name::{NoTag, Tag, Tags, TooManyTags},
+    name::{InvalidTagError, Tag, Tags, TooManyTagsError},
     plaintext::Plaintext,
 };
 #[doc(no_inline)]

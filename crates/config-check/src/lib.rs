@@ -4,12 +4,12 @@
 //! May depend on `conclave-server` and the crates below it.
 
 use conclave_config::{
-    ClientAuthorities, Config, ConfigError, FILE_LIMIT_BYTES, Override, RootToken, check_authorities, faults,
-    line_at, load, meant_by,
+    ClientCaBundle, Config, ConfigError, FILE_LIMIT_BYTES, Override, RootToken, check_ca_separation,
+    collect_parse_errors, line_at, load, suggested_variable,
 };
 use conclave_files::{Exposure, pem, text};
 use conclave_identity::CrudSettings;
-use conclave_pki::is_name;
+use conclave_pki::is_valid_node_name;
 use conclave_process::telemetry;
 use conclave_raft::transport::{
     revocation_lists::RevocationLists,
@@ -91,7 +91,7 @@ pub fn check_strictly(path: &Path, overrides: &[Override]) -> Vec<Finding> {
 fn check_with(path: &Path, overrides: &[Override], is_strict: bool) -> (Option<Config>, Vec<Finding>) {
     let text = text::read(path, FILE_LIMIT_BYTES).unwrap_or_default();
     match load(path, overrides) {
-        Err(error) => (None, unusable(path, &text, &error)),
+        Err(error) => (None, load_error_findings(path, &text, &error)),
         Ok(config) => {
             let mut checker = Checker::new(path, &text, overrides);
             checker.is_strict = is_strict;
@@ -110,7 +110,7 @@ pub fn check_tls(path: &Path, overrides: &[Override], config: &Config) -> Vec<Fi
     checker.findings
 }
 
-fn unusable(path: &Path, text: &str, error: &ConfigError) -> Vec<Finding> {
+fn load_error_findings(path: &Path, text: &str, error: &ConfigError) -> Vec<Finding> {
     let finding = |line, origin, message| Finding {
         severity: Severity::Error,
         path: path.to_owned(),
@@ -121,7 +121,7 @@ fn unusable(path: &Path, text: &str, error: &ConfigError) -> Vec<Finding> {
         may_pass: false,
     };
     match error {
-        ConfigError::Malformed { .. } => faults(text)
+        ConfigError::Malformed { .. } => collect_parse_errors(text)
             .into_iter()
             .map(|fault| finding(Some(fault.line), None, fault.message))
             .collect(),
@@ -180,7 +180,7 @@ impl<'a> Checker<'a> {
             ("node_name", &config.node_name),
             ("cluster_name", &config.cluster_name),
         ] {
-            if !is_name(name) {
+            if !is_valid_node_name(name) {
                 self.error(key, "must have 1 to 63 characters of a-z, 0-9 and -");
             }
         }
@@ -201,7 +201,7 @@ impl<'a> Checker<'a> {
         }
         for (position, node) in cluster.nodes.iter().enumerate() {
             let key = |field: &str| format!("cluster.nodes[{position}].{field}");
-            if !is_name(&node.name) {
+            if !is_valid_node_name(&node.name) {
                 self.error(&key("name"), format!("{:?} is not a node name", node.name));
             }
             if !is_host_and_port(&node.address) {
@@ -292,7 +292,7 @@ impl<'a> Checker<'a> {
                     key,
                     format!("{} can be read by others; chmod 600 it", path.display()),
                 ),
-                Some(Exposure::ToGroupOfRoot) => self.warning(key, readable_by_group(path)),
+                Some(Exposure::ToGroupOfRoot) => self.warning(key, group_readable_warning(path)),
                 Some(Exposure::None) | None => {}
             }
         }
@@ -300,7 +300,7 @@ impl<'a> Checker<'a> {
             self.check_certificates(config);
         }
         if self.has_no_tls_error()
-            && let Err(message) = check_authorities(tls)
+            && let Err(message) = check_ca_separation(tls)
         {
             self.file_error("tls.client_authority", message);
         }
@@ -373,7 +373,7 @@ impl<'a> Checker<'a> {
                 continue;
             };
             let authorities = if key == "tls.client_revocations" {
-                ClientAuthorities::read(authority).map_or_else(|_| Vec::new(), |read| read.certificates)
+                ClientCaBundle::read(authority).map_or_else(|_| Vec::new(), |read| read.certificates)
             } else {
                 pem::certificates(authority).unwrap_or_default()
             };
@@ -396,7 +396,7 @@ impl<'a> Checker<'a> {
     /// Warns about content of certificate and key files that is ignored.
     fn check_ignored_content(&mut self, config: &Config) {
         let tls = &config.tls;
-        if let Some(Ok(read)) = tls.client_authority.as_deref().map(ClientAuthorities::read) {
+        if let Some(Ok(read)) = tls.client_authority.as_deref().map(ClientCaBundle::read) {
             for remark in read.remarks {
                 self.warning("tls.client_authority", remark);
             }
@@ -411,11 +411,11 @@ impl<'a> Checker<'a> {
             ("tls.node_private_key", &tls.node_private_key),
         ];
         let beside_certificates = certificates.into_iter().filter_map(|(key, path)| {
-            let read = pem::certificates_and_rest(path).ok()?;
+            let read = pem::certificates_with_warnings(path).ok()?;
             Some((key, read.left_out))
         });
         let beside_keys = keys.into_iter().filter_map(|(key, path)| {
-            let read = pem::private_key_and_rest(path).ok()?;
+            let read = pem::private_key_with_warnings(path).ok()?;
             Some((key, read.left_out))
         });
         for (key, left_out) in beside_certificates.chain(beside_keys) {
@@ -471,7 +471,7 @@ impl<'a> Checker<'a> {
             return;
         };
         if Exposure::of(&metadata) == Exposure::ToGroupOfRoot {
-            self.warning("seal.key_file", readable_by_group(key_file));
+            self.warning("seal.key_file", group_readable_warning(key_file));
         }
         if device_of(&config.data_dir).is_ok_and(|device| device == metadata.dev()) {
             self.warning(
@@ -534,14 +534,14 @@ impl<'a> Checker<'a> {
                 }
             },
         };
-        for remark in config.grants.remarks() {
+        for remark in config.grants.warnings() {
             self.warning(key, remark);
         }
         // The tailnet and a development cluster provide permissions without grants.
         if config.tailscale.enabled || config.dev {
             return;
         }
-        match table.gives_rights() {
+        match table.permission_summary() {
             (false, _) => self.warning(key, "gives nobody any right: every request but health is refused"),
             (true, false) => self.warning(
                 key,
@@ -554,7 +554,7 @@ impl<'a> Checker<'a> {
     /// Warns about environment variables that look like an override but set nothing.
     fn check_variables(&mut self, variables: impl Iterator<Item = String>) {
         for variable in variables {
-            if let Some(meant) = meant_by(&variable) {
+            if let Some(meant) = suggested_variable(&variable) {
                 self.findings.push(Finding {
                     severity: Severity::Warning,
                     path: self.path.to_owned(),
@@ -704,7 +704,7 @@ impl<'a> Checker<'a> {
     }
 }
 
-fn readable_by_group(path: &Path) -> String {
+fn group_readable_warning(path: &Path) -> String {
     format!("{} can be read by its group, as root wants it", path.display())
 }
 
@@ -778,7 +778,7 @@ fn device_of(path: &Path) -> io::Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_pki::{Authority, AuthorityKind, Issued, NodeName, Validity};
+    use conclave_pki::{CaKind, CertificateAuthority, IssuedCertificate, NodeName, Validity};
     use std::{
         os::unix::fs::PermissionsExt,
         time::{Duration, SystemTime},
@@ -819,13 +819,13 @@ mod tests {
                 folder.join(format!("{name}.key")),
             )
         };
-        let write = |issued: Issued, name: &str| {
+        let write = |issued: IssuedCertificate, name: &str| {
             let (certificate, key) = files(name);
             issued.write(&certificate, &key).unwrap();
         };
         let (validity, hosts) = (Validity::days(1), ["127.0.0.1".to_owned()]);
-        let nodes = Authority::generate(AuthorityKind::Nodes, "conclave", validity).unwrap();
-        let clients = Authority::generate(AuthorityKind::Clients, "conclave", validity).unwrap();
+        let nodes = CertificateAuthority::generate(CaKind::Nodes, "conclave", validity).unwrap();
+        let clients = CertificateAuthority::generate(CaKind::Clients, "conclave", validity).unwrap();
         for (authority, name) in [(&nodes, "node-ca"), (&clients, "client-ca")] {
             let (certificate, key) = files(name);
             authority.write(&certificate, &key).unwrap();
@@ -869,7 +869,7 @@ key_file = "seal.key"
 "#;
 
     #[test]
-    fn a_good_file_only_warns_of_the_keys_file_system() {
+    fn a_valid_file_only_warns_about_the_seal_keys_file_system() {
         let findings = findings_of(GOOD);
         assert_eq!(findings.len(), 1, "{findings:?}");
         assert!(
@@ -1050,7 +1050,7 @@ key_file = "seal.key"
     }
 
     #[test]
-    fn a_certificate_that_clients_would_refuse_is_a_warning() {
+    fn a_certificate_that_clients_would_reject_is_a_warning() {
         let findings = findings_of(&GOOD.replace("\"api.", "\"expired."));
         assert!(
             findings[0].starts_with("node.toml:10: warning: tls.api_certificate: expired.pem has expired"),

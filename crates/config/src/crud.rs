@@ -89,7 +89,7 @@ impl CrudSection {
 
 /// Converts the value of one of the API's own variables to TOML. Booleans may also be `1`, `yes`, `on` and so
 /// on.
-pub(super) fn written(key: &str, value: &str) -> String {
+pub(super) fn variable_to_toml(key: &str, value: &str) -> String {
     let is_flag = matches!(key, "crud.require_auth" | "crud.enforce_scopes");
     match value.trim().to_ascii_lowercase().as_str() {
         "1" | "yes" | "true" | "on" if is_flag => "true".to_owned(),
@@ -151,8 +151,8 @@ mod tests {
             ("OFF", "false"),
             ("perhaps", "perhaps"),
         ] {
-            assert_eq!(written("crud.require_auth", said), expected);
+            assert_eq!(variable_to_toml("crud.require_auth", said), expected);
         }
-        assert_eq!(written("crud.audience", " 1 "), "1");
+        assert_eq!(variable_to_toml("crud.audience", " 1 "), "1");
     }
 }

@@ -9,7 +9,7 @@ use std::{
 const LOG_TARGET: &str = "conclave::server::node";
 
 /// Creates the data directory with mode 0700, and warns if other users can access an existing one.
-pub fn make_data_dir(config: &Config) -> io::Result<()> {
+pub fn create_data_dir(config: &Config) -> io::Result<()> {
     let data_dir = &config.data_dir;
     if !data_dir.exists() {
         fs::DirBuilder::new()

@@ -5,20 +5,22 @@ use super::{
     layers::{ConfigError, overrides_from_environment, parse},
 };
 use conclave_fuzz::{explore, in_bounded_memory};
-use conclave_pki::{NodeName, is_name};
+use conclave_pki::{NodeName, is_valid_node_name};
 use std::path::Path;
 
 /// Separates the file, the environment and the flags in the input.
-const PART: &str = "\n---\n";
+const INPUT_SEPARATOR: &str = "\n---\n";
 
 #[test]
 fn layers() {
     let file = "node_name = \"a\"\ndata_dir = \"data\"\n\n[api]\nlisten = \"127.0.0.1:0\"\n";
     let seeds = [
         file.to_owned(),
-        format!("{file}{PART}CONCLAVE_API__LISTEN=127.0.0.1:9\nCONCLAVE_DATA_DIR=/d\nPATH=/bin"),
-        format!("{file}{PART}{PART}node_name=12\ndev=true\nlimits.value_bytes=7"),
-        format!("[grants.principals]\n\"cn:a\" = [{{ action = [\"get\"] }}]\n{PART}{PART}grants=NAME"),
+        format!("{file}{INPUT_SEPARATOR}CONCLAVE_API__LISTEN=127.0.0.1:9\nCONCLAVE_DATA_DIR=/d\nPATH=/bin"),
+        format!("{file}{INPUT_SEPARATOR}{INPUT_SEPARATOR}node_name=12\ndev=true\nlimits.value_bytes=7"),
+        format!(
+            "[grants.principals]\n\"cn:a\" = [{{ action = [\"get\"] }}]\n{INPUT_SEPARATOR}{INPUT_SEPARATOR}grants=NAME"
+        ),
         "[limits]\nvalue_bytes = \"many\"\n".to_owned(),
         toml::to_string(&super::Config::default()).expect("the default can be written"),
     ];
@@ -26,7 +28,7 @@ fn layers() {
         let Ok(text) = std::str::from_utf8(input) else {
             return;
         };
-        let mut parts = text.split(PART);
+        let mut parts = text.split(INPUT_SEPARATOR);
         let file = parts.next().unwrap_or_default();
         let variables = parts.next().unwrap_or_default().lines();
         let variables = variables.filter_map(|line| line.split_once('='));
@@ -65,12 +67,12 @@ fn node_names() {
         };
         let allowed = |byte: &u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
         assert_eq!(
-            is_name(text),
+            is_valid_node_name(text),
             (1..=63).contains(&input.len()) && input.iter().all(allowed)
         );
         match NodeName::new("c", text) {
             Ok(name) => assert_eq!(name.to_string(), format!("conclave://c/{text}")),
-            Err(_) => assert!(!is_name(text)),
+            Err(_) => assert!(!is_valid_node_name(text)),
         }
     });
 }

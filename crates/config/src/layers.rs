@@ -1,8 +1,8 @@
 //! Loads the configuration file and applies overrides from the environment and from flags.
 
 use super::{Config, TailnetName, crud};
-use conclave_files::{FileFault, text};
-use conclave_types::grants::without_quoted;
+use conclave_files::{FileError, text};
+use conclave_types::grants::redact_quoted;
 use serde::de::DeserializeOwned;
 use std::path::{Path, PathBuf};
 
@@ -22,7 +22,7 @@ pub struct Override {
 pub enum ConfigError {
     /// The file cannot be read.
     #[error(transparent)]
-    Unreadable(#[from] FileFault),
+    Unreadable(#[from] FileError),
     /// The file has a syntax error, an unknown key or a value of the wrong type.
     #[error("{}:{line}: {message}", path.display())]
     Malformed {
@@ -62,20 +62,19 @@ const PREFIX: &str = "CONCLAVE_";
 /// Finds the overrides among environment variables: `CONCLAVE_SECTION__KEY`, and `CONCLAVE_KEY` for top-level
 /// keys. Other variables, such as those of the CLI, are ignored.
 pub fn overrides_from_environment(variables: impl Iterator<Item = (String, String)>) -> Vec<Override> {
-    const OUTSIDE_OF_SECTIONS: [&str; 5] =
-        ["node_name", "cluster_name", "data_dir", "dev", "root_token_file"];
+    const TOP_LEVEL_KEYS: [&str; 5] = ["node_name", "cluster_name", "data_dir", "dev", "root_token_file"];
     let mut overrides: Vec<Override> = variables
         .filter_map(|(variable, value)| {
             if let Some((_, key)) = crud::VARIABLES.iter().find(|(name, _)| *name == variable) {
                 // Other programs read these variables too, and treat an empty one as unset.
                 return (!value.trim().is_empty()).then(|| Override {
                     key: (*key).to_owned(),
-                    value: crud::written(key, &value),
+                    value: crud::variable_to_toml(key, &value),
                     origin: format!("environment variable {variable}"),
                 });
             }
             let key = variable.strip_prefix(PREFIX)?.to_lowercase().replace("__", ".");
-            let ours = key.contains('.') || OUTSIDE_OF_SECTIONS.contains(&key.as_str());
+            let ours = key.contains('.') || TOP_LEVEL_KEYS.contains(&key.as_str());
             ours.then(|| Override {
                 key,
                 value,
@@ -84,18 +83,18 @@ pub fn overrides_from_environment(variables: impl Iterator<Item = (String, Strin
         })
         .collect();
     // If two variables set the same key, the one with our prefix sorts last and takes precedence.
-    overrides.sort_by(|a, b| (&a.key, is_ours(a)).cmp(&(&b.key, is_ours(b))));
+    overrides.sort_by(|a, b| (&a.key, has_conclave_prefix(a)).cmp(&(&b.key, has_conclave_prefix(b))));
     overrides
 }
 
-fn is_ours(setting: &Override) -> bool {
+fn has_conclave_prefix(setting: &Override) -> bool {
     setting.origin.contains(PREFIX)
 }
 
 /// The correct name of a variable that has one underscore between section and key instead of two. `None` if
 /// it matches no key: it then belongs to another program (Kubernetes sets such variables for a service named
 /// `conclave`).
-pub fn meant_by(variable: &str) -> Option<String> {
+pub fn suggested_variable(variable: &str) -> Option<String> {
     let key = variable.strip_prefix(PREFIX)?.to_lowercase();
     let (section, key) = key.split_once('_')?;
     let is_key = every_key().get(section)?.as_table()?.contains_key(key);
@@ -146,13 +145,13 @@ fn apply_override(table: &toml::Table, setting: &Override) -> Result<(toml::Tabl
     let mut message = String::new();
     for value in candidates {
         let mut changed = table.clone();
-        set(&mut changed, &setting.key, value).map_err(|message| refused(setting, message))?;
+        set(&mut changed, &setting.key, value).map_err(|message| override_error(setting, message))?;
         match deserialize(&changed) {
             Ok(config) => return Ok((changed, config)),
             Err(error) => message = error,
         }
     }
-    Err(refused(setting, message))
+    Err(override_error(setting, message))
 }
 
 /// The maximum depth of an override's key, because nested tables are dropped recursively.
@@ -185,10 +184,10 @@ fn deserialize<T: DeserializeOwned>(table: &toml::Table) -> Result<T, String> {
 
 /// The error for an invalid override. It quotes no value of `[grants]`, which names secrets, because it is
 /// logged.
-fn refused(setting: &Override, message: String) -> ConfigError {
+fn override_error(setting: &Override, message: String) -> ConfigError {
     let is_of_grants = setting.key.split('.').next() == Some("grants");
     let message = if is_of_grants {
-        without_quoted(&message)
+        redact_quoted(&message)
     } else {
         message
     };
@@ -287,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_of_the_grants_is_quoted() {
+    fn errors_do_not_quote_grants() {
         for (key, value) in [
             ("grants.principals", "marked"),
             ("grants.principals", "{ \"cn:a\" = [\"marked\"] }"),
@@ -329,12 +328,12 @@ mod tests {
             ("CONCLAVE_API_SERVICE_HOST", None),
             ("LOG_LEVEL", None),
         ] {
-            assert_eq!(meant_by(variable).as_deref(), meant, "{variable}");
+            assert_eq!(suggested_variable(variable).as_deref(), meant, "{variable}");
         }
     }
 
     #[test]
-    fn defaults_are_those_of_the_documentation() {
+    fn defaults_match_the_documentation() {
         let config = parsed("", &[]).unwrap();
         assert_eq!(config.cluster_name, "conclave");
         assert_eq!(config.api.listen.port(), 8200);
@@ -345,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_is_in_the_document_with_unit_and_default() {
+    fn every_key_is_documented_with_unit_and_default() {
         let document = include_str!("../../../docs/reference/configuration.md");
         for (name, value) in every_key() {
             let (heading, keys): (String, Vec<(String, toml::Value)>) = match value {
@@ -403,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn config_round_trips() {
         let config = parsed(FILE, &[("seal.key_file", "/k")]).unwrap();
         let text = toml::to_string(&config).unwrap();
         assert_eq!(toml::to_string(&parsed(&text, &[]).unwrap()).unwrap(), text);

@@ -7,7 +7,7 @@
 //!
 //! May depend on `conclave-types`, `conclave-files` and `conclave-audit-retention`.
 
-mod authorities;
+mod ca_bundles;
 mod crud;
 mod data_dir;
 #[cfg(test)]
@@ -21,17 +21,17 @@ mod scaleway;
 mod sections;
 mod tailnet;
 
-pub use authorities::{ClientAuthorities, check_authorities};
+pub use ca_bundles::{ClientCaBundle, check_ca_separation};
 pub use crud::CrudSection;
-pub use data_dir::make_data_dir;
+pub use data_dir::create_data_dir;
 pub use layers::{ConfigError, Override, load, overrides_from_environment};
-pub use layers::{FILE_LIMIT_BYTES, line_at, meant_by};
+pub use layers::{FILE_LIMIT_BYTES, line_at, suggested_variable};
 pub use limits::LimitsSection;
-pub use parse_errors::{Fault, faults};
-pub use root_token::{NoToken, RootToken};
-pub use scaleway::{NoRegion, Region, ScalewaySection};
+pub use parse_errors::{ConfigParseError, collect_parse_errors};
+pub use root_token::{InvalidTokenError, RootToken};
+pub use scaleway::{InvalidRegionError, Region, ScalewaySection};
 pub use sections::{
     ApiSection, AuditSection, ClusterSection, Config, GrantsSection, LogFormat, LogSection, MetricsSection,
     NodeAddress, RejoinMode, SealSection, TailscaleSection, TlsSection, keep_days, keep_ms,
 };
-pub use tailnet::{NoTailnetName, TailnetName, TailnetSection};
+pub use tailnet::{InvalidTailnetNameError, TailnetName, TailnetSection};

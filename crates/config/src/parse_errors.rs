@@ -4,14 +4,14 @@
 //! A message may quote the file, except `[grants]`: that section names secrets, and messages are logged.
 
 use super::{Config, layers::line_at};
-use conclave_types::grants::without_quoted;
+use conclave_types::grants::redact_quoted;
 use serde::Deserialize;
 use std::ops::Range;
 use toml::de::{DeTable, DeValue, Deserializer};
 
 /// One syntax or type error in a configuration file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Fault {
+pub struct ConfigParseError {
     /// 1-based.
     pub line: usize,
     pub message: String,
@@ -21,20 +21,23 @@ pub struct Fault {
 const ERRORS_MAX: usize = 50;
 
 /// Returns the errors in file order.
-pub fn faults(text: &str) -> Vec<Fault> {
+pub fn collect_parse_errors(text: &str) -> Vec<ConfigParseError> {
     let (mut document, malformed) = DeTable::parse_recoverable(text);
-    let mut found: Vec<Fault> = malformed.iter().map(|error| fault(text, error)).collect();
+    let mut found: Vec<ConfigParseError> = malformed
+        .iter()
+        .map(|error| to_parse_error(text, error))
+        .collect();
     // Type errors in a partly recovered document would be spurious.
     while malformed.is_empty() && found.len() < ERRORS_MAX {
         let Err(error) = Config::deserialize(Deserializer::from(document.clone())) else {
             break;
         };
-        let mut fault = fault(text, &error);
+        let mut fault = to_parse_error(text, &error);
         if error
             .span()
             .is_none_or(|place| in_grants(document.get_ref(), &place))
         {
-            fault.message = without_quoted(&fault.message);
+            fault.message = redact_quoted(&fault.message);
         }
         found.push(fault);
         // Remove the bad entry to reveal the next error.
@@ -52,8 +55,8 @@ pub fn faults(text: &str) -> Vec<Fault> {
     found
 }
 
-fn fault(text: &str, error: &toml::de::Error) -> Fault {
-    Fault {
+fn to_parse_error(text: &str, error: &toml::de::Error) -> ConfigParseError {
+    ConfigParseError {
         line: error.span().map_or(1, |place| line_at(text, place.start)),
         message: error.message().to_owned(),
     }
@@ -99,7 +102,10 @@ mod tests {
     use proptest::prelude::*;
 
     fn lines(text: &str) -> Vec<usize> {
-        faults(text).iter().map(|fault| fault.line).collect()
+        collect_parse_errors(text)
+            .iter()
+            .map(|fault| fault.line)
+            .collect()
     }
 
     #[test]
@@ -125,7 +131,7 @@ key = 1
     }
 
     #[test]
-    fn nothing_of_the_grants_is_quoted() {
+    fn errors_do_not_quote_grants() {
         for (text, expected) in [
             ("[grants]\nmarked = 1\n", "unknown field"),
             ("[grants]\nprincipals = \"marked\"\n", "invalid type"),
@@ -144,15 +150,15 @@ key = 1
             ("[grants]\nprincipals = { \"marked\" }\n", ""),
             ("[grants.principals]\n\"marked\" = []\n\"marked\" = []\n", ""),
         ] {
-            let found = faults(text);
+            let found = collect_parse_errors(text);
             assert!(!found.is_empty(), "{text}");
-            for Fault { message, .. } in found {
+            for ConfigParseError { message, .. } in found {
                 assert!(message.contains(expected), "{text}: {message}");
                 assert!(!message.contains("marked"), "{text}: {message}");
             }
         }
         // Outside `[grants]`, the message quotes the input.
-        assert!(faults("marked = 1\n")[0].message.contains("marked"));
+        assert!(collect_parse_errors("marked = 1\n")[0].message.contains("marked"));
     }
 
     #[test]
@@ -164,7 +170,7 @@ key = 1
     proptest! {
         #[test]
         fn error_collection_terminates(text in "([a-z_.\\[\\]]{0,9}( = )?[\"a-z0-9\\[\\]{},=]{0,9}\n?){0,9}") {
-            let found = faults(&text);
+            let found = collect_parse_errors(&text);
             prop_assert_eq!(found.is_empty(), toml::from_str::<Config>(&text).is_ok());
         }
     }

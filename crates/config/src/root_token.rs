@@ -1,7 +1,7 @@
 //! The fixed root token of a development cluster, which has all permissions in the APIs that accept tokens.
 //! Only its digest is held in memory, so that it cannot be logged.
 
-use conclave_files::{Exposure, Fault, FileFault, text};
+use conclave_files::{Exposure, FileContentError, FileError, text};
 use sha2::{Digest, Sha256};
 use std::{
     fs::{self, OpenOptions},
@@ -18,18 +18,18 @@ pub struct RootToken([u8; 32]);
 /// A string is not a valid token. The message does not quote it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a token has 1 to {LIMIT_BYTES} characters of ASCII, without spaces")]
-pub struct NoToken;
+pub struct InvalidTokenError;
 
 /// The maximum length of a token.
 const LIMIT_BYTES: usize = 256;
 
 impl RootToken {
     /// Rejects a token that an HTTP header cannot carry.
-    pub fn check(token: &str) -> Result<(), NoToken> {
+    pub fn check(token: &str) -> Result<(), InvalidTokenError> {
         let fits = (1..=LIMIT_BYTES).contains(&token.len());
         (fits && token.bytes().all(|byte| byte.is_ascii_graphic()))
             .then_some(())
-            .ok_or(NoToken)
+            .ok_or(InvalidTokenError)
     }
 
     /// Writes a token to a file with mode 0600.
@@ -52,8 +52,8 @@ impl RootToken {
     }
 
     /// Reads the token itself from a file, which other users must not be able to read.
-    pub fn text_in(path: &Path) -> Result<Zeroizing<String>, FileFault> {
-        let refused = |reason: String| Fault::of_all(reason).of(path);
+    pub fn text_in(path: &Path) -> Result<Zeroizing<String>, FileError> {
+        let refused = |reason: String| FileContentError::of_all(reason).of(path);
         let metadata = fs::metadata(path).map_err(|error| refused(error.to_string()))?;
         if Exposure::of(&metadata) == Exposure::ToOthers {
             return Err(refused("can be read by others; chmod 600 it".to_owned()));
@@ -65,7 +65,7 @@ impl RootToken {
     }
 
     /// Reads a token file and keeps the digest.
-    pub fn read(path: &Path) -> Result<Self, FileFault> {
+    pub fn read(path: &Path) -> Result<Self, FileError> {
         Self::text_in(path).map(|token| Self::of(&token))
     }
 
@@ -113,7 +113,7 @@ mod tests {
             assert_eq!(RootToken::check(token), Ok(()), "{token}");
         }
         for token in ["", "a b", "a\n", "é", &"t".repeat(LIMIT_BYTES + 1)] {
-            assert_eq!(RootToken::check(token), Err(NoToken), "{token}");
+            assert_eq!(RootToken::check(token), Err(InvalidTokenError), "{token}");
         }
     }
 }

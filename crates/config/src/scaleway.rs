@@ -27,7 +27,7 @@ pub struct Region(String);
 /// A string is not a valid region name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a region is two small letters, a hyphen, and three to seven small letters")]
-pub struct NoRegion;
+pub struct InvalidRegionError;
 
 impl ScalewaySection {
     /// The region that is used if a caller names none.
@@ -71,15 +71,15 @@ impl From<Region> for String {
 }
 
 impl TryFrom<String> for Region {
-    type Error = NoRegion;
+    type Error = InvalidRegionError;
 
-    fn try_from(text: String) -> Result<Self, NoRegion> {
+    fn try_from(text: String) -> Result<Self, InvalidRegionError> {
         let is_part = |part: &str, least: usize, most: usize| {
             (least..=most).contains(&part.len()) && part.bytes().all(|byte| byte.is_ascii_lowercase())
         };
         match text.split_once('-') {
             Some((country, city)) if is_part(country, 2, 2) && is_part(city, 3, 7) => Ok(Self(text)),
-            _ => Err(NoRegion),
+            _ => Err(InvalidRegionError),
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The sections and keys of the configuration file, with their defaults.
 
 use super::{CrudSection, LimitsSection, ScalewaySection, TailnetName, TailnetSection, listen_address};
-use conclave_audit_retention::AtAuditLimit;
-use conclave_files::{Fault, FileFault, text};
+use conclave_audit_retention::AuditLimitAction;
+use conclave_files::{FileContentError, FileError, text};
 use conclave_types::grants::GrantsTable;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -230,7 +230,7 @@ pub struct AuditSection {
     /// What happens at the limit: `prune-oldest` (default) deletes the oldest entries and logs the gap;
     /// `refuse-disclosures` rejects secret reads; `prune-archived` deletes only archived entries, and
     /// otherwise rejects secret reads. Applies at bootstrap.
-    pub at_limit: AtAuditLimit,
+    pub at_limit: AuditLimitAction,
     /// Prune entries after this many days. Applies at bootstrap. Default 0, which means no age limit.
     pub keep_days: u32,
     /// A directory shared by all nodes. One node at a time archives every audit entry there, with its proofs.
@@ -338,19 +338,25 @@ impl GrantsSection {
     }
 
     /// Warnings about likely mistakes in grants that are otherwise valid.
-    pub fn remarks(&self) -> Vec<String> {
+    pub fn warnings(&self) -> Vec<String> {
         let table = self.read_table().unwrap_or_default();
         let text = self.file.as_deref().and_then(|path| read_grants(path).ok());
-        let told = |fault: Fault| match &self.file {
+        let told = |fault: FileContentError| match &self.file {
             Some(path) => fault.of(path).to_string(),
             None => fault.to_string(),
         };
         let found = table.misleading_names(&text.unwrap_or_default());
         found.into_iter().map(told).collect()
     }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `warnings`")]
+    pub fn remarks(&self) -> Vec<String> {
+        self.warnings()
+    }
 }
 
-fn read_grants(path: &Path) -> Result<String, FileFault> {
+fn read_grants(path: &Path) -> Result<String, FileError> {
     text::read(path, GrantsTable::FILE_LIMIT_BYTES as u64)
 }
 
@@ -442,7 +448,7 @@ impl Default for AuditSection {
     fn default() -> Self {
         Self {
             limit_bytes: 4 << 30,
-            at_limit: AtAuditLimit::PruneOldest,
+            at_limit: AuditLimitAction::PruneOldest,
             keep_days: 0,
             archive: None,
             checkpoint_every_ms: 600_000,

@@ -21,7 +21,7 @@ pub struct TailnetName(String);
 /// A string is not a valid tailnet name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a tailnet's name has 1 to 253 letters, digits and `.`, `-`, `_`, `@`, and is not `-`")]
-pub struct NoTailnetName;
+pub struct InvalidTailnetNameError;
 
 impl TailnetName {
     /// The name as a string.
@@ -37,12 +37,12 @@ impl From<TailnetName> for String {
 }
 
 impl TryFrom<String> for TailnetName {
-    type Error = NoTailnetName;
+    type Error = InvalidTailnetNameError;
 
-    fn try_from(text: String) -> Result<Self, NoTailnetName> {
+    fn try_from(text: String) -> Result<Self, InvalidTailnetNameError> {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_@".contains(&byte);
         let is_name = (1..=253).contains(&text.len()) && text.bytes().all(is_plain) && text != "-";
-        is_name.then_some(Self(text)).ok_or(NoTailnetName)
+        is_name.then_some(Self(text)).ok_or(InvalidTailnetNameError)
     }
 }
 
@@ -58,7 +58,7 @@ mod tests {
         for wrong in ["", "-", "a/b", "a b", "é", &"a".repeat(254)] {
             assert_eq!(
                 TailnetName::try_from(wrong.to_owned()),
-                Err(NoTailnetName),
+                Err(InvalidTailnetNameError),
                 "{wrong}"
             );
         }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! DIR/.conclave-dev          the marker file
-//! DIR/dev.json               addresses and credentials (see `Announcement`)
+//! DIR/dev.json               addresses and credentials (see `DevClusterInfo`)
 //! DIR/ca.pem                 the node CA, which also signs the API certificates
 //! DIR/client-ca.pem          the client CA
 //! DIR/client.pem, .key       a client certificate with all permissions
@@ -17,10 +17,11 @@
 //! DIR/node-1/node.log        its log output
 //! ```
 
-use super::{DevError, Folder, NodeAnnouncement, Ports, ports::NodePorts};
+use super::{ClusterDirectory, DevError, DevNodeInfo, Ports, ports::NodePorts};
 use conclave_config::RootToken;
 use conclave_pki::{
-    Authority, AuthorityKind, ClientName, Issued, NodeName, PkiError, Validity, write_private_file,
+    CaKind, CertificateAuthority, ClientName, IssuedCertificate, NodeName, PkiError, Validity,
+    write_private_file,
 };
 use conclave_types::random::random_bytes;
 use std::{
@@ -81,7 +82,7 @@ impl LayoutOptions {
 
 impl Layout {
     /// Creates a cluster's files in an empty directory.
-    pub fn make(folder: &Folder, ports: &Ports, options: &LayoutOptions) -> Result<Self, DevError> {
+    pub fn make(folder: &ClusterDirectory, ports: &Ports, options: &LayoutOptions) -> Result<Self, DevError> {
         if options.nodes == 0
             || options.nodes > LayoutOptions::MOST_NODES
             || options.nodes != ports.nodes().len()
@@ -92,10 +93,10 @@ impl Layout {
                 LayoutOptions::MOST_NODES
             )));
         }
-        let layout = Self::describe(folder.path(), options.seal, ports.nodes());
-        let authorities = make_shared(&layout)?;
+        let layout = Self::from_ports(folder.path(), options.seal, ports.nodes());
+        let authorities = create_shared_files(&layout)?;
         for node in &layout.nodes {
-            make_node(&layout, node, &authorities, options)?;
+            create_node_files(&layout, node, &authorities, options)?;
         }
         if options.dev {
             layout.set_root_token(None)?;
@@ -104,7 +105,7 @@ impl Layout {
     }
 
     /// Finds the files of an existing cluster. Returns `None` if there is none.
-    pub fn find(folder: &Folder) -> Result<Option<Self>, DevError> {
+    pub fn find(folder: &ClusterDirectory) -> Result<Option<Self>, DevError> {
         let (mut ports, mut seal) = (Vec::new(), Seal::Keyfile);
         loop {
             let config = folder.path().join(node_name(ports.len())).join(CONFIG);
@@ -121,22 +122,22 @@ impl Layout {
                 seal = Seal::Shamir;
             }
         }
-        Ok((!ports.is_empty()).then(|| Self::describe(folder.path(), seal, &ports)))
+        Ok((!ports.is_empty()).then(|| Self::from_ports(folder.path(), seal, &ports)))
     }
 
     /// Changes the nodes' ports. All nodes must be stopped.
     pub fn move_to(&self, ports: &Ports) -> Result<Self, DevError> {
-        let moved = Self::describe(&self.folder, self.seal, ports.nodes());
+        let moved = Self::from_ports(&self.folder, self.seal, ports.nodes());
         assert_eq!(moved.nodes.len(), self.nodes.len(), "each node gets ports");
         for node in &moved.nodes {
             let wrong = |error: String| DevError::at(&node.config, error);
             let mut config = read_config(&node.config)?;
             let nodes: Vec<Table> = moved.nodes.iter().map(address).collect();
             for (section, key, value) in [
-                ("api", "listen", listen(node.ports.api).into()),
-                ("cluster", "listen", listen(node.ports.cluster).into()),
+                ("api", "listen", listen_address(node.ports.api).into()),
+                ("cluster", "listen", listen_address(node.ports.cluster).into()),
                 ("cluster", "nodes", nodes.into()),
-                ("metrics", "listen", listen(node.ports.metrics).into()),
+                ("metrics", "listen", listen_address(node.ports.metrics).into()),
             ] {
                 let section = config
                     .entry(section)
@@ -205,7 +206,7 @@ impl Layout {
     }
 
     /// The CA that clients trust.
-    pub fn authority(&self) -> PathBuf {
+    pub fn ca_certificate(&self) -> PathBuf {
         self.folder.join("ca.pem")
     }
 
@@ -247,7 +248,7 @@ impl Layout {
         self.folder.join("dev.json")
     }
 
-    fn describe(folder: &Path, seal: Seal, ports: &[NodePorts]) -> Self {
+    fn from_ports(folder: &Path, seal: Seal, ports: &[NodePorts]) -> Self {
         let node = |(position, ports): (usize, &NodePorts)| {
             let name = node_name(position);
             let own = folder.join(&name);
@@ -265,6 +266,12 @@ impl Layout {
             nodes: ports.iter().enumerate().map(node).collect(),
         }
     }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `ca_certificate`")]
+    pub fn authority(&self) -> PathBuf {
+        self.ca_certificate()
+    }
 }
 
 impl NodeLayout {
@@ -274,8 +281,8 @@ impl NodeLayout {
     }
 
     /// Its entry in `dev.json`, once it runs as process `pid` with Raft ID `id`.
-    pub fn announce(&self, id: u64, pid: u32) -> NodeAnnouncement {
-        NodeAnnouncement {
+    pub fn announce(&self, id: u64, pid: u32) -> DevNodeInfo {
+        DevNodeInfo {
             id,
             api: self.api(),
             cluster: format!("127.0.0.1:{}", self.ports.cluster),
@@ -311,12 +318,12 @@ pub(super) fn node_name(position: usize) -> String {
     format!("node-{}", position + 1)
 }
 
-fn make_shared(layout: &Layout) -> Result<Authority, DevError> {
+fn create_shared_files(layout: &Layout) -> Result<CertificateAuthority, DevError> {
     let folder = layout.folder();
     let validity = Validity::days(VALID_DAYS);
-    let nodes = Authority::generate(AuthorityKind::Nodes, CLUSTER_NAME, validity)?;
+    let nodes = CertificateAuthority::generate(CaKind::Nodes, CLUSTER_NAME, validity)?;
     nodes.write(&folder.join("ca.pem"), &folder.join("node-ca.key"))?;
-    let clients = Authority::generate(AuthorityKind::Clients, CLUSTER_NAME, validity)?;
+    let clients = CertificateAuthority::generate(CaKind::Clients, CLUSTER_NAME, validity)?;
     clients.write(&folder.join("client-ca.pem"), &folder.join("client-ca.key"))?;
     let client = ClientName::parse(CLIENT).expect("the name is a URI");
     write(&clients.issue_client(&client, validity)?, folder, "client")?;
@@ -329,10 +336,10 @@ fn make_shared(layout: &Layout) -> Result<Authority, DevError> {
     Ok(nodes)
 }
 
-fn make_node(
+fn create_node_files(
     layout: &Layout,
     node: &NodeLayout,
-    authority: &Authority,
+    authority: &CertificateAuthority,
     options: &LayoutOptions,
 ) -> Result<(), DevError> {
     let own = node
@@ -373,7 +380,7 @@ fn write_config(path: &Path, config: &Table) -> Result<(), DevError> {
         .map_err(|error| DevError::at(path, error))
 }
 
-fn listen(port: u16) -> String {
+fn listen_address(port: u16) -> String {
     format!("127.0.0.1:{port}")
 }
 
@@ -381,7 +388,7 @@ fn listen(port: u16) -> String {
 fn address(node: &NodeLayout) -> Table {
     table([
         ("name", node.name.clone().into()),
-        ("address", listen(node.ports.cluster).into()),
+        ("address", listen_address(node.ports.cluster).into()),
     ])
 }
 
@@ -397,11 +404,14 @@ fn config(layout: &Layout, node: &NodeLayout, own: &Path, dev: bool) -> Table {
         ("cluster_name", CLUSTER_NAME.into()),
         ("data_dir", path(node.data_dir.clone()).into()),
         ("dev", dev.into()),
-        ("api", table([("listen", listen(node.ports.api).into())]).into()),
+        (
+            "api",
+            table([("listen", listen_address(node.ports.api).into())]).into(),
+        ),
         (
             "cluster",
             table([
-                ("listen", listen(node.ports.cluster).into()),
+                ("listen", listen_address(node.ports.cluster).into()),
                 ("nodes", nodes.into()),
                 // A developer's disk may be nearly full.
                 ("reserve_bytes", (64_i64 << 20).into()),
@@ -411,7 +421,7 @@ fn config(layout: &Layout, node: &NodeLayout, own: &Path, dev: bool) -> Table {
         ),
         (
             "metrics",
-            table([("listen", listen(node.ports.metrics).into())]).into(),
+            table([("listen", listen_address(node.ports.metrics).into())]).into(),
         ),
         (
             "tls",
@@ -421,7 +431,7 @@ fn config(layout: &Layout, node: &NodeLayout, own: &Path, dev: bool) -> Table {
                 ("client_authority", path(layout.client_authority().0).into()),
                 ("node_certificate", path(own.join("node.pem")).into()),
                 ("node_private_key", path(own.join("node.key")).into()),
-                ("node_authority", path(layout.authority()).into()),
+                ("node_authority", path(layout.ca_certificate()).into()),
             ])
             .into(),
         ),
@@ -457,7 +467,7 @@ fn apply_override(config: &mut Table, key: &str, text: &str) -> Result<(), DevEr
     Ok(())
 }
 
-fn write(issued: &Issued, folder: &Path, name: &str) -> Result<(), DevError> {
+fn write(issued: &IssuedCertificate, folder: &Path, name: &str) -> Result<(), DevError> {
     Ok(issued.write(
         &folder.join(format!("{name}.pem")),
         &folder.join(format!("{name}.key")),
@@ -485,7 +495,7 @@ mod tests {
     #[test]
     fn every_node_gets_a_configuration_that_can_be_used() {
         let outer = tempfile::tempdir().expect("a temporary folder");
-        let folder = Folder::open(outer.path()).expect("a new folder");
+        let folder = ClusterDirectory::open(outer.path()).expect("a new folder");
         assert!(Layout::find(&folder).expect("an empty folder").is_none());
         let ports = Ports::choose(PortChoice::Free, 3).expect("free ports");
         let settings = vec![("cluster.election_timeout_ms".to_owned(), "700".to_owned())];

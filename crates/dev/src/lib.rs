@@ -7,8 +7,8 @@
 //! May depend on the client, `conclave-config` and the crates below them. It runs nodes as processes, so
 //! black-box tests that use it are not recompiled when the server changes.
 
-mod announcement;
-mod folder;
+mod cluster_directory;
+mod cluster_info;
 mod layout;
 mod orphan_process;
 mod ports;
@@ -18,15 +18,15 @@ mod scaleway;
 mod shares;
 mod tailnet;
 
-pub use announcement::{Announcement, Keys, NodeAnnouncement};
-pub use folder::{Folder, default_folder};
+pub use cluster_directory::{ClusterDirectory, default_directory};
+pub use cluster_info::{DevClusterInfo, DevNodeInfo, Keys};
 pub use layout::{Layout, LayoutOptions, NodeLayout, Seal, generate_seal_key};
-pub use orphan_process::{Stray, find_strays};
+pub use orphan_process::{OrphanProcess, find_orphans};
 pub use ports::{NodePorts, PortChoice, Ports};
-pub use process::{NodeProcess, Stopped};
-pub use readiness::{Readiness, find_leader, wait_until_serving};
-pub use scaleway::ScalewayAccess;
-pub use shares::open_with_shares;
+pub use process::{NodeExit, NodeProcess};
+pub use readiness::{Readiness, find_leader, wait_until_ready};
+pub use scaleway::ScalewayCredentials;
+pub use shares::unseal_with_shares;
 pub use tailnet::api_key_file;
 
 use std::{

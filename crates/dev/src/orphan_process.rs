@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 /// A running `conclave server` that this process did not start.
 #[derive(Debug)]
-pub struct Stray {
+pub struct OrphanProcess {
     name: String,
     pid: Pid,
     lock: PathBuf,
@@ -25,7 +25,7 @@ pub struct Stray {
 }
 
 /// Finds the running nodes of a cluster directory, regardless of who started them.
-pub fn find_strays(folder: &Path) -> Vec<Stray> {
+pub fn find_orphans(folder: &Path) -> Vec<OrphanProcess> {
     (0..)
         .map(super::layout::node_name)
         .take_while(|name| folder.join(name).is_dir())
@@ -33,12 +33,12 @@ pub fn find_strays(folder: &Path) -> Vec<Stray> {
         .collect()
 }
 
-fn find(folder: &Path, name: String) -> Option<Stray> {
+fn find(folder: &Path, name: String) -> Option<OrphanProcess> {
     let lock = folder.join(&name).join(super::layout::DATA).join(LOCK);
-    let pid = holder(&lock)?;
+    let pid = lock_holder(&lock)?;
     let process = pidfd_open(pid, PidfdFlags::empty()).ok()?;
     // Process IDs are reused, so the pidfd refers to the node only if that process still holds the lock.
-    (holder(&lock) == Some(pid)).then_some(Stray {
+    (lock_holder(&lock) == Some(pid)).then_some(OrphanProcess {
         name,
         pid,
         lock,
@@ -50,12 +50,12 @@ fn find(folder: &Path, name: String) -> Option<Stray> {
 const LOCK: &str = "log/LOCK";
 
 /// The process that holds a lock, if any.
-fn holder(lock: &Path) -> Option<Pid> {
+fn lock_holder(lock: &Path) -> Option<Pid> {
     let lock = File::open(lock).ok()?;
     fcntl_getlk(&lock, &Flock::from(FlockType::WriteLock)).ok()??.pid
 }
 
-impl Stray {
+impl OrphanProcess {
     /// The node's name.
     pub fn name(&self) -> &str {
         &self.name
@@ -79,7 +79,7 @@ impl Stray {
     /// Waits for the lock to be released, which is the last step of a node's shutdown.
     async fn releases_lock_within(&self, time: Duration) -> bool {
         let deadline = Instant::now() + time;
-        while holder(&self.lock) == Some(self.pid) {
+        while lock_holder(&self.lock) == Some(self.pid) {
             if Instant::now() >= deadline {
                 return false;
             }
@@ -140,18 +140,18 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let data = folder.path().join("node-1/data");
         fs::create_dir_all(&data).unwrap();
-        assert!(find_strays(folder.path()).is_empty());
+        assert!(find_orphans(folder.path()).is_empty());
         drop(SegmentDisk::within(&data).open().unwrap());
         assert!(data.join(LOCK).is_file());
-        assert!(find_strays(folder.path()).is_empty(), "the lock is nobody's");
+        assert!(find_orphans(folder.path()).is_empty(), "the lock is nobody's");
 
         let mut node = hold(&data);
-        let mut strays = find_strays(folder.path());
+        let mut strays = find_orphans(folder.path());
         assert_eq!(strays.len(), 1);
         let stray = strays.remove(0);
         assert_eq!((stray.name(), stray.pid()), ("node-1", node.id()));
         stray.stop(Duration::from_secs(60)).await;
         assert_eq!(node.wait().unwrap().signal(), Some(Signal::TERM.as_raw()));
-        assert!(find_strays(folder.path()).is_empty());
+        assert!(find_orphans(folder.path()).is_empty());
     }
 }

@@ -42,7 +42,7 @@ impl Ports {
     pub fn choose(choice: PortChoice, nodes: usize) -> Result<Self, DevError> {
         match choice {
             PortChoice::From(base) => Self::from_base(base, nodes),
-            PortChoice::Free => Self::free(nodes),
+            PortChoice::Free => Self::reserve_free(nodes),
         }
     }
 
@@ -62,7 +62,7 @@ impl Ports {
     fn from_base(base: u16, nodes: usize) -> Result<Self, DevError> {
         let chosen: Vec<NodePorts> = (0..nodes)
             .map(|node| {
-                let first = usize::from(base) + STEP * node;
+                let first = usize::from(base) + PORT_STRIDE * node;
                 u16::try_from(first + 2).ok().map(|last| NodePorts {
                     api: last - 2,
                     cluster: last - 1,
@@ -83,15 +83,19 @@ impl Ports {
         })
     }
 
-    fn free(nodes: usize) -> Result<Self, DevError> {
+    fn reserve_free(nodes: usize) -> Result<Self, DevError> {
         let range = non_ephemeral_range();
-        let blocks: Vec<u16> = range.clone().step_by(STEP).take(range.len() / STEP).collect();
+        let blocks: Vec<u16> = range
+            .clone()
+            .step_by(PORT_STRIDE)
+            .take(range.len() / PORT_STRIDE)
+            .collect();
         let needed = nodes.div_ceil(NODES_PER_BLOCK).max(1);
         let candidates: Vec<&[u16]> = blocks.windows(needed).collect();
         if candidates.is_empty() {
             return Err(DevError(format!(
                 "the port range is too small for {} ports",
-                needed * STEP
+                needed * PORT_STRIDE
             )));
         }
         // Start at a random block, so that clusters that start concurrently rarely collide.
@@ -135,9 +139,9 @@ pub(super) fn check_free(port: u16) -> Result<(), DevError> {
 }
 
 /// The distance between the nodes of [`PortChoice::From`], and the size of a block of [`PortChoice::Free`].
-const STEP: usize = 10;
+const PORT_STRIDE: usize = 10;
 /// A block consists of the lock port and three ports for each of its nodes.
-const NODES_PER_BLOCK: usize = (STEP - 1) / 3;
+const NODES_PER_BLOCK: usize = (PORT_STRIDE - 1) / 3;
 
 fn bind(port: u16) -> std::io::Result<TcpListener> {
     TcpListener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
@@ -199,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_taken_port_is_named() {
+    fn a_port_in_use_is_reported() {
         let held = Ports::choose(PortChoice::Free, 12).expect("free ports");
         let base = held.nodes()[0].api;
         let _taken = bind(base + 11).expect("the block is free");

@@ -25,7 +25,7 @@ pub struct NodeProcess {
 
 /// A node's exit status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Stopped(pub ExitStatus);
+pub struct NodeExit(pub ExitStatus);
 
 impl NodeProcess {
     /// Starts a node from its configuration file. The node exits when this process does, for any reason.
@@ -80,24 +80,24 @@ impl NodeProcess {
     }
 
     /// Waits until the process exits. This is cancel safe.
-    pub async fn wait(&mut self) -> Stopped {
+    pub async fn wait(&mut self) -> NodeExit {
         let status = self
             .child
             .wait()
             .await
             .expect("a child process can be waited for");
-        Stopped(status)
+        NodeExit(status)
     }
 
     /// The exit status, if the process has exited.
-    pub fn ended(&mut self) -> Option<Stopped> {
-        self.child.try_wait().ok().flatten().map(Stopped)
+    pub fn exit_status(&mut self) -> Option<NodeExit> {
+        self.child.try_wait().ok().flatten().map(NodeExit)
     }
 
     /// Sends a signal, unless the process has exited.
     pub fn signal(&mut self, signal: Signal) {
         // The process ID is not reused until the child is reaped, so the signal cannot reach another process.
-        if self.ended().is_none()
+        if self.exit_status().is_none()
             && let Some(pid) = i32::try_from(self.pid).ok().and_then(Pid::from_raw)
         {
             // An error means that the child has just exited.
@@ -106,7 +106,7 @@ impl NodeProcess {
     }
 
     /// Sends SIGTERM, and SIGKILL if the process has not exited after `grace`.
-    pub async fn stop(&mut self, grace: Duration) -> Stopped {
+    pub async fn stop(&mut self, grace: Duration) -> NodeExit {
         self.signal(Signal::TERM);
         match tokio::time::timeout(grace, self.wait()).await {
             Ok(stopped) => stopped,
@@ -133,12 +133,24 @@ impl NodeProcess {
     }
 
     /// The last 4 KiB of the node's log, to explain why it exited.
-    pub fn last_words(&self) -> String {
+    pub fn log_tail(&self) -> String {
         tail(&self.log, 4 << 10).unwrap_or_default()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `exit_status`")]
+    pub fn ended(&mut self) -> Option<NodeExit> {
+        self.exit_status()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `log_tail`")]
+    pub fn last_words(&self) -> String {
+        self.log_tail()
     }
 }
 
-impl std::fmt::Display for Stopped {
+impl std::fmt::Display for NodeExit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match (self.0.code(), self.0.signal()) {
             (Some(code), _) => write!(f, "exited with code {code}"),

@@ -22,15 +22,15 @@ pub struct Readiness {
 ///
 /// # Errors
 /// They are not ready within `time`. The message gives each node's reason.
-pub async fn wait_until_serving(layout: &Layout, time: Duration) -> Result<Readiness, DevError> {
+pub async fn wait_until_ready(layout: &Layout, time: Duration) -> Result<Readiness, DevError> {
     let client = client(layout)?;
     let deadline = Instant::now() + time;
     loop {
         let is_late = Instant::now() >= deadline;
         // Check health first. A status request is audited, and an entry that a node cannot write yet would
         // delay its shutdown.
-        if is_late || all_may_serve(&client, layout).await {
-            match look(&client, layout).await {
+        if is_late || all_are_healthy(&client, layout).await {
+            match check_readiness(&client, layout).await {
                 Ok(readiness) => return Ok(readiness),
                 Err(reason) if is_late => {
                     return Err(DevError(format!(
@@ -41,7 +41,7 @@ pub async fn wait_until_serving(layout: &Layout, time: Duration) -> Result<Readi
                 Err(_) => {}
             }
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -68,18 +68,18 @@ pub(super) fn client(layout: &Layout) -> Result<Client, DevError> {
 pub(super) fn settings(layout: &Layout) -> Settings {
     Settings {
         addresses: layout.nodes().iter().map(super::NodeLayout::api).collect(),
-        authority: layout.authority(),
+        authority: layout.ca_certificate(),
         identity: Some(layout.client()),
-        timeout: ASK_TIMEOUT,
+        timeout: STATUS_TIMEOUT,
     }
 }
 
 const FIND_TIMEOUT: Duration = Duration::from_millis(300);
-const ASK_TIMEOUT: Duration = Duration::from_millis(1_000);
-const PAUSE: Duration = Duration::from_millis(50);
+const STATUS_TIMEOUT: Duration = Duration::from_millis(1_000);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Whether every node responds, is unsealed and has a quorum.
-async fn all_may_serve(client: &Client, layout: &Layout) -> bool {
+async fn all_are_healthy(client: &Client, layout: &Layout) -> bool {
     let asked = (0..layout.nodes().len()).map(|position| async move { client.at(position).health().await });
     let answers = futures::future::join_all(asked).await;
     answers.into_iter().all(|answer| {
@@ -87,7 +87,7 @@ async fn all_may_serve(client: &Client, layout: &Layout) -> bool {
     })
 }
 
-async fn look(client: &Client, layout: &Layout) -> Result<Readiness, String> {
+async fn check_readiness(client: &Client, layout: &Layout) -> Result<Readiness, String> {
     let answers = futures::future::join_all(
         (0..layout.nodes().len()).map(|position| async move { client.at(position).status().await }),
     )

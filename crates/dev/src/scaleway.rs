@@ -13,7 +13,7 @@ use std::{fs, io::ErrorKind, path::Path};
 
 /// The credentials for Scaleway's clients. Other programs depend on these fields.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ScalewayAccess {
+pub struct ScalewayCredentials {
     /// The access key of a key with full permissions.
     pub access_key: String,
     /// Its secret key.
@@ -26,7 +26,7 @@ pub struct ScalewayAccess {
     pub region: String,
 }
 
-impl ScalewayAccess {
+impl ScalewayCredentials {
     /// Returns the keys of a running cluster. Creates them if they do not exist or were deleted.
     pub async fn of(layout: &Layout) -> Result<Self, DevError> {
         let client = readiness::client(layout)?.with_timeout(REQUEST_TIMEOUT);
@@ -39,8 +39,8 @@ impl ScalewayAccess {
                 return Ok(kept);
             }
         }
-        let full = make(&client, Permission::Full).await.map_err(refused)?;
-        let read_only = make(&client, Permission::Read).await.map_err(refused)?;
+        let full = create_key(&client, Permission::Full).await.map_err(refused)?;
+        let read_only = create_key(&client, Permission::Read).await.map_err(refused)?;
         let made = Self {
             access_key: full.access_key,
             secret_key: full.secret_key.to_string(),
@@ -76,7 +76,7 @@ impl ScalewayAccess {
     }
 }
 
-async fn make(client: &Client, permission: Permission) -> Result<ScalewayKey, ClientError> {
+async fn create_key(client: &Client, permission: Permission) -> Result<ScalewayKey, ClientError> {
     let request = CreateScalewayKey {
         project_id: None,
         permission,

@@ -15,24 +15,24 @@ use std::{
 const SHARES: u8 = 5;
 const THRESHOLD: u8 = 3;
 
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Initializes a new cluster, unseals each sealed node, and returns the unseal keys. Returns no keys for a
 /// cluster with a key file.
 ///
 /// # Errors
 /// The cluster is not unsealed within `time`. The message says why.
-pub async fn open_with_shares(layout: &Layout, time: Duration) -> Result<Vec<String>, DevError> {
+pub async fn unseal_with_shares(layout: &Layout, time: Duration) -> Result<Vec<String>, DevError> {
     if layout.seal() != Seal::Shamir {
         return Ok(Vec::new());
     }
-    let (operator, deadline) = (Operator::of(layout)?, Instant::now() + time);
+    let (operator, deadline) = (OperatorClient::from_layout(layout)?, Instant::now() + time);
     let path = layout.unseal_keys();
-    let keys = match kept(&path)? {
+    let keys = match read_stored_keys(&path)? {
         Some(keys) => keys,
         None => {
             let first = &layout.nodes()[0];
-            let made = until(deadline, async || operator.initialise(first).await).await;
+            let made = retry_until(deadline, async || operator.initialize(first).await).await;
             // If an earlier run was stopped between initializing and storing the keys, they are lost.
             let hint = |DevError(reason)| {
                 DevError(format!(
@@ -45,12 +45,12 @@ pub async fn open_with_shares(layout: &Layout, time: Duration) -> Result<Vec<Str
         }
     };
     for node in layout.nodes() {
-        until(deadline, async || operator.open(node, &keys).await).await?;
+        retry_until(deadline, async || operator.unseal(node, &keys).await).await?;
     }
     Ok(keys)
 }
 
-fn kept(path: &Path) -> Result<Option<Vec<String>>, DevError> {
+fn read_stored_keys(path: &Path) -> Result<Option<Vec<String>>, DevError> {
     match fs::read_to_string(path) {
         Ok(text) => serde_json::from_str(&text).map_err(|error| DevError::at(path, error)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -59,7 +59,7 @@ fn kept(path: &Path) -> Result<Option<Vec<String>>, DevError> {
 }
 
 /// Retries until the deadline, because nodes that have just started are not connected yet.
-async fn until<T>(
+async fn retry_until<T>(
     deadline: Instant,
     mut attempt: impl AsyncFnMut() -> Result<T, String>,
 ) -> Result<T, DevError> {
@@ -67,34 +67,36 @@ async fn until<T>(
         match attempt().await {
             Ok(done) => return Ok(done),
             Err(reason) if Instant::now() >= deadline => return Err(DevError(reason)),
-            Err(_) => tokio::time::sleep(PAUSE).await,
+            Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
         }
     }
 }
 
 /// A client of the routes behind `vault operator init` and `vault operator unseal`.
-struct Operator(reqwest::Client);
+struct OperatorClient(reqwest::Client);
 
-impl Operator {
-    fn of(layout: &Layout) -> Result<Self, DevError> {
+impl OperatorClient {
+    fn from_layout(layout: &Layout) -> Result<Self, DevError> {
         let settings = readiness::settings(layout);
         let tls = settings.tls().map_err(|error| DevError(error.to_string()))?;
-        let client = outbound::to_nodes(tls).timeout(super::REQUEST_TIMEOUT).build();
+        let client = outbound::node_client_builder(tls)
+            .timeout(super::REQUEST_TIMEOUT)
+            .build();
         client.map(Self).map_err(|error| DevError(error.to_string()))
     }
 
-    async fn initialise(&self, node: &NodeLayout) -> Result<Vec<String>, String> {
+    async fn initialize(&self, node: &NodeLayout) -> Result<Vec<String>, String> {
         let wanted = json!({ "secret_shares": SHARES, "secret_threshold": THRESHOLD });
-        let made = self.ask(node, "init", wanted).await?;
+        let made = self.send_request(node, "init", wanted).await?;
         let keys = made["keys_base64"].as_array().into_iter().flatten();
         Ok(keys.filter_map(Value::as_str).map(str::to_owned).collect())
     }
 
     /// Submits keys until the node is unsealed. Some may have been submitted before.
-    async fn open(&self, node: &NodeLayout, keys: &[String]) -> Result<(), String> {
+    async fn unseal(&self, node: &NodeLayout, keys: &[String]) -> Result<(), String> {
         let mut reason = String::new();
         for key in keys {
-            match self.ask(node, "unseal", json!({ "key": key })).await {
+            match self.send_request(node, "unseal", json!({ "key": key })).await {
                 Ok(status) if status["sealed"] == false => return Ok(()),
                 Ok(_) => {}
                 Err(refused) => reason = refused,
@@ -103,7 +105,7 @@ impl Operator {
         Err(format!("{} stays sealed: {reason}", node.name))
     }
 
-    async fn ask(&self, node: &NodeLayout, path: &str, body: Value) -> Result<Value, String> {
+    async fn send_request(&self, node: &NodeLayout, path: &str, body: Value) -> Result<Value, String> {
         let url = format!("{}/v1/sys/{path}", node.api());
         let answer = self.0.put(url).json(&body).send().await;
         let answer = answer.map_err(|error| format!("{}: {}", node.name, outbound::describe(error)))?;

@@ -4,7 +4,7 @@
 use super::{DevError, Layout, REQUEST_TIMEOUT, readiness, write_private};
 use conclave_proto::{
     messages::CreateApiKey,
-    tailnet_rights::{Access, Scope, Scopes},
+    tailnet_permissions::{Access, Scope, Scopes},
 };
 use std::{
     fs,

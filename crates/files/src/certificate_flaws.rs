@@ -39,12 +39,12 @@ impl From<CertificateFlaw> for TlsError {
 }
 
 /// Replaces the rustls error for a rejected certificate with a more specific one, if there is one.
-pub fn explained(certificate: &CertificateDer<'_>, error: TlsError) -> TlsError {
+pub fn explain_error(certificate: &CertificateDer<'_>, error: TlsError) -> TlsError {
     CertificateFlaw::of_version(certificate).map_or(error, Into::into)
 }
 
 /// Formats a TLS error for users. rustls would print a custom verifier's error in `Debug` form.
-pub fn tls_error_in_words(error: &TlsError) -> String {
+pub fn describe_tls_error(error: &TlsError) -> String {
     match error {
         TlsError::InvalidCertificate(CertificateError::Other(OtherError(reason))) => reason.to_string(),
         TlsError::InvalidCertificate(CertificateError::Revoked) => "the certificate is revoked".to_owned(),
@@ -52,11 +52,17 @@ pub fn tls_error_in_words(error: &TlsError) -> String {
     }
 }
 
-/// Formats a connection error for users, with [`tls_error_in_words`] if it wraps a TLS error.
-pub fn error_in_words(error: &io::Error) -> String {
+/// Formats a connection error for users, with [`describe_tls_error`] if it wraps a TLS error.
+pub fn describe_io_error(error: &io::Error) -> String {
     let refused = error.get_ref().and_then(|inner| inner.downcast_ref());
-    refused.map_or_else(|| error.to_string(), tls_error_in_words)
+    refused.map_or_else(|| error.to_string(), describe_tls_error)
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{
+    describe_io_error as error_in_words, describe_tls_error as tls_error_in_words, explain_error as explained,
+};
 
 #[cfg(test)]
 mod tests {
@@ -64,10 +70,10 @@ mod tests {
 
     #[test]
     fn certificate_errors_are_human_readable() {
-        let told = |error: TlsError| error_in_words(&io::Error::new(io::ErrorKind::InvalidData, error));
+        let told = |error: TlsError| describe_io_error(&io::Error::new(io::ErrorKind::InvalidData, error));
         assert!(told(CertificateFlaw::OldVersion.into()).contains("version 1"));
         assert!(told(CertificateError::Revoked.into()).contains("revoked"));
         assert!(told(CertificateError::UnknownIssuer.into()).contains("UnknownIssuer"));
-        assert_eq!(error_in_words(&io::Error::other("gone")), "gone");
+        assert_eq!(describe_io_error(&io::Error::other("gone")), "gone");
     }
 }

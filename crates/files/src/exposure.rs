@@ -20,10 +20,10 @@ pub enum Exposure {
 impl Exposure {
     /// Classifies a file by its owner and mode.
     pub fn of(file: &Metadata) -> Self {
-        Self::judge(file.mode(), file.uid())
+        Self::classify(file.mode(), file.uid())
     }
 
-    fn judge(mode: u32, owner: u32) -> Self {
+    fn classify(mode: u32, owner: u32) -> Self {
         match (mode & 0o077, owner) {
             (0, _) => Self::None,
             (0o040, 0) => Self::ToGroupOfRoot,
@@ -49,7 +49,7 @@ mod tests {
             (0o100_644, 0, Exposure::ToOthers),
             (0o100_601, 0, Exposure::ToOthers),
         ] {
-            assert_eq!(Exposure::judge(mode, owner), expected, "{mode:o} of {owner}");
+            assert_eq!(Exposure::classify(mode, owner), expected, "{mode:o} of {owner}");
         }
     }
 }

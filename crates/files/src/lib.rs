@@ -21,7 +21,7 @@ use std::{
 
 /// An error in a file, with its path and line.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub struct FileFault {
+pub struct FileError {
     pub path: PathBuf,
     /// 1-based; `None` if the error concerns the whole file.
     pub line: Option<usize>,
@@ -29,7 +29,7 @@ pub struct FileFault {
     pub reason: String,
 }
 
-impl fmt::Display for FileFault {
+impl fmt::Display for FileError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}:", self.path.display())?;
         if let Some(line) = self.line {
@@ -42,14 +42,14 @@ impl fmt::Display for FileFault {
 /// An error in a text, without a path.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{}{reason}", line.map_or_else(String::new, |line| format!("line {line}: ")))]
-pub struct Fault {
+pub struct FileContentError {
     /// 1-based; `None` if the error concerns the whole text.
     pub line: Option<usize>,
     /// What is wrong and how to fix it.
     pub reason: String,
 }
 
-impl Fault {
+impl FileContentError {
     /// Creates an error for one line.
     pub fn at(line: usize, reason: impl Into<String>) -> Self {
         Self {
@@ -67,8 +67,8 @@ impl Fault {
     }
 
     /// Attaches the file's path.
-    pub fn of(self, path: &Path) -> FileFault {
-        FileFault {
+    pub fn of(self, path: &Path) -> FileError {
+        FileError {
             path: path.to_owned(),
             line: self.line,
             reason: self.reason,
@@ -77,15 +77,15 @@ impl Fault {
 }
 
 /// Reads a file or pipe of at most `limit_bytes`.
-fn read_bytes(path: &Path, limit_bytes: u64) -> Result<Vec<u8>, FileFault> {
-    let unreadable = |error: io::Error| Fault::of_all(error.to_string()).of(path);
+fn read_bytes(path: &Path, limit_bytes: u64) -> Result<Vec<u8>, FileError> {
+    let unreadable = |error: io::Error| FileContentError::of_all(error.to_string()).of(path);
     let mut bytes = Vec::new();
     let file = File::open(path).map_err(unreadable)?;
     file.take(limit_bytes.saturating_add(1))
         .read_to_end(&mut bytes)
         .map_err(unreadable)?;
     if bytes.len() as u64 > limit_bytes {
-        return Err(Fault::of_all(format!("has more than {limit_bytes} bytes")).of(path));
+        return Err(FileContentError::of_all(format!("has more than {limit_bytes} bytes")).of(path));
     }
     Ok(bytes)
 }
@@ -99,3 +99,7 @@ fn line_at(bytes: &[u8], offset: usize) -> usize {
     });
     ends.count() + 1
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{FileContentError as Fault, FileError as FileFault};

@@ -4,7 +4,7 @@
 //! A block begins at the start of a line, after white space, or directly after the end of another block.
 //! Anything between blocks is ignored, in any encoding, as is a block that is commented out with `#`.
 
-use super::{Fault, FileFault, line_at, read_bytes, text};
+use super::{FileContentError, FileError, line_at, read_bytes, text};
 use rustls_pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer,
     pem::{PemObject, SectionKind},
@@ -15,50 +15,52 @@ use std::{borrow::Cow, path::Path};
 const FILE_LIMIT_BYTES: u64 = 256 << 20;
 
 /// The result of reading a PEM file, with warnings.
-pub struct Found<T> {
+pub struct PemContents<T> {
     /// The certificates or key that were read.
     pub wanted: T,
     /// One warning for each block that was skipped.
-    pub left_out: Vec<FileFault>,
+    pub left_out: Vec<FileError>,
 }
 
 /// Reads all certificates in a file. There must be at least one.
 ///
 /// # Errors
 /// The error names the file, the line if there is one, and the cause.
-pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileFault> {
-    certificates_and_rest(path).map(|found| found.wanted)
+pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileError> {
+    certificates_with_warnings(path).map(|found| found.wanted)
 }
 
 /// Like [`certificates`], and also reports skipped blocks that may have been meant as certificates.
 ///
 /// # Errors
 /// As [`certificates`].
-pub fn certificates_and_rest(path: &Path) -> Result<Found<Vec<CertificateDer<'static>>>, FileFault> {
-    read(path, certificates_in).map(|(wanted, left_out)| Found::of(path, wanted, left_out))
+pub fn certificates_with_warnings(
+    path: &Path,
+) -> Result<PemContents<Vec<CertificateDer<'static>>>, FileError> {
+    read(path, certificates_in).map(|(wanted, left_out)| PemContents::of(path, wanted, left_out))
 }
 
 /// Reads the first usable private key in a file.
 ///
 /// # Errors
 /// As [`certificates`], and also if the key is encrypted with a passphrase.
-pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, FileFault> {
-    private_key_and_rest(path).map(|found| found.wanted)
+pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, FileError> {
+    private_key_with_warnings(path).map(|found| found.wanted)
 }
 
 /// Like [`private_key`], and also reports corrupt blocks after the key.
 ///
 /// # Errors
 /// As [`private_key`].
-pub fn private_key_and_rest(path: &Path) -> Result<Found<PrivateKeyDer<'static>>, FileFault> {
-    read(path, private_key_in).map(|(wanted, left_out)| Found::of(path, wanted, left_out))
+pub fn private_key_with_warnings(path: &Path) -> Result<PemContents<PrivateKeyDer<'static>>, FileError> {
+    read(path, private_key_in).map(|(wanted, left_out)| PemContents::of(path, wanted, left_out))
 }
 
 /// Reads all PEM CRLs in a file (at least one), or a single DER CRL, which is how CAs publish them.
 ///
 /// # Errors
 /// As [`certificates`].
-pub fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, FileFault> {
+pub fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, FileError> {
     read(path, revocation_lists_in)
 }
 
@@ -66,14 +68,14 @@ pub fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<
 ///
 /// # Errors
 /// As [`certificates`], and also if a block that may be meant as a certificate would be skipped.
-pub fn parse_certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, Fault> {
+pub fn parse_certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, FileContentError> {
     let (certificates, skipped) = certificates_in(text.as_bytes())?;
     skipped.into_iter().next().map_or(Ok(certificates), Err)
 }
 
 /// The decoded blocks of a text that have one of these labels, in order, and an error for each damaged block.
-pub fn parse_blocks(text: &str, labels: &[&str]) -> Vec<Result<(SectionKind, Vec<u8>), Fault>> {
-    let decode = |part: Result<Part<'_>, Fault>| match part {
+pub fn parse_blocks(text: &str, labels: &[&str]) -> Vec<Result<(SectionKind, Vec<u8>), FileContentError>> {
+    let decode = |part: Result<Part<'_>, FileContentError>| match part {
         Ok(Part::Block(block)) if labels.contains(&block.label) => Some(block.decode(block.label)),
         Ok(Part::Block(_) | Part::StrayEnd(_)) => None,
         Ok(Part::EndAlone(fault)) | Err(fault) => Some(Err(fault)),
@@ -81,18 +83,20 @@ pub fn parse_blocks(text: &str, labels: &[&str]) -> Vec<Result<(SectionKind, Vec
     Parts::of(text.as_bytes()).filter_map(decode).collect()
 }
 
-impl<T> Found<T> {
-    fn of(path: &Path, wanted: T, left_out: Vec<Fault>) -> Self {
+impl<T> PemContents<T> {
+    fn of(path: &Path, wanted: T, left_out: Vec<FileContentError>) -> Self {
         let left_out = left_out.into_iter().map(|fault| fault.of(path)).collect();
         Self { wanted, left_out }
     }
 }
 
-fn read<T>(path: &Path, parse: fn(&[u8]) -> Result<T, Fault>) -> Result<T, FileFault> {
+fn read<T>(path: &Path, parse: fn(&[u8]) -> Result<T, FileContentError>) -> Result<T, FileError> {
     parse(&read_bytes(path, FILE_LIMIT_BYTES)?).map_err(|fault| fault.of(path))
 }
 
-fn certificates_in(bytes: &[u8]) -> Result<(Vec<CertificateDer<'static>>, Vec<Fault>), Fault> {
+fn certificates_in(
+    bytes: &[u8],
+) -> Result<(Vec<CertificateDer<'static>>, Vec<FileContentError>), FileContentError> {
     let pem = without_zero_bytes(as_pem(bytes, "openssl x509 -inform der")?)?;
     let (mut found, mut left_out) = (Vec::new(), Vec::new());
     let blocks = blocks(&pem, &mut left_out)?;
@@ -114,12 +118,12 @@ fn certificates_in(bytes: &[u8]) -> Result<(Vec<CertificateDer<'static>>, Vec<Fa
     left_out.sort_by_key(|fault| fault.line);
     match (found.is_empty(), left_out.is_empty()) {
         (true, false) => Err(left_out.swap_remove(0)),
-        _ => Ok((some(found, &blocks, "certificate")?, left_out)),
+        _ => Ok((require_nonempty(found, &blocks, "certificate")?, left_out)),
     }
 }
 
 /// Errors after the first usable key are only warnings.
-fn private_key_in(bytes: &[u8]) -> Result<(PrivateKeyDer<'static>, Vec<Fault>), Fault> {
+fn private_key_in(bytes: &[u8]) -> Result<(PrivateKeyDer<'static>, Vec<FileContentError>), FileContentError> {
     const PASS_PHRASE: &str = "the private key is encrypted with a pass phrase, which is not supported; decrypt it: openssl \
          pkey -in FILE -out NEW";
     let pem = as_pem(bytes, "openssl pkey -inform der")?;
@@ -138,7 +142,7 @@ fn private_key_in(bytes: &[u8]) -> Result<(PrivateKeyDer<'static>, Vec<Fault>), 
             "PRIVATE KEY" | "RSA PRIVATE KEY" | "EC PRIVATE KEY" if !block.has_encrypted_content() => {
                 let (kind, der) = block.decode(block.label)?;
                 if let Some(key) = PrivateKeyDer::from_pem(kind, der) {
-                    return Ok((key, parts.filter_map(damaged_key).collect()));
+                    return Ok((key, parts.filter_map(corrupt_key_warning).collect()));
                 }
                 continue;
             }
@@ -154,11 +158,11 @@ fn private_key_in(bytes: &[u8]) -> Result<(PrivateKeyDer<'static>, Vec<Fault>), 
         unusable.get_or_insert_with(|| block.fault(refused));
     }
     without_zero_bytes(Cow::Borrowed(&pem))?;
-    Err(unusable.unwrap_or_else(|| nothing_found(&others, "private key")))
+    Err(unusable.unwrap_or_else(|| not_found_error(&others, "private key")))
 }
 
 /// Returns a warning if a part that follows the usable key is corrupt.
-fn damaged_key(part: Result<Part<'_>, Fault>) -> Option<Fault> {
+fn corrupt_key_warning(part: Result<Part<'_>, FileContentError>) -> Option<FileContentError> {
     let fault = match part {
         Ok(Part::Block(block)) if block.label.ends_with("PRIVATE KEY") && !block.has_encrypted_content() => {
             block.decode(block.label).err()?
@@ -166,13 +170,13 @@ fn damaged_key(part: Result<Part<'_>, Fault>) -> Option<Fault> {
         Ok(_) => return None,
         Err(fault) => fault,
     };
-    Some(Fault {
+    Some(FileContentError {
         reason: format!("{}; the key before it is used", fault.reason),
         ..fault
     })
 }
 
-fn revocation_lists_in(bytes: &[u8]) -> Result<Vec<CertificateRevocationListDer<'static>>, Fault> {
+fn revocation_lists_in(bytes: &[u8]) -> Result<Vec<CertificateRevocationListDer<'static>>, FileContentError> {
     if bytes.first() == Some(&DER_SEQUENCE) {
         return Ok(vec![bytes.to_vec().into()]);
     }
@@ -180,45 +184,49 @@ fn revocation_lists_in(bytes: &[u8]) -> Result<Vec<CertificateRevocationListDer<
     let blocks = blocks(&pem, &mut Vec::new())?;
     let lists = blocks.iter().filter(|block| block.label == "X509 CRL");
     let found = lists.map(|block| Ok(block.decode(block.label)?.1.into()));
-    some(
-        found.collect::<Result<_, Fault>>()?,
+    require_nonempty(
+        found.collect::<Result<_, FileContentError>>()?,
         &blocks,
         "revocation list (X509 CRL)",
     )
 }
 
-fn some<T>(found: Vec<T>, blocks: &[Block<'_>], wanted: &str) -> Result<Vec<T>, Fault> {
+fn require_nonempty<T>(
+    found: Vec<T>,
+    blocks: &[Block<'_>],
+    wanted: &str,
+) -> Result<Vec<T>, FileContentError> {
     if found.is_empty() {
-        Err(nothing_found(blocks, wanted))
+        Err(not_found_error(blocks, wanted))
     } else {
         Ok(found)
     }
 }
 
-fn nothing_found(blocks: &[Block<'_>], wanted: &str) -> Fault {
+fn not_found_error(blocks: &[Block<'_>], wanted: &str) -> FileContentError {
     let instead = match blocks.first() {
         Some(other) => format!("; found a {} instead", other.label),
         None => String::new(),
     };
-    Fault::of_all(format!("holds no {wanted}{instead}"))
+    FileContentError::of_all(format!("holds no {wanted}{instead}"))
 }
 
 /// Converts UTF-16 to UTF-8 and rejects DER. `converter` is the command that the error suggests for
 /// converting DER to PEM.
-fn as_pem<'a>(bytes: &'a [u8], converter: &str) -> Result<Cow<'a, [u8]>, Fault> {
+fn as_pem<'a>(bytes: &'a [u8], converter: &str) -> Result<Cow<'a, [u8]>, FileContentError> {
     // A DER sequence with a long-form length, which is not valid UTF-8.
     if let [DER_SEQUENCE, 0x80..=0xff, ..] = bytes {
-        return Err(Fault::of_all(format!(
+        return Err(FileContentError::of_all(format!(
             "is binary, not PEM; convert it: {converter} -in FILE -out NEW (for PKCS #12: openssl pkcs12 \
              -nodes)"
         )));
     }
-    text::in_utf_8(bytes)
+    text::to_utf_8(bytes)
 }
 
-fn without_zero_bytes(pem: Cow<'_, [u8]>) -> Result<Cow<'_, [u8]>, Fault> {
+fn without_zero_bytes(pem: Cow<'_, [u8]>) -> Result<Cow<'_, [u8]>, FileContentError> {
     if let Some(zero) = pem.iter().position(|byte| *byte == 0) {
-        return Err(Fault::at(
+        return Err(FileContentError::at(
             line_at(&pem, zero),
             "contains a zero byte: a UTF-16 file was appended to this one, or it is not text; save all \
              parts as UTF-8",
@@ -241,8 +249,8 @@ struct Block<'a> {
 }
 
 impl Block<'_> {
-    fn fault(&self, reason: &str) -> Fault {
-        Fault::at(self.line, reason)
+    fn fault(&self, reason: &str) -> FileContentError {
+        FileContentError::at(self.line, reason)
     }
 
     /// Encryption is indicated by the label or by an RFC 1421 header.
@@ -251,7 +259,7 @@ impl Block<'_> {
     }
 
     /// Decodes the content as a block with this label.
-    fn decode(&self, label: &str) -> Result<(SectionKind, Vec<u8>), Fault> {
+    fn decode(&self, label: &str) -> Result<(SectionKind, Vec<u8>), FileContentError> {
         let edge = |marker: &[u8]| [marker, label.as_bytes(), DASHES, b"\n"].concat();
         let block = [&edge(BEGIN)[..], self.content, b"\n", &edge(END)].concat();
         <(SectionKind, Vec<u8>)>::from_pem_slice(&block).map_err(|_| {
@@ -260,7 +268,7 @@ impl Block<'_> {
                 Some(wrong) if self.content[wrong..].starts_with(b"\\n") => self.fault(
                     "contains a literal \\n instead of line breaks; replace each with a real line break",
                 ),
-                Some(wrong) => Fault::at(
+                Some(wrong) => FileContentError::at(
                     self.line + line_at(self.content, wrong) - 1,
                     format!(
                         "a character is not base64, in the {} that begins on line {}",
@@ -277,7 +285,10 @@ impl Block<'_> {
 }
 
 /// Returns all blocks, and adds a warning to `left_out` for each stray END marker.
-fn blocks<'a>(pem: &'a [u8], left_out: &mut Vec<Fault>) -> Result<Vec<Block<'a>>, Fault> {
+fn blocks<'a>(
+    pem: &'a [u8],
+    left_out: &mut Vec<FileContentError>,
+) -> Result<Vec<Block<'a>>, FileContentError> {
     let mut blocks = Vec::new();
     for part in Parts::of(pem) {
         match part? {
@@ -292,9 +303,9 @@ fn blocks<'a>(pem: &'a [u8], left_out: &mut Vec<Fault>) -> Result<Vec<Block<'a>>
 enum Part<'a> {
     Block(Block<'a>),
     /// An END marker that is not preceded by anything that could be a certificate or CRL.
-    StrayEnd(Fault),
+    StrayEnd(FileContentError),
     /// The END marker of a certificate or CRL whose BEGIN marker is missing.
-    EndAlone(Fault),
+    EndAlone(FileContentError),
 }
 
 /// An iterator over the blocks and stray markers of a PEM text. It ends after the first error.
@@ -317,7 +328,7 @@ impl<'a> Parts<'a> {
         }
     }
 
-    fn read(&mut self, start: usize) -> Result<Part<'a>, Fault> {
+    fn read(&mut self, start: usize) -> Result<Part<'a>, FileContentError> {
         let (pem, behind_last) = (self.pem, self.position);
         self.line += line_at(&pem[self.counted..], start - self.counted) - 1;
         self.counted = start;
@@ -328,24 +339,24 @@ impl<'a> Parts<'a> {
             let label = &pem[start + END.len()..];
             let is_certificate = label.starts_with(b"CERTIFICATE-") || label.starts_with(b"X509 ");
             self.position = end_of_marker(pem, start);
-            return Ok(if is_certificate && holds_base64(&pem[behind_last..start]) {
-                Part::EndAlone(Fault::at(
+            return Ok(if is_certificate && contains_base64(&pem[behind_last..start]) {
+                Part::EndAlone(FileContentError::at(
                     line,
                     "-----END without a matching -----BEGIN, which must be at the start of its line",
                 ))
             } else {
-                Part::StrayEnd(Fault::at(line, "a stray -----END line was ignored"))
+                Part::StrayEnd(FileContentError::at(line, "a stray -----END line was ignored"))
             });
         };
         let label = find(label_and_more, DASHES)
             .and_then(|length| std::str::from_utf8(&label_and_more[..length]).ok())
             .filter(|label| !label.contains(char::is_control))
-            .ok_or_else(|| Fault::at(line, "-----BEGIN is not followed by a label and -----"))?;
+            .ok_or_else(|| FileContentError::at(line, "-----BEGIN is not followed by a label and -----"))?;
         let content = &label_and_more[label.len() + DASHES.len()..];
         let end = [END, label.as_bytes(), DASHES].concat();
         let length = find(content, DASHES).filter(|length| content[*length..].starts_with(&end));
         let Some(length) = length else {
-            return Err(Fault::at(
+            return Err(FileContentError::at(
                 line,
                 format!("the {label} that begins here does not end: no -----END {label}----- follows"),
             ));
@@ -360,7 +371,7 @@ impl<'a> Parts<'a> {
 }
 
 impl<'a> Iterator for Parts<'a> {
-    type Item = Result<Part<'a>, Fault>;
+    type Item = Result<Part<'a>, FileContentError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         next_marker(self.pem, self.position).map(|start| self.read(start))
@@ -369,7 +380,7 @@ impl<'a> Iterator for Parts<'a> {
 
 /// Whether the text has a line that looks like a PEM body. If so, an END marker after it has lost its BEGIN
 /// marker.
-fn holds_base64(text: &[u8]) -> bool {
+fn contains_base64(text: &[u8]) -> bool {
     let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
     text.split(|byte| matches!(byte, b'\n' | b'\r'))
         .map(<[u8]>::trim_ascii)
@@ -387,14 +398,14 @@ fn end_of_marker(pem: &[u8], start: usize) -> usize {
 
 /// Finds the next BEGIN or END marker, either at `position` or at the start of a later line.
 fn next_marker(pem: &[u8], mut position: usize) -> Option<usize> {
-    const MARK: &[u8] = "\u{feff}".as_bytes();
+    const BOM: &[u8] = "\u{feff}".as_bytes();
     loop {
         let rest = pem.get(position..).filter(|rest| !rest.is_empty())?;
         if rest.starts_with(BEGIN) || rest.starts_with(END) {
             return Some(position);
         }
-        position += if rest.starts_with(MARK) {
-            MARK.len()
+        position += if rest.starts_with(BOM) {
+            BOM.len()
         } else if rest[0].is_ascii_whitespace() {
             1
         } else {
@@ -406,6 +417,13 @@ fn next_marker(pem: &[u8], mut position: usize) -> Option<usize> {
 fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
     bytes.windows(wanted.len()).position(|window| window == wanted)
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{
+    PemContents as Found, certificates_with_warnings as certificates_and_rest,
+    private_key_with_warnings as private_key_and_rest,
+};
 
 #[cfg(test)]
 mod tests {
@@ -429,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bundle_is_read_whole_however_it_was_saved_and_joined() {
+    fn a_bundle_is_read_completely_in_any_encoding_or_concatenation() {
         let (a, b) = (certificate(), certificate());
         let both = format!("{a}{b}");
         let indented: String = both.lines().map(|line| format!("    {line}\n")).collect();
@@ -590,11 +608,11 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_another_kind_is_named() {
+    fn the_error_names_the_actual_file_type() {
         let (a, key) = (certificate(), KeyPair::generate().unwrap());
         let der = ders(&[&a]).remove(0);
         assert!(certificates_in(&der).unwrap_err().reason.contains("-inform der"));
-        let said = |fault: Fault| fault.to_string();
+        let said = |fault: FileContentError| fault.to_string();
         assert_eq!(
             certificates_in(key.serialize_pem().as_bytes())
                 .map(drop)
@@ -618,7 +636,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_found_beside_others_and_one_with_a_pass_phrase_is_named() {
+    fn a_key_is_found_among_other_blocks_and_an_encrypted_key_is_reported() {
         let key = KeyPair::generate().unwrap();
         let pem = key.serialize_pem();
         let labelled = |label: &str| pem.replace("PRIVATE KEY", label);
@@ -646,7 +664,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_read_or_refused(text in "(-----(BEGIN|END) [AB]-----|-{0,9}|[ \r\na#\u{feff}]){0,20}") {
+        fn arbitrary_text_is_parsed_or_rejected(text in "(-----(BEGIN|END) [AB]-----|-{0,9}|[ \r\na#\u{feff}]){0,20}") {
             let _ = certificates_in(text.as_bytes());
             if let Ok(blocks) = blocks(text.as_bytes(), &mut Vec::new()) {
                 let ends = text.matches("-----END ").count();

@@ -2,16 +2,16 @@
 //!
 //! Other encodings cannot be detected reliably, so they are rejected instead of guessed.
 
-use super::{Fault, FileFault, line_at, read_bytes};
+use super::{FileContentError, FileError, line_at, read_bytes};
 use std::{borrow::Cow, path::Path};
 
-const UTF_8_MARK: &[u8] = b"\xef\xbb\xbf";
+const UTF_8_BOM: &[u8] = b"\xef\xbb\xbf";
 
 /// Reads a file of at most `limit_bytes`.
 ///
 /// # Errors
 /// The error names the file, the line if there is one, and the cause.
-pub fn read(path: &Path, limit_bytes: u64) -> Result<String, FileFault> {
+pub fn read(path: &Path, limit_bytes: u64) -> Result<String, FileError> {
     decode(&read_bytes(path, limit_bytes)?).map_err(|fault| fault.of(path))
 }
 
@@ -19,10 +19,10 @@ pub fn read(path: &Path, limit_bytes: u64) -> Result<String, FileFault> {
 ///
 /// # Errors
 /// The error names the line with the invalid encoding.
-pub fn decode(bytes: &[u8]) -> Result<String, Fault> {
-    let bytes = in_utf_8(bytes)?;
+pub fn decode(bytes: &[u8]) -> Result<String, FileContentError> {
+    let bytes = to_utf_8(bytes)?;
     let text = std::str::from_utf8(&bytes).map_err(|error| {
-        Fault::at(
+        FileContentError::at(
             line_at(&bytes, error.valid_up_to()),
             "a character is not valid UTF-8 (possibly in a comment); save the file as UTF-8",
         )
@@ -31,37 +31,37 @@ pub fn decode(bytes: &[u8]) -> Result<String, Fault> {
 }
 
 /// Strips a byte-order mark and converts UTF-16 to UTF-8. Other input is returned without validation.
-pub(super) fn in_utf_8(bytes: &[u8]) -> Result<Cow<'_, [u8]>, Fault> {
+pub(super) fn to_utf_8(bytes: &[u8]) -> Result<Cow<'_, [u8]>, FileContentError> {
     let in_utf_16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| from_utf_16(bytes, unit).map(Cow::Owned);
     match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
-            Err(Fault::of_all("the file is in UTF-32; save it as UTF-8"))
-        }
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(FileContentError::of_all(
+            "the file is in UTF-32; save it as UTF-8",
+        )),
         [0xff, 0xfe, rest @ ..] => in_utf_16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => in_utf_16(rest, u16::from_be_bytes),
         // UTF-16 without a byte-order mark: the files read here start with ASCII and contain no NUL
         // characters.
         [1..=0xff, 0, 1..=0xff, 0, ..] => in_utf_16(bytes, u16::from_le_bytes),
         [0, 1..=0xff, 0, 1..=0xff, ..] => in_utf_16(bytes, u16::from_be_bytes),
-        _ => Ok(Cow::Borrowed(bytes.strip_prefix(UTF_8_MARK).unwrap_or(bytes))),
+        _ => Ok(Cow::Borrowed(bytes.strip_prefix(UTF_8_BOM).unwrap_or(bytes))),
     }
 }
 
-fn from_utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Vec<u8>, Fault> {
+fn from_utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Vec<u8>, FileContentError> {
     let (pairs, rest) = bytes.as_chunks::<2>();
     let mut text = String::with_capacity(pairs.len());
     for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
         // UTF-8 text that was appended to a UTF-16 file usually causes this error.
-        text.push(character.map_err(|_| not_only_utf_16(&text))?);
+        text.push(character.map_err(|_| mixed_encoding_error(&text))?);
     }
     if !rest.is_empty() {
-        return Err(not_only_utf_16(&text));
+        return Err(mixed_encoding_error(&text));
     }
     Ok(text.into_bytes())
 }
 
-fn not_only_utf_16(before: &str) -> Fault {
-    Fault::at(
+fn mixed_encoding_error(before: &str) -> FileContentError {
+    FileContentError::at(
         line_at(before.as_bytes(), before.len()),
         "the file begins in UTF-16 and continues in another encoding; save it as UTF-8",
     )
@@ -83,7 +83,7 @@ mod tests {
     proptest! {
         #[test]
         fn every_detectable_encoding_gives_the_same_text(text in "[ -~]{2}\\PC{0,40}\r?\n?") {
-            let marked = [UTF_8_MARK, text.as_bytes()].concat();
+            let marked = [UTF_8_BOM, text.as_bytes()].concat();
             for saved in [
                 text.as_bytes().to_vec(),
                 marked,
@@ -97,7 +97,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_text_or_refused(bytes: Vec<u8>) {
+        fn arbitrary_bytes_are_decoded_or_rejected(bytes: Vec<u8>) {
             let _ = decode(&bytes);
         }
     }
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_names_the_file() {
+    fn an_error_names_the_file() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a.toml");
         let shown = path.display().to_string();

@@ -18,12 +18,16 @@ use tokio::time::Instant;
 /// What a request's authorization depends on in addition to its grants, and how to repeat it. Empty if only
 /// the grants matter, as for a client certificate.
 #[derive(Clone, Default)]
-pub struct Basis(Option<Arc<BasisState>>);
+pub struct AuthzPreconditions(Option<Arc<AuthzState>>);
 
 /// Authorizes one request again, on demand.
-pub trait Judge: Send + Sync {
+pub trait Authorizer: Send + Sync {
     /// Authorizes the request against everything that was committed before this call.
-    fn judge(&self, by: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>>;
+    fn judge(
+        &self,
+        by: PreconditionGranularity,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>>;
 
     /// Notes that the request has spent a use of its credential. For the rest of the request, the credential
     /// need not be valid.
@@ -38,7 +42,7 @@ pub trait Judge: Send + Sync {
 
 /// The granularity of an authorization's preconditions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum By {
+pub enum PreconditionGranularity {
     /// One precondition per namespace, on its count of permission changes.
     Namespaces,
     /// One precondition per record that was read. They hold even while other records change constantly.
@@ -46,7 +50,7 @@ pub enum By {
 }
 
 /// An authorization decision.
-pub struct Judgement {
+pub struct AuthzDecision {
     /// Whether the request is allowed.
     pub is_allowed: bool,
     /// The preconditions that must still hold when its commands are applied.
@@ -55,7 +59,7 @@ pub struct Judgement {
 
 /// Why no authorization decision could be made.
 #[derive(Debug, Clone, thiserror::Error)]
-pub enum Unjudged {
+pub enum AuthzError {
     /// The node is sealed and cannot decrypt the authorization records.
     #[error(transparent)]
     Sealed(#[from] SealedReason),
@@ -70,22 +74,22 @@ pub enum Unjudged {
     Damaged(String),
 }
 
-struct BasisState {
-    judge: Arc<dyn Judge>,
+struct AuthzState {
+    judge: Arc<dyn Authorizer>,
     by: Mutex<Arc<[Precondition]>>,
     /// The credential with limited uses, of which the request must still spend one, whatever it does.
     to_spend: Mutex<Option<LeaseId>>,
     /// Looks up the current configured grants, for a caller that authenticated by a credential in the
     /// request.
-    grants_now: Option<GrantsNow>,
+    grants_now: Option<GrantsLookup>,
 }
 
-type GrantsNow = Arc<dyn Fn() -> Arc<Grants> + Send + Sync>;
+type GrantsLookup = Arc<dyn Fn() -> Arc<Grants> + Send + Sync>;
 
-impl Basis {
+impl AuthzPreconditions {
     /// The basis of a request that `judge` allowed under the preconditions `by`.
-    pub fn new(judge: Arc<dyn Judge>, by: Vec<Precondition>) -> Self {
-        Self(Some(Arc::new(BasisState {
+    pub fn new(judge: Arc<dyn Authorizer>, by: Vec<Precondition>) -> Self {
+        Self(Some(Arc::new(AuthzState {
             judge,
             by: Mutex::new(deduplicate(by)),
             to_spend: Mutex::default(),
@@ -96,7 +100,7 @@ impl Basis {
     /// Adds a lookup of the caller's current grants, for work that outlives the request, such as a stream.
     pub fn granting(self, grants_now: impl Fn() -> Arc<Grants> + Send + Sync + 'static) -> Self {
         Self(self.0.map(|judged| {
-            Arc::new(BasisState {
+            Arc::new(AuthzState {
                 judge: judged.judge.clone(),
                 by: Mutex::new(lock(&judged.by).clone()),
                 to_spend: Mutex::new(*lock(&judged.to_spend)),
@@ -105,7 +109,7 @@ impl Basis {
         }))
     }
 
-    /// The caller's current grants, if it authenticated by a credential in the request. [`Self::judge_again`]
+    /// The caller's current grants, if it authenticated by a credential in the request. [`Self::reauthorize`]
     /// tells whether that credential is still valid.
     pub fn grants_now(&self) -> Option<Arc<Grants>> {
         let grants_now = self.0.as_ref()?.grants_now.as_ref()?;
@@ -113,17 +117,17 @@ impl Basis {
     }
 
     /// Adds a second authorizer, which must allow the request too.
-    pub fn and(self, judge: Arc<dyn Judge>, by: Vec<Precondition>) -> Self {
+    pub fn and(self, judge: Arc<dyn Authorizer>, by: Vec<Precondition>) -> Self {
         let Some(first) = self.0 else {
             return Self::new(judge, by);
         };
         let to_spend = *lock(&first.to_spend);
         let by = [&lock(&first.by)[..], &by].concat();
-        let both = BothJudges {
+        let both = CombinedAuthorizer {
             first: first.judge.clone(),
             second: judge,
         };
-        Self(Some(Arc::new(BasisState {
+        Self(Some(Arc::new(AuthzState {
             judge: Arc::new(both),
             by: Mutex::new(deduplicate(by)),
             to_spend: Mutex::new(to_spend),
@@ -169,7 +173,7 @@ impl Basis {
     }
 
     /// The preconditions of the latest authorization.
-    pub fn by(&self) -> Arc<[Precondition]> {
+    pub fn preconditions(&self) -> Arc<[Precondition]> {
         match &self.0 {
             Some(judged) => lock(&judged.by).clone(),
             None => Arc::default(),
@@ -177,24 +181,48 @@ impl Basis {
     }
 
     /// Authorizes the request again, and returns whether it is still allowed.
-    pub async fn judge_again(&self, by: By, deadline: Instant) -> Result<bool, Unjudged> {
+    pub async fn reauthorize(
+        &self,
+        by: PreconditionGranularity,
+        deadline: Instant,
+    ) -> Result<bool, AuthzError> {
         let Some(judged) = &self.0 else {
             return Ok(true);
         };
-        let Judgement { is_allowed, by } = judged.judge.judge(by, deadline).await?;
+        let AuthzDecision { is_allowed, by } = judged.judge.judge(by, deadline).await?;
         *lock(&judged.by) = deduplicate(by);
         Ok(is_allowed)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `preconditions`")]
+    pub fn by(&self) -> Arc<[Precondition]> {
+        self.preconditions()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `reauthorize`")]
+    pub async fn judge_again(
+        &self,
+        by: PreconditionGranularity,
+        deadline: Instant,
+    ) -> Result<bool, AuthzError> {
+        self.reauthorize(by, deadline).await
     }
 }
 
 /// Combines two authorizers, which must both allow the request.
-struct BothJudges {
-    first: Arc<dyn Judge>,
-    second: Arc<dyn Judge>,
+struct CombinedAuthorizer {
+    first: Arc<dyn Authorizer>,
+    second: Arc<dyn Authorizer>,
 }
 
-impl Judge for BothJudges {
-    fn judge(&self, by: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
+impl Authorizer for CombinedAuthorizer {
+    fn judge(
+        &self,
+        by: PreconditionGranularity,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
             let mut judgement = self.first.judge(by, deadline).await?;
             if judgement.is_allowed {
@@ -233,7 +261,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl From<io::Error> for Unjudged {
+impl From<io::Error> for AuthzError {
     fn from(error: io::Error) -> Self {
         Self::Damaged(error.to_string())
     }
@@ -244,20 +272,24 @@ mod tests {
     use super::*;
 
     /// An authorizer with a fixed decision and a precondition on one lease.
-    struct FixedJudge(bool, u8);
+    struct FixedAuthorizer(bool, u8);
 
-    impl Judge for FixedJudge {
-        fn judge(&self, _: By, _: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
+    impl Authorizer for FixedAuthorizer {
+        fn judge(
+            &self,
+            _: PreconditionGranularity,
+            _: Instant,
+        ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
             Box::pin(async {
-                Ok(Judgement {
+                Ok(AuthzDecision {
                     is_allowed: self.0,
-                    by: vec![living(self.1)],
+                    by: vec![lease_is_valid(self.1)],
                 })
             })
         }
     }
 
-    fn living(lease: u8) -> Precondition {
+    fn lease_is_valid(lease: u8) -> Precondition {
         Precondition::Living {
             lease: LeaseId([lease; 16]),
         }
@@ -266,13 +298,19 @@ mod tests {
     #[tokio::test]
     async fn combined_authorizers_must_both_allow() {
         for (first, second) in [(true, true), (true, false), (false, true)] {
-            let basis = Basis::new(Arc::new(FixedJudge(first, 1)), vec![living(1)]);
-            let basis = basis.and(Arc::new(FixedJudge(second, 2)), vec![living(2), living(1)]);
-            assert_eq!(*basis.by(), [living(1), living(2)]);
-            let allowed = basis.judge_again(By::Records, Instant::now()).await;
+            let basis = AuthzPreconditions::new(Arc::new(FixedAuthorizer(first, 1)), vec![lease_is_valid(1)]);
+            let basis = basis.and(
+                Arc::new(FixedAuthorizer(second, 2)),
+                vec![lease_is_valid(2), lease_is_valid(1)],
+            );
+            assert_eq!(*basis.preconditions(), [lease_is_valid(1), lease_is_valid(2)]);
+            let allowed = basis
+                .reauthorize(PreconditionGranularity::Records, Instant::now())
+                .await;
             assert_eq!(allowed.unwrap(), first && second);
         }
-        let alone = Basis::default().and(Arc::new(FixedJudge(true, 1)), vec![living(1)]);
-        assert_eq!(*alone.by(), [living(1)]);
+        let alone =
+            AuthzPreconditions::default().and(Arc::new(FixedAuthorizer(true, 1)), vec![lease_is_valid(1)]);
+        assert_eq!(*alone.preconditions(), [lease_is_valid(1)]);
     }
 }

@@ -1,8 +1,8 @@
 //! The authenticated caller of a request, as the service layer sees it.
 
-use super::{Basis, Decision};
+use super::{AuthzPreconditions, Decision};
 use conclave_pki::NodeName;
-use conclave_proto::audit_entry::AskedPath;
+use conclave_proto::audit_entry::AuditedVaultRequest;
 use conclave_types::{
     grants::{Grants, Principal, PrincipalKind},
     random::random_bytes,
@@ -25,15 +25,15 @@ pub struct Caller {
     /// The caller's grants at the start of the request.
     pub grants: Arc<Grants>,
     /// The preconditions of the request's authorization.
-    pub basis: Basis,
+    pub basis: AuthzPreconditions,
     /// The policy decision to add to the audit entry, if there is one.
     pub decision: Option<Arc<Decision>>,
     /// The requested path, for APIs whose users search the audit log by path.
-    pub asked: Option<Arc<AskedPath>>,
+    pub asked: Option<Arc<AuditedVaultRequest>>,
     /// The peer address of the connection. Forwarding headers are never trusted.
     pub remote: SocketAddr,
     /// The API that received the request.
-    pub api: Dialect,
+    pub api: ApiKind,
     /// The unique ID of the request. It appears in the audit entry and in the response.
     pub request_id: Arc<str>,
 }
@@ -45,7 +45,7 @@ impl Caller {
     }
 
     /// The caller's current grants, which may have changed during the request.
-    pub fn rights(&self) -> Arc<Grants> {
+    pub fn current_grants(&self) -> Arc<Grants> {
         let changed = self.basis.changed_grants(&self.grants);
         changed.unwrap_or_else(|| self.grants.clone())
     }
@@ -60,19 +60,25 @@ impl Caller {
             account: None,
             device: None,
             grants: Arc::default(),
-            basis: Basis::default(),
+            basis: AuthzPreconditions::default(),
             decision: None,
             asked: None,
             remote: (Ipv4Addr::LOCALHOST, 0).into(),
-            api: Dialect::Conclave,
+            api: ApiKind::Conclave,
             request_id: format!("{:032x}", u128::from_be_bytes(random_bytes())).into(),
         }
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `current_grants`")]
+    pub fn rights(&self) -> Arc<Grants> {
+        self.current_grants()
     }
 }
 
 /// One of the HTTP APIs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Dialect {
+pub enum ApiKind {
     /// The setec API.
     Setec,
     /// The native API.
@@ -87,7 +93,7 @@ pub enum Dialect {
     Tailscale,
 }
 
-impl Dialect {
+impl ApiKind {
     /// Every API.
     const ALL: [Self; 6] = [
         Self::Setec,
@@ -116,7 +122,7 @@ impl Dialect {
     }
 }
 
-impl fmt::Display for Dialect {
+impl fmt::Display for ApiKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
     }

@@ -1,7 +1,7 @@
 //! A client certificate as a node sees it: its principal, expiry and fingerprint.
 
-use super::device::ShownDevice;
-use conclave_pki::{CertificateNameError, CertificateSubject, Named};
+use super::device::PresentedDeviceCertificate;
+use conclave_pki::{CertificateNameError, CertificateSubject, SubjectName};
 use conclave_raft::transport::certificates::Fingerprint;
 use conclave_types::grants::Principal;
 use std::{sync::Arc, time::SystemTime};
@@ -16,17 +16,20 @@ pub struct ClientCertificate {
     /// Distinguishes certificates with the same name.
     pub fingerprint: Fingerprint,
     /// Set if it is a device certificate. Its signature has not been verified yet.
-    pub(super) device: Option<Arc<ShownDevice>>,
+    pub(super) device: Option<Arc<PresentedDeviceCertificate>>,
 }
 
 impl ClientCertificate {
     /// Parses a certificate in DER.
     pub fn of(der: &[u8]) -> Result<Self, CertificateNameError> {
         let fingerprint = Fingerprint::of(der);
-        let CertificateSubject { named, not_after } = CertificateSubject::of(der)?;
+        let CertificateSubject { named, not_after } = CertificateSubject::from_der(der)?;
         let (principal, device) = match named {
-            Named::Client(principal) => (principal, None),
-            Named::Device(name, principal) => (principal, Some(Arc::new(ShownDevice::new(name, der)))),
+            SubjectName::Client(principal) => (principal, None),
+            SubjectName::Device(name, principal) => (
+                principal,
+                Some(Arc::new(PresentedDeviceCertificate::new(name, der))),
+            ),
         };
         Ok(Self {
             principal,
@@ -128,7 +131,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_node_is_no_client() {
+    fn a_node_certificate_is_not_a_client_certificate() {
         for name in ["conclave://test/a", "CONCLAVE://test/a"] {
             assert_eq!(
                 principal(&["c"], &[uri("u:x"), uri(name)]),

@@ -4,9 +4,9 @@
 //! A device certificate without other names passes here and is verified per request (see `device`). If no
 //! client CA is configured, any other certificate is ignored.
 
-use super::{certificate::ClientCertificate, vouching::check_use};
-use conclave_files::certificate_flaws::{CertificateFlaw, explained};
-use conclave_pki::{Authority, AuthorityKind, CertificateNameError, PkiError, Validity};
+use super::{cert_roles::check_validity_and_usage, certificate::ClientCertificate};
+use conclave_files::certificate_flaws::{CertificateFlaw, explain_error};
+use conclave_pki::{CaKind, CertificateAuthority, CertificateNameError, PkiError, Validity};
 use conclave_raft::transport::{
     certificates::{Certificates, Fingerprint},
     revocation_lists::RevocationLists,
@@ -34,7 +34,7 @@ pub struct ClientVerifier {
 
 /// Why a client certificate was rejected.
 #[derive(PartialEq, Debug)]
-pub struct NoClient {
+pub struct ClientCertificateError {
     pub(super) error: Error,
     /// Whether it is invalid under any CA, so that no role of the cert auth method may accept it either.
     pub(super) is_for_good: bool,
@@ -50,7 +50,7 @@ impl ClientVerifier {
     ) -> Result<Arc<Self>, Error> {
         let general = |error: String| Error::General(error);
         let mut hints = authorities.subjects();
-        hints.extend(devices_authority().map_err(|error| general(error.to_string()))?);
+        hints.extend(device_ca_subject().map_err(|error| general(error.to_string()))?);
         let chain: Option<Arc<dyn ClientCertVerifier>> = if authorities.is_empty() {
             None
         } else {
@@ -70,22 +70,22 @@ impl ClientVerifier {
 
     /// Verifies a chain and returns the parsed leaf. `None` if it is ignored because no client CA is
     /// configured.
-    pub fn judge(
+    pub fn verify_chain(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
-    ) -> Result<Option<ClientCertificate>, NoClient> {
+    ) -> Result<Option<ClientCertificate>, ClientCertificateError> {
         let shown = ClientCertificate::of(end_entity);
         let device = shown.as_ref().ok().filter(|shown| shown.is_device());
         match (&self.chain, device) {
             (_, Some(device)) => {
                 let now = SystemTime::UNIX_EPOCH + Duration::from_secs(now.as_secs());
                 if device.not_after < now {
-                    return Err(NoClient::for_good(CertificateError::Expired));
+                    return Err(ClientCertificateError::permanent(CertificateError::Expired));
                 }
                 if self.certificates.is_revoked(&device.fingerprint) {
-                    return Err(NoClient::for_good(CertificateError::Revoked));
+                    return Err(ClientCertificateError::permanent(CertificateError::Revoked));
                 }
             }
             (None, None) => return Ok(None),
@@ -95,25 +95,25 @@ impl ClientVerifier {
                     Err(_) => Fingerprint::of(end_entity),
                 };
                 if self.certificates.is_revoked(&fingerprint) {
-                    return Err(NoClient::for_good(CertificateError::Revoked));
+                    return Err(ClientCertificateError::permanent(CertificateError::Revoked));
                 }
                 chain
                     .verify_client_cert(end_entity, intermediates, now)
-                    .map_err(|error| NoClient {
+                    .map_err(|error| ClientCertificateError {
                         // Omitting the intermediate whose list revokes this certificate must not help.
-                        is_for_good: is_for_good(end_entity, &shown, now)
-                            || self.lists.revoke(end_entity, intermediates),
-                        error: explained(end_entity, error),
+                        is_for_good: is_invalid_for_any_ca(end_entity, &shown, now)
+                            || self.lists.is_revoked(end_entity, intermediates),
+                        error: explain_error(end_entity, error),
                     })?;
-                if self.lists.revoke(end_entity, intermediates) {
-                    return Err(NoClient::for_good(CertificateError::Revoked));
+                if self.lists.is_revoked(end_entity, intermediates) {
+                    return Err(ClientCertificateError::permanent(CertificateError::Revoked));
                 }
             }
         }
         match shown {
             Ok(certificate) => Ok(Some(certificate)),
-            Err(ref error) => Err(NoClient {
-                is_for_good: names_no_client(&shown),
+            Err(ref error) => Err(ClientCertificateError {
+                is_for_good: has_reserved_name(&shown),
                 error: match error {
                     CertificateNameError::Malformed => CertificateError::BadEncoding,
                     _ => CertificateError::ApplicationVerificationFailure,
@@ -124,13 +124,24 @@ impl ClientVerifier {
     }
 
     /// The names of the accepted CAs: the client CAs and the device CA.
-    pub(super) fn hints(&self) -> &[DistinguishedName] {
+    pub(super) fn accepted_ca_names(&self) -> &[DistinguishedName] {
         &self.hints
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `verify_chain`")]
+    pub fn judge(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<Option<ClientCertificate>, ClientCertificateError> {
+        self.verify_chain(end_entity, intermediates, now)
     }
 }
 
-impl NoClient {
-    fn for_good(error: CertificateError) -> Self {
+impl ClientCertificateError {
+    fn permanent(error: CertificateError) -> Self {
         Self {
             error: error.into(),
             is_for_good: true,
@@ -139,26 +150,26 @@ impl NoClient {
 }
 
 /// Whether the certificate itself is invalid, whichever CA signed it.
-fn is_for_good(
+fn is_invalid_for_any_ca(
     certificate: &CertificateDer<'_>,
     shown: &Result<ClientCertificate, CertificateNameError>,
     now: UnixTime,
 ) -> bool {
     CertificateFlaw::of_version(certificate).is_some()
-        || check_use(certificate, now).is_err()
-        || names_no_client(shown)
+        || check_validity_and_usage(certificate, now).is_err()
+        || has_reserved_name(shown)
 }
 
 /// Whether the certificate is a node's or poses as a device's. Neither is ever accepted.
-fn names_no_client(shown: &Result<ClientCertificate, CertificateNameError>) -> bool {
+fn has_reserved_name(shown: &Result<ClientCertificate, CertificateNameError>) -> bool {
     use CertificateNameError::{Device, Node};
     matches!(shown, Err(Device | Node))
 }
 
 /// The subject of the device CA. It is constant, so that a sealed node, which cannot read that CA, still
 /// knows it.
-fn devices_authority() -> Result<Vec<DistinguishedName>, PkiError> {
-    let authority = Authority::generate(AuthorityKind::Devices, "", Validity::days(1))?;
+fn device_ca_subject() -> Result<Vec<DistinguishedName>, PkiError> {
+    let authority = CertificateAuthority::generate(CaKind::Devices, "", Validity::days(1))?;
     let mut named = RootCertStore::empty();
     named.add_parsable_certificates(CertificateDer::from_pem_slice(
         authority.certificate_pem().as_bytes(),
@@ -183,7 +194,7 @@ mod tests {
         let verifier =
             ClientVerifier::new(RootCertStore::empty(), &lists, certificates.clone(), provider).unwrap();
         let shown = |der: Vec<u8>| {
-            let judged = verifier.judge(&CertificateDer::from(der), &[], UnixTime::now());
+            let judged = verifier.verify_chain(&CertificateDer::from(der), &[], UnixTime::now());
             let named = judged.map(|client| client.map(|client| client.principal.to_string()));
             named.map_err(|refused| refused.error)
         };
@@ -191,15 +202,15 @@ mod tests {
         assert_eq!(shown(machine.clone()), Ok(Some("device:n3Xk9".to_owned())));
         assert_eq!(shown(certificate(&["c"], &[])), Ok(None));
         assert_eq!(shown(vec![1, 2, 3]), Ok(None));
-        assert_eq!(verifier.hints().len(), 1);
+        assert_eq!(verifier.accepted_ca_names().len(), 1);
         certificates.revoke([Fingerprint::of(&machine).start()]);
         assert_eq!(shown(machine), Err(CertificateError::Revoked.into()));
     }
 
     #[test]
     fn the_verifier_requires_a_valid_chain_and_name() {
-        let clients = Authority::generate(AuthorityKind::Clients, "test", Validity::days(1)).unwrap();
-        let nodes = Authority::generate(AuthorityKind::Nodes, "test", Validity::days(1)).unwrap();
+        let clients = CertificateAuthority::generate(CaKind::Clients, "test", Validity::days(1)).unwrap();
+        let nodes = CertificateAuthority::generate(CaKind::Nodes, "test", Validity::days(1)).unwrap();
         let mut roots = RootCertStore::empty();
         for authority in [&clients, &nodes] {
             roots
@@ -212,7 +223,7 @@ mod tests {
         let verifier = ClientVerifier::new(roots, &lists, certificates.clone(), provider).unwrap();
         let accepts = |pem: &str| {
             let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
-            verifier.judge(&certificate, &[], UnixTime::now()).is_ok()
+            verifier.verify_chain(&certificate, &[], UnixTime::now()).is_ok()
         };
         let client = clients
             .issue_client(&ClientName::parse("cn:a").unwrap(), Validity::days(1))
@@ -238,10 +249,10 @@ mod tests {
     fn the_old_keys_revocation_list_does_not_affect_the_new_keys_certificates() {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().join(name);
-        let make = || Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).unwrap();
+        let make = || CertificateAuthority::generate(CaKind::Clients, "test", Validity::days(2)).unwrap();
         let (old, new) = (make(), make());
         old.write(&path("old.pem"), &path("old.key")).unwrap();
-        let issue = |authority: &Authority| {
+        let issue = |authority: &CertificateAuthority| {
             let name = ClientName::parse("cn:a").unwrap();
             let issued = authority.issue_client(&name, Validity::days(1)).unwrap();
             CertificateDer::from_pem_slice(issued.certificate_pem.as_bytes()).unwrap()
@@ -277,7 +288,7 @@ mod tests {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let verifier = ClientVerifier::new(roots, &lists, Arc::default(), provider).unwrap();
         let verify = |shown| {
-            let judged = verifier.judge(shown, &[], UnixTime::now());
+            let judged = verifier.verify_chain(shown, &[], UnixTime::now());
             judged.map(drop).map_err(|refused| refused.error)
         };
         assert_eq!(verify(&renewed), Ok(()));

@@ -1,8 +1,8 @@
 //! The validated `[crud]` configuration: the identity provider and the policy decision point of the CRUD API.
 
 use super::{
-    PolicyPoint,
-    jwt::{Published, Site},
+    PolicyDecisionPoint,
+    jwt::{KeySource, ProviderUrl},
 };
 use conclave_config::{Config, CrudSection};
 use conclave_files::{Exposure, pem, text};
@@ -23,7 +23,7 @@ pub struct CrudSettings {
     /// The identity provider whose tokens are accepted.
     pub provider: Option<Provider>,
     /// The policy decision point that authorizes every operation. If `None`, grants do.
-    pub decision_point: Option<PolicyPoint>,
+    pub decision_point: Option<PolicyDecisionPoint>,
     /// The action name that the decision point gets for a read.
     pub read_purpose: String,
     /// The maximum number of names in one listing.
@@ -47,13 +47,13 @@ pub struct Provider {
     /// The expected `iss` claim. Not checked if empty.
     pub issuer: String,
     /// Where the provider publishes its keys.
-    pub keys: Published,
+    pub keys: KeySource,
 }
 
 /// An invalid configuration key.
 #[derive(Debug, thiserror::Error)]
 #[error("{key}: {reason}")]
-pub struct CrudFault {
+pub struct CrudConfigError {
     /// The configuration key.
     pub key: &'static str,
     /// What is wrong with it.
@@ -63,7 +63,7 @@ pub struct CrudFault {
     pub is_of_file: bool,
 }
 
-impl CrudFault {
+impl CrudConfigError {
     fn new(key: &'static str, reason: impl Into<String>) -> Self {
         Self {
             key,
@@ -72,7 +72,7 @@ impl CrudFault {
         }
     }
 
-    fn of_file(key: &'static str, reason: String) -> Self {
+    fn file_error(key: &'static str, reason: String) -> Self {
         Self {
             is_of_file: true,
             ..Self::new(key, reason)
@@ -85,7 +85,7 @@ impl CrudSettings {
     ///
     /// # Errors
     /// The invalid key and the reason.
-    pub fn of(config: &Config) -> Result<Self, CrudFault> {
+    pub fn of(config: &Config) -> Result<Self, CrudConfigError> {
         let crud = &config.crud;
         let is_strict = !config.dev;
         for (key, wanted) in [
@@ -94,7 +94,7 @@ impl CrudSettings {
         ] {
             if is_strict && wanted == Some(false) {
                 let reason = "can be false only in a development cluster (dev = true)";
-                return Err(CrudFault::new(key, reason));
+                return Err(CrudConfigError::new(key, reason));
             }
         }
         check_values(crud)?;
@@ -102,7 +102,7 @@ impl CrudSettings {
             needs_token: crud.require_auth.unwrap_or(is_strict),
             needs_scope: crud.enforce_scopes.unwrap_or(is_strict),
             audiences: vec![crud.audience.clone()],
-            provider: Provider::of(crud)?,
+            provider: Provider::from_config(crud)?,
             decision_point: decision_point(crud)?,
             read_purpose: crud.read_purpose.clone(),
             list_limit: crud.list_limit,
@@ -113,17 +113,21 @@ impl CrudSettings {
     /// The configuration keys whose URL is neither HTTPS nor loopback, each with a warning about the
     /// consequence.
     pub fn unencrypted(crud: &CrudSection) -> impl Iterator<Item = (&'static str, &'static str)> {
-        const WHO: &str =
+        const PROVIDER_WARNING: &str =
             "is contacted without TLS, so an attacker on the network can impersonate any caller";
-        const WHAT: &str =
+        const DECISION_POINT_WARNING: &str =
             "is contacted without TLS, so an attacker on the network can forge authorization decisions";
-        let is_open = |address: &&String| Site::new(address, "").is_ok_and(|site| site.is_open_to_others());
+        let is_open = |address: &&String| ProviderUrl::new(address, "").is_ok_and(|site| site.is_insecure());
         // With `jwks_url` the issuer is only compared.
         let issuer = crud.issuer.as_ref().filter(|_| crud.jwks_url.is_none());
         [
-            ("crud.issuer", issuer, WHO),
-            ("crud.jwks_url", crud.jwks_url.as_ref(), WHO),
-            ("crud.decision_point", crud.decision_point.as_ref(), WHAT),
+            ("crud.issuer", issuer, PROVIDER_WARNING),
+            ("crud.jwks_url", crud.jwks_url.as_ref(), PROVIDER_WARNING),
+            (
+                "crud.decision_point",
+                crud.decision_point.as_ref(),
+                DECISION_POINT_WARNING,
+            ),
         ]
         .into_iter()
         .filter(move |(_, address, _)| address.as_ref().is_some_and(is_open))
@@ -136,49 +140,52 @@ const LIST_LIMIT_MAX: u32 = 10_000;
 /// The upper bound of `crud.decision_timeout_ms`. It leaves part of the request timeout for the operation.
 const DECISION_TIMEOUT_MS_MAX: u64 = 3_000;
 
-fn check_values(crud: &CrudSection) -> Result<(), CrudFault> {
+fn check_values(crud: &CrudSection) -> Result<(), CrudConfigError> {
     let says = |key, text: &str| match text.trim().is_empty() {
-        true => Err(CrudFault::new(key, "is empty")),
+        true => Err(CrudConfigError::new(key, "is empty")),
         false => Ok(()),
     };
     says("crud.audience", &crud.audience)?;
     says("crud.read_purpose", &crud.read_purpose)?;
     if !(1..=DECISION_TIMEOUT_MS_MAX).contains(&crud.decision_timeout_ms) {
         let reason = format!("must be 1 to {DECISION_TIMEOUT_MS_MAX}");
-        return Err(CrudFault::new("crud.decision_timeout_ms", reason));
+        return Err(CrudConfigError::new("crud.decision_timeout_ms", reason));
     }
     if !(1..=LIST_LIMIT_MAX).contains(&crud.list_limit) {
         let reason = format!("must be 1 to {LIST_LIMIT_MAX}");
-        return Err(CrudFault::new("crud.list_limit", reason));
+        return Err(CrudConfigError::new("crud.list_limit", reason));
     }
     Ok(())
 }
 
 impl Provider {
-    fn of(crud: &CrudSection) -> Result<Option<Self>, CrudFault> {
+    fn from_config(crud: &CrudSection) -> Result<Option<Self>, CrudConfigError> {
         let issuer = crud.issuer.clone().unwrap_or_default();
-        let authority = authority("crud.provider_authority", crud.provider_authority.as_deref())?;
+        let authority = read_ca_bundle("crud.provider_authority", crud.provider_authority.as_deref())?;
         let keys = match &crud.jwks_url {
-            Some(address) => Published::Jwks(site("crud.jwks_url", address, &authority)?),
+            Some(address) => KeySource::Jwks(parse_provider_url("crud.jwks_url", address, &authority)?),
             None if issuer.is_empty() => return Ok(None),
-            None => Published::Issuer(site("crud.issuer", &issuer, &authority)?, issuer.as_str().into()),
+            None => KeySource::Issuer(
+                parse_provider_url("crud.issuer", &issuer, &authority)?,
+                issuer.as_str().into(),
+            ),
         };
         Ok(Some(Self { issuer, keys }))
     }
 }
 
-fn decision_point(crud: &CrudSection) -> Result<Option<PolicyPoint>, CrudFault> {
+fn decision_point(crud: &CrudSection) -> Result<Option<PolicyDecisionPoint>, CrudConfigError> {
     let Some(address) = &crud.decision_point else {
         return Ok(None);
     };
-    let authority = authority(
+    let authority = read_ca_bundle(
         "crud.decision_point_authority",
         crud.decision_point_authority.as_deref(),
     )?;
     let token = crud.decision_point_token_file.as_deref();
     let token = token.map(read_token).transpose()?;
-    Ok(Some(PolicyPoint {
-        site: site("crud.decision_point", address, &authority)?,
+    Ok(Some(PolicyDecisionPoint {
+        site: parse_provider_url("crud.decision_point", address, &authority)?,
         token: token.map(|token| Arc::new(Zeroizing::new(credential::trim(&token).to_owned()))),
         timeout: Duration::from_millis(crud.decision_timeout_ms),
         retries: crud.decision_retries,
@@ -186,34 +193,40 @@ fn decision_point(crud: &CrudSection) -> Result<Option<PolicyPoint>, CrudFault> 
     }))
 }
 
-fn site(key: &'static str, address: &str, authority: &str) -> Result<Site, CrudFault> {
-    Site::new(address, authority).map_err(|error| CrudFault::new(key, error.to_string()))
+fn parse_provider_url(
+    key: &'static str,
+    address: &str,
+    authority: &str,
+) -> Result<ProviderUrl, CrudConfigError> {
+    ProviderUrl::new(address, authority).map_err(|error| CrudConfigError::new(key, error.to_string()))
 }
 
-fn authority(key: &'static str, path: Option<&Path>) -> Result<String, CrudFault> {
+fn read_ca_bundle(key: &'static str, path: Option<&Path>) -> Result<String, CrudConfigError> {
     let Some(path) = path else {
         return Ok(String::new());
     };
-    let certificates = pem::certificates(path).map_err(|fault| CrudFault::of_file(key, fault.to_string()))?;
+    let certificates =
+        pem::certificates(path).map_err(|fault| CrudConfigError::file_error(key, fault.to_string()))?;
     let bundle: String = certificates.iter().map(|der| certificate_pem(der)).collect();
-    Site::check_ca_bundle(&bundle).map_err(|fault| CrudFault::of_file(key, fault.of(path).to_string()))?;
+    ProviderUrl::check_ca_bundle(&bundle)
+        .map_err(|fault| CrudConfigError::file_error(key, fault.of(path).to_string()))?;
     Ok(bundle)
 }
 
-fn read_token(path: &Path) -> Result<Zeroizing<String>, CrudFault> {
+fn read_token(path: &Path) -> Result<Zeroizing<String>, CrudConfigError> {
     const KEY: &str = "crud.decision_point_token_file";
-    let token = read(KEY, path)?;
+    let token = read_file(KEY, path)?;
     let is_exposed = fs::metadata(path).is_ok_and(|file| Exposure::of(&file) == Exposure::ToOthers);
     if is_exposed {
         let reason = format!("{} can be read by others; chmod 600 it", path.display());
-        return Err(CrudFault::of_file(KEY, reason));
+        return Err(CrudConfigError::file_error(KEY, reason));
     }
     Ok(token)
 }
 
-fn read(key: &'static str, path: &Path) -> Result<Zeroizing<String>, CrudFault> {
+fn read_file(key: &'static str, path: &Path) -> Result<Zeroizing<String>, CrudConfigError> {
     let text = text::read(path, FILE_BYTES_MAX).map(Zeroizing::new);
-    text.map_err(|fault| CrudFault::of_file(key, fault.to_string()))
+    text.map_err(|fault| CrudConfigError::file_error(key, fault.to_string()))
 }
 
 /// The size limit of the token file, far above any real token.

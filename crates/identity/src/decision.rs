@@ -1,6 +1,6 @@
 //! The authorization decision that is stored in a request's audit entry.
 
-use conclave_proto::audit_entry::ToldAccess;
+use conclave_proto::audit_entry::AccessDecision;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -32,8 +32,14 @@ impl Decision {
     pub const SCOPE: &str = "scope";
 
     /// Whether an external policy decision point decided, which has its own ID for each decision.
-    pub fn is_of_others(&self) -> bool {
+    pub fn is_external(&self) -> bool {
         ![Self::GRANTS, Self::SCOPE].contains(&&*self.decided_by)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `is_external`")]
+    pub fn is_of_others(&self) -> bool {
+        self.is_external()
     }
 }
 
@@ -74,7 +80,7 @@ impl fmt::Display for Effect {
     }
 }
 
-impl From<&Decision> for ToldAccess {
+impl From<&Decision> for AccessDecision {
     fn from(decision: &Decision) -> Self {
         Self {
             subject: Some(decision.subject.clone()),

@@ -19,7 +19,7 @@ use std::{
 const LOG_TARGET: &str = "conclave::identity::development";
 
 /// Whether callers without a certificate are `dev`.
-pub struct Development {
+pub struct DevelopmentMode {
     allowed: bool,
     marked: Arc<AtomicBool>,
     root_token: Option<RootToken>,
@@ -28,7 +28,7 @@ pub struct Development {
 /// The name of the root token in audit entries.
 const ROOT: &str = "root";
 
-impl Development {
+impl DevelopmentMode {
     /// Checks the conditions in the configuration. Development mode takes effect only after [`Self::mark`] is
     /// set too.
     pub fn from_config(config: &Config) -> Self {
@@ -61,14 +61,15 @@ impl Development {
     }
 
     pub(super) fn identity(&self, remote: SocketAddr) -> Option<Identity> {
-        self.is_in_force(remote).then(|| all_rights(Principal::dev()))
+        self.applies_to(remote)
+            .then(|| with_all_permissions(Principal::dev()))
     }
 
     pub(super) fn identity_by_token(&self, remote: SocketAddr, token: &[u8]) -> Option<Identity> {
         let is_root = self.root_token.as_ref().is_some_and(|root| root.is(token));
-        (is_root && self.is_in_force(remote)).then(|| {
+        (is_root && self.applies_to(remote)).then(|| {
             let principal = Principal::new(PrincipalKind::Token, ROOT);
-            all_rights(principal.expect("`root` is a valid principal name"))
+            with_all_permissions(principal.expect("`root` is a valid principal name"))
         })
     }
 
@@ -77,7 +78,7 @@ impl Development {
         self.allowed && self.marked.load(Ordering::Acquire)
     }
 
-    fn is_in_force(&self, remote: SocketAddr) -> bool {
+    fn applies_to(&self, remote: SocketAddr) -> bool {
         self.is_for_development() && remote.ip().is_loopback()
     }
 
@@ -100,7 +101,7 @@ impl Development {
     }
 }
 
-fn all_rights(principal: Principal) -> Identity {
+fn with_all_permissions(principal: Principal) -> Identity {
     Identity {
         principal,
         device: None,
@@ -131,7 +132,7 @@ mod tests {
             root_token_file: Some(path),
             ..config.clone()
         };
-        let development = Development::from_config(&config);
+        let development = DevelopmentMode::from_config(&config);
         development.mark().store(marked, Ordering::Release);
         let remote = remote.parse().unwrap();
         let is_dev = development.identity(remote).is_some();

@@ -4,7 +4,7 @@
 //! what the device may do, is stored in the cluster and checked on every request. So an acknowledged deletion
 //! also affects open connections, and a sealed or partitioned node can return a proper error.
 
-use super::{Basis, Identity, Unjudged};
+use super::{AuthzError, AuthzPreconditions, Identity};
 use conclave_cluster::command::Precondition;
 use conclave_pki::DeviceName;
 use futures::future::BoxFuture;
@@ -16,7 +16,7 @@ use std::{
 use tokio::time::Instant;
 
 /// A device certificate that a client presented.
-pub struct ShownDevice {
+pub struct PresentedDeviceCertificate {
     /// The device that it names.
     pub name: DeviceName,
     /// The certificate in DER.
@@ -37,7 +37,7 @@ enum Verification {
 }
 
 /// The registry of enrolled devices.
-pub trait KnowsDevices: Send + Sync {
+pub trait DeviceRegistry: Send + Sync {
     /// Authenticates a device, and returns its grants and the preconditions of that result.
     ///
     /// Returns `None`, but only after a read barrier, if the cluster did not sign the certificate or the
@@ -45,21 +45,21 @@ pub trait KnowsDevices: Send + Sync {
     /// source address `from`.
     fn recognise(
         &self,
-        shown: Arc<ShownDevice>,
+        shown: Arc<PresentedDeviceCertificate>,
         from: IpAddr,
         deadline: Instant,
-    ) -> BoxFuture<'_, Result<Option<Recognised>, Unjudged>>;
+    ) -> BoxFuture<'_, Result<Option<AuthenticatedCaller>, AuthzError>>;
 }
 
 /// An authenticated caller.
 #[derive(Clone)]
-pub struct Recognised {
+pub struct AuthenticatedCaller {
     pub identity: Identity,
     /// The preconditions of the authentication. Empty if it depends only on the configuration.
-    pub basis: Basis,
+    pub basis: AuthzPreconditions,
 }
 
-impl ShownDevice {
+impl PresentedDeviceCertificate {
     pub(super) fn new(name: DeviceName, certificate: &[u8]) -> Self {
         Self {
             name,
@@ -70,39 +70,51 @@ impl ShownDevice {
 
     /// Whether the certificate was verified against this revision of the device CA.
     pub fn is_vouched(&self, unchanged: Precondition) -> bool {
-        *self.vouched() == Verification::While(unchanged)
+        *self.lock_verification() == Verification::While(unchanged)
     }
 
     /// Whether the certificate was ever verified.
     pub fn was_vouched(&self) -> bool {
-        matches!(*self.vouched(), Verification::While(_))
+        matches!(*self.lock_verification(), Verification::While(_))
     }
 
     /// Caches a successful verification, which is valid while `unchanged` holds.
     pub fn note_vouched(&self, unchanged: Precondition) {
-        *self.vouched() = Verification::While(unchanged);
+        *self.lock_verification() = Verification::While(unchanged);
     }
 
     /// Whether the cluster is known not to have signed the certificate.
-    pub fn is_strange(&self) -> bool {
-        *self.vouched() == Verification::Never
+    pub fn is_untrusted(&self) -> bool {
+        *self.lock_verification() == Verification::Never
     }
 
     /// Caches that the cluster did not sign the certificate.
-    pub fn note_strange(&self) {
-        *self.vouched() = Verification::Never;
+    pub fn mark_untrusted(&self) {
+        *self.lock_verification() = Verification::Never;
     }
 
-    fn vouched(&self) -> MutexGuard<'_, Verification> {
+    fn lock_verification(&self) -> MutexGuard<'_, Verification> {
         self.vouched.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `is_untrusted`")]
+    pub fn is_strange(&self) -> bool {
+        self.is_untrusted()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `mark_untrusted`")]
+    pub fn note_strange(&self) {
+        self.mark_untrusted()
     }
 }
 
-impl From<Identity> for Recognised {
+impl From<Identity> for AuthenticatedCaller {
     fn from(identity: Identity) -> Self {
         Self {
             identity,
-            basis: Basis::default(),
+            basis: AuthzPreconditions::default(),
         }
     }
 }

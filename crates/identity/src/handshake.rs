@@ -2,15 +2,15 @@
 //! one fails the handshake.
 //!
 //! A certificate is valid if the client CA signed it (`client_verifier`), or if a role of the cert auth
-//! method trusts it (`vouching`). In the second case it names no principal and can be used only to log in.
+//! method trusts it (`cert_roles`). In the second case it names no principal and can be used only to log in.
 //!
 //! Roles do not change the CA names that the handshake sends. Many clients choose their certificate by those
 //! names, so adding a role could otherwise make them present a different one and lose their identity.
 
 use super::{
-    CHAIN_MAX, KnowsRoles,
+    CHAIN_MAX, CertRoleLookup,
     certificate::ClientCertificate,
-    client_verifier::{ClientVerifier, NoClient},
+    client_verifier::{ClientCertificateError, ClientVerifier},
 };
 use rustls::{
     DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
@@ -28,7 +28,7 @@ use std::{
 pub struct Handshake {
     clients: Arc<ClientVerifier>,
     /// The roles of the cert auth method, or `None` if they are not consulted.
-    roles: Option<Arc<dyn KnowsRoles>>,
+    roles: Option<Arc<dyn CertRoleLookup>>,
     /// Whether to send no CA names, so that clients present any certificate.
     asks_for_any: bool,
     provider: Arc<CryptoProvider>,
@@ -52,7 +52,7 @@ impl Handshake {
     pub fn new(
         clients: Arc<ClientVerifier>,
         provider: Arc<CryptoProvider>,
-        roles: Option<Arc<dyn KnowsRoles>>,
+        roles: Option<Arc<dyn CertRoleLookup>>,
         asks_for_any: bool,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -75,19 +75,23 @@ impl Handshake {
 
     /// Whether only a role trusts the certificate. Such a connection has no identity from any other source
     /// either.
-    pub(super) fn is_of_role(&self) -> bool {
+    pub(super) fn is_trusted_only_by_role(&self) -> bool {
         matches!(self.judged.get(), Some(PresentedCertificate::OfRole))
     }
 
     /// Whether the certificate may be used with the cert auth method: the client has its key and is not a
     /// device.
-    pub(super) fn is_for_logins(&self) -> bool {
+    pub(super) fn is_usable_for_login(&self) -> bool {
         self.proof.get().is_some() && self.client().is_none_or(|client| !client.is_device())
     }
 
     /// Checks during the handshake whether a role trusts the chain. If that is unknown, the handshake
     /// succeeds, because each login is checked against its role and the certificate grants nothing else.
-    fn may_be_of_role(&self, end_entity: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> bool {
+    fn may_be_trusted_by_role(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+    ) -> bool {
         let chain = iter::once(end_entity).chain(intermediates);
         let chain: Vec<CertificateDer<'_>> = chain
             .map(|certificate| CertificateDer::from(&certificate[..]))
@@ -98,7 +102,7 @@ impl Handshake {
         roles.speak_for(&chain) != Some(false)
     }
 
-    fn proved(
+    fn record_key_proof(
         &self,
         verified: Result<HandshakeSignatureValid, Error>,
     ) -> Result<HandshakeSignatureValid, Error> {
@@ -135,7 +139,7 @@ impl ClientCertVerifier for Handshake {
         if self.asks_for_any {
             &[]
         } else {
-            self.clients.hints()
+            self.clients.accepted_ca_names()
         }
     }
 
@@ -145,13 +149,13 @@ impl ClientCertVerifier for Handshake {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let judged = match self.clients.judge(end_entity, intermediates, now) {
+        let judged = match self.clients.verify_chain(end_entity, intermediates, now) {
             Ok(Some(client)) => PresentedCertificate::Client(client),
             Ok(None) => PresentedCertificate::Any,
-            Err(NoClient {
+            Err(ClientCertificateError {
                 is_for_good: false, ..
-            }) if self.may_be_of_role(end_entity, intermediates) => PresentedCertificate::OfRole,
-            Err(NoClient { error, .. }) => return Err(error),
+            }) if self.may_be_trusted_by_role(end_entity, intermediates) => PresentedCertificate::OfRole,
+            Err(ClientCertificateError { error, .. }) => return Err(error),
         };
         self.judged.get_or_init(|| judged);
         Ok(ClientCertVerified::assertion())
@@ -164,7 +168,7 @@ impl ClientCertVerifier for Handshake {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let algorithms = &self.provider.signature_verification_algorithms;
-        self.proved(verify_tls12_signature(
+        self.record_key_proof(verify_tls12_signature(
             message,
             certificate,
             signature,
@@ -179,7 +183,7 @@ impl ClientCertVerifier for Handshake {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let algorithms = &self.provider.signature_verification_algorithms;
-        self.proved(verify_tls13_signature(
+        self.record_key_proof(verify_tls13_signature(
             message,
             certificate,
             signature,
@@ -197,29 +201,29 @@ impl ClientCertVerifier for Handshake {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Vouchers, certificate::tests::certificate};
-    use conclave_pki::{Authority, AuthorityKind, ClientName, Validity};
+    use crate::{RoleTrustStore, certificate::tests::certificate};
+    use conclave_pki::{CaKind, CertificateAuthority, ClientName, Validity};
     use conclave_raft::transport::revocation_lists::RevocationLists;
     use rustls::{CertificateError, RootCertStore};
     use rustls_pki_types::pem::PemObject;
 
     /// Roles that trust one CA, or `None` for roles that cannot be looked up.
-    struct FixedRoles(Option<Vouchers>);
+    struct FixedRoles(Option<RoleTrustStore>);
 
-    impl KnowsRoles for FixedRoles {
+    impl CertRoleLookup for FixedRoles {
         fn speak_for(&self, chain: &[CertificateDer<'_>]) -> Option<bool> {
             let vouchers = self.0.as_ref()?;
-            Some(vouchers.speak_for(chain, UnixTime::now()).is_ok())
+            Some(vouchers.verify_chain(chain, UnixTime::now()).is_ok())
         }
     }
 
-    fn authority() -> (Authority, CertificateDer<'static>) {
-        let authority = Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).unwrap();
+    fn generate_ca() -> (CertificateAuthority, CertificateDer<'static>) {
+        let authority = CertificateAuthority::generate(CaKind::Clients, "test", Validity::days(2)).unwrap();
         let certificate = CertificateDer::from_pem_slice(authority.certificate_pem().as_bytes()).unwrap();
         (authority, certificate)
     }
 
-    fn issue(authority: &Authority) -> CertificateDer<'static> {
+    fn issue(authority: &CertificateAuthority) -> CertificateDer<'static> {
         let name = ClientName::parse("cn:a").unwrap();
         let issued = authority.issue_client(&name, Validity::days(1)).unwrap();
         CertificateDer::from_pem_slice(issued.certificate_pem.as_bytes()).unwrap()
@@ -236,13 +240,13 @@ mod tests {
 
     #[test]
     fn a_certificate_that_only_a_role_trusts_passes_without_a_principal() {
-        let ((clients, client_ca), (others, other_ca)) = (authority(), authority());
-        let known = || Some(FixedRoles(Some(Vouchers::new([&other_ca, &client_ca]))));
+        let ((clients, client_ca), (others, other_ca)) = (generate_ca(), generate_ca());
+        let known = || Some(FixedRoles(Some(RoleTrustStore::new([&other_ca, &client_ca]))));
         let shown = |shown: &CertificateDer<'_>, roles| {
             let handshake = handshake(Some(&client_ca), roles);
             let verified = handshake.verify_client_cert(shown, &[], UnixTime::now());
             let named = handshake.client().map(|client| client.principal.to_string());
-            verified.map(|_| (named, handshake.is_of_role()))
+            verified.map(|_| (named, handshake.is_trusted_only_by_role()))
         };
         let somebody = Ok((Some("cn:a".to_owned()), false));
         assert_eq!(shown(&issue(&clients), known()), somebody);
@@ -250,7 +254,7 @@ mod tests {
         assert!(shown(&CertificateDer::from(certificate(&["a"], &[])), known()).is_err());
         // The roles cannot be looked up, so the login will decide.
         assert_eq!(shown(&issue(&others), Some(FixedRoles(None))), Ok((None, true)));
-        for nobody in [None, Some(FixedRoles(Some(Vouchers::new([&client_ca]))))] {
+        for nobody in [None, Some(FixedRoles(Some(RoleTrustStore::new([&client_ca]))))] {
             let refused = shown(&issue(&others), nobody).unwrap_err();
             let reasons = [CertificateError::UnknownIssuer, CertificateError::BadSignature];
             assert!(reasons.map(Error::from).contains(&refused), "{refused:?}");
@@ -259,17 +263,17 @@ mod tests {
 
     #[test]
     fn a_login_requires_proof_of_the_private_key() {
-        let (_, certificate) = authority();
+        let (_, certificate) = generate_ca();
         for (configured, is_taken) in [(None, true), (Some(&certificate), false)] {
             let handshake = handshake(configured, None);
             let _ = handshake.verify_client_cert(&certificate, &[], UnixTime::now());
             let forged = Err(Error::from(CertificateError::BadSignature));
-            assert_eq!(handshake.proved(forged).is_ok(), is_taken);
-            assert!(!handshake.is_for_logins());
+            assert_eq!(handshake.record_key_proof(forged).is_ok(), is_taken);
+            assert!(!handshake.is_usable_for_login());
             handshake
-                .proved(Ok(HandshakeSignatureValid::assertion()))
+                .record_key_proof(Ok(HandshakeSignatureValid::assertion()))
                 .unwrap();
-            assert!(handshake.is_for_logins());
+            assert!(handshake.is_usable_for_login());
         }
     }
 }

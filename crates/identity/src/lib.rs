@@ -4,7 +4,7 @@
 //! 1. A token in the request, for APIs that authenticate by token. There the connection's identity is
 //!    ignored.
 //! 2. A client certificate (`handshake`, `certificate`) or a device certificate (`device`). A certificate
-//!    that only a role of the cert auth method trusts names no principal (`vouching`).
+//!    that only a role of the cert auth method trusts names no principal (`cert_roles`).
 //! 3. The tailnet, if the connection arrived through it (`tailscale`).
 //! 4. In a development cluster, any other caller on loopback (`development`).
 //!
@@ -16,6 +16,7 @@
 
 mod authz_preconditions;
 mod caller;
+mod cert_roles;
 mod certificate;
 mod client_verifier;
 mod crud;
@@ -27,26 +28,27 @@ mod fuzz;
 mod handshake;
 pub mod jwt;
 pub mod policy_point;
-mod proxied;
 mod revocations;
+mod socket_owner;
 mod source;
 mod tailscale;
-mod vouching;
 
-pub use authz_preconditions::{Basis, By, Judge, Judgement, Unjudged};
-pub use caller::{Caller, Dialect};
+pub use authz_preconditions::{
+    Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, PreconditionGranularity,
+};
+pub use caller::{ApiKind, Caller};
+pub use cert_roles::{CHAIN_MAX, CertRoleLookup, RoleTrustStore, check_validity_and_usage, is_ca};
 pub use certificate::ClientCertificate;
 pub use client_verifier::ClientVerifier;
-pub use crud::{CrudFault, CrudSettings, Provider};
+pub use crud::{CrudConfigError, CrudSettings, Provider};
 pub use decision::{Decision, Effect};
-pub use development::Development;
-pub use device::{KnowsDevices, Recognised, ShownDevice};
+pub use development::DevelopmentMode;
+pub use device::{AuthenticatedCaller, DeviceRegistry, PresentedDeviceCertificate};
 pub use handshake::Handshake;
-pub use policy_point::{PolicyPoint, Undecided, Verdict};
-pub use revocations::{Revocations, RevokeError, Revoked};
+pub use policy_point::{DecisionPointError, PolicyDecisionPoint, Verdict};
+pub use revocations::{Revocations, RevokeError, RevokedCertificate};
 pub use source::source_of;
 pub use tailscale::Tailscale;
-pub use vouching::{CHAIN_MAX, KnowsRoles, Vouchers, check_use, is_authority};
 
 use conclave_raft::transport::certificates::Certificates;
 use conclave_types::grants::{ConfiguredGrants, Grants, Principal};
@@ -74,7 +76,7 @@ pub struct Identity {
 
 /// Why authentication failed. The reason is logged but not sent to the caller.
 #[derive(Debug, Clone, thiserror::Error)]
-pub enum Unidentified {
+pub enum CallerAuthError {
     /// The caller has neither a certificate nor a tailnet address.
     #[error("no client certificate was presented")]
     NoCertificate,
@@ -104,7 +106,7 @@ pub enum Unidentified {
     DeviceUnknown,
     /// The node cannot authenticate the caller now. This is an outage, not a denial.
     #[error(transparent)]
-    Unjudged(#[from] Unjudged),
+    Unjudged(#[from] AuthzError),
     /// The connection did not arrive through the tailnet.
     #[error("no client certificate was presented, and the connection did not arrive through the tailnet")]
     NotOnTailnet,
@@ -128,7 +130,7 @@ pub enum Unidentified {
     TooManyWaiting,
 }
 
-impl Unidentified {
+impl CallerAuthError {
     /// The reason as a metric label, without details.
     pub fn kind(&self) -> &'static str {
         match self {
@@ -151,14 +153,14 @@ impl Unidentified {
 }
 
 /// Authenticates connections by trying the identity sources in order.
-pub struct Identifier {
+pub struct Authenticator {
     configured: Arc<ConfiguredGrants>,
     certificates: Arc<Certificates>,
     tailscale: Option<Tailscale>,
     waiting_for_tailscale: Semaphore,
-    development: Development,
-    providers: jwt::Providers,
-    devices: Option<Arc<dyn KnowsDevices>>,
+    development: DevelopmentMode,
+    providers: jwt::ProviderCache,
+    devices: Option<Arc<dyn DeviceRegistry>>,
 }
 
 /// A connection's addresses and client certificate, and its cached tailnet identity.
@@ -174,39 +176,39 @@ pub struct ConnectionIdentity {
     pub for_logins: Arc<[CertificateDer<'static>]>,
     /// Whether only a role trusts the certificate. Such a connection has no identity.
     is_of_role: bool,
-    tailnet: Mutex<Option<(Instant, Result<Identity, Unidentified>)>>,
+    tailnet: Mutex<Option<(Instant, Result<Identity, CallerAuthError>)>>,
 }
 
 /// How long a connection's tailnet identity is cached.
-const TAILNET_ANSWER_LIFETIME: Duration = Duration::from_secs(10);
+const TAILNET_IDENTITY_TTL: Duration = Duration::from_secs(10);
 /// How long a failure is cached, so that callers do not each wait for a hung daemon.
-const FAILURE_LIFETIME: Duration = Duration::from_secs(1);
+const FAILURE_TTL: Duration = Duration::from_secs(1);
 /// The total timeout of authenticating a tailnet caller.
 const TAILNET_TIMEOUT: Duration = Duration::from_secs(4);
 /// The maximum number of callers that wait for the daemon. Further ones are rejected.
-const WAITING_FOR_TAILSCALE: usize = 256;
+const TAILSCALE_WAITERS_MAX: usize = 256;
 
-impl Identifier {
+impl Authenticator {
     /// Creates a node's authenticator.
     pub fn new(
         configured: Arc<ConfiguredGrants>,
         certificates: Arc<Certificates>,
         tailscale: Option<Tailscale>,
-        development: Development,
+        development: DevelopmentMode,
     ) -> Self {
         Self {
             configured,
             certificates,
             tailscale,
-            waiting_for_tailscale: Semaphore::new(WAITING_FOR_TAILSCALE),
+            waiting_for_tailscale: Semaphore::new(TAILSCALE_WAITERS_MAX),
             development,
-            providers: jwt::Providers::default(),
+            providers: jwt::ProviderCache::default(),
             devices: None,
         }
     }
 
     /// Adds the device registry, which enables device certificates.
-    pub fn knowing(self, devices: Arc<dyn KnowsDevices>) -> Self {
+    pub fn with_device_registry(self, devices: Arc<dyn DeviceRegistry>) -> Self {
         Self {
             devices: Some(devices),
             ..self
@@ -219,48 +221,48 @@ impl Identifier {
     }
 
     /// The cache of identity providers, for APIs that verify JWTs.
-    pub fn providers(&self) -> &jwt::Providers {
+    pub fn providers(&self) -> &jwt::ProviderCache {
         &self.providers
     }
 
     /// Authenticates a connection's caller. It gets the current configured grants, not those from when the
     /// connection opened.
-    pub async fn recognise(
+    pub async fn authenticate(
         &self,
         connection: &ConnectionIdentity,
         deadline: Deadline,
-    ) -> Result<Recognised, Unidentified> {
+    ) -> Result<AuthenticatedCaller, CallerAuthError> {
         let certificate = connection.certificate.as_ref();
         let Some(device) = certificate.and_then(|certificate| certificate.device.clone()) else {
             return Ok(self.identify(connection).await?.into());
         };
-        certificate.map_or(Ok(()), |certificate| self.check(certificate))?;
-        let devices = self.devices.as_ref().ok_or(Unidentified::DeviceUnknown)?;
+        certificate.map_or(Ok(()), |certificate| self.check_certificate(certificate))?;
+        let devices = self.devices.as_ref().ok_or(CallerAuthError::DeviceUnknown)?;
         let recognised = devices
             .recognise(device, connection.remote.ip(), deadline)
             .await?;
-        recognised.ok_or(Unidentified::DeviceUnknown)
+        recognised.ok_or(CallerAuthError::DeviceUnknown)
     }
 
-    fn check(&self, certificate: &ClientCertificate) -> Result<(), Unidentified> {
+    fn check_certificate(&self, certificate: &ClientCertificate) -> Result<(), CallerAuthError> {
         if certificate.not_after < SystemTime::now() {
-            return Err(Unidentified::CertificateExpired);
+            return Err(CallerAuthError::CertificateExpired);
         }
         if self.certificates.is_revoked(&certificate.fingerprint) {
-            return Err(Unidentified::CertificateRevoked);
+            return Err(CallerAuthError::CertificateRevoked);
         }
         Ok(())
     }
 
     /// Authenticates a caller that is not a device.
-    async fn identify(&self, connection: &ConnectionIdentity) -> Result<Identity, Unidentified> {
+    async fn identify(&self, connection: &ConnectionIdentity) -> Result<Identity, CallerAuthError> {
         if connection.is_of_role {
-            return Err(Unidentified::CertificateOfRole);
+            return Err(CallerAuthError::CertificateOfRole);
         }
         if let Some(certificate) = &connection.certificate {
-            self.check(certificate)?;
+            self.check_certificate(certificate)?;
             if certificate.device.is_some() {
-                return Err(Unidentified::DeviceUnknown);
+                return Err(CallerAuthError::DeviceUnknown);
             }
             return Ok(Identity {
                 principal: certificate.principal.clone(),
@@ -269,14 +271,14 @@ impl Identifier {
             });
         }
         if let Some(tailscale) = &self.tailscale {
-            return match connection.known_on_tailnet() {
+            return match connection.cached_tailnet_identity() {
                 Some(known) => known,
-                None => self.ask_tailscale(tailscale, connection).await,
+                None => self.identify_by_tailscale(tailscale, connection).await,
             };
         }
         self.development
             .identity(connection.remote)
-            .ok_or(Unidentified::NoCertificate)
+            .ok_or(CallerAuthError::NoCertificate)
     }
 
     /// Authenticates a caller by a development cluster's root token. The connection's identity is ignored.
@@ -284,24 +286,40 @@ impl Identifier {
         &self,
         connection: &ConnectionIdentity,
         token: Option<&[u8]>,
-    ) -> Result<Identity, Unidentified> {
+    ) -> Result<Identity, CallerAuthError> {
         let token = token.filter(|token| !token.is_empty());
-        let token = token.ok_or(Unidentified::TokenMissing)?;
+        let token = token.ok_or(CallerAuthError::TokenMissing)?;
         self.development
             .identity_by_token(connection.remote, token)
-            .ok_or(Unidentified::TokenUnknown)
+            .ok_or(CallerAuthError::TokenUnknown)
     }
 
-    async fn ask_tailscale(
+    async fn identify_by_tailscale(
         &self,
         tailscale: &Tailscale,
         connection: &ConnectionIdentity,
-    ) -> Result<Identity, Unidentified> {
+    ) -> Result<Identity, CallerAuthError> {
         let waiting = self.waiting_for_tailscale.try_acquire();
-        let _waiting = waiting.map_err(|_| Unidentified::TooManyWaiting)?;
-        timeout(TAILNET_TIMEOUT, connection.on_tailnet(tailscale))
+        let _waiting = waiting.map_err(|_| CallerAuthError::TooManyWaiting)?;
+        timeout(TAILNET_TIMEOUT, connection.tailnet_identity(tailscale))
             .await
-            .unwrap_or_else(|_| Err(tailscale.gone("it does not respond")))
+            .unwrap_or_else(|_| Err(tailscale.daemon_unavailable("it does not respond")))
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `with_device_registry`")]
+    pub fn knowing(self, devices: Arc<dyn DeviceRegistry>) -> Self {
+        self.with_device_registry(devices)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `authenticate`")]
+    pub async fn recognise(
+        &self,
+        connection: &ConnectionIdentity,
+        deadline: Deadline,
+    ) -> Result<AuthenticatedCaller, CallerAuthError> {
+        self.authenticate(connection, deadline).await
     }
 }
 
@@ -324,50 +342,50 @@ impl ConnectionIdentity {
         (local, remote): (SocketAddr, SocketAddr),
         chain: &[CertificateDer<'static>],
     ) -> Self {
-        let for_logins = if handshake.is_for_logins() { chain } else { &[] };
+        let for_logins = if handshake.is_usable_for_login() {
+            chain
+        } else {
+            &[]
+        };
         Self {
             for_logins: for_logins.into(),
-            is_of_role: handshake.is_of_role(),
+            is_of_role: handshake.is_trusted_only_by_role(),
             ..Self::new(local, remote, handshake.client().cloned())
         }
     }
 
-    async fn on_tailnet(&self, tailscale: &Tailscale) -> Result<Identity, Unidentified> {
+    async fn tailnet_identity(&self, tailscale: &Tailscale) -> Result<Identity, CallerAuthError> {
         let mut known = self.tailnet.lock().await;
-        if let Some(answer) = fresh(&known, TAILNET_ANSWER_LIFETIME) {
+        if let Some(answer) = cached_if_fresh(&known, TAILNET_IDENTITY_TTL) {
             return answer;
         }
         *known = None;
         let asked = Instant::now();
         let answer = tailscale.identify(self.local, self.remote).await;
-        *known = Some((as_of(asked, &answer), answer.clone()));
+        *known = Some((cache_time(asked, &answer), answer.clone()));
         answer
     }
 
     /// The cached tailnet identity, without waiting.
-    fn known_on_tailnet(&self) -> Option<Result<Identity, Unidentified>> {
+    fn cached_tailnet_identity(&self) -> Option<Result<Identity, CallerAuthError>> {
         let known = self.tailnet.try_lock().ok()?;
-        fresh(&known, TAILNET_ANSWER_LIFETIME)
+        cached_if_fresh(&known, TAILNET_IDENTITY_TTL)
     }
 }
 
 /// The time from which a cached result ages. A success ages from the start of the request. A failure ages
 /// from its end, so that callers who waited for it do not repeat it.
-fn as_of<T>(asked: Instant, answer: &Result<T, Unidentified>) -> Instant {
+fn cache_time<T>(asked: Instant, answer: &Result<T, CallerAuthError>) -> Instant {
     if answer.is_ok() { asked } else { Instant::now() }
 }
 
 /// The cached result, unless it has expired.
-fn fresh<T: Clone>(
-    known: &Option<(Instant, Result<T, Unidentified>)>,
+fn cached_if_fresh<T: Clone>(
+    known: &Option<(Instant, Result<T, CallerAuthError>)>,
     lifetime: Duration,
-) -> Option<Result<T, Unidentified>> {
+) -> Option<Result<T, CallerAuthError>> {
     let (since, answer) = known.as_ref()?;
-    let lifetime = if answer.is_ok() {
-        lifetime
-    } else {
-        FAILURE_LIFETIME
-    };
+    let lifetime = if answer.is_ok() { lifetime } else { FAILURE_TTL };
     (since.elapsed() < lifetime).then(|| answer.clone())
 }
 
@@ -383,7 +401,7 @@ pub(crate) mod tests {
     use conclave_types::grants::{Action, GrantsTable};
 
     /// A certificate that is valid for `lifetime`.
-    pub(crate) fn shown(principal: &str, lifetime: Duration) -> ClientCertificate {
+    pub(crate) fn certificate_valid_for(principal: &str, lifetime: Duration) -> ClientCertificate {
         ClientCertificate {
             principal: principal.parse().unwrap(),
             not_after: SystemTime::now() + lifetime,
@@ -393,7 +411,8 @@ pub(crate) mod tests {
     }
 
     fn connection(certificate: Option<&str>) -> ConnectionIdentity {
-        let certificate = certificate.map(|principal| shown(principal, Duration::from_secs(3600)));
+        let certificate =
+            certificate.map(|principal| certificate_valid_for(principal, Duration::from_secs(3600)));
         ConnectionIdentity::new(
             "[::ffff:127.0.0.1]:8200".parse().unwrap(),
             "127.0.0.1:9".parse().unwrap(),
@@ -407,7 +426,12 @@ pub(crate) mod tests {
         let configured = Arc::new(ConfiguredGrants::new(table(
             r#""cn:auditor" = [{ action = ["audit"] }]"#,
         )));
-        let identifier = Identifier::new(configured.clone(), Arc::default(), None, Development::enabled());
+        let identifier = Authenticator::new(
+            configured.clone(),
+            Arc::default(),
+            None,
+            DevelopmentMode::enabled(),
+        );
         let auditor = identifier
             .identify(&connection(Some("cn:auditor")))
             .await
@@ -434,12 +458,12 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn an_expired_certificate_does_not_authenticate() {
         let configured = Arc::new(ConfiguredGrants::new(Ok(GrantsTable::default())));
-        let identifier = Identifier::new(configured, Arc::default(), None, Development::enabled());
+        let identifier = Authenticator::new(configured, Arc::default(), None, DevelopmentMode::enabled());
         let mut connection = connection(None);
-        connection.certificate = Some(shown("cn:a", Duration::ZERO));
+        connection.certificate = Some(certificate_valid_for("cn:a", Duration::ZERO));
         assert!(matches!(
             identifier.identify(&connection).await,
-            Err(Unidentified::CertificateExpired)
+            Err(CallerAuthError::CertificateExpired)
         ));
     }
 
@@ -447,39 +471,40 @@ pub(crate) mod tests {
     async fn a_revoked_certificate_does_not_authenticate() {
         let configured = Arc::new(ConfiguredGrants::new(Ok(GrantsTable::default())));
         let certificates = Arc::new(Certificates::default());
-        let identifier = Identifier::new(configured, certificates.clone(), None, Development::enabled());
+        let identifier =
+            Authenticator::new(configured, certificates.clone(), None, DevelopmentMode::enabled());
         let connection = connection(Some("cn:a"));
         assert!(identifier.identify(&connection).await.is_ok());
         certificates.revoke([Fingerprint::of(b"cn:a").start()]);
         assert!(matches!(
             identifier.identify(&connection).await,
-            Err(Unidentified::CertificateRevoked)
+            Err(CallerAuthError::CertificateRevoked)
         ));
     }
 
     #[tokio::test]
     async fn authentication_fails_without_an_identity_source() {
         let configured = Arc::new(ConfiguredGrants::new(Ok(GrantsTable::default())));
-        let identifier = Identifier::new(configured, Arc::default(), None, Development::disabled());
+        let identifier = Authenticator::new(configured, Arc::default(), None, DevelopmentMode::disabled());
         assert!(matches!(
             identifier.identify(&connection(None)).await,
-            Err(Unidentified::NoCertificate)
+            Err(CallerAuthError::NoCertificate)
         ));
     }
 
     #[test]
     fn token_authentication_ignores_the_connection() {
         let configured = Arc::new(ConfiguredGrants::new(Ok(GrantsTable::default())));
-        let identifier = Identifier::new(configured, Arc::default(), None, Development::enabled());
+        let identifier = Authenticator::new(configured, Arc::default(), None, DevelopmentMode::enabled());
         let by = |token: Option<&[u8]>| {
             let identified = identifier.identify_by_token(&connection(Some("cn:a")), token);
             identified.map(|identity| identity.principal.to_string())
         };
         assert_eq!(by(Some(b"root")).unwrap(), "token:root");
         for none in [None, Some(&b""[..])] {
-            assert!(matches!(by(none), Err(Unidentified::TokenMissing)));
+            assert!(matches!(by(none), Err(CallerAuthError::TokenMissing)));
         }
-        assert!(matches!(by(Some(b"Root")), Err(Unidentified::TokenUnknown)));
+        assert!(matches!(by(Some(b"Root")), Err(CallerAuthError::TokenUnknown)));
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! Decisions are never cached, so obligations that limit a decision's lifetime or uses are met automatically.
 //! Only `"decision": true` permits.
 
-use super::jwt::{Answered, Calls, ProviderError, Site};
+use super::jwt::{ProviderClients, ProviderError, ProviderResponse, ProviderUrl};
 use conclave_types::random::random_bytes;
 use hyper::{Method, StatusCode};
 use serde::Serialize;
@@ -15,9 +15,9 @@ use zeroize::Zeroizing;
 
 /// The configuration of a policy decision point.
 #[derive(Clone)]
-pub struct PolicyPoint {
+pub struct PolicyDecisionPoint {
     /// The base URL of its API.
-    pub site: Site,
+    pub site: ProviderUrl,
     /// The bearer token to present, if any.
     pub token: Option<Arc<Zeroizing<String>>>,
     /// The timeout of a decision, including retries.
@@ -30,11 +30,11 @@ pub struct PolicyPoint {
 
 /// An AuthZEN evaluation request.
 #[derive(Clone, Serialize)]
-pub struct Question {
+pub struct EvaluationRequest {
     /// The caller.
     pub subject: Entity,
     /// The requested operation.
-    pub action: Named,
+    pub action: ActionName,
     /// The target of the operation.
     pub resource: Entity,
     /// Further facts about the request.
@@ -57,7 +57,7 @@ pub struct Entity {
 
 /// An AuthZEN action.
 #[derive(Clone, Serialize)]
-pub struct Named {
+pub struct ActionName {
     /// The action's name.
     pub name: String,
 }
@@ -75,7 +75,7 @@ pub struct Verdict {
 
 /// Why no decision was obtained. No message quotes the request.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum Undecided {
+pub enum DecisionPointError {
     /// The HTTP request failed.
     #[error("the policy decision point {0}")]
     Unanswered(#[from] ProviderError),
@@ -102,7 +102,7 @@ const ALWAYS_MET_OBLIGATIONS: [&str; 6] = [
 const EVALUATION_PATH: &str = "access/v1/evaluation";
 const EVALUATIONS_PATH: &str = "access/v1/evaluations";
 
-impl PolicyPoint {
+impl PolicyDecisionPoint {
     /// The decision point's name in audit entries.
     pub fn name(&self) -> String {
         self.site.host()
@@ -111,49 +111,49 @@ impl PolicyPoint {
     /// Requests one decision.
     pub async fn ask(
         &self,
-        calls: &Calls,
-        question: &Question,
+        calls: &ProviderClients,
+        question: &EvaluationRequest,
         request_id: &str,
         deadline: Instant,
-    ) -> Result<Verdict, Undecided> {
+    ) -> Result<Verdict, DecisionPointError> {
         let answer = self
-            .answer(calls, EVALUATION_PATH, question, request_id, deadline)
+            .post(calls, EVALUATION_PATH, question, request_id, deadline)
             .await?;
-        self.verdict(&answer)
+        self.parse_verdict(&answer)
     }
 
     /// Requests several decisions in one batch. An invalid one does not affect the others.
     pub async fn ask_all(
         &self,
-        calls: &Calls,
-        questions: &[Question],
+        calls: &ProviderClients,
+        questions: &[EvaluationRequest],
         request_id: &str,
         deadline: Instant,
-    ) -> Result<Vec<Result<Verdict, Undecided>>, Undecided> {
+    ) -> Result<Vec<Result<Verdict, DecisionPointError>>, DecisionPointError> {
         #[derive(Serialize)]
-        struct All<'a> {
-            evaluations: &'a [Question],
+        struct BatchRequest<'a> {
+            evaluations: &'a [EvaluationRequest],
         }
-        let asked = All {
+        let asked = BatchRequest {
             evaluations: questions,
         };
         let answer = self
-            .answer(calls, EVALUATIONS_PATH, &asked, request_id, deadline)
+            .post(calls, EVALUATIONS_PATH, &asked, request_id, deadline)
             .await?;
         let answers = answer.get("evaluations").and_then(Value::as_array);
         let answers = answers.filter(|answers| answers.len() == questions.len());
-        let answers = answers.ok_or(Undecided::Unusable)?;
-        Ok(answers.iter().map(|answer| self.verdict(answer)).collect())
+        let answers = answers.ok_or(DecisionPointError::Unusable)?;
+        Ok(answers.iter().map(|answer| self.parse_verdict(answer)).collect())
     }
 
-    async fn answer(
+    async fn post(
         &self,
-        calls: &Calls,
+        calls: &ProviderClients,
         path: &str,
         asked: &impl Serialize,
         request_id: &str,
         deadline: Instant,
-    ) -> Result<Value, Undecided> {
+    ) -> Result<Value, DecisionPointError> {
         let site = self.site.below(path);
         let until = deadline.min(Instant::now() + self.timeout);
         let mut tried = 0;
@@ -171,17 +171,17 @@ impl PolicyPoint {
                 until,
             );
             let answered = match timeout_at(until, asking).await {
-                Err(_) => return Err(Undecided::Late),
+                Err(_) => return Err(DecisionPointError::Late),
                 Ok(answered) => answered,
             };
             match answered {
-                Ok(Answered {
+                Ok(ProviderResponse {
                     status: StatusCode::OK,
                     body,
                 }) => {
-                    return serde_json::from_slice(&body).map_err(|_| Undecided::Unusable);
+                    return serde_json::from_slice(&body).map_err(|_| DecisionPointError::Unusable);
                 }
-                Ok(Answered { status, .. }) => return Err(Undecided::Refused(status)),
+                Ok(ProviderResponse { status, .. }) => return Err(DecisionPointError::Refused(status)),
                 Err(_) if tried < self.retries && Instant::now() < until => tried += 1,
                 Err(error) => return Err(error.into()),
             }
@@ -189,14 +189,14 @@ impl PolicyPoint {
     }
 
     /// Parses a decision. An obligation that is neither met nor advisory turns a permit into a denial.
-    fn verdict(&self, answer: &Value) -> Result<Verdict, Undecided> {
+    fn parse_verdict(&self, answer: &Value) -> Result<Verdict, DecisionPointError> {
         let decision = answer.get("decision").and_then(Value::as_bool);
-        let decision = decision.ok_or(Undecided::Unusable)?;
+        let decision = decision.ok_or(DecisionPointError::Unusable)?;
         let context = answer.get("context");
         let said = |name: &str| context.and_then(|context| context.get(name));
-        let id = said("decision_id").or_else(|| said("id")).and_then(text);
-        let obligations = said("obligations").map_or(Some(Vec::new()), named);
-        let obligations = obligations.ok_or(Undecided::Unusable)?;
+        let id = said("decision_id").or_else(|| said("id")).and_then(bounded_text);
+        let obligations = said("obligations").map_or(Some(Vec::new()), obligation_names);
+        let obligations = obligations.ok_or(DecisionPointError::Unusable)?;
         let is_kept = |obligation: &String| {
             ALWAYS_MET_OBLIGATIONS.contains(&obligation.as_str()) || self.advisory.contains(obligation)
         };
@@ -213,7 +213,7 @@ const TEXT_BYTES_MAX: usize = 256;
 /// The maximum number of obligations in a decision.
 const OBLIGATIONS_MAX: usize = 32;
 
-fn text(value: &Value) -> Option<String> {
+fn bounded_text(value: &Value) -> Option<String> {
     let text = match value {
         Value::String(text) => text.clone(),
         Value::Number(number) => number.to_string(),
@@ -225,20 +225,20 @@ fn text(value: &Value) -> Option<String> {
 
 /// The names of a decision's obligations. They may be a list of strings, a list of objects with an `id`,
 /// `type` or `name`, or the keys of one object. `None` for any other form.
-fn named(obligations: &Value) -> Option<Vec<String>> {
+fn obligation_names(obligations: &Value) -> Option<Vec<String>> {
     let names: Option<Vec<String>> = match obligations {
         Value::Null => Some(Vec::new()),
         Value::Object(fields) => fields
             .keys()
-            .map(|name| text(&Value::from(name.as_str())))
+            .map(|name| bounded_text(&Value::from(name.as_str())))
             .collect(),
         Value::Array(each) => {
             let name = |obligation: &Value| match obligation {
                 Value::Object(fields) => {
                     let mut names = ["id", "type", "name"].into_iter();
-                    names.find_map(|name| fields.get(name).and_then(text))
+                    names.find_map(|name| fields.get(name).and_then(bounded_text))
                 }
-                other => text(other),
+                other => bounded_text(other),
             };
             each.iter().map(name).collect()
         }
@@ -252,9 +252,9 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn point(advisory: &[&str]) -> PolicyPoint {
-        PolicyPoint {
-            site: Site::new("http://127.0.0.1:1", "").expect("the URI is valid"),
+    fn point(advisory: &[&str]) -> PolicyDecisionPoint {
+        PolicyDecisionPoint {
+            site: ProviderUrl::new("http://127.0.0.1:1", "").expect("the URI is valid"),
             token: None,
             timeout: Duration::from_secs(2),
             retries: 0,
@@ -265,7 +265,12 @@ mod tests {
     #[test]
     fn only_a_plain_true_permits() {
         let point = point(&[]);
-        let permits = |answer: Value| point.verdict(&answer).ok().map(|verdict| verdict.is_permitted);
+        let permits = |answer: Value| {
+            point
+                .parse_verdict(&answer)
+                .ok()
+                .map(|verdict| verdict.is_permitted)
+        };
         assert_eq!(permits(json!({"decision": true})), Some(true));
         assert_eq!(permits(json!({"decision": false})), Some(false));
         for garbage in [
@@ -282,7 +287,7 @@ mod tests {
     #[test]
     fn a_verdict_has_the_decision_points_id_or_a_random_one() {
         let id = |context: Value| {
-            let verdict = point(&[]).verdict(&json!({"decision": true, "context": context}));
+            let verdict = point(&[]).parse_verdict(&json!({"decision": true, "context": context}));
             verdict.expect("the decision is valid").id
         };
         assert_eq!(id(json!({"decision_id": "d-1", "id": "0"})), "d-1");
@@ -303,7 +308,7 @@ mod tests {
         let permits = |advisory: &[&str], obligations: Value| {
             let answer = json!({"decision": true, "context": {"obligations": obligations}});
             point(advisory)
-                .verdict(&answer)
+                .parse_verdict(&answer)
                 .ok()
                 .map(|verdict| verdict.is_permitted)
         };

@@ -10,16 +10,18 @@
 //! partition.
 
 use conclave_cluster::{
-    command::{Activation, Command, Create, NumberChoice, Operation, Outcome, Put, Refusal, SameValue, Step},
-    model::{Place, Sealed, SecretId, SecretSettings, Token, ValueDigest},
+    command::{
+        Activation, Command, Create, NumberChoice, Operation, Outcome, Put, SameValue, Step, StepRejection,
+    },
+    model::{Ciphertext, NameHmac, NameKey, SecretId, SecretSettings, ValueDigest},
     node::{Change, Cluster, ProposeError},
     state::StateView,
-    time::Noted,
+    time::ClockReading,
 };
 use conclave_files::pem;
 use conclave_raft::{
     codec,
-    transport::certificates::{Certificates, Fingerprint, FingerprintStart, ShownBy},
+    transport::certificates::{CertificatePresenter, Certificates, Fingerprint, FingerprintPrefix},
 };
 use rustls::{RootCertStore, server::WebPkiClientVerifier};
 use rustls_pki_types::{CertificateDer, UnixTime};
@@ -48,14 +50,14 @@ pub struct Revocations {
     authorities: Vec<PathBuf>,
     bound: Duration,
     /// The latest time up to which this node knows every revocation, on clocks that count suspend.
-    known: watch::Sender<Option<Noted>>,
+    known: watch::Sender<Option<ClockReading>>,
 }
 
 /// A revoked certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Revoked {
+pub struct RevokedCertificate {
     /// The first half of its fingerprint.
-    pub start: FingerprintStart,
+    pub start: FingerprintPrefix,
     /// The full fingerprint. `None` if the row's value was deleted; the certificate stays revoked.
     pub fingerprint: Option<Fingerprint>,
     /// The state time of the revocation, in milliseconds.
@@ -68,14 +70,14 @@ pub enum RevokeError {
     #[error(transparent)]
     Propose(#[from] ProposeError),
     #[error("the cluster rejected the revocation: {0}")]
-    Refused(Refusal),
+    Refused(StepRejection),
     #[error(
         "the limit of {REVOKED_MAX} revoked certificates is reached; use revocation lists \
          (tls.client_revocations)"
     )]
     TooMany,
     #[error(
-        "{STRANGE_MAX} certificates are revoked, so only known ones can be added: give the certificate \
+        "{UNKNOWN_REVOCATIONS_MAX} certificates are revoked, so only known ones can be added: give the certificate \
          itself, signed by one of this cluster's CAs, or send the request to a node that has seen it"
     )]
     TooManyStrange,
@@ -89,15 +91,15 @@ struct RevocationValue {
 }
 
 /// The store that holds revocations.
-const STORE: Token = Token::REVOKED_CERTIFICATES;
+const STORE: NameHmac = NameHmac::REVOKED_CERTIFICATES;
 /// The maximum number of individually revoked certificates.
 const REVOKED_MAX: usize = 100_000;
 /// Beyond this many revocations, only certificates that were seen or that a cluster CA signed can be revoked.
 /// So made-up fingerprints cannot use up the capacity that a stolen certificate needs.
-const STRANGE_MAX: usize = 10_000;
+const UNKNOWN_REVOCATIONS_MAX: usize = 10_000;
 /// The minimum staleness bound. With less, a quorum could not confirm the list in time, and no caller with a
 /// certificate would be served.
-const BOUND_MIN: Duration = Duration::from_secs(2);
+const STALENESS_BOUND_MIN: Duration = Duration::from_secs(2);
 /// How long to wait for further changes, so that they are processed in one batch.
 const BATCH_DELAY: Duration = Duration::from_millis(50);
 
@@ -115,11 +117,11 @@ impl Revocations {
             cluster,
             certificates,
             authorities,
-            bound: bound.max(BOUND_MIN),
+            bound: bound.max(STALENESS_BOUND_MIN),
             known: watch::Sender::new(None),
         });
-        revocations.read()?;
-        tokio::spawn(follow(Arc::downgrade(&revocations), changes));
+        revocations.reload()?;
+        tokio::spawn(follow_changes(Arc::downgrade(&revocations), changes));
         Ok(revocations)
     }
 
@@ -137,7 +139,7 @@ impl Revocations {
         if conclave_raft::planted::is_planted("unbounded-polls") {
             return true;
         }
-        let is_recent = |known: &Option<Noted>| {
+        let is_recent = |known: &Option<ClockReading>| {
             known.is_some_and(|known| self.cluster.longest_since(known) <= self.bound)
         };
         if is_recent(&self.known.borrow()) {
@@ -162,19 +164,22 @@ impl Revocations {
             if revoked >= REVOKED_MAX {
                 return Err(RevokeError::TooMany);
             }
-            if revoked >= STRANGE_MAX
+            if revoked >= UNKNOWN_REVOCATIONS_MAX
                 && self.certificates.find_shown(&fingerprint).is_none()
-                && !self.is_vouched_for(chain)
+                && !self.is_signed_by_cluster_ca(chain)
             {
                 return Err(RevokeError::TooManyStrange);
             }
         }
-        let answer = self.cluster.propose(command(fingerprint), deadline).await?;
+        let answer = self
+            .cluster
+            .propose(revocation_command(fingerprint), deadline)
+            .await?;
         match answer.outcome {
             Outcome::Done(_) => {}
             // The row exists, so the certificate is already revoked.
             Outcome::Refused {
-                refusal: Refusal::OtherSecret { .. },
+                refusal: StepRejection::OtherSecret { .. },
                 ..
             } => return Ok(false),
             Outcome::Refused { refusal, .. } => return Err(RevokeError::Refused(refusal)),
@@ -184,10 +189,10 @@ impl Revocations {
     }
 
     /// Lists all revocations.
-    pub fn all(&self) -> io::Result<Vec<Revoked>> {
+    pub fn all(&self) -> io::Result<Vec<RevokedCertificate>> {
         let view = self.cluster.view();
         let mut all = Vec::new();
-        for (name, place) in view.places(SYSTEM, STORE)? {
+        for (name, place) in view.name_keys(SYSTEM, STORE)? {
             // An audit entry about a name key also creates a row. Only one that has or had a value is a
             // revocation.
             if place.secret.is_none() && place.tombstones.is_empty() {
@@ -199,14 +204,14 @@ impl Revocations {
             };
             let revoked_ms = record.as_ref().map(|(_, record)| record.made_ms);
             let stored = match record.and_then(|(secret, record)| Some((secret, record.active?))) {
-                Some((secret, version)) => view.sealed_value(&secret, version)?,
+                Some((secret, version)) => view.encrypted_value(&secret, version)?,
                 None => None,
             };
             let fingerprint = stored
                 .and_then(|stored| codec::decode::<RevocationValue>(&stored.ciphertext).ok())
                 .map(|stored| Fingerprint(stored.fingerprint))
                 .filter(|fingerprint| fingerprint.start() == name.0);
-            all.push(Revoked {
+            all.push(RevokedCertificate {
                 start: name.0,
                 fingerprint,
                 revoked_ms,
@@ -216,7 +221,7 @@ impl Revocations {
     }
 
     /// Whether the chain currently verifies against one of this cluster's CAs.
-    fn is_vouched_for(&self, chain: &[CertificateDer<'_>]) -> bool {
+    fn is_signed_by_cluster_ca(&self, chain: &[CertificateDer<'_>]) -> bool {
         let Some((certificate, intermediates)) = chain.split_first() else {
             return false;
         };
@@ -234,9 +239,9 @@ impl Revocations {
     }
 
     /// Loads all revocations from this node's state.
-    fn read(&self) -> io::Result<()> {
+    fn reload(&self) -> io::Result<()> {
         let before = self.certificates.revoked_count();
-        let places = self.cluster.view().places(SYSTEM, STORE)?;
+        let places = self.cluster.view().name_keys(SYSTEM, STORE)?;
         let revoked = places
             .into_iter()
             .filter(|(_, place)| place.secret.is_some() || !place.tombstones.is_empty());
@@ -250,7 +255,7 @@ impl Revocations {
     /// Logs an error if this node's own certificate is revoked, which is otherwise hard to diagnose.
     fn log_if_own_is_revoked(&self) {
         for (fingerprint, shown) in self.certificates.all_shown() {
-            if shown.by == ShownBy::Itself && self.certificates.is_revoked(&fingerprint) {
+            if shown.by == CertificatePresenter::Itself && self.certificates.is_revoked(&fingerprint) {
                 tracing::error!(
                     target: LOG_TARGET,
                     %fingerprint,
@@ -262,9 +267,9 @@ impl Revocations {
     }
 }
 
-const SYSTEM: Token = Token::SYSTEM_NAMESPACE;
+const SYSTEM: NameHmac = NameHmac::SYSTEM_NAMESPACE;
 
-async fn follow(revocations: Weak<Revocations>, mut changes: broadcast::Receiver<Change>) {
+async fn follow_changes(revocations: Weak<Revocations>, mut changes: broadcast::Receiver<Change>) {
     let mut confirm_at = Instant::now();
     let mut unread = PendingChanges::default();
     loop {
@@ -282,7 +287,7 @@ async fn follow(revocations: Weak<Revocations>, mut changes: broadcast::Receiver
         match &changed {
             Some(_) => sleep(BATCH_DELAY).await,
             None => {
-                let (asked, now) = (revocations.cluster.note_time(), Instant::now());
+                let (asked, now) = (revocations.cluster.read_clocks(), Instant::now());
                 confirm_at = now + revocations.bound / 2;
                 match revocations.cluster.read_barrier(now + revocations.bound).await {
                     Ok(_) => known = Some(asked),
@@ -301,9 +306,9 @@ async fn follow(revocations: Weak<Revocations>, mut changes: broadcast::Receiver
             }
         }
         let reading = tokio::task::spawn_blocking(move || {
-            let read = unread.read(
-                |secrets| concern_revocations(&revocations.cluster.view(), secrets),
-                || revocations.read(),
+            let read = unread.reload_if_affected(
+                |secrets| affect_revocations(&revocations.cluster.view(), secrets),
+                || revocations.reload(),
             );
             match read {
                 Ok(()) if known.is_some() => {
@@ -337,7 +342,7 @@ struct PendingChanges {
 
 impl PendingChanges {
     /// Reloads the revocations if a pending change may affect them.
-    fn read(
+    fn reload_if_affected(
         &mut self,
         concern: impl FnOnce(&[SecretId]) -> io::Result<bool>,
         read: impl FnOnce() -> io::Result<()>,
@@ -352,7 +357,7 @@ impl PendingChanges {
 }
 
 /// Whether one of these secrets is a revocation, or may have been one before it was deleted.
-fn concern_revocations(view: &StateView, secrets: &[SecretId]) -> io::Result<bool> {
+fn affect_revocations(view: &StateView, secrets: &[SecretId]) -> io::Result<bool> {
     for secret in secrets {
         let place = view.secret(secret)?.and_then(|record| record.place);
         if place.is_none_or(|place| place.namespace == SYSTEM && place.store == STORE) {
@@ -364,19 +369,19 @@ fn concern_revocations(view: &StateView, secrets: &[SecretId]) -> io::Result<boo
 
 /// The command that creates a revocation's row, unless it exists. The caller audits who requested it, and the
 /// state machine audits the write itself.
-fn command(fingerprint: Fingerprint) -> Command {
+fn revocation_command(fingerprint: Fingerprint) -> Command {
     let stored = RevocationValue {
         fingerprint: fingerprint.0,
     };
     let put = Put {
-        place: Place {
+        place: NameKey {
             namespace: SYSTEM,
             store: STORE,
-            name: Token(fingerprint.start()),
+            name: NameHmac(fingerprint.start()),
         },
         secret: SecretId(conclave_types::random::random_bytes()),
         create: Some(Create {
-            name: Sealed::nothing(),
+            name: Ciphertext::nothing(),
             metadata: None,
             settings: SecretSettings {
                 keep_versions: Some(1),
@@ -388,9 +393,9 @@ fn command(fingerprint: Fingerprint) -> Command {
         activation: Activation::Always,
         same_value: SameValue::Store,
         check_and_set: None,
-        value: Sealed {
+        value: Ciphertext {
             ciphertext: codec::encode(&stored).into(),
-            ..Sealed::nothing()
+            ..Ciphertext::nothing()
         },
         digest: ValueDigest { key: 0, mac: [0; 32] },
         metadata: None,
@@ -421,7 +426,7 @@ mod tests {
         };
         for whether_it_concerns in [true, false] {
             let mut unread = changed();
-            let failed = unread.read(
+            let failed = unread.reload_if_affected(
                 |_| {
                     if whether_it_concerns {
                         Ok(true)
@@ -433,14 +438,14 @@ mod tests {
             );
             assert!(failed.is_err());
             // No further change was reported.
-            assert!(unread.read(|_| Ok(false), || Err(fails())).is_err());
+            assert!(unread.reload_if_affected(|_| Ok(false), || Err(fails())).is_err());
             let mut times = 0;
             for _ in 0..2 {
                 let read = || {
                     times += 1;
                     Ok(())
                 };
-                unread.read(|_| Ok(false), read).unwrap();
+                unread.reload_if_affected(|_| Ok(false), read).unwrap();
             }
             assert_eq!(times, 1);
         }

@@ -4,11 +4,11 @@
 //! The daemon is queried only if the connection's local address is one of the daemon's own. Otherwise an
 //! attacker on another network could use an address from the tailnet's range and pass as its owner. With
 //! userspace networking the daemon forwards connections over loopback and identifies them by source port, so
-//! its response is trusted only for its own sockets (`proxied`).
+//! its response is trusted only for its own sockets (`socket_owner`).
 
-use super::{Identity, Unidentified, as_of, fresh, proxied};
+use super::{CallerAuthError, Identity, cache_time, cached_if_fresh, socket_owner};
 use bytes::Bytes;
-use conclave_types::grants::{Grants, Principal, PrincipalKind, UnusableRule};
+use conclave_types::grants::{Grants, InvalidRuleError, Principal, PrincipalKind};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
@@ -28,7 +28,7 @@ const LOG_TARGET: &str = "conclave::identity::tailscale";
 /// The client of the local Tailscale daemon.
 pub struct Tailscale {
     socket: PathBuf,
-    status: Mutex<Option<(Instant, Result<DaemonStatus, Unidentified>)>>,
+    status: Mutex<Option<(Instant, Result<DaemonStatus, CallerAuthError>)>>,
     /// When an invalid rule was last logged.
     told: BlockingMutex<Option<Instant>>,
 }
@@ -36,15 +36,15 @@ pub struct Tailscale {
 /// The capability whose values are grants, in setec's form.
 const CAPABILITY: &str = "tailscale.com/cap/secrets";
 /// The capability's older name. As in setec, it is used only if the first has no rules.
-const CAPABILITY_OLDER: &str = "https://tailscale.com/cap/secrets";
+const LEGACY_CAPABILITY: &str = "https://tailscale.com/cap/secrets";
 /// The timeout of one request to the daemon.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the daemon's status is cached.
-const STATUS_LIFETIME: Duration = Duration::from_secs(10);
+const STATUS_TTL: Duration = Duration::from_secs(10);
 /// The minimum interval between warnings about invalid rules, which recur with every connection.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum size of a response. A status can list every peer.
-const ANSWER_LIMIT_BYTES: usize = 16 << 20;
+const RESPONSE_LIMIT_BYTES: usize = 16 << 20;
 
 #[derive(Clone, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -95,10 +95,10 @@ impl Tailscale {
         &self,
         local: SocketAddr,
         remote: SocketAddr,
-    ) -> Result<Identity, Unidentified> {
+    ) -> Result<Identity, CallerAuthError> {
         let status = self.daemon_status().await?;
         if status.backend_state != "Running" {
-            return Err(self.gone(format!("its state is {:?}", status.backend_state)));
+            return Err(self.daemon_unavailable(format!("its state is {:?}", status.backend_state)));
         }
         let who = if status.has_network_device == Some(false) {
             self.who_is_proxied(local, remote).await?
@@ -108,37 +108,39 @@ impl Tailscale {
                 .iter()
                 .any(|address| address.to_canonical() == local.ip())
             {
-                return Err(Unidentified::NotOnTailnet);
+                return Err(CallerAuthError::NotOnTailnet);
             }
-            self.ask(&format!("/localapi/v0/whois?addr={remote}")).await?.0
+            self.get_json(&format!("/localapi/v0/whois?addr={remote}"))
+                .await?
+                .0
         };
         let (identity, unusable) = identity(who)?;
-        self.tell(&unusable);
+        self.warn_invalid_rules(&unusable);
         Ok(identity)
     }
 
     /// Looks up the caller of a connection that the daemon forwards with userspace networking.
-    async fn who_is_proxied(&self, local: SocketAddr, remote: SocketAddr) -> Result<WhoIs, Unidentified> {
+    async fn who_is_proxied(&self, local: SocketAddr, remote: SocketAddr) -> Result<WhoIs, CallerAuthError> {
         let (SocketAddr::V4(local), SocketAddr::V4(remote)) = (local, remote) else {
-            return Err(Unidentified::NotOnTailnet);
+            return Err(CallerAuthError::NotOnTailnet);
         };
         if !(local.ip().is_loopback() && remote.ip().is_loopback()) {
-            return Err(Unidentified::NotOnTailnet);
+            return Err(CallerAuthError::NotOnTailnet);
         }
         let route = format!("/localapi/v0/whois?proto=tcp&addr={remote}");
-        let (who, daemons_user) = self.ask(&route).await?;
+        let (who, daemons_user) = self.get_json(&route).await?;
         // The daemon reports who has the port, but another connection may share it. Check the sockets after
         // the response, while the daemon's own is still open.
         let is_proxied =
-            tokio::task::spawn_blocking(move || proxied::is_sole_socket(local, remote, daemons_user));
+            tokio::task::spawn_blocking(move || socket_owner::is_sole_socket(local, remote, daemons_user));
         if is_proxied.await.unwrap_or(false) {
             Ok(who)
         } else {
-            Err(Unidentified::UserspaceNetworking)
+            Err(CallerAuthError::UserspaceNetworking)
         }
     }
 
-    fn tell(&self, unusable: &[UnusableRule]) {
+    fn warn_invalid_rules(&self, unusable: &[InvalidRuleError]) {
         let Some(first) = unusable.first() else { return };
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         if told.is_none_or(|told| told.elapsed() >= WARNING_INTERVAL) {
@@ -152,25 +154,25 @@ impl Tailscale {
         }
     }
 
-    async fn daemon_status(&self) -> Result<DaemonStatus, Unidentified> {
+    async fn daemon_status(&self) -> Result<DaemonStatus, CallerAuthError> {
         let mut known = self.status.lock().await;
-        if let Some(status) = fresh(&known, STATUS_LIFETIME) {
+        if let Some(status) = cached_if_fresh(&known, STATUS_TTL) {
             return status;
         }
         *known = None;
         let asked = Instant::now();
         let status = self
-            .ask("/localapi/v0/status?peers=false")
+            .get_json("/localapi/v0/status?peers=false")
             .await
             .map(|(status, _)| status);
-        *known = Some((as_of(asked, &status), status.clone()));
+        *known = Some((cache_time(asked, &status), status.clone()));
         status
     }
 
     /// The daemon's response to a route, and the UID that it runs as.
-    async fn ask<T: DeserializeOwned>(&self, route: &str) -> Result<(T, u32), Unidentified> {
-        let answer = timeout(ANSWER_TIMEOUT, self.exchange(route)).await;
-        let (status, body, user) = answer.map_err(|_| self.gone("it does not respond"))??;
+    async fn get_json<T: DeserializeOwned>(&self, route: &str) -> Result<(T, u32), CallerAuthError> {
+        let answer = timeout(REQUEST_TIMEOUT, self.exchange(route)).await;
+        let (status, body, user) = answer.map_err(|_| self.daemon_unavailable("it does not respond"))??;
         match status {
             StatusCode::OK => serde_json::from_slice(&body)
                 .map(|answer| (answer, user))
@@ -181,35 +183,42 @@ impl Tailscale {
                     } else {
                         "it is not valid JSON"
                     };
-                    Unidentified::UnusableAnswer(reason.to_owned())
+                    CallerAuthError::UnusableAnswer(reason.to_owned())
                 }),
-            StatusCode::NOT_FOUND => Err(Unidentified::UnknownToDaemon),
-            status => Err(self.gone(format!("it responded with {status}"))),
+            StatusCode::NOT_FOUND => Err(CallerAuthError::UnknownToDaemon),
+            status => Err(self.daemon_unavailable(format!("it responded with {status}"))),
         }
     }
 
-    async fn exchange(&self, route: &str) -> Result<(StatusCode, Bytes, u32), Unidentified> {
+    async fn exchange(&self, route: &str) -> Result<(StatusCode, Bytes, u32), CallerAuthError> {
         let stream = UnixStream::connect(&self.socket)
             .await
-            .map_err(|error| self.gone(error))?;
-        let user = stream.peer_cred().map_err(|error| self.gone(error))?.uid();
+            .map_err(|error| self.daemon_unavailable(error))?;
+        let user = stream
+            .peer_cred()
+            .map_err(|error| self.daemon_unavailable(error))?
+            .uid();
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await
-            .map_err(|error| self.gone(error))?;
+            .map_err(|error| self.daemon_unavailable(error))?;
         let request = Request::get(route)
             .header("host", "local-tailscaled.sock")
             .body(Empty::<Bytes>::new())
-            .map_err(|error| self.gone(error))?;
+            .map_err(|error| self.daemon_unavailable(error))?;
         let exchange = async {
             let answer = sender
                 .send_request(request)
                 .await
-                .map_err(|error| self.gone(error))?;
+                .map_err(|error| self.daemon_unavailable(error))?;
             let status = answer.status();
-            let body = Limited::new(answer.into_body(), ANSWER_LIMIT_BYTES)
+            let body = Limited::new(answer.into_body(), RESPONSE_LIMIT_BYTES)
                 .collect()
                 .await;
-            Ok((status, body.map_err(|error| self.gone(error))?.to_bytes(), user))
+            Ok((
+                status,
+                body.map_err(|error| self.daemon_unavailable(error))?.to_bytes(),
+                user,
+            ))
         };
         tokio::pin!(exchange);
         tokio::select! {
@@ -220,8 +229,8 @@ impl Tailscale {
         }
     }
 
-    pub(super) fn gone(&self, reason: impl ToString) -> Unidentified {
-        Unidentified::DaemonGone {
+    pub(super) fn daemon_unavailable(&self, reason: impl ToString) -> CallerAuthError {
+        CallerAuthError::DaemonGone {
             socket: self.socket.display().to_string(),
             reason: reason.to_string(),
         }
@@ -229,8 +238,8 @@ impl Tailscale {
 }
 
 /// Converts a whois response to an identity. Also returns the capability's invalid rules, which are skipped.
-pub(super) fn identity(who: WhoIs) -> Result<(Identity, Vec<UnusableRule>), Unidentified> {
-    let unusable = |reason: &str| Unidentified::UnusableAnswer(reason.to_owned());
+pub(super) fn identity(who: WhoIs) -> Result<(Identity, Vec<InvalidRuleError>), CallerAuthError> {
+    let unusable = |reason: &str| CallerAuthError::UnusableAnswer(reason.to_owned());
     let node = who.node.ok_or_else(|| unusable("no node"))?;
     let name = match node.tags.filter(|tags| !tags.is_empty()) {
         // A tagged node has no owner, so the user who registered it is irrelevant.
@@ -242,9 +251,9 @@ pub(super) fn identity(who: WhoIs) -> Result<(Identity, Vec<UnusableRule>), Unid
         None => who.user_profile.map(|user| user.login_name).unwrap_or_default(),
     };
     let principal = Principal::new(PrincipalKind::Tailscale, name)
-        .map_err(|error| Unidentified::UnusableAnswer(error.to_string()))?;
+        .map_err(|error| CallerAuthError::UnusableAnswer(error.to_string()))?;
     let capabilities = who.cap_map.unwrap_or_default();
-    let rules = [CAPABILITY, CAPABILITY_OLDER]
+    let rules = [CAPABILITY, LEGACY_CAPABILITY]
         .into_iter()
         .filter_map(|spelling| capabilities.get(spelling)?.as_deref())
         .find(|rules| !rules.is_empty());
@@ -262,7 +271,7 @@ pub(super) fn identity(who: WhoIs) -> Result<(Identity, Vec<UnusableRule>), Unid
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{ConnectionIdentity, Development, Identifier};
+    use crate::{Authenticator, ConnectionIdentity, DevelopmentMode};
     use conclave_types::{
         grants::{Action, ConfiguredGrants, GrantsTable},
         name::FullName,
@@ -324,7 +333,7 @@ mod tests {
             Tailscale::new(self.folder.path().join("sock"))
         }
 
-        fn asked(&self) -> Vec<String> {
+        fn requests(&self) -> Vec<String> {
             self.asked.lock().unwrap().clone()
         }
     }
@@ -371,7 +380,7 @@ mod tests {
             "the older capability name is only a fallback"
         );
         assert_eq!(
-            daemon.asked(),
+            daemon.requests(),
             [
                 "/localapi/v0/status?peers=false",
                 "/localapi/v0/whois?addr=100.64.0.2:5"
@@ -400,8 +409,8 @@ mod tests {
         let daemon = FakeDaemon::start(running(), Some(alice()));
         let elsewhere = "192.0.2.1:8200".parse().unwrap();
         let refused = daemon.client().identify(elsewhere, remote()).await;
-        assert!(matches!(refused, Err(Unidentified::NotOnTailnet)));
-        assert_eq!(daemon.asked(), ["/localapi/v0/status?peers=false"]);
+        assert!(matches!(refused, Err(CallerAuthError::NotOnTailnet)));
+        assert_eq!(daemon.requests(), ["/localapi/v0/status?peers=false"]);
     }
 
     /// This process plays the forwarding daemon, and so owns both ends of the loopback connection.
@@ -416,20 +425,20 @@ mod tests {
         let identity = daemon.client().identify(local, remote).await.unwrap();
         assert_eq!(identity.principal.to_string(), "tailscale:alice@example.org");
         assert_eq!(
-            daemon.asked().last(),
+            daemon.requests().last(),
             Some(&format!("/localapi/v0/whois?proto=tcp&addr={remote}"))
         );
 
         // After the daemon's socket is closed, the port no longer identifies the caller.
         drop(passed_on);
         let refused = daemon.client().identify(local, remote).await;
-        assert!(matches!(refused, Err(Unidentified::UserspaceNetworking)));
+        assert!(matches!(refused, Err(CallerAuthError::UserspaceNetworking)));
 
         // A connection from another network causes no whois request.
-        let asked = daemon.asked().len();
+        let asked = daemon.requests().len();
         let refused = daemon.client().identify(super::tests::local(), remote).await;
-        assert!(matches!(refused, Err(Unidentified::NotOnTailnet)));
-        assert_eq!(daemon.asked().len(), asked + 1);
+        assert!(matches!(refused, Err(CallerAuthError::NotOnTailnet)));
+        assert_eq!(daemon.requests().len(), asked + 1);
     }
 
     #[tokio::test]
@@ -437,17 +446,17 @@ mod tests {
         let nowhere = Tailscale::new("/nonexistent/sock".into());
         assert!(matches!(
             nowhere.identify(local(), remote()).await,
-            Err(Unidentified::DaemonGone { .. })
+            Err(CallerAuthError::DaemonGone { .. })
         ));
         let stopped = FakeDaemon::start(json!({"BackendState": "Stopped", "TUN": true}), None);
         assert!(matches!(
             stopped.client().identify(local(), remote()).await,
-            Err(Unidentified::DaemonGone { .. })
+            Err(CallerAuthError::DaemonGone { .. })
         ));
         let ignorant = FakeDaemon::start(running(), None);
         assert!(matches!(
             ignorant.client().identify(local(), remote()).await,
-            Err(Unidentified::UnknownToDaemon)
+            Err(CallerAuthError::UnknownToDaemon)
         ));
     }
 
@@ -460,7 +469,10 @@ mod tests {
         for who in [nobody, control, json!({}), json!([])] {
             let daemon = FakeDaemon::start(running(), Some(who.clone()));
             let refused = daemon.client().identify(local(), remote()).await;
-            assert!(matches!(refused, Err(Unidentified::UnusableAnswer(_))), "{who}");
+            assert!(
+                matches!(refused, Err(CallerAuthError::UnusableAnswer(_))),
+                "{who}"
+            );
         }
     }
 
@@ -480,11 +492,11 @@ mod tests {
     async fn one_whois_with_canonical_addresses_serves_a_connection() {
         let daemon = FakeDaemon::start(running(), Some(alice()));
         let configured = Arc::new(ConfiguredGrants::new(Ok(GrantsTable::default())));
-        let identifier = Identifier::new(
+        let identifier = Authenticator::new(
             configured,
             Arc::default(),
             Some(daemon.client()),
-            Development::disabled(),
+            DevelopmentMode::disabled(),
         );
         let (local, remote) = ("[::ffff:100.64.0.1]:8200", "[::ffff:100.64.0.2]:5");
         let connection = ConnectionIdentity::new(local.parse().unwrap(), remote.parse().unwrap(), None);
@@ -492,7 +504,7 @@ mod tests {
             identifier.identify(&connection).await.unwrap();
         }
         assert_eq!(
-            daemon.asked(),
+            daemon.requests(),
             [
                 "/localapi/v0/status?peers=false",
                 "/localapi/v0/whois?addr=100.64.0.2:5"
@@ -501,7 +513,10 @@ mod tests {
         let certified = ConnectionIdentity::new(
             local.parse().unwrap(),
             remote.parse().unwrap(),
-            Some(crate::tests::shown("cn:a", Duration::from_secs(60))),
+            Some(crate::tests::certificate_valid_for(
+                "cn:a",
+                Duration::from_secs(60),
+            )),
         );
         assert_eq!(
             identifier
@@ -512,7 +527,7 @@ mod tests {
                 .to_string(),
             "cn:a"
         );
-        assert_eq!(daemon.asked().len(), 2, "a certificate outranks the tailnet");
+        assert_eq!(daemon.requests().len(), 2, "a certificate outranks the tailnet");
     }
 
     #[tokio::test]
@@ -532,8 +547,13 @@ mod tests {
         };
         let configured = Arc::new(ConfiguredGrants::new(Ok(GrantsTable::default())));
         let daemon = Tailscale::new(folder.path().join("sock"));
-        let identifier = Identifier::new(configured, Arc::default(), Some(daemon), Development::disabled());
-        let connections: Vec<_> = (1..=2 * super::super::WAITING_FOR_TAILSCALE)
+        let identifier = Authenticator::new(
+            configured,
+            Arc::default(),
+            Some(daemon),
+            DevelopmentMode::disabled(),
+        );
+        let connections: Vec<_> = (1..=2 * super::super::TAILSCALE_WAITERS_MAX)
             .map(|port| {
                 let remote = SocketAddr::new(remote().ip(), port as u16);
                 ConnectionIdentity::new(local(), remote, None)
@@ -546,8 +566,8 @@ mod tests {
         hanging.abort();
         let too_many = refused
             .iter()
-            .filter(|refused| matches!(refused, Err(Unidentified::TooManyWaiting)));
-        assert_eq!(too_many.count(), super::super::WAITING_FOR_TAILSCALE);
+            .filter(|refused| matches!(refused, Err(CallerAuthError::TooManyWaiting)));
+        assert_eq!(too_many.count(), super::super::TAILSCALE_WAITERS_MAX);
         assert!(refused.iter().all(Result::is_err));
         // Without the shared failure, each caller would have sent its own request.
         let asked = asked.load(std::sync::atomic::Ordering::SeqCst);

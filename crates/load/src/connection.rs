@@ -19,8 +19,8 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 /// The timeout for one request, including connecting.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The delay after a connection failure.
-const PAUSE: Duration = Duration::from_millis(50);
-const ANSWER_LIMIT_BYTES: usize = 64 << 20;
+const RECONNECT_DELAY: Duration = Duration::from_millis(50);
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// A server's address and TLS configuration.
 #[derive(Clone)]
@@ -103,24 +103,24 @@ impl Connection {
         let request = Request::post(path)
             .header("content-type", "application/json")
             .header(NO_BROWSERS, NO_BROWSERS_VALUE);
-        self.ask(request, body).await
+        self.send(request, body).await
     }
 
     /// Sends a request, and returns the response.
     ///
     /// # Errors
     /// No complete response arrived. The next request uses a new connection.
-    pub async fn ask(&mut self, request: Builder, body: Bytes) -> Result<(StatusCode, Bytes), String> {
-        let answered = timeout(REQUEST_TIMEOUT, self.try_ask(request, body)).await;
+    pub async fn send(&mut self, request: Builder, body: Bytes) -> Result<(StatusCode, Bytes), String> {
+        let answered = timeout(REQUEST_TIMEOUT, self.try_send(request, body)).await;
         let answer = answered.unwrap_or_else(|_| Err("no answer for 60 s".into()));
         if answer.is_err() {
             self.sender = None;
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RECONNECT_DELAY).await;
         }
         answer
     }
 
-    async fn try_ask(&mut self, request: Builder, body: Bytes) -> Result<(StatusCode, Bytes), String> {
+    async fn try_send(&mut self, request: Builder, body: Bytes) -> Result<(StatusCode, Bytes), String> {
         let sender = match &mut self.sender {
             Some(sender) => sender,
             None => self.sender.insert(self.target.connect_http().await?),
@@ -132,9 +132,15 @@ impl Connection {
             .map_err(to_message)?;
         let response = sender.send_request(request).await.map_err(to_message)?;
         let status = response.status();
-        let body = Limited::new(response.into_body(), ANSWER_LIMIT_BYTES);
+        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX);
         let body = body.collect().await.map_err(|error| error.to_string())?;
         Ok((status, body.to_bytes()))
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `send`")]
+    pub async fn ask(&mut self, request: Builder, body: Bytes) -> Result<(StatusCode, Bytes), String> {
+        self.send(request, body).await
     }
 }
 

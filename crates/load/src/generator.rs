@@ -1,7 +1,7 @@
 //! The load generator: runs drivers for a set time and measures their operations. A driver is one client with
 //! one connection, to any kind of server.
 
-use super::Measured;
+use super::Measurement;
 use std::{
     sync::{
         Arc,
@@ -70,15 +70,15 @@ impl Progress {
 }
 
 /// Runs the plan with these drivers, and returns the combined measurements.
-pub async fn run<D: Driver>(plan: Plan, drivers: Vec<D>, progress: Progress) -> Measured {
+pub async fn run<D: Driver>(plan: Plan, drivers: Vec<D>, progress: Progress) -> Measurement {
     let next = Arc::new(AtomicU64::new(0));
     let started = Instant::now();
     let mut clients = JoinSet::new();
     for driver in drivers {
         let (next, progress) = (next.clone(), progress.clone());
-        clients.spawn(keep_busy(plan, started, driver, next, progress));
+        clients.spawn(run_driver(plan, started, driver, next, progress));
     }
-    let mut whole = Measured::new(plan.duration);
+    let mut whole = Measurement::new(plan.duration);
     while let Some(ended) = clients.join_next().await {
         match ended {
             Ok(measured) => whole.add(&measured),
@@ -88,16 +88,16 @@ pub async fn run<D: Driver>(plan: Plan, drivers: Vec<D>, progress: Progress) -> 
     whole
 }
 
-async fn keep_busy<D: Driver>(
+async fn run_driver<D: Driver>(
     plan: Plan,
     started: Instant,
     mut driver: D,
     next: Arc<AtomicU64>,
     progress: Progress,
-) -> Measured {
+) -> Measurement {
     let counted_from = started + plan.warm_up;
     let until = counted_from + plan.duration;
-    let mut measured = Measured::new(plan.duration);
+    let mut measured = Measurement::new(plan.duration);
     loop {
         let number = next.fetch_add(1, Ordering::Relaxed);
         if plan.operations.is_some_and(|operations| number >= operations) {
@@ -129,12 +129,12 @@ mod tests {
     use super::*;
 
     /// A server that stalls once.
-    struct Stalling {
+    struct StallingDriver {
         stalls_at: u64,
         stall: Duration,
     }
 
-    impl Driver for Stalling {
+    impl Driver for StallingDriver {
         async fn perform(&mut self, number: u64) -> Result<(), String> {
             if number == self.stalls_at {
                 tokio::time::sleep(self.stall).await;
@@ -143,9 +143,9 @@ mod tests {
         }
     }
 
-    fn one(stalls_at: u64) -> Vec<Stalling> {
+    fn single_driver(stalls_at: u64) -> Vec<StallingDriver> {
         let stall = Duration::from_millis(500);
-        vec![Stalling { stalls_at, stall }]
+        vec![StallingDriver { stalls_at, stall }]
     }
 
     #[tokio::test]
@@ -156,7 +156,7 @@ mod tests {
             duration: Duration::from_secs(1),
             operations: None,
         };
-        let measured = run(plan, one(20), Progress::default()).await;
+        let measured = run(plan, single_driver(20), Progress::default()).await;
         assert_eq!(measured.operations(), 99);
         assert_eq!(measured.errors(), 1);
         // The stall lasts half of the second, and delays the operations queued behind it. A busy host adds
@@ -174,7 +174,7 @@ mod tests {
             operations: None,
         };
         let progress = Progress::default();
-        let measured = run(plan, one(0), progress.clone()).await;
+        let measured = run(plan, single_driver(0), progress.clone()).await;
         assert_eq!(progress.operations(), 100);
         assert_eq!((measured.operations(), measured.errors()), (50, 0));
     }

@@ -21,6 +21,6 @@ mod workload;
 
 pub use connection::{Connection, Target};
 pub use generator::{Driver, Pace, Plan, Progress, run};
-pub use measurement::Measured;
-pub use sampling::Drawing;
-pub use workload::{Caller, Kind, Secrets};
+pub use measurement::Measurement;
+pub use sampling::RandomSampler;
+pub use workload::{Secrets, Workload, WorkloadClient};

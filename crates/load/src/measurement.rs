@@ -6,23 +6,23 @@ use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};
 
 /// The number of distinct error messages that are kept. Further errors are only counted.
-const ERROR_KINDS: usize = 8;
+const ERROR_KINDS_MAX: usize = 8;
 /// The histogram's upper bound.
-const LONGEST: Duration = Duration::from_secs(600);
+const LATENCY_MAX: Duration = Duration::from_secs(600);
 
 /// The counts, latencies and errors of a run.
 #[derive(Clone, Debug)]
-pub struct Measured {
+pub struct Measurement {
     duration: Duration,
     latencies_us: Histogram<u64>,
     errors: u64,
     reasons: BTreeMap<String, u64>,
 }
 
-impl Measured {
+impl Measurement {
     /// Creates an empty result for a measured period of this length.
     pub fn new(duration: Duration) -> Self {
-        let latencies_us = Histogram::new_with_bounds(1, LONGEST.as_micros() as u64, 3)
+        let latencies_us = Histogram::new_with_bounds(1, LATENCY_MAX.as_micros() as u64, 3)
             .expect("the histogram's bounds and precision are valid");
         Self {
             duration,
@@ -78,7 +78,7 @@ impl Measured {
     pub fn count_slower_than(&self, latency: Duration) -> u64 {
         let slower_us = latency.as_micros() as u64 + 1;
         self.latencies_us
-            .count_between(slower_us, LONGEST.as_micros() as u64)
+            .count_between(slower_us, LATENCY_MAX.as_micros() as u64)
     }
 
     /// The first distinct error messages, with their counts.
@@ -105,7 +105,7 @@ impl Measured {
     }
 
     fn count(&mut self, reason: String, times: u64) {
-        if self.reasons.len() < ERROR_KINDS || self.reasons.contains_key(&reason) {
+        if self.reasons.len() < ERROR_KINDS_MAX || self.reasons.contains_key(&reason) {
             *self.reasons.entry(reason).or_default() += times;
         }
     }
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn results_of_clients_add_up() {
-        let mut whole = Measured::new(Duration::from_secs(2));
+        let mut whole = Measurement::new(Duration::from_secs(2));
         let mut other = whole.clone();
         (1..=60).for_each(|ms| whole.succeeded(Duration::from_millis(ms)));
         (61..=100).for_each(|ms| other.succeeded(Duration::from_millis(ms)));

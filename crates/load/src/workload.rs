@@ -15,7 +15,7 @@ use std::sync::{
 
 /// A workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum Kind {
+pub enum Workload {
     /// Write new values
     Put,
     /// Read active values. A quorum logs each read before it returns
@@ -82,11 +82,11 @@ impl Secrets {
 enum Task {
     /// Puts each secret's initial value, in order.
     Fill,
-    Work(Kind),
+    Work(Workload),
 }
 
 /// One client of one node.
-pub struct Caller {
+pub struct WorkloadClient {
     connection: Connection,
     secrets: Secrets,
     task: Task,
@@ -94,7 +94,7 @@ pub struct Caller {
     run: u64,
 }
 
-impl Caller {
+impl WorkloadClient {
     /// A client that creates the secrets. The operation number is the secret's index.
     pub fn filling(target: Target, secrets: Secrets) -> Self {
         Self {
@@ -106,7 +106,7 @@ impl Caller {
     }
 
     /// A client that runs a workload on existing secrets. `run` makes its values differ from another run's.
-    pub fn working(target: Target, secrets: Secrets, kind: Kind, run: u64) -> Self {
+    pub fn working(target: Target, secrets: Secrets, kind: Workload, run: u64) -> Self {
         Self {
             connection: Connection::new(target),
             secrets,
@@ -123,13 +123,13 @@ impl Caller {
         let value = STANDARD.encode(value);
         let body = format!(r#"{{"Name":{name},"Value":"{value}"}}"#);
         let (status, answer) = self.connection.post("/api/put", body.into()).await?;
-        done(status, &answer)
+        check_status(status, &answer)
     }
 
     async fn get(&mut self, index: usize) -> Result<(), String> {
         let body = format!(r#"{{"Name":{}}}"#, Value::from(self.secrets.name(index)));
         let (status, answer) = self.connection.post("/api/get", body.into()).await?;
-        done(status, &answer)
+        check_status(status, &answer)
     }
 
     async fn poll(&mut self, index: usize) -> Result<(), String> {
@@ -140,8 +140,8 @@ impl Caller {
         if status == StatusCode::NOT_MODIFIED {
             return Ok(());
         }
-        done(status, &answer)?;
-        let answer: Answer = serde_json::from_slice(&answer).map_err(|error| error.to_string())?;
+        check_status(status, &answer)?;
+        let answer: PollResponse = serde_json::from_slice(&answer).map_err(|error| error.to_string())?;
         self.secrets.active[index].store(answer.version, Ordering::Relaxed);
         Err("a poll was answered with a value: it had changed".into())
     }
@@ -149,20 +149,20 @@ impl Caller {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Answer {
+struct PollResponse {
     version: u32,
 }
 
-impl Driver for Caller {
+impl Driver for WorkloadClient {
     async fn perform(&mut self, number: u64) -> Result<(), String> {
         let index = self.secrets.scattered(number);
         let count = self.secrets.count() as u64;
         match self.task {
             Task::Fill => self.put((number % count) as usize, None).await,
-            Task::Work(Kind::Put) => self.put(index, Some(number)).await,
-            Task::Work(Kind::Get) => self.get(index).await,
-            Task::Work(Kind::Poll) => self.poll(index).await,
-            Task::Work(Kind::Mixed) => match number % 10 {
+            Task::Work(Workload::Put) => self.put(index, Some(number)).await,
+            Task::Work(Workload::Get) => self.get(index).await,
+            Task::Work(Workload::Poll) => self.poll(index).await,
+            Task::Work(Workload::Mixed) => match number % 10 {
                 0 => self.put(index, Some(number)).await,
                 1 | 2 => self.get(index).await,
                 _ => self.poll(index).await,
@@ -177,7 +177,7 @@ fn scattered(number: u64, count: u64) -> u64 {
     ((u128::from(hash) * u128::from(count)) >> 64) as u64
 }
 
-fn done(status: StatusCode, answer: &Bytes) -> Result<(), String> {
+fn check_status(status: StatusCode, answer: &Bytes) -> Result<(), String> {
     if status == StatusCode::OK {
         return Ok(());
     }

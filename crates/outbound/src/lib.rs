@@ -31,13 +31,13 @@ const NODE_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const SERVER_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client for the nodes of a Conclave cluster: HTTPS only, and never through a proxy.
-pub fn to_nodes(tls: ClientConfig) -> ClientBuilder {
+pub fn node_client_builder(tls: ClientConfig) -> ClientBuilder {
     builder(tls, NODE_CONNECT_TIMEOUT).https_only(true).no_proxy()
 }
 
 /// A client for another server. It uses the environment's proxy (`HTTPS_PROXY`, `HTTP_PROXY`, `NO_PROXY`) unless the
 /// address is a loopback address.
-pub fn to_server(address: &Url, trust: ServerTrust) -> ClientBuilder {
+pub fn server_client_builder(address: &Url, trust: ServerTrust) -> ClientBuilder {
     let http = builder(trust.tls(), SERVER_CONNECT_TIMEOUT).https_only(address.scheme() == "https");
     if is_loopback(address) {
         http.no_proxy()

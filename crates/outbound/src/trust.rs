@@ -4,7 +4,7 @@
 //! a leaf that is configured without its CA, and the self-signed certificates of `openssl req -x509`, which are marked
 //! as CAs. The host name, the validity period and the extended key usage are checked in both cases.
 
-use conclave_files::{Fault, FileFault, pem};
+use conclave_files::{FileContentError, FileError, pem};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme,
     client::{
@@ -62,11 +62,11 @@ impl ServerTrust {
     }
 
     /// Trusts these certificates and no others.
-    pub fn only(certificates: Vec<CertificateDer<'static>>) -> Result<Self, Fault> {
+    pub fn only(certificates: Vec<CertificateDer<'static>>) -> Result<Self, FileContentError> {
         let mut roots = RootCertStore::empty();
         for (index, certificate) in certificates.iter().enumerate() {
             roots.add(certificate.clone()).map_err(|error| {
-                Fault::of_all(format!(
+                FileContentError::of_all(format!(
                     "certificate {} is not usable as a CA: {error}",
                     index + 1
                 ))
@@ -79,7 +79,7 @@ impl ServerTrust {
     }
 
     /// Trusts the certificates in a PEM file, or the system's if there is no file.
-    pub fn from_file(path: Option<&Path>) -> Result<Self, FileFault> {
+    pub fn from_file(path: Option<&Path>) -> Result<Self, FileError> {
         match path {
             Some(path) => Self::only(pem::certificates(path)?).map_err(|fault| fault.of(path)),
             None => Ok(Self::system()),

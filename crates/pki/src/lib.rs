@@ -9,15 +9,15 @@
 //!
 //! May depend on `conclave-files` and `conclave-types`.
 
-mod authority;
+mod ca;
+mod csr;
 mod files;
 mod names;
-mod requested;
 mod subject;
 
-pub use authority::{Authority, AuthorityKind, Issued, PkiError, Validity};
+pub use ca::{CaKind, CertificateAuthority, IssuedCertificate, PkiError, Validity};
+pub use csr::{CsrError, CsrPublicKey, NewKeyPair};
 pub use files::{certificate_pem, write_certificate, write_private_file, write_private_key};
-pub use names::is_name;
+pub use names::is_valid_node_name;
 pub use names::{ClientName, DeviceName, NodeName, NodeNameError};
-pub use requested::{NewKeyPair, RequestError, RequestedKey};
-pub use subject::{CertificateNameError, CertificateSubject, Named};
+pub use subject::{CertificateNameError, CertificateSubject, SubjectName};

@@ -38,7 +38,7 @@ impl NodeName {
     /// Validates the names of a cluster and one of its nodes.
     pub fn new(cluster: &str, node: &str) -> Result<Self, NodeNameError> {
         for part in [cluster, node] {
-            if !is_name(part) {
+            if !is_valid_node_name(part) {
                 return Err(NodeNameError(part.to_owned()));
             }
         }
@@ -70,7 +70,7 @@ impl DeviceName {
     pub fn new(cluster: &str, device: &str) -> Option<Self> {
         let is_id = (1..=Self::ID_MAX).contains(&device.len())
             && device.bytes().all(|byte| byte.is_ascii_alphanumeric());
-        (is_name(cluster) && is_id).then(|| Self {
+        (is_valid_node_name(cluster) && is_id).then(|| Self {
             cluster: cluster.to_owned(),
             device: device.to_owned(),
         })
@@ -100,7 +100,7 @@ impl fmt::Display for DeviceName {
 }
 
 /// Whether this is a valid node or cluster name. It becomes part of a URI, a DNS label and a directory name.
-pub fn is_name(name: &str) -> bool {
+pub fn is_valid_node_name(name: &str) -> bool {
     (1..=63).contains(&name.len())
         && name
             .bytes()

@@ -35,14 +35,14 @@ pub enum CertificateNameError {
 /// The name and expiry of a client certificate. Its signature is not checked here.
 pub struct CertificateSubject {
     /// The client or device that it names.
-    pub named: Named,
+    pub named: SubjectName,
     /// When it expires.
     pub not_after: SystemTime,
 }
 
 impl CertificateSubject {
     /// Parses a DER certificate.
-    pub fn of(der: &[u8]) -> Result<Self, CertificateNameError> {
+    pub fn from_der(der: &[u8]) -> Result<Self, CertificateNameError> {
         let (rest, certificate) =
             X509Certificate::from_der(der).map_err(|_| CertificateNameError::Malformed)?;
         if !rest.is_empty() {
@@ -51,22 +51,22 @@ impl CertificateSubject {
         let seconds = certificate.validity().not_after.timestamp().try_into();
         let not_after = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds.unwrap_or(0)));
         Ok(Self {
-            named: Named::by(&certificate)?,
+            named: SubjectName::from_certificate(&certificate)?,
             not_after: not_after.ok_or(CertificateNameError::Malformed)?,
         })
     }
 }
 
 /// The client or device that a certificate names.
-pub enum Named {
+pub enum SubjectName {
     /// A client with a certificate from a configured CA.
     Client(Principal),
     /// A device that joined the cluster, and its principal.
     Device(DeviceName, Principal),
 }
 
-impl Named {
-    fn by(certificate: &X509Certificate<'_>) -> Result<Self, CertificateNameError> {
+impl SubjectName {
+    fn from_certificate(certificate: &X509Certificate<'_>) -> Result<Self, CertificateNameError> {
         let names = certificate.subject_alternative_name();
         let names = names.map_err(|_| CertificateNameError::Malformed)?;
         let names = names.map_or(&[][..], |names| &names.value.general_names);

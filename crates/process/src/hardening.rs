@@ -9,7 +9,7 @@ use rustix::{
 /// Hardens a node's process. Returns a warning for each measure that failed. Failures are not fatal, because
 /// containers often forbid some of these calls.
 pub fn harden() -> Vec<String> {
-    let mut warnings = hide_memory();
+    let mut warnings = protect_memory();
     if let Err(reason) = lock_memory() {
         warnings.push(format!("memory is not locked and may be swapped out: {reason}"));
     }
@@ -18,10 +18,10 @@ pub fn harden() -> Vec<String> {
 
 /// Disables core dumps, and access by other processes of the same user. Every command calls it, because each
 /// may hold keys or values. Returns a warning for each measure that failed.
-pub fn hide_memory() -> Vec<String> {
+pub fn protect_memory() -> Vec<String> {
     let dumpable = set_dumpable_behavior(DumpableBehavior::NotDumpable);
     let attempts = [
-        ("core dumps could not be switched off", forbid_core_dumps()),
+        ("core dumps could not be switched off", disable_core_dumps()),
         (
             "the process could not be made non-dumpable",
             dumpable.map_err(|error| error.to_string()),
@@ -33,7 +33,7 @@ pub fn hide_memory() -> Vec<String> {
     failed.map(|(what, reason)| format!("{what}: {reason}")).collect()
 }
 
-fn forbid_core_dumps() -> Result<(), String> {
+fn disable_core_dumps() -> Result<(), String> {
     setrlimit(
         Resource::Core,
         Rlimit {

@@ -31,7 +31,7 @@ pub struct AuditEntry {
     pub api: Option<String>,
     /// The request in Vault's terms, if it came through the Vault API.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub asked: Option<AskedPath>,
+    pub asked: Option<AuditedVaultRequest>,
     pub request_id: Option<String>,
     /// The name of the node that received the request.
     pub node: Option<String>,
@@ -41,7 +41,7 @@ pub struct AuditEntry {
     pub detail: Option<String>,
     /// The access in the terms of a policy decision.
     #[serde(flatten)]
-    pub access: ToldAccess,
+    pub access: AccessDecision,
     /// The number of requests that this entry aggregates.
     pub attempts: u32,
     /// Why the encrypted part could not be decrypted, or why it is forged: an attacker with a node's
@@ -52,7 +52,7 @@ pub struct AuditEntry {
 /// The authorization decision behind an entry. The fields are empty if no decision was requested, unless the
 /// entry came from [`AuditEntry::with_access`].
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct ToldAccess {
+pub struct AccessDecision {
     /// The subject from the identity provider, or otherwise `principal` without its prefix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
@@ -80,7 +80,7 @@ pub struct ToldAccess {
 /// A Vault API request, as an audit entry records it. The fields are in alphabetical order, as in stored
 /// entries.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct AskedPath {
+pub struct AuditedVaultRequest {
     /// The namespace. `None` is the root namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,

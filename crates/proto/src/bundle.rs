@@ -1,7 +1,7 @@
 //! The format of an audit bundle: decrypted entries, with proofs that they are in a checkpoint's Merkle tree
 //! and that none is missing.
 //!
-//! A bundle is JSON lines, so that it can be streamed: a [`Beginning`], the entries in order, and an [`End`].
+//! A bundle is JSON lines, so that it can be streamed: a [`BundleHeader`], the entries in order, and an [`BundleTrailer`].
 //! Bytes are base64. `docs/reference/audit-formats.md` specifies it for authors of other verifiers.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -14,7 +14,7 @@ pub const FORMAT: u32 = 1;
 /// The header line.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Beginning {
+pub struct BundleHeader {
     /// [`FORMAT`].
     pub conclave_audit_bundle: u32,
     /// The signed checkpoint that all proofs refer to.
@@ -41,13 +41,13 @@ pub struct Beginning {
     pub pruned: Option<Preimage>,
     /// Proves that the checkpoint's tree extends an earlier one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub continues: Option<Continues>,
+    pub continues: Option<ConsistencyProof>,
 }
 
 /// A proof that a tree extends an earlier one.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Continues {
+pub struct ConsistencyProof {
     /// The size of the earlier tree.
     pub size: u64,
     /// The consistency proof of RFC 9162.
@@ -95,7 +95,7 @@ pub struct Opening {
 /// The trailer line.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct End {
+pub struct BundleTrailer {
     /// The number of entries in the bundle.
     pub records: u64,
 }

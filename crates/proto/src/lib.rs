@@ -9,7 +9,7 @@ pub mod events;
 pub mod messages;
 mod permission;
 pub mod setec;
-pub mod tailnet_rights;
+pub mod tailnet_permissions;
 
 pub use approval::Approval;
 pub use permission::Permission;

@@ -38,15 +38,15 @@
 //! | `POST /conclave/v1/vault/root-token` | – | [`RootToken`] | an administrator |
 //! | `GET /conclave/v1/keys` | – | [`ApiKeyList`] | `operate` |
 //! | `POST /conclave/v1/keys/create-scaleway` | [`CreateScalewayKey`] | [`ScalewayKey`] | `operate`, and the key's permissions in its mounts |
-//! | `POST /conclave/v1/keys/create` | [`CreateAuthKey`] | [`MadeKey`] | `operate` |
-//! | `POST /conclave/v1/keys/create-api` | [`CreateApiKey`] | [`MadeKey`] | `operate` |
+//! | `POST /conclave/v1/keys/create` | [`CreateAuthKey`] | [`CreatedKey`] | `operate` |
+//! | `POST /conclave/v1/keys/create-api` | [`CreateApiKey`] | [`CreatedKey`] | `operate` |
 //! | `POST /conclave/v1/keys/delete` | [`DeleteApiKey`] | [`DeletedApiKey`] | `operate` |
 //! | `POST /conclave/v1/devices/list` | [`ListDevices`] | [`DeviceList`] | `operate` |
 //! | `POST /conclave/v1/devices/approve` | [`ApproveDevice`] | [`DeviceEntry`] | `operate` |
 //! | `POST /conclave/v1/devices/delete` | [`DeleteDevice`] | [`DeviceEntry`] | `operate` |
 //! | `GET /conclave/v1/join` | – | [`Authorities`] | none |
-//! | `POST /conclave/v1/join` | [`Join`] | [`JoinAnswer`] | an auth key |
-//! | `POST /conclave/v1/renew` | [`Renew`] | [`MachineCertificate`] | a device certificate |
+//! | `POST /conclave/v1/join` | [`Join`] | [`JoinResponse`] | an auth key |
+//! | `POST /conclave/v1/renew` | [`Renew`] | [`IssuedDeviceCertificate`] | a device certificate |
 //! | `GET /conclave/v1/device` | – | [`OwnDevice`] | a device certificate |
 //!
 //! Any other response is an [`ErrorBody`]. Times are Unix milliseconds; IDs are
@@ -59,17 +59,19 @@ mod devices;
 mod import;
 mod versions;
 
-pub use conclave_audit_retention::OnEnd;
+pub use conclave_audit_retention::ExpiryAction;
 pub use devices::{ApproveDevice, DeleteDevice, DeviceEntry, DeviceList, ListDevices};
-pub use import::{AboutSecret, ImportSecret, ImportVersion, InBase64, SecretImported, StateThere};
+pub use import::{
+    Base64Value, ImportMetadata, ImportSecret, ImportVersion, SecretImported, SourceVersionState,
+};
 pub use versions::{ClusterVersions, MemberVersion};
 
 use crate::{
     Permission,
     bundle::{Hash, Preimage, ProvenRecord},
-    tailnet_rights::{EnrolsMachines, Scopes, TailnetRights},
+    tailnet_permissions::{AuthKeyCapabilities, Scopes, TailnetPermissions},
 };
-use conclave_audit_retention::AtAuditLimit;
+use conclave_audit_retention::AuditLimitAction;
 use conclave_types::name::Tags;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -295,7 +297,7 @@ pub struct ApiKeyEntry {
     pub id: String,
     /// The key's kind and capabilities.
     #[serde(flatten)]
-    pub allows: KeyAllows,
+    pub allows: KeyCapabilities,
     /// The key's description.
     pub description: String,
     /// The key's owner. `None` if it has none, like keys that OAuth clients create.
@@ -309,7 +311,7 @@ pub struct ApiKeyEntry {
 /// A key's kind and capabilities.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
-pub enum KeyAllows {
+pub enum KeyCapabilities {
     /// A Scaleway API key.
     Scaleway {
         /// The key's project.
@@ -320,11 +322,11 @@ pub enum KeyAllows {
         path: String,
     },
     /// An auth key, which enrolls devices.
-    Auth(EnrolsMachines),
+    Auth(AuthKeyCapabilities),
     /// A Tailscale API key. With the scope `secrets`, it also works in the other APIs.
-    Api(TailnetRights),
+    Api(TailnetPermissions),
     /// An OAuth client, which obtains one-hour tokens with these permissions.
-    Client(TailnetRights),
+    Client(TailnetPermissions),
 }
 
 /// Creates an auth key, which enrolls devices.
@@ -361,7 +363,7 @@ pub struct CreateApiKey {
 
 /// A new auth key or Tailscale API key. It cannot be printed.
 #[derive(Serialize, Deserialize)]
-pub struct MadeKey {
+pub struct CreatedKey {
     /// The key's public ID.
     pub id: String,
     /// The key itself. The cluster does not store it.
@@ -552,7 +554,7 @@ pub struct Status {
     pub audit_limit_bytes: u64,
     /// What happens at that limit.
     #[serde(default)]
-    pub audit_at_limit: AtAuditLimit,
+    pub audit_at_limit: AuditLimitAction,
     /// The age in days at which entries are pruned. 0 means no age limit.
     #[serde(default)]
     pub audit_keep_days: u32,
@@ -593,7 +595,7 @@ pub struct AuditLimit {
     /// The size limit, including database keys; at least 16 KiB.
     pub limit_bytes: Option<u64>,
     /// What happens at the limit.
-    pub at_limit: Option<AtAuditLimit>,
+    pub at_limit: Option<AuditLimitAction>,
     /// The age in days at which entries are pruned, at most an hour late. 0 means no age limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep_days: Option<u32>,
@@ -916,9 +918,9 @@ pub struct Join {
 /// The response to [`Join`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
-pub enum JoinAnswer {
+pub enum JoinResponse {
     /// The device is enrolled.
-    Joined(MachineCertificate),
+    Joined(IssuedDeviceCertificate),
     /// 202: the device needs approval. It should repeat the same request.
     Waiting {
         /// The device's ID.
@@ -928,7 +930,7 @@ pub enum JoinAnswer {
 
 /// A device's new certificate.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct MachineCertificate {
+pub struct IssuedDeviceCertificate {
     /// The device's ID.
     pub device: String,
     /// The device's name.
@@ -999,8 +1001,14 @@ impl HealthState {
     }
 
     /// Whether a node in this state is ready for clients.
-    pub fn serves(self) -> bool {
+    pub fn is_ready(self) -> bool {
         (200..300).contains(&self.http_status())
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `is_ready`")]
+    pub fn serves(self) -> bool {
+        self.is_ready()
     }
 }
 
@@ -1008,3 +1016,11 @@ impl HealthState {
 pub fn access_denied_message(caller: &str, action: &str, target: &str) -> String {
     format!("access denied: {caller} may not perform `{action}` on {target}; check the caller's grants")
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{
+    Base64Value as InBase64, CreatedKey as MadeKey, ExpiryAction as OnEnd, ImportMetadata as AboutSecret,
+    IssuedDeviceCertificate as MachineCertificate, JoinResponse as JoinAnswer, KeyCapabilities as KeyAllows,
+    SourceVersionState as StateThere,
+};

@@ -13,25 +13,31 @@ use tokio::{task::spawn_blocking, time::timeout};
 const LOG_TARGET: &str = "conclave::seal::forgetting";
 
 /// A cache of decrypted data.
-pub trait KeepsOpened: Send + Sync {
+pub trait PlaintextCache: Send + Sync {
     /// Clears the cache. May block.
     fn forget_opened(&self);
 }
 
 /// The interval at which caches are cleared while the node is sealed, because requests in flight may refill
 /// them.
-const PAUSE: Duration = Duration::from_secs(5);
+const CLEAR_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Sealer {
     /// Registers a cache to be cleared whenever this node is sealed.
-    pub fn forget_with(&self, keeper: Weak<dyn KeepsOpened>) {
+    pub fn register_cache(&self, keeper: Weak<dyn PlaintextCache>) {
         let mut keepers = self.keepers.lock().unwrap_or_else(PoisonError::into_inner);
         keepers.push(keeper);
     }
 
-    fn keepers(&self) -> Vec<Weak<dyn KeepsOpened>> {
+    fn registered_caches(&self) -> Vec<Weak<dyn PlaintextCache>> {
         let keepers = self.keepers.lock().unwrap_or_else(PoisonError::into_inner);
         keepers.clone()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `register_cache`")]
+    pub fn forget_with(&self, keeper: Weak<dyn PlaintextCache>) {
+        self.register_cache(keeper)
     }
 }
 
@@ -41,7 +47,7 @@ pub async fn run(sealer: Weak<Sealer>) {
         return;
     };
     while status.wait_for(|status| status.sealed.is_some()).await.is_ok() {
-        let Some(keepers) = sealer.upgrade().map(|sealer| sealer.keepers()) else {
+        let Some(keepers) = sealer.upgrade().map(|sealer| sealer.registered_caches()) else {
             return;
         };
         let forgetting = spawn_blocking(move || {
@@ -52,6 +58,6 @@ pub async fn run(sealer: Weak<Sealer>) {
             tracing::error!(target: LOG_TARGET, %error, "failed to clear the caches of the sealed node; decrypted data may remain in memory");
         }
         // A status change and a timeout both continue the loop.
-        let _ = timeout(PAUSE, status.changed()).await.is_ok();
+        let _ = timeout(CLEAR_INTERVAL, status.changed()).await.is_ok();
     }
 }

@@ -10,9 +10,9 @@
 
 use super::{
     key::Key,
-    xchacha::{self, CannotOpen},
+    xchacha::{self, AeadError},
 };
-use conclave_cluster::model::{Sealed, SecretId, Token, ValueId};
+use conclave_cluster::model::{Ciphertext, NameHmac, SecretId, ValueId};
 use conclave_types::random::random_bytes;
 use zeroize::Zeroizing;
 
@@ -37,7 +37,7 @@ pub enum Kind {
 }
 
 /// The context that a ciphertext is bound to, in addition to the value ID and key term stored with it.
-pub trait Bound {
+pub trait CipherContext {
     /// Encodes the associated data. Every field has a fixed length, so the encoding is unambiguous.
     fn associated_data(&self, keyring: &KeyringId, value_id: &ValueId, key_term: u32) -> Vec<u8>;
 }
@@ -58,52 +58,58 @@ pub struct LeaseBinding {
     /// The lease's ID.
     pub lease: [u8; 16],
     /// The store that the lease belongs to.
-    pub store: Token,
+    pub store: NameHmac,
 }
 
 /// A keyring's random id.
 pub type KeyringId = [u8; 16];
 
 /// Encrypts with a fresh nonce and value ID.
-pub fn seal(keyring: &KeyringId, key_term: u32, key: &Key, binding: &impl Bound, plaintext: &[u8]) -> Sealed {
-    seal_with(random_bytes(), keyring, key_term, key, binding, plaintext)
-}
-
-/// Like [`seal`], for a plaintext that `make` builds from a fresh salt.
-pub fn seal_salted(
+pub fn encrypt(
     keyring: &KeyringId,
     key_term: u32,
     key: &Key,
-    binding: &impl Bound,
+    binding: &impl CipherContext,
+    plaintext: &[u8],
+) -> Ciphertext {
+    encrypt_with(random_bytes(), keyring, key_term, key, binding, plaintext)
+}
+
+/// Like [`encrypt`], for a plaintext that `make` builds from a fresh salt.
+pub fn encrypt_salted(
+    keyring: &KeyringId,
+    key_term: u32,
+    key: &Key,
+    binding: &impl CipherContext,
     make: impl FnOnce(&[u8; 32]) -> Zeroizing<Vec<u8>>,
-) -> Sealed {
-    let drawn = random_bytes::<{ DRAWN_BYTES + 32 }>();
+) -> Ciphertext {
+    let drawn = random_bytes::<{ RANDOM_BYTES + 32 }>();
     let (salt, drawn) = drawn
         .split_first_chunk()
         .expect("the buffer includes 32 bytes for the salt");
     let drawn = *drawn.first_chunk().expect("DRAWN_BYTES remain after the salt");
-    seal_with(drawn, keyring, key_term, key, binding, &make(salt))
+    encrypt_with(drawn, keyring, key_term, key, binding, &make(salt))
 }
 
 /// Random bytes per ciphertext: 16 for the value ID and the rest for the nonce. They are drawn in one system
 /// call, because a call takes as long as encrypting a short value.
-const DRAWN_BYTES: usize = 48;
+const RANDOM_BYTES: usize = 48;
 
-fn seal_with(
-    drawn: [u8; DRAWN_BYTES],
+fn encrypt_with(
+    drawn: [u8; RANDOM_BYTES],
     keyring: &KeyringId,
     key_term: u32,
     key: &Key,
-    binding: &impl Bound,
+    binding: &impl CipherContext,
     plaintext: &[u8],
-) -> Sealed {
+) -> Ciphertext {
     let (for_id, for_nonce) = drawn
         .split_first_chunk()
         .expect("32 bytes are left for the nonce");
     let value_id = ValueId(*for_id);
     let associated = binding.associated_data(keyring, &value_id, key_term);
-    let nonce = nonce_of(for_nonce, key, &associated, plaintext);
-    Sealed {
+    let nonce = derive_nonce(for_nonce, key, &associated, plaintext);
+    Ciphertext {
         key_term,
         value_id,
         nonce,
@@ -111,23 +117,23 @@ fn seal_with(
     }
 }
 
-/// Decrypts the output of [`seal`], given the same key and binding.
-pub fn open(
+/// Decrypts the output of [`encrypt`], given the same key and binding.
+pub fn decrypt(
     keyring: &KeyringId,
     key: &Key,
-    binding: &impl Bound,
-    sealed: &Sealed,
-) -> Result<Zeroizing<Vec<u8>>, CannotOpen> {
+    binding: &impl CipherContext,
+    sealed: &Ciphertext,
+) -> Result<Zeroizing<Vec<u8>>, AeadError> {
     let associated = binding.associated_data(keyring, &sealed.value_id, sealed.key_term);
     xchacha::decrypt(key, &sealed.nonce, &associated, &sealed.ciphertext)
 }
 
 /// Derives a nonce that is never used with a different plaintext or associated data under `key`.
 pub(super) fn fresh_nonce(key: &Key, associated: &[u8], plaintext: &[u8]) -> [u8; 24] {
-    nonce_of(&random_bytes::<32>(), key, associated, plaintext)
+    derive_nonce(&random_bytes::<32>(), key, associated, plaintext)
 }
 
-fn nonce_of(drawn: &[u8], key: &Key, associated: &[u8], plaintext: &[u8]) -> [u8; 24] {
+fn derive_nonce(drawn: &[u8], key: &Key, associated: &[u8], plaintext: &[u8]) -> [u8; 24] {
     let length = (associated.len() as u64).to_be_bytes();
     let mac = key.mac(&[b"conclave nonce 1\0", drawn, &length, associated, plaintext]);
     let mut nonce = [0; 24];
@@ -135,7 +141,7 @@ fn nonce_of(drawn: &[u8], key: &Key, associated: &[u8], plaintext: &[u8]) -> [u8
     nonce
 }
 
-impl Bound for Binding {
+impl CipherContext for Binding {
     fn associated_data(&self, keyring: &KeyringId, value_id: &ValueId, key_term: u32) -> Vec<u8> {
         let mut data = Vec::with_capacity(80);
         data.extend_from_slice(b"conclave seal 1\0");
@@ -150,7 +156,7 @@ impl Bound for Binding {
     }
 }
 
-impl Bound for LeaseBinding {
+impl CipherContext for LeaseBinding {
     fn associated_data(&self, keyring: &KeyringId, value_id: &ValueId, key_term: u32) -> Vec<u8> {
         let mut data = Vec::with_capacity(88);
         data.extend_from_slice(b"conclave lease 1\0");
@@ -177,14 +183,17 @@ mod tests {
     #[test]
     fn decryption_requires_the_same_binding() {
         let key = Key::random();
-        let sealed = seal(&[1; 16], 3, &key, &BINDING, b"value");
+        let sealed = encrypt(&[1; 16], 3, &key, &BINDING, b"value");
         assert_eq!(
-            open(&[1; 16], &key, &BINDING, &sealed).unwrap().as_slice(),
+            decrypt(&[1; 16], &key, &BINDING, &sealed).unwrap().as_slice(),
             b"value"
         );
 
-        assert_eq!(open(&[1; 16], &Key::random(), &BINDING, &sealed), Err(CannotOpen));
-        assert_eq!(open(&[9; 16], &key, &BINDING, &sealed), Err(CannotOpen));
+        assert_eq!(
+            decrypt(&[1; 16], &Key::random(), &BINDING, &sealed),
+            Err(AeadError)
+        );
+        assert_eq!(decrypt(&[9; 16], &key, &BINDING, &sealed), Err(AeadError));
         for other in [
             Binding {
                 secret: SecretId([3; 16]),
@@ -204,25 +213,25 @@ mod tests {
                 ..BINDING
             },
         ] {
-            assert_eq!(open(&[1; 16], &key, &other, &sealed), Err(CannotOpen));
+            assert_eq!(decrypt(&[1; 16], &key, &other, &sealed), Err(AeadError));
         }
         assert_eq!(
-            open(
+            decrypt(
                 &[1; 16],
                 &key,
                 &BINDING,
-                &Sealed {
+                &Ciphertext {
                     key_term: 4,
                     ..sealed.clone()
                 }
             ),
-            Err(CannotOpen)
+            Err(AeadError)
         );
-        let moved = Sealed {
+        let moved = Ciphertext {
             value_id: ValueId([0; 16]),
             ..sealed.clone()
         };
-        assert_eq!(open(&[1; 16], &key, &BINDING, &moved), Err(CannotOpen));
+        assert_eq!(decrypt(&[1; 16], &key, &BINDING, &moved), Err(AeadError));
     }
 
     #[test]
@@ -236,7 +245,7 @@ mod tests {
         assert_eq!(bound, golden("associated_data"));
         let binding = LeaseBinding {
             lease: SECRET.0,
-            store: Token([0xcc; 16]),
+            store: NameHmac([0xcc; 16]),
         };
         let bound = binding.associated_data(&[1; 16], &ValueId([0xbb; 16]), 2);
         assert_eq!(bound, golden("lease_associated_data"));
@@ -246,36 +255,36 @@ mod tests {
     fn equal_plaintexts_have_different_ciphertexts() {
         let key = Key::random();
         let (a, b) = (
-            seal(&[1; 16], 3, &key, &BINDING, b"same"),
-            seal(&[1; 16], 3, &key, &BINDING, b"same"),
+            encrypt(&[1; 16], 3, &key, &BINDING, b"same"),
+            encrypt(&[1; 16], 3, &key, &BINDING, b"same"),
         );
         assert!(a.nonce != b.nonce && a.value_id != b.value_id && a.ciphertext != b.ciphertext);
     }
 
     #[test]
-    fn machines_that_draw_the_same_randomness_reuse_no_nonce_for_another_plaintext() {
+    fn equal_randomness_does_not_reuse_a_nonce_for_different_plaintexts() {
         let (key, drawn) = (Key::random(), [7; 32]);
-        let nonce = |associated: &[u8], plaintext: &[u8]| nonce_of(&drawn, &key, associated, plaintext);
+        let nonce = |associated: &[u8], plaintext: &[u8]| derive_nonce(&drawn, &key, associated, plaintext);
         let first = nonce(b"bound", b"one");
         assert_eq!(first, nonce(b"bound", b"one"));
         assert_ne!(first, nonce(b"bound", b"two"));
         assert_ne!(first, nonce(b"boun", b"done"));
-        assert_ne!(first, nonce_of(&[8; 32], &key, b"bound", b"one"));
-        assert_ne!(first, nonce_of(&drawn, &Key::random(), b"bound", b"one"));
+        assert_ne!(first, derive_nonce(&[8; 32], &key, b"bound", b"one"));
+        assert_ne!(first, derive_nonce(&drawn, &Key::random(), b"bound", b"one"));
         // The whole nonce is derived; it does not expose the random input.
         assert_ne!(first[..], drawn[..24]);
     }
 
     proptest! {
         #[test]
-        fn any_flipped_bit_is_noticed(plaintext: Vec<u8>, at: prop::sample::Index, bit in 0..8_u8) {
+        fn any_flipped_bit_is_detected(plaintext: Vec<u8>, at: prop::sample::Index, bit in 0..8_u8) {
             let key = Key::random();
-            let sealed = seal(&[1; 16], 3, &key, &BINDING, &plaintext);
+            let sealed = encrypt(&[1; 16], 3, &key, &BINDING, &plaintext);
             let mut bytes = sealed.ciphertext.to_vec();
             let at = at.index(bytes.len());
             bytes[at] ^= 1 << bit;
-            let flipped = Sealed { ciphertext: bytes.into(), ..sealed };
-            prop_assert_eq!(open(&[1; 16], &key, &BINDING, &flipped), Err(CannotOpen));
+            let flipped = Ciphertext { ciphertext: bytes.into(), ..sealed };
+            prop_assert_eq!(decrypt(&[1; 16], &key, &BINDING, &flipped), Err(AeadError));
         }
     }
 }

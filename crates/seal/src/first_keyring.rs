@@ -6,15 +6,15 @@
 use super::{
     error::SealError,
     keyring::Keyring,
-    pgp_key::Given,
+    pgp_key::Delivery,
     reason::SealedReason,
     sealer::Sealer,
-    shares::{Dealing, Share, ShareError, ShareLock},
-    stored_keyring::{self, KeyringPlace, KeyringSlot},
-    unseal::unreadable,
+    shares::{Share, ShareError, ShareLock, SplitRequest},
+    stored_keyring::{self, KeyringLookup, KeyringSlot},
+    unseal::unreadable_keyring_reason,
 };
 use conclave_cluster::{
-    command::{Command, Outcome, Refusal, Step},
+    command::{Command, Outcome, Step, StepRejection},
     node::ProposeError,
 };
 use tokio::time::Instant;
@@ -24,7 +24,7 @@ const LOG_TARGET: &str = "conclave::seal::first_keyring";
 impl Sealer {
     /// Proposes the first keyring after a read barrier confirms that none ever existed. Returns what was
     /// stored, which may be another node's proposal.
-    pub(super) async fn make_keyring(&self) -> Result<KeyringPlace, SealedReason> {
+    pub(super) async fn create_keyring(&self) -> Result<KeyringLookup, SealedReason> {
         let provider = match self.source.configured() {
             // A node with a Shamir seal creates no keyring here, but reports "not initialized" only after the
             // read barrier.
@@ -35,7 +35,7 @@ impl Sealer {
         self.check_no_keyring_existed()?;
         let deadline = Instant::now() + Self::QUORUM_TIMEOUT;
         self.cluster.read_barrier(deadline).await.map_err(absent)?;
-        let place = self.read_place()?;
+        let place = self.look_up_keyring()?;
         if !matches!(place.found, KeyringSlot::Nothing) {
             return Ok(place);
         }
@@ -46,7 +46,7 @@ impl Sealer {
         if !self.cluster.wait_applied(answer.index, deadline).await {
             return Err(absent(ProposeError::OutcomeUnknown));
         }
-        let place = self.read_place()?;
+        let place = self.look_up_keyring()?;
         match (&place.found, answer.outcome) {
             (KeyringSlot::Nothing, Outcome::Refused { refusal, .. }) => {
                 Err(SealedReason::NoKeyring(refusal.to_string()))
@@ -64,10 +64,10 @@ impl Sealer {
     /// must be bootstrapped again.
     pub async fn initialise(
         &self,
-        dealing: &Dealing,
+        dealing: &SplitRequest,
         also: impl Fn(&Keyring) -> Vec<Step>,
         deadline: Instant,
-    ) -> Result<Vec<Given<Share>>, ShareError> {
+    ) -> Result<Vec<Delivery<Share>>, ShareError> {
         if !self.source.is_held_by_people() {
             return Err(ShareError::NotShared);
         }
@@ -75,13 +75,13 @@ impl Sealer {
             .read_barrier(deadline)
             .await
             .map_err(SealError::from)?;
-        if !matches!(self.read_place()?.found, KeyringSlot::Nothing) {
+        if !matches!(self.look_up_keyring()?.found, KeyringSlot::Nothing) {
             return Err(ShareError::AlreadyInitialised);
         }
         self.check_no_keyring_existed()?;
         let (dealt, key, shares) = dealing.deal()?;
         let keyring = Keyring::generate();
-        let lock = ShareLock::new(dealt, &key, &keyring).held_with(&keyring);
+        let lock = ShareLock::new(dealt, &key, &keyring).unlock_with_keyring(&keyring);
         drop(key);
         for _ in 0..Self::WRITE_TRIES {
             let Command { guards, mut steps } = stored_keyring::create_command(&keyring, None, &lock).await?;
@@ -91,12 +91,12 @@ impl Sealer {
                 Ok(Outcome::Done(_)) => {}
                 Err(ProposeError::OutcomeUnknown) if self.has_stored(&keyring).await => {}
                 Ok(Outcome::Refused {
-                    refusal: Refusal::Precondition { .. },
+                    refusal: StepRejection::Precondition { .. },
                     ..
                 }) => return Err(ShareError::AlreadyInitialised),
                 // The steps from `also` were built from stale state on a lagging node.
                 Ok(Outcome::Refused {
-                    refusal: Refusal::Changed,
+                    refusal: StepRejection::Changed,
                     ..
                 }) => continue,
                 Ok(Outcome::Refused { refusal, .. }) => {
@@ -117,10 +117,10 @@ impl Sealer {
             .cluster
             .read_barrier(Instant::now() + Self::QUORUM_TIMEOUT)
             .await;
-        let place = self.read_place();
+        let place = self.look_up_keyring();
         barrier.is_ok()
             && place.is_ok_and(|place| match place.found {
-                KeyringSlot::Keyring(stored) => stored.holds_the_keys_of(keyring),
+                KeyringSlot::Keyring(stored) => stored.has_same_generation_as(keyring),
                 KeyringSlot::Nothing | KeyringSlot::NoKeyring(_) => false,
             })
     }
@@ -129,9 +129,9 @@ impl Sealer {
     /// entries.
     fn check_no_keyring_existed(&self) -> Result<(), SealedReason> {
         let read = self.cluster.read("the keyring", |view| {
-            Ok((KeyringPlace::read(view)?, view.secrets(None, 1)?.is_empty()))
+            Ok((KeyringLookup::read(view)?, view.secrets(None, 1)?.is_empty()))
         });
-        let (place, is_empty) = read.map_err(unreadable)?;
+        let (place, is_empty) = read.map_err(unreadable_keyring_reason)?;
         let is_new = place.last_number.is_none() && is_empty;
         if is_new || !matches!(place.found, KeyringSlot::Nothing) {
             Ok(())

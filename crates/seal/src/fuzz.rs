@@ -7,14 +7,14 @@ use super::{
     keyring::Keyring,
     stored_keyring::Envelope,
 };
-use conclave_fuzz::{explore, in_bounded_memory, read_alike};
+use conclave_fuzz::{check_round_trip, explore, in_bounded_memory};
 use conclave_raft::codec;
 
 #[test]
 fn envelopes() {
     let seed = [&[1][..], &[9; 16], &[3], b"key", &[2, 2, 7, 7, 2, 8, 8]].concat();
     explore!("envelopes", [seed], |input: &[u8]| {
-        read_alike(input, codec::decode::<Envelope>, codec::encode::<Envelope>);
+        check_round_trip(input, codec::decode::<Envelope>, codec::encode::<Envelope>);
     });
 }
 

@@ -5,7 +5,7 @@
 //! shows that the algorithms are the standard ones. No test writes it.
 
 use super::{Binding, Keyring, Kind};
-use conclave_cluster::model::{Place, Sealed, SecretId, Token, ValueId};
+use conclave_cluster::model::{Ciphertext, NameHmac, NameKey, SecretId, ValueId};
 use conclave_types::{
     grants::{Principal, PrincipalKind},
     name::{FullName, NamespacePath, SecretName, StoreName},
@@ -29,8 +29,8 @@ pub(super) fn line_of(file: &str, name: &str) -> Vec<u8> {
 }
 
 /// A golden ciphertext with its key term, value ID and nonce.
-pub(super) fn golden_sealed(name: &str, key_term: u32) -> Sealed {
-    Sealed {
+pub(super) fn golden_ciphertext(name: &str, key_term: u32) -> Ciphertext {
+    Ciphertext {
         key_term,
         value_id: ValueId([0xbb; 16]),
         nonce: [0xcc; 24],
@@ -50,7 +50,7 @@ fn name(namespace: &str) -> FullName {
     }
 }
 
-fn bytes_of(place: &Place) -> Vec<u8> {
+fn bytes_of(place: &NameKey) -> Vec<u8> {
     [place.namespace.0, place.store.0, place.name.0].concat()
 }
 
@@ -65,15 +65,15 @@ fn the_keyring_encoding_is_stable() {
 #[test]
 fn name_keys_and_principal_hmacs_are_stable() {
     let keyring = keyring();
-    assert_eq!(bytes_of(&keyring.place(&name("team"))), golden("place"));
+    assert_eq!(bytes_of(&keyring.name_key(&name("team"))), golden("place"));
     assert_eq!(
-        bytes_of(&keyring.store_place(&name("team").store_path())),
+        bytes_of(&keyring.store_name_key(&name("team").store_path())),
         golden("store_place")
     );
     let setec = FullName::setec("prod/db").unwrap();
-    assert_eq!(bytes_of(&keyring.place(&setec)), golden("setec_place"));
+    assert_eq!(bytes_of(&keyring.name_key(&setec)), golden("setec_place"));
     let principal = Principal::new(PrincipalKind::Email, "a@b.example").unwrap();
-    let Token(token) = keyring.principal(&principal);
+    let NameHmac(token) = keyring.principal(&principal);
     assert_eq!(token.as_slice(), golden("principal"));
 }
 
@@ -81,10 +81,10 @@ fn name_keys_and_principal_hmacs_are_stable() {
 fn record_and_lease_hmacs_are_stable() {
     let (keyring, team) = (keyring(), NamespacePath::new("team").unwrap());
     let store = keyring.lease_store("token", &team);
-    for (line, Token(token)) in [
+    for (line, NameHmac(token)) in [
         ("record_store", keyring.record_store(&team)),
         ("record", keyring.record(&team, "policy", "app")),
-        ("lease", Token(keyring.lease_id(b"s.abc"))),
+        ("lease", NameHmac(keyring.lease_id(b"s.abc"))),
         ("lease_store", store),
         ("lease_handle", keyring.lease_handle(store, "acc")),
     ] {
@@ -115,9 +115,9 @@ fn golden_ciphertexts_still_decrypt() {
             kind,
             sealed_revision,
         };
-        let opened = keyring.open(&binding, &golden_sealed(line, key_term));
+        let opened = keyring.decrypt(&binding, &golden_ciphertext(line, key_term));
         assert_eq!(opened.unwrap().as_slice(), b"v", "{line}");
     }
-    let named = keyring.open_name(SECRET, &golden_sealed("sealed_name", 2));
+    let named = keyring.decrypt_name(SECRET, &golden_ciphertext("sealed_name", 2));
     assert!(named.unwrap() == name("team"));
 }

@@ -45,14 +45,10 @@ impl Key {
 
 /// HMAC-SHA-256 with a one-time key that is as secret as the message.
 pub fn mac_once(key: &[u8; 32], message: &[u8]) -> [u8; 32] {
-    begun_with(key)
-        .chain_update(message)
-        .finalize()
-        .into_bytes()
-        .into()
+    new_hmac(key).chain_update(message).finalize().into_bytes().into()
 }
 
-fn begun_with(key: &[u8; 32]) -> Hmac<Sha256> {
+fn new_hmac(key: &[u8; 32]) -> Hmac<Sha256> {
     Hmac::new_from_slice(key).expect("HMAC takes keys of any length")
 }
 
@@ -60,7 +56,7 @@ impl Zeroize for Key {
     fn zeroize(&mut self) {
         self.bytes.zeroize();
         // Overwrite the HMAC state in place with that of the zero key.
-        self.mac = begun_with(&self.bytes);
+        self.mac = new_hmac(&self.bytes);
         black_box(&self.mac);
     }
 }
@@ -83,7 +79,7 @@ impl Eq for Key {}
 
 impl From<[u8; 32]> for Key {
     fn from(bytes: [u8; 32]) -> Self {
-        let mac = begun_with(&bytes);
+        let mac = new_hmac(&bytes);
         Self { bytes, mac }
     }
 }

@@ -49,7 +49,7 @@ impl KeyFile {
 
     /// Reads a key file.
     pub fn load(path: &Path) -> Result<Self, KeyFileError> {
-        let unusable = |error: std::io::Error| unusable(path, &error);
+        let unusable = |error: std::io::Error| io_error(path, &error);
         // Opening a pipe would otherwise wait for its writer.
         let file = OpenOptions::new()
             .read(true)
@@ -90,14 +90,14 @@ impl KeyFile {
         }
         let key = Key::from_slice(&bytes[..length]).ok_or_else(|| KeyFileError::WrongLength {
             path: path.to_owned(),
-            found: what_it_is(&bytes[..length]),
+            found: diagnose_wrong_length(&bytes[..length]),
         })?;
         Ok(Self::new(key))
     }
 
     /// Creates a key file with mode 0600 and returns the key's ID. Never overwrites a file.
     pub fn generate(path: &Path) -> Result<String, KeyFileError> {
-        let unusable = |error: std::io::Error| unusable(path, &error);
+        let unusable = |error: std::io::Error| io_error(path, &error);
         let mut file = OpenOptions::new()
             .write(true)
             .create_new(true)
@@ -147,7 +147,7 @@ impl SealProvider for KeyFile {
 }
 
 /// Diagnoses a key file of the wrong length, and suggests how to convert it.
-fn what_it_is(bytes: &[u8]) -> &'static str {
+fn diagnose_wrong_length(bytes: &[u8]) -> &'static str {
     let text = bytes.trim_ascii();
     let all = |allowed: fn(&u8) -> bool| text.iter().all(allowed);
     match (bytes.len(), text.len()) {
@@ -163,7 +163,7 @@ fn what_it_is(bytes: &[u8]) -> &'static str {
     }
 }
 
-fn unusable(path: &Path, error: &std::io::Error) -> KeyFileError {
+fn io_error(path: &Path, error: &std::io::Error) -> KeyFileError {
     KeyFileError::Unusable {
         path: path.to_owned(),
         reason: error.to_string(),
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_others_can_read_is_refused() {
+    fn a_key_that_others_can_read_is_rejected() {
         let (_folder, path) = generated();
         for exposed in [0o660, 0o604, 0o610, 0o602] {
             mode(&path, exposed);
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_of_another_length_is_refused() {
+    fn a_key_of_the_wrong_length_is_rejected() {
         let (_folder, path) = generated();
         for length in [0, 31, 33, 64] {
             fs::write(&path, vec![7; length]).unwrap();

@@ -47,7 +47,11 @@ impl KeyFiles {
 
     /// Loads and remembers a file passed to `rekey`, so that its key can be found by ID. The file of the key
     /// `in_use`, which the stored keyring needs, is never evicted, however many rekeys fail.
-    pub fn bring(&self, path: PathBuf, in_use: Option<&str>) -> Result<Arc<dyn SealProvider>, KeyFileError> {
+    pub fn add_rekey_file(
+        &self,
+        path: PathBuf,
+        in_use: Option<&str>,
+    ) -> Result<Arc<dyn SealProvider>, KeyFileError> {
         let key = KeyFile::load(&path)?;
         let brought = &mut self.write().brought;
         brought.retain(|known| known.path != path);
@@ -69,6 +73,12 @@ impl KeyFiles {
 
     fn write(&self) -> RwLockWriteGuard<'_, Paths> {
         self.0.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `add_rekey_file`")]
+    pub fn bring(&self, path: PathBuf, in_use: Option<&str>) -> Result<Arc<dyn SealProvider>, KeyFileError> {
+        self.add_rekey_file(path, in_use)
     }
 }
 
@@ -128,7 +138,7 @@ mod tests {
             .map(|number| make(number.to_string()))
             .collect();
         for (path, _) in &brought {
-            files.bring(path.clone(), None).unwrap();
+            files.add_rekey_file(path.clone(), None).unwrap();
         }
         for (_, id) in &brought[1..] {
             assert_eq!(files.with_id(id).unwrap().id(), id);
@@ -149,11 +159,11 @@ mod tests {
         // Repeated failed rekeys do not evict the key that is in use.
         let needed = &brought[1].1;
         for (path, _) in brought.iter().chain(&brought) {
-            files.bring(path.clone(), Some(needed)).unwrap();
+            files.add_rekey_file(path.clone(), Some(needed)).unwrap();
         }
         for number in 0..2 * KeyFiles::REKEY_FILES_MAX {
             let (path, _) = make(format!("failing-{number}"));
-            files.bring(path, Some(needed)).unwrap();
+            files.add_rekey_file(path, Some(needed)).unwrap();
             assert_eq!(files.with_id(needed).unwrap().id(), needed);
         }
     }

@@ -1,7 +1,7 @@
 //! The keyring: the cluster's persistent keys, and the encryption and HMAC operations that use them.
 //!
 //! - Data keys encrypt stored data. A rotation adds a key with the next term, and new data uses the newest.
-//! - The token key computes the HMACs ([`Token`]s) by which the state machine finds names, principals and
+//! - The token key computes the HMACs ([`NameHmac`]s) by which the state machine finds names, principals and
 //!   leases. It never changes.
 //! - Digest keys compute the digests of values. An ordinary rotation keeps them, because stored digests
 //!   depend on them.
@@ -10,11 +10,11 @@
 //! `docs/dev/decisions/cryptography.md` says what a leaked key reveals.
 
 use super::{
-    cipher::{self, Binding, Bound, KeyringId, Kind, LeaseBinding},
+    cipher::{self, Binding, CipherContext, KeyringId, Kind, LeaseBinding},
     key::Key,
-    xchacha::CannotOpen,
+    xchacha::AeadError,
 };
-use conclave_cluster::model::{Place, Sealed, SecretId, Token, ValueDigest};
+use conclave_cluster::model::{Ciphertext, NameHmac, NameKey, SecretId, ValueDigest};
 use conclave_raft::codec;
 use conclave_types::{
     grants::Principal,
@@ -32,13 +32,13 @@ pub struct Keyring(Contents);
 
 /// A decryption error. It never names a secret.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum OpenError {
+pub enum DecryptError {
     /// The data was encrypted under a key term that this keyring does not have (yet).
     #[error("encrypted under key term {0}, which this node does not have")]
     UnknownTerm(u32),
     /// The key, the ciphertext or the associated data is wrong.
     #[error(transparent)]
-    CannotOpen(#[from] CannotOpen),
+    CannotOpen(#[from] AeadError),
     /// The value was decrypted, but does not match its digest.
     #[error("the value does not match its digest")]
     WrongDigest,
@@ -88,7 +88,7 @@ mod written_key {
 
 /// A secret path's serialized form, before encryption.
 #[derive(Serialize, Deserialize)]
-struct WrittenName {
+struct SerializedName {
     namespace: String,
     store: String,
     name: String,
@@ -120,7 +120,7 @@ impl Keyring {
     pub fn with_next_term(&self) -> Self {
         let mut contents = self.0.clone();
         contents.generation += 1;
-        contents.data_keys = with_new(&contents.data_keys, &[self.key_term() + 1]);
+        contents.data_keys = with_new_keys(&contents.data_keys, &[self.key_term() + 1]);
         Self(contents)
     }
 
@@ -130,7 +130,7 @@ impl Keyring {
         let Self(mut contents) = self.with_next_term();
         let number = newest(&contents.digest_keys).number + 1;
         // The digest key goes last, because the last key is the one in use.
-        contents.digest_keys = with_new(&contents.digest_keys, &[CHECKPOINT_KEYS + number, number]);
+        contents.digest_keys = with_new_keys(&contents.digest_keys, &[CHECKPOINT_KEYS + number, number]);
         Self(contents)
     }
 
@@ -160,166 +160,170 @@ impl Keyring {
     }
 
     /// Computes a secret's name key.
-    pub fn place(&self, name: &FullName) -> Place {
-        Place {
-            name: self.name_token(name),
-            ..self.place_of_store(&name.namespace, &name.store)
+    pub fn name_key(&self, name: &FullName) -> NameKey {
+        NameKey {
+            name: self.name_hmac(name),
+            ..self.name_key_of_store(&name.namespace, &name.store)
         }
     }
 
-    /// Computes the name key of a whole mount. Its name part is [`Token::NONE`].
-    pub fn store_place(&self, store: &StorePath) -> Place {
-        self.place_of_store(&store.namespace, &store.store)
+    /// Computes the name key of a whole mount. Its name part is [`NameHmac::NONE`].
+    pub fn store_name_key(&self, store: &StorePath) -> NameKey {
+        self.name_key_of_store(&store.namespace, &store.store)
     }
 
-    fn place_of_store(&self, namespace: &NamespacePath, store: &StoreName) -> Place {
-        Place {
-            namespace: self.token(TokenKind::Namespace, &[namespace.as_str()]),
-            store: self.token(TokenKind::Store, &[namespace.as_str(), store.as_str()]),
-            name: Token::NONE,
+    fn name_key_of_store(&self, namespace: &NamespacePath, store: &StoreName) -> NameKey {
+        NameKey {
+            namespace: self.truncated_hmac(HmacDomain::Namespace, &[namespace.as_str()]),
+            store: self.truncated_hmac(HmacDomain::Store, &[namespace.as_str(), store.as_str()]),
+            name: NameHmac::NONE,
         }
     }
 
     /// Computes the store, within the system namespace, that holds a namespace's authorization records.
-    pub fn record_store(&self, namespace: &NamespacePath) -> Token {
-        self.token(TokenKind::RecordStore, &[namespace.as_str()])
+    pub fn record_store(&self, namespace: &NamespacePath) -> NameHmac {
+        self.truncated_hmac(HmacDomain::RecordStore, &[namespace.as_str()])
     }
 
     /// Computes the store for numerous authorization records whose names share the prefix `folder`.
-    pub fn record_folder(&self, namespace: &NamespacePath, folder: &str) -> Token {
-        self.token(TokenKind::RecordStore, &[namespace.as_str(), folder])
+    pub fn record_folder(&self, namespace: &NamespacePath, folder: &str) -> NameHmac {
+        self.truncated_hmac(HmacDomain::RecordStore, &[namespace.as_str(), folder])
     }
 
     /// Computes the HMAC of an authorization record's name.
-    pub fn record(&self, namespace: &NamespacePath, kind: &str, name: &str) -> Token {
-        self.token(TokenKind::Record, &[namespace.as_str(), kind, name])
+    pub fn record(&self, namespace: &NamespacePath, kind: &str, name: &str) -> NameHmac {
+        self.truncated_hmac(HmacDomain::Record, &[namespace.as_str(), kind, name])
     }
 
     /// Computes a lease's ID from the credential that its holder presents.
     pub fn lease_id(&self, presented: &[u8]) -> [u8; 16] {
-        self.token(TokenKind::Lease, &[presented]).0
+        self.truncated_hmac(HmacDomain::Lease, &[presented]).0
     }
 
     /// Computes the store for one kind of lease in a namespace.
-    pub fn lease_store(&self, kind: &str, namespace: &NamespacePath) -> Token {
-        self.token(TokenKind::LeaseStore, &[kind, namespace.as_str()])
+    pub fn lease_store(&self, kind: &str, namespace: &NamespacePath) -> NameHmac {
+        self.truncated_hmac(HmacDomain::LeaseStore, &[kind, namespace.as_str()])
     }
 
     /// Computes the store for one kind of data that belongs to a lease.
-    pub fn lease_store_within(&self, kind: &str, lease: [u8; 16]) -> Token {
-        self.token(TokenKind::LeaseStore, &[kind.as_bytes(), &lease])
+    pub fn lease_store_within(&self, kind: &str, lease: [u8; 16]) -> NameHmac {
+        self.truncated_hmac(HmacDomain::LeaseStore, &[kind.as_bytes(), &lease])
     }
 
     /// Computes the handle by which a lease in `store` is found without its credential.
-    pub fn lease_handle(&self, store: Token, handle: &str) -> Token {
-        self.token(TokenKind::LeaseHandle, &[&store.0[..], handle.as_bytes()])
+    pub fn lease_handle(&self, store: NameHmac, handle: &str) -> NameHmac {
+        self.truncated_hmac(HmacDomain::LeaseHandle, &[&store.0[..], handle.as_bytes()])
     }
 
     /// Computes the HMAC of a principal.
-    pub fn principal(&self, principal: &Principal) -> Token {
-        self.token(TokenKind::Principal, &[principal.as_str()])
+    pub fn principal(&self, principal: &Principal) -> NameHmac {
+        self.truncated_hmac(HmacDomain::Principal, &[principal.as_str()])
     }
 
     /// Encrypts with the newest data key.
-    pub fn seal(&self, binding: &impl Bound, plaintext: &[u8]) -> Sealed {
+    pub fn encrypt(&self, binding: &impl CipherContext, plaintext: &[u8]) -> Ciphertext {
         let newest = newest(&self.0.data_keys);
-        cipher::seal(&self.0.id, newest.number, &newest.key, binding, plaintext)
+        cipher::encrypt(&self.0.id, newest.number, &newest.key, binding, plaintext)
     }
 
     /// Like [`Self::seal`], for a plaintext that `make` builds from a fresh salt.
-    pub fn seal_salted(
+    pub fn encrypt_salted(
         &self,
-        binding: &impl Bound,
+        binding: &impl CipherContext,
         make: impl FnOnce(&[u8; 32]) -> Zeroizing<Vec<u8>>,
-    ) -> Sealed {
+    ) -> Ciphertext {
         let newest = newest(&self.0.data_keys);
-        cipher::seal_salted(&self.0.id, newest.number, &newest.key, binding, make)
+        cipher::encrypt_salted(&self.0.id, newest.number, &newest.key, binding, make)
     }
 
     /// Decrypts data of any key term.
-    pub fn open(&self, binding: &impl Bound, sealed: &Sealed) -> Result<Zeroizing<Vec<u8>>, OpenError> {
-        let key =
-            numbered(&self.0.data_keys, sealed.key_term).ok_or(OpenError::UnknownTerm(sealed.key_term))?;
-        Ok(cipher::open(&self.0.id, key, binding, sealed)?)
+    pub fn decrypt(
+        &self,
+        binding: &impl CipherContext,
+        sealed: &Ciphertext,
+    ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
+        let key = key_by_number(&self.0.data_keys, sealed.key_term)
+            .ok_or(DecryptError::UnknownTerm(sealed.key_term))?;
+        Ok(cipher::decrypt(&self.0.id, key, binding, sealed)?)
     }
 
     /// Encrypts an ordinary secret value and computes its digest.
-    pub fn seal_value(&self, secret: SecretId, value: &Plaintext) -> (Sealed, ValueDigest) {
-        self.seal_with_digest(&value_binding(secret, None), value.as_bytes())
+    pub fn encrypt_value(&self, secret: SecretId, value: &Plaintext) -> (Ciphertext, ValueDigest) {
+        self.encrypt_with_digest(&value_binding(secret, None), value.as_bytes())
     }
 
     /// Decrypts an ordinary secret value and verifies its digest.
-    pub fn open_value(
+    pub fn decrypt_value(
         &self,
         secret: SecretId,
-        sealed: &Sealed,
+        sealed: &Ciphertext,
         digest: &ValueDigest,
-    ) -> Result<Plaintext, OpenError> {
-        let value = self.open_with_digest(&value_binding(secret, None), sealed, digest)?;
+    ) -> Result<Plaintext, DecryptError> {
+        let value = self.decrypt_with_digest(&value_binding(secret, None), sealed, digest)?;
         Ok(value.into())
     }
 
     /// Encrypts an authorization record and computes its digest. `sealed_revision` is the revision that the
     /// write will create. The record decrypts only at that revision, which prevents replay.
-    pub fn seal_record(
+    pub fn encrypt_record(
         &self,
         secret: SecretId,
         sealed_revision: u64,
         record: &[u8],
-    ) -> (Sealed, ValueDigest) {
-        self.seal_with_digest(&value_binding(secret, Some(sealed_revision)), record)
+    ) -> (Ciphertext, ValueDigest) {
+        self.encrypt_with_digest(&value_binding(secret, Some(sealed_revision)), record)
     }
 
     /// Decrypts an authorization record and verifies its digest.
-    pub fn open_record(
+    pub fn decrypt_record(
         &self,
         secret: SecretId,
         sealed_revision: u64,
-        sealed: &Sealed,
+        sealed: &Ciphertext,
         digest: &ValueDigest,
-    ) -> Result<Zeroizing<Vec<u8>>, OpenError> {
-        self.open_with_digest(&value_binding(secret, Some(sealed_revision)), sealed, digest)
+    ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
+        self.decrypt_with_digest(&value_binding(secret, Some(sealed_revision)), sealed, digest)
     }
 
-    fn seal_with_digest(&self, binding: &Binding, value: &[u8]) -> (Sealed, ValueDigest) {
-        (self.seal(binding, value), self.digest(binding.secret, value))
+    fn encrypt_with_digest(&self, binding: &Binding, value: &[u8]) -> (Ciphertext, ValueDigest) {
+        (self.encrypt(binding, value), self.digest(binding.secret, value))
     }
 
-    fn open_with_digest(
+    fn decrypt_with_digest(
         &self,
         binding: &Binding,
-        sealed: &Sealed,
+        sealed: &Ciphertext,
         digest: &ValueDigest,
-    ) -> Result<Zeroizing<Vec<u8>>, OpenError> {
-        let value = self.open(binding, sealed)?;
+    ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
+        let value = self.decrypt(binding, sealed)?;
         self.check_digest(binding.secret, &value, digest)?;
         Ok(value)
     }
 
     /// Encrypts a lease's content.
-    pub fn seal_lease(&self, lease: [u8; 16], store: Token, content: &[u8]) -> Sealed {
-        self.seal(&LeaseBinding { lease, store }, content)
+    pub fn encrypt_lease(&self, lease: [u8; 16], store: NameHmac, content: &[u8]) -> Ciphertext {
+        self.encrypt(&LeaseBinding { lease, store }, content)
     }
 
     /// Decrypts a lease's content.
-    pub fn open_lease(
+    pub fn decrypt_lease(
         &self,
         lease: [u8; 16],
-        store: Token,
-        sealed: &Sealed,
-    ) -> Result<Zeroizing<Vec<u8>>, OpenError> {
-        self.open(&LeaseBinding { lease, store }, sealed)
+        store: NameHmac,
+        sealed: &Ciphertext,
+    ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
+        self.decrypt(&LeaseBinding { lease, store }, sealed)
     }
 
     /// Encrypts a secret's path.
-    pub fn seal_name(&self, secret: SecretId, name: &FullName) -> Sealed {
-        let written = WrittenName {
+    pub fn encrypt_name(&self, secret: SecretId, name: &FullName) -> Ciphertext {
+        let written = SerializedName {
             namespace: name.namespace.as_str().to_owned(),
             store: name.store.as_str().to_owned(),
             name: name.name.as_str().to_owned(),
         };
         let bytes = Zeroizing::new(codec::encode(&written));
-        self.seal(
+        self.encrypt(
             &Binding {
                 secret,
                 kind: Kind::Name,
@@ -330,8 +334,8 @@ impl Keyring {
     }
 
     /// Decrypts a secret's path.
-    pub fn open_name(&self, secret: SecretId, sealed: &Sealed) -> Result<FullName, OpenError> {
-        let bytes = self.open(
+    pub fn decrypt_name(&self, secret: SecretId, sealed: &Ciphertext) -> Result<FullName, DecryptError> {
+        let bytes = self.decrypt(
             &Binding {
                 secret,
                 kind: Kind::Name,
@@ -339,7 +343,7 @@ impl Keyring {
             },
             sealed,
         )?;
-        let written: WrittenName = codec::decode(&bytes).map_err(|_| OpenError::Malformed)?;
+        let written: SerializedName = codec::decode(&bytes).map_err(|_| DecryptError::Malformed)?;
         let parse = || {
             Ok(FullName {
                 namespace: NamespacePath::new(written.namespace)?,
@@ -347,7 +351,7 @@ impl Keyring {
                 name: SecretName::new(written.name)?,
             })
         };
-        parse().map_err(|_: conclave_types::name::NameError| OpenError::Malformed)
+        parse().map_err(|_: conclave_types::name::NameError| DecryptError::Malformed)
     }
 
     /// A keyed digest of a value, bound to its secret.
@@ -370,13 +374,13 @@ impl Keyring {
         secret: SecretId,
         value: &[u8],
         digest: &ValueDigest,
-    ) -> Result<(), OpenError> {
-        let key = numbered(&self.0.digest_keys, digest.key).ok_or(OpenError::WrongDigest)?;
+    ) -> Result<(), DecryptError> {
+        let key = key_by_number(&self.0.digest_keys, digest.key).ok_or(DecryptError::WrongDigest)?;
         let equal: bool = digest_mac(key, secret, value).ct_eq(&digest.mac).into();
         if equal {
             Ok(())
         } else {
-            Err(OpenError::WrongDigest)
+            Err(DecryptError::WrongDigest)
         }
     }
 
@@ -388,7 +392,7 @@ impl Keyring {
 
     /// Computes a proof with each digest key, newest first, so that holders of any earlier generation can
     /// verify one.
-    pub(super) fn prove_to_all(&self, message: &[u8]) -> Vec<ValueDigest> {
+    pub(super) fn prove_with_all_keys(&self, message: &[u8]) -> Vec<ValueDigest> {
         let keys = self.0.digest_keys.iter().rev();
         keys.filter(|key| key.number < CHECKPOINT_KEYS)
             .take(Self::PROOFS_MAX)
@@ -398,17 +402,17 @@ impl Keyring {
 
     /// Verifies a proof in constant time. Only a proof with the newest digest key is accepted, because
     /// earlier keys may have leaked.
-    pub(super) fn is_proven(&self, message: &[u8], key: u32, mac: &[u8]) -> bool {
+    pub(super) fn verify_proof(&self, message: &[u8], key: u32, mac: &[u8]) -> bool {
         let newest = newest(&self.0.digest_keys);
         newest.number == key && proof(newest, message).mac.ct_eq(mac).into()
     }
 
     /// Whether this keyring is `earlier` or derives from it. Forging that requires the newest digest key of
     /// `earlier`.
-    pub(super) fn follows(&self, earlier: &Self) -> bool {
+    pub(super) fn derives_from(&self, earlier: &Self) -> bool {
         let newest = newest(&earlier.0.digest_keys);
         self.0.id == earlier.0.id
-            && numbered(&self.0.digest_keys, newest.number).is_some_and(|key| *key == newest.key)
+            && key_by_number(&self.0.digest_keys, newest.number).is_some_and(|key| *key == newest.key)
     }
 
     /// Derives the holders' key, which wraps the keyring under a Shamir seal ([`super::shares`]). It stays
@@ -467,18 +471,18 @@ impl Keyring {
     }
 
     /// The inverse of [`Self::encode`].
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, OpenError> {
-        let contents: Contents = codec::decode(bytes).map_err(|_| OpenError::Malformed)?;
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecryptError> {
+        let contents: Contents = codec::decode(bytes).map_err(|_| DecryptError::Malformed)?;
         let digest_key = contents.digest_keys.last();
         if contents.data_keys.is_empty() || digest_key.is_none_or(|key| key.number >= CHECKPOINT_KEYS) {
-            return Err(OpenError::Malformed);
+            return Err(DecryptError::Malformed);
         }
         Ok(Self(contents))
     }
 
-    fn name_token(&self, name: &FullName) -> Token {
-        self.token(
-            TokenKind::Name,
+    fn name_hmac(&self, name: &FullName) -> NameHmac {
+        self.truncated_hmac(
+            HmacDomain::Name,
             &[name.namespace.as_str(), name.store.as_str(), name.name.as_str()],
         )
     }
@@ -486,7 +490,7 @@ impl Keyring {
     /// HMAC-SHA-256, truncated to 16 bytes. The kind separates domains, and length prefixes make the parts
     /// unambiguous. A name's HMAC includes its namespace and store, so equal names in two stores cannot be
     /// correlated.
-    fn token(&self, kind: TokenKind, parts: &[impl AsRef<[u8]>]) -> Token {
+    fn truncated_hmac(&self, kind: HmacDomain, parts: &[impl AsRef<[u8]>]) -> NameHmac {
         let mut mac = self.0.token_key.begin_mac();
         mac.update(b"conclave token 1\0");
         mac.update(&[kind as u8]);
@@ -495,14 +499,121 @@ impl Keyring {
             mac.update(part);
         }
         let mac = mac.finalize().into_bytes();
-        Token(*mac.first_chunk().expect("a SHA-256 MAC has more than 16 bytes"))
+        NameHmac(*mac.first_chunk().expect("a SHA-256 MAC has more than 16 bytes"))
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `name_key`")]
+    pub fn place(&self, name: &FullName) -> NameKey {
+        self.name_key(name)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `store_name_key`")]
+    pub fn store_place(&self, store: &StorePath) -> NameKey {
+        self.store_name_key(store)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `encrypt`")]
+    pub fn seal(&self, binding: &impl CipherContext, plaintext: &[u8]) -> Ciphertext {
+        self.encrypt(binding, plaintext)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `encrypt_salted`")]
+    pub fn seal_salted(
+        &self,
+        binding: &impl CipherContext,
+        make: impl FnOnce(&[u8; 32]) -> Zeroizing<Vec<u8>>,
+    ) -> Ciphertext {
+        self.encrypt_salted(binding, make)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `decrypt`")]
+    pub fn open(
+        &self,
+        binding: &impl CipherContext,
+        sealed: &Ciphertext,
+    ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
+        self.decrypt(binding, sealed)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `encrypt_value`")]
+    pub fn seal_value(&self, secret: SecretId, value: &Plaintext) -> (Ciphertext, ValueDigest) {
+        self.encrypt_value(secret, value)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `decrypt_value`")]
+    pub fn open_value(
+        &self,
+        secret: SecretId,
+        sealed: &Ciphertext,
+        digest: &ValueDigest,
+    ) -> Result<Plaintext, DecryptError> {
+        self.decrypt_value(secret, sealed, digest)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `encrypt_record`")]
+    pub fn seal_record(
+        &self,
+        secret: SecretId,
+        sealed_revision: u64,
+        record: &[u8],
+    ) -> (Ciphertext, ValueDigest) {
+        self.encrypt_record(secret, sealed_revision, record)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `decrypt_record`")]
+    pub fn open_record(
+        &self,
+        secret: SecretId,
+        sealed_revision: u64,
+        sealed: &Ciphertext,
+        digest: &ValueDigest,
+    ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
+        self.decrypt_record(secret, sealed_revision, sealed, digest)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `encrypt_lease`")]
+    pub fn seal_lease(&self, lease: [u8; 16], store: NameHmac, content: &[u8]) -> Ciphertext {
+        self.encrypt_lease(lease, store, content)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `decrypt_lease`")]
+    pub fn open_lease(
+        &self,
+        lease: [u8; 16],
+        store: NameHmac,
+        sealed: &Ciphertext,
+    ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
+        self.decrypt_lease(lease, store, sealed)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `encrypt_name`")]
+    pub fn seal_name(&self, secret: SecretId, name: &FullName) -> Ciphertext {
+        self.encrypt_name(secret, name)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `decrypt_name`")]
+    pub fn open_name(&self, secret: SecretId, sealed: &Ciphertext) -> Result<FullName, DecryptError> {
+        self.decrypt_name(secret, sealed)
     }
 }
 
 /// The domain of an HMAC. The numbers are part of the format: never reorder, only append.
 #[derive(Clone, Copy)]
 #[repr(u8)]
-enum TokenKind {
+enum HmacDomain {
     Namespace = 1,
     Store = 2,
     Name = 3,
@@ -535,7 +646,7 @@ fn proof(NumberedKey { number, key }: &NumberedKey, message: &[u8]) -> ValueDige
 
 /// Copies `keys` and appends new keys with these numbers. Growing a list in place would leave keys in freed
 /// memory.
-fn with_new(keys: &[NumberedKey], numbers: &[u32]) -> Vec<NumberedKey> {
+fn with_new_keys(keys: &[NumberedKey], numbers: &[u32]) -> Vec<NumberedKey> {
     let mut all = Vec::with_capacity(keys.len() + numbers.len());
     all.extend_from_slice(keys);
     all.extend(numbers.iter().map(|&number| NumberedKey {
@@ -550,7 +661,7 @@ fn newest(keys: &[NumberedKey]) -> &NumberedKey {
         .expect("`generate` and `decode` ensure that a keyring has a key of each kind")
 }
 
-fn numbered(keys: &[NumberedKey], number: u32) -> Option<&Key> {
+fn key_by_number(keys: &[NumberedKey], number: u32) -> Option<&Key> {
     keys.iter()
         .find(|candidate| candidate.number == number)
         .map(|found| &found.key)
@@ -603,30 +714,30 @@ mod tests {
     #[test]
     fn values_decrypt_only_for_their_own_secret() {
         let keyring = Keyring::generate();
-        let (sealed, digest) = keyring.seal_value(A, &value(b"v"));
-        assert!(keyring.open_value(A, &sealed, &digest).unwrap() == value(b"v"));
+        let (sealed, digest) = keyring.encrypt_value(A, &value(b"v"));
+        assert!(keyring.decrypt_value(A, &sealed, &digest).unwrap() == value(b"v"));
         assert_eq!(
-            keyring.open_value(B, &sealed, &digest).err(),
-            Some(CannotOpen.into())
+            keyring.decrypt_value(B, &sealed, &digest).err(),
+            Some(AeadError.into())
         );
         assert_eq!(
-            Keyring::generate().open_value(A, &sealed, &digest).err(),
-            Some(CannotOpen.into())
+            Keyring::generate().decrypt_value(A, &sealed, &digest).err(),
+            Some(AeadError.into())
         );
     }
 
     #[test]
-    fn swapped_ciphertexts_of_one_secret_do_not_have_their_digests() {
+    fn swapped_ciphertexts_of_one_secret_fail_the_digest_check() {
         let keyring = Keyring::generate();
-        let (one, one_digest) = keyring.seal_value(A, &value(b"one"));
-        let (two, two_digest) = keyring.seal_value(A, &value(b"two"));
+        let (one, one_digest) = keyring.encrypt_value(A, &value(b"one"));
+        let (two, two_digest) = keyring.encrypt_value(A, &value(b"two"));
         assert_eq!(
-            keyring.open_value(A, &two, &one_digest).err(),
-            Some(OpenError::WrongDigest)
+            keyring.decrypt_value(A, &two, &one_digest).err(),
+            Some(DecryptError::WrongDigest)
         );
         assert_eq!(
-            keyring.open_value(A, &one, &two_digest).err(),
-            Some(OpenError::WrongDigest)
+            keyring.decrypt_value(A, &one, &two_digest).err(),
+            Some(DecryptError::WrongDigest)
         );
     }
 
@@ -639,16 +750,16 @@ mod tests {
         assert_eq!(rotated.digest(A, b"v"), leaked.digest(A, b"v"));
         assert!(rotated.checkpoint_seed() == leaked.checkpoint_seed());
 
-        let (sealed, digest) = rotated.seal_value(A, &value(b"v"));
+        let (sealed, digest) = rotated.encrypt_value(A, &value(b"v"));
         let replaced = rotated.with_keys_replaced();
         assert_eq!((replaced.key_term(), replaced.generation()), (3, 3));
-        assert!(replaced.open_value(A, &sealed, &digest).unwrap() == value(b"v"));
+        assert!(replaced.decrypt_value(A, &sealed, &digest).unwrap() == value(b"v"));
         assert_ne!(replaced.digest(A, b"v"), digest);
         assert!(leaked.check_digest(A, b"v", &replaced.digest(A, b"v")).is_err());
         assert!(replaced.checkpoint_seed() != leaked.checkpoint_seed());
         assert!(replaced.former_checkpoint_seeds() == [leaked.checkpoint_seed()]);
         // Name keys do not change.
-        assert_eq!(replaced.place(&name("a")), leaked.place(&name("a")));
+        assert_eq!(replaced.name_key(&name("a")), leaked.name_key(&name("a")));
 
         let again = Keyring::decode(&replaced.with_keys_replaced().encode()).unwrap();
         assert!(again.checkpoint_seed() != replaced.checkpoint_seed());
@@ -669,7 +780,7 @@ mod tests {
     }
 
     #[test]
-    fn digests_tell_equal_values_of_one_secret_and_nothing_across_secrets() {
+    fn digests_match_equal_values_only_within_one_secret() {
         let keyring = Keyring::generate();
         assert_eq!(keyring.digest(A, b"v"), keyring.digest(A, b"v"));
         assert_ne!(keyring.digest(A, b"v"), keyring.digest(A, b"w"));
@@ -677,18 +788,18 @@ mod tests {
     }
 
     #[test]
-    fn a_rotation_keeps_everything_readable_and_every_place_and_digest() {
+    fn a_rotation_preserves_readability_name_keys_and_digests() {
         let old = Keyring::generate();
-        let (sealed, digest) = old.seal_value(A, &value(b"v"));
+        let (sealed, digest) = old.encrypt_value(A, &value(b"v"));
         let new = old.with_next_term();
         assert_eq!((old.key_term(), new.key_term()), (1, 2));
-        assert!(new.open_value(A, &sealed, &digest).unwrap() == value(b"v"));
+        assert!(new.decrypt_value(A, &sealed, &digest).unwrap() == value(b"v"));
         assert_eq!(new.digest(A, b"v"), digest);
-        assert_eq!(new.place(&name("a")), old.place(&name("a")));
-        let (resealed, _) = new.seal_value(A, &value(b"v"));
+        assert_eq!(new.name_key(&name("a")), old.name_key(&name("a")));
+        let (resealed, _) = new.encrypt_value(A, &value(b"v"));
         assert_eq!(
-            old.open_value(A, &resealed, &digest).err(),
-            Some(OpenError::UnknownTerm(2))
+            old.decrypt_value(A, &resealed, &digest).err(),
+            Some(DecryptError::UnknownTerm(2))
         );
         assert!(!new.is_same_as(&old));
     }
@@ -696,33 +807,33 @@ mod tests {
     #[test]
     fn names_round_trip_and_are_bound_to_their_secret() {
         let keyring = Keyring::generate();
-        let sealed = keyring.seal_name(A, &name("prod/db"));
-        assert!(keyring.open_name(A, &sealed).unwrap() == name("prod/db"));
-        assert!(keyring.open_name(B, &sealed).is_err());
+        let sealed = keyring.encrypt_name(A, &name("prod/db"));
+        assert!(keyring.decrypt_name(A, &sealed).unwrap() == name("prod/db"));
+        assert!(keyring.decrypt_name(B, &sealed).is_err());
     }
 
     #[test]
-    fn tokens_are_keyed_and_kept_apart() {
+    fn hmacs_are_keyed_and_domain_separated() {
         let keyring = Keyring::generate();
-        let place = keyring.place(&name("secret"));
-        assert_eq!(place, keyring.place(&name("secret")));
-        assert_ne!(place, Keyring::generate().place(&name("secret")));
+        let place = keyring.name_key(&name("secret"));
+        assert_eq!(place, keyring.name_key(&name("secret")));
+        assert_ne!(place, Keyring::generate().name_key(&name("secret")));
         let elsewhere = FullName {
             namespace: NamespacePath::new("team").unwrap(),
             ..name("secret")
         };
-        let other = keyring.place(&elsewhere);
+        let other = keyring.name_key(&elsewhere);
         assert!(place.namespace != other.namespace && place.store != other.store && place.name != other.name);
         let parts = [
-            keyring.token(TokenKind::Name, &["a", "b", "c"]),
-            keyring.token(TokenKind::Name, &["ab", "", "c"]),
-            keyring.token(TokenKind::Name, &["a", "bc", ""]),
-            keyring.token(TokenKind::Principal, &["a", "b", "c"]),
+            keyring.truncated_hmac(HmacDomain::Name, &["a", "b", "c"]),
+            keyring.truncated_hmac(HmacDomain::Name, &["ab", "", "c"]),
+            keyring.truncated_hmac(HmacDomain::Name, &["a", "bc", ""]),
+            keyring.truncated_hmac(HmacDomain::Principal, &["a", "b", "c"]),
         ];
         for (number, token) in parts.iter().enumerate() {
             assert!(!parts[..number].contains(token));
         }
-        assert_eq!(keyring.store_place(&StorePath::setec()).name, Token::NONE);
+        assert_eq!(keyring.store_name_key(&StorePath::setec()).name, NameHmac::NONE);
     }
 
     /// Users search archived audit entries by this hash, so it must never change. The expected value is from
@@ -740,7 +851,7 @@ mod tests {
     }
 
     #[test]
-    fn the_encoding_round_trips_and_garbage_is_refused() {
+    fn the_encoding_round_trips_and_garbage_is_rejected() {
         let keyring = Keyring::generate().with_next_term();
         let again = Keyring::decode(&keyring.encode()).unwrap();
         assert!(again.is_same_as(&keyring) && again.key_term() == 2);

@@ -24,9 +24,9 @@ mod offline;
 mod pgp_key;
 mod provider;
 mod reason;
-mod reseal;
-mod reseal_leases;
-mod reseal_pass;
+mod reencrypt;
+mod reencrypt_leases;
+mod reencrypt_pass;
 mod rotation;
 mod sealer;
 mod shamir_operations;
@@ -40,21 +40,21 @@ mod xchacha;
 #[cfg(test)]
 mod golden;
 
-pub use cache_eviction::KeepsOpened;
+pub use cache_eviction::PlaintextCache;
 pub use cipher::{Binding, Kind};
 pub use error::SealError;
 pub use key::{Key, mac_once};
 pub use key_file::{KeyFile, KeyFileError};
 pub use key_files::KeyFiles;
-pub use keyring::{Keyring, OpenError};
-pub use offline::{LockedKeyring, describe_seal_key};
-pub use pgp_key::{Encrypted, Given, PgpKey, PgpKeyError};
+pub use keyring::{DecryptError, Keyring};
+pub use offline::{EncryptedKeyring, describe_seal_key};
+pub use pgp_key::{Delivery, PgpKey, PgpKeyError, PgpMessage};
 pub use provider::{ProviderError, SealProvider, SealSource};
 pub use reason::SealedReason;
-pub use sealer::{ResealProgress, SealOptions, SealStatus, Sealer};
-pub use shamir_operations::SharedSeal;
+pub use sealer::{ReencryptionProgress, SealOptions, SealStatus, Sealer};
+pub use shamir_operations::ShamirSealState;
 pub use shares::{
-    Dealing, Gathering, HeldByPeople, NewRekey, NewRootToken, Rekeyed, Rekeying, Replacing, Share,
-    ShareError, Sharing, Verified,
+    RekeyMode, RekeyRequest, RekeyResult, RekeyStatus, RootTokenRequest, ShamirParameters, ShamirSealSource,
+    Share, ShareError, ShareProgress, SplitRequest, VerificationResult,
 };
 pub use stored_keyring::{SYSTEM_NAMESPACE, seal_key_id_of};

@@ -20,15 +20,15 @@ use rand_core::OsRng;
 use zeroize::Zeroizing;
 
 /// A secret in the form in which it is returned for its recipient.
-pub enum Given<T> {
+pub enum Delivery<T> {
     /// In plaintext, visible to the requester.
     InClear(T),
     /// Encrypted to the recipient's PGP key.
-    Encrypted(Encrypted),
+    Encrypted(PgpMessage),
 }
 
 /// An OpenPGP message.
-pub struct Encrypted {
+pub struct PgpMessage {
     /// The fingerprint of the recipient's key.
     pub fingerprint: String,
     /// The binary message, without ASCII armor.
@@ -38,11 +38,11 @@ pub struct Encrypted {
 /// A PGP public key that is usable for encryption.
 pub struct PgpKey {
     fingerprint: String,
-    part: Part,
+    part: EncryptionTarget,
 }
 
 /// The primary key or subkey that is used for encryption.
-enum Part {
+enum EncryptionTarget {
     Primary(PublicKey),
     Subkey(PublicSubkey),
 }
@@ -92,18 +92,22 @@ impl PgpKey {
             return Err(PgpKeyError::Revoked);
         }
         let signature = newest_self_signature(&key)
-            .ok_or_else(|| unsupported(primary).unwrap_or(PgpKeyError::Unreadable))?;
+            .ok_or_else(|| unsupported_algorithm_error(primary).unwrap_or(PgpKeyError::Unreadable))?;
         if has_expired(primary, signature, now) {
             return Err(PgpKeyError::Expired);
         }
-        let is_for_all = is_to_encrypt(signature);
+        let is_for_all = allows_encryption(signature);
         let mut subkeys = key.public_subkeys;
-        subkeys.retain(|subkey| is_fit(subkey, primary, now));
+        subkeys.retain(|subkey| is_usable_subkey(subkey, primary, now));
         subkeys.sort_by_key(|subkey| std::cmp::Reverse(subkey.key.created_at()));
-        let unusable = subkeys.iter().find_map(|subkey| unsupported(&subkey.key));
+        let unusable = subkeys
+            .iter()
+            .find_map(|subkey| unsupported_algorithm_error(&subkey.key));
         let fingerprint = primary.fingerprint().to_string();
-        let parts = subkeys.into_iter().map(|subkey| Part::Subkey(subkey.key));
-        let itself = is_for_all.then_some(Part::Primary(key.primary_key));
+        let parts = subkeys
+            .into_iter()
+            .map(|subkey| EncryptionTarget::Subkey(subkey.key));
+        let itself = is_for_all.then_some(EncryptionTarget::Primary(key.primary_key));
         // Try encrypting now, so that it cannot fail after the new keys have taken effect.
         let part = parts.chain(itself).find(|part| part.encrypt(b"").is_some());
         let part = part.ok_or(unusable.unwrap_or(PgpKeyError::Unfit))?;
@@ -116,15 +120,15 @@ impl PgpKey {
     }
 
     /// Encrypts a text to this key.
-    pub fn encrypt(&self, text: &str) -> Result<Encrypted, PgpKeyError> {
-        Ok(Encrypted {
+    pub fn encrypt(&self, text: &str) -> Result<PgpMessage, PgpKeyError> {
+        Ok(PgpMessage {
             fingerprint: self.fingerprint.clone(),
             message: self.part.encrypt(text.as_bytes()).ok_or(PgpKeyError::Unfit)?,
         })
     }
 }
 
-impl Part {
+impl EncryptionTarget {
     fn encrypt(&self, plaintext: &[u8]) -> Option<Vec<u8>> {
         match self {
             Self::Primary(key) => encrypt(key, plaintext),
@@ -153,7 +157,7 @@ fn without_trust_packets(bytes: &[u8]) -> Vec<u8> {
 }
 
 /// The error for a key whose algorithm the library can parse but not use.
-fn unsupported(key: &impl KeyDetails) -> Option<PgpKeyError> {
+fn unsupported_algorithm_error(key: &impl KeyDetails) -> Option<PgpKeyError> {
     let algorithm = match key.public_params() {
         PublicParams::Elgamal(_) => "ElGamal",
         PublicParams::ECDH(
@@ -204,7 +208,7 @@ fn newest_self_signature(key: &SignedPublicKey) -> Option<&Signature> {
     }
 }
 
-fn is_fit(subkey: &SignedPublicSubKey, primary: &PublicKey, now: Timestamp) -> bool {
+fn is_usable_subkey(subkey: &SignedPublicSubKey, primary: &PublicKey, now: Timestamp) -> bool {
     let is_own = |signature: &&Signature| signature.verify_subkey_binding(primary, &subkey.key).is_ok();
     let (revoked, bound): (Vec<&Signature>, Vec<_>) = subkey
         .signatures
@@ -213,14 +217,14 @@ fn is_fit(subkey: &SignedPublicSubKey, primary: &PublicKey, now: Timestamp) -> b
         .partition(|signature| signature.typ() == Some(SignatureType::SubkeyRevocation));
     revoked.is_empty()
         && newest(bound.into_iter())
-            .is_some_and(|last| is_to_encrypt(last) && !has_expired(&subkey.key, last, now))
+            .is_some_and(|last| allows_encryption(last) && !has_expired(&subkey.key, last, now))
 }
 
 fn newest<'s>(signatures: impl Iterator<Item = &'s Signature>) -> Option<&'s Signature> {
     signatures.max_by_key(|signature| signature.created())
 }
 
-fn is_to_encrypt(signature: &Signature) -> bool {
+fn allows_encryption(signature: &Signature) -> bool {
     let uses = signature.key_flags();
     uses.encrypt_comms() || uses.encrypt_storage()
 }
@@ -285,7 +289,7 @@ mod tests {
         let public = alice.to_public_key();
         let read = PgpKey::read(&exported(&public)).unwrap();
         assert_eq!(read.fingerprint(), format!("{:x}", public.fingerprint()));
-        let Encrypted { fingerprint, message } = read.encrypt("a share").unwrap();
+        let PgpMessage { fingerprint, message } = read.encrypt("a share").unwrap();
         assert_eq!(fingerprint, read.fingerprint());
         assert_eq!(decrypted(&message, &alice).as_deref(), Some(&b"a share"[..]));
         assert_eq!(decrypted(&message, &mallory), None);

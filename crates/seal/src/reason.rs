@@ -1,6 +1,6 @@
 //! The reasons for which a node is sealed.
 
-use super::shares::Sharing;
+use super::shares::ShamirParameters;
 
 /// Why this node is sealed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -23,7 +23,7 @@ pub enum SealedReason {
     NotInitialised,
     /// The node is waiting for unseal keys.
     #[error("waiting for {0} unseal keys; enter them with `vault operator unseal`")]
-    AwaitsShares(Sharing),
+    AwaitsShares(ShamirParameters),
     /// An operator sealed the node.
     #[error("an operator sealed it; run `conclave seal retry` or restart the node to unseal it")]
     Closed,

@@ -7,13 +7,13 @@ use super::{
     loaded_keyring::LoadedKeyring,
     provider::SealProvider,
     reason::SealedReason,
-    reseal_pass,
+    reencrypt_pass,
     sealer::Sealer,
     shares::{ShamirKeyInfo, ShareLock},
     stored_keyring::{self, KeyringSlot, StoredKeyring},
 };
 use conclave_cluster::{
-    command::{Outcome, Refusal},
+    command::{Outcome, StepRejection},
     node::ProposeError,
 };
 use std::sync::Arc;
@@ -51,7 +51,7 @@ impl Sealer {
         deadline: Instant,
     ) -> Result<u32, SealError> {
         let keyring = self.write(deadline, Wrapping::Kept, change).await?;
-        self.reseal_under(&keyring);
+        self.start_reencryption(&keyring);
         Ok(keyring.key_term())
     }
 
@@ -84,7 +84,7 @@ impl Sealer {
             self.write(deadline, wrapping, Keyring::duplicate).await
         };
         match written {
-            Ok(keyring) if after_leak => self.reseal_under(&keyring),
+            Ok(keyring) if after_leak => self.start_reencryption(&keyring),
             Ok(_) => {}
             // An earlier attempt that was still in flight has stored this key.
             Err(SealError::KeyReplaced) if self.is_wrapped_by(dealt, key).await? => {}
@@ -96,21 +96,21 @@ impl Sealer {
     /// Whether an earlier attempt with an unknown outcome has stored this key. If so, this node loads that
     /// keyring.
     async fn is_wrapped_by(&self, dealt: &ShamirKeyInfo, key: &Key) -> Result<bool, SealError> {
-        let KeyringSlot::Keyring(stored) = self.read_place()?.found else {
+        let KeyringSlot::Keyring(stored) = self.look_up_keyring()?.found else {
             return Ok(false);
         };
         if stored.seal_key_id() != dealt.id() {
             return Ok(false);
         }
-        if let Some(Ok(lock)) = stored.share_lock().map(|lock| lock.open(key)) {
-            self.unseal_by(Some(&lock)).await;
+        if let Some(Ok(lock)) = stored.share_lock().map(|lock| lock.unlock(key)) {
+            self.attempt_unseal(Some(&lock)).await;
         }
         Ok(true)
     }
 
-    fn reseal_under(&self, keyring: &Keyring) {
+    fn start_reencryption(&self, keyring: &Keyring) {
         // Mark it unfinished before returning, so that the caller never sees a stale "finished".
-        reseal_pass::progress(self, keyring.key_term(), |progress| progress.finished = false);
+        reencrypt_pass::update_progress(self, keyring.key_term(), |progress| progress.finished = false);
         self.reseal_asked.notify_one();
     }
 
@@ -124,15 +124,15 @@ impl Sealer {
         self.keyring()?;
         for _ in 0..Self::WRITE_TRIES {
             self.cluster.read_barrier(deadline).await?;
-            let KeyringSlot::Keyring(stored) = self.read_place()?.found else {
+            let KeyringSlot::Keyring(stored) = self.look_up_keyring()?.found else {
                 return Err(SealedReason::KeyringGone.into());
             };
             // Use the keys in memory if they are current, so that a node can rekey even if it has lost the
             // old seal key.
-            let mut held = self.held()?;
-            if !stored.holds_the_keys_of(&held.keyring) {
+            let mut held = self.loaded_keyring()?;
+            if !stored.has_same_generation_as(&held.keyring) {
                 held = self
-                    .open(&stored, Some(&held), None)
+                    .decrypt_stored(&stored, Some(&held), None)
                     .await
                     .map_err(|failure| failure.reason().clone())?;
             }
@@ -141,7 +141,7 @@ impl Sealer {
             let provider = match wrapping {
                 Wrapping::By(provider) => provider,
                 Wrapping::Kept => {
-                    made = self.present_wrapping(&stored, &held, &keyring)?;
+                    made = self.current_seal_provider(&stored, &held, &keyring)?;
                     &*made
                 }
                 Wrapping::Dealt { replaces, .. } if stored.seal_key_id() != replaces => {
@@ -149,7 +149,7 @@ impl Sealer {
                 }
                 Wrapping::Dealt { dealt, key, .. } => {
                     let lock = ShareLock::new(dealt.clone(), key, &keyring);
-                    made = Arc::new(lock.held_with(&keyring)) as Arc<dyn SealProvider>;
+                    made = Arc::new(lock.unlock_with_keyring(&keyring)) as Arc<dyn SealProvider>;
                     &*made
                 }
             };
@@ -168,11 +168,11 @@ impl Sealer {
                     }
                     // After a leak rotation, the keys in memory cannot decrypt the new keyring.
                     let is_dealt = matches!(wrapping, Wrapping::Dealt { .. });
-                    self.unseal_by(is_dealt.then_some(provider)).await;
+                    self.attempt_unseal(is_dealt.then_some(provider)).await;
                     return Ok(keyring);
                 }
                 Outcome::Refused {
-                    refusal: Refusal::Precondition { .. },
+                    refusal: StepRejection::Precondition { .. },
                     ..
                 } => {}
                 Outcome::Refused { refusal, .. } => return Err(SealError::Damaged(refusal.to_string())),
@@ -182,7 +182,7 @@ impl Sealer {
     }
 
     /// Returns the stored keyring's seal key as a provider for `keyring`, which was derived from `held`.
-    fn present_wrapping(
+    fn current_seal_provider(
         &self,
         stored: &StoredKeyring,
         held: &LoadedKeyring,
@@ -190,13 +190,13 @@ impl Sealer {
     ) -> Result<Arc<dyn SealProvider>, SealError> {
         // Trust the stored lock only if a holder of the keys wrote it.
         let lock = match stored.share_lock() {
-            Some(lock) if stored.is_proven_to(&held.keyring) => Some(lock),
+            Some(lock) if stored.verify_writer(&held.keyring) => Some(lock),
             _ => held.lock.clone(),
         };
         match lock {
             None => Ok(self.source.with_id(stored.seal_key_id())?),
             Some(_) if keyring.holders_key() != held.keyring.holders_key() => Err(SealError::NeedsNewShares),
-            Some(lock) => Ok(Arc::new(lock.held_with(keyring))),
+            Some(lock) => Ok(Arc::new(lock.unlock_with_keyring(keyring))),
         }
     }
 }

@@ -9,12 +9,12 @@
 
 use super::{
     attempt::{AttemptResult, NextAction},
-    cache_eviction::{self, KeepsOpened},
+    cache_eviction::{self, PlaintextCache},
     keyring::Keyring,
     loaded_keyring::LoadedKeyring,
     provider::{SealProvider, SealSource},
     reason::SealedReason,
-    reseal,
+    reencrypt,
     shares::ShareAttempts,
     stored_keyring::KeyringSlot,
     unseal_loop,
@@ -59,14 +59,14 @@ pub struct SealStatus {
     /// The term of the newest data key.
     pub key_term: Option<u32>,
     /// This node's re-encryption progress after a rotation.
-    pub reseal: Option<ResealProgress>,
+    pub reseal: Option<ReencryptionProgress>,
     /// Set if this node will not unseal at its next start, or if the stored keyring is lost.
     pub warning: Option<String>,
 }
 
 /// The progress of re-encryption after a rotation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ResealProgress {
+pub struct ReencryptionProgress {
     /// The term that data is re-encrypted to.
     pub key_term: u32,
     /// Secrets scanned in this pass.
@@ -98,7 +98,7 @@ pub struct Sealer {
     /// Shares that were submitted to this node.
     pub(super) in_hand: Arc<ShareAttempts>,
     /// Caches of decrypted data, to be cleared when the node is sealed.
-    pub(super) keepers: Mutex<Vec<Weak<dyn KeepsOpened>>>,
+    pub(super) keepers: Mutex<Vec<Weak<dyn PlaintextCache>>>,
 }
 
 impl JobOwner for Sealer {
@@ -144,7 +144,7 @@ impl Sealer {
             keepers: Mutex::default(),
         });
         tokio::spawn(unseal_loop::keep_unsealed(Arc::downgrade(&sealer), changes));
-        tokio::spawn(reseal::run(Arc::downgrade(&sealer)));
+        tokio::spawn(reencrypt::run(Arc::downgrade(&sealer)));
         tokio::spawn(cache_eviction::run(Arc::downgrade(&sealer)));
         sealer
     }
@@ -169,7 +169,7 @@ impl Sealer {
     }
 
     /// Like [`Self::keyring`], with facts about the stored version.
-    pub(super) fn held(&self) -> Result<LoadedKeyring, SealedReason> {
+    pub(super) fn loaded_keyring(&self) -> Result<LoadedKeyring, SealedReason> {
         self.keys().clone()
     }
 
@@ -189,7 +189,7 @@ impl Sealer {
     /// The state time, in milliseconds, at which the newest data key was created. Available on a sealed node
     /// too.
     pub fn data_key_made_ms(&self) -> Option<u64> {
-        match self.read_place().ok()?.found {
+        match self.look_up_keyring().ok()?.found {
             KeyringSlot::Keyring(stored) => Some(stored.data_key_made_ms),
             KeyringSlot::Nothing | KeyringSlot::NoKeyring(_) => None,
         }
@@ -217,12 +217,12 @@ impl Sealer {
 
     /// Seals the node: drops the keys and the submitted shares. It stays sealed until it gets enough shares
     /// or, with a key file, until [`Self::retry_and_wait`].
-    pub async fn close(&self) {
+    pub async fn seal_node(&self) {
         let _one_at_a_time = self.attempt.lock().await;
-        self.in_hand.forget();
+        self.in_hand.discard_all();
         self.is_closed.store(true, Ordering::Release);
         let reason = if self.source.is_held_by_people() {
-            let held = self.held().ok();
+            let held = self.loaded_keyring().ok();
             held.and_then(|held| self.source.with_id(&held.seal_key_id).err())
         } else {
             Some(SealedReason::Closed)
@@ -235,9 +235,9 @@ impl Sealer {
     }
 
     /// Unseals with a key that was reconstructed from shares, even if the node was sealed manually.
-    pub(super) async fn open_with(&self, key: &dyn SealProvider) {
+    pub(super) async fn unseal_with_key(&self, key: &dyn SealProvider) {
         self.is_closed.store(false, Ordering::Release);
-        self.unseal_by(Some(key)).await;
+        self.attempt_unseal(Some(key)).await;
     }
 
     /// Makes one attempt to load the committed keyring.
@@ -249,11 +249,11 @@ impl Sealer {
     }
 
     async fn unseal_unboxed(&self) -> NextAction {
-        self.unseal_by(None).await
+        self.attempt_unseal(None).await
     }
 
     /// Makes one unseal attempt. `key` overrides the seal source.
-    pub(super) async fn unseal_by(&self, key: Option<&dyn SealProvider>) -> NextAction {
+    pub(super) async fn attempt_unseal(&self, key: Option<&dyn SealProvider>) -> NextAction {
         let _one_at_a_time = self.attempt.lock().await;
         let is_closed = self.is_closed.load(Ordering::Acquire);
         if is_closed && !self.source.is_held_by_people() {
@@ -267,7 +267,7 @@ impl Sealer {
             keys,
             warning,
             standing,
-        } = AttemptResult::of(outcome, self.held().ok());
+        } = AttemptResult::of(outcome, self.loaded_keyring().ok());
         self.set_keys(keys, warning);
         standing
     }
@@ -299,5 +299,11 @@ impl Sealer {
             status.key_term = told.as_ref().map(|(_, key_term)| *key_term);
             status.keyring_id = told.map(|(id, _)| id).or(status.keyring_id.take());
         });
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `seal_node`")]
+    pub async fn close(&self) {
+        self.seal_node().await
     }
 }

@@ -5,8 +5,8 @@ use super::{
     reason::SealedReason,
     sealer::Sealer,
     shares::{
-        Gathering, NewKey, NewRekey, NewRootToken, Rekey, RekeyStep, Rekeyed, Rekeying, ShamirKeyInfo, Share,
-        ShareError, ShareLock, Sharing, Verified,
+        NewKey, Rekey, RekeyRequest, RekeyResult, RekeyStatus, RekeyStep, RootTokenRequest, ShamirKeyInfo,
+        ShamirParameters, Share, ShareError, ShareLock, ShareProgress, VerificationResult,
     },
     stored_keyring::{KeyringSlot, StoredKeyring},
 };
@@ -15,48 +15,50 @@ use tokio::time::Instant;
 
 /// The state of a node with a Shamir seal.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum SharedSeal {
+pub enum ShamirSealState {
     /// The cluster has not been initialized.
     NotInitialised,
     /// No keyring can be read on this node, usually because it is waiting for the others. The seal status has
     /// the reason.
     Unknown,
     /// Sealed, with the unseal progress.
-    Sealed(Gathering),
+    Sealed(ShareProgress),
     /// Unsealed.
-    Open(Sharing),
+    Open(ShamirParameters),
 }
 
 impl Sealer {
     /// Returns the state of the Shamir seal, or `None` if this node uses a key file.
-    pub fn shared_seal(&self) -> Option<SharedSeal> {
+    pub fn shared_seal(&self) -> Option<ShamirSealState> {
         if !self.source.is_held_by_people() {
             return None;
         }
         let operators_key = |lock: ShareLock| self.operators_key(&lock).0;
-        Some(match self.held() {
-            Ok(held) => held.lock.map_or(SharedSeal::Unknown, |lock| {
-                SharedSeal::Open(lock.dealt().sharing())
+        Some(match self.loaded_keyring() {
+            Ok(held) => held.lock.map_or(ShamirSealState::Unknown, |lock| {
+                ShamirSealState::Open(lock.key_info().sharing())
             }),
-            Err(SealedReason::NotInitialised) => SharedSeal::NotInitialised,
-            Err(SealedReason::AwaitsShares(_)) => self.stored_lock().map_or(SharedSeal::Unknown, |lock| {
-                SharedSeal::Sealed(self.in_hand.opening(&operators_key(lock)))
-            }),
-            Err(_) => SharedSeal::Unknown,
+            Err(SealedReason::NotInitialised) => ShamirSealState::NotInitialised,
+            Err(SealedReason::AwaitsShares(_)) => {
+                self.stored_lock().map_or(ShamirSealState::Unknown, |lock| {
+                    ShamirSealState::Sealed(self.in_hand.unseal_progress(&operators_key(lock)))
+                })
+            }
+            Err(_) => ShamirSealState::Unknown,
         })
     }
 
     /// Submits an unseal key. It is ignored if the node is already unsealed.
-    pub async fn enter_share(&self, share: Share, from: IpAddr) -> Result<SharedSeal, ShareError> {
+    pub async fn enter_share(&self, share: Share, from: IpAddr) -> Result<ShamirSealState, ShareError> {
         let standing = || self.shared_seal().ok_or(ShareError::NotShared);
-        if matches!(standing()?, SharedSeal::Open(_)) {
+        if matches!(standing()?, ShamirSealState::Open(_)) {
             return standing();
         }
         // Catch up first, or shares of a replaced seal key could unseal this node's stale state.
         self.catch_up().await;
         let mut lock = self.stored_lock()?;
         let (mut dealt, mut undelivered) = self.operators_key(&lock);
-        if !dealt.has(&share) {
+        if !dealt.contains(&share) {
             // Another node may have replaced the seal key just now.
             let _ = self
                 .cluster
@@ -65,26 +67,26 @@ impl Sealer {
             lock = self.stored_lock()?;
             (dealt, undelivered) = self.operators_key(&lock);
         }
-        let Some(key) = self.in_hand.open_with(&dealt, share, from)? else {
+        let Some(key) = self.in_hand.submit_unseal_share(&dealt, share, from)? else {
             return standing();
         };
         let lock = match undelivered {
-            Some(new) => lock.open(&new.key),
-            None => lock.open(&key),
+            Some(new) => lock.unlock(&new.key),
+            None => lock.unlock(&key),
         };
         drop(key);
         let lock = lock.map_err(|_| {
             SealedReason::Damaged("its Shamir lock cannot be decrypted with the unseal keys".to_owned())
         })?;
-        self.open_with(&lock).await;
+        self.unseal_with_key(&lock).await;
         if matches!(self.keyring(), Err(SealedReason::WrongSealKey { .. })) {
             // The seal key was replaced after the lock was read. If the new shares were never delivered, the
             // old ones still unseal the node.
             let lock = self.stored_lock()?;
             let (former, undelivered) = self.operators_key(&lock);
             let undelivered = undelivered.filter(|_| former == dealt);
-            if let Some(lock) = undelivered.and_then(|new| lock.open(&new.key).ok()) {
-                self.open_with(&lock).await;
+            if let Some(lock) = undelivered.and_then(|new| lock.unlock(&new.key).ok()) {
+                self.unseal_with_key(&lock).await;
             } else {
                 self.unseal().await;
             }
@@ -96,15 +98,15 @@ impl Sealer {
     /// Returns the key whose shares the operators have. Normally that is the key of `lock`. If its shares
     /// were never delivered, it is the previous key, and the new key is returned too.
     fn operators_key(&self, lock: &ShareLock) -> (ShamirKeyInfo, Option<Arc<NewKey>>) {
-        match self.in_hand.undelivered(lock.dealt()) {
+        match self.in_hand.undelivered(lock.key_info()) {
             Some((former, new)) => (former, Some(new)),
-            None => (lock.dealt().clone(), None),
+            None => (lock.key_info().clone(), None),
         }
     }
 
     /// Reads the Shamir lock of the locally stored keyring.
     fn stored_lock(&self) -> Result<ShareLock, ShareError> {
-        match self.read_place()?.found {
+        match self.look_up_keyring()?.found {
             KeyringSlot::Keyring(stored) => Ok(lock_of(&stored)?),
             // The keyring may also just not have been replicated here yet.
             KeyringSlot::Nothing => {
@@ -117,47 +119,51 @@ impl Sealer {
 
     /// Discards the unseal keys that were submitted from this address.
     pub fn forget_shares(&self, from: IpAddr) {
-        self.in_hand.forget_from(from);
+        self.in_hand.discard_from(from);
     }
 
     /// Starts a root token generation, which a threshold of share holders must approve.
-    pub async fn begin_proof(&self, to: NewRootToken, deadline: Instant) -> Result<Gathering, ShareError> {
+    pub async fn begin_root_generation(
+        &self,
+        to: RootTokenRequest,
+        deadline: Instant,
+    ) -> Result<ShareProgress, ShareError> {
         let present = self.current_shamir_key(deadline).await?;
-        self.in_hand.begin_proof(present, to)
+        self.in_hand.begin_root_generation(present, to)
     }
 
     /// Returns the progress of the root token generation, if one was started.
-    pub fn proof(&self) -> Option<(Gathering, NewRootToken)> {
-        self.in_hand.proof()
+    pub fn root_generation(&self) -> Option<(ShareProgress, RootTokenRequest)> {
+        self.in_hand.root_generation()
     }
 
     /// Submits a share for the root token generation. Returns the request exactly once, when the threshold is
     /// reached, and `None` before that.
-    pub async fn prove_with(
+    pub async fn submit_root_share(
         &self,
         nonce: &str,
         share: Share,
         from: IpAddr,
         deadline: Instant,
-    ) -> Result<Option<NewRootToken>, ShareError> {
-        let Some((proven, to)) = self.in_hand.prove_with(nonce, share, from)? else {
+    ) -> Result<Option<RootTokenRequest>, ShareError> {
+        let Some((proven, to)) = self.in_hand.submit_root_share(nonce, share, from)? else {
             return Ok(None);
         };
         // Shares of a seal key that has since been replaced authorize nothing.
         if self.current_shamir_key(deadline).await?.id() != proven {
-            self.in_hand.end_proof();
+            self.in_hand.end_root_generation();
             return Err(ShareError::KeyReplaced);
         }
         Ok(Some(to))
     }
 
     /// Ends or cancels the root token generation.
-    pub fn end_proof(&self) {
-        self.in_hand.end_proof();
+    pub fn end_root_generation(&self) {
+        self.in_hand.end_root_generation();
     }
 
     /// Starts a rekey.
-    pub async fn begin_rekey(&self, new: NewRekey, deadline: Instant) -> Result<Rekeying, ShareError> {
+    pub async fn begin_rekey(&self, new: RekeyRequest, deadline: Instant) -> Result<RekeyStatus, ShareError> {
         let present = self.current_shamir_key(deadline).await?;
         let mut rekey = self.in_hand.rekey();
         if rekey.as_ref().is_some_and(|rekey| !rekey.is_over()) {
@@ -167,7 +173,7 @@ impl Sealer {
     }
 
     /// Returns the progress of the rekey, if one is in progress.
-    pub fn rekeying(&self) -> Option<Rekeying> {
+    pub fn rekeying(&self) -> Option<RekeyStatus> {
         let rekey = self.in_hand.rekey();
         let rekey = rekey.as_ref().filter(|rekey| !rekey.is_over());
         rekey.map(Rekey::standing)
@@ -180,7 +186,7 @@ impl Sealer {
         share: Share,
         from: IpAddr,
         deadline: Instant,
-    ) -> Result<Rekeyed, ShareError> {
+    ) -> Result<RekeyResult, ShareError> {
         let (new, replaces) = {
             let mut rekey = self.in_hand.rekey();
             // A completed rekey is visible only to callers who know its nonce.
@@ -193,9 +199,9 @@ impl Sealer {
         };
         let key = (&new.dealt, &new.key);
         let stored = self.rekey_to_shares(key, &replaces, false, deadline).await;
-        self.check_replaced(nonce, stored)?;
-        self.in_hand.answer_rekey(nonce);
-        Ok(new.given_out())
+        self.end_rekey_if_superseded(nonce, stored)?;
+        self.in_hand.complete_rekey(nonce);
+        Ok(new.to_result())
     }
 
     /// Submits a share of the new key for verification. The new key takes effect when the threshold is
@@ -206,7 +212,7 @@ impl Sealer {
         share: Share,
         from: IpAddr,
         deadline: Instant,
-    ) -> Result<Verified, ShareError> {
+    ) -> Result<VerificationResult, ShareError> {
         let (dealt, key, replaces, after_leak, begun) = {
             let mut rekey = self.in_hand.rekey();
             let rekey = rekey.as_mut().ok_or(ShareError::NotBegun)?;
@@ -214,8 +220,8 @@ impl Sealer {
             let begun = rekey.nonce().to_owned();
             let verifying = rekey.verifying()?;
             verifying.check_nonce(nonce)?;
-            let Some(key) = verifying.enter(share, from)? else {
-                return Ok(Verified::Progress(verifying.gathering()));
+            let Some(key) = verifying.submit(share, from)? else {
+                return Ok(VerificationResult::Progress(verifying.progress()));
             };
             let dealt = verifying.key().clone();
             rekey.try_verified();
@@ -224,17 +230,17 @@ impl Sealer {
         let stored = self
             .rekey_to_shares((&dealt, &key), &replaces, after_leak, deadline)
             .await;
-        self.check_replaced(&begun, stored)?;
+        self.end_rekey_if_superseded(&begun, stored)?;
         self.in_hand.end_rekey(&begun);
-        Ok(Verified::InForce)
+        Ok(VerificationResult::InForce)
     }
 
     /// Restarts the verification with a new nonce.
-    pub fn restart_verification(&self) -> Result<Gathering, ShareError> {
+    pub fn restart_verification(&self) -> Result<ShareProgress, ShareError> {
         let mut rekey = self.in_hand.rekey();
         let verifying = rekey.as_mut().ok_or(ShareError::NotBegun)?.verifying()?;
         verifying.restart();
-        Ok(verifying.gathering())
+        Ok(verifying.progress())
     }
 
     /// Cancels the rekey. Fails if the new key may already have been stored.
@@ -254,7 +260,7 @@ impl Sealer {
     }
 
     /// Ends the rekey if another node replaced the seal key first, because it can then never succeed.
-    fn check_replaced(&self, nonce: &str, stored: Result<(), SealError>) -> Result<(), ShareError> {
+    fn end_rekey_if_superseded(&self, nonce: &str, stored: Result<(), SealError>) -> Result<(), ShareError> {
         stored.map_err(|error| match error {
             SealError::KeyReplaced => {
                 self.in_hand.end_rekey(nonce);
@@ -274,13 +280,47 @@ impl Sealer {
             .read_barrier(deadline)
             .await
             .map_err(SealError::from)?;
-        match self.read_place()?.found {
-            KeyringSlot::Keyring(stored) if stored.is_proven_to(&keyring) => {
-                Ok(lock_of(&stored)?.dealt().clone())
+        match self.look_up_keyring()?.found {
+            KeyringSlot::Keyring(stored) if stored.verify_writer(&keyring) => {
+                Ok(lock_of(&stored)?.key_info().clone())
             }
             // The keyring is lost, and the unseal loop is about to restore it.
             _ => Err(SealError::Contended.into()),
         }
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `begin_root_generation`")]
+    pub async fn begin_proof(
+        &self,
+        to: RootTokenRequest,
+        deadline: Instant,
+    ) -> Result<ShareProgress, ShareError> {
+        self.begin_root_generation(to, deadline).await
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `root_generation`")]
+    pub fn proof(&self) -> Option<(ShareProgress, RootTokenRequest)> {
+        self.root_generation()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `submit_root_share`")]
+    pub async fn prove_with(
+        &self,
+        nonce: &str,
+        share: Share,
+        from: IpAddr,
+        deadline: Instant,
+    ) -> Result<Option<RootTokenRequest>, ShareError> {
+        self.submit_root_share(nonce, share, from, deadline).await
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `end_root_generation`")]
+    pub fn end_proof(&self) {
+        self.end_root_generation()
     }
 }
 

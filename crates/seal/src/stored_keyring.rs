@@ -24,10 +24,12 @@ use super::{
 use bytes::Bytes;
 use conclave_cluster::{
     command::{
-        Activation, Command, Create, Expected, NumberChoice, Operation, Precondition, Put, SameValue,
-        SealedPart, Step,
+        Activation, CiphertextPart, Command, Create, NumberChoice, Operation, Precondition, Put, SameValue,
+        SecretRef, Step,
     },
-    model::{Place, Sealed, SecretId, SecretRecord, SecretSettings, Token, ValueDigest, ValueId, Version},
+    model::{
+        Ciphertext, NameHmac, NameKey, SecretId, SecretRecord, SecretSettings, ValueDigest, ValueId, Version,
+    },
     state::StateView,
 };
 use conclave_raft::codec;
@@ -35,13 +37,13 @@ use serde::{Deserialize, Serialize};
 use std::io;
 
 /// The namespace of Conclave's own records. Only the API layer writes to it, never a client.
-pub const SYSTEM_NAMESPACE: Token = Token::SYSTEM_NAMESPACE;
+pub const SYSTEM_NAMESPACE: NameHmac = NameHmac::SYSTEM_NAMESPACE;
 
 /// The keyring's name key.
-pub const KEYRING_PLACE: Place = Place::KEYRING;
+pub const KEYRING_NAME_KEY: NameKey = NameKey::KEYRING;
 
 /// The state under the keyring's name key.
-pub struct KeyringPlace {
+pub struct KeyringLookup {
     /// The highest version number ever used there; `None` if nothing was ever stored.
     pub last_number: Option<Version>,
     /// The current content.
@@ -53,14 +55,14 @@ pub enum KeyringSlot {
     /// No secret.
     Nothing,
     /// A secret that is not a keyring: its value was destroyed, or the API layer did not write it.
-    NoKeyring(Occupant),
+    NoKeyring(SlotOccupant),
     /// An encrypted keyring.
     Keyring(Box<StoredKeyring>),
 }
 
 /// The secret that is stored under the keyring's name key.
 #[derive(Clone, Copy)]
-pub struct Occupant {
+pub struct SlotOccupant {
     pub secret: SecretId,
     /// The revision of the secret's ciphertexts.
     pub sealed_revision: u64,
@@ -69,17 +71,17 @@ pub struct Occupant {
 /// An encrypted keyring, as read from the state.
 pub struct StoredKeyring {
     /// The secret that contains it.
-    pub occupant: Occupant,
+    pub occupant: SlotOccupant,
     /// The version number, which increases with each write.
     pub number: Version,
     /// The state time, in milliseconds, at which the newest data key was created.
     pub data_key_made_ms: u64,
-    value: Sealed,
+    value: Ciphertext,
     digest: ValueDigest,
     envelope: Envelope,
     /// The proof with the digest key that was newest before this write, stored as the version's metadata.
     /// Builds without leak rotation know only this proof.
-    proof: Option<Sealed>,
+    proof: Option<Ciphertext>,
     /// One proof per digest key, stored as the secret's name.
     proofs: Vec<ValueDigest>,
 }
@@ -98,15 +100,15 @@ pub(super) struct Envelope {
 }
 
 /// The ID of the seal key that opens a stored keyring value. `None` if the value is not a keyring.
-pub fn seal_key_id_of(value: &Sealed) -> Option<String> {
+pub fn seal_key_id_of(value: &Ciphertext) -> Option<String> {
     let envelope: Envelope = codec::decode(&value.ciphertext).ok()?;
     Some(envelope.seal_key)
 }
 
-impl KeyringPlace {
+impl KeyringLookup {
     /// Reads the local state. An error means local corruption.
     pub fn read(view: &StateView) -> io::Result<Self> {
-        let place = view.place(&KEYRING_PLACE)?.unwrap_or_default();
+        let place = view.name_key_record(&KEYRING_NAME_KEY)?.unwrap_or_default();
         let buried = place.tombstones.iter().filter_map(|buried| buried.used.highest());
         let Some(secret) = place.secret else {
             return Ok(Self {
@@ -117,7 +119,7 @@ impl KeyringPlace {
         let record = view
             .secret(&secret)?
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the keyring's record is missing"))?;
-        let occupant = Occupant {
+        let occupant = SlotOccupant {
             secret,
             sealed_revision: record.sealed_revision,
         };
@@ -143,19 +145,19 @@ impl KeyringPlace {
 impl Keyring {
     /// Whether `view` stores this keyring at this generation.
     pub fn is_stored(&self, view: &StateView) -> io::Result<bool> {
-        Ok(match KeyringPlace::read(view)?.found {
-            KeyringSlot::Keyring(stored) => stored.holds_the_keys_of(self),
+        Ok(match KeyringLookup::read(view)?.found {
+            KeyringSlot::Keyring(stored) => stored.has_same_generation_as(self),
             KeyringSlot::Nothing | KeyringSlot::NoKeyring(_) => false,
         })
     }
 }
 
 impl StoredKeyring {
-    fn read(view: &StateView, occupant: Occupant, record: &SecretRecord) -> io::Result<Option<Self>> {
+    fn read(view: &StateView, occupant: SlotOccupant, record: &SecretRecord) -> io::Result<Option<Self>> {
         let Some(number) = record.active else {
             return Ok(None);
         };
-        let value = view.sealed_value(&occupant.secret, number)?;
+        let value = view.encrypted_value(&occupant.secret, number)?;
         let version = view.version(&occupant.secret, number)?;
         let (Some(value), Some(version)) = (value, version) else {
             return Ok(None);
@@ -166,7 +168,7 @@ impl StoredKeyring {
         let Ok(envelope) = codec::decode::<Envelope>(&value.ciphertext) else {
             return Ok(None);
         };
-        let data_key_made_ms = DataKeyMade::read(record, envelope.generation);
+        let data_key_made_ms = DataKeyCreationTime::read(record, envelope.generation);
         Ok(Some(Self {
             occupant,
             number,
@@ -190,19 +192,19 @@ impl StoredKeyring {
     }
 
     /// Whether the envelope names the same keyring and generation as `keyring`.
-    pub fn holds_the_keys_of(&self, keyring: &Keyring) -> bool {
+    pub fn has_same_generation_as(&self, keyring: &Keyring) -> bool {
         self.envelope.keyring == *keyring.id() && self.envelope.generation == keyring.generation()
     }
 
     /// Whether the envelope names an earlier generation of `keyring`. Trust this only after
-    /// [`Self::is_proven_to`].
+    /// [`Self::verify_writer`].
     pub fn is_older_than(&self, keyring: &Keyring) -> bool {
         self.envelope.keyring == *keyring.id() && self.envelope.generation < keyring.generation()
     }
 
     /// Whether the writer held `keyring` or a later generation of it.
-    pub fn is_proven_to(&self, keyring: &Keyring) -> bool {
-        let message = proven(&self.occupant, &self.value, &self.digest);
+    pub fn verify_writer(&self, keyring: &Keyring) -> bool {
+        let message = proof_message(&self.occupant, &self.value, &self.digest);
         let first = self
             .proof
             .iter()
@@ -210,11 +212,11 @@ impl StoredKeyring {
         let all = self.proofs.iter().map(|proof| (proof.key, &proof.mac[..]));
         first
             .chain(all)
-            .any(|(key, mac)| keyring.is_proven(&message, key, mac))
+            .any(|(key, mac)| keyring.verify_proof(&message, key, mac))
     }
 
     /// Decrypts and verifies the keyring.
-    pub async fn open(&self, provider: &dyn SealProvider) -> Result<Keyring, SealedReason> {
+    pub async fn decrypt(&self, provider: &dyn SealProvider) -> Result<Keyring, SealedReason> {
         let damaged = |error: &dyn std::fmt::Display| SealedReason::Damaged(error.to_string());
         if provider.id() != self.seal_key_id() {
             return Err(SealedReason::WrongSealKey {
@@ -232,18 +234,18 @@ impl StoredKeyring {
                 ProviderError::CannotUnwrap { .. } => damaged(&error),
                 ProviderError::Unavailable(reason) => SealedReason::SealKey(reason),
             })?;
-        let sealed = Sealed {
+        let sealed = Ciphertext {
             ciphertext: self.envelope.ciphertext.clone(),
             ..self.value.clone()
         };
         let binding = binding(self.occupant.secret, self.occupant.sealed_revision);
-        let bytes =
-            cipher::open(&self.envelope.keyring, &key, &binding, &sealed).map_err(|error| damaged(&error))?;
+        let bytes = cipher::decrypt(&self.envelope.keyring, &key, &binding, &sealed)
+            .map_err(|error| damaged(&error))?;
         let keyring = Keyring::decode(&bytes).map_err(|error| damaged(&error))?;
         keyring
             .check_digest(self.occupant.secret, &bytes, &self.digest)
             .map_err(|error| damaged(&error))?;
-        if !self.holds_the_keys_of(&keyring) {
+        if !self.has_same_generation_as(&keyring) {
             return Err(damaged(&"its ID or generation does not match its envelope"));
         }
         Ok(keyring)
@@ -253,14 +255,14 @@ impl StoredKeyring {
 /// The creation time of the newest data key, if that was before the last write of the keyring. It is stored
 /// unencrypted, as the secret's metadata, so that a sealed node can report it. Only a metric uses it.
 #[derive(Serialize, Deserialize)]
-struct DataKeyMade {
+struct DataKeyCreationTime {
     /// The keyring generation that this applies to. Any other generation has a newer key.
     generation: u64,
     /// State time in milliseconds.
     made_ms: u64,
 }
 
-impl DataKeyMade {
+impl DataKeyCreationTime {
     fn read(keyring: &SecretRecord, generation: u64) -> Option<u64> {
         let stored = keyring.metadata.as_ref()?;
         let stored: Self = codec::decode(&stored.ciphertext).ok()?;
@@ -269,8 +271,8 @@ impl DataKeyMade {
 }
 
 /// Puts unencrypted bytes in a field that expects a ciphertext.
-fn in_clear(bytes: Bytes) -> Sealed {
-    Sealed {
+fn unencrypted_field(bytes: Bytes) -> Ciphertext {
+    Ciphertext {
         key_term: 0,
         value_id: ValueId([0; 16]),
         nonce: [0; 24],
@@ -285,7 +287,7 @@ pub async fn create_command(
     data_key_made_ms: Option<u64>,
     provider: &dyn SealProvider,
 ) -> Result<Command, SealedReason> {
-    let resulting = Occupant {
+    let resulting = SlotOccupant {
         secret: SecretId(conclave_types::random::random_bytes()),
         sealed_revision: 1,
     };
@@ -296,7 +298,9 @@ pub async fn create_command(
         settings: settings(),
     });
     Ok(command(
-        Precondition::Absent { place: KEYRING_PLACE },
+        Precondition::Absent {
+            place: KEYRING_NAME_KEY,
+        },
         vec![Operation::Put(put)],
     ))
 }
@@ -305,18 +309,18 @@ pub async fn create_command(
 /// `keyring` derives from, whose holders must be able to verify the write. For `data_key_made_ms`, see
 /// [`create_command`].
 pub async fn replace_command(
-    occupant: &Occupant,
+    occupant: &SlotOccupant,
     before: &Keyring,
     keyring: &Keyring,
     data_key_made_ms: Option<u64>,
     provider: &dyn SealProvider,
 ) -> Result<Command, SealedReason> {
-    let Occupant {
+    let SlotOccupant {
         secret,
         sealed_revision,
     } = *occupant;
     let metadata = metadata(keyring, data_key_made_ms);
-    let resulting = Occupant {
+    let resulting = SlotOccupant {
         secret,
         // Writing the proofs and the metadata also increments the revision.
         sealed_revision: sealed_revision + 2 + u64::from(metadata.is_some()),
@@ -328,24 +332,24 @@ pub async fn replace_command(
     };
     // Reset any settings that were tampered with, especially the deletion protection.
     let configure = Operation::Configure {
-        at: Expected::At(KEYRING_PLACE),
+        at: SecretRef::At(KEYRING_NAME_KEY),
         metadata,
         settings: Some(settings()),
     };
     let prove = Operation::Reseal {
         secret,
-        part: SealedPart::Name,
+        part: CiphertextPart::Name,
         replacement: proofs,
     };
     Ok(command(unchanged, vec![configure, prove, Operation::Put(put)]))
 }
 
-fn metadata(keyring: &Keyring, data_key_made_ms: Option<u64>) -> Option<Sealed> {
-    let made = DataKeyMade {
+fn metadata(keyring: &Keyring, data_key_made_ms: Option<u64>) -> Option<Ciphertext> {
+    let made = DataKeyCreationTime {
         generation: keyring.generation(),
         made_ms: data_key_made_ms?,
     };
-    Some(in_clear(codec::encode(&made).into()))
+    Some(unencrypted_field(codec::encode(&made).into()))
 }
 
 fn settings() -> SecretSettings {
@@ -362,8 +366,8 @@ async fn put(
     before: &Keyring,
     keyring: &Keyring,
     provider: &dyn SealProvider,
-    resulting: Occupant,
-) -> Result<(Put, Sealed), SealedReason> {
+    resulting: SlotOccupant,
+) -> Result<(Put, Ciphertext), SealedReason> {
     let secret = resulting.secret;
     let key = Key::random();
     let wrapped_key = provider
@@ -371,7 +375,7 @@ async fn put(
         .await
         .map_err(|error| SealedReason::SealKey(error.to_string()))?;
     let bytes = keyring.encode();
-    let sealed = cipher::seal(
+    let sealed = cipher::encrypt(
         keyring.id(),
         0,
         &key,
@@ -385,16 +389,16 @@ async fn put(
         wrapped_key,
         ciphertext: sealed.ciphertext,
     };
-    let value = Sealed {
+    let value = Ciphertext {
         ciphertext: codec::encode(&envelope).into(),
         ..sealed
     };
     let digest = keyring.digest(secret, &bytes);
-    let message = proven(&resulting, &value, &digest);
+    let message = proof_message(&resulting, &value, &digest);
     let proof = before.prove(&message);
-    let proofs = in_clear(codec::encode(&keyring.prove_to_all(&message)).into());
+    let proofs = unencrypted_field(codec::encode(&keyring.prove_with_all_keys(&message)).into());
     let put = Put {
-        place: KEYRING_PLACE,
+        place: KEYRING_NAME_KEY,
         secret,
         create: None,
         number: NumberChoice::Next,
@@ -403,9 +407,9 @@ async fn put(
         check_and_set: None,
         value,
         digest,
-        metadata: Some(Sealed {
+        metadata: Some(Ciphertext {
             key_term: proof.key,
-            ..in_clear(Bytes::copy_from_slice(&proof.mac))
+            ..unencrypted_field(Bytes::copy_from_slice(&proof.mac))
         }),
         lifetime_ms: None,
         disclosures: None,
@@ -439,7 +443,7 @@ fn binding(secret: SecretId, sealed_revision: u64) -> Binding {
 
 /// The message that a proof covers: the stored value, its secret and its revision. Only the last field has a
 /// variable length.
-fn proven(occupant: &Occupant, value: &Sealed, digest: &ValueDigest) -> Vec<u8> {
+fn proof_message(occupant: &SlotOccupant, value: &Ciphertext, digest: &ValueDigest) -> Vec<u8> {
     let mut message = Vec::with_capacity(128 + value.ciphertext.len());
     message.extend_from_slice(&occupant.secret.0);
     message.extend_from_slice(&occupant.sealed_revision.to_be_bytes());
@@ -487,7 +491,7 @@ mod tests {
                     written = Some(put);
                 }
                 Operation::Reseal {
-                    part: SealedPart::Name,
+                    part: CiphertextPart::Name,
                     replacement,
                     ..
                 } => name = Some(replacement),
@@ -501,7 +505,7 @@ mod tests {
         let put = written.expect("a keyring is put");
         let envelope = codec::decode(&put.value.ciphertext).unwrap();
         StoredKeyring {
-            occupant: Occupant {
+            occupant: SlotOccupant {
                 secret: put.secret,
                 sealed_revision,
             },
@@ -519,16 +523,16 @@ mod tests {
         create_command(keyring, None, key).await.unwrap()
     }
 
-    async fn replaced(occupant: &Occupant, keyring: &Keyring, key: &KeyFile) -> Command {
+    async fn replaced(occupant: &SlotOccupant, keyring: &Keyring, key: &KeyFile) -> Command {
         let command = replace_command(occupant, keyring, keyring, None, key);
         command.await.unwrap()
     }
 
     #[tokio::test]
-    async fn opens_with_the_seal_key_that_it_names() {
+    async fn decrypts_with_the_seal_key_that_it_names() {
         let (key, keyring) = (key_file(), Keyring::generate());
         let stored = stored(created(&keyring, &key).await);
-        assert!(stored.open(&key).await.unwrap().is_same_as(&keyring));
+        assert!(stored.decrypt(&key).await.unwrap().is_same_as(&keyring));
 
         let other = key_file();
         let expected = SealedReason::WrongSealKey {
@@ -536,13 +540,13 @@ mod tests {
             configured: other.id().to_owned(),
         };
         assert!(expected.to_string().contains(key.id()) && expected.to_string().contains(other.id()));
-        assert_eq!(stored.open(&other).await.err(), Some(expected));
+        assert_eq!(stored.decrypt(&other).await.err(), Some(expected));
     }
 
     /// The golden envelope still decrypts, and is encoded unchanged.
     #[tokio::test]
     async fn golden_envelope() {
-        use crate::golden::{SECRET, golden, golden_sealed};
+        use crate::golden::{SECRET, golden, golden_ciphertext};
         use std::{fs, os::unix::fs::PermissionsExt};
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("seal.key");
@@ -550,23 +554,23 @@ mod tests {
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         let envelope: Envelope = codec::decode(&golden("envelope")).unwrap();
         assert_eq!(codec::encode(&envelope), golden("envelope"));
-        let made: DataKeyMade = codec::decode(&golden("data_key_made")).unwrap();
+        let made: DataKeyCreationTime = codec::decode(&golden("data_key_made")).unwrap();
         assert_eq!((made.generation, made.made_ms), (2, 1000));
         assert_eq!(codec::encode(&made), golden("data_key_made"));
         let stored = StoredKeyring {
-            occupant: Occupant {
+            occupant: SlotOccupant {
                 secret: SECRET,
                 sealed_revision: 3,
             },
             number: Version::FIRST,
             data_key_made_ms: 0,
-            value: golden_sealed("envelope", 0),
+            value: golden_ciphertext("envelope", 0),
             digest: ValueDigest {
                 key: 1,
                 mac: golden("keyring_digest").try_into().unwrap(),
             },
             envelope,
-            proof: Some(Sealed {
+            proof: Some(Ciphertext {
                 key_term: 1,
                 value_id: ValueId([0; 16]),
                 nonce: [0; 24],
@@ -575,22 +579,25 @@ mod tests {
             // Builds without leak rotation wrote no such proofs.
             proofs: Vec::new(),
         };
-        let keyring = stored.open(&KeyFile::load(&path).unwrap()).await.unwrap();
+        let keyring = stored.decrypt(&KeyFile::load(&path).unwrap()).await.unwrap();
         assert_eq!(*keyring.encode(), golden("keyring"));
-        assert!(stored.is_proven_to(&keyring));
+        assert!(stored.verify_writer(&keyring));
     }
 
     #[tokio::test]
-    async fn an_old_keyring_cannot_be_put_back() {
+    async fn an_old_keyring_cannot_be_replayed() {
         let (key, keyring) = (key_file(), Keyring::generate());
         let first = stored(created(&keyring, &key).await);
         let second = stored(replaced(&first.occupant, &keyring.with_next_term(), &key).await);
-        assert_eq!(second.open(&key).await.unwrap().key_term(), 2);
+        assert_eq!(second.decrypt(&key).await.unwrap().key_term(), 2);
         let replayed = StoredKeyring {
             occupant: second.occupant,
             ..first
         };
-        assert!(matches!(replayed.open(&key).await, Err(SealedReason::Damaged(_))));
+        assert!(matches!(
+            replayed.decrypt(&key).await,
+            Err(SealedReason::Damaged(_))
+        ));
     }
 
     #[tokio::test]
@@ -602,11 +609,11 @@ mod tests {
         let second = replaced(&first.occupant, &rotated, &other_key).await;
         let second = || stored(second.clone());
         for holder in [&keyring, &rotated] {
-            assert!(first.is_proven_to(holder) && second().is_proven_to(holder));
+            assert!(first.verify_writer(holder) && second().verify_writer(holder));
             assert!(!second().is_older_than(holder));
         }
         assert!(first.is_older_than(&rotated));
-        assert!(!second().is_proven_to(&Keyring::generate()));
+        assert!(!second().verify_writer(&Keyring::generate()));
 
         // Forgeries: altered bytes, or genuine bytes replayed in a different secret or revision.
         let changed: [fn(&mut StoredKeyring); 5] = [
@@ -622,7 +629,7 @@ mod tests {
         for change in changed {
             let mut stored = second();
             change(&mut stored);
-            assert!(!stored.is_proven_to(&keyring));
+            assert!(!stored.verify_writer(&keyring));
         }
     }
 
@@ -635,22 +642,22 @@ mod tests {
         let keyring = leaked.with_keys_replaced();
         let second = replace_command(&first.occupant, &leaked, &keyring, None, &key);
         let second = stored(second.await.unwrap());
-        assert!(second.is_proven_to(&leaked) && second.is_proven_to(&keyring));
-        assert!(second.open(&key).await.unwrap().is_same_as(&keyring));
+        assert!(second.verify_writer(&leaked) && second.verify_writer(&keyring));
+        assert!(second.decrypt(&key).await.unwrap().is_same_as(&keyring));
         // A later write is verifiable too, in case it is the first that the node sees.
         let third = stored(replaced(&second.occupant, &keyring, &key).await);
-        assert!(third.is_proven_to(&keyring) && third.is_proven_to(&leaked));
+        assert!(third.verify_writer(&keyring) && third.verify_writer(&leaked));
         assert!(!third.is_older_than(&leaked));
 
         // Leaked keys cannot forge a proof for a node with newer keys.
         let forged = stored(replaced(&third.occupant, &leaked.with_next_term().with_next_term(), &key).await);
-        assert!(forged.is_proven_to(&leaked) && !forged.is_proven_to(&keyring));
-        assert!(!forged.open(&key).await.unwrap().follows(&keyring));
-        assert!(keyring.follows(&leaked) && keyring.with_next_term().follows(&keyring));
+        assert!(forged.verify_writer(&leaked) && !forged.verify_writer(&keyring));
+        assert!(!forged.decrypt(&key).await.unwrap().derives_from(&keyring));
+        assert!(keyring.derives_from(&leaked) && keyring.with_next_term().derives_from(&keyring));
     }
 
     #[tokio::test]
-    async fn every_write_protects_it_and_names_what_it_replaces() {
+    async fn every_write_is_protected_and_conditional_on_the_previous_one() {
         let (key, keyring) = (key_file(), Keyring::generate());
         let create = created(&keyring, &key).await;
         let occupant = stored(create.clone()).occupant;
@@ -676,10 +683,10 @@ mod tests {
         let (old_key, new_key, keyring) = (key_file(), key_file(), Keyring::generate());
         let first = stored(created(&keyring, &old_key).await);
         let second = stored(replaced(&first.occupant, &keyring, &new_key).await);
-        assert!(second.holds_the_keys_of(&keyring));
-        assert!(second.open(&new_key).await.unwrap().is_same_as(&keyring));
+        assert!(second.has_same_generation_as(&keyring));
+        assert!(second.decrypt(&new_key).await.unwrap().is_same_as(&keyring));
         assert!(matches!(
-            second.open(&old_key).await,
+            second.decrypt(&old_key).await,
             Err(SealedReason::WrongSealKey { .. })
         ));
     }

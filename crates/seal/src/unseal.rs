@@ -7,7 +7,7 @@ use super::{
     provider::SealProvider,
     reason::SealedReason,
     sealer::Sealer,
-    stored_keyring::{KeyringPlace, KeyringSlot, StoredKeyring},
+    stored_keyring::{KeyringLookup, KeyringSlot, StoredKeyring},
 };
 use std::{
     io,
@@ -22,7 +22,7 @@ impl Sealer {
         &self,
         key: Option<&dyn SealProvider>,
     ) -> Result<LoadedKeyring, UnsealError> {
-        let tried = self.open_stored(key).await;
+        let tried = self.load_stored(key).await;
         let is_outdated = self.keyring().is_err()
             && !self.has_caught_up.load(Ordering::Acquire)
             && (tried.as_ref()).is_err_and(|failure| failure.reason().depends_on_local_state());
@@ -32,7 +32,7 @@ impl Sealer {
         if !self.catch_up().await {
             return tried;
         }
-        self.open_stored(key).await
+        self.load_stored(key).await
     }
 
     /// Waits, once, until this node has applied everything that was committed when it started. Returns
@@ -48,11 +48,11 @@ impl Sealer {
         self.has_caught_up.load(Ordering::Acquire)
     }
 
-    async fn open_stored(&self, key: Option<&dyn SealProvider>) -> Result<LoadedKeyring, UnsealError> {
-        let held = self.held().ok();
-        let mut place = self.read_place()?;
+    async fn load_stored(&self, key: Option<&dyn SealProvider>) -> Result<LoadedKeyring, UnsealError> {
+        let held = self.loaded_keyring().ok();
+        let mut place = self.look_up_keyring()?;
         if held.is_none() && matches!(place.found, KeyringSlot::Nothing) {
-            place = self.make_keyring().await?;
+            place = self.create_keyring().await?;
         }
         let KeyringSlot::Keyring(stored) = place.found else {
             return Err(UnsealError::Lost(SealedReason::KeyringGone));
@@ -63,11 +63,11 @@ impl Sealer {
             status.seal_key_id = id;
             modified
         });
-        self.open(&stored, held.as_ref(), key).await
+        self.decrypt_stored(&stored, held.as_ref(), key).await
     }
 
     /// Decrypts the stored keyring, which must not be older than `held`. `key` overrides the seal source.
-    pub(super) async fn open(
+    pub(super) async fn decrypt_stored(
         &self,
         stored: &StoredKeyring,
         held: Option<&LoadedKeyring>,
@@ -76,17 +76,17 @@ impl Sealer {
         // With a Shamir seal, an unsealed node needs no shares to reload the keyring, except after a leak
         // rotation.
         if let (Some(held), Some(lock)) = (held, stored.share_lock())
-            && stored.is_proven_to(&held.keyring)
-            && let Ok(keyring) = stored.open(&lock.held_with(&held.keyring)).await
+            && stored.verify_writer(&held.keyring)
+            && let Ok(keyring) = stored.decrypt(&lock.unlock_with_keyring(&held.keyring)).await
         {
             return accept(stored, Some(held), keyring);
         }
         let without_key = |reason| match held.map(|held| &*held.keyring) {
             // Without a valid proof, the envelope's claims cannot be trusted: the writer did not have the
             // keys.
-            Some(held) if !stored.is_proven_to(held) => UnsealError::Lost(forged()),
-            Some(held) if stored.is_older_than(held) => UnsealError::Lost(older()),
-            Some(held) if stored.holds_the_keys_of(held) => UnsealError::HoldsAllKeys(reason),
+            Some(held) if !stored.verify_writer(held) => UnsealError::Lost(forged_keyring_reason()),
+            Some(held) if stored.is_older_than(held) => UnsealError::Lost(older_keyring_reason()),
+            Some(held) if stored.has_same_generation_as(held) => UnsealError::HoldsAllKeys(reason),
             _ => UnsealError::Sealed(reason),
         };
         let found;
@@ -97,7 +97,7 @@ impl Sealer {
                 &*found
             }
         };
-        let keyring = stored.open(provider).await.map_err(|reason| match reason {
+        let keyring = stored.decrypt(provider).await.map_err(|reason| match reason {
             // It names the right seal key but does not decrypt, so the writer did not have that key.
             SealedReason::Damaged(_) => UnsealError::Lost(reason),
             other => without_key(other),
@@ -105,9 +105,9 @@ impl Sealer {
         accept(stored, held, keyring)
     }
 
-    pub(super) fn read_place(&self) -> Result<KeyringPlace, SealedReason> {
-        let read = self.cluster.read("the keyring", KeyringPlace::read);
-        read.map_err(unreadable)
+    pub(super) fn look_up_keyring(&self) -> Result<KeyringLookup, SealedReason> {
+        let read = self.cluster.read("the keyring", KeyringLookup::read);
+        read.map_err(unreadable_keyring_reason)
     }
 }
 
@@ -121,11 +121,11 @@ fn accept(
         Some(LoadedKeyring { keyring: held, .. })
             if held.id() == keyring.id() && held.generation() > keyring.generation() =>
         {
-            Err(UnsealError::Lost(older()))
+            Err(UnsealError::Lost(older_keyring_reason()))
         }
         // This node may still have a leaked seal key, so decrypting with it does not prove that the keyring
         // is genuine.
-        Some(held) if !keyring.follows(&held.keyring) => Err(UnsealError::Lost(forged())),
+        Some(held) if !keyring.derives_from(&held.keyring) => Err(UnsealError::Lost(forged_keyring_reason())),
         _ => Ok(LoadedKeyring {
             keyring: Arc::new(keyring),
             number: stored.number,
@@ -136,14 +136,14 @@ fn accept(
     }
 }
 
-fn older() -> SealedReason {
+fn older_keyring_reason() -> SealedReason {
     SealedReason::Damaged("the stored keyring was replaced with an older one".to_owned())
 }
 
-fn forged() -> SealedReason {
+fn forged_keyring_reason() -> SealedReason {
     SealedReason::Damaged("the stored keyring was not written by a node that has the keys".to_owned())
 }
 
-pub(super) fn unreadable(error: io::Error) -> SealedReason {
+pub(super) fn unreadable_keyring_reason(error: io::Error) -> SealedReason {
     SealedReason::Unreadable(error.to_string())
 }

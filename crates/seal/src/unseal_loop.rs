@@ -21,7 +21,7 @@ use super::{
 };
 use conclave_backoff::Backoff;
 use conclave_cluster::{
-    command::{Outcome, Refusal},
+    command::{Outcome, StepRejection},
     node::Change,
 };
 use futures::FutureExt;
@@ -35,28 +35,28 @@ use tokio::{sync::broadcast, time::Instant};
 const LOG_TARGET: &str = "conclave::seal::keep";
 
 /// The retry interval while there is no keyring, and the first backoff after an error.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The maximum backoff after errors.
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
 /// How long a node waits for one with a newer keyring to restore it, before it stores its own.
 const RESTORE_DELAY: Duration = Duration::from_secs(5);
 
 /// Unseals the node and follows every later write of the keyring, until the sealer is dropped. It restarts
 /// after a panic: without this loop, a node would look healthy and then stay sealed after the next rotation.
 pub async fn keep_unsealed(sealer: Weak<Sealer>, mut changes: broadcast::Receiver<Change>) {
-    while AssertUnwindSafe(follow(&sealer, &mut changes))
+    while AssertUnwindSafe(follow_keyring_writes(&sealer, &mut changes))
         .catch_unwind()
         .await
         .is_err()
     {
         tracing::error!(target: LOG_TARGET, "the unseal loop panicked; restarting it");
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
-async fn follow(sealer: &Weak<Sealer>, changes: &mut broadcast::Receiver<Change>) {
+async fn follow_keyring_writes(sealer: &Weak<Sealer>, changes: &mut broadcast::Receiver<Change>) {
     let mut lost_since = None;
-    let mut backoff = Backoff::new(PAUSE, PAUSE_MAX);
+    let mut backoff = Backoff::new(RETRY_INTERVAL, BACKOFF_MAX);
     loop {
         let Some(sealer) = sealer.upgrade() else { return };
         let standing = sealer.unseal().await;
@@ -68,11 +68,11 @@ async fn follow(sealer: &Weak<Sealer>, changes: &mut broadcast::Receiver<Change>
         }
         let pause = match standing {
             NextAction::Settled => None,
-            NextAction::AwaitsKeyring => Some(PAUSE),
+            NextAction::AwaitsKeyring => Some(RETRY_INTERVAL),
             NextAction::HoldsLost => {
                 let since = *lost_since.get_or_insert_with(Instant::now);
                 Some(match restore_keyring(&sealer, since).await {
-                    Ok(()) => PAUSE,
+                    Ok(()) => RETRY_INTERVAL,
                     Err(error) => {
                         tracing::warn!(target: LOG_TARGET, %error, "failed to restore the keyring; retrying");
                         Sealer::QUORUM_TIMEOUT
@@ -82,12 +82,12 @@ async fn follow(sealer: &Weak<Sealer>, changes: &mut broadcast::Receiver<Change>
             NextAction::Hindered => Some(backoff.pause()),
         };
         // If the state is unreadable, retry after a pause instead of on every unrelated write.
-        let keyring_secret = sealer.read_place().map(|place| place.secret());
+        let keyring_secret = sealer.look_up_keyring().map(|place| place.secret());
         let concerns_the_keyring = |secret| match keyring_secret {
             Ok(stored) => stored.is_none_or(|stored| stored == secret),
             Err(_) => false,
         };
-        let pause = pause.or_else(|| keyring_secret.is_err().then_some(PAUSE));
+        let pause = pause.or_else(|| keyring_secret.is_err().then_some(RETRY_INTERVAL));
         let wake = pause.map(|pause| Instant::now() + pause);
         let retry = sealer.retry.clone();
         drop(sealer);
@@ -107,18 +107,18 @@ async fn follow(sealer: &Weak<Sealer>, changes: &mut broadcast::Receiver<Change>
 
 /// Stores this node's keyring again, unless another node has done so or has priority.
 async fn restore_keyring(sealer: &Sealer, lost_since: Instant) -> Result<(), SealError> {
-    let held = sealer.held()?;
+    let held = sealer.loaded_keyring()?;
     let is_due = |last_number| last_number == Some(held.number) || lost_since.elapsed() >= RESTORE_DELAY;
-    if !is_due(sealer.read_place()?.last_number) {
+    if !is_due(sealer.look_up_keyring()?.last_number) {
         return Ok(());
     }
     let deadline = Instant::now() + Sealer::QUORUM_TIMEOUT;
     sealer.cluster.read_barrier(deadline).await?;
-    let place = sealer.read_place()?;
+    let place = sealer.look_up_keyring()?;
     if !is_due(place.last_number) {
         return Ok(());
     }
-    let provider = wrapping_of(sealer, &held)?;
+    let provider = provider_for_restore(sealer, &held)?;
     let made_ms = Some(held.data_key_made_ms);
     let command = match place.found {
         KeyringSlot::Nothing => stored_keyring::create_command(&held.keyring, made_ms, &*provider).await?,
@@ -126,7 +126,7 @@ async fn restore_keyring(sealer: &Sealer, lost_since: Instant) -> Result<(), Sea
             stored_keyring::replace_command(&occupant, &held.keyring, &held.keyring, made_ms, &*provider)
                 .await?
         }
-        KeyringSlot::Keyring(stored) => match sealer.open(&stored, Some(&held), None).await {
+        KeyringSlot::Keyring(stored) => match sealer.decrypt_stored(&stored, Some(&held), None).await {
             Err(UnsealError::Lost(_)) => {
                 stored_keyring::replace_command(
                     &stored.occupant,
@@ -147,7 +147,7 @@ async fn restore_keyring(sealer: &Sealer, lost_since: Instant) -> Result<(), Sea
             tracing::warn!(target: LOG_TARGET, "the stored keyring was lost, and this node restored it")
         }
         Outcome::Refused {
-            refusal: refusal @ Refusal::Precondition { .. },
+            refusal: refusal @ StepRejection::Precondition { .. },
             ..
         } => {
             tracing::info!(target: LOG_TARGET, %refusal, "another node restored the keyring first")
@@ -160,9 +160,12 @@ async fn restore_keyring(sealer: &Sealer, lost_since: Instant) -> Result<(), Sea
 
 /// Chooses the seal key for a restored keyring: the previous one if possible. Even if that key is outdated,
 /// the other nodes then report which key they need.
-fn wrapping_of(sealer: &Sealer, held: &LoadedKeyring) -> Result<Arc<dyn SealProvider>, SealedReason> {
+fn provider_for_restore(
+    sealer: &Sealer,
+    held: &LoadedKeyring,
+) -> Result<Arc<dyn SealProvider>, SealedReason> {
     match &held.lock {
-        Some(lock) => Ok(Arc::new(lock.clone().held_with(&held.keyring))),
+        Some(lock) => Ok(Arc::new(lock.clone().unlock_with_keyring(&held.keyring))),
         None => {
             let found = sealer.source.with_id(&held.seal_key_id);
             found.or_else(|_| sealer.source.configured())

@@ -16,7 +16,7 @@ use zeroize::{Zeroize, Zeroizing};
 pub(super) fn encrypt(key: &Key, nonce: &[u8; 24], associated: &[u8], plaintext: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(plaintext.len() + CHACHA20_POLY1305.tag_len());
     bytes.extend_from_slice(plaintext);
-    under(key, nonce, |cipher, nonce| {
+    with_subkey(key, nonce, |cipher, nonce| {
         cipher.seal_in_place_append_tag(nonce, Aad::from(associated), &mut bytes)
     })
     .expect("plaintexts are far below the cipher's limit of 256 GiB");
@@ -29,18 +29,18 @@ pub(super) fn decrypt(
     nonce: &[u8; 24],
     associated: &[u8],
     ciphertext: &[u8],
-) -> Result<Zeroizing<Vec<u8>>, CannotOpen> {
+) -> Result<Zeroizing<Vec<u8>>, AeadError> {
     let mut bytes = Zeroizing::new(ciphertext.to_vec());
-    let opened = under(key, nonce, |cipher, nonce| {
+    let opened = with_subkey(key, nonce, |cipher, nonce| {
         let opened = cipher.open_in_place(nonce, Aad::from(associated), &mut bytes);
         opened.map(|plaintext| plaintext.len())
     });
-    bytes.truncate(opened.map_err(|_| CannotOpen)?);
+    bytes.truncate(opened.map_err(|_| AeadError)?);
     Ok(bytes)
 }
 
 /// Runs `work` with the subkey for this nonce, then erases the subkey.
-fn under<T>(key: &Key, nonce: &[u8; 24], work: impl FnOnce(&LessSafeKey, Nonce) -> T) -> T {
+fn with_subkey<T>(key: &Key, nonce: &[u8; 24], work: impl FnOnce(&LessSafeKey, Nonce) -> T) -> T {
     let (for_key, for_nonce) = nonce.split_at(16);
     let mut derived = hchacha::<U10>(key.as_bytes().into(), GenericArray::from_slice(for_key));
     let mut subkey = Zeroizing::new([0; 32]);
@@ -48,23 +48,23 @@ fn under<T>(key: &Key, nonce: &[u8; 24], work: impl FnOnce(&LessSafeKey, Nonce) 
     derived.as_mut_slice().zeroize();
     let mut short_nonce = [0; 12];
     short_nonce[4..].copy_from_slice(for_nonce);
-    let mut cipher = keyed_with(&subkey);
+    let mut cipher = aead_key(&subkey);
     let result = work(&cipher, Nonce::assume_unique_for_key(short_nonce));
     // Repeat the key setup with a zero key, to overwrite the same memory locations.
-    cipher = keyed_with(&[0; 32]);
+    cipher = aead_key(&[0; 32]);
     black_box(&cipher);
     result
 }
 
 #[inline(never)]
-fn keyed_with(key: &[u8; 32]) -> LessSafeKey {
+fn aead_key(key: &[u8; 32]) -> LessSafeKey {
     LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, key).expect("the key has 32 bytes"))
 }
 
 /// Decryption failed: the key, the ciphertext or the associated data is wrong.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("decryption failed: the key is wrong, or the ciphertext is corrupt or misplaced")]
-pub struct CannotOpen;
+pub struct AeadError;
 
 #[cfg(test)]
 mod tests {
@@ -77,7 +77,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn another_implementation_makes_the_same(key: [u8; 32], nonce: [u8; 24], associated: Vec<u8>, plaintext: Vec<u8>) {
+        fn output_matches_another_implementation(key: [u8; 32], nonce: [u8; 24], associated: Vec<u8>, plaintext: Vec<u8>) {
             let ciphertext = encrypt(&key.into(), &nonce, &associated, &plaintext);
             let payload = Payload { msg: &plaintext, aad: &associated };
             let other = XChaCha20Poly1305::new(&key.into()).encrypt(&nonce.into(), payload);
@@ -85,7 +85,7 @@ mod tests {
             let opened = decrypt(&key.into(), &nonce, &associated, &ciphertext).unwrap();
             prop_assert_eq!(opened.as_slice(), plaintext.as_slice());
             let cut_off = &ciphertext[..ciphertext.len() - 1];
-            prop_assert_eq!(decrypt(&key.into(), &nonce, &associated, cut_off), Err(CannotOpen));
+            prop_assert_eq!(decrypt(&key.into(), &nonce, &associated, cut_off), Err(AeadError));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Tracks a connection's in-flight requests and unsent responses, so that the connection can be closed when
 //! it is idle or when the peer stops reading.
 
-use super::request_context::Arrival;
+use super::request_context::RequestContext;
 use axum::body::Body;
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
@@ -39,7 +39,7 @@ struct ActivityState {
 pub(super) struct InFlightGuard {
     activity: Arc<Activity>,
     /// Set once there is a response. It holds the request's slot until the last byte is sent.
-    arrival: Option<Arc<Arrival>>,
+    arrival: Option<Arc<RequestContext>>,
 }
 
 /// A response body that tracks its unsent chunks. A chunk counts as unsent until its bytes are written and
@@ -104,7 +104,7 @@ impl Activity {
     }
 
     /// Whether any request was answered.
-    pub(super) fn has_answered(&self) -> bool {
+    pub(super) fn has_responded(&self) -> bool {
         self.state().answered > 0
     }
 
@@ -123,7 +123,7 @@ impl Activity {
 }
 
 impl InFlightGuard {
-    pub(super) fn note_unread_body(&self) {
+    pub(super) fn mark_unread_body(&self) {
         self.activity.state().has_unread_body = true;
     }
 }
@@ -131,7 +131,7 @@ impl InFlightGuard {
 impl TrackedBody {
     /// Wraps a request's response body; the request ends when it is dropped. A streamed body releases the
     /// request's slot immediately, because the limit on open streams bounds it instead.
-    pub(super) fn new(mut busy: InFlightGuard, arrival: Arc<Arrival>, body: Body) -> Self {
+    pub(super) fn new(mut busy: InFlightGuard, arrival: Arc<RequestContext>, body: Body) -> Self {
         let span = if hyper::body::Body::size_hint(&body).exact().is_none() {
             arrival.release_slot();
             arrival.span.clone()
@@ -163,7 +163,7 @@ impl UnsentGuard {
     }
 
     /// Keeps this guard alive as long as the bytes.
-    fn with(self: Arc<Self>, bytes: Bytes) -> Bytes {
+    fn attach_to(self: Arc<Self>, bytes: Bytes) -> Bytes {
         Bytes::from_owner(UnsentBytes {
             bytes,
             _waiting: self,
@@ -190,7 +190,7 @@ impl hyper::body::Body for TrackedBody {
         };
         let waiting = waiting.unwrap_or_else(|| UnsentGuard::new(&answer.busy));
         answer.waiting = Some(waiting.clone());
-        Poll::Ready(Some(Ok(part.map_data(|bytes| waiting.with(bytes)))))
+        Poll::Ready(Some(Ok(part.map_data(|bytes| waiting.attach_to(bytes)))))
     }
 
     fn is_end_stream(&self) -> bool {

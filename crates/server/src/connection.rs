@@ -5,12 +5,12 @@ use super::{
     activity::Activity,
     listener_limits::ListenerLimits,
     requests::Requests,
-    tls::{InUse, Tls},
-    wakes::Wakes,
+    tls::{LoadedTls, Tls},
+    wakers::ConnectionWakers,
 };
-use conclave_files::certificate_flaws::error_in_words;
+use conclave_files::certificate_flaws::describe_io_error;
 use conclave_identity::ConnectionIdentity;
-use conclave_raft::transport::{certificates::ShownBy, strangers::Reports};
+use conclave_raft::transport::{certificates::CertificatePresenter, log_throttle::LogThrottle};
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use hyper::{Request, body::Incoming, service::service_fn};
 use hyper_util::{
@@ -44,7 +44,7 @@ pub(super) struct CloseTriggers {
     pub(super) gracefully: CancellationToken,
     /// A reload of the certificates closes the connection too, and may reject its client.
     pub(super) tls: Arc<Tls>,
-    pub(super) in_use: Arc<InUse>,
+    pub(super) in_use: Arc<LoadedTls>,
 }
 
 /// Serves a connection until it ends.
@@ -63,8 +63,8 @@ pub(super) async fn serve(
         () = ending.gracefully.cancelled() => return,
         stream = handshaking => match stream {
             Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => return refused(remote, &error_in_words(&error)),
-            Err(_) => return refused(remote, "the TLS handshake timed out"),
+            Ok(Err(error)) => return log_rejected_connection(remote, &describe_io_error(&error)),
+            Err(_) => return log_rejected_connection(remote, "the TLS handshake timed out"),
         },
     };
     let (tcp, tls) = stream.get_ref();
@@ -84,7 +84,7 @@ pub(super) async fn serve(
         ending.tls.certificates.in_use(
             certificate.fingerprint,
             certificate.principal.to_string(),
-            ShownBy::Client(remote.ip().to_canonical().to_string()),
+            CertificatePresenter::Client(remote.ip().to_canonical().to_string()),
             certificate.not_after,
         )
     });
@@ -94,7 +94,7 @@ pub(super) async fn serve(
                 let chain = &identity.for_logins;
                 ending
                     .tls
-                    .client_refused(ending.in_use.clone(), chain, shown)
+                    .client_rejected(ending.in_use.clone(), chain, shown)
                     .await
             }
             None => std::future::pending().await,
@@ -105,7 +105,7 @@ pub(super) async fn serve(
     // reload before serving.
     let mut client_refused = client_refused.boxed();
     if unconstrained(&mut client_refused).now_or_never().is_some() {
-        return refused(remote, CLIENT_REFUSED);
+        return log_rejected_connection(remote, CLIENT_REJECTED_REASON);
     }
     let expired = async {
         match expires {
@@ -131,10 +131,10 @@ pub(super) async fn serve(
         let (activity, identity) = (activity.clone(), identity.clone());
         move |request: Request<Incoming>| {
             let (requests, identity, busy) = (requests.clone(), identity.clone(), activity.begin());
-            async move { Ok::<_, Infallible>(requests.answer(identity, busy, request).await) }
+            async move { Ok::<_, Infallible>(requests.dispatch(identity, busy, request).await) }
         }
     };
-    let wakes = Wakes::new();
+    let wakes = ConnectionWakers::new();
     let io = TokioIo::new(stream);
     if is_http2 {
         let mut builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
@@ -168,7 +168,7 @@ pub(super) async fn serve(
             signals,
         )
         .await;
-        if error.is_some_and(|error| error.is_timeout()) && !activity.has_answered() {
+        if error.is_some_and(|error| error.is_timeout()) && !activity.has_responded() {
             let parts = connection.into_parts();
             if !parts.read_buf.is_empty() {
                 let text = "the request's headers took too long\n";
@@ -201,7 +201,7 @@ enum Signal {
     ClientRefused,
 }
 
-const CLIENT_REFUSED: &str = "the client's certificate was revoked, or its CA withdrawn";
+const CLIENT_REJECTED_REASON: &str = "the client's certificate was revoked, or its CA withdrawn";
 /// The maximum number of concurrent requests on one HTTP/2 connection, including those with unsent responses.
 const MAX_STREAMS: u32 = 64;
 /// How long a peer may take to read a final error, and how long a rejected client's requests may still run.
@@ -250,9 +250,9 @@ async fn send_raw_error(
     Ok(())
 }
 
-fn refused(remote: SocketAddr, reason: &str) {
-    static REPORTS: Reports = Reports::new();
-    conclave_service::metric_definitions::count_refused_connection();
+fn log_rejected_connection(remote: SocketAddr, reason: &str) {
+    static REPORTS: LogThrottle = LogThrottle::new();
+    conclave_service::metric_definitions::count_rejected_connection();
     match REPORTS.count(Instant::now()) {
         Some(refused) => {
             tracing::info!(target: LOG_TARGET, %remote, reason, refused, "a connection was refused")
@@ -261,8 +261,8 @@ fn refused(remote: SocketAddr, reason: &str) {
     }
 }
 
-fn abandoned(remote: SocketAddr) {
-    static REPORTS: Reports = Reports::new();
+fn log_stalled_reader(remote: SocketAddr) {
+    static REPORTS: LogThrottle = LogThrottle::new();
     let what = "closed a connection whose peer does not read its responses";
     match REPORTS.count(Instant::now()) {
         Some(closed) => tracing::info!(target: LOG_TARGET, %remote, closed, "{what}"),
@@ -277,7 +277,7 @@ fn abandoned(remote: SocketAddr) {
 /// long.
 async fn drive<C: GracefulConnection>(
     mut connection: Pin<&mut C>,
-    wakes: &Wakes,
+    wakes: &ConnectionWakers,
     remote: SocketAddr,
     activity: &Activity,
     limits: &ListenerLimits,
@@ -290,7 +290,7 @@ async fn drive<C: GracefulConnection>(
         let now = Instant::now();
         let sent_by = activity.unsent_since().map(|since| since + limits.send_timeout);
         if sent_by.is_some_and(|by| by <= now) {
-            abandoned(remote);
+            log_stalled_reader(remote);
             return None;
         }
         if closed_by.is_some_and(|by| by <= now) {
@@ -330,7 +330,7 @@ async fn drive<C: GracefulConnection>(
             None => {}
             Some(Signal::End) => has_to_end = true,
             Some(Signal::ClientRefused) => {
-                refused(remote, CLIENT_REFUSED);
+                log_rejected_connection(remote, CLIENT_REJECTED_REASON);
                 if closed_by.is_none() {
                     connection.as_mut().graceful_shutdown();
                 }

@@ -1,6 +1,6 @@
 //! Fuzz test of the `Host`, `Origin` and cross-site checks.
 
-use super::request_guard::Entrance;
+use super::request_guard::RequestGuard;
 use conclave_fuzz::{explore, header, in_bounded_memory};
 use hyper::{HeaderMap, Uri, header::HeaderValue};
 
@@ -19,7 +19,7 @@ fn entrances() {
         "/\nhost:vault.example@evil.example",
     ];
     explore!("entrances", seeds, |input: &[u8]| {
-        let entrance = Entrance {
+        let entrance = RequestGuard {
             hosts: HOSTS.map(str::to_owned).into(),
             origins: vec![ORIGIN.to_owned()],
         };
@@ -44,7 +44,7 @@ fn entrances() {
             .collect();
         assert!(named.len() <= 1 && (authority.is_some() || !named.is_empty()));
         for name in authority.into_iter().chain(named) {
-            assert!(is_ours(name), "{:?}", String::from_utf8_lossy(name));
+            assert!(is_allowed_host(name), "{:?}", String::from_utf8_lossy(name));
         }
         for origin in headers.get_all("origin") {
             assert_eq!(origin, ORIGIN);
@@ -58,7 +58,7 @@ fn entrances() {
 
 /// An independent host check. It strips suffixes instead of parsing, so that it shares no bug with the real
 /// one.
-fn is_ours(host: &[u8]) -> bool {
+fn is_allowed_host(host: &[u8]) -> bool {
     let host = std::str::from_utf8(host)
         .expect("an accepted host is UTF-8")
         .to_ascii_lowercase();

@@ -3,7 +3,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `tls` | the API's certificate and the client CAs, and their reload |
-//! | `api_authorities` | the CAs with which clients verify the nodes |
+//! | `api_ca_files` | the CAs with which clients verify the nodes |
 //! | `listener` | accepting connections; graceful shutdown |
 //! | `listener_limits` | the listener's limits and timeouts |
 //! | `source_limits` | the limit on connections per address |
@@ -20,7 +20,7 @@
 //! May depend on `conclave-service` and the crates below it.
 
 mod activity;
-mod api_authorities;
+mod api_ca_files;
 mod body_pacer;
 mod connection;
 #[cfg(test)]
@@ -34,14 +34,14 @@ mod response_budget;
 mod slots;
 mod source_limits;
 mod tls;
-mod wakes;
+mod wakers;
 
-pub use api_authorities::ApiAuthorities;
+pub use api_ca_files::ApiCaFiles;
 pub use listener::Listener;
 pub use listener_limits::ListenerLimits;
-pub use request_context::{Arrival, Asked, BodyError};
-pub use request_guard::Entrance;
+pub use request_context::{BodyError, RequestContext, RouteLabels};
+pub use request_guard::RequestGuard;
 pub use requests::Outage;
-pub use response_budget::NoRoom;
+pub use response_budget::ResponseBudgetError;
 pub use slots::Slots;
-pub use tls::{InUse, Tls, check as check_api_certificates};
+pub use tls::{LoadedTls, Tls, check as check_api_certificates};

@@ -3,13 +3,13 @@
 use super::{
     connection,
     listener_limits::ListenerLimits,
-    request_guard::Entrance,
+    request_guard::RequestGuard,
     requests::Requests,
-    source_limits::{SourceFull, SourceLimits},
+    source_limits::{SourceLimitError, SourceLimits},
     tls::Tls,
 };
 use axum::Router;
-use conclave_raft::transport::strangers::Reports;
+use conclave_raft::transport::log_throttle::LogThrottle;
 use futures::{StreamExt, stream::FuturesUnordered};
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
@@ -42,12 +42,12 @@ impl Listener {
     }
 
     /// Serves `router` until `stop` is cancelled, then gives open connections the shutdown grace period.
-    pub async fn serve(self, router: Router, entrance: Entrance, stop: CancellationToken) {
+    pub async fn serve(self, router: Router, entrance: RequestGuard, stop: CancellationToken) {
         let Self { socket, tls, limits } = self;
         let requests = Requests::new(router, entrance, tls.clone());
         let slots = Arc::new(Semaphore::new(limits.connections));
         let sources = SourceLimits::new(limits.connections_per_source);
-        let failures = Reports::new();
+        let failures = LogThrottle::new();
         let connections = TaskTracker::new();
         let abandon = CancellationToken::new();
         loop {
@@ -78,8 +78,8 @@ impl Listener {
             };
             let share = match sources.acquire(remote.ip(), Instant::now()) {
                 Ok(share) => share,
-                Err(SourceFull { to_report }) => {
-                    conclave_service::metric_definitions::count_refused_connection();
+                Err(SourceLimitError { to_report }) => {
+                    conclave_service::metric_definitions::count_rejected_connection();
                     if let Some(refused) = to_report {
                         tracing::warn!(
                             target: LOG_TARGET,
@@ -95,7 +95,7 @@ impl Listener {
             };
             let ending = connection::CloseTriggers {
                 gracefully: stop.clone(),
-                in_use: tls.in_use(),
+                in_use: tls.current(),
                 tls: tls.clone(),
             };
             let serving = connection::serve(stream, remote, requests.clone(), limits, ending);
@@ -129,14 +129,14 @@ impl Listener {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Arrival;
+    use crate::RequestContext;
     use axum::{
         extract::{Request, State},
         response::{IntoResponse, Response},
     };
     use bytes::Bytes;
     use conclave_config::TlsSection;
-    use conclave_pki::{Authority, AuthorityKind, ClientName, Issued, NodeName, Validity};
+    use conclave_pki::{CaKind, CertificateAuthority, ClientName, IssuedCertificate, NodeName, Validity};
     use conclave_raft::transport::certificates::Fingerprint;
     use http_body_util::Full;
     use rustls::{ClientConfig, RootCertStore};
@@ -157,7 +157,7 @@ mod tests {
     /// A handler that responds with the caller's name. `/wait` blocks until it is released, and the response
     /// to `/large` exceeds every buffer on its way.
     #[derive(Default)]
-    struct SayWho {
+    struct WhoAmIHandler {
         waiting: Notify,
         go: Notify,
         handled: AtomicUsize,
@@ -165,28 +165,28 @@ mod tests {
         large: Arc<()>,
     }
 
-    struct Large(
+    struct LargeBody(
         Vec<u8>,
         #[allow(dead_code, reason = "it only must be dropped")] Arc<()>,
     );
 
-    impl AsRef<[u8]> for Large {
+    impl AsRef<[u8]> for LargeBody {
         fn as_ref(&self) -> &[u8] {
             &self.0
         }
     }
 
-    async fn say_who(State(server): State<Arc<SayWho>>, request: Request) -> Response {
+    async fn who_am_i(State(server): State<Arc<WhoAmIHandler>>, request: Request) -> Response {
         if request.uri().path() == "/wait" {
             server.waiting.notify_one();
             server.go.notified().await;
         }
         if request.uri().path() == "/large" {
-            let large = Large(vec![0; 32 << 20], server.large.clone());
+            let large = LargeBody(vec![0; 32 << 20], server.large.clone());
             return Bytes::from_owner(large).into_response();
         }
         server.handled.fetch_add(1, Ordering::SeqCst);
-        let arrival = Arrival::of(request.extensions());
+        let arrival = RequestContext::of(request.extensions());
         let certificate = arrival.connection.certificate.as_ref();
         certificate
             .map_or("nobody".to_owned(), |certificate| {
@@ -198,9 +198,9 @@ mod tests {
     struct Server {
         address: SocketAddr,
         tls: Arc<Tls>,
-        handler: Arc<SayWho>,
-        nodes: Authority,
-        clients: Authority,
+        handler: Arc<WhoAmIHandler>,
+        nodes: CertificateAuthority,
+        clients: CertificateAuthority,
         stop: CancellationToken,
         serving: JoinHandle<()>,
         folder: TempDir,
@@ -222,8 +222,8 @@ mod tests {
         async fn start(limits: ListenerLimits) -> Self {
             let folder = tempfile::tempdir().unwrap();
             let path = |name: &str| folder.path().join(name);
-            let nodes = Authority::generate(AuthorityKind::Nodes, "test", Validity::days(2)).unwrap();
-            let clients = Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).unwrap();
+            let nodes = CertificateAuthority::generate(CaKind::Nodes, "test", Validity::days(2)).unwrap();
+            let clients = CertificateAuthority::generate(CaKind::Clients, "test", Validity::days(2)).unwrap();
             nodes.write(&path("nodes.pem"), &path("nodes.key")).unwrap();
             clients.write(&path("clients.pem"), &path("clients.key")).unwrap();
             let api = nodes
@@ -241,9 +241,9 @@ mod tests {
                 .await
                 .unwrap();
             let address = listener.local_addr().unwrap();
-            let (handler, stop) = (Arc::new(SayWho::default()), CancellationToken::new());
-            let router = Router::new().fallback(say_who).with_state(handler.clone());
-            let serving = tokio::spawn(listener.serve(router, Entrance::default(), stop.clone()));
+            let (handler, stop) = (Arc::new(WhoAmIHandler::default()), CancellationToken::new());
+            let router = Router::new().fallback(who_am_i).with_state(handler.clone());
+            let serving = tokio::spawn(listener.serve(router, RequestGuard::default(), stop.clone()));
             Self {
                 address,
                 tls,
@@ -256,7 +256,7 @@ mod tests {
             }
         }
 
-        fn client(&self, name: &str, validity: Validity) -> Issued {
+        fn client(&self, name: &str, validity: Validity) -> IssuedCertificate {
             self.clients
                 .issue_client(&ClientName::parse(name).unwrap(), validity)
                 .unwrap()
@@ -264,17 +264,17 @@ mod tests {
 
         async fn connect(
             &self,
-            certificate: Option<&Issued>,
+            certificate: Option<&IssuedCertificate>,
             alpn: &[u8],
         ) -> io::Result<TlsStream<TcpStream>> {
             let stream = TcpStream::connect(self.address).await?;
-            self.shake_hands(stream, certificate, alpn).await
+            self.handshake(stream, certificate, alpn).await
         }
 
-        async fn shake_hands(
+        async fn handshake(
             &self,
             stream: TcpStream,
-            certificate: Option<&Issued>,
+            certificate: Option<&IssuedCertificate>,
             alpn: &[u8],
         ) -> io::Result<TlsStream<TcpStream>> {
             let mut roots = RootCertStore::empty();
@@ -302,7 +302,7 @@ mod tests {
         }
 
         /// Sends one HTTP/1.1 request and returns the response body.
-        async fn who(&self, certificate: Option<&Issued>) -> io::Result<String> {
+        async fn request_caller_name(&self, certificate: Option<&IssuedCertificate>) -> io::Result<String> {
             let mut stream = self.connect(certificate, b"http/1.1").await?;
             stream
                 .write_all(b"GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")
@@ -324,9 +324,12 @@ mod tests {
     #[tokio::test]
     async fn certificates_are_optional_and_invalid_ones_fail_the_handshake() {
         let server = Server::start(limits()).await;
-        assert_eq!(server.who(None).await.unwrap(), "nobody");
+        assert_eq!(server.request_caller_name(None).await.unwrap(), "nobody");
         let client = server.client("email:a@b.example", Validity::days(1));
-        assert_eq!(server.who(Some(&client)).await.unwrap(), "email:a@b.example");
+        assert_eq!(
+            server.request_caller_name(Some(&client)).await.unwrap(),
+            "email:a@b.example"
+        );
 
         let hour = Duration::from_secs(3600);
         let past = Validity {
@@ -337,18 +340,18 @@ mod tests {
             .nodes
             .issue_node(&NodeName::new("test", "a").unwrap(), Validity::days(1))
             .unwrap();
-        let foreign = Authority::generate(AuthorityKind::Clients, "test", Validity::days(1)).unwrap();
+        let foreign = CertificateAuthority::generate(CaKind::Clients, "test", Validity::days(1)).unwrap();
         let stranger = foreign
             .issue_client(&ClientName::parse("cn:a").unwrap(), Validity::days(1))
             .unwrap();
         for bad in [server.client("cn:a", past), node, stranger] {
-            assert!(server.who(Some(&bad)).await.is_err());
+            assert!(server.request_caller_name(Some(&bad)).await.is_err());
         }
         assert_eq!(server.handler.handled.load(Ordering::SeqCst), 2);
     }
 
     #[tokio::test]
-    async fn plain_http_is_told_to_use_https() {
+    async fn plain_http_gets_a_hint_to_use_https() {
         let server = Server::start(limits()).await;
         let mut stream = TcpStream::connect(server.address).await.unwrap();
         stream
@@ -361,7 +364,7 @@ mod tests {
             answer.starts_with("HTTP/1.1 400 ") && answer.contains("use https://"),
             "{answer}"
         );
-        assert_eq!(server.who(None).await.unwrap(), "nobody");
+        assert_eq!(server.request_caller_name(None).await.unwrap(), "nobody");
     }
 
     #[tokio::test]
@@ -430,7 +433,7 @@ mod tests {
         assert!(server.connect(None, b"http/1.1").await.is_err());
         drop(first);
         // The server notices the first connection's close asynchronously.
-        while server.who(None).await.is_err() {
+        while server.request_caller_name(None).await.is_err() {
             tokio::task::yield_now().await;
         }
     }
@@ -506,9 +509,9 @@ mod tests {
             .unwrap();
         let mut start = [0; 12];
         stream.read_exact(&mut start).await.unwrap();
-        server.tls.reload_own().unwrap();
+        server.tls.reload_server_certificate().unwrap();
         let _ = read_to_end(&mut stream).await;
-        assert_eq!(server.who(Some(&client)).await.unwrap(), "cn:a");
+        assert_eq!(server.request_caller_name(Some(&client)).await.unwrap(), "cn:a");
     }
 
     #[tokio::test]
@@ -518,12 +521,12 @@ mod tests {
             let client = server.client("cn:a", Validity::days(1));
             let early = TcpStream::connect(server.address).await.unwrap();
             // Connections are accepted in order.
-            server.who(None).await.unwrap();
-            let other = Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).unwrap();
+            server.request_caller_name(None).await.unwrap();
+            let other = CertificateAuthority::generate(CaKind::Clients, "test", Validity::days(2)).unwrap();
             std::fs::write(server.folder.path().join("clients.pem"), other.certificate_pem()).unwrap();
             assert_eq!(server.tls.reload_clients(Ok(())), [""; 0]);
 
-            let mut stream = server.shake_hands(early, Some(&client), protocol).await.unwrap();
+            let mut stream = server.handshake(early, Some(&client), protocol).await.unwrap();
             let request = match protocol {
                 b"h2" => HTTP_2_PREFACE,
                 _ => b"GET / HTTP/1.1\r\nhost: x\r\n\r\n",
@@ -571,14 +574,18 @@ mod tests {
         assert_eq!(Arc::strong_count(&server.handler.large), 2);
         // The stream is reset.
         drop(answer);
-        timeout(HANG_TIMEOUT, gone(&server)).await.unwrap();
+        timeout(HANG_TIMEOUT, wait_until_responses_dropped(&server))
+            .await
+            .unwrap();
 
         let (answer, _connection) = large_http_2(&server).await;
         let whole = http_body_util::BodyExt::collect(answer.into_body())
             .await
             .unwrap();
         assert_eq!(whole.to_bytes().len(), 32 << 20);
-        timeout(HANG_TIMEOUT, gone(&server)).await.unwrap();
+        timeout(HANG_TIMEOUT, wait_until_responses_dropped(&server))
+            .await
+            .unwrap();
     }
 
     #[tokio::test]
@@ -590,7 +597,9 @@ mod tests {
         })
         .await;
         let (_answer, connection) = large_http_2(&server).await;
-        timeout(HANG_TIMEOUT, gone(&server)).await.unwrap();
+        timeout(HANG_TIMEOUT, wait_until_responses_dropped(&server))
+            .await
+            .unwrap();
         let _ = timeout(HANG_TIMEOUT, connection).await.unwrap();
 
         let mut stream = server.connect(None, b"http/1.1").await.unwrap();
@@ -601,11 +610,13 @@ mod tests {
         let mut start = [0; 12];
         stream.read_exact(&mut start).await.unwrap();
         assert_eq!(&start, b"HTTP/1.1 200");
-        timeout(HANG_TIMEOUT, gone(&server)).await.unwrap();
+        timeout(HANG_TIMEOUT, wait_until_responses_dropped(&server))
+            .await
+            .unwrap();
     }
 
     /// Waits until every large response has been dropped.
-    async fn gone(server: &Server) {
+    async fn wait_until_responses_dropped(server: &Server) {
         while Arc::strong_count(&server.handler.large) > 1 {
             sleep(Duration::from_millis(5)).await;
         }
@@ -624,7 +635,7 @@ mod tests {
         stream.write_all(HTTP_2_PREFACE).await.unwrap();
         // The server's SETTINGS frame shows that it is serving the connection.
         stream.read_exact(&mut [0; 9]).await.unwrap();
-        server.tls.reload_own().unwrap();
+        server.tls.reload_server_certificate().unwrap();
         let _ = timeout(HANG_TIMEOUT, read_to_end(&mut stream)).await.unwrap();
     }
 
@@ -693,8 +704,8 @@ mod tests {
         for stream in &mut ended {
             let _ = timeout(HANG_TIMEOUT, read_to_end(stream)).await.unwrap();
         }
-        assert!(server.who(Some(&stolen)).await.is_err());
-        assert_eq!(server.who(Some(&other)).await.unwrap(), "cn:a");
+        assert!(server.request_caller_name(Some(&stolen)).await.is_err());
+        assert_eq!(server.request_caller_name(Some(&other)).await.unwrap(), "cn:a");
         let stays = &mut stays[0];
         stays
             .write_all(b"GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")

@@ -5,8 +5,8 @@
 //! to the limits and leaves no unzeroized copy, and an unread body can be drained after the handler returns.
 
 use super::{
-    request_guard::{GuardResults, Refused},
-    response_budget::NoRoom,
+    request_guard::{GuardResults, RequestGuardError},
+    response_budget::ResponseBudgetError,
     slots::Slot,
 };
 use axum::{body::Body, http::Extensions};
@@ -32,11 +32,11 @@ use tracing::Span;
 use zeroize::Zeroizing;
 
 /// The size and time limits for draining an unread body.
-const DISCARDED_BYTES: usize = 16 * 1024;
+const DISCARD_BYTES_MAX: usize = 16 * 1024;
 const DISCARD_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The context of one request.
-pub struct Arrival {
+pub struct RequestContext {
     /// The connection on which the request arrived.
     pub connection: Arc<ConnectionIdentity>,
     /// The request ID, which appears in the response, in log lines and in the encrypted audit entry.
@@ -57,12 +57,12 @@ struct State {
     body: Option<Body>,
     /// The concurrency slot, once the request is admitted.
     slot: Option<Slot>,
-    asked: Asked,
+    asked: RouteLabels,
 }
 
 /// How a request's route is labelled in metrics and the audit log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Asked {
+pub struct RouteLabels {
     /// The API's name.
     pub api: &'static str,
     /// The `action` label in metrics.
@@ -84,7 +84,7 @@ pub enum BodyError {
     Broken,
 }
 
-impl Arrival {
+impl RequestContext {
     pub(super) fn new(
         connection: Arc<ConnectionIdentity>,
         entrance: GuardResults,
@@ -102,7 +102,7 @@ impl Arrival {
             state: Mutex::new(State {
                 body: Some(body),
                 slot: None,
-                asked: Asked::UNKNOWN,
+                asked: RouteLabels::UNKNOWN,
             }),
         })
     }
@@ -115,7 +115,7 @@ impl Arrival {
     }
 
     /// Fails if the `Host` or `Origin` check failed. With `by_any_name`, any `Host` is accepted.
-    pub fn enter(&self, by_any_name: bool) -> Result<(), Refused> {
+    pub fn check_guard(&self, by_any_name: bool) -> Result<(), RequestGuardError> {
         if by_any_name {
             self.entrance.page
         } else {
@@ -124,7 +124,7 @@ impl Arrival {
     }
 
     /// Sets the route's labels.
-    pub fn asks(&self, asked: Asked) {
+    pub fn set_route_labels(&self, asked: RouteLabels) {
         self.state().asked = asked;
     }
 
@@ -134,19 +134,19 @@ impl Arrival {
     }
 
     /// The route's labels.
-    pub fn asked(&self) -> Asked {
+    pub fn route_labels(&self) -> RouteLabels {
         self.state().asked
     }
 
     /// Holds the slot until the response is sent.
-    pub fn keep(&self, slot: Slot) {
+    pub fn hold_slot(&self, slot: Slot) {
         self.state().slot = Some(slot);
     }
 
     /// Reserves memory budget for a response of this size until it is sent.
-    pub fn make_room(&self, answer_bytes: usize) -> Result<(), NoRoom> {
+    pub fn reserve_response_bytes(&self, answer_bytes: usize) -> Result<(), ResponseBudgetError> {
         match &mut self.state().slot {
-            Some(slot) => slot.make_room(answer_bytes),
+            Some(slot) => slot.reserve_response_bytes(answer_bytes),
             None => Ok(()),
         }
     }
@@ -173,7 +173,7 @@ impl Arrival {
             return Ok(Zeroizing::default());
         };
         let read = {
-            let mut reading = pin!(read_whole(&mut body, limit_bytes));
+            let mut reading = pin!(read_to_limit(&mut body, limit_bytes));
             self.is_reading.store(true, Ordering::Relaxed);
             let read = match poll_twice(reading.as_mut()).await {
                 Some(read) => Ok(read),
@@ -206,11 +206,11 @@ impl Arrival {
             return true;
         };
         // A client that sent `Expect` has sent no body yet, and reading would tell it to continue.
-        if self.asks_first || body.size_hint().lower() > DISCARDED_BYTES as u64 {
+        if self.asks_first || body.size_hint().lower() > DISCARD_BYTES_MAX as u64 {
             return false;
         }
         let reading = async {
-            let mut left_bytes = DISCARDED_BYTES;
+            let mut left_bytes = DISCARD_BYTES_MAX;
             while let Some(Ok(frame)) = body.frame().await {
                 let bytes = frame.data_ref().map_or(0, Bytes::len);
                 let Some(left) = left_bytes.checked_sub(bytes) else {
@@ -231,9 +231,39 @@ impl Arrival {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `check_guard`")]
+    pub fn enter(&self, by_any_name: bool) -> Result<(), RequestGuardError> {
+        self.check_guard(by_any_name)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `set_route_labels`")]
+    pub fn asks(&self, asked: RouteLabels) {
+        self.set_route_labels(asked)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `route_labels`")]
+    pub fn asked(&self) -> RouteLabels {
+        self.route_labels()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `hold_slot`")]
+    pub fn keep(&self, slot: Slot) {
+        self.hold_slot(slot)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `reserve_response_bytes`")]
+    pub fn make_room(&self, answer_bytes: usize) -> Result<(), ResponseBudgetError> {
+        self.reserve_response_bytes(answer_bytes)
+    }
 }
 
-impl Asked {
+impl RouteLabels {
     /// The labels of a request that no route handled.
     pub(super) const UNKNOWN: Self = Self {
         api: "unknown",
@@ -262,7 +292,7 @@ async fn poll_twice<F: Future>(mut reading: Pin<&mut F>) -> Option<F::Output> {
     .await
 }
 
-async fn read_whole(body: &mut Body, limit_bytes: usize) -> Result<Zeroizing<Vec<u8>>, BodyError> {
+async fn read_to_limit(body: &mut Body, limit_bytes: usize) -> Result<Zeroizing<Vec<u8>>, BodyError> {
     let expected = body.size_hint();
     if expected.lower() > limit_bytes as u64 {
         return Err(BodyError::TooLarge { limit_bytes });
@@ -309,17 +339,17 @@ pub(super) mod tests {
     use hyper::body::Frame;
 
     /// The context of a request with this body.
-    pub(crate) fn arrival(body: Body) -> Arc<Arrival> {
+    pub(crate) fn context_with_body(body: Body) -> Arc<RequestContext> {
         let address = "127.0.0.1:1".parse().unwrap();
         let connection = Arc::new(ConnectionIdentity::new(address, address, None));
         let entrance = GuardResults {
             host: Ok(()),
             page: Ok(()),
         };
-        Arrival::new(connection, entrance, &HeaderMap::new(), body)
+        RequestContext::new(connection, entrance, &HeaderMap::new(), body)
     }
 
-    fn in_pieces(pieces: Vec<&'static [u8]>) -> Body {
+    fn chunked_body(pieces: Vec<&'static [u8]>) -> Body {
         let frames = pieces
             .into_iter()
             .map(|piece| Ok::<_, std::io::Error>(Frame::data(Bytes::from_static(piece))));
@@ -332,11 +362,11 @@ pub(super) mod tests {
         for (body, expected) in [
             (Body::from("12345678"), Ok(8)),
             (Body::from("123456789"), Err(too_large)),
-            (in_pieces(vec![b"1234", b"5678"]), Ok(8)),
-            (in_pieces(vec![b"1234", b"5678", b"9"]), Err(too_large)),
+            (chunked_body(vec![b"1234", b"5678"]), Ok(8)),
+            (chunked_body(vec![b"1234", b"5678", b"9"]), Err(too_large)),
             (Body::empty(), Ok(0)),
         ] {
-            let read = arrival(body).read_body(8, 20).await;
+            let read = context_with_body(body).read_body(8, 20).await;
             assert_eq!(read.map(|bytes| bytes.len()), expected);
         }
     }
@@ -344,10 +374,14 @@ pub(super) mod tests {
     #[tokio::test]
     async fn slow_and_broken_bodies_fail() {
         let slow = futures::stream::pending::<Result<Frame<Bytes>, std::io::Error>>();
-        let read = arrival(Body::new(StreamBody::new(slow))).read_body(8, 20).await;
+        let read = context_with_body(Body::new(StreamBody::new(slow)))
+            .read_body(8, 20)
+            .await;
         assert_eq!(read.map(drop), Err(BodyError::TooSlow { limit_ms: 20 }));
         let broken = futures::stream::iter([Err::<Frame<Bytes>, _>(std::io::Error::other("reset"))]);
-        let read = arrival(Body::new(StreamBody::new(broken))).read_body(8, 20).await;
+        let read = context_with_body(Body::new(StreamBody::new(broken)))
+            .read_body(8, 20)
+            .await;
         assert_eq!(read.map(drop), Err(BodyError::Broken));
     }
 }

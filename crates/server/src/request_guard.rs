@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 /// The allowed hosts and origins.
 #[derive(Clone, Debug, Default)]
-pub struct Entrance {
+pub struct RequestGuard {
     /// Host names in lower case. A leading `*.` matches one label.
     pub hosts: Vec<String>,
     /// Values of `Origin`.
@@ -16,7 +16,7 @@ pub struct Entrance {
 
 /// Why a request was rejected before authentication.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Refused {
+pub enum RequestGuardError {
     Host,
     Origin,
     CrossSite,
@@ -26,12 +26,12 @@ pub enum Refused {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GuardResults {
     /// The result of the `Host` check.
-    pub(super) host: Result<(), Refused>,
+    pub(super) host: Result<(), RequestGuardError>,
     /// The result of the `Origin` and cross-site checks.
-    pub(super) page: Result<(), Refused>,
+    pub(super) page: Result<(), RequestGuardError>,
 }
 
-impl Entrance {
+impl RequestGuard {
     /// Runs the checks on a request that arrived at the address `local`. The names in the listener's
     /// `certificate`, in lower case, are allowed hosts too.
     pub(super) fn inspect(
@@ -43,7 +43,7 @@ impl Entrance {
     ) -> GuardResults {
         GuardResults {
             host: self.check_host(uri, headers, local, certificate),
-            page: self.check_page(headers),
+            page: self.check_origin(headers),
         }
     }
 
@@ -54,7 +54,7 @@ impl Entrance {
         headers: &HeaderMap,
         local: IpAddr,
         certificate: &[String],
-    ) -> Result<(), Refused> {
+    ) -> Result<(), RequestGuardError> {
         let verdict = self.inspect(uri, headers, local, certificate);
         verdict.host.and(verdict.page)
     }
@@ -65,7 +65,7 @@ impl Entrance {
         headers: &HeaderMap,
         local: IpAddr,
         certificate: &[String],
-    ) -> Result<(), Refused> {
+    ) -> Result<(), RequestGuardError> {
         let mut hosts = uri
             .authority()
             .map(|authority| authority.as_str().as_bytes())
@@ -73,20 +73,20 @@ impl Entrance {
             .chain(headers.get_all(header::HOST).iter().map(|host| host.as_bytes()))
             .peekable();
         if hosts.peek().is_none() || headers.get_all(header::HOST).iter().count() > 1 {
-            return Err(Refused::Host);
+            return Err(RequestGuardError::Host);
         }
-        if !hosts.all(|host| self.is_served(host, local, certificate)) {
-            return Err(Refused::Host);
+        if !hosts.all(|host| self.is_allowed_host(host, local, certificate)) {
+            return Err(RequestGuardError::Host);
         }
         Ok(())
     }
 
-    fn check_page(&self, headers: &HeaderMap) -> Result<(), Refused> {
+    fn check_origin(&self, headers: &HeaderMap) -> Result<(), RequestGuardError> {
         let mut origins = headers.get_all(header::ORIGIN).iter().peekable();
         let has_origin = origins.peek().is_some();
         let is_listed = |origin: &[u8]| self.origins.iter().any(|listed| listed.as_bytes() == origin);
         if !origins.all(|origin| is_listed(origin.as_bytes())) {
-            return Err(Refused::Origin);
+            return Err(RequestGuardError::Origin);
         }
         // A page on a sibling domain or another port (`same-site`) is foreign too.
         let is_foreign = |site: &[u8]| {
@@ -96,13 +96,13 @@ impl Entrance {
         };
         let mut sites = headers.get_all("sec-fetch-site").iter();
         if !has_origin && sites.any(|site| is_foreign(site.as_bytes())) {
-            return Err(Refused::CrossSite);
+            return Err(RequestGuardError::CrossSite);
         }
         Ok(())
     }
 
-    fn is_served(&self, host: &[u8], local: IpAddr, certificate: &[String]) -> bool {
-        let Some(name) = std::str::from_utf8(host).ok().and_then(name_of) else {
+    fn is_allowed_host(&self, host: &[u8], local: IpAddr, certificate: &[String]) -> bool {
+        let Some(name) = std::str::from_utf8(host).ok().and_then(normalize_host) else {
             return false;
         };
         let mut served = self.hosts.iter().chain(certificate);
@@ -123,7 +123,7 @@ impl Entrance {
     }
 }
 
-impl Refused {
+impl RequestGuardError {
     /// The HTTP status of the response.
     pub fn status(self) -> StatusCode {
         match self {
@@ -144,7 +144,7 @@ impl Refused {
 
 /// The name in `host[:port]`, in lower case, without the brackets of an IPv6 address and the final
 /// dot of a full domain name.
-fn name_of(host: &str) -> Option<String> {
+fn normalize_host(host: &str) -> Option<String> {
     let (name, rest) = match host.strip_prefix('[') {
         Some(bracketed) => bracketed.split_once(']')?,
         None => host.split_at(host.find(':').unwrap_or(host.len())),
@@ -167,8 +167,8 @@ mod tests {
     use hyper::header::{HeaderName, HeaderValue};
     use proptest::prelude::*;
 
-    fn check(headers: &[(&str, &str)]) -> Result<(), Refused> {
-        let entrance = Entrance {
+    fn check(headers: &[(&str, &str)]) -> Result<(), RequestGuardError> {
+        let entrance = RequestGuard {
             hosts: vec!["vault.example".into(), "*.pods.example".into(), "10.1.1.1".into()],
             origins: vec!["https://ui.example".into()],
         };
@@ -211,27 +211,27 @@ mod tests {
             "vault.example:80x",
             "vault.example@evil.example",
         ] {
-            assert_eq!(check(&[("host", host)]), Err(Refused::Host), "{host}");
+            assert_eq!(check(&[("host", host)]), Err(RequestGuardError::Host), "{host}");
         }
-        assert_eq!(check(&[]), Err(Refused::Host));
+        assert_eq!(check(&[]), Err(RequestGuardError::Host));
         assert_eq!(
             check(&[("host", "vault.example"), ("host", "vault.example")]),
-            Err(Refused::Host)
+            Err(RequestGuardError::Host)
         );
     }
 
     #[test]
     fn localhost_is_served_on_loopback_only() {
-        let entrance = Entrance::default();
-        assert!(entrance.is_served(b"localhost:8202", "127.0.0.1".parse().unwrap(), &[]));
-        assert!(entrance.is_served(b"LOCALHOST", "::1".parse().unwrap(), &[]));
-        assert!(!entrance.is_served(b"localhost", "192.0.2.7".parse().unwrap(), &[]));
-        assert!(!entrance.is_served(b"localhost.evil.example", "127.0.0.1".parse().unwrap(), &[]));
+        let entrance = RequestGuard::default();
+        assert!(entrance.is_allowed_host(b"localhost:8202", "127.0.0.1".parse().unwrap(), &[]));
+        assert!(entrance.is_allowed_host(b"LOCALHOST", "::1".parse().unwrap(), &[]));
+        assert!(!entrance.is_allowed_host(b"localhost", "192.0.2.7".parse().unwrap(), &[]));
+        assert!(!entrance.is_allowed_host(b"localhost.evil.example", "127.0.0.1".parse().unwrap(), &[]));
     }
 
     #[test]
     fn both_authority_and_host_must_be_known() {
-        let entrance = Entrance {
+        let entrance = RequestGuard {
             hosts: vec!["a.example".into()],
             origins: Vec::new(),
         };
@@ -243,12 +243,12 @@ mod tests {
         );
         assert_eq!(
             entrance.check(&"https://b.example/x".parse().unwrap(), &headers, local, &[]),
-            Err(Refused::Host)
+            Err(RequestGuardError::Host)
         );
         headers.insert("host", HeaderValue::from_static("b.example"));
         assert_eq!(
             entrance.check(&"https://a.example/x".parse().unwrap(), &headers, local, &[]),
-            Err(Refused::Host)
+            Err(RequestGuardError::Host)
         );
     }
 
@@ -272,17 +272,17 @@ mod tests {
         ] {
             assert_eq!(
                 check(&[host, ("origin", origin)]),
-                Err(Refused::Origin),
+                Err(RequestGuardError::Origin),
                 "{origin}"
             );
         }
         assert_eq!(
             check(&[host, ("sec-fetch-site", "Cross-Site")]),
-            Err(Refused::CrossSite)
+            Err(RequestGuardError::CrossSite)
         );
         assert_eq!(
             check(&[host, ("sec-fetch-site", "same-site")]),
-            Err(Refused::CrossSite)
+            Err(RequestGuardError::CrossSite)
         );
         for site in ["same-origin", "none"] {
             assert_eq!(check(&[host, ("sec-fetch-site", site)]), Ok(()));
@@ -292,9 +292,9 @@ mod tests {
     proptest! {
         #[test]
         fn garbage_never_panics_and_is_never_accepted(host: Vec<u8>) {
-            let entrance = Entrance { hosts: vec!["vault.example".into()], origins: Vec::new() };
+            let entrance = RequestGuard { hosts: vec!["vault.example".into()], origins: Vec::new() };
             let local = "192.0.2.7".parse().unwrap();
-            prop_assert!(!entrance.is_served(&host, local, &[]));
+            prop_assert!(!entrance.is_allowed_host(&host, local, &[]));
         }
     }
 }

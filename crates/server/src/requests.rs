@@ -3,8 +3,8 @@
 
 use super::{
     activity::{InFlightGuard, TrackedBody},
-    request_context::{Arrival, Asked},
-    request_guard::Entrance,
+    request_context::{RequestContext, RouteLabels},
+    request_guard::RequestGuard,
     tls::Tls,
 };
 use axum::{Router, body::Body, response::Response, routing::future::RouteFuture};
@@ -40,12 +40,12 @@ pub struct Outage;
 /// The request dispatcher that all connections share.
 pub(super) struct Requests {
     router: Router,
-    entrance: Entrance,
+    entrance: RequestGuard,
     tls: Arc<Tls>,
 }
 
 impl Requests {
-    pub(super) fn new(router: Router, entrance: Entrance, tls: Arc<Tls>) -> Arc<Self> {
+    pub(super) fn new(router: Router, entrance: RequestGuard, tls: Arc<Tls>) -> Arc<Self> {
         Arc::new(Self {
             router,
             entrance,
@@ -53,7 +53,7 @@ impl Requests {
         })
     }
 
-    pub(super) async fn answer(
+    pub(super) async fn dispatch(
         &self,
         connection: Arc<ConnectionIdentity>,
         busy: InFlightGuard,
@@ -62,12 +62,12 @@ impl Requests {
         let began = Instant::now();
         let (mut parts, body) = request.into_parts();
         let entrance = {
-            let certificate = &self.tls.in_use().names;
+            let certificate = &self.tls.current().names;
             let local = connection.local.ip();
             self.entrance
                 .inspect(&parts.uri, &parts.headers, local, certificate)
         };
-        let arrival = Arrival::new(connection, entrance, &parts.headers, Body::new(body));
+        let arrival = RequestContext::new(connection, entrance, &parts.headers, Body::new(body));
         parts.extensions.insert(arrival.clone());
         // `OPTIONS *` addresses the server as a whole.
         if parts.uri.path() == "*" {
@@ -87,9 +87,9 @@ impl Requests {
             response
         });
         if !arrival.discard_body().await {
-            busy.note_unread_body();
+            busy.mark_unread_body();
         }
-        complete(&mut response, &arrival.request_id, is_head);
+        set_common_headers(&mut response, &arrival.request_id, is_head);
         response.map(|body| TrackedBody::new(busy, arrival, body))
     }
 }
@@ -103,12 +103,12 @@ struct ResponseFuture {
     /// `None` after completion.
     answering: Option<CatchUnwind<AssertUnwindSafe<RouteFuture<Infallible>>>>,
     has_begun: bool,
-    arrival: Arc<Arrival>,
+    arrival: Arc<RequestContext>,
     began: Instant,
 }
 
 impl ResponseFuture {
-    fn new(answering: RouteFuture<Infallible>, arrival: Arc<Arrival>, began: Instant) -> Self {
+    fn new(answering: RouteFuture<Infallible>, arrival: Arc<RequestContext>, began: Instant) -> Self {
         Self {
             answering: Some(AssertUnwindSafe(answering).catch_unwind()),
             has_begun: false,
@@ -132,7 +132,7 @@ impl Future for ResponseFuture {
         let answered = ready!(answering.poll_unpin(context));
         this.answering = None;
         let response = answered.ok().map(|Ok(response)| response);
-        note(response.as_ref(), &this.arrival, this.began);
+        record_response(response.as_ref(), &this.arrival, this.began);
         Poll::Ready(response)
     }
 }
@@ -146,7 +146,7 @@ impl Drop for ResponseFuture {
             let (arrival, began) = (self.arrival.clone(), self.began);
             let finishing = async move {
                 let response = answering.await.ok().map(|Ok(response)| response);
-                note(response.as_ref(), &arrival, began);
+                record_response(response.as_ref(), &arrival, began);
             };
             runtime.spawn(finishing.instrument(self.arrival.span.clone()));
         }
@@ -154,15 +154,15 @@ impl Drop for ResponseFuture {
 }
 
 /// Records a response in the metrics and the log. `None` if the handler panicked.
-fn note(response: Option<&Response>, arrival: &Arrival, began: Instant) {
+fn record_response(response: Option<&Response>, arrival: &RequestContext, began: Instant) {
     let (elapsed, request_id) = (began.elapsed(), &arrival.request_id);
     let Some(response) = response else {
         tracing::error!(target: LOG_TARGET, %request_id, "a request handler panicked");
         let outcome = metrics::outcome(StatusCode::INTERNAL_SERVER_ERROR);
-        let unknown = Asked::UNKNOWN;
+        let unknown = RouteLabels::UNKNOWN;
         return metrics::count_request(unknown.api, unknown.label(), outcome, elapsed);
     };
-    let asked = arrival.asked();
+    let asked = arrival.route_labels();
     let (api, action) = (asked.api, asked.label());
     let outcome = if response.extensions().get::<Outage>().is_some() {
         metrics::UNAVAILABLE
@@ -182,7 +182,7 @@ fn note(response: Option<&Response>, arrival: &Arrival, began: Instant) {
 }
 
 /// Sets the headers that every response has.
-fn complete(response: &mut Response, request_id: &str, is_head: bool) {
+fn set_common_headers(response: &mut Response, request_id: &str, is_head: bool) {
     if is_head {
         // A HEAD response has a `Content-Length` but no body. hyper does not strip the body for HTTP/2.
         let body = std::mem::take(response.body_mut());
@@ -210,7 +210,7 @@ fn complete(response: &mut Response, request_id: &str, is_head: bool) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{activity::Activity, request_context::tests::arrival};
+    use crate::{activity::Activity, request_context::tests::context_with_body};
     use axum::routing::any;
     use futures::{poll, stream};
     use http_body_util::BodyExt;
@@ -223,7 +223,7 @@ mod tests {
     fn enable_spans() -> DefaultGuard {
         let guard = set_default(tracing_subscriber::registry());
         // A concurrent test without a subscriber may be the first to create a request span, which caches "disabled".
-        drop(arrival(Body::empty()));
+        drop(context_with_body(Body::empty()));
         tracing::callsite::rebuild_interest_cache();
         guard
     }
@@ -238,7 +238,7 @@ mod tests {
             sender.send(Span::current().id()).unwrap();
         };
         let mut router: Router = Router::new().route("/", any(handler));
-        let arrival = arrival(Body::empty());
+        let arrival = context_with_body(Body::empty());
         let routed = router.call(Request::new(Body::empty()));
         let mut answering = ResponseFuture::new(routed, arrival.clone(), Instant::now());
         assert!(poll!(&mut answering).is_pending());
@@ -253,7 +253,7 @@ mod tests {
     #[tokio::test]
     async fn a_streamed_body_is_produced_in_the_span_of_its_request() {
         let _subscriber = enable_spans();
-        let arrival = arrival(Body::empty());
+        let arrival = context_with_body(Body::empty());
         let id = arrival.span.id().expect("the span is enabled");
         let part = async move {
             assert_eq!(Span::current().id(), Some(id));

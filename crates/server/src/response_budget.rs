@@ -34,7 +34,7 @@ pub(super) struct Reservation {
 
 /// Why a response does not fit into the budget.
 #[derive(Debug, PartialEq, Eq)]
-pub enum NoRoom {
+pub enum ResponseBudgetError {
     /// Other responses use up the budget.
     Now,
     /// The response exceeds the whole budget.
@@ -51,22 +51,22 @@ impl ResponseBudget {
     }
 
     /// Reserves budget for a response. `None` if it is not large and needs none.
-    pub(super) fn room(
+    pub(super) fn reserve(
         self: &Arc<Self>,
         principal: &Principal,
         bytes: usize,
-    ) -> Result<Option<Reservation>, NoRoom> {
+    ) -> Result<Option<Reservation>, ResponseBudgetError> {
         if bytes <= self.from_bytes {
             return Ok(None);
         }
         if bytes > self.limit_bytes {
-            return Err(NoRoom::Ever);
+            return Err(ResponseBudgetError::Ever);
         }
-        let mut waiting = self.waiting();
+        let mut waiting = self.lock_reserved();
         let own = waiting.by_principal.get(principal).copied().unwrap_or(0);
         let is_within_share = own == 0 || own.saturating_add(bytes) <= self.limit_bytes / 4;
         if !is_within_share || waiting.bytes.saturating_add(bytes) > self.limit_bytes {
-            return Err(NoRoom::Now);
+            return Err(ResponseBudgetError::Now);
         }
         waiting.bytes += bytes;
         waiting.by_principal.insert(principal.clone(), own + bytes);
@@ -77,14 +77,14 @@ impl ResponseBudget {
         }))
     }
 
-    fn waiting(&self) -> MutexGuard<'_, ReservedBytes> {
+    fn lock_reserved(&self) -> MutexGuard<'_, ReservedBytes> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        let mut waiting = self.answers.waiting();
+        let mut waiting = self.answers.lock_reserved();
         waiting.bytes -= self.bytes;
         if let Some(own) = waiting.by_principal.get_mut(&self.principal) {
             *own -= self.bytes;
@@ -107,19 +107,19 @@ mod tests {
     fn unsent_bytes_are_bounded_per_node_and_per_principal() {
         let answers = ResponseBudget::new(10, 100);
         let (a, b) = (principal("a"), principal("b"));
-        let room = |who: &Principal, bytes| answers.room(who, bytes).map(Option::unwrap);
+        let room = |who: &Principal, bytes| answers.reserve(who, bytes).map(Option::unwrap);
         let _first = room(&a, 12).ok().unwrap();
         let second = room(&a, 13).ok().unwrap();
         assert_eq!(
             room(&a, 11).err(),
-            Some(NoRoom::Now),
+            Some(ResponseBudgetError::Now),
             "the principal's quarter is used up"
         );
         drop(second);
         let _second = room(&a, 11).ok().unwrap();
         // A single response may exceed its principal's share, but not the remaining budget.
-        assert_eq!(room(&b, 78).err(), Some(NoRoom::Now));
-        assert_eq!(room(&b, 101).err(), Some(NoRoom::Ever));
+        assert_eq!(room(&b, 78).err(), Some(ResponseBudgetError::Now));
+        assert_eq!(room(&b, 101).err(), Some(ResponseBudgetError::Ever));
         let large = room(&b, 77).ok().unwrap();
         assert!(room(&principal("c"), 11).is_err());
         drop(large);
@@ -129,13 +129,17 @@ mod tests {
     #[test]
     fn small_responses_need_no_reservation_and_sent_ones_leave_no_state() {
         let answers = ResponseBudget::new(10, 0);
-        assert!(answers.room(&principal("a"), 10).is_ok_and(|room| room.is_none()));
-        assert!(answers.room(&principal("a"), 11).is_err());
+        assert!(
+            answers
+                .reserve(&principal("a"), 10)
+                .is_ok_and(|room| room.is_none())
+        );
+        assert!(answers.reserve(&principal("a"), 11).is_err());
         let answers = ResponseBudget::new(0, 10);
         for name in ["a", "b"] {
-            drop(answers.room(&principal(name), 10));
+            drop(answers.reserve(&principal(name), 10));
         }
-        assert_eq!(answers.waiting().bytes, 0);
-        assert!(answers.waiting().by_principal.is_empty());
+        assert_eq!(answers.lock_reserved().bytes, 0);
+        assert!(answers.lock_reserved().by_principal.is_empty());
     }
 }

@@ -7,7 +7,7 @@
 
 use super::{
     body_pacer::BodyPacer,
-    response_budget::{NoRoom, Reservation, ResponseBudget},
+    response_budget::{Reservation, ResponseBudget, ResponseBudgetError},
 };
 use conclave_config::LimitsSection;
 use conclave_service::operations::{Caller, Permit};
@@ -83,8 +83,10 @@ impl Slot {
     }
 
     /// Reserves memory budget for the response until it is sent.
-    pub(super) fn make_room(&mut self, answer_bytes: usize) -> Result<(), NoRoom> {
-        self.room = self.large_answers.room(self.permit.principal(), answer_bytes)?;
+    pub(super) fn reserve_response_bytes(&mut self, answer_bytes: usize) -> Result<(), ResponseBudgetError> {
+        self.room = self
+            .large_answers
+            .reserve(self.permit.principal(), answer_bytes)?;
         Ok(())
     }
 }
@@ -94,10 +96,10 @@ mod tests {
     use super::*;
     use crate::{
         activity::{Activity, TrackedBody},
-        request_context::tests::arrival,
+        request_context::tests::context_with_body,
     };
     use axum::body::Body;
-    use conclave_service::operations::{Admission, Dialect, OperationLimits};
+    use conclave_service::operations::{Admission, ApiKind, OperationLimits};
     use conclave_types::grants::{Grants, Principal, WrittenGrant};
     use http_body_util::BodyExt;
 
@@ -113,7 +115,7 @@ mod tests {
             decision: None,
             asked: None,
             remote: "127.0.0.1:1".parse().unwrap(),
-            api: Dialect::Setec,
+            api: ApiKind::Setec,
             request_id: "test".into(),
         }
     }
@@ -151,8 +153,8 @@ mod tests {
                 caller.principal = Principal::new(PrincipalKind::Address, address).unwrap();
             }
             for _ in 0..100 {
-                let arrival = arrival(Body::from(vec![b' '; body_bytes]));
-                arrival.keep(take(&caller).unwrap());
+                let arrival = context_with_body(Body::from(vec![b' '; body_bytes]));
+                arrival.hold_slot(take(&caller).unwrap());
                 assert_eq!(arrival.read_body(body_bytes, 1).await.unwrap().len(), body_bytes);
             }
             // The clock is paused, so only a sleep advances it.
@@ -207,23 +209,23 @@ mod tests {
         });
         let known = caller("cn:known", true);
         let (mut slot, mut other) = (take(&known).unwrap(), take(&known).unwrap());
-        assert_eq!(slot.make_room(8), Ok(()));
-        let arrival = arrival(Body::empty());
-        arrival.keep(slot);
+        assert_eq!(slot.reserve_response_bytes(8), Ok(()));
+        let arrival = context_with_body(Body::empty());
+        arrival.hold_slot(slot);
         let mut answer = TrackedBody::new(Activity::new().begin(), arrival, Body::from("a value"));
         let sent = answer.frame().await.unwrap().unwrap().into_data().unwrap();
         drop(answer);
         let rest = sent.slice(2..);
         drop(sent);
         assert!(take(&known).is_none());
-        assert_eq!(other.make_room(8), Err(NoRoom::Now));
+        assert_eq!(other.reserve_response_bytes(8), Err(ResponseBudgetError::Now));
         assert_eq!(
-            other.make_room(4),
+            other.reserve_response_bytes(4),
             Ok(()),
             "a small response needs no reservation"
         );
         drop(rest);
-        assert_eq!(other.make_room(8), Ok(()));
+        assert_eq!(other.reserve_response_bytes(8), Ok(()));
         assert!(take(&known).is_some());
     }
 }

@@ -1,7 +1,7 @@
 //! The limit on connections per source address, so that one client cannot take them all.
 
 use conclave_identity::source_of;
-use conclave_raft::transport::strangers::Unreported;
+use conclave_raft::transport::log_throttle::ThrottleState;
 use std::{
     collections::{HashMap, hash_map::Entry},
     net::IpAddr,
@@ -17,12 +17,12 @@ pub(super) struct SourceLimits {
 
 struct Source {
     open: usize,
-    refused: Unreported,
+    refused: ThrottleState,
 }
 
 /// The source is at its limit. `to_report` is the number of rejected connections, if a log line is due.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct SourceFull {
+pub(super) struct SourceLimitError {
     pub(super) to_report: Option<u64>,
 }
 
@@ -50,12 +50,12 @@ impl SourceLimits {
         self: &Arc<Self>,
         address: IpAddr,
         now: Instant,
-    ) -> Result<SourcePermit, SourceFull> {
+    ) -> Result<SourcePermit, SourceLimitError> {
         let source = source_of(address);
         let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
         let state = sources.entry(source).or_insert(Source {
             open: 0,
-            refused: Unreported::new(),
+            refused: ThrottleState::new(),
         });
         if state.open < self.limit {
             state.open += 1;
@@ -64,7 +64,7 @@ impl SourceLimits {
                 source,
             });
         }
-        Err(SourceFull {
+        Err(SourceLimitError {
             to_report: state.refused.count(now),
         })
     }

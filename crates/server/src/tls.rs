@@ -8,16 +8,16 @@
 //! Sessions are never resumed, so every connection is verified against the current client CAs. A reload
 //! closes older connections once their requests finish, or within a second if their client is now rejected.
 
-use conclave_config::{ClientAuthorities, TlsSection};
+use conclave_config::{ClientCaBundle, TlsSection};
 use conclave_files::{
-    certificate_flaws::{CertificateFlaw, tls_error_in_words},
+    certificate_flaws::{CertificateFlaw, describe_tls_error},
     pem,
 };
-use conclave_identity::{ClientVerifier, Handshake, KnowsRoles};
+use conclave_identity::{CertRoleLookup, ClientVerifier, Handshake};
 use conclave_raft::{
     metric_definitions::revocation_lists_expire,
     transport::{
-        certificates::{Certificates, InUse as CertificateInUse},
+        certificates::{CertificateUseGuard as CertificateInUse, Certificates},
         revocation_lists::RevocationLists,
     },
 };
@@ -43,13 +43,13 @@ pub struct Tls {
     files: TlsSection,
     /// The registry of seen and revoked certificates.
     pub(super) certificates: Arc<Certificates>,
-    in_use: RwLock<Arc<InUse>>,
+    in_use: RwLock<Arc<LoadedTls>>,
     /// The roles of the cert auth method, which may trust further certificates.
-    roles: OnceLock<Arc<dyn KnowsRoles>>,
+    roles: OnceLock<Arc<dyn CertRoleLookup>>,
 }
 
 /// One loaded version of the TLS files.
-pub struct InUse {
+pub struct LoadedTls {
     provider: Arc<CryptoProvider>,
     versions: &'static [&'static SupportedProtocolVersion],
     /// The names in the API certificate, in lower case.
@@ -68,7 +68,7 @@ impl Tls {
     pub fn load(files: &TlsSection, certificates: Arc<Certificates>) -> Result<Self, String> {
         let clients = ClientTrust::read(files)?;
         clients.log_warnings();
-        let in_use = InUse::new(files, ServerIdentity::read(files)?, clients, &certificates)?;
+        let in_use = LoadedTls::new(files, ServerIdentity::read(files)?, clients, &certificates)?;
         Ok(Self {
             files: files.clone(),
             certificates,
@@ -78,19 +78,19 @@ impl Tls {
     }
 
     /// Makes handshakes consult the roles of the cert auth method. Only the first call has an effect.
-    pub fn ask_roles(&self, roles: Arc<dyn KnowsRoles>) {
+    pub fn set_cert_roles(&self, roles: Arc<dyn CertRoleLookup>) {
         let _ = self.roles.set(roles);
     }
 
     /// Creates the client verifier for one handshake under this version of the files.
-    pub(super) fn handshake(&self, in_use: &InUse) -> Arc<Handshake> {
+    pub(super) fn handshake(&self, in_use: &LoadedTls) -> Arc<Handshake> {
         let (clients, provider) = (in_use.verifier.clone(), in_use.provider.clone());
         let asks_for_any = self.files.api_asks_for_any_certificate;
         Handshake::new(clients, provider, self.roles.get().cloned(), asks_for_any)
     }
 
     /// Reloads the API's certificate and key.
-    pub fn reload_own(&self) -> Result<(), String> {
+    pub fn reload_server_certificate(&self) -> Result<(), String> {
         let own = ServerIdentity::read(&self.files)?;
         // Startup accepts such a certificate, because the clock may be wrong. A reload keeps the working one.
         if !(own.certificate.begins..own.certificate.ends).contains(&SystemTime::now()) {
@@ -99,20 +99,20 @@ impl Tls {
                 "{path}: has expired or is not valid yet; no client would trust it"
             ));
         }
-        self.replace(own, self.in_use().clients.clone())
+        self.replace(own, self.current().clients.clone())
     }
 
     /// Reloads the client CAs, if `may_change` is `Ok`, and the revocation lists. A failure of one does not
     /// block the other. Returns a message for each part that keeps its old value.
     pub fn reload_clients(&self, may_change: Result<(), String>) -> Vec<String> {
-        let in_use = self.in_use();
+        let in_use = self.current();
         let mut clients = in_use.clients.clone();
         let mut errors = Vec::new();
-        match may_change.and_then(|()| read_authorities(&self.files)) {
+        match may_change.and_then(|()| read_client_cas(&self.files)) {
             Ok(authorities) => clients.authorities = authorities,
             Err(error) => errors.push(format!("the client CAs were not reloaded: {error}")),
         }
-        match read_lists(&self.files, &clients.authorities) {
+        match read_revocation_lists(&self.files, &clients.authorities) {
             Ok(lists) => clients.lists = lists,
             Err(error) => errors.push(format!("the client revocation lists were not reloaded: {error}")),
         }
@@ -127,21 +127,21 @@ impl Tls {
     }
 
     fn replace(&self, own: ServerIdentity, clients: ClientTrust) -> Result<(), String> {
-        let new = Arc::new(InUse::new(&self.files, own, clients, &self.certificates)?);
+        let new = Arc::new(LoadedTls::new(&self.files, own, clients, &self.certificates)?);
         let mut in_use = self.in_use.write().unwrap_or_else(PoisonError::into_inner);
         std::mem::replace(&mut *in_use, new).replaced.cancel();
         Ok(())
     }
 
-    pub fn in_use(&self) -> Arc<InUse> {
+    pub fn current(&self) -> Arc<LoadedTls> {
         self.in_use.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Completes when a client that was accepted under `in_use` becomes invalid, because its certificate was
+    /// Completes when a client that was accepted under `current` becomes invalid, because its certificate was
     /// revoked or reloaded files reject it.
-    pub(super) async fn client_refused(
+    pub(super) async fn client_rejected(
         &self,
-        mut in_use: Arc<InUse>,
+        mut in_use: Arc<LoadedTls>,
         chain: &[CertificateDer<'static>],
         certificate: &CertificateInUse,
     ) {
@@ -151,10 +151,10 @@ impl Tls {
             };
             loop {
                 in_use.replaced.cancelled().await;
-                in_use = self.in_use();
+                in_use = self.current();
                 let is_refused = in_use
                     .verifier
-                    .judge(leaf, intermediates, UnixTime::now())
+                    .verify_chain(leaf, intermediates, UnixTime::now())
                     .is_err();
                 if is_refused {
                     return;
@@ -175,7 +175,7 @@ pub fn check(files: &TlsSection) -> [Result<(), String>; 2] {
     [ServerIdentity::read(files).map(drop), clients.map(drop)]
 }
 
-impl InUse {
+impl LoadedTls {
     fn new(
         files: &TlsSection,
         own: ServerIdentity,
@@ -201,7 +201,7 @@ impl InUse {
     }
 }
 
-impl InUse {
+impl LoadedTls {
     /// The rustls configuration for one connection.
     pub(super) fn config(&self, handshake: Arc<Handshake>) -> Arc<ServerConfig> {
         let mut config = ServerConfig::builder_with_provider(self.provider.clone())
@@ -237,7 +237,7 @@ impl ServerIdentity {
         let certificate = OwnCertificate::read(chain.first().map(|leaf| leaf.as_ref()).unwrap_or_default())
             .map_err(|reason| format!("{path}: {reason}"))?;
         let certified = CertifiedKey::from_der(chain, key, &provider())
-            .map_err(|error| format!("{path}: {}", tls_error_in_words(&error)))?;
+            .map_err(|error| format!("{path}: {}", describe_tls_error(&error)))?;
         Ok(Self {
             shown: Arc::new(certified.into()),
             certificate,
@@ -254,8 +254,8 @@ struct ClientTrust {
 
 impl ClientTrust {
     fn read(files: &TlsSection) -> Result<Self, String> {
-        let authorities = read_authorities(files)?;
-        let lists = read_lists(files, &authorities)?;
+        let authorities = read_client_cas(files)?;
+        let lists = read_revocation_lists(files, &authorities)?;
         Ok(Self { authorities, lists })
     }
 
@@ -279,11 +279,11 @@ impl ClientTrust {
     }
 }
 
-fn read_authorities(files: &TlsSection) -> Result<Vec<CertificateDer<'static>>, String> {
+fn read_client_cas(files: &TlsSection) -> Result<Vec<CertificateDer<'static>>, String> {
     let Some(path) = &files.client_authority else {
         return Ok(Vec::new());
     };
-    let authorities = ClientAuthorities::read(path)?.certificates;
+    let authorities = ClientCaBundle::read(path)?.certificates;
     for certificate in &authorities {
         RootCertStore::empty()
             .add(certificate.clone())
@@ -292,7 +292,10 @@ fn read_authorities(files: &TlsSection) -> Result<Vec<CertificateDer<'static>>, 
     Ok(authorities)
 }
 
-fn read_lists(files: &TlsSection, authorities: &[CertificateDer<'_>]) -> Result<RevocationLists, String> {
+fn read_revocation_lists(
+    files: &TlsSection,
+    authorities: &[CertificateDer<'_>],
+) -> Result<RevocationLists, String> {
     match (&files.client_revocations, &files.client_authority) {
         (Some(path), Some(_)) => RevocationLists::read(path, authorities),
         _ => Ok(RevocationLists::default()),
@@ -353,7 +356,7 @@ impl OwnCertificate {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_pki::{Authority, AuthorityKind, Issued, NodeName, Validity};
+    use conclave_pki::{CaKind, CertificateAuthority, IssuedCertificate, NodeName, Validity};
     use rcgen::{
         CertificateParams, CertificateRevocationListParams, CertifiedIssuer, ExtendedKeyUsagePurpose,
         KeyPair, SerialNumber, date_time_ymd,
@@ -362,17 +365,17 @@ mod tests {
 
     struct Files {
         folder: tempfile::TempDir,
-        nodes: Authority,
+        nodes: CertificateAuthority,
     }
 
     impl Files {
-        fn make() -> (Self, TlsSection) {
+        fn create() -> (Self, TlsSection) {
             let folder = tempfile::tempdir().unwrap();
-            let nodes = Authority::generate(AuthorityKind::Nodes, "test", Validity::days(2)).unwrap();
-            let clients = Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).unwrap();
+            let nodes = CertificateAuthority::generate(CaKind::Nodes, "test", Validity::days(2)).unwrap();
+            let clients = CertificateAuthority::generate(CaKind::Clients, "test", Validity::days(2)).unwrap();
             let files = Self { folder, nodes };
             fs::write(files.path("clients.pem"), clients.certificate_pem()).unwrap();
-            files.give(&files.api(Validity::days(1)));
+            files.install_api_certificate(&files.api(Validity::days(1)));
             let section = TlsSection {
                 api_certificate: files.path("api.pem"),
                 api_private_key: files.path("api.key"),
@@ -386,11 +389,11 @@ mod tests {
             self.folder.path().join(name)
         }
 
-        fn api(&self, validity: Validity) -> Issued {
+        fn api(&self, validity: Validity) -> IssuedCertificate {
             self.nodes.issue_api_server(&["a".to_owned()], validity).unwrap()
         }
 
-        fn give(&self, issued: &Issued) {
+        fn install_api_certificate(&self, issued: &IssuedCertificate) {
             fs::write(self.path("api.pem"), &issued.certificate_pem).unwrap();
             fs::write(self.path("api.key"), &*issued.private_key_pem).unwrap();
         }
@@ -398,20 +401,20 @@ mod tests {
 
     #[test]
     fn a_certificate_that_clients_would_reject_is_not_reloaded() {
-        let (files, section) = Files::make();
+        let (files, section) = Files::create();
         let tls = Tls::load(&section, Arc::default()).unwrap();
-        let expires = tls.in_use().expires;
+        let expires = tls.current().expires;
         let hour = Duration::from_secs(3600);
         let (now, refuses) = (SystemTime::now(), |reason: &str| {
-            let refused = tls.reload_own().unwrap_err();
+            let refused = tls.reload_server_certificate().unwrap_err();
             assert!(
                 refused.contains("api.pem: ") && refused.contains(reason),
                 "{refused}"
             );
-            assert_eq!(tls.in_use().expires, expires, "the old certificate stays");
+            assert_eq!(tls.current().expires, expires, "the old certificate stays");
         });
         for (from, until) in [(now - 2 * hour, now - hour), (now + hour, now + 2 * hour)] {
-            files.give(&files.api(Validity { from, until }));
+            files.install_api_certificate(&files.api(Validity { from, until }));
             refuses("has expired or is not valid yet");
             // Startup accepts it, because the clock may be wrong.
             assert_eq!(check(&section), [Ok(()), Ok(())]);
@@ -419,7 +422,7 @@ mod tests {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(["a".to_owned()]).unwrap();
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        files.give(&Issued {
+        files.install_api_certificate(&IssuedCertificate {
             certificate_pem: params.self_signed(&key).unwrap().pem(),
             private_key_pem: key.serialize_pem().into(),
         });
@@ -427,14 +430,14 @@ mod tests {
         let [own, clients] = check(&section);
         assert!(own.unwrap_err().contains("not for servers"));
         assert_eq!(clients, Ok(()));
-        files.give(&files.api(Validity::days(2)));
-        tls.reload_own().unwrap();
-        assert!(tls.in_use().expires > expires);
+        files.install_api_certificate(&files.api(Validity::days(2)));
+        tls.reload_server_certificate().unwrap();
+        assert!(tls.current().expires > expires);
     }
 
     #[test]
     fn other_reload_errors_do_not_block_withdrawing_a_ca() {
-        let (files, mut section) = Files::make();
+        let (files, mut section) = Files::create();
         section.client_revocations = Some(files.path("revoked.pem"));
         let list = |authority: &CertifiedIssuer<'_, KeyPair>| {
             let list = CertificateRevocationListParams {
@@ -454,7 +457,7 @@ mod tests {
             CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
         };
         let (old, new, last) = (authority("old"), authority("new"), authority("last"));
-        let trusted = |tls: &Tls| tls.in_use().clients.authorities.clone();
+        let trusted = |tls: &Tls| tls.current().clients.authorities.clone();
         fs::write(files.path("clients.pem"), old.pem()).unwrap();
         fs::write(files.path("revoked.pem"), list(&old)).unwrap();
         let tls = Tls::load(&section, Arc::default()).unwrap();
@@ -464,7 +467,7 @@ mod tests {
         fs::write(files.path("clients.pem"), new.pem()).unwrap();
         fs::write(files.path("revoked.pem"), list(&new)).unwrap();
         assert_eq!(tls.reload_clients(Ok(())), Vec::<String>::new());
-        assert!(tls.reload_own().is_err());
+        assert!(tls.reload_server_certificate().is_err());
         assert_eq!(trusted(&tls), [new.der().clone()]);
 
         // The revocation lists are invalid.
@@ -476,7 +479,7 @@ mod tests {
             "{errors:?}"
         );
         assert_eq!(trusted(&tls), [last.der().clone()]);
-        assert_eq!(tls.in_use().clients.lists.count(), 1);
+        assert_eq!(tls.current().clients.lists.count(), 1);
 
         // The CAs are invalid, or may not be reloaded.
         fs::write(files.path("revoked.pem"), list(&last) + &list(&new)).unwrap();
@@ -488,13 +491,13 @@ mod tests {
                 "{errors:?}"
             );
             assert_eq!(trusted(&tls), [last.der().clone()]);
-            assert_eq!(tls.in_use().clients.lists.count(), 2);
+            assert_eq!(tls.current().clients.lists.count(), 2);
         }
     }
 
     #[test]
     fn a_full_chain_is_a_client_ca_without_its_leaf() {
-        let (files, section) = Files::make();
+        let (files, section) = Files::create();
         let leaf = files
             .nodes
             .issue_node(&NodeName::new("test", "a").unwrap(), Validity::days(1))
@@ -502,12 +505,12 @@ mod tests {
         let authority = fs::read_to_string(files.path("clients.pem")).unwrap();
         fs::write(files.path("clients.pem"), leaf.certificate_pem + &authority).unwrap();
         let tls = Tls::load(&section, Arc::default()).unwrap();
-        assert_eq!(tls.in_use().clients.authorities.len(), 1);
+        assert_eq!(tls.current().clients.authorities.len(), 1);
     }
 
     #[test]
     fn a_non_ca_certificate_is_rejected_as_client_ca() {
-        let (files, section) = Files::make();
+        let (files, section) = Files::create();
         let tls = Tls::load(&section, Arc::default()).unwrap();
         let node = files
             .nodes
@@ -519,7 +522,7 @@ mod tests {
 
     #[test]
     fn tls_1_2_is_accepted_unless_it_is_disabled() {
-        let (_files, mut section) = Files::make();
+        let (_files, mut section) = Files::create();
         for requires in [false, true] {
             section.api_requires_tls_1_3 = requires;
             let tls = Tls::load(&section, Arc::default()).unwrap();
@@ -531,7 +534,7 @@ mod tests {
                 .with_no_client_auth();
             let name = rustls_pki_types::ServerName::try_from("a").unwrap();
             let mut client = rustls::ClientConnection::new(Arc::new(client), name).unwrap();
-            let in_use = tls.in_use();
+            let in_use = tls.current();
             let config = in_use.config(tls.handshake(&in_use));
             let mut server = rustls::ServerConnection::new(config).unwrap();
             let mut hello = Vec::new();

@@ -1,6 +1,6 @@
 //! The names, units and help texts of this crate's metrics. No label names a secret or a person.
 
-use conclave_identity::Unidentified;
+use conclave_identity::CallerAuthError;
 use conclave_raft::metric_definitions::{BYTES_BUCKETS, ENTRIES_BUCKETS, HISTOGRAM_BUCKETS, SECONDS_BUCKETS};
 use hyper::StatusCode;
 use metrics::{
@@ -241,29 +241,31 @@ impl Drop for OpenConnection {
 }
 
 /// The counter of streams that closed for this reason.
-pub(crate) fn ended_streams(reason: &'static str) -> Counter {
+pub(crate) fn closed_streams_counter(reason: &'static str) -> Counter {
     counter!(STREAMS_ENDED, "reason" => reason)
 }
 
-pub fn show_streams(open: usize, lag_records: u64) {
+pub fn set_stream_gauges(open: usize, lag_records: u64) {
     gauge!(OPEN_STREAMS).set(open as f64);
     gauge!(STREAM_LAG).set(lag_records as f64);
 }
 
-pub fn show_log(dropped_lines: u64) {
+pub fn set_dropped_log_lines(dropped_lines: u64) {
     counter!(LOG_DROPPED_LINES).absolute(dropped_lines);
 }
 
-pub fn count_refused_connection() {
+pub fn count_rejected_connection() {
     counter!(REFUSED_CONNECTIONS).increment(1);
 }
 
 pub fn count_request(api: &'static str, action: &'static str, outcome: &'static str, elapsed: Duration) {
-    REQUESTS_OF.with_borrow_mut(|known| {
-        let requests = known.entry([api, action, outcome]).or_insert_with(|| RequestsOf {
-            count: counter!(REQUESTS, "api" => api, "action" => action, "outcome" => outcome),
-            seconds: histogram!(REQUEST_SECONDS, "api" => api, "action" => action),
-        });
+    REQUEST_HANDLES.with_borrow_mut(|known| {
+        let requests = known
+            .entry([api, action, outcome])
+            .or_insert_with(|| RequestHandles {
+                count: counter!(REQUESTS, "api" => api, "action" => action, "outcome" => outcome),
+                seconds: histogram!(REQUEST_SECONDS, "api" => api, "action" => action),
+            });
         requests.count.increment(1);
         requests.seconds.record(elapsed.as_secs_f64());
     });
@@ -272,16 +274,16 @@ pub fn count_request(api: &'static str, action: &'static str, outcome: &'static 
 thread_local! {
     /// A per-thread cache of metric handles, because a registry lookup costs more than the update. Its size
     /// is bounded by the routes and outcomes.
-    static REQUESTS_OF: RefCell<BTreeMap<[&'static str; 3], RequestsOf>> = const { RefCell::new(BTreeMap::new()) };
+    static REQUEST_HANDLES: RefCell<BTreeMap<[&'static str; 3], RequestHandles>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 /// Requests of one API, action and outcome.
-struct RequestsOf {
+struct RequestHandles {
     count: Counter,
     seconds: Histogram,
 }
 
-pub fn count_unidentified(reason: &Unidentified) {
+pub fn count_authentication_failure(reason: &CallerAuthError) {
     counter!(UNIDENTIFIED, "reason" => reason.kind()).increment(1);
 }
 
@@ -297,7 +299,7 @@ pub(crate) fn count_audit_fork() {
     counter!(AUDIT_FORKS).increment(1);
 }
 
-pub fn show_grants(status: &conclave_types::grants::GrantsStatus) {
+pub fn set_grants_gauges(status: &conclave_types::grants::GrantsStatus) {
     let first_48_bits = status
         .digest
         .get(..12)
@@ -306,7 +308,7 @@ pub fn show_grants(status: &conclave_types::grants::GrantsStatus) {
     gauge!(GRANTS_LOAD_ERROR).set(f64::from(u8::from(status.load_error.is_some())));
 }
 
-pub fn show_seal(status: &conclave_seal::SealStatus, data_key_made_ms: Option<u64>) {
+pub fn set_seal_gauges(status: &conclave_seal::SealStatus, data_key_made_ms: Option<u64>) {
     let is_sealed = status.sealed.as_ref().is_some_and(|reason| !reason.is_awaited());
     gauge!(SEALED).set(f64::from(u8::from(is_sealed)));
     gauge!(SEAL_WARNING).set(f64::from(u8::from(status.warning.is_some())));
@@ -316,12 +318,12 @@ pub fn show_seal(status: &conclave_seal::SealStatus, data_key_made_ms: Option<u6
     }
 }
 
-pub fn show_certificate(expires: SystemTime) {
+pub fn set_certificate_expiry(expires: SystemTime) {
     let since_1970 = expires.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     gauge!(CERTIFICATE_EXPIRY_SECONDS).set(since_1970.as_secs_f64());
 }
 
-pub fn show_audit(room: &conclave_audit::AuditRoom) {
+pub fn set_audit_gauges(room: &conclave_audit::AuditCapacity) {
     gauge!(AUDIT_ARCHIVED_RECORDS).set(room.archived as f64);
     gauge!(AUDIT_STAYING_BYTES).set(room.staying_bytes as f64);
     let full_in_seconds = room.full_in_ms.map(|ms| ms as f64 / 1000.0);
@@ -330,7 +332,7 @@ pub fn show_audit(room: &conclave_audit::AuditRoom) {
     gauge!(AUDIT_KEPT_SECONDS).set(kept_seconds.unwrap_or(f64::INFINITY));
 }
 
-pub fn show_node(status: &conclave_cluster::node::ClusterStatus) {
+pub fn set_node_gauges(status: &conclave_cluster::node::ClusterStatus) {
     let raft = &status.raft;
     let is_leader = raft.role == conclave_raft::node::Role::Leader && !status.quorum_lost;
     let has_leader = raft.leader.is_some() && !status.quorum_lost;
@@ -344,7 +346,7 @@ pub fn show_node(status: &conclave_cluster::node::ClusterStatus) {
 
 /// Sets the number of secrets in a Scaleway project and region whose names are not valid paths and so are not
 /// listed.
-pub fn show_without_path(project: impl std::fmt::Display, region: &str, secrets: usize) {
+pub fn set_secrets_without_path(project: impl std::fmt::Display, region: &str, secrets: usize) {
     let labels = [("project", project.to_string()), ("region", region.to_owned())];
     gauge!(WITHOUT_PATH, &labels).set(secrets as f64);
 }
@@ -428,29 +430,29 @@ mod tests {
 
     /// A recorder that collects the described names, units and help texts.
     #[derive(Default)]
-    struct Described(Mutex<Vec<(String, Option<Unit>, String)>>);
+    struct DescriptionRecorder(Mutex<Vec<(String, Option<Unit>, String)>>);
 
-    impl Described {
-        fn note(&self, name: KeyName, unit: Option<Unit>, help: SharedString) {
+    impl DescriptionRecorder {
+        fn add(&self, name: KeyName, unit: Option<Unit>, help: SharedString) {
             let described = (name.as_str().to_owned(), unit, help.into_owned());
             self.0.lock().unwrap().push(described);
         }
     }
 
-    impl Recorder for Described {
+    impl Recorder for DescriptionRecorder {
         fn describe_counter(&self, name: KeyName, unit: Option<Unit>, help: SharedString) {
             assert!(name.as_str().ends_with("_total"), "{}", name.as_str());
-            self.note(name, unit, help);
+            self.add(name, unit, help);
         }
 
         fn describe_gauge(&self, name: KeyName, unit: Option<Unit>, help: SharedString) {
             assert!(!name.as_str().ends_with("_total"), "{}", name.as_str());
-            self.note(name, unit, help);
+            self.add(name, unit, help);
         }
 
         fn describe_histogram(&self, name: KeyName, unit: Option<Unit>, help: SharedString) {
             assert!(!name.as_str().ends_with("_total"), "{}", name.as_str());
-            self.note(name, unit, help);
+            self.add(name, unit, help);
         }
 
         fn register_counter(&self, _: &Key, _: &Metadata<'_>) -> Counter {
@@ -469,7 +471,7 @@ mod tests {
     /// The exporter writes no units, so that names must show them.
     #[test]
     fn every_metric_has_help_and_shows_its_unit_in_its_name() {
-        let described = Described::default();
+        let described = DescriptionRecorder::default();
         metrics::with_local_recorder(&described, || {
             conclave_raft::metric_definitions::describe();
             conclave_cluster::metric_definitions::describe();

@@ -48,7 +48,7 @@ impl From<Zeroizing<Vec<u8>>> for Plaintext {
 /// Serializes JSON that may contain a secret. It is measured first, so that the buffer never reallocates and
 /// leaves a copy behind.
 pub fn json(message: &impl Serialize) -> Zeroizing<Vec<u8>> {
-    let mut size = Size(0);
+    let mut size = ByteCounter(0);
     write(&mut size, message);
     let mut json = Zeroizing::new(Vec::with_capacity(size.0));
     write(&mut *json, message);
@@ -60,9 +60,9 @@ fn write(into: impl io::Write, message: &impl Serialize) {
 }
 
 /// A writer that only counts bytes.
-struct Size(usize);
+struct ByteCounter(usize);
 
-impl io::Write for Size {
+impl io::Write for ByteCounter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0 += bytes.len();
         Ok(bytes.len())

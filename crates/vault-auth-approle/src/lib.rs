@@ -15,24 +15,24 @@ mod roles;
 mod secret_id;
 mod secret_ids;
 
-use conclave_api::{Answer, Edge};
+use conclave_api::{ApiResponse, AppState};
 use conclave_cluster::model::Action;
 use conclave_service::{leases::Lease, mounts::Engine, operations::OperationError};
 use conclave_types::credential;
 use conclave_vault::{
-    address::Address,
+    address::MountAddress,
     backend::{AuthMethod, Backend},
     body::Body,
     call::{Call, PublicCall},
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
     logins::{
         AuthResult, issue, login_field,
         login_preconditions::{self, PresentedLease},
         names, networks, reject_login,
     },
-    routes::{At, Kind, RouteOptions, field},
+    routes::{Kind, RouteOptions, RouteSpec, field},
 };
 use futures::future::BoxFuture;
 use role::{Role, RoleIdIndex};
@@ -50,11 +50,11 @@ pub static BACKEND: Backend = Backend {
     ..Backend::new(Engine::Approle, "approle", routes)
 };
 
-fn routes() -> Vec<(&'static str, At)> {
+fn routes() -> Vec<(&'static str, RouteSpec)> {
     let own = [
         (
             "/approle/login",
-            At::new("Logs in with a role ID and a secret ID.")
+            RouteSpec::new("Logs in with a role ID and a secret ID.")
                 .write(Action::Login, login)
                 .fields(&[
                     field("role_id", Kind::Text, "The role ID."),
@@ -64,14 +64,15 @@ fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/approle/tidy/secret-id",
-            At::new("Does nothing: expired secret IDs are removed automatically.").write(Action::Info, tidy),
+            RouteSpec::new("Does nothing: expired secret IDs are removed automatically.")
+                .write(Action::Info, tidy),
         ),
     ];
     let own = own.into_iter();
     own.chain(roles::routes()).chain(secret_ids::routes()).collect()
 }
 
-async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
+async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> {
     let Call {
         edge,
         mut caller,
@@ -81,7 +82,7 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
     let fields = Fields::read(&body)?;
     let supplied = |name| {
         let supplied = fields.string(name)?.unwrap_or_default();
-        Ok::<_, Refusal>(credential::trim(&supplied).to_owned())
+        Ok::<_, VaultError>(credential::trim(&supplied).to_owned())
     };
     let (role_id, secret_id) = (
         supplied("role_id")?,
@@ -90,9 +91,9 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
     if role_id.is_empty() {
         return Err(invalid("missing role_id"));
     }
-    let (home, deadline, from) = (address.home(), edge.deadline(), caller.remote.ip());
+    let (home, deadline, from) = (address.namespace_path(), edge.deadline(), caller.remote.ip());
     let unknown = || invalid("invalid role or secret ID");
-    let Some((role_name, mut role)) = role_of(&edge, &address, &role_id, deadline).await? else {
+    let Some((role_name, mut role)) = find_role_by_id(&edge, &address, &role_id, deadline).await? else {
         // The submitted role ID is not audited: it may be a secret ID that was sent by mistake.
         return Err(reject_login(&edge, &caller, &address, "an unknown role", unknown()).await);
     };
@@ -103,7 +104,7 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
         }
         let storage_path = role.record.storage_path(home);
         let storage_path = storage_path.map_err(|error| OperationError::Invalid(error.to_string()))?;
-        let bearer = role.record.bearer(&secret_id);
+        let bearer = role.record.lease_credential(&secret_id);
         let found = edge
             .leases
             .presented::<SecretId>(&storage_path, bearer.as_bytes(), from, deadline);
@@ -112,10 +113,10 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
             return Err(reject_login(&edge, &caller, &address, &role_name, unknown()).await);
         }
     }
-    if check_source(&role.record, presented.as_ref(), from).is_err() {
+    if check_client_address(&role.record, presented.as_ref(), from).is_err() {
         // This node's copy of the role may be stale, so check again after a read barrier.
-        let name = names::record(&address, &role_name);
-        let present = login_preconditions::find_now::<Role>(&edge, home, name, deadline).await?;
+        let name = names::record_name(&address, &role_name);
+        let present = login_preconditions::find_after_barrier::<Role>(&edge, home, name, deadline).await?;
         let is_the_same = |present: &login_preconditions::LoginRecord<Role>| {
             let present = &present.record;
             present.key == role.record.key && (presented.is_some() || !present.binds_secret_id)
@@ -124,61 +125,66 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
             return Err(reject_login(&edge, &caller, &address, &role_name, unknown()).await);
         };
         role = present;
-        if let Err(refusal) = check_source(&role.record, presented.as_ref(), from) {
+        if let Err(refusal) = check_client_address(&role.record, presented.as_ref(), from) {
             return Err(reject_login(&edge, &caller, &address, &role_name, refusal).await);
         }
     }
-    let who = logged_in(role_name.clone(), &role.record, presented.as_ref());
+    let who = auth_result(role_name.clone(), &role.record, presented.as_ref());
     // A limited-use secret ID spends its use in the same command that creates the token.
     let presented = presented.map(|secret_id| PresentedLease {
         lease: secret_id.id,
         is_counted: secret_id.uses_left.is_some(),
     });
-    caller.basis = role.basis(&edge, home, presented);
+    caller.basis = role.into_preconditions(&edge, home, presented);
     match issue(&edge, &caller, &address, who).await {
         // Other logins used up the secret ID, or the role was deleted. The denial is already audited.
-        Err(Refusal::Operation(OperationError::Denied)) => Err(unknown()),
+        Err(VaultError::Operation(OperationError::Denied)) => Err(unknown()),
         issued => issued,
     }
 }
 
 /// Finds the role with this role ID, and its name.
-async fn role_of(
-    edge: &Edge,
-    address: &Address,
+async fn find_role_by_id(
+    edge: &AppState,
+    address: &MountAddress,
     role_id: &str,
     deadline: Instant,
 ) -> Result<Option<(String, login_preconditions::LoginRecord<Role>)>, OperationError> {
-    let (home, id) = (address.home(), names::record(address, role_id));
+    let (home, id) = (address.namespace_path(), names::record_name(address, role_id));
     let Some(of_id) = login_preconditions::find::<RoleIdIndex>(edge, home, id, deadline).await? else {
         return Ok(None);
     };
     let name = of_id.record.role.clone();
-    let role = login_preconditions::find::<Role>(edge, home, names::record(address, &name), deadline).await?;
+    let role =
+        login_preconditions::find::<Role>(edge, home, names::record_name(address, &name), deadline).await?;
     let role = role.filter(|role| role.record.id == role_id);
     Ok(role.map(|role| (name, role)))
 }
 
 /// The role that has the login's role ID.
 fn login_role<'a>(
-    edge: &'a Edge,
-    address: &'a Address,
+    edge: &'a AppState,
+    address: &'a MountAddress,
     fields: &'a Fields,
 ) -> BoxFuture<'a, Result<Option<String>, OperationError>> {
     Box::pin(async move {
         let Some(role_id) = login_field(fields, "role_id") else {
             return Ok(None);
         };
-        let (id, registry) = (names::record(address, &role_id), edge.operations.registry());
+        let (id, registry) = (names::record_name(address, &role_id), edge.operations.registry());
         let seen = registry
-            .look::<RoleIdIndex>(address.home(), &id, edge.deadline())
+            .lookup::<RoleIdIndex>(address.namespace_path(), &id, edge.deadline())
             .await?;
         Ok(seen.record.map(|of_id| of_id.role.clone()))
     })
 }
 
 /// Checks the client's address against the CIDRs of the secret ID and the role.
-fn check_source(role: &Role, presented: Option<&Lease<SecretId>>, from: IpAddr) -> Result<(), Refusal> {
+fn check_client_address(
+    role: &Role,
+    presented: Option<&Lease<SecretId>>,
+    from: IpAddr,
+) -> Result<(), VaultError> {
     let refuse = |what: &str| {
         let message =
             format!("source address \"{from}\" unauthorized through CIDR restrictions on the {what}");
@@ -187,18 +193,18 @@ fn check_source(role: &Role, presented: Option<&Lease<SecretId>>, from: IpAddr) 
     if let Some(secret_id) = presented {
         let bound_to = &secret_id.content.bound_to;
         // The role's CIDRs may have changed since the secret ID was generated.
-        if !networks::are_within(bound_to, &role.bound_to) || !networks::include(bound_to, from) {
+        if !networks::are_within(bound_to, &role.bound_to) || !networks::allows(bound_to, from) {
             return refuse("secret ID");
         }
     }
-    if networks::include(&role.bound_to, from) {
+    if networks::allows(&role.bound_to, from) {
         Ok(())
     } else {
         refuse("role")
     }
 }
 
-fn logged_in(name: String, role: &Role, presented: Option<&Lease<SecretId>>) -> AuthResult {
+fn auth_result(name: String, role: &Role, presented: Option<&Lease<SecretId>>) -> AuthResult {
     let mut parameters = role.parameters.clone();
     let mut metadata =
         presented.map_or_else(Default::default, |presented| presented.content.metadata.clone());
@@ -219,7 +225,7 @@ fn logged_in(name: String, role: &Role, presented: Option<&Lease<SecretId>>) -> 
     }
 }
 
-async fn tidy(call: Call) -> Answer {
+async fn tidy(call: Call) -> ApiResponse {
     envelope::accepted(
         &call.caller,
         "There is nothing to tidy: expired secret IDs are removed automatically.",

@@ -8,7 +8,7 @@ use conclave_types::{
     plaintext,
 };
 use conclave_vault::{
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::{
         Field, Fields, Kind, Setting, Table,
         codec::{Codec, Count, Flag, Millis},
@@ -169,8 +169,8 @@ impl Role {
     }
 
     /// Stores what the request sets and leaves the rest unchanged.
-    pub(super) fn update(&mut self, fields: &Fields, is_new: bool) -> Result<(), Refusal> {
-        self.take(fields, is_new)?;
+    pub(super) fn update(&mut self, fields: &Fields, is_new: bool) -> Result<(), VaultError> {
+        self.apply_fields(fields, is_new)?;
         if !self.binds_secret_id && self.bound_to.is_empty() && self.parameters.bound_cidrs.is_empty() {
             return Err(invalid("at least one constraint should be enabled on the role"));
         }
@@ -178,13 +178,13 @@ impl Role {
     }
 
     /// Validates the fields that do not depend on the stored role.
-    pub(super) fn check(fields: &Fields) -> Result<(), Refusal> {
-        Self::new(String::new(), String::new()).take(fields, true)
+    pub(super) fn check(fields: &Fields) -> Result<(), VaultError> {
+        Self::new(String::new(), String::new()).apply_fields(fields, true)
     }
 
-    fn take(&mut self, fields: &Fields, is_new: bool) -> Result<(), Refusal> {
+    fn apply_fields(&mut self, fields: &Fields, is_new: bool) -> Result<(), VaultError> {
         if !is_new && fields.has(LOCAL) {
-            return Err(Refusal::field(
+            return Err(VaultError::field(
                 LOCAL,
                 "it can only be set when the role is created",
             ));
@@ -194,8 +194,8 @@ impl Role {
     }
 
     /// The role as a read returns it.
-    pub(super) fn shown(&self) -> BTreeMap<&'static str, Value> {
-        let mut shown = self.parameters.shown();
+    pub(super) fn render(&self) -> BTreeMap<&'static str, Value> {
+        let mut shown = self.parameters.render();
         shown.extend(SETTINGS.render(self));
         shown
     }
@@ -211,7 +211,7 @@ impl Role {
 
     /// The credential under which a secret ID's lease is found. It includes the role's key, so it is valid
     /// for this role only.
-    pub(super) fn bearer(&self, secret_id: &str) -> Zeroizing<String> {
+    pub(super) fn lease_credential(&self, secret_id: &str) -> Zeroizing<String> {
         Zeroizing::new(format!("{}/{secret_id}", self.key))
     }
 }
@@ -226,7 +226,7 @@ impl Codec for RoleId {
 
     const KIND: Kind = Kind::Text;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<String>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<String>, VaultError> {
         match fields.string(name)? {
             Some(id)
                 if credential::trim(&id).is_empty()
@@ -234,7 +234,7 @@ impl Codec for RoleId {
                     || id.contains(char::is_control) =>
             {
                 let reason = "it must have 1 to 4096 bytes and no control characters";
-                Err(Refusal::field(name, reason))
+                Err(VaultError::field(name, reason))
             }
             id => Ok(id.map(|id| credential::trim(&id).to_owned())),
         }
@@ -253,8 +253,8 @@ impl Codec for CidrList {
 
     const KIND: Kind = Kind::Texts;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<IpNet>>, Refusal> {
-        networks::read(fields, name)
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<IpNet>>, VaultError> {
+        networks::parse(fields, name)
     }
 
     fn render(stored: &Vec<IpNet>) -> Value {
@@ -275,7 +275,7 @@ pub(super) struct RoleSetting {
     pub(super) about: &'static str,
 }
 
-const fn part(
+const fn role_setting(
     route: &'static str,
     names: &'static [&'static str],
     default_body: &'static str,
@@ -291,67 +291,67 @@ const fn part(
 
 /// The settings that can be read, written and reset at their own paths.
 pub(super) const ROLE_SETTINGS: [RoleSetting; 11] = [
-    part(
+    role_setting(
         "/approle/role/{name}/policies",
         &["token_policies", "policies"],
         r#"{"token_policies":[]}"#,
         "The policies of a role's tokens.",
     ),
-    part(
+    role_setting(
         "/approle/role/{name}/bound-cidr-list",
         &[BOUND_CIDR_LIST],
         r#"{"bound_cidr_list":[]}"#,
         "Deprecated path of `secret-id-bound-cidrs`.",
     ),
-    part(
+    role_setting(
         "/approle/role/{name}/secret-id-bound-cidrs",
         &[BOUND_CIDRS],
         r#"{"secret_id_bound_cidrs":[]}"#,
         "The networks from which logins are allowed.",
     ),
-    part(
+    role_setting(
         "/approle/role/{name}/token-bound-cidrs",
         &["token_bound_cidrs"],
         r#"{"token_bound_cidrs":[]}"#,
         "The networks from which a role's tokens can be used.",
     ),
-    part(
+    role_setting(
         "/approle/role/{name}/bind-secret-id",
         &[BIND_SECRET_ID],
         r#"{"bind_secret_id":true}"#,
         "Whether a login needs a secret ID.",
     ),
-    part(
+    role_setting(
         "/approle/role/{name}/secret-id-num-uses",
         &[NUM_USES],
         r#"{"secret_id_num_uses":0}"#,
         "How many logins a secret ID allows.",
     ),
-    part(
+    role_setting(
         "/approle/role/{name}/secret-id-ttl",
         &[TTL],
         r#"{"secret_id_ttl":0}"#,
         "The TTL of a role's secret IDs.",
     ),
-    part(
+    role_setting(
         "/approle/role/{name}/period",
         &["token_period", "period"],
         r#"{"token_period":0}"#,
         "The period of a role's tokens: their TTL after each renewal, with no maximum.",
     ),
-    part(
+    role_setting(
         "/approle/role/{name}/token-num-uses",
         &["token_num_uses"],
         r#"{"token_num_uses":0}"#,
         "How many requests a role's tokens can make.",
     ),
-    part(
+    role_setting(
         "/approle/role/{name}/token-ttl",
         &["token_ttl"],
         r#"{"token_ttl":0}"#,
         "The TTL of a role's tokens.",
     ),
-    part(
+    role_setting(
         "/approle/role/{name}/token-max-ttl",
         &["token_max_ttl"],
         r#"{"token_max_ttl":0}"#,
@@ -361,15 +361,15 @@ pub(super) const ROLE_SETTINGS: [RoleSetting; 11] = [
 
 impl RoleSetting {
     /// Finds the setting by the last segment of a request's path.
-    pub(super) fn of(path: &str) -> Result<&'static Self, Refusal> {
+    pub(super) fn from_path(path: &str) -> Result<&'static Self, VaultError> {
         let last = |path: &str| path.rsplit('/').next().map(str::to_owned);
         let part = ROLE_SETTINGS.iter().find(|part| last(part.route) == last(path));
-        part.ok_or(Refusal::UnsupportedPath)
+        part.ok_or(VaultError::UnsupportedPath)
     }
 
     /// The setting as a read returns it.
-    pub(super) fn shown(&self, role: &Role) -> BTreeMap<&'static str, Value> {
-        let mut shown = role.shown();
+    pub(super) fn render(&self, role: &Role) -> BTreeMap<&'static str, Value> {
+        let mut shown = role.render();
         shown.insert(BOUND_CIDR_LIST, CidrList::render(&role.bound_to));
         shown.retain(|name, _| self.names.contains(name));
         shown
@@ -391,7 +391,7 @@ mod tests {
         Role::new("id".to_owned(), "key".to_owned())
     }
 
-    fn updated(role: &mut Role, body: &str) -> Result<(), Refusal> {
+    fn apply_update(role: &mut Role, body: &str) -> Result<(), VaultError> {
         role.update(&Fields::read(body.as_bytes())?, false)
     }
 
@@ -446,22 +446,23 @@ mod tests {
                 json!({"token_max_ttl": 60}),
             ),
         ] {
-            let part = RoleSetting::of(&format!("role/web/{path}")).unwrap();
+            let part = RoleSetting::from_path(&format!("role/web/{path}")).unwrap();
             let (before, mut role) = (role(), role());
-            updated(&mut role, body).unwrap_or_else(|refusal| panic!("{path}: {refusal:?}"));
-            assert_eq!(serde_json::to_value(part.shown(&role)).unwrap(), shown);
+            apply_update(&mut role, body).unwrap_or_else(|refusal| panic!("{path}: {refusal:?}"));
+            assert_eq!(serde_json::to_value(part.render(&role)).unwrap(), shown);
             assert!(!part.fields().is_empty(), "{path}");
-            updated(&mut role, part.default_body).unwrap_or_else(|refusal| panic!("{path}: {refusal:?}"));
+            apply_update(&mut role, part.default_body)
+                .unwrap_or_else(|refusal| panic!("{path}: {refusal:?}"));
             assert!(role == before, "{path}");
         }
-        assert!(RoleSetting::of("role/web/other").is_err());
+        assert!(RoleSetting::from_path("role/web/other").is_err());
     }
 
     #[test]
     fn a_role_needs_a_constraint() {
-        assert!(updated(&mut role(), r#"{"bind_secret_id":false}"#).is_err());
+        assert!(apply_update(&mut role(), r#"{"bind_secret_id":false}"#).is_err());
         let bound = r#"{"bind_secret_id":false,"secret_id_bound_cidrs":["10.0.0.0/8"]}"#;
-        assert!(updated(&mut role(), bound).is_ok());
+        assert!(apply_update(&mut role(), bound).is_ok());
     }
 
     #[test]
@@ -476,9 +477,9 @@ mod tests {
             (ROLE_ID, &["\"\"", "{}", "\"a\\u0000\""]),
         ] {
             for value in values {
-                let rejected = updated(&mut role(), &format!("{{{name:?}:{value}}}"));
+                let rejected = apply_update(&mut role(), &format!("{{{name:?}:{value}}}"));
                 assert!(
-                    matches!(rejected, Err(Refusal::Field { name: named, .. }) if named == name),
+                    matches!(rejected, Err(VaultError::Field { name: named, .. }) if named == name),
                     "{name}: {value}: {rejected:?}"
                 );
             }

@@ -1,43 +1,43 @@
 //! The routes that create, read, update and delete AppRole roles and their individual settings.
 
 use super::role::{ROLE_ID, ROLE_SETTINGS, Role, RoleIdIndex, RoleSetting};
-use conclave_api::{Answer, Edge};
-use conclave_catalog::registry::{Planned, Record};
+use conclave_api::{ApiResponse, AppState};
+use conclave_catalog::registry::{DraftStep, Record};
 use conclave_cluster::{
     command::Operation,
     model::{Action, LeaseId},
 };
 use conclave_service::{
-    leases::{Anchor, Names, NewLease},
+    leases::{Anchor, LeaseIdentifiers, NewLease},
     mounts::random_uuid,
     operations::OperationError,
 };
 use conclave_vault::{
-    address::Address,
+    address::MountAddress,
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
     logins::{
         TokenParameters, into_operation_error,
-        names::{self, named},
+        names::{self, name_from_path},
         records,
     },
-    paths::Rest,
-    routes::{At, Kind, RouteOptions, field},
+    paths::PathParameter,
+    routes::{Kind, RouteOptions, RouteSpec, field},
 };
 use std::{collections::BTreeMap, sync::Arc};
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
-    let all = || At::new("Lists the roles.").list(List, records::list::<Role>);
+    let all = || RouteSpec::new("Lists the roles.").list(List, records::list::<Role>);
     let mut routes = vec![
         ("/approle/role", all()),
         ("/approle/role/", all()),
         (
             "/approle/role/{name}",
-            At::new("An AppRole role, with which applications log in.")
+            RouteSpec::new("An AppRole role, with which applications log in.")
                 .read(Info, read)
                 .write(Put, write)
                 .delete(Delete, delete)
@@ -46,89 +46,105 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/approle/role/{name}/role-id",
-            At::new("The role's role ID.")
-                .read(Info, read_id)
-                .write(Put, write_id)
+            RouteSpec::new("The role's role ID.")
+                .read(Info, read_role_id)
+                .write(Put, write_role_id)
                 .fields(&[field(ROLE_ID, Kind::Text, "The new role ID.")]),
         ),
         (
             "/approle/role/{name}/local-secret-ids",
-            At::new(
+            RouteSpec::new(
                 "Whether secret IDs are local to this cluster. They are never replicated to another one.",
             )
-            .read(Info, read_local),
+            .read(Info, read_local_secret_ids),
         ),
     ];
     let of_part = |part: &RoleSetting| {
-        At::new(part.about)
-            .read(Info, read_part)
-            .write(Put, write_part)
-            .delete(Delete, delete_part)
+        RouteSpec::new(part.about)
+            .read(Info, read_setting)
+            .write(Put, write_setting)
+            .delete(Delete, reset_setting)
             .fields(&part.fields())
     };
     routes.extend(ROLE_SETTINGS.iter().map(|part| (part.route, of_part(part))));
     routes
 }
 
-async fn read(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let role = look(&call, &name).await?;
-    Ok(envelope::answer(&call.caller, &role.shown()))
+async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    let role = audited_read(&call, &name).await?;
+    Ok(envelope::ok(&call.caller, &role.render()))
 }
 
-async fn read_id(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let shown = BTreeMap::from([(ROLE_ID, look(&call, &name).await?.id.clone())]);
-    Ok(envelope::answer(&call.caller, &shown))
+async fn read_role_id(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    let shown = BTreeMap::from([(ROLE_ID, audited_read(&call, &name).await?.id.clone())]);
+    Ok(envelope::ok(&call.caller, &shown))
 }
 
-async fn read_local(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let are_local = look(&call, &name).await?.are_secret_ids_local;
+async fn read_local_secret_ids(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    let are_local = audited_read(&call, &name).await?.are_secret_ids_local;
     let shown = BTreeMap::from([("local_secret_ids", are_local)]);
-    Ok(envelope::answer(&call.caller, &shown))
+    Ok(envelope::ok(&call.caller, &shown))
 }
 
-async fn read_part(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let part = RoleSetting::of(call.address.rest())?;
-    let role = look(&call, &name).await?;
-    Ok(envelope::answer(&call.caller, &part.shown(&role)))
+async fn read_setting(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    let part = RoleSetting::from_path(call.address.rest())?;
+    let role = audited_read(&call, &name).await?;
+    Ok(envelope::ok(&call.caller, &part.render(&role)))
 }
 
-async fn look(call: &Call, name: &Rest) -> Result<Arc<Role>, Refusal> {
-    records::look(call, &named(name)?).await
+async fn audited_read(call: &Call, name: &PathParameter) -> Result<Arc<Role>, VaultError> {
+    records::audited_read(call, &name_from_path(name)?).await
 }
 
-async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     TokenParameters::require_upgraded_nodes(&call, &fields).await?;
     change(&call, &name, &fields, IfMissing::Make).await?;
-    Ok(envelope::done(&call.caller, &fields.warnings(&Role::fields())))
+    Ok(envelope::no_content(
+        &call.caller,
+        &fields.warnings(&Role::fields()),
+    ))
 }
 
-async fn write_id(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
-    change(&call, &name, &only(&body, &[ROLE_ID])?, IfMissing::Refuse).await
+async fn write_role_id(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
+    change(
+        &call,
+        &name,
+        &select_fields(&body, &[ROLE_ID])?,
+        IfMissing::Refuse,
+    )
+    .await
 }
 
-async fn write_part(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
-    let fields = only(&body, RoleSetting::of(call.address.rest())?.names)?;
+async fn write_setting(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
+    let fields = select_fields(&body, RoleSetting::from_path(call.address.rest())?.names)?;
     change(&call, &name, &fields, IfMissing::Refuse).await
 }
 
-async fn delete_part(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let fields = Fields::read(RoleSetting::of(call.address.rest())?.default_body.as_bytes())?;
+async fn reset_setting(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    let fields = Fields::read(
+        RoleSetting::from_path(call.address.rest())?
+            .default_body
+            .as_bytes(),
+    )?;
     change(&call, &name, &fields, IfMissing::Leave).await
 }
 
 /// Deletes a role and revokes all its secret IDs.
-async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let (home, name) = (call.home(), names::record(&call.address, &named(&name)?));
+async fn delete(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    let (home, name) = (
+        call.namespace_path(),
+        names::record_name(&call.address, &name_from_path(&name)?),
+    );
     let what = format!("{} {name}", Role::KIND);
     let deleting = call.change(&what, |draft| {
         let role = draft.get::<Role>(home, &name)?;
         draft.delete::<Role>(home, &name)?;
         let Some(role) = role else { return Ok(()) };
-        draft.delete::<RoleIdIndex>(home, &names::record(&call.address, &role.id))?;
+        draft.delete::<RoleIdIndex>(home, &names::record_name(&call.address, &role.id))?;
         if let Some(lease) = role.anchor.filter(|anchor| is_valid_lease(&call.edge, *anchor)) {
             let release = false;
-            draft.also(Planned {
+            draft.add_step(DraftStep {
                 action: Action::Revoke,
                 what: format!("all secret-ids of {what}"),
                 operation: Operation::Revoke { lease, release },
@@ -138,7 +154,7 @@ async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
         Ok(())
     });
     deleting.await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
 /// What a change does if the role does not exist.
@@ -151,14 +167,14 @@ pub(super) enum IfMissing {
 
 pub(super) async fn change(
     call: &Call,
-    name: &Rest,
+    name: &PathParameter,
     fields: &Fields,
     if_missing: IfMissing,
-) -> Result<Answer, Refusal> {
+) -> Result<ApiResponse, VaultError> {
     Role::check(fields)?;
     let (edge, address) = (&call.edge, &call.address);
-    let (home, role_name) = (address.home(), named(name)?);
-    let name = names::record(address, &role_name);
+    let (home, role_name) = (address.namespace_path(), name_from_path(name)?);
+    let name = names::record_name(address, &role_name);
     let what = format!("{} {name}", Role::KIND);
     let changing = call.change(&what, |draft| {
         let present = draft.get::<Role>(home, &name)?;
@@ -169,8 +185,8 @@ pub(super) async fn change(
             (None, IfMissing::Leave) => return Ok(()),
         };
         if role.anchor.is_none_or(|anchor| !is_valid_lease(edge, anchor)) {
-            let (anchor, operation) = anchor(edge, address)?;
-            draft.also(Planned {
+            let (anchor, operation) = new_parent_lease(edge, address)?;
+            draft.add_step(DraftStep {
                 action: Action::Grant,
                 what: format!("what the secret-ids of {what} hang on"),
                 operation,
@@ -182,12 +198,12 @@ pub(super) async fn change(
             .map_err(into_operation_error)?;
         let former = present.as_ref().map(|present| &present.id);
         if former != Some(&role.id) {
-            let id = names::record(address, &role.id);
+            let id = names::record_name(address, &role.id);
             if draft.get::<RoleIdIndex>(home, &id)?.is_some() {
                 return Err(OperationError::Invalid("role_id already in use".to_owned()));
             }
             if let Some(former) = former {
-                draft.delete::<RoleIdIndex>(home, &names::record(address, former))?;
+                draft.delete::<RoleIdIndex>(home, &names::record_name(address, former))?;
             }
             let role = role_name.clone();
             draft.put(home, &id, &RoleIdIndex { role })?;
@@ -195,22 +211,22 @@ pub(super) async fn change(
         Ok(draft.put(home, &name, &role)?)
     });
     match changing.await {
-        Err(OperationError::NotFound) => Err(Refusal::UnsupportedPath),
+        Err(OperationError::NotFound) => Err(VaultError::UnsupportedPath),
         changed => {
             changed?;
-            Ok(envelope::done(&call.caller, &[]))
+            Ok(envelope::no_content(&call.caller, &[]))
         }
     }
 }
 
 /// Whether a lease is valid in this node's applied state. An unreadable one counts as invalid.
-pub(super) fn is_valid_lease(edge: &Edge, lease: LeaseId) -> bool {
+pub(super) fn is_valid_lease(edge: &AppState, lease: LeaseId) -> bool {
     let view = edge.cluster.view();
     let found = view.lease(lease, view.time_ms());
     found.ok().flatten().is_some_and(|found| found.is_living)
 }
 
-fn anchor(edge: &Edge, address: &Address) -> Result<(LeaseId, Operation), OperationError> {
+fn new_parent_lease(edge: &AppState, address: &MountAddress) -> Result<(LeaseId, Operation), OperationError> {
     let new = NewLease {
         parent: address.mounted.mount.anchor,
         lifetime_ms: None,
@@ -219,13 +235,16 @@ fn anchor(edge: &Edge, address: &Address) -> Result<(LeaseId, Operation), Operat
         content: Anchor {},
     };
     let keyring = edge.sealer.keyring()?;
-    Ok(edge
-        .leases
-        .granting(&keyring, address.home(), &Names::random(""), &new))
+    Ok(edge.leases.granting(
+        &keyring,
+        address.namespace_path(),
+        &LeaseIdentifiers::random(""),
+        &new,
+    ))
 }
 
 /// Selects the named fields of a body, which must have at least one of them.
-fn only(body: &Body, names: &[&str]) -> Result<Fields, Refusal> {
-    let selected = Fields::read(body)?.only(names);
+fn select_fields(body: &Body, names: &[&str]) -> Result<Fields, VaultError> {
+    let selected = Fields::read(body)?.select(names);
     selected.ok_or_else(|| invalid(format!("missing {}", names[0])))
 }

@@ -3,10 +3,10 @@
 
 use super::role::{ROLE_NAME, Role};
 use base64::{Engine, prelude::BASE64_STANDARD};
-use conclave_service::leases::{Kept, Lease};
+use conclave_service::leases::{Lease, LeaseContent};
 use conclave_types::credential;
 use conclave_vault::{
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::{
         Fields,
         codec::{Codec, Count, Millis},
@@ -32,7 +32,7 @@ pub(super) struct SecretId {
     pub(super) ttl_ms: u64,
 }
 
-impl Kept for SecretId {
+impl LeaseContent for SecretId {
     const KIND: &'static str = "secret-id";
 }
 
@@ -84,11 +84,11 @@ pub(super) struct SecretIdRequest {
 }
 
 impl SecretIdRequest {
-    pub(super) fn read(fields: &Fields) -> Result<Self, Refusal> {
+    pub(super) fn parse(fields: &Fields) -> Result<Self, VaultError> {
         Ok(Self {
-            metadata: metadata(&fields.string(METADATA)?.unwrap_or_default())?,
-            bound_to: networks::read(fields, CIDR_LIST)?.unwrap_or_default(),
-            tokens_bound_to: networks::read(fields, TOKEN_BOUND_CIDRS)?.unwrap_or_default(),
+            metadata: parse_metadata(&fields.string(METADATA)?.unwrap_or_default())?,
+            bound_to: networks::parse(fields, CIDR_LIST)?.unwrap_or_default(),
+            tokens_bound_to: networks::parse(fields, TOKEN_BOUND_CIDRS)?.unwrap_or_default(),
             uses: Count::parse(fields, NUM_USES)?,
             ttl_ms: Millis::parse(fields, TTL)?,
         })
@@ -96,15 +96,15 @@ impl SecretIdRequest {
 
     /// Checks the request against the role's limits. Returns the secret ID and its number of uses, 0 for
     /// unlimited.
-    pub(super) fn within(self, role: &Role) -> Result<(SecretId, u32), Refusal> {
+    pub(super) fn apply_role_limits(self, role: &Role) -> Result<(SecretId, u32), VaultError> {
         let uses = self.uses.unwrap_or(role.secret_id_uses);
         if exceeds(uses.into(), role.secret_id_uses.into()) {
             let reason = "num_uses cannot be higher than the role's secret_id_num_uses";
-            return Err(Refusal::field(NUM_USES, reason));
+            return Err(VaultError::field(NUM_USES, reason));
         }
         let ttl_ms = self.ttl_ms.unwrap_or(role.secret_id_ttl_ms);
         if exceeds(ttl_ms, role.secret_id_ttl_ms) {
-            return Err(Refusal::field(
+            return Err(VaultError::field(
                 TTL,
                 "ttl cannot be longer than the role's secret_id_ttl",
             ));
@@ -119,7 +119,7 @@ impl SecretIdRequest {
         ] {
             if !networks::are_within(networks, whole) {
                 let reason = "it must be within the networks that the role is bound to";
-                return Err(Refusal::field(name, reason));
+                return Err(VaultError::field(name, reason));
             }
         }
         let secret_id = SecretId {
@@ -138,8 +138,8 @@ fn exceeds(supplied: u64, allowed: u64) -> bool {
 }
 
 /// Parses metadata: a JSON object in a string, or pairs such as `a=b,c=d`. Either may be in base64.
-fn metadata(text: &str) -> Result<BTreeMap<String, String>, Refusal> {
-    let wrong = |reason: &str| Err(Refusal::field(METADATA, reason));
+fn parse_metadata(text: &str) -> Result<BTreeMap<String, String>, VaultError> {
+    let wrong = |reason: &str| Err(VaultError::field(METADATA, reason));
     if text.len() > METADATA_BYTES_MAX {
         return wrong("it has more than 16384 bytes");
     }
@@ -189,13 +189,13 @@ pub(super) struct SecretIdView<'a> {
 impl<'a> SecretIdView<'a> {
     pub(super) fn new(secret_id: &'a Lease<SecretId>) -> Self {
         let shown = |networks: &[IpNet]| networks.iter().map(ToString::to_string).collect();
-        let (content, made) = (&secret_id.content, times::time(secret_id.made_ms));
+        let (content, made) = (&secret_id.content, times::format_time(secret_id.made_ms));
         let ends_ms = secret_id.ends_ms.filter(|_| content.ttl_ms > 0);
         Self {
             cidr_list: shown(&content.bound_to),
             creation_time: made.clone(),
             // Go's zero time.
-            expiration_time: ends_ms.map_or_else(|| "0001-01-01T00:00:00Z".to_owned(), times::time),
+            expiration_time: ends_ms.map_or_else(|| "0001-01-01T00:00:00Z".to_owned(), times::format_time),
             last_updated_time: made,
             metadata: &content.metadata,
             secret_id_accessor: &secret_id.handle,
@@ -207,24 +207,24 @@ impl<'a> SecretIdView<'a> {
 }
 
 /// Reads the `secret_id` field of a request.
-pub(super) fn chosen(fields: &Fields) -> Result<zeroize::Zeroizing<String>, Refusal> {
+pub(super) fn parse_secret_id(fields: &Fields) -> Result<zeroize::Zeroizing<String>, VaultError> {
     let chosen = fields.string("secret_id")?;
     let chosen = chosen.filter(|chosen| !credential::trim(chosen).is_empty());
     let chosen = chosen.ok_or_else(|| invalid("missing secret_id"))?;
-    if chosen.len() > CHOSEN_BYTES_MAX {
-        return Err(Refusal::field("secret_id", "it has more than 4096 bytes"));
+    if chosen.len() > SECRET_ID_BYTES_MAX {
+        return Err(VaultError::field("secret_id", "it has more than 4096 bytes"));
     }
     Ok(credential::trim(&chosen).to_owned().into())
 }
 
-const CHOSEN_BYTES_MAX: usize = 4096;
+const SECRET_ID_BYTES_MAX: usize = 4096;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn made(role: &Role, body: &str) -> Result<(SecretId, u32), Refusal> {
-        SecretIdRequest::read(&Fields::read(body.as_bytes())?)?.within(role)
+    fn build_secret_id(role: &Role, body: &str) -> Result<(SecretId, u32), VaultError> {
+        SecretIdRequest::parse(&Fields::read(body.as_bytes())?)?.apply_role_limits(role)
     }
 
     fn role(body: &str) -> Role {
@@ -240,11 +240,12 @@ mod tests {
         let body = r#"{"secret_id_num_uses":5,"secret_id_ttl":60,"secret_id_bound_cidrs":["10.0.0.0/8"],
             "token_bound_cidrs":["10.1.0.0/16"]}"#;
         let role = role(body);
-        let (secret_id, uses) = made(&role, "{}").unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        let (secret_id, uses) = build_secret_id(&role, "{}").unwrap_or_else(|refusal| panic!("{refusal:?}"));
         assert_eq!((secret_id.ttl_ms, uses), (60_000, 5));
         let narrower = r#"{"num_uses":1,"ttl":"30s","cidr_list":["10.2.0.0/16"],"token_bound_cidrs":"10.1.2.3",
             "metadata":"{\"team\":\"a\"}"}"#;
-        let (secret_id, uses) = made(&role, narrower).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        let (secret_id, uses) =
+            build_secret_id(&role, narrower).unwrap_or_else(|refusal| panic!("{refusal:?}"));
         assert_eq!(
             (secret_id.ttl_ms, uses, &*secret_id.metadata["team"]),
             (30_000, 1, "a")
@@ -257,9 +258,9 @@ mod tests {
             (METADATA, &["{}", "\"a\"", "\"a=\"", "\"[1]\""]),
         ] {
             for value in values {
-                let rejected = made(&role, &format!("{{{name:?}:{value}}}")).map(drop);
+                let rejected = build_secret_id(&role, &format!("{{{name:?}:{value}}}")).map(drop);
                 assert!(
-                    matches!(rejected, Err(Refusal::Field { name: named, .. }) if named == name),
+                    matches!(rejected, Err(VaultError::Field { name: named, .. }) if named == name),
                     "{name}: {value}: {rejected:?}"
                 );
             }
@@ -271,8 +272,8 @@ mod tests {
         let expected = BTreeMap::from([("a".to_owned(), "b".to_owned()), ("c".to_owned(), "d".to_owned())]);
         let object = r#"{"a":"b","c":"d"}"#;
         for text in [object, "a=b, c=d", &BASE64_STANDARD.encode(object)] {
-            assert_eq!(metadata(text).unwrap(), expected, "{text}");
+            assert_eq!(parse_metadata(text).unwrap(), expected, "{text}");
         }
-        assert!(metadata("").unwrap().is_empty());
+        assert!(parse_metadata("").unwrap().is_empty());
     }
 }

@@ -5,10 +5,10 @@ use super::{
     roles::{IfMissing, change, is_valid_lease},
     secret_id::{self, SecretId, SecretIdRequest, SecretIdView},
 };
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
 use conclave_service::{
-    leases::{By, Lease, Names, NewLease},
+    leases::{Lease, LeaseIdentifiers, LeaseSelector, NewLease},
     mounts::random_uuid,
     operations::OperationError,
 };
@@ -17,26 +17,26 @@ use conclave_vault::{
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
     listing,
     logins::{
         login_preconditions,
-        names::{self, named},
+        names::{self, name_from_path},
     },
-    paths::Rest,
-    routes::{At, Field, Kind, field},
+    paths::PathParameter,
+    routes::{Field, Kind, RouteSpec, field},
 };
 use serde::Serialize;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Grant, Info, List, Revoke};
     let all = || {
-        At::new("Generates a secret ID. A list returns the accessors of all secret IDs.")
+        RouteSpec::new("Generates a secret ID. A list returns the accessors of all secret IDs.")
             .list(List, list)
-            .write(Grant, make)
+            .write(Grant, generate)
             .fields(&secret_id::FIELDS)
     };
     vec![
@@ -44,32 +44,32 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ("/approle/role/{name}/secret-id/", all()),
         (
             "/approle/role/{name}/custom-secret-id",
-            At::new("Registers a secret ID that the caller chose.")
-                .write(Grant, make_chosen)
-                .fields(&chosen_fields()),
+            RouteSpec::new("Registers a secret ID that the caller chose.")
+                .write(Grant, create_custom)
+                .fields(&custom_secret_id_fields()),
         ),
         (
             "/approle/role/{name}/secret-id/lookup",
-            At::new("Looks up a secret ID.")
-                .write(Info, look)
+            RouteSpec::new("Looks up a secret ID.")
+                .write(Info, lookup)
                 .fields(&[SECRET_ID]),
         ),
         (
             "/approle/role/{name}/secret-id/destroy",
-            At::new("Destroys a secret ID. Tokens that were issued with it remain valid.")
+            RouteSpec::new("Destroys a secret ID. Tokens that were issued with it remain valid.")
                 .write(Revoke, destroy)
                 .delete(Revoke, destroy)
                 .fields(&[SECRET_ID]),
         ),
         (
             "/approle/role/{name}/secret-id-accessor/lookup",
-            At::new("Looks up a secret ID by its accessor.")
-                .write(Info, look_by_accessor)
+            RouteSpec::new("Looks up a secret ID by its accessor.")
+                .write(Info, lookup_by_accessor)
                 .fields(&[ACCESSOR]),
         ),
         (
             "/approle/role/{name}/secret-id-accessor/destroy",
-            At::new("Destroys a secret ID by its accessor.")
+            RouteSpec::new("Destroys a secret ID by its accessor.")
                 .write(Revoke, destroy_by_accessor)
                 .delete(Revoke, destroy_by_accessor)
                 .fields(&[ACCESSOR]),
@@ -80,28 +80,28 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
 const SECRET_ID: Field = field("secret_id", Kind::Text, "The secret ID.");
 const ACCESSOR: Field = field("secret_id_accessor", Kind::Text, "Its accessor.");
 
-fn chosen_fields() -> Vec<Field> {
+fn custom_secret_id_fields() -> Vec<Field> {
     [SECRET_ID].into_iter().chain(secret_id::FIELDS).collect()
 }
 
-async fn make(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+async fn generate(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let (fields, secret_id) = (Fields::read(&body)?, Zeroizing::new(random_uuid()));
-    grant(&call, &name, &fields, &secret_id::FIELDS, secret_id).await
+    issue_secret_id(&call, &name, &fields, &secret_id::FIELDS, secret_id).await
 }
 
-async fn make_chosen(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+async fn create_custom(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
-    let secret_id = secret_id::chosen(&fields)?;
-    grant(&call, &name, &fields, &chosen_fields(), secret_id).await
+    let secret_id = secret_id::parse_secret_id(&fields)?;
+    issue_secret_id(&call, &name, &fields, &custom_secret_id_fields(), secret_id).await
 }
 
-async fn grant(
+async fn issue_secret_id(
     call: &Call,
-    name: &Rest,
+    name: &PathParameter,
     fields: &Fields,
     known: &[Field],
     secret_id: Zeroizing<String>,
-) -> Result<Answer, Refusal> {
+) -> Result<ApiResponse, VaultError> {
     #[derive(Serialize)]
     struct GeneratedSecretId<'a> {
         secret_id: &'a str,
@@ -109,8 +109,8 @@ async fn grant(
         secret_id_num_uses: u32,
         secret_id_ttl: u64,
     }
-    let supplied = SecretIdRequest::read(fields)?;
-    let (mut role, mut storage_path) = role(call, name).await?;
+    let supplied = SecretIdRequest::parse(fields)?;
+    let (mut role, mut storage_path) = read_role(call, name).await?;
     if role
         .anchor
         .is_none_or(|anchor| !is_valid_lease(&call.edge, anchor))
@@ -119,12 +119,12 @@ async fn grant(
         // new one.
         let nothing = Fields::read(b"")?;
         change(call, name, &nothing, IfMissing::Refuse).await?;
-        (role, storage_path) = self::role(call, name).await?;
+        (role, storage_path) = self::read_role(call, name).await?;
     }
     if !role.binds_secret_id {
         return Err(invalid("bind_secret_id is not set on the role"));
     }
-    let (mut content, uses) = supplied.within(&role)?;
+    let (mut content, uses) = supplied.apply_role_limits(&role)?;
     // As in Vault, the mount's limit shortens a TTL but does not give one to a secret ID that has none.
     let mount_max_ms = call
         .address
@@ -136,9 +136,9 @@ async fn grant(
     if mount_max_ms > 0 {
         content.ttl_ms = content.ttl_ms.min(mount_max_ms);
     }
-    let names = Names {
-        bearer: role.bearer(&secret_id),
-        ..Names::random("")
+    let names = LeaseIdentifiers {
+        bearer: role.lease_credential(&secret_id),
+        ..LeaseIdentifiers::random("")
     };
     let ttl_ms = content.ttl_ms;
     let new = NewLease {
@@ -171,72 +171,72 @@ async fn grant(
         secret_id_num_uses: uses,
         secret_id_ttl: ttl_ms / 1_000,
     };
-    Ok(envelope::answer_with_warnings(
+    Ok(envelope::ok_with_warnings(
         &call.caller,
         &made,
         &fields.warnings(known),
     ))
 }
 
-async fn list(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let (_, storage_path) = role(&call, &name).await?;
-    listing::handles::<SecretId>(&call, &storage_path).await
+async fn list(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    let (_, storage_path) = read_role(&call, &name).await?;
+    listing::accessors_response::<SecretId>(&call, &storage_path).await
 }
 
-async fn look(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
-    let secret_id = secret_id::chosen(&Fields::read(&body)?)?;
-    let (role, storage_path) = role(&call, &name).await?;
+async fn lookup(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
+    let secret_id = secret_id::parse_secret_id(&Fields::read(&body)?)?;
+    let (role, storage_path) = read_role(&call, &name).await?;
     match find(
         &call,
         &storage_path,
-        By::Bearer(role.bearer(&secret_id).as_bytes()),
+        LeaseSelector::Bearer(role.lease_credential(&secret_id).as_bytes()),
     )
     .await?
     {
-        Some(found) => show(&call, &found).await,
+        Some(found) => lookup_response(&call, &found).await,
         None => {
-            record_absence(&call, &name).await?;
-            Ok(envelope::done(&call.caller, &[]))
+            audit_absent(&call, &name).await?;
+            Ok(envelope::no_content(&call.caller, &[]))
         }
     }
 }
 
-async fn look_by_accessor(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+async fn lookup_by_accessor(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let accessor = accessor(&body)?;
-    let (_, storage_path) = role(&call, &name).await?;
-    match find(&call, &storage_path, By::Handle(&accessor)).await? {
-        Some(found) => show(&call, &found).await,
+    let (_, storage_path) = read_role(&call, &name).await?;
+    match find(&call, &storage_path, LeaseSelector::Handle(&accessor)).await? {
+        Some(found) => lookup_response(&call, &found).await,
         None => {
-            record_absence(&call, &name).await?;
-            Err(Refusal::Nothing)
+            audit_absent(&call, &name).await?;
+            Err(VaultError::Nothing)
         }
     }
 }
 
-async fn destroy(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
-    let secret_id = secret_id::chosen(&Fields::read(&body)?)?;
-    let (role, storage_path) = role(&call, &name).await?;
+async fn destroy(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
+    let secret_id = secret_id::parse_secret_id(&Fields::read(&body)?)?;
+    let (role, storage_path) = read_role(&call, &name).await?;
     let found = find(
         &call,
         &storage_path,
-        By::Bearer(role.bearer(&secret_id).as_bytes()),
+        LeaseSelector::Bearer(role.lease_credential(&secret_id).as_bytes()),
     )
     .await?;
     match found {
         Some(found) => revoke(&call, &found).await,
-        None => Ok(envelope::done(&call.caller, &[])),
+        None => Ok(envelope::no_content(&call.caller, &[])),
     }
 }
 
-async fn destroy_by_accessor(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+async fn destroy_by_accessor(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let accessor = accessor(&body)?;
-    let (_, storage_path) = role(&call, &name).await?;
-    let found = find(&call, &storage_path, By::Handle(&accessor)).await?;
+    let (_, storage_path) = read_role(&call, &name).await?;
+    let found = find(&call, &storage_path, LeaseSelector::Handle(&accessor)).await?;
     let found = found.ok_or_else(|| invalid("invalid secret id accessor"))?;
     revoke(&call, &found).await
 }
 
-fn accessor(body: &Body) -> Result<Zeroizing<String>, Refusal> {
+fn accessor(body: &Body) -> Result<Zeroizing<String>, VaultError> {
     let accessor = Fields::read(body)?.string("secret_id_accessor")?;
     let accessor = accessor.filter(|accessor| !accessor.is_empty());
     accessor.ok_or_else(|| invalid("missing secret_id_accessor"))
@@ -244,11 +244,17 @@ fn accessor(body: &Body) -> Result<Zeroizing<String>, Refusal> {
 
 /// Reads the role that a path names after a read barrier, and returns it with the storage path of its secret
 /// IDs.
-async fn role(call: &Call, name: &Rest) -> Result<(Arc<Role>, NamespacePath), Refusal> {
-    let name = names::record(&call.address, &named(name)?);
-    let role = login_preconditions::find_now::<Role>(&call.edge, call.home(), name, call.deadline()).await?;
-    let role = role.ok_or(Refusal::UnsupportedPath)?.record;
-    let storage_path = role.storage_path(call.home());
+async fn read_role(call: &Call, name: &PathParameter) -> Result<(Arc<Role>, NamespacePath), VaultError> {
+    let name = names::record_name(&call.address, &name_from_path(name)?);
+    let role = login_preconditions::find_after_barrier::<Role>(
+        &call.edge,
+        call.namespace_path(),
+        name,
+        call.deadline(),
+    )
+    .await?;
+    let role = role.ok_or(VaultError::UnsupportedPath)?.record;
+    let storage_path = role.storage_path(call.namespace_path());
     let storage_path = storage_path.map_err(|error| OperationError::Invalid(error.to_string()))?;
     Ok((role, storage_path))
 }
@@ -256,8 +262,8 @@ async fn role(call: &Call, name: &Rest) -> Result<(Arc<Role>, NamespacePath), Re
 async fn find(
     call: &Call,
     storage_path: &NamespacePath,
-    by: By<'_>,
-) -> Result<Option<Lease<SecretId>>, Refusal> {
+    by: LeaseSelector<'_>,
+) -> Result<Option<Lease<SecretId>>, VaultError> {
     Ok(call
         .edge
         .leases
@@ -266,22 +272,22 @@ async fn find(
 }
 
 /// Audits a lookup of a secret ID that does not exist, because that result is information too.
-async fn record_absence(call: &Call, name: &Rest) -> Result<(), Refusal> {
+async fn audit_absent(call: &Call, name: &PathParameter) -> Result<(), VaultError> {
     let what = format!("a secret-id that {} does not have", name.as_str());
     Ok(call.audit_lookup(&what).await?)
 }
 
-async fn show(call: &Call, found: &Lease<SecretId>) -> Result<Answer, Refusal> {
+async fn lookup_response(call: &Call, found: &Lease<SecretId>) -> Result<ApiResponse, VaultError> {
     let (leases, deadline) = (&call.edge.leases, call.deadline());
     leases.record_look(&call.caller, found, deadline).await?;
-    Ok(envelope::answer(&call.caller, &SecretIdView::new(found)))
+    Ok(envelope::ok(&call.caller, &SecretIdView::new(found)))
 }
 
-async fn revoke(call: &Call, found: &Lease<SecretId>) -> Result<Answer, Refusal> {
+async fn revoke(call: &Call, found: &Lease<SecretId>) -> Result<ApiResponse, VaultError> {
     let (leases, deadline) = (&call.edge.leases, call.deadline());
     match leases.revoke(&call.caller, found, false, deadline).await {
         // It was revoked or used up concurrently.
-        Ok(()) | Err(OperationError::NotFound) => Ok(envelope::done(&call.caller, &[])),
+        Ok(()) | Err(OperationError::NotFound) => Ok(envelope::no_content(&call.caller, &[])),
         Err(error) => Err(error.into()),
     }
 }

@@ -35,19 +35,19 @@ impl Certificate {
     ///
     /// # Errors
     /// The certificate is malformed, or has more than one common name.
-    pub(super) fn read(der: &[u8]) -> Result<Self, &'static str> {
+    pub(super) fn parse(der: &[u8]) -> Result<Self, &'static str> {
         const UNREADABLE: &str = "the client certificate cannot be parsed";
         let (_, read) = X509Certificate::from_der(der).map_err(|_| UNREADABLE)?;
         let subject = read.subject();
-        let mut common_names = texts(subject.iter_common_name()).ok_or(UNREADABLE)?;
+        let mut common_names = attribute_strings(subject.iter_common_name()).ok_or(UNREADABLE)?;
         let mut certificate = Self {
             common_name: common_names.pop().unwrap_or_default(),
             // A value that is not text matches no pattern. It must not lock its holder out of other roles.
             organizations: subject
                 .iter_organization()
-                .filter_map(|name| text(name.attr_value()))
+                .filter_map(|name| decode_asn1_string(name.attr_value()))
                 .collect(),
-            organizational_units: texts(subject.iter_organizational_unit()).ok_or(UNREADABLE)?,
+            organizational_units: attribute_strings(subject.iter_organizational_unit()).ok_or(UNREADABLE)?,
             extensions: read.extensions().iter().map(oid_and_text).collect(),
             serial_number: read.serial.to_string(),
             fingerprint: Fingerprint::of(der).to_string(),
@@ -64,7 +64,10 @@ impl Certificate {
                     certificate.authority_key_id = id.map(|id| hexadecimal(id.0)).unwrap_or_default();
                 }
                 ParsedExtension::SubjectAlternativeName(names) => {
-                    names.general_names.iter().for_each(|name| certificate.add(name));
+                    names
+                        .general_names
+                        .iter()
+                        .for_each(|name| certificate.add_san(name));
                 }
                 _ => {}
             }
@@ -72,7 +75,7 @@ impl Certificate {
         Ok(certificate)
     }
 
-    fn add(&mut self, name: &GeneralName<'_>) {
+    fn add_san(&mut self, name: &GeneralName<'_>) {
         match name {
             GeneralName::DNSName(name) => self.dns_names.push((*name).to_owned()),
             GeneralName::RFC822Name(name) => self.emails.push((*name).to_owned()),
@@ -127,24 +130,26 @@ impl Certificate {
     }
 
     /// Whether a token with this metadata was issued for this certificate.
-    pub(super) fn made(&self, metadata: &BTreeMap<String, String>) -> bool {
+    pub(super) fn matches_token_metadata(&self, metadata: &BTreeMap<String, String>) -> bool {
         metadata.get(FINGERPRINT) == Some(&self.fingerprint)
     }
 }
 
 /// Returns `None` if any value is not a string.
-fn texts<'a, 'b: 'a>(names: impl Iterator<Item = &'a AttributeTypeAndValue<'b>>) -> Option<Vec<String>> {
-    names.map(|name| text(name.attr_value())).collect()
+fn attribute_strings<'a, 'b: 'a>(
+    names: impl Iterator<Item = &'a AttributeTypeAndValue<'b>>,
+) -> Option<Vec<String>> {
+    names.map(|name| decode_asn1_string(name.attr_value())).collect()
 }
 
 fn oid_and_text(extension: &X509Extension<'_>) -> (String, String) {
     let value = Any::from_der(extension.value).ok();
-    let supplied = value.and_then(|(_, value)| text(&value));
+    let supplied = value.and_then(|(_, value)| decode_asn1_string(&value));
     (extension.oid.to_id_string(), supplied.unwrap_or_default())
 }
 
 /// Decodes an ASN.1 string.
-fn text(value: &Any<'_>) -> Option<String> {
+fn decode_asn1_string(value: &Any<'_>) -> Option<String> {
     match value.tag() {
         Tag::Utf8String
         | Tag::PrintableString
@@ -196,7 +201,7 @@ pub(super) mod tests {
             extension(6, b"\x1e\x04\x00a\x00b"),
         ];
         let signed = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
-        Certificate::read(signed.der()).unwrap()
+        Certificate::parse(signed.der()).unwrap()
     }
 
     #[test]
@@ -214,12 +219,12 @@ pub(super) mod tests {
         ] {
             assert_eq!(supplied[name], expected, "{name}");
         }
-        assert!(!supplied.contains_key("1-2-3-9") && certificate.made(&supplied));
+        assert!(!supplied.contains_key("1-2-3-9") && certificate.matches_token_metadata(&supplied));
         assert!(
-            !super::tests::certificate().made(&supplied),
+            !super::tests::certificate().matches_token_metadata(&supplied),
             "another of the same name"
         );
-        assert!(!certificate.made(&BTreeMap::new()));
+        assert!(!certificate.matches_token_metadata(&BTreeMap::new()));
     }
 
     #[test]

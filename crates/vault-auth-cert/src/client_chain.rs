@@ -1,12 +1,12 @@
 //! The certificates that a request's client presented in the TLS handshake.
 
 use axum::extract::FromRequestParts;
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_identity::{CHAIN_MAX, ConnectionIdentity};
 use conclave_raft::transport::certificates::Fingerprint;
-use conclave_server::Arrival;
+use conclave_server::RequestContext;
 use conclave_service::operations::OperationError;
-use conclave_vault::errors::{Refusal, invalid};
+use conclave_vault::errors::{VaultError, invalid};
 use hyper::http::request::Parts;
 use rustls_pki_types::CertificateDer;
 use std::{convert::Infallible, sync::Arc};
@@ -24,7 +24,7 @@ impl<S: Sync> FromRequestParts<S> for ClientChain {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        Ok(Self(Arrival::of(&parts.extensions).connection.clone()))
+        Ok(Self(RequestContext::of(&parts.extensions).connection.clone()))
     }
 }
 
@@ -36,7 +36,7 @@ impl ClientChain {
     }
 
     /// The client's own certificate.
-    pub(super) fn own(&self) -> Result<&CertificateDer<'static>, Refusal> {
+    pub(super) fn leaf(&self) -> Result<&CertificateDer<'static>, VaultError> {
         if self.chain().len() > CHAIN_MAX {
             let reason = format!("the client presented more than {CHAIN_MAX} certificates");
             return Err(invalid(reason));
@@ -45,7 +45,11 @@ impl ClientChain {
     }
 
     /// Whether the cluster has revoked the client's certificate, possibly after the handshake.
-    pub(super) async fn is_revoked(&self, edge: &Edge, deadline: Instant) -> Result<bool, OperationError> {
+    pub(super) async fn is_revoked(
+        &self,
+        edge: &AppState,
+        deadline: Instant,
+    ) -> Result<bool, OperationError> {
         if !edge.revocations.are_known(deadline).await {
             return Err(OperationError::NoMajority);
         }

@@ -1,7 +1,7 @@
 //! `config`: the mount-wide settings of the certificate auth method.
 
 use super::mount_record::MountRecord;
-use conclave_api::{Answer, Edge};
+use conclave_api::{ApiResponse, AppState};
 use conclave_catalog::registry::Record;
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
@@ -10,22 +10,22 @@ use conclave_vault::{
     body::Body,
     call::Call,
     envelope,
-    errors::Refusal,
+    errors::VaultError,
     fields::{
         Fields, Kind, Setting, Table,
         codec::{Count, Flag},
         field, setting,
     },
     logins::records,
-    routes::At,
+    routes::RouteSpec,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-pub(super) fn route() -> (&'static str, At) {
-    let at = At::new("The settings for all certificate logins at this mount.")
+pub(super) fn route() -> (&'static str, RouteSpec) {
+    let at = RouteSpec::new("The settings for all certificate logins at this mount.")
         .read(Action::Info, read)
         .write(Action::Configure, write)
         .fields(&SETTINGS.fields());
@@ -99,21 +99,21 @@ impl Record for Config {
 
 impl Config {
     /// Reads a mount's configuration.
-    pub(super) async fn of(
-        edge: &Edge,
+    pub(super) async fn load(
+        edge: &AppState,
         home: &NamespacePath,
         accessor: &str,
         deadline: Instant,
     ) -> Result<MountRecord<Self>, OperationError> {
-        MountRecord::look(edge, home, format!("{accessor}/{RECORD}"), deadline).await
+        MountRecord::load(edge, home, format!("{accessor}/{RECORD_NAME}"), deadline).await
     }
 
-    fn parse_ocsp_cache_size(&mut self, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+    fn parse_ocsp_cache_size(&mut self, fields: &Fields, name: &'static str) -> Result<(), VaultError> {
         if let Some(size) = fields.integer(name)? {
             let size = u32::try_from(size)
                 .ok()
                 .filter(|size| (2..=100_000).contains(size));
-            let wrong = || Refusal::field(name, "invalid cache size, must be >= 2 and <= 100000");
+            let wrong = || VaultError::field(name, "invalid cache size, must be >= 2 and <= 100000");
             self.ocsp_cache_size = size.ok_or_else(wrong)?;
         }
         Ok(())
@@ -121,19 +121,19 @@ impl Config {
 }
 
 /// The record's name, below the mount's accessor.
-const RECORD: &str = "config";
+const RECORD_NAME: &str = "config";
 
-async fn read(call: Call) -> Result<Answer, Refusal> {
+async fn read(call: Call) -> Result<ApiResponse, VaultError> {
     let accessor = &call.address.mounted.mount.accessor;
     call.audit_lookup(&format!("{} {accessor}", Config::KIND)).await?;
-    let config = Config::of(&call.edge, call.home(), accessor, call.deadline()).await?;
-    Ok(envelope::answer(
+    let config = Config::load(&call.edge, call.namespace_path(), accessor, call.deadline()).await?;
+    Ok(envelope::ok(
         &call.caller,
         &SETTINGS.render(&config.record_or_default()),
     ))
 }
 
-async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
+async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     SETTINGS.update(&mut Config::default(), &fields)?;
     let change = |present: Option<&Config>| {
@@ -141,7 +141,7 @@ async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
         SETTINGS.update(&mut config, &fields)?;
         Ok(config)
     };
-    records::change(&call, RECORD, change).await?;
+    records::change(&call, RECORD_NAME, change).await?;
     let warnings = fields.warnings(&SETTINGS.fields());
-    Ok(envelope::done(&call.caller, &warnings))
+    Ok(envelope::no_content(&call.caller, &warnings))
 }

@@ -4,7 +4,7 @@
 //! until it is replaced or deleted.
 
 use super::mount_record::MountRecord;
-use conclave_api::{Answer, Edge};
+use conclave_api::{ApiResponse, AppState};
 use conclave_catalog::registry::Record;
 use conclave_cluster::model::Action;
 use conclave_files::pem::parse_blocks;
@@ -15,15 +15,15 @@ use conclave_vault::{
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
     listing,
     logins::{
         into_operation_error,
-        names::{named, record},
+        names::{name_from_path, record_name},
     },
-    paths::Rest,
-    routes::{At, Field, Kind, field},
+    paths::PathParameter,
+    routes::{Field, Kind, RouteSpec, field},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -39,9 +39,9 @@ use x509_parser::{
 };
 use zeroize::Zeroizing;
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
-    let of_all = || At::new("Lists the certificate revocation lists.").list(Action::List, list);
-    let of_one = At::new("A certificate revocation list (CRL). The certificates in it cannot log in.")
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
+    let of_all = || RouteSpec::new("Lists the certificate revocation lists.").list(Action::List, list);
+    let of_one = RouteSpec::new("A certificate revocation list (CRL). The certificates in it cannot log in.")
         .read(Action::Info, read)
         .write(Action::Put, write)
         .delete(Action::Delete, delete)
@@ -67,11 +67,11 @@ const FIELDS: [Field; 2] = [
 
 /// All CRLs of a mount, by name. They are one record, because every login checks all of them.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Crls(BTreeMap<String, List>);
+pub(super) struct Crls(BTreeMap<String, RevocationList>);
 
 /// The certificates that one CA revoked.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-struct List {
+struct RevocationList {
     /// The CA's DER-encoded name. Serial numbers are unique only per issuer.
     issuer: Vec<u8>,
     serials: BTreeSet<Vec<u8>>,
@@ -99,17 +99,17 @@ impl Record for Crls {
 
 impl Crls {
     /// Reads a mount's CRLs.
-    pub(super) async fn of(
-        edge: &Edge,
+    pub(super) async fn load(
+        edge: &AppState,
         home: &NamespacePath,
         accessor: &str,
         deadline: Instant,
     ) -> Result<MountRecord<Self>, OperationError> {
-        MountRecord::look(edge, home, format!("{accessor}/{RECORD}"), deadline).await
+        MountRecord::load(edge, home, format!("{accessor}/{RECORD_NAME}"), deadline).await
     }
 
     /// Whether any CRL lists this certificate.
-    pub(super) fn have(&self, certificate: &[u8]) -> bool {
+    pub(super) fn is_revoked(&self, certificate: &[u8]) -> bool {
         if self.0.is_empty() {
             return false;
         }
@@ -122,8 +122,8 @@ impl Crls {
     }
 }
 
-impl List {
-    fn read(pem: &str) -> Result<Self, String> {
+impl RevocationList {
+    fn parse(pem: &str) -> Result<Self, String> {
         let read: Result<Vec<_>, _> = parse_blocks(pem, &["X509 CRL"]).into_iter().collect();
         let read = read.map_err(|error| format!("failed to parse CRL: {error}"))?;
         let [(_, encoded)] = &*read else {
@@ -139,7 +139,7 @@ impl List {
                 extension.parsed_extension(),
                 ParsedExtension::IssuingDistributionPoint(of) if of.indirect_crl
             );
-            is_indirect || extension.oid.to_id_string() == DELTA
+            is_indirect || extension.oid.to_id_string() == DELTA_CRL_OID
         });
         if is_partial {
             let reason = "delta CRLs and indirect CRLs are not supported; upload the CA's own complete CRL";
@@ -152,7 +152,7 @@ impl List {
         })
     }
 
-    fn shown(&self) -> Value {
+    fn render(&self) -> Value {
         let serials = self.serials.iter();
         let serials = serials.map(|serial| (BigUint::from_bytes_be(serial).to_string(), json!({})));
         match serials.collect::<Map<_, _>>() {
@@ -163,32 +163,32 @@ impl List {
 }
 
 /// The OID of the delta CRL indicator.
-const DELTA: &str = "2.5.29.27";
+const DELTA_CRL_OID: &str = "2.5.29.27";
 /// The record's name, below the mount's accessor.
-const RECORD: &str = "lists";
+const RECORD_NAME: &str = "lists";
 
-async fn list(call: Call) -> Result<Answer, Refusal> {
-    let lists = look(&call, "all").await?;
-    listing::answer(&call, lists.0.keys().cloned().collect())
+async fn list(call: Call) -> Result<ApiResponse, VaultError> {
+    let lists = audited_read(&call, "all").await?;
+    listing::list_response(&call, lists.0.keys().cloned().collect())
 }
 
-async fn read(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let name = named(&name)?;
-    let lists = look(&call, &name).await?;
-    let list = lists.0.get(&name).ok_or_else(|| missing(&name))?;
-    Ok(envelope::answer(&call.caller, &list.shown()))
+async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    let name = name_from_path(&name)?;
+    let lists = audited_read(&call, &name).await?;
+    let list = lists.0.get(&name).ok_or_else(|| not_found_error(&name))?;
+    Ok(envelope::ok(&call.caller, &list.render()))
 }
 
-async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
-    let (name, fields) = (named(&name)?, Fields::read(&body)?);
-    let supplied = |name| Ok::<_, Refusal>(fields.string(name)?.filter(|supplied| !supplied.is_empty()));
+async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
+    let (name, fields) = (name_from_path(&name)?, Fields::read(&body)?);
+    let supplied = |name| Ok::<_, VaultError>(fields.string(name)?.filter(|supplied| !supplied.is_empty()));
     let new = match (supplied(CRL)?, supplied(URL)?) {
-        (Some(list), _) => List::read(&list).map_err(|reason| Refusal::field(CRL, reason))?,
+        (Some(list), _) => RevocationList::parse(&list).map_err(|reason| VaultError::field(CRL, reason))?,
         (None, Some(_)) => {
             let reason = "\
                 nodes do not fetch CRLs; upload the CRL in `crl`, and again whenever the CA publishes a \
                 new one";
-            return Err(Refusal::field(URL, reason));
+            return Err(VaultError::field(URL, reason));
         }
         (None, None) => return Err(invalid("one of 'crl' or 'url' must be provided")),
     };
@@ -196,40 +196,40 @@ async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
         lists.0.insert(name.clone(), new.clone());
         if lists.write().len() > BYTES_MAX {
             let reason = format!("the CRLs of this mount would have more than {BYTES_MAX} bytes");
-            return Err(Refusal::field(CRL, reason));
+            return Err(VaultError::field(CRL, reason));
         }
         Ok(())
     })
     .await?;
     // Some clients repeat the path's `name` in the body.
-    let warnings = fields.unknown(&[CRL, URL, "name"]);
-    Ok(envelope::done(&call.caller, &warnings))
+    let warnings = fields.unknown_field_warnings(&[CRL, URL, "name"]);
+    Ok(envelope::no_content(&call.caller, &warnings))
 }
 
-async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let name = named(&name)?;
+async fn delete(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    let name = name_from_path(&name)?;
     change(&call, |lists| {
         let gone = lists.0.remove(&name);
-        gone.map(drop).ok_or_else(|| missing(&name))
+        gone.map(drop).ok_or_else(|| not_found_error(&name))
     })
     .await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
 /// Audits the lookup and reads the CRLs.
-async fn look(call: &Call, which: &str) -> Result<Arc<Crls>, Refusal> {
+async fn audited_read(call: &Call, which: &str) -> Result<Arc<Crls>, VaultError> {
     let accessor = &call.address.mounted.mount.accessor;
     call.audit_lookup(&format!("{} {accessor}: {which}", Crls::KIND))
         .await?;
-    let lists = Crls::of(&call.edge, call.home(), accessor, call.deadline()).await?;
+    let lists = Crls::load(&call.edge, call.namespace_path(), accessor, call.deadline()).await?;
     Ok(lists.record_or_default())
 }
 
 async fn change(
     call: &Call,
-    change: impl Fn(&mut Crls) -> Result<(), Refusal> + Send + Sync,
-) -> Result<(), Refusal> {
-    let name = record(&call.address, RECORD);
+    change: impl Fn(&mut Crls) -> Result<(), VaultError> + Send + Sync,
+) -> Result<(), VaultError> {
+    let name = record_name(&call.address, RECORD_NAME);
     let change = |present: Result<Option<Arc<Crls>>, _>| {
         // A corrupt record can be overwritten.
         let present = present.ok().flatten();
@@ -238,11 +238,12 @@ async fn change(
         Ok(Some(lists).filter(|lists| !lists.0.is_empty()))
     };
     let (operations, deadline) = (&call.edge.operations, call.deadline());
-    let changing = operations.change_record::<Crls>(&call.caller, call.home(), &name, &change, deadline);
+    let changing =
+        operations.change_record::<Crls>(&call.caller, call.namespace_path(), &name, &change, deadline);
     Ok(changing.await?)
 }
 
-fn missing(name: &str) -> Refusal {
+fn not_found_error(name: &str) -> VaultError {
     invalid(format!("no such CRL {name}"))
 }
 
@@ -254,7 +255,7 @@ mod tests {
         KeyIdMethod, KeyPair, RevokedCertParams, SerialNumber, date_time_ymd,
     };
 
-    fn authority(name: &str) -> CertifiedIssuer<'static, KeyPair> {
+    fn test_ca(name: &str) -> CertifiedIssuer<'static, KeyPair> {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name = rcgen::DistinguishedName::new();
@@ -262,7 +263,7 @@ mod tests {
         CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
     }
 
-    fn list(authority: &CertifiedIssuer<'static, KeyPair>, revoked: u64) -> String {
+    fn crl_pem(authority: &CertifiedIssuer<'static, KeyPair>, revoked: u64) -> String {
         let params = CertificateRevocationListParams {
             this_update: date_time_ymd(2019, 1, 1),
             next_update: date_time_ymd(2020, 1, 1),
@@ -281,20 +282,20 @@ mod tests {
 
     #[test]
     fn a_crl_applies_only_to_its_issuer() {
-        let (ours, others) = (authority("ours"), authority("others"));
-        let read = List::read(&list(&ours, 300)).unwrap();
-        assert_eq!(read.shown(), json!({"serials": {"300": {}}}));
+        let (ours, others) = (test_ca("ours"), test_ca("others"));
+        let read = RevocationList::parse(&crl_pem(&ours, 300)).unwrap();
+        assert_eq!(read.render(), json!({"serials": {"300": {}}}));
         let lists = Crls([("a".to_owned(), read)].into());
         assert!(Crls::read(&lists.write()).unwrap() == lists);
         for (by, serial, is_revoked) in [(&ours, 300, true), (&ours, 301, false), (&others, 300, false)] {
             let mut params = CertificateParams::default();
             params.serial_number = Some(SerialNumber::from(serial));
             let client = params.signed_by(&KeyPair::generate().unwrap(), by).unwrap();
-            assert_eq!(lists.have(client.der()), is_revoked, "{serial}");
+            assert_eq!(lists.is_revoked(client.der()), is_revoked, "{serial}");
         }
-        assert!(!Crls::default().have(ours.der()));
-        for wrong in [String::new(), ours.pem(), list(&ours, 1).repeat(2)] {
-            assert!(List::read(&wrong).is_err(), "{wrong}");
+        assert!(!Crls::default().is_revoked(ours.der()));
+        for wrong in [String::new(), ours.pem(), crl_pem(&ours, 1).repeat(2)] {
+            assert!(RevocationList::parse(&wrong).is_err(), "{wrong}");
         }
     }
 }

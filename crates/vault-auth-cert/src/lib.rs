@@ -28,19 +28,19 @@ mod roles;
 use conclave_service::mounts::Engine;
 use conclave_vault::{
     backend::{AuthMethod, Backend},
-    routes::At,
+    routes::RouteSpec,
 };
 
 /// The TLS certificate auth method.
 pub static BACKEND: Backend = Backend {
     auth: Some(AuthMethod {
         renewal_requires_same_policies: true,
-        ..AuthMethod::new(|request| Box::pin(renewal::parameters(request)))
+        ..AuthMethod::new(|request| Box::pin(renewal::current_parameters(request)))
     }),
     ..Backend::new(Engine::Cert, "cert", routes)
 };
 
-fn routes() -> Vec<(&'static str, At)> {
+fn routes() -> Vec<(&'static str, RouteSpec)> {
     let mut routes = roles::routes();
     routes.extend(crls::routes());
     routes.extend([config::route(), login::route()]);

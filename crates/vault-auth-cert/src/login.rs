@@ -7,27 +7,27 @@ use super::{
     crls::Crls,
     role::{CertificateRejection, Role},
 };
-use conclave_api::{Answer, Edge};
+use conclave_api::{ApiResponse, AppState};
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
 use conclave_vault::{
-    address::Address,
+    address::MountAddress,
     body::Body,
     call::{Call, PublicCall},
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
     logins::{
         AuthResult, issue,
         login_preconditions::{self, LoginRecord},
         names, networks, reject_login,
     },
-    routes::{At, Kind, RouteOptions, field},
+    routes::{Kind, RouteOptions, RouteSpec, field},
 };
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::time::Instant;
 
-pub(super) fn route() -> (&'static str, At) {
-    let at = At::new("Logs in with a TLS client certificate that a role trusts.")
+pub(super) fn route() -> (&'static str, RouteSpec) {
+    let at = RouteSpec::new("Logs in with a TLS client certificate that a role trusts.")
         .write(Action::Login, login)
         .fields(&[field(
             "name",
@@ -39,9 +39,9 @@ pub(super) fn route() -> (&'static str, At) {
 }
 
 /// The maximum number of roles that are tried if the login names none.
-const TRIED_MAX: usize = 1_000;
+const ROLES_TRIED_MAX: usize = 1_000;
 
-async fn login(call: PublicCall, shown: ClientChain, body: Body) -> Result<Answer, Refusal> {
+async fn login(call: PublicCall, shown: ClientChain, body: Body) -> Result<ApiResponse, VaultError> {
     let Call {
         edge,
         mut caller,
@@ -58,12 +58,12 @@ async fn login(call: PublicCall, shown: ClientChain, body: Body) -> Result<Answe
         .read_barrier(deadline)
         .await
         .map_err(OperationError::from)?;
-    let certificate = Certificate::read(shown.own()?).map_err(invalid)?;
+    let certificate = Certificate::parse(shown.leaf()?).map_err(invalid)?;
     let alias = certificate.alias().map_err(invalid)?;
     let accessor = &address.mounted.mount.accessor;
-    let revoked = Crls::of(&edge, address.home(), accessor, deadline).await?;
-    let config = Config::of(&edge, address.home(), accessor, deadline).await?;
-    let attempt = Attempt {
+    let revoked = Crls::load(&edge, address.namespace_path(), accessor, deadline).await?;
+    let config = Config::load(&edge, address.namespace_path(), accessor, deadline).await?;
+    let attempt = LoginAttempt {
         edge: &edge,
         address: &address,
         shown: &shown,
@@ -72,12 +72,12 @@ async fn login(call: PublicCall, shown: ClientChain, body: Body) -> Result<Answe
         deadline,
     };
     let who = name.clone().unwrap_or_else(|| alias.clone());
-    let (name, role) = match attempt.role(name).await? {
+    let (name, role) = match attempt.select_role(name).await? {
         Ok(found) => found,
         Err(why) => return Err(reject_login(&edge, &caller, &address, &who, why.into()).await),
     };
     let parameters = role.record.parameters.clone();
-    if !networks::include(&parameters.bound_cidrs, caller.remote.ip()) {
+    if !networks::allows(&parameters.bound_cidrs, caller.remote.ip()) {
         return Err(reject_login(&edge, &caller, &address, &name, OperationError::Denied.into()).await);
     }
     let extensions = &role.record.wanted.allowed_metadata_extensions;
@@ -94,39 +94,42 @@ async fn login(call: PublicCall, shown: ClientChain, body: Body) -> Result<Answe
         parameters,
         groups: Vec::new(),
     };
-    let basis = role.basis(&edge, address.home(), None);
-    let basis = revoked.and(basis, &edge, address.home());
-    caller.basis = config.and(basis, &edge, address.home());
+    let basis = role.into_preconditions(&edge, address.namespace_path(), None);
+    let basis = revoked.add_precondition(basis, &edge, address.namespace_path());
+    caller.basis = config.add_precondition(basis, &edge, address.namespace_path());
     issue(&edge, &caller, &address, who).await
 }
 
 /// A login attempt.
-struct Attempt<'a> {
-    edge: &'a Edge,
-    address: &'a Address,
+struct LoginAttempt<'a> {
+    edge: &'a AppState,
+    address: &'a MountAddress,
     shown: &'a ClientChain,
     certificate: Arc<Certificate>,
     revoked: Arc<Crls>,
     deadline: Instant,
 }
 
-impl Attempt<'_> {
+impl LoginAttempt<'_> {
     /// Returns the named role, or otherwise the first one, if it accepts the certificate.
-    async fn role(
+    async fn select_role(
         &self,
         name: Option<String>,
-    ) -> Result<Result<(String, LoginRecord<Role>), CertificateRejection>, Refusal> {
+    ) -> Result<Result<(String, LoginRecord<Role>), CertificateRejection>, VaultError> {
         if self.shown.is_revoked(self.edge, self.deadline).await? {
             return Ok(Err(CertificateRejection::revoked()));
         }
         let name = match name {
             Some(name) => name,
-            None => match self.first().await? {
+            None => match self.first_matching_role().await? {
                 Ok(name) => name,
                 Err(why) => return Ok(Err(why)),
             },
         };
-        let (home, record) = (self.address.home(), names::record(self.address, &name));
+        let (home, record) = (
+            self.address.namespace_path(),
+            names::record_name(self.address, &name),
+        );
         let Some(role) = login_preconditions::find::<Role>(self.edge, home, record, self.deadline).await?
         else {
             return Ok(Err(CertificateRejection::untrusted()));
@@ -139,7 +142,7 @@ impl Attempt<'_> {
 
     /// The name of the first role that accepts the certificate. Roles for a single client come before roles
     /// for a CA.
-    async fn first(&self) -> Result<Result<String, CertificateRejection>, Refusal> {
+    async fn first_matching_role(&self) -> Result<Result<String, CertificateRejection>, VaultError> {
         let (certificate, chain) = (self.certificate.clone(), self.shown.chain().clone());
         let revoked = self.revoked.clone();
         let judge = move |record: &str, role: Arc<Role>| {
@@ -147,12 +150,16 @@ impl Attempt<'_> {
             let judged = role.check_chain(&certificate, &chain, &revoked);
             Some(judged.map(|()| (role.trusts_ca(), name.to_owned())))
         };
-        let (home, accessor) = (self.address.home(), &self.address.mounted.mount.accessor);
+        let (home, accessor) = (
+            self.address.namespace_path(),
+            &self.address.mounted.mount.accessor,
+        );
         let registry = self.edge.operations.registry();
-        let tried = registry.page(home, accessor, None, TRIED_MAX, judge, self.deadline);
+        let tried = registry.page(home, accessor, None, ROLES_TRIED_MAX, judge, self.deadline);
         let tried = tried.await.map_err(OperationError::from)?;
         if tried.has_more {
-            let reason = format!("the mount has more than {TRIED_MAX} roles; specify the role in `name`");
+            let reason =
+                format!("the mount has more than {ROLES_TRIED_MAX} roles; specify the role in `name`");
             return Err(invalid(reason));
         }
         let (mut first, mut why) = (None, CertificateRejection::untrusted());

@@ -1,13 +1,13 @@
 //! Mount-wide records that a certificate login depends on: the configuration and the CRLs. When the token is
 //! issued, each must be unchanged, or still absent.
 
-use conclave_api::Edge;
-use conclave_catalog::registry::{Record, Seen};
+use conclave_api::AppState;
+use conclave_catalog::registry::{Record, RecordLookup};
 use conclave_cluster::command::Precondition;
-use conclave_identity::{Basis, By, Judge, Judgement, Unjudged};
+use conclave_identity::{Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, PreconditionGranularity};
 use conclave_service::operations::OperationError;
 use conclave_types::name::NamespacePath;
-use conclave_vault::logins::login_preconditions::unjudged;
+use conclave_vault::logins::login_preconditions::to_authz_error;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -22,14 +22,14 @@ pub(super) struct MountRecord<R> {
 
 impl<R: Record + Default + PartialEq> MountRecord<R> {
     /// Reads the record from this node's applied state.
-    pub(super) async fn look(
-        edge: &Edge,
+    pub(super) async fn load(
+        edge: &AppState,
         home: &NamespacePath,
         name: String,
         deadline: Instant,
     ) -> Result<Self, OperationError> {
-        let looking = edge.operations.registry().look(home, &name, deadline);
-        let Seen { record, unchanged } = looking.await?;
+        let looking = edge.operations.registry().lookup(home, &name, deadline);
+        let RecordLookup { record, unchanged } = looking.await?;
         Ok(Self {
             name,
             record,
@@ -43,7 +43,12 @@ impl<R: Record + Default + PartialEq> MountRecord<R> {
     }
 
     /// Adds the precondition that this record is unchanged.
-    pub(super) fn and(self, basis: Basis, edge: &Arc<Edge>, home: &NamespacePath) -> Basis {
+    pub(super) fn add_precondition(
+        self,
+        basis: AuthzPreconditions,
+        edge: &Arc<AppState>,
+        home: &NamespacePath,
+    ) -> AuthzPreconditions {
         let unchanged = self.unchanged;
         let judge = MountRecordAuthorizer {
             edge: edge.clone(),
@@ -55,23 +60,27 @@ impl<R: Record + Default + PartialEq> MountRecord<R> {
 }
 
 struct MountRecordAuthorizer<R> {
-    edge: Arc<Edge>,
+    edge: Arc<AppState>,
     home: NamespacePath,
     found: MountRecord<R>,
 }
 
-impl<R: Record + Default + PartialEq> Judge for MountRecordAuthorizer<R> {
-    fn judge(&self, _: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
+impl<R: Record + Default + PartialEq> Authorizer for MountRecordAuthorizer<R> {
+    fn judge(
+        &self,
+        _: PreconditionGranularity,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
             self.edge.cluster.read_barrier(deadline).await?;
             let name = self.found.name.clone();
-            let now = MountRecord::<R>::look(&self.edge, &self.home, name, deadline).await;
-            let now = now.map_err(unjudged)?;
+            let now = MountRecord::<R>::load(&self.edge, &self.home, name, deadline).await;
+            let now = now.map_err(to_authz_error)?;
             if now.record != self.found.record {
                 // This is not a denial: a retry may succeed with the changed record.
-                return Err(Unjudged::Changed);
+                return Err(AuthzError::Changed);
             }
-            Ok(Judgement {
+            Ok(AuthzDecision {
                 is_allowed: true,
                 by: vec![now.unchanged],
             })

@@ -10,7 +10,7 @@ use super::{
 };
 use conclave_service::operations::OperationError;
 use conclave_vault::{
-    errors::Refusal,
+    errors::VaultError,
     logins::{Renewal, TokenParameters, into_operation_error, login_preconditions},
 };
 
@@ -18,7 +18,9 @@ use conclave_vault::{
 ///
 /// # Errors
 /// `Invalid` if the caller presented no certificate or a different one, or the role no longer accepts it.
-pub(super) async fn parameters(renewal: Renewal<'_>) -> Result<Option<TokenParameters>, OperationError> {
+pub(super) async fn current_parameters(
+    renewal: Renewal<'_>,
+) -> Result<Option<TokenParameters>, OperationError> {
     let Renewal {
         edge,
         home,
@@ -30,31 +32,32 @@ pub(super) async fn parameters(renewal: Renewal<'_>) -> Result<Option<TokenParam
     let shown = ClientChain(connection.clone());
     let accessor = &made_by.accessor;
     let record = format!("{accessor}/{}", made_by.name);
-    let Some(role) = login_preconditions::find_now::<Role>(edge, home, record, deadline).await? else {
+    let Some(role) = login_preconditions::find_after_barrier::<Role>(edge, home, record, deadline).await?
+    else {
         return Ok(None);
     };
-    let config = Config::of(edge, home, accessor, deadline).await?;
+    let config = Config::load(edge, home, accessor, deadline).await?;
     if !config.record_or_default().is_binding_disabled {
         let invalid = |reason: &str| OperationError::Invalid(reason.to_owned());
-        let own = shown.own().map_err(into_operation_error)?;
-        let certificate = Certificate::read(own).map_err(invalid)?;
+        let own = shown.leaf().map_err(into_operation_error)?;
+        let certificate = Certificate::parse(own).map_err(invalid)?;
         if !token
             .meta
             .as_ref()
-            .is_some_and(|supplied| certificate.made(supplied))
+            .is_some_and(|supplied| certificate.matches_token_metadata(supplied))
         {
             return Err(invalid(
                 "client identity during renewal not matching client identity used during login",
             ));
         }
-        let revoked = Crls::of(edge, home, accessor, deadline).await?;
+        let revoked = Crls::load(edge, home, accessor, deadline).await?;
         let checked = match shown.is_revoked(edge, deadline).await? {
             true => Err(CertificateRejection::revoked()),
             false => role
                 .record
                 .check_chain(&certificate, shown.chain(), &revoked.record_or_default()),
         };
-        checked.map_err(|why| into_operation_error(Refusal::from(why)))?;
+        checked.map_err(|why| into_operation_error(VaultError::from(why)))?;
     }
     Ok(Some(role.record.parameters.clone()))
 }

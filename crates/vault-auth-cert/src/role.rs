@@ -3,17 +3,17 @@
 use super::{certificate::Certificate, crls::Crls};
 use conclave_catalog::registry::Record;
 use conclave_files::{
-    certificate_flaws::{CertificateFlaw, tls_error_in_words},
+    certificate_flaws::{CertificateFlaw, describe_tls_error},
     pem,
 };
 use conclave_identity::{
-    Vouchers, check_use, is_authority,
+    RoleTrustStore, check_validity_and_usage, is_ca,
     jwt::{PublicKey, matches_glob},
 };
 use conclave_pki::certificate_pem;
 use conclave_types::plaintext;
 use conclave_vault::{
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::{
         Field, Fields, Kind, Setting, Table,
         codec::{Codec, Count, Millis, Text, Texts},
@@ -235,17 +235,17 @@ impl Role {
     }
 
     /// The role as a read returns it.
-    pub(super) fn shown(&self) -> BTreeMap<&'static str, Value> {
-        let mut shown = self.parameters.shown();
+    pub(super) fn render(&self) -> BTreeMap<&'static str, Value> {
+        let mut shown = self.parameters.render();
         shown.extend(SETTINGS.render(self));
         shown
     }
 
-    fn parse_certificate(&mut self, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+    fn parse_certificate(&mut self, fields: &Fields, name: &'static str) -> Result<(), VaultError> {
         let Some(text) = fields.string(name)? else {
             return Ok(());
         };
-        let wrong = |reason: String| Refusal::field(name, reason);
+        let wrong = |reason: String| VaultError::field(name, reason);
         self.certificate = to_plain_pem(&text).map_err(wrong)?;
         let certificates = self.certificates().map_err(wrong)?;
         if let Some(index) = certificates
@@ -261,32 +261,32 @@ impl Role {
         Ok(())
     }
 
-    fn parse_lease(&mut self, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+    fn parse_lease(&mut self, fields: &Fields, name: &'static str) -> Result<(), VaultError> {
         let has_ttl = fields.is_truthy("token_ttl") || fields.is_truthy("ttl");
         if let Some(seconds) = fields.integer(name)?.filter(|_| !has_ttl) {
             let ttl_ms = u64::try_from(seconds)
                 .ok()
                 .and_then(|seconds| seconds.checked_mul(1_000));
-            let wrong = || Refusal::field(name, "it must be a positive number of seconds");
+            let wrong = || VaultError::field(name, "it must be a positive number of seconds");
             self.parameters.ttl_ms = ttl_ms.ok_or_else(wrong)?;
         }
         Ok(())
     }
 
     /// Stores what the request sets, and returns warnings.
-    pub(super) fn update(&mut self, name: &str, fields: &Fields) -> Result<Vec<String>, Refusal> {
+    pub(super) fn update(&mut self, name: &str, fields: &Fields) -> Result<Vec<String>, VaultError> {
         self.parameters.update(fields, &DEPRECATED_FIELDS)?;
         SETTINGS.update(self, fields)?;
         if self.display_name.is_empty() {
             name.clone_into(&mut self.display_name);
         }
         self.wanted.check()?;
-        let wrong = |reason: String| Refusal::field(CERTIFICATE, reason);
+        let wrong = |reason: String| VaultError::field(CERTIFICATE, reason);
         let now = UnixTime::now();
         let mut warnings = Vec::new();
         for certificate in &self.certificates().map_err(wrong)? {
-            match check_use(certificate, now) {
-                Err(CertificateError::InvalidPurpose) if !is_authority(certificate) => {
+            match check_validity_and_usage(certificate, now) {
+                Err(CertificateError::InvalidPurpose) if !is_ca(certificate) => {
                     let reason = "nonCA certificates should have TLS client authentication set as an extended key \
                                   usage";
                     return Err(wrong(reason.to_owned()));
@@ -298,7 +298,7 @@ impl Role {
                 }
                 _ => {}
             }
-            if is_authority(certificate) && is_signed_with_ecdsa_sha512(certificate) {
+            if is_ca(certificate) && is_signed_with_ecdsa_sha512(certificate) {
                 let warning = "a CA is signed with ECDSA and SHA-512; client certificates that are signed that way cannot \
                                be verified, so issue them with SHA-256 or SHA-384";
                 warnings.push(warning.to_owned());
@@ -321,7 +321,7 @@ impl Role {
         if certificates.len() > CERTIFICATES_MAX {
             return Err(format!("it has more than {CERTIFICATES_MAX} certificates"));
         }
-        if !is_authority(&certificates[0]) {
+        if !is_ca(&certificates[0]) {
             certificates.truncate(1);
         }
         for certificate in &certificates {
@@ -338,7 +338,7 @@ impl Role {
     /// Whether the role trusts a CA rather than one client's certificate.
     pub(super) fn trusts_ca(&self) -> bool {
         let named = self.certificates().unwrap_or_default();
-        named.first().is_some_and(|first| is_authority(first))
+        named.first().is_some_and(|first| is_ca(first))
     }
 
     /// Checks a presented chain, whose first element is `certificate`. Revoked and expired certificates are
@@ -349,44 +349,46 @@ impl Role {
         chain: &[CertificateDer<'static>],
         revoked: &Crls,
     ) -> Result<(), CertificateRejection> {
-        if !self.wanted.fit(certificate) {
+        if !self.wanted.matches(certificate) {
             return Err(CertificateRejection::Names);
         }
         let (now, because) = (UnixTime::now(), CertificateRejection::Certificate);
         let mut named = self.certificates().map_err(because)?;
         named.retain(|certificate| {
             let is_dated = matches!(
-                check_use(certificate, now),
+                check_validity_and_usage(certificate, now),
                 Err(CertificateError::Expired | CertificateError::NotValidYet)
             );
-            !is_dated && !revoked.have(certificate)
+            !is_dated && !revoked.is_revoked(certificate)
         });
         // Drop revoked intermediates instead of failing: another path to the CA may avoid them.
         let (own, between) = chain.split_at(chain.len().min(1));
-        if own.iter().any(|own| revoked.have(own)) {
+        if own.iter().any(|own| revoked.is_revoked(own)) {
             return Err(CertificateRejection::revoked());
         }
-        let between = between.iter().filter(|certificate| !revoked.have(certificate));
+        let between = between
+            .iter()
+            .filter(|certificate| !revoked.is_revoked(certificate));
         let chain: Vec<_> = own.iter().chain(between).cloned().collect();
-        let speaking = Vouchers::new(&named).speak_for(&chain, now);
-        speaking.map_err(|error| because(tls_error_in_words(&error)))
+        let speaking = RoleTrustStore::new(&named).verify_chain(&chain, now);
+        speaking.map_err(|error| because(describe_tls_error(&error)))
     }
 }
 
 impl Constraints {
-    fn check(&self) -> Result<(), Refusal> {
+    fn check(&self) -> Result<(), VaultError> {
         let is_number = |text: &str| text.split('.').all(|part| part.parse::<u64>().is_ok());
         let mut required = self.required_extensions.iter().map(|text| text.split_once(':'));
         if !required.all(|required| required.is_some_and(|(number, _)| is_number(number))) {
             let reason = "each entry must be an OID, a colon and a pattern, like 1.2.3.4:text";
-            return Err(Refusal::field(REQUIRED, reason));
+            return Err(VaultError::field(REQUIRED, reason));
         }
         if !self
             .allowed_metadata_extensions
             .iter()
             .all(|text| is_number(text))
         {
-            return Err(Refusal::field(
+            return Err(VaultError::field(
                 METADATA,
                 "each entry must be an OID, like 1.2.3.4",
             ));
@@ -394,7 +396,7 @@ impl Constraints {
         Ok(())
     }
 
-    fn fit(&self, certificate: &Certificate) -> bool {
+    fn matches(&self, certificate: &Certificate) -> bool {
         let common_name = std::slice::from_ref(&certificate.common_name);
         let names = [common_name, &certificate.dns_names, &certificate.emails].concat();
         let lists: [(&Vec<String>, &[String]); 7] = [
@@ -444,7 +446,7 @@ fn is_signed_with_ecdsa_sha512(certificate: &[u8]) -> bool {
         .is_ok_and(|(_, certificate)| certificate.signature_algorithm.algorithm == OID_SIG_ECDSA_WITH_SHA512)
 }
 
-impl From<CertificateRejection> for Refusal {
+impl From<CertificateRejection> for VaultError {
     fn from(why: CertificateRejection) -> Self {
         match why {
             CertificateRejection::Names => {
@@ -464,7 +466,7 @@ mod tests {
         BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair,
     };
 
-    fn updated(mut body: Value) -> Result<Role, Refusal> {
+    fn role_from_json(mut body: Value) -> Result<Role, VaultError> {
         if body.get(CERTIFICATE).is_none() {
             body[CERTIFICATE] = issuer(|_| {}).pem().into();
         }
@@ -505,8 +507,8 @@ mod tests {
             (json!({REQUIRED: ["1.2.3.4:li*", "1.2.3.9:*"]}), false),
             (json!({REQUIRED: "1.2.3.4:test"}), false),
         ] {
-            let role = updated(wanted.clone()).unwrap_or_else(|refusal| panic!("{refusal:?}"));
-            assert_eq!(role.wanted.fit(&certificate()), fits, "{wanted}");
+            let role = role_from_json(wanted.clone()).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+            assert_eq!(role.wanted.matches(&certificate()), fits, "{wanted}");
             assert_eq!(role.display_name, "web");
         }
     }
@@ -536,9 +538,9 @@ mod tests {
                 "ocsp_servers_override",
             ),
         ] {
-            let rejected = updated(body.clone()).err();
+            let rejected = role_from_json(body.clone()).err();
             assert!(
-                matches!(rejected, Some(Refusal::Field { name, .. }) if name == field),
+                matches!(rejected, Some(VaultError::Field { name, .. }) if name == field),
                 "{body}: {rejected:?}"
             );
         }
@@ -551,7 +553,7 @@ mod tests {
             .signed_by(&KeyPair::generate().unwrap(), &authority)
             .unwrap();
         let named = |pem: String| {
-            let role = updated(json!({CERTIFICATE: pem, "lease": 60}));
+            let role = role_from_json(json!({CERTIFICATE: pem, "lease": 60}));
             let role = role.unwrap_or_else(|refusal| panic!("{refusal:?}"));
             assert_eq!(role.parameters.ttl_ms, 60_000);
             role.certificates().unwrap()

@@ -2,7 +2,7 @@
 //! trusted certificates that every node uses for TLS handshakes.
 
 use super::role::{ORGANIZATIONS, Role};
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_catalog::registry::{Draft, RegistryError};
 use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
 use conclave_service::{mounts::RoleCertificates, operations::OperationError};
@@ -10,22 +10,22 @@ use conclave_vault::{
     body::Body,
     call::Call,
     envelope,
-    errors::Refusal,
+    errors::VaultError,
     fields::Fields,
     logins::{
         TokenParameters, into_operation_error,
-        names::{named, record},
+        names::{name_from_path, record_name},
         records,
     },
-    paths::Rest,
-    routes::{At, RouteOptions},
+    paths::PathParameter,
+    routes::{RouteOptions, RouteSpec},
 };
 use rustls_pki_types::CertificateDer;
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
-    let of_all = || At::new("Lists the roles.").list(List, records::list::<Role>);
-    let of_one = At::new("A role for logins with a client certificate.")
+    let of_all = || RouteSpec::new("Lists the roles.").list(List, records::list::<Role>);
+    let of_one = RouteSpec::new("A role for logins with a client certificate.")
         .read(Info, read)
         .write(Put, write)
         .delete(Delete, delete)
@@ -38,13 +38,13 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     ]
 }
 
-async fn read(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let role = records::look::<Role>(&call, &named(&name)?).await?;
-    Ok(envelope::answer(&call.caller, &role.shown()))
+async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    let role = records::audited_read::<Role>(&call, &name_from_path(&name)?).await?;
+    Ok(envelope::ok(&call.caller, &role.render()))
 }
 
-async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
-    let (name, fields) = (named(&name)?, Fields::read(&body)?);
+async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
+    let (name, fields) = (name_from_path(&name)?, Fields::read(&body)?);
     if fields
         .strings(ORGANIZATIONS)?
         .is_some_and(|patterns| !patterns.is_empty())
@@ -52,43 +52,43 @@ async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
         // Nodes of an older release would ignore the restriction.
         call.edge
             .operations
-            .wait_briefly_for_rules(CHECKED_RETENTION, call.deadline())
+            .wait_briefly_for_version(CHECKED_RETENTION, call.deadline())
             .await?;
     }
     TokenParameters::require_upgraded_nodes(&call, &fields).await?;
-    let record = record(&call.address, &name);
+    let record = record_name(&call.address, &name);
     let change = |draft: &mut Draft<'_>| {
-        let (mut role, before) = present(draft, &call, &record)?;
+        let (mut role, before) = existing_role(draft, &call, &record)?;
         let warnings = role.update(&name, &fields).map_err(into_operation_error)?;
         let now = role.certificates().unwrap_or_default();
-        RoleCertificates::note(draft, call.home(), accessor(&call), &before, &now)?;
-        draft.put(call.home(), &record, &role)?;
+        RoleCertificates::note(draft, call.namespace_path(), accessor(&call), &before, &now)?;
+        draft.put(call.namespace_path(), &record, &role)?;
         Ok(warnings)
     };
     let mut warnings = call.change(&format!("cert role {record}"), change).await?;
     warnings.extend(fields.warnings(&Role::fields()));
-    Ok(envelope::done(&call.caller, &warnings))
+    Ok(envelope::no_content(&call.caller, &warnings))
 }
 
-async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let record = record(&call.address, &named(&name)?);
+async fn delete(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    let record = record_name(&call.address, &name_from_path(&name)?);
     let change = |draft: &mut Draft<'_>| {
-        let (_, before) = present(draft, &call, &record)?;
-        RoleCertificates::note(draft, call.home(), accessor(&call), &before, &[])?;
-        Ok(draft.delete::<Role>(call.home(), &record)?)
+        let (_, before) = existing_role(draft, &call, &record)?;
+        RoleCertificates::note(draft, call.namespace_path(), accessor(&call), &before, &[])?;
+        Ok(draft.delete::<Role>(call.namespace_path(), &record)?)
     };
     call.change(&format!("cert role {record}"), change).await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
 /// The stored role and its certificates. A corrupt record is treated as absent, so that it can be
 /// overwritten.
-fn present(
+fn existing_role(
     draft: &mut Draft<'_>,
     call: &Call,
     record: &str,
 ) -> Result<(Role, Vec<CertificateDer<'static>>), OperationError> {
-    let role = match draft.get::<Role>(call.home(), record) {
+    let role = match draft.get::<Role>(call.namespace_path(), record) {
         Err(RegistryError::Damaged(_)) => None,
         present => present?,
     };

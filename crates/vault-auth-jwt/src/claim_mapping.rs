@@ -1,9 +1,9 @@
 //! Checks a verified JWT's claims against a role, and maps them to an alias, groups, policies and metadata.
 
 use super::{role::Role, template::Template};
-use conclave_identity::jwt::{Claims, each};
+use conclave_identity::jwt::{Claims, as_list};
 use conclave_vault::{
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     logins::AuthResult,
 };
 use serde_json::Value;
@@ -15,7 +15,7 @@ pub(super) fn map_claims(
     role: &Role,
     claims: &Claims,
     more: BTreeMap<String, String>,
-) -> Result<AuthResult, Refusal> {
+) -> Result<AuthResult, VaultError> {
     let user = if role.is_user_claim_a_place {
         claims.get(&role.user_claim)
     } else {
@@ -39,7 +39,7 @@ pub(super) fn map_claims(
         }
     }
     let groups = groups(role, claims)?;
-    check_bound(role, claims)?;
+    check_bound_claims(role, claims)?;
     let mut parameters = role.parameters.clone();
     if role.are_policies_templates {
         let filled = parameters.policies.iter().map(|policy| {
@@ -49,9 +49,9 @@ pub(super) fn map_claims(
                     "failed to template policy {policy:?}: a claim is missing"
                 ))
             };
-            template.filled(claims).ok_or_else(missing)
+            template.render(claims).ok_or_else(missing)
         });
-        parameters.policies = filled.collect::<Result<_, Refusal>>()?;
+        parameters.policies = filled.collect::<Result<_, VaultError>>()?;
         parameters.policies.retain(|policy| !policy.is_empty());
     }
     let metadata = supplied.clone().into_iter().chain(more).collect();
@@ -66,7 +66,7 @@ pub(super) fn map_claims(
     })
 }
 
-fn groups(role: &Role, claims: &Claims) -> Result<Vec<String>, Refusal> {
+fn groups(role: &Role, claims: &Claims) -> Result<Vec<String>, VaultError> {
     let name = &role.groups_claim;
     if name.is_empty() {
         return Ok(Vec::new());
@@ -76,16 +76,18 @@ fn groups(role: &Role, claims: &Claims) -> Result<Vec<String>, Refusal> {
             "failed to fetch groups: {name:?} claim not found in token"
         ))
     };
-    let groups = each(claims.get(name).ok_or_else(missing)?).iter().map(|group| {
-        let group = group.as_str().map(str::to_owned);
-        group.ok_or_else(|| invalid(format!("{name:?} claim could not be converted to string list")))
-    });
+    let groups = as_list(claims.get(name).ok_or_else(missing)?)
+        .iter()
+        .map(|group| {
+            let group = group.as_str().map(str::to_owned);
+            group.ok_or_else(|| invalid(format!("{name:?} claim could not be converted to string list")))
+        });
     let mut groups = groups.collect::<Result<Vec<_>, _>>()?;
     groups.retain(|group| !group.is_empty());
     Ok(groups)
 }
 
-fn check_bound(role: &Role, claims: &Claims) -> Result<(), Refusal> {
+fn check_bound_claims(role: &Role, claims: &Claims) -> Result<(), VaultError> {
     for (claim, wanted) in &role.bound_claims {
         let Some(supplied) = claims.get(claim) else {
             return Err(invalid(format!(

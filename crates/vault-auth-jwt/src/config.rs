@@ -1,24 +1,26 @@
 //! `config`: the keys that a JWT mount trusts, either static or published by a provider, and its OIDC client.
 
-use conclave_api::{Answer, Edge};
+use conclave_api::{ApiResponse, AppState};
 use conclave_catalog::registry::Record;
 use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
-use conclave_identity::jwt::{Algorithm, Client, Keys, ProviderError, PublicKey, Published, Site, SiteError};
+use conclave_identity::jwt::{
+    Algorithm, Client, KeySource, ProviderError, ProviderUrl, ProviderUrlError, PublicKey, VerificationKeys,
+};
 use conclave_service::operations::OperationError;
 use conclave_types::{plaintext, random::random_bytes};
 use conclave_vault::{
-    address::Address,
+    address::MountAddress,
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::{
         Fields, Kind, Setting, Table,
         codec::{Codec, Flag, Text, Texts},
         field, setting,
     },
     logins::{login_preconditions, names},
-    routes::At,
+    routes::RouteSpec,
 };
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
@@ -27,8 +29,8 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-pub(super) fn route() -> (&'static str, At) {
-    let at = At::new("The keys or the provider that JWTs are verified with.")
+pub(super) fn route() -> (&'static str, RouteSpec) {
+    let at = RouteSpec::new("The keys or the provider that JWTs are verified with.")
         .read(Action::Info, read)
         .write(Action::Configure, write)
         .fields(&SETTINGS.fields());
@@ -156,7 +158,7 @@ impl Codec for JwksPair {
 
     const KIND: Kind = Kind::Any;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, VaultError> {
         fields.deserialized(
             name,
             "a list of objects with `jwks_url` and optionally `jwks_ca_pem`",
@@ -176,10 +178,10 @@ impl Codec for Algorithms {
 
     const KIND: Kind = Kind::Texts;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, VaultError> {
         let parse = |text: &String| {
             text.parse::<Algorithm>().map_err(|error| {
-                Refusal::field(name, format!("unsupported signing algorithm {text:?}: {error}"))
+                VaultError::field(name, format!("unsupported signing algorithm {text:?}: {error}"))
             })
         };
         fields
@@ -245,42 +247,44 @@ impl Record for Config {
 
 impl Config {
     /// Reads a mount's configuration.
-    pub(super) async fn of(
-        edge: &Edge,
-        address: &Address,
+    pub(super) async fn load(
+        edge: &AppState,
+        address: &MountAddress,
         deadline: Instant,
     ) -> Result<Option<Arc<Self>>, OperationError> {
         let found =
-            login_preconditions::find::<Self>(edge, address.home(), record(address), deadline).await?;
+            login_preconditions::find::<Self>(edge, address.namespace_path(), record_name(address), deadline)
+                .await?;
         Ok(found.map(|found| found.record))
     }
 
     /// The source of the keys that verify JWTs.
-    pub(super) fn keys(&self) -> Result<Keys, Refusal> {
+    pub(super) fn keys(&self) -> Result<VerificationKeys, VaultError> {
         if !self.public_keys.is_empty() {
             let keys = self.public_keys.iter().map(|key| PublicKey::from_pem(key));
             let keys: Result<Vec<_>, _> = keys.collect();
             return keys
-                .map(Keys::Given)
+                .map(VerificationKeys::Given)
                 .map_err(|error| invalid(format!("error parsing public key: {error}")));
         }
         if self.jwks_pairs.is_empty() {
-            return self.published().map(Keys::Published);
+            return self.key_source().map(VerificationKeys::Published);
         }
         let sets = self.jwks_pairs.iter().map(|pair| {
-            let site = Site::new(&pair.jwks_url, &pair.jwks_ca_pem)
-                .map_err(|error| Refusal::field(JWKS_PAIRS, error))?;
-            Ok(Published::Jwks(site.in_revision(self.revision)))
+            let site = ProviderUrl::new(&pair.jwks_url, &pair.jwks_ca_pem)
+                .map_err(|error| VaultError::field(JWKS_PAIRS, error))?;
+            Ok(KeySource::Jwks(site.with_revision(self.revision)))
         });
-        sets.collect::<Result<_, Refusal>>().map(Keys::AnyPublished)
+        sets.collect::<Result<_, VaultError>>()
+            .map(VerificationKeys::AnyPublished)
     }
 
     /// The providers that keys are fetched from.
-    fn providers(&self) -> Vec<Published> {
+    fn providers(&self) -> Vec<KeySource> {
         match self.keys() {
-            Ok(Keys::Published(at)) => vec![at],
-            Ok(Keys::AnyPublished(all)) => all,
-            Ok(Keys::Given(_)) | Err(_) => Vec::new(),
+            Ok(VerificationKeys::Published(at)) => vec![at],
+            Ok(VerificationKeys::AnyPublished(all)) => all,
+            Ok(VerificationKeys::Given(_)) | Err(_) => Vec::new(),
         }
     }
 
@@ -294,7 +298,7 @@ impl Config {
     }
 
     /// The OIDC client. `None` if OIDC is not configured.
-    pub(super) fn client<'a>(&'a self, at: &'a Published) -> Option<Client<'a>> {
+    pub(super) fn client<'a>(&'a self, at: &'a KeySource) -> Option<Client<'a>> {
         let algorithms = match &*self.algorithms {
             [] => &[Algorithm::Rs256],
             algorithms => algorithms,
@@ -309,24 +313,24 @@ impl Config {
     }
 
     /// The provider's JWKS or discovery URL.
-    pub(super) fn published(&self) -> Result<Published, Refusal> {
+    pub(super) fn key_source(&self) -> Result<KeySource, VaultError> {
         let site = |field, address, authority| {
-            Site::new(address, authority)
-                .map(|site| site.in_revision(self.revision))
+            ProviderUrl::new(address, authority)
+                .map(|site| site.with_revision(self.revision))
                 .map_err(|error| match error {
-                    SiteError::Address => Refusal::field(field, error),
-                    SiteError::Authority => Refusal::field(authority_of(field), error),
+                    ProviderUrlError::Address => VaultError::field(field, error),
+                    ProviderUrlError::Authority => VaultError::field(ca_field_for(field), error),
                 })
         };
         if self.jwks_url.is_empty() {
             let issuer = site(DISCOVERY_URL, &self.discovery_url, &self.discovery_ca_pem)?;
-            Ok(Published::Issuer(issuer, self.discovery_url.as_str().into()))
+            Ok(KeySource::Issuer(issuer, self.discovery_url.as_str().into()))
         } else {
-            site(JWKS_URL, &self.jwks_url, &self.jwks_ca_pem).map(Published::Jwks)
+            site(JWKS_URL, &self.jwks_url, &self.jwks_ca_pem).map(KeySource::Jwks)
         }
     }
 
-    fn from(fields: &Fields) -> Result<Self, Refusal> {
+    fn from_fields(fields: &Fields) -> Result<Self, VaultError> {
         let mut config = Self {
             namespace_in_state: true,
             revision: u64::from_le_bytes(random_bytes()),
@@ -337,7 +341,7 @@ impl Config {
         config.check().map(|()| config)
     }
 
-    fn check(&self) -> Result<(), Refusal> {
+    fn check(&self) -> Result<(), VaultError> {
         let sources = [
             !self.discovery_url.is_empty(),
             !self.public_keys.is_empty(),
@@ -358,7 +362,7 @@ impl Config {
             return Err(invalid("'oidc_discovery_url' must be set for OIDC"));
         }
         if self.discovery_url.contains(".well-known/openid-configuration") {
-            return Err(Refusal::field(
+            return Err(VaultError::field(
                 DISCOVERY_URL,
                 "it contains the '.well-known' component",
             ));
@@ -366,16 +370,22 @@ impl Config {
         if !matches!(&*self.response_mode, "" | "query") {
             let reason =
                 "only 'query' is supported; 'form_post' is for a web UI, which Conclave does not have";
-            return Err(Refusal::field("oidc_response_mode", reason));
+            return Err(VaultError::field("oidc_response_mode", reason));
         }
         if self.response_types.iter().any(|kind| kind != "code") {
-            return Err(Refusal::field("oidc_response_types", "only 'code' is supported"));
+            return Err(VaultError::field(
+                "oidc_response_types",
+                "only 'code' is supported",
+            ));
         }
         if !self.jwks_pairs.is_empty() && !self.jwks_ca_pem.is_empty() {
-            return Err(Refusal::field(JWKS_PAIRS, "it cannot be used with 'jwks_ca_pem'"));
+            return Err(VaultError::field(
+                JWKS_PAIRS,
+                "it cannot be used with 'jwks_ca_pem'",
+            ));
         }
         if self.jwks_pairs.len() > JWKS_PAIRS_MAX {
-            return Err(Refusal::field(
+            return Err(VaultError::field(
                 JWKS_PAIRS,
                 format!("it has more than {JWKS_PAIRS_MAX} entries"),
             ));
@@ -385,16 +395,18 @@ impl Config {
             (DISCOVERY_URL, &self.discovery_url, &self.discovery_ca_pem),
         ];
         for (field, _, bundle) in in_use.into_iter().filter(|(_, url, _)| !url.is_empty()) {
-            Site::check_ca_bundle(bundle).map_err(|fault| Refusal::field(authority_of(field), fault))?;
+            ProviderUrl::check_ca_bundle(bundle)
+                .map_err(|fault| VaultError::field(ca_field_for(field), fault))?;
         }
         for pair in &self.jwks_pairs {
-            Site::check_ca_bundle(&pair.jwks_ca_pem).map_err(|fault| Refusal::field(JWKS_PAIRS, fault))?;
+            ProviderUrl::check_ca_bundle(&pair.jwks_ca_pem)
+                .map_err(|fault| VaultError::field(JWKS_PAIRS, fault))?;
         }
         self.keys().map(drop)
     }
 
     /// Checks that every configured provider responds.
-    async fn ask(&self, edge: &Edge, deadline: Instant) -> Result<(), ProviderError> {
+    async fn probe_providers(&self, edge: &AppState, deadline: Instant) -> Result<(), ProviderError> {
         let (providers, mut checks) = (self.providers(), Vec::new());
         for at in &providers {
             checks.push(edge.identifier.providers().check(at, deadline));
@@ -403,7 +415,7 @@ impl Config {
     }
 
     /// Describes a failed check for the operator.
-    fn check_failure(&self, error: &ProviderError) -> String {
+    fn describe_probe_failure(&self, error: &ProviderError) -> String {
         let what = if !self.discovery_url.is_empty() {
             "oidc discovery"
         } else {
@@ -414,7 +426,7 @@ impl Config {
 
     /// Warnings about an insecure configuration.
     fn warnings(&self) -> Vec<String> {
-        let is_safe = self.providers().iter().all(Published::is_encrypted);
+        let is_safe = self.providers().iter().all(KeySource::is_encrypted);
         let warning =
             "the provider is contacted without TLS: an attacker on the network can log in as any user";
         (!is_safe).then(|| warning.to_owned()).into_iter().collect()
@@ -428,7 +440,7 @@ const PUBLIC_KEYS: &str = "jwt_validation_pubkeys";
 /// Limited because a JWT with an unknown key makes a node query all of them.
 const JWKS_PAIRS_MAX: usize = 16;
 
-fn authority_of(field: &str) -> &'static str {
+fn ca_field_for(field: &str) -> &'static str {
     if field == JWKS_URL {
         "jwks_ca_pem"
     } else {
@@ -436,46 +448,46 @@ fn authority_of(field: &str) -> &'static str {
     }
 }
 
-fn record(address: &Address) -> String {
-    names::record(address, "config")
+fn record_name(address: &MountAddress) -> String {
+    names::record_name(address, "config")
 }
 
-async fn read(call: Call) -> Result<Answer, Refusal> {
-    let what = format!("{} {}", Config::KIND, record(&call.address));
+async fn read(call: Call) -> Result<ApiResponse, VaultError> {
+    let what = format!("{} {}", Config::KIND, record_name(&call.address));
     call.edge
         .operations
         .look_at_records(&call.caller, &what, call.deadline())
         .await?;
-    let config = Config::of(&call.edge, &call.address, call.deadline()).await?;
-    let config = config.ok_or(Refusal::Nothing)?;
-    let asked = config.ask(&call.edge, call.deadline()).await;
+    let config = Config::load(&call.edge, &call.address, call.deadline()).await?;
+    let config = config.ok_or(VaultError::Nothing)?;
+    let asked = config.probe_providers(&call.edge, call.deadline()).await;
     let mut shown = SETTINGS.render(&config);
     shown.insert("status", json!(if asked.is_ok() { "valid" } else { "invalid" }));
     let warnings: Vec<String> = asked
         .err()
-        .map(|error| config.check_failure(&error))
+        .map(|error| config.describe_probe_failure(&error))
         .into_iter()
         .collect();
-    Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
+    Ok(envelope::ok_with_warnings(&call.caller, &shown, &warnings))
 }
 
-async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
+async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
-    let config = Config::from(&fields)?;
+    let config = Config::from_fields(&fields)?;
     let mut warnings = config.warnings();
     warnings.extend(
         PublicKey::check_pem_entries(&config.public_keys)
-            .map_err(|fault| Refusal::field(PUBLIC_KEYS, fault))?,
+            .map_err(|fault| VaultError::field(PUBLIC_KEYS, fault))?,
     );
     if !config.jwks_pairs.is_empty() {
         // Nodes of an older release would find no keys.
         call.edge
             .operations
-            .wait_briefly_for_rules(CHECKED_RETENTION, call.deadline())
+            .wait_briefly_for_version(CHECKED_RETENTION, call.deadline())
             .await?;
     }
-    if let Err(error) = config.ask(&call.edge, call.deadline()).await {
-        let check_failure = config.check_failure(&error);
+    if let Err(error) = config.probe_providers(&call.edge, call.deadline()).await {
+        let check_failure = config.describe_probe_failure(&error);
         if !fields.flag("skip_jwks_validation")?.unwrap_or(false) {
             return Err(invalid(check_failure));
         }
@@ -493,30 +505,32 @@ async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
     operations
         .change_record::<Config>(
             &call.caller,
-            call.home(),
-            &record(&call.address),
+            call.namespace_path(),
+            &record_name(&call.address),
             &change,
             deadline,
         )
         .await?;
     warnings.extend(fields.warnings(&SETTINGS.fields()));
-    Ok(envelope::done(&call.caller, &warnings))
+    Ok(envelope::no_content(&call.caller, &warnings))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn made(body: serde_json::Value) -> Result<Config, Refusal> {
-        Config::from(&Fields::read(body.to_string().as_bytes())?)
+    fn parse_config(body: serde_json::Value) -> Result<Config, VaultError> {
+        Config::from_fields(&Fields::read(body.to_string().as_bytes())?)
     }
 
     #[test]
     fn exactly_one_key_source_is_required() {
         let issuer = "https://idp.example/realm";
         let client = json!({"oidc_discovery_url": issuer, "oidc_client_id": "a", "oidc_client_secret": "b"});
-        let config = made(client).unwrap_or_else(|refusal| panic!("{refusal:?}"));
-        let at = config.published().unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        let config = parse_config(client).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        let at = config
+            .key_source()
+            .unwrap_or_else(|refusal| panic!("{refusal:?}"));
         assert!(config.client(&at).is_some());
         for rejected in [
             json!({}),
@@ -539,7 +553,7 @@ mod tests {
             json!({"jwks_url": issuer, "oidc_response_mode": "form_post"}),
             json!({"jwks_url": issuer, "oidc_response_types": ["id_token"]}),
         ] {
-            assert!(made(rejected.clone()).is_err(), "{rejected}");
+            assert!(parse_config(rejected.clone()).is_err(), "{rejected}");
         }
     }
 }

@@ -19,14 +19,14 @@ mod role;
 mod role_codecs;
 mod template;
 
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_service::{mounts::Engine, operations::OperationError};
 use conclave_vault::{
-    address::Address,
+    address::MountAddress,
     backend::{AuthMethod, Backend},
     fields::Fields,
     logins::{login_field, method_roles},
-    routes::At,
+    routes::RouteSpec,
 };
 use futures::future::BoxFuture;
 use role::Role;
@@ -50,7 +50,7 @@ const AUTH: AuthMethod = AuthMethod {
     ..AuthMethod::new(|renewal| renewal.parameters_of(|role: &Role| &role.parameters))
 };
 
-fn routes() -> Vec<(&'static str, At)> {
+fn routes() -> Vec<(&'static str, RouteSpec)> {
     let mut routes = method_roles::routes::<Role>(["/jwt/role", "/jwt/role/", "/jwt/role/{name}"]);
     routes.extend([config::route(), login::route()]);
     routes.extend(oidc::routes());
@@ -59,15 +59,15 @@ fn routes() -> Vec<(&'static str, At)> {
 
 /// The role that a login names, or else the mount's default role.
 fn login_role<'a>(
-    edge: &'a Edge,
-    address: &'a Address,
+    edge: &'a AppState,
+    address: &'a MountAddress,
     fields: &'a Fields,
 ) -> BoxFuture<'a, Result<Option<String>, OperationError>> {
     Box::pin(async move {
         if let Some(role) = login_field(fields, "role") {
             return Ok(Some(role));
         }
-        let config = config::Config::of(edge, address, edge.deadline()).await?;
+        let config = config::Config::load(edge, address, edge.deadline()).await?;
         Ok(config
             .map(|config| config.default_role.clone())
             .filter(|role| !role.is_empty()))

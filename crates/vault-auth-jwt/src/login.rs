@@ -1,26 +1,26 @@
 //! Logs in with a JWT that the caller already has.
 
 use super::{claim_mapping::map_claims, config::Config, role::Role, role_codecs::LoginKind};
-use conclave_api::{Answer, Edge};
+use conclave_api::{ApiResponse, AppState};
 use conclave_cluster::model::Action;
-use conclave_identity::jwt::{Claims, Expected, Jwt, VerifyError};
+use conclave_identity::jwt::{Claims, ExpectedClaims, Jwt, VerifyError};
 use conclave_service::operations::OperationError;
 use conclave_types::credential;
 use conclave_vault::{
-    address::Address,
+    address::MountAddress,
     body::Body,
     call::{Call, PublicCall},
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
     logins::{issue, login_preconditions, names, networks, reject_login},
-    routes::{At, Kind, RouteOptions, field},
+    routes::{Kind, RouteOptions, RouteSpec, field},
 };
 use jiff::Timestamp;
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::time::Instant;
 
-pub(super) fn route() -> (&'static str, At) {
-    let at = At::new("Logs in with a JWT.")
+pub(super) fn route() -> (&'static str, RouteSpec) {
+    let at = RouteSpec::new("Logs in with a JWT.")
         .write(Action::Login, login)
         .fields(&[
             field("jwt", Kind::Text, "The JWT."),
@@ -40,7 +40,7 @@ pub(super) fn route() -> (&'static str, At) {
     ("/jwt/login", at)
 }
 
-async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
+async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> {
     let Call {
         edge,
         mut caller,
@@ -49,11 +49,15 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
     } = call;
     let (fields, deadline) = (Fields::read(&body)?, edge.deadline());
     let (role, jwt) = (fields.string("role")?, fields.string("jwt")?);
-    let config = configured(&edge, &address, deadline).await?;
+    let config = read_config(&edge, &address, deadline).await?;
     let name = role_name(role.as_deref().map(String::as_str), &config)?;
-    let role =
-        login_preconditions::find::<Role>(&edge, address.home(), names::record(&address, &name), deadline)
-            .await?;
+    let role = login_preconditions::find::<Role>(
+        &edge,
+        address.namespace_path(),
+        names::record_name(&address, &name),
+        deadline,
+    )
+    .await?;
     let role = role.ok_or_else(|| invalid(format!("role {name:?} could not be found")))?;
     if role.record.kind == LoginKind::Oidc {
         return Err(invalid("role with oidc role_type is not allowed"));
@@ -61,38 +65,38 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
     let jwt = jwt.filter(|jwt| !credential::trim(jwt).is_empty());
     let jwt = jwt.ok_or_else(|| invalid("missing token"))?;
     let proved = async {
-        if !networks::include(&role.record.parameters.bound_cidrs, caller.remote.ip()) {
+        if !networks::allows(&role.record.parameters.bound_cidrs, caller.remote.ip()) {
             return Err(OperationError::Denied.into());
         }
-        let claims = verified(&edge, &config, &role.record, &jwt, deadline).await?;
+        let claims = verify_jwt(&edge, &config, &role.record, &jwt, deadline).await?;
         map_claims(&name, &role.record, &claims, BTreeMap::new())
     };
     match proved.await {
         Ok(who) => {
-            caller.basis = role.basis(&edge, address.home(), None);
+            caller.basis = role.into_preconditions(&edge, address.namespace_path(), None);
             issue(&edge, &caller, &address, who).await
         }
-        Err(refusal @ Refusal::Provider(_)) => Err(refusal),
+        Err(refusal @ VaultError::Provider(_)) => Err(refusal),
         Err(refusal) => Err(reject_login(&edge, &caller, &address, &name, refusal).await),
     }
 }
 
 /// Reads a mount's configuration after a read barrier, so that a login sees every acknowledged change.
-pub(super) async fn configured(
-    edge: &Edge,
-    address: &Address,
+pub(super) async fn read_config(
+    edge: &AppState,
+    address: &MountAddress,
     deadline: Instant,
-) -> Result<Arc<Config>, Refusal> {
+) -> Result<Arc<Config>, VaultError> {
     edge.cluster
         .read_barrier(deadline)
         .await
         .map_err(OperationError::from)?;
-    let config = Config::of(edge, address, deadline).await?;
+    let config = Config::load(edge, address, deadline).await?;
     config.ok_or_else(|| invalid("could not load configuration"))
 }
 
 /// The requested role, or otherwise the default one, in lowercase.
-pub(super) fn role_name(supplied: Option<&str>, config: &Config) -> Result<String, Refusal> {
+pub(super) fn role_name(supplied: Option<&str>, config: &Config) -> Result<String, VaultError> {
     let name = supplied
         .filter(|name| !name.is_empty())
         .unwrap_or(&config.default_role);
@@ -102,13 +106,13 @@ pub(super) fn role_name(supplied: Option<&str>, config: &Config) -> Result<Strin
     Ok(name.to_lowercase())
 }
 
-async fn verified(
-    edge: &Edge,
+async fn verify_jwt(
+    edge: &AppState,
     config: &Config,
     role: &Role,
     jwt: &str,
     deadline: Instant,
-) -> Result<Claims, Refusal> {
+) -> Result<Claims, VaultError> {
     let wrong = |error: &dyn std::fmt::Display| invalid(format!("error validating token: {error}"));
     let jwt = Jwt::read(jwt).map_err(|error| wrong(&error))?;
     let (providers, keys) = (edge.identifier.providers(), config.keys()?);
@@ -117,7 +121,7 @@ async fn verified(
         VerifyError::Jwt(error) => wrong(&error),
         VerifyError::Provider(_) => provider_error(),
     })?;
-    let expected = Expected {
+    let expected = ExpectedClaims {
         issuer: &config.bound_issuer,
         subject: &role.bound_subject,
         audiences: &role.bound_audiences,
@@ -137,8 +141,8 @@ async fn verified(
 
 /// The error for a provider that fails. Its URL and the cause go only to the log, because the caller is not
 /// authenticated.
-pub(super) fn provider_error() -> Refusal {
-    Refusal::Provider(
+pub(super) fn provider_error() -> VaultError {
+    VaultError::Provider(
         "the identity provider is unreachable or returned an unusable response; see the node's log"
             .to_owned(),
     )

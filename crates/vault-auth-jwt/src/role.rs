@@ -1,14 +1,14 @@
 //! A JWT role: the claims that it requires, how it maps them to an identity, and its token settings.
 
 use super::{
-    role_codecs::{BoundClaims, Callback, ClaimMappings, ClaimsType, Leeway, LoginKind, Seconds},
+    role_codecs::{BoundClaims, CallbackMode, ClaimMappings, ClaimsType, Leeway, LoginKind, Seconds},
     template::Template,
 };
 use conclave_catalog::registry::Record;
-use conclave_identity::jwt::{Comparison, Leeways, each};
+use conclave_identity::jwt::{Comparison, Leeways, as_list};
 use conclave_types::plaintext;
 use conclave_vault::{
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::{
         Field, Fields, Kind, Setting, Table,
         codec::{Count, Flag, Text, Texts},
@@ -41,7 +41,7 @@ pub(super) struct Role {
     pub(super) groups_claim: String,
     pub(super) scopes: Vec<String>,
     pub(super) redirect_uris: Vec<String>,
-    pub(super) callback: Callback,
+    pub(super) callback: CallbackMode,
     pub(super) poll_interval_s: u32,
     pub(super) max_age_s: u32,
     pub(super) are_policies_templates: bool,
@@ -95,7 +95,7 @@ const SETTINGS: Table<Role> = Table::new(&[
     ),
     setting!(
         "callback_mode",
-        Callback,
+        CallbackMode,
         Role.callback,
         "`client` for a browser redirect, or `device` for the device flow."
     ),
@@ -231,10 +231,10 @@ impl Role {
         }
     }
 
-    fn check(&self) -> Result<(), Refusal> {
-        let is_text = |value: &Value| each(value).iter().all(Value::is_string);
+    fn check(&self) -> Result<(), VaultError> {
+        let is_text = |value: &Value| as_list(value).iter().all(Value::is_string);
         if self.bound_claims_are_globs && !self.bound_claims.values().all(is_text) {
-            return Err(Refusal::field(
+            return Err(VaultError::field(
                 "bound_claims",
                 "claim is not a string or list of strings",
             ));
@@ -263,7 +263,7 @@ impl Role {
         }
         if self.are_policies_templates {
             for policy in &self.parameters.policies {
-                Template::parse(policy).map_err(|error| Refusal::field("token_policies", error))?;
+                Template::parse(policy).map_err(|error| VaultError::field("token_policies", error))?;
             }
         }
         Ok(())
@@ -275,10 +275,10 @@ impl MethodRole for Role {
         [SETTINGS.fields(), TokenParameters::fields(&DEPRECATED_FIELDS)].concat()
     }
 
-    fn update(&mut self, fields: &Fields) -> Result<Vec<String>, Refusal> {
+    fn update(&mut self, fields: &Fields) -> Result<Vec<String>, VaultError> {
         // These return to their defaults in a write that omits them.
         self.kind = LoginKind::default();
-        self.callback = Callback::default();
+        self.callback = CallbackMode::default();
         self.bound_claims_are_globs = false;
         self.oidc_disable_confirmation = false;
         self.parameters.update(fields, &DEPRECATED_FIELDS)?;
@@ -286,8 +286,8 @@ impl MethodRole for Role {
         self.check().map(|()| Vec::new())
     }
 
-    fn shown(&self) -> BTreeMap<&'static str, Value> {
-        let mut shown = self.parameters.shown();
+    fn render(&self) -> BTreeMap<&'static str, Value> {
+        let mut shown = self.parameters.render();
         shown.extend(SETTINGS.render(self));
         if self.poll_interval_s > 0 {
             shown.insert("poll_interval", self.poll_interval_s.into());
@@ -301,7 +301,7 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn updated(role: &mut Role, body: Value) -> Result<Vec<String>, Refusal> {
+    fn apply_update(role: &mut Role, body: Value) -> Result<Vec<String>, VaultError> {
         role.update(&Fields::read(body.to_string().as_bytes())?)
     }
 
@@ -313,20 +313,20 @@ mod tests {
             "bound_claims": {"groups": ["x*"]}, "bound_claims_type": "glob", "claim_mappings": {"mail": "mail"},
             "token_policies": ["app"], "max_age": "1h",
         });
-        updated(&mut role, body).unwrap();
-        let shown = role.shown();
+        apply_update(&mut role, body).unwrap();
+        let shown = role.render();
         assert_eq!(shown["expiration_leeway"], -1);
         assert_eq!(shown["bound_claims"], json!({"groups": ["x*"]}));
         assert_eq!(shown["max_age"], 3_600);
         assert_eq!(shown["token_policies"], json!(["app"]));
-        updated(&mut role, json!({"role_type": "jwt", "bound_subject": "ann"})).unwrap();
+        apply_update(&mut role, json!({"role_type": "jwt", "bound_subject": "ann"})).unwrap();
         assert_eq!(
             (role.user_claim.as_str(), role.bound_subject.as_str()),
             ("sub", "ann")
         );
         assert!(role.comparison() == Comparison::Same);
         assert!(
-            updated(&mut role, json!({})).is_err(),
+            apply_update(&mut role, json!({})).is_err(),
             "an OIDC role needs redirect URIs"
         );
         let written = role.write();
@@ -336,7 +336,7 @@ mod tests {
     #[test]
     fn unconstrained_and_unusable_roles_are_rejected() {
         let jwt = json!({"role_type": "jwt", "user_claim": "sub", "bound_subject": "ann"});
-        assert!(updated(&mut Role::default(), jwt.clone()).is_ok());
+        assert!(apply_update(&mut Role::default(), jwt.clone()).is_ok());
         for (name, value) in [
             ("bound_subject", json!("")),
             ("user_claim", json!("")),
@@ -354,14 +354,17 @@ mod tests {
         ] {
             let mut body = jwt.clone();
             body[name] = value.clone();
-            assert!(updated(&mut Role::default(), body).is_err(), "{name}: {value}");
+            assert!(
+                apply_update(&mut Role::default(), body).is_err(),
+                "{name}: {value}"
+            );
         }
         let globs = json!({"role_type": "jwt", "user_claim": "sub", "bound_claims": {"a": 1}, "bound_claims_type": "glob"});
-        assert!(updated(&mut Role::default(), globs).is_err());
+        assert!(apply_update(&mut Role::default(), globs).is_err());
         let policies = json!({
             "role_type": "jwt", "user_claim": "sub", "bound_subject": "a", "token_policies": ["{{ env \"A\" }}"],
             "token_policies_template_claims": true,
         });
-        assert!(updated(&mut Role::default(), policies).is_err());
+        assert!(apply_update(&mut Role::default(), policies).is_err());
     }
 }

@@ -1,7 +1,7 @@
 //! Parsers and renderers for the fields of a JWT role that have a type of their own.
 
 use conclave_vault::{
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::{Fields, Kind, codec::Codec},
 };
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,7 @@ impl Codec for LoginKind {
 
     const KIND: Kind = Kind::Text;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, VaultError> {
         match fields.string(name)?.as_deref().map(String::as_str) {
             None => Ok(None),
             Some("" | "oidc") => Ok(Some(Self::Oidc)),
@@ -27,17 +27,17 @@ impl Codec for LoginKind {
     }
 }
 
-impl Codec for Callback {
+impl Codec for CallbackMode {
     type Stored = Self;
 
     const KIND: Kind = Kind::Text;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, VaultError> {
         match fields.string(name)?.as_deref().map(String::as_str) {
             None => Ok(None),
             Some("client") => Ok(Some(Self::Client)),
             Some("device") => Ok(Some(Self::Device)),
-            Some("direct") => Err(Refusal::field(
+            Some("direct") => Err(VaultError::field(
                 name,
                 "'direct' is not supported; use 'client' or 'device'",
             )),
@@ -58,7 +58,7 @@ impl Codec for ClaimsType {
 
     const KIND: Kind = Kind::Text;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, VaultError> {
         match fields.string(name)?.as_deref().map(String::as_str) {
             None => Ok(None),
             Some("string") => Ok(Some(false)),
@@ -80,11 +80,11 @@ impl Codec for BoundClaims {
 
     const KIND: Kind = Kind::Object;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, VaultError> {
         let Some(claims) = fields.object(name)? else {
             return Ok(None);
         };
-        serde_json::from_str(claims.as_str()).map_err(|_| Refusal::field(name, "it must be an object"))
+        serde_json::from_str(claims.as_str()).map_err(|_| VaultError::field(name, "it must be an object"))
     }
 
     fn render(stored: &Self::Stored) -> Value {
@@ -100,7 +100,7 @@ impl Codec for ClaimMappings {
 
     const KIND: Kind = Kind::Pairs;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, VaultError> {
         let Some(pairs) = fields.pairs(name)? else {
             return Ok(None);
         };
@@ -135,7 +135,7 @@ impl Codec for Leeway {
 
     const KIND: Kind = Kind::Duration;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, VaultError> {
         Ok(fields.duration(name)?.map(|(is_negative, leeway)| {
             let seconds = i64::try_from(leeway.as_secs()).unwrap_or(i64::MAX);
             if is_negative { -seconds } else { seconds }
@@ -155,14 +155,14 @@ impl Codec for Seconds {
 
     const KIND: Kind = Kind::Duration;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, VaultError> {
         if fields.duration(name)?.is_none() {
             return Ok(None);
         }
         let seconds = u32::try_from(fields.lifetime(name)?.as_secs());
         seconds
             .map(Some)
-            .map_err(|_| Refusal::field(name, "it is longer than 136 years"))
+            .map_err(|_| VaultError::field(name, "it is longer than 136 years"))
     }
 
     fn render(stored: &Self::Stored) -> Value {
@@ -184,7 +184,7 @@ pub(super) enum LoginKind {
 /// A role's `callback_mode`: how the result of an OIDC login reaches the client.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Callback {
+pub(super) enum CallbackMode {
     /// The provider redirects the browser to the client.
     #[default]
     Client,

@@ -44,7 +44,7 @@ impl<'a> Template<'a> {
     }
 
     /// Substitutes the claims. Returns `None` if one is missing, or is not a string, number or boolean.
-    pub(super) fn filled(&self, claims: &Claims) -> Option<String> {
+    pub(super) fn render(&self, claims: &Claims) -> Option<String> {
         let filled = self.0.iter().map(|part| match part {
             Part::Text(text) => Some((*text).to_owned()),
             Part::Claim(names) => {
@@ -71,7 +71,7 @@ mod tests {
     #[test]
     fn claims_are_filled_in() {
         let claims = Claims::new(json!({"team": "a", "realm": {"id": 7}, "list": ["x"]})).unwrap();
-        let filled = |text| Template::parse(text).unwrap().filled(&claims);
+        let filled = |text| Template::parse(text).unwrap().render(&claims);
         for (text, expected) in [
             ("app", Some("app")),
             ("team-{{ .team }}", Some("team-a")),

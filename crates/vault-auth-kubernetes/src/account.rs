@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 /// A service account.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub(super) struct Account {
+pub(super) struct ServiceAccount {
     pub(super) namespace: String,
     pub(super) name: String,
     pub(super) uid: String,
@@ -17,9 +17,9 @@ pub(super) struct Account {
     pub(super) annotated_metadata: BTreeMap<String, String>,
 }
 
-impl Account {
+impl ServiceAccount {
     /// Returns `None` if the claims do not name a service account.
-    pub(super) fn of(claims: &Claims) -> Option<Self> {
+    pub(super) fn from_claims(claims: &Claims) -> Option<Self> {
         let text = |value: Option<&Value>| {
             value
                 .and_then(Value::as_str)
@@ -47,11 +47,11 @@ impl Account {
                 }
             }
         };
-        account.is_plain().then_some(account)
+        account.has_valid_names().then_some(account)
     }
 
     /// Whether the names are valid in Kubernetes. They are put into URLs and audit entries.
-    fn is_plain(&self) -> bool {
+    fn has_valid_names(&self) -> bool {
         let is_plain = |name: &str, others: &[char]| {
             let is_in_names = |character: char| {
                 character.is_ascii_lowercase() || character.is_ascii_digit() || others.contains(&character)
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn projected_and_legacy_tokens_name_the_account() {
-        let of = |claims| Account::of(&Claims::new(claims).unwrap());
+        let of = |claims| ServiceAccount::from_claims(&Claims::new(claims).unwrap());
         let present = json!({"kubernetes.io": {
             "namespace": "team-a", "serviceaccount": {"name": "web", "uid": "u"}, "pod": {"name": "p", "uid": "v"},
         }});

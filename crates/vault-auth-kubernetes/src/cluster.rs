@@ -1,8 +1,8 @@
 //! Requests to the Kubernetes API server: token reviews, namespace labels and service account annotations.
 
-use super::{account::Account, config::ApiServer};
+use super::{account::ServiceAccount, config::ApiServer};
 use bytes::Bytes;
-use conclave_identity::jwt::{Answered, Calls, ProviderError};
+use conclave_identity::jwt::{ProviderClients, ProviderError, ProviderResponse};
 use conclave_types::plaintext;
 use reqwest::{Method, RequestBuilder, StatusCode, header::CONTENT_TYPE};
 use serde::{Deserialize, Serialize};
@@ -13,11 +13,11 @@ const LOG_TARGET: &str = "conclave::api::vault::logins::kubernetes::cluster";
 
 /// Whether a JWT is still valid for this account, and for one of the audiences if there are any
 /// ([TokenReview](https://kubernetes.io/docs/reference/kubernetes-api/authentication-resources/token-review-v1/)).
-pub(super) async fn confirms(
-    calls: &Calls,
+pub(super) async fn review_token(
+    calls: &ProviderClients,
     api_server: &ApiServer,
     jwt: &str,
-    (account, audiences): (&Account, &[String]),
+    (account, audiences): (&ServiceAccount, &[String]),
     deadline: Instant,
 ) -> Result<bool, ProviderError> {
     let site = api_server
@@ -42,7 +42,7 @@ pub(super) async fn confirms(
         request.body(Bytes::from_owner(review))
     };
     let answer = calls.ask(&site, Method::POST, with, deadline).await?;
-    if is_refused(&answer) {
+    if is_rejected(&answer) {
         // This also happens if the JWT reviews itself and its account was deleted.
         return Ok(false);
     }
@@ -57,7 +57,7 @@ pub(super) async fn confirms(
 
 /// The labels of a namespace. `None` if it does not exist or may not be read.
 pub(super) async fn labels(
-    calls: &Calls,
+    calls: &ProviderClients,
     api_server: &ApiServer,
     namespace: &str,
     deadline: Instant,
@@ -72,7 +72,7 @@ pub(super) async fn labels(
     let site = api_server.site.below(&format!("api/v1/namespaces/{namespace}"));
     let with = |request: RequestBuilder| request.bearer_auth(reviewer.as_str());
     let answer = calls.ask(&site, Method::GET, with, deadline).await?;
-    if is_refused(&answer) || answer.status == StatusCode::NOT_FOUND {
+    if is_rejected(&answer) || answer.status == StatusCode::NOT_FOUND {
         return Ok(None);
     }
     let namespace: ApiObject = answer.read(&site)?;
@@ -81,10 +81,10 @@ pub(super) async fn labels(
 
 /// The annotations of a service account. `None`: it does not exist, or the token may not read it.
 pub(super) async fn annotations(
-    calls: &Calls,
+    calls: &ProviderClients,
     api_server: &ApiServer,
     jwt: &str,
-    account: &Account,
+    account: &ServiceAccount,
     deadline: Instant,
 ) -> Result<Option<BTreeMap<String, String>>, ProviderError> {
     let site = api_server.site.below(&format!(
@@ -97,14 +97,14 @@ pub(super) async fn annotations(
         .map_or(jwt, |reviewer| reviewer.as_str());
     let with = |request: RequestBuilder| request.bearer_auth(bearer);
     let answer = calls.ask(&site, Method::GET, with, deadline).await?;
-    if is_refused(&answer) || answer.status == StatusCode::NOT_FOUND {
+    if is_rejected(&answer) || answer.status == StatusCode::NOT_FOUND {
         return Ok(None);
     }
     let object: ApiObject = answer.read(&site)?;
     Ok(Some(object.metadata.annotations))
 }
 
-fn is_refused(answer: &Answered) -> bool {
+fn is_rejected(answer: &ProviderResponse) -> bool {
     let is_refused = matches!(answer.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
     if is_refused {
         tracing::warn!(

@@ -3,26 +3,26 @@
 //! A node that runs in a pod defaults to its own service account's CA and token. That token is sent only to a
 //! server that the pod's own CA verifies, so a user who may configure a mount cannot have it sent elsewhere.
 
-use conclave_api::{Answer, Edge};
+use conclave_api::{ApiResponse, AppState};
 use conclave_catalog::registry::Record;
 use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
 use conclave_files::{pem, text};
-use conclave_identity::jwt::{KeyError, PublicKey, Site, SiteError};
+use conclave_identity::jwt::{KeyError, ProviderUrl, ProviderUrlError, PublicKey};
 use conclave_service::operations::OperationError;
 use conclave_types::{credential, plaintext};
 use conclave_vault::{
-    address::Address,
+    address::MountAddress,
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::{
         Fields, Kind, Setting, Table,
         codec::{Flag, Text, Texts},
         field, setting,
     },
     logins::{login_preconditions, names},
-    routes::At,
+    routes::RouteSpec,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -30,8 +30,8 @@ use std::{path::Path, sync::Arc};
 use tokio::time::Instant;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
-pub(super) fn route() -> (&'static str, At) {
-    let at = At::new("The Kubernetes cluster whose service accounts can log in.")
+pub(super) fn route() -> (&'static str, RouteSpec) {
+    let at = RouteSpec::new("The Kubernetes cluster whose service accounts can log in.")
         .read(Action::Info, read)
         .write(Action::Configure, write)
         .fields(&SETTINGS.fields());
@@ -83,7 +83,7 @@ const SETTINGS: Table<Config> = Table::new(&[
         ),
         |config, fields, name| {
             let token = fields.string(name)?.unwrap_or_default();
-            config.reviewer = Reviewer(credential::trim(&token).to_owned());
+            config.reviewer = ReviewerJwt(credential::trim(&token).to_owned());
             Ok(())
         },
         |_| Value::Null,
@@ -103,7 +103,7 @@ const SETTINGS: Table<Config> = Table::new(&[
 pub(super) struct Config {
     host: String,
     authority: String,
-    reviewer: Reviewer,
+    reviewer: ReviewerJwt,
     public_keys: Vec<String>,
     issuer: String,
     ignores_issuer: bool,
@@ -113,7 +113,7 @@ pub(super) struct Config {
 
 #[derive(Clone, Default, Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
 #[serde(transparent)]
-struct Reviewer(String);
+struct ReviewerJwt(String);
 
 impl Record for Config {
     const KIND: &'static str = "kubernetes config";
@@ -130,20 +130,21 @@ impl Record for Config {
 
 /// The address of the API server and the credential for it.
 pub(super) struct ApiServer {
-    pub(super) site: Site,
+    pub(super) site: ProviderUrl,
     /// `None` if the login's own JWT is used.
     pub(super) reviewer: Option<Zeroizing<String>>,
 }
 
 impl Config {
     /// Reads a mount's configuration.
-    pub(super) async fn of(
-        edge: &Edge,
-        address: &Address,
+    pub(super) async fn load(
+        edge: &AppState,
+        address: &MountAddress,
         deadline: Instant,
     ) -> Result<Option<Arc<Self>>, OperationError> {
         let found =
-            login_preconditions::find::<Self>(edge, address.home(), record(address), deadline).await?;
+            login_preconditions::find::<Self>(edge, address.namespace_path(), record_name(address), deadline)
+                .await?;
         Ok(found.map(|found| found.record))
     }
 
@@ -161,7 +162,7 @@ impl Config {
     }
 
     /// The API server to query. `None` if only the signing keys verify JWTs.
-    pub(super) fn api_server(&self, own: &PodFiles<'_>) -> Result<Option<ApiServer>, Refusal> {
+    pub(super) fn api_server(&self, own: &PodFiles<'_>) -> Result<Option<ApiServer>, VaultError> {
         if self.host.is_empty() {
             return Ok(None);
         }
@@ -171,7 +172,7 @@ impl Config {
         };
         let own_authority = match self.ignores_own_files {
             true => None,
-            false => own.authority(),
+            false => own.ca_certificate(),
         };
         let authority = match (self.authority.trim(), &own_authority) {
             ("", Some(own)) => own,
@@ -180,14 +181,14 @@ impl Config {
         if authority.is_empty() && host.starts_with("https://") && !self.ignores_own_files {
             let reason = "it is required because this node does not run in a pod; to use the system's CA certificates, \
                           set disable_local_ca_jwt=true";
-            return Err(Refusal::field("kubernetes_ca_cert", reason));
+            return Err(VaultError::field("kubernetes_ca_cert", reason));
         }
-        let site = Site::new(&host, authority).map_err(|error| {
+        let site = ProviderUrl::new(&host, authority).map_err(|error| {
             let field = match error {
-                SiteError::Address => "kubernetes_host",
-                SiteError::Authority => "kubernetes_ca_cert",
+                ProviderUrlError::Address => "kubernetes_host",
+                ProviderUrlError::Authority => "kubernetes_ca_cert",
             };
-            Refusal::field(field, error)
+            VaultError::field(field, error)
         })?;
         let is_own_cluster = site.is_encrypted()
             && own_authority
@@ -201,7 +202,7 @@ impl Config {
         Ok(Some(ApiServer { site, reviewer }))
     }
 
-    fn from(fields: &Fields) -> Result<Self, Refusal> {
+    fn from_fields(fields: &Fields) -> Result<Self, VaultError> {
         let mut config = Self {
             ignores_issuer: true,
             ..Self::default()
@@ -211,14 +212,16 @@ impl Config {
             return Err(invalid("no host provided"));
         }
         if config.uses_annotations && config.host.is_empty() {
-            return Err(Refusal::field(
+            return Err(VaultError::field(
                 "use_annotations_as_alias_metadata",
                 "it requires kubernetes_host",
             ));
         }
-        Site::check_ca_bundle(&config.authority)
-            .map_err(|fault| Refusal::field("kubernetes_ca_cert", fault))?;
-        config.keys().map_err(|error| Refusal::field("pem_keys", error))?;
+        ProviderUrl::check_ca_bundle(&config.authority)
+            .map_err(|fault| VaultError::field("kubernetes_ca_cert", fault))?;
+        config
+            .keys()
+            .map_err(|error| VaultError::field("pem_keys", error))?;
         config.api_server(&PodFiles::STANDARD).map(|_| config)
     }
 }
@@ -244,7 +247,7 @@ impl PodFiles<'static> {
 
 impl PodFiles<'_> {
     /// The files are read each time, because Kubernetes rotates them.
-    fn authority(&self) -> Option<String> {
+    fn ca_certificate(&self) -> Option<String> {
         text::read(Path::new(self.authority), FILE_BYTES_MAX).ok()
     }
 
@@ -258,44 +261,44 @@ impl PodFiles<'_> {
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-fn record(address: &Address) -> String {
-    names::record(address, "config")
+fn record_name(address: &MountAddress) -> String {
+    names::record_name(address, "config")
 }
 
-async fn read(call: Call) -> Result<Answer, Refusal> {
-    let what = format!("{} {}", Config::KIND, record(&call.address));
+async fn read(call: Call) -> Result<ApiResponse, VaultError> {
+    let what = format!("{} {}", Config::KIND, record_name(&call.address));
     call.edge
         .operations
         .look_at_records(&call.caller, &what, call.deadline())
         .await?;
-    let config = Config::of(&call.edge, &call.address, call.deadline()).await?;
-    let config = config.ok_or(Refusal::Nothing)?;
+    let config = Config::load(&call.edge, &call.address, call.deadline()).await?;
+    let config = config.ok_or(VaultError::Nothing)?;
     let mut shown = SETTINGS.render(&config);
     shown.insert(
         "token_reviewer_jwt_set",
         Value::Bool(!config.reviewer.0.is_empty()),
     );
-    Ok(envelope::answer(&call.caller, &shown))
+    Ok(envelope::ok(&call.caller, &shown))
 }
 
-async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
+async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
-    let config = Config::from(&fields)?;
+    let config = Config::from_fields(&fields)?;
     let mut warnings = PublicKey::check_pem_entries(&config.public_keys)
-        .map_err(|fault| Refusal::field("pem_keys", fault))?;
+        .map_err(|fault| VaultError::field("pem_keys", fault))?;
     let (operations, deadline) = (&call.edge.operations, call.deadline());
     if config.uses_annotations {
         // Nodes of an older release would log in without the metadata, which a deny rule may depend on.
         operations
-            .wait_briefly_for_rules(CHECKED_RETENTION, deadline)
+            .wait_briefly_for_version(CHECKED_RETENTION, deadline)
             .await?;
     }
     let change = |_: Result<Option<Arc<Config>>, _>| Ok(Some(config.clone()));
     operations
         .change_record::<Config>(
             &call.caller,
-            call.home(),
-            &record(&call.address),
+            call.namespace_path(),
+            &record_name(&call.address),
             &change,
             deadline,
         )
@@ -307,7 +310,7 @@ async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
             any service account";
         warnings.push(warning.to_owned());
     }
-    Ok(envelope::done(&call.caller, &warnings))
+    Ok(envelope::no_content(&call.caller, &warnings))
 }
 
 #[cfg(test)]
@@ -316,24 +319,27 @@ mod tests {
     use serde_json::json;
     use std::fs;
 
-    fn made(body: serde_json::Value) -> Result<Config, Refusal> {
-        Config::from(&Fields::read(body.to_string().as_bytes())?)
+    fn parse_config(body: serde_json::Value) -> Result<Config, VaultError> {
+        Config::from_fields(&Fields::read(body.to_string().as_bytes())?)
     }
 
-    fn authority() -> String {
+    fn ca_pem() -> String {
         let own = rcgen::generate_simple_self_signed(["a".to_owned()]).unwrap();
         own.cert.pem()
     }
 
     #[test]
     fn a_config_needs_a_host_or_signing_keys() {
-        let authority = authority();
+        let authority = ca_pem();
         let host = "https://10.0.0.1:6443/";
-        let config = made(json!({"kubernetes_host": host, "kubernetes_ca_cert": authority}));
+        let config = parse_config(json!({"kubernetes_host": host, "kubernetes_ca_cert": authority}));
         assert_eq!(config.unwrap_or_else(|refusal| panic!("{refusal:?}")).host, host);
-        assert!(made(json!({"kubernetes_host": "10.0.0.1:6443", "kubernetes_ca_cert": authority})).is_ok());
-        assert!(made(json!({"kubernetes_host": host, "disable_local_ca_jwt": true})).is_ok());
-        assert!(made(json!({"pem_keys": [authority]})).is_ok());
+        assert!(
+            parse_config(json!({"kubernetes_host": "10.0.0.1:6443", "kubernetes_ca_cert": authority}))
+                .is_ok()
+        );
+        assert!(parse_config(json!({"kubernetes_host": host, "disable_local_ca_jwt": true})).is_ok());
+        assert!(parse_config(json!({"pem_keys": [authority]})).is_ok());
         for rejected in [
             json!({}),
             json!({"kubernetes_host": ""}),
@@ -341,7 +347,7 @@ mod tests {
             json!({"kubernetes_host": "file:///a", "kubernetes_ca_cert": authority}),
             json!({"kubernetes_host": host, "kubernetes_ca_cert": authority, "pem_keys": "no key"}),
         ] {
-            assert!(made(rejected.clone()).is_err(), "{rejected}");
+            assert!(parse_config(rejected.clone()).is_err(), "{rejected}");
         }
     }
 
@@ -353,7 +359,7 @@ mod tests {
             authority: &paths[0],
             jwt: &paths[1],
         };
-        let (ours, other) = (authority(), authority());
+        let (ours, other) = (ca_pem(), ca_pem());
         fs::write(&paths[0], &ours).unwrap();
         fs::write(&paths[1], "own\n").unwrap();
         for (given, scheme, ignores_own_files, asks_with) in [

@@ -18,14 +18,14 @@ mod login;
 mod role;
 mod selector;
 
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_service::{mounts::Engine, operations::OperationError};
 use conclave_vault::{
-    address::Address,
+    address::MountAddress,
     backend::{AuthMethod, Backend},
     fields::Fields,
     logins::{login_field, method_roles},
-    routes::At,
+    routes::RouteSpec,
 };
 use futures::future::BoxFuture;
 use role::Role;
@@ -39,7 +39,7 @@ pub static BACKEND: Backend = Backend {
     ..Backend::new(Engine::Kubernetes, "kubernetes", routes)
 };
 
-fn routes() -> Vec<(&'static str, At)> {
+fn routes() -> Vec<(&'static str, RouteSpec)> {
     let paths = ["/kubernetes/role", "/kubernetes/role/", "/kubernetes/role/{name}"];
     let mut routes = method_roles::routes::<Role>(paths);
     routes.extend([config::route(), login::route()]);
@@ -48,8 +48,8 @@ fn routes() -> Vec<(&'static str, At)> {
 
 /// The role that a login names.
 fn login_role<'a>(
-    _: &'a Edge,
-    _: &'a Address,
+    _: &'a AppState,
+    _: &'a MountAddress,
     fields: &'a Fields,
 ) -> BoxFuture<'a, Result<Option<String>, OperationError>> {
     Box::pin(async move { Ok(login_field(fields, "role")) })

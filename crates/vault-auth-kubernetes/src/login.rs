@@ -2,23 +2,23 @@
 //! that it is still valid. If only the keys are configured, a JWT is valid until it expires.
 
 use super::{
-    account::Account,
+    account::ServiceAccount,
     cluster,
     config::{Config, PodFiles},
     role::{AliasSource, NamespaceMatch, Role},
 };
-use conclave_api::{Answer, Edge};
+use conclave_api::{ApiResponse, AppState};
 use conclave_cluster::model::Action;
-use conclave_identity::jwt::{Algorithm, Claims, Expected, Jwt, JwtError, ProviderError};
+use conclave_identity::jwt::{Algorithm, Claims, ExpectedClaims, Jwt, JwtError, ProviderError};
 use conclave_service::operations::OperationError;
 use conclave_types::credential;
 use conclave_vault::{
     body::Body,
     call::{Call, PublicCall},
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
     logins::{AuthResult, issue, login_preconditions, names, networks, reject_login},
-    routes::{At, Kind, RouteOptions, field},
+    routes::{Kind, RouteOptions, RouteSpec, field},
 };
 use jiff::Timestamp;
 use std::collections::BTreeMap;
@@ -26,8 +26,8 @@ use tokio::time::Instant;
 
 const LOG_TARGET: &str = "conclave::api::vault::logins::kubernetes::login";
 
-pub(super) fn route() -> (&'static str, At) {
-    let at = At::new("Logs in with the JWT of a Kubernetes service account.")
+pub(super) fn route() -> (&'static str, RouteSpec) {
+    let at = RouteSpec::new("Logs in with the JWT of a Kubernetes service account.")
         .write(Action::Login, login)
         .fields(&[
             field("jwt", Kind::Text, "The JWT."),
@@ -55,7 +55,7 @@ const ALGORITHMS: [Algorithm; 5] = [
     Algorithm::Es384,
 ];
 
-async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
+async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> {
     let Call {
         edge,
         mut caller,
@@ -73,29 +73,29 @@ async fn login(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
         .read_barrier(deadline)
         .await
         .map_err(OperationError::from)?;
-    let record = names::record(&address, &name.to_lowercase());
-    let role = login_preconditions::find::<Role>(&edge, address.home(), record, deadline).await?;
+    let record = names::record_name(&address, &name.to_lowercase());
+    let role = login_preconditions::find::<Role>(&edge, address.namespace_path(), record, deadline).await?;
     let role = role.ok_or_else(|| invalid(format!("invalid role name {:?}", *name)))?;
-    let config = Config::of(&edge, &address, deadline).await?;
+    let config = Config::load(&edge, &address, deadline).await?;
     let config = config.ok_or_else(|| invalid("could not load backend configuration"))?;
     let proved = async {
-        if !networks::include(&role.record.parameters.bound_cidrs, caller.remote.ip()) {
+        if !networks::allows(&role.record.parameters.bound_cidrs, caller.remote.ip()) {
             return Err(OperationError::Denied.into());
         }
-        account(&edge, &config, &role.record, credential::trim(&jwt), deadline).await
+        verify_service_account(&edge, &config, &role.record, credential::trim(&jwt), deadline).await
     };
     match proved.await {
         Ok(account) => {
-            let who = who(&name, &role.record, account);
-            caller.basis = role.basis(&edge, address.home(), None);
+            let who = auth_result(&name, &role.record, account);
+            caller.basis = role.into_preconditions(&edge, address.namespace_path(), None);
             issue(&edge, &caller, &address, who).await
         }
-        Err(refusal @ Refusal::Provider(_)) => Err(refusal),
+        Err(refusal @ VaultError::Provider(_)) => Err(refusal),
         Err(refusal) => Err(reject_login(&edge, &caller, &address, &name, refusal).await),
     }
 }
 
-fn who(name: &str, role: &Role, account: Account) -> AuthResult {
+fn auth_result(name: &str, role: &Role, account: ServiceAccount) -> AuthResult {
     let display_name = format!("{}-{}", account.namespace, account.name);
     let alias = match role.alias {
         AliasSource::Uid => account.uid.clone(),
@@ -121,18 +121,18 @@ fn who(name: &str, role: &Role, account: Account) -> AuthResult {
 }
 
 /// Verifies a JWT and returns its service account, if the role allows that account.
-async fn account(
-    edge: &Edge,
+async fn verify_service_account(
+    edge: &AppState,
     config: &Config,
     role: &Role,
     jwt: &str,
     deadline: Instant,
-) -> Result<Account, Refusal> {
+) -> Result<ServiceAccount, VaultError> {
     let api_server = config.api_server(&PodFiles::STANDARD)?;
-    let claims = claims(config, role, jwt, api_server.is_some())?;
-    let account = Account::of(&claims);
+    let claims = verify_claims(config, role, jwt, api_server.is_some())?;
+    let account = ServiceAccount::from_claims(&claims);
     let mut account = account.ok_or_else(|| forbidden("the JWT is not a service account token"))?;
-    if !role.is_for(&account) {
+    if !role.allows_name(&account) {
         return Err(forbidden("service account name not authorized"));
     }
     let not_authorized = || forbidden("namespace not authorized");
@@ -157,7 +157,7 @@ async fn account(
         audience => vec![audience.to_owned()],
     };
     let about = (&account, &*audiences);
-    if !cluster::confirms(calls, &api_server, jwt, about, deadline)
+    if !cluster::review_token(calls, &api_server, jwt, about, deadline)
         .await
         .map_err(api_server_error)?
     {
@@ -186,7 +186,7 @@ async fn account(
 }
 
 /// Selects the annotations that become alias metadata.
-fn alias_metadata(annotations: BTreeMap<String, String>) -> Result<BTreeMap<String, String>, Refusal> {
+fn alias_metadata(annotations: BTreeMap<String, String>) -> Result<BTreeMap<String, String>, VaultError> {
     let mut metadata = BTreeMap::new();
     for (name, value) in annotations {
         let Some(key) = name.strip_prefix(ANNOTATION_PREFIX) else {
@@ -203,7 +203,12 @@ fn alias_metadata(annotations: BTreeMap<String, String>) -> Result<BTreeMap<Stri
 }
 
 /// Parses and checks a JWT's claims. Without signing keys, the signature is left to the API server.
-fn claims(config: &Config, role: &Role, jwt: &str, has_api_server: bool) -> Result<Claims, Refusal> {
+fn verify_claims(
+    config: &Config,
+    role: &Role,
+    jwt: &str,
+    has_api_server: bool,
+) -> Result<Claims, VaultError> {
     let keys = config.keys().map_err(|error| invalid(error.to_string()))?;
     let read = Jwt::read(jwt).and_then(|jwt| match &*keys {
         [] if has_api_server => jwt.unverified(),
@@ -214,24 +219,24 @@ fn claims(config: &Config, role: &Role, jwt: &str, has_api_server: bool) -> Resu
         error => forbidden(&error.to_string()),
     })?;
     let audiences = [role.audience.clone()];
-    let expected = Expected {
+    let expected = ExpectedClaims {
         issuer: config.issuer(),
         audiences: if role.audience.is_empty() { &[] } else { &audiences },
         may_be_timeless: has_api_server,
-        ..Expected::default()
+        ..ExpectedClaims::default()
     };
     let checked = expected.check(&claims, Timestamp::now().as_second());
     checked.map_err(|error| forbidden(&error.to_string()))?;
     Ok(claims)
 }
 
-fn forbidden(why: &str) -> Refusal {
-    Refusal::Forbidden(why.to_owned())
+fn forbidden(why: &str) -> VaultError {
+    VaultError::Forbidden(why.to_owned())
 }
 
-fn api_server_error(error: ProviderError) -> Refusal {
+fn api_server_error(error: ProviderError) -> VaultError {
     tracing::warn!(target: LOG_TARGET, %error, "a request to the Kubernetes API server failed");
-    Refusal::Provider(
+    VaultError::Provider(
         "the Kubernetes cluster is unreachable or returned an unusable response; see the node's log"
             .to_owned(),
     )

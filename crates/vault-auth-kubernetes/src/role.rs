@@ -1,11 +1,11 @@
 //! A Kubernetes role: the service accounts and namespaces that may log in, and its token settings.
 
-use super::{account::Account, selector::Selector};
+use super::{account::ServiceAccount, selector::Selector};
 use conclave_catalog::registry::Record;
 use conclave_identity::jwt::matches_glob;
 use conclave_types::plaintext;
 use conclave_vault::{
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::{
         Field, Fields, Kind, Setting, Table,
         codec::{Codec, Text, Texts},
@@ -90,7 +90,7 @@ impl Codec for AliasSource {
 
     const KIND: Kind = Kind::Text;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self>, VaultError> {
         match fields.string(name)?.as_deref().map(String::as_str) {
             None => Ok(None),
             Some("serviceaccount_uid") => Ok(Some(Self::Uid)),
@@ -141,12 +141,12 @@ pub(super) enum NamespaceMatch {
 
 impl Role {
     /// Whether the role allows the service account's name.
-    pub(super) fn is_for(&self, account: &Account) -> bool {
+    pub(super) fn allows_name(&self, account: &ServiceAccount) -> bool {
         self.names.iter().any(|name| matches_glob(name, &account.name))
     }
 
     /// Whether the role allows the service account's namespace.
-    pub(super) fn allows_namespace(&self, account: &Account) -> NamespaceMatch {
+    pub(super) fn allows_namespace(&self, account: &ServiceAccount) -> NamespaceMatch {
         if self
             .namespaces
             .iter()
@@ -159,7 +159,7 @@ impl Role {
         selector.map_or(NamespaceMatch::No, NamespaceMatch::WithLabels)
     }
 
-    fn check(&self) -> Result<(), Refusal> {
+    fn check(&self) -> Result<(), VaultError> {
         if self.names.is_empty() {
             return Err(invalid(format!("{NAMES:?} can not be empty")));
         }
@@ -184,7 +184,7 @@ impl MethodRole for Role {
         [SETTINGS.fields(), TokenParameters::fields(&DEPRECATED_FIELDS)].concat()
     }
 
-    fn update(&mut self, fields: &Fields) -> Result<Vec<String>, Refusal> {
+    fn update(&mut self, fields: &Fields) -> Result<Vec<String>, VaultError> {
         self.parameters.update(fields, &DEPRECATED_FIELDS)?;
         // A write that omits the selector removes it.
         self.selector.clear();
@@ -192,8 +192,8 @@ impl MethodRole for Role {
         self.check().map(|()| Vec::new())
     }
 
-    fn shown(&self) -> BTreeMap<&'static str, Value> {
-        let mut shown = self.parameters.shown();
+    fn render(&self) -> BTreeMap<&'static str, Value> {
+        let mut shown = self.parameters.render();
         shown.extend(SETTINGS.render(self));
         shown
     }
@@ -213,12 +213,14 @@ mod tests {
         };
         let role = updated(json!({NAMES: "web,api-*", NAMESPACES: ["team-*"]}));
         let role = role.unwrap_or_else(|refusal| panic!("{refusal:?}"));
-        let account = |namespace: &str, name: &str| Account {
+        let account = |namespace: &str, name: &str| ServiceAccount {
             namespace: namespace.to_owned(),
             name: name.to_owned(),
-            ..Account::default()
+            ..ServiceAccount::default()
         };
-        assert!(role.is_for(&account("team-a", "api-1")) && !role.is_for(&account("team-a", "other")));
+        assert!(
+            role.allows_name(&account("team-a", "api-1")) && !role.allows_name(&account("team-a", "other"))
+        );
         assert!(matches!(
             role.allows_namespace(&account("team-a", "web")),
             NamespaceMatch::Yes

@@ -5,18 +5,18 @@
 mod passwords;
 mod users;
 
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
 use conclave_service::{mounts::Engine, operations::OperationError};
 use conclave_vault::{
     backend::{AuthMethod, Backend},
     body::Body,
     call::{Call, PublicCall},
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
     logins::{AuthResult, issue, lockout, login_preconditions, names, networks, reject_login},
-    paths::Rest,
-    routes::{At, Kind, RouteOptions, field},
+    paths::PathParameter,
+    routes::{Kind, RouteOptions, RouteSpec, field},
 };
 use futures::future::join;
 use std::{collections::BTreeMap, time::Duration};
@@ -32,11 +32,11 @@ pub static BACKEND: Backend = Backend {
     ..Backend::new(Engine::Userpass, "userpass", routes)
 };
 
-fn routes() -> Vec<(&'static str, At)> {
+fn routes() -> Vec<(&'static str, RouteSpec)> {
     let mut routes = users::routes();
     routes.push((
         "/userpass/login/{name}",
-        At::new("Logs in with a user name and password.")
+        RouteSpec::new("Logs in with a user name and password.")
             .write(Action::Login, login)
             .fields(&[field("password", Kind::Text, "The user's password.")])
             .with_options(RouteOptions::LOGIN),
@@ -48,7 +48,7 @@ fn routes() -> Vec<(&'static str, At)> {
 /// reveal whether the user exists.
 const FAILURE_DELAY: Duration = Duration::from_millis(500);
 
-async fn login(call: PublicCall, name: Rest, body: Body) -> Result<Answer, Refusal> {
+async fn login(call: PublicCall, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let Call {
         edge,
         mut caller,
@@ -59,27 +59,27 @@ async fn login(call: PublicCall, name: Rest, body: Body) -> Result<Answer, Refus
     let password = Fields::read(&body)?.string("password")?;
     let password = password.filter(|password| !password.is_empty());
     let password = password.ok_or_else(|| invalid("missing password"))?;
-    let (name, home) = (name.as_str().to_lowercase(), address.home());
+    let (name, home) = (name.as_str().to_lowercase(), address.namespace_path());
     let tried = lockout::LoginName::new(&address, &name);
     let queue = tried.queue();
     let is_locked_out = tried.is_locked_out(&edge, deadline).await?;
-    queue.close(is_locked_out);
+    queue.set_locked_out(is_locked_out);
     let denied = || OperationError::Denied.into();
     if is_locked_out {
         return Err(reject_login(&edge, &caller, &address, &name, denied()).await);
     }
     let user =
-        login_preconditions::find::<User>(&edge, home, names::record(&address, &name), deadline).await?;
+        login_preconditions::find::<User>(&edge, home, names::record_name(&address, &name), deadline).await?;
     let kept = user.as_ref().map(|user| user.record.password.clone());
-    let comparing = passwords::is_right(&caller, queue.clone(), password, kept, deadline);
-    let (place, is_right) = join(queue.place(), comparing).await;
+    let comparing = passwords::verify_password(&caller, queue.clone(), password, kept, deadline);
+    let (place, is_right) = join(queue.acquire(), comparing).await;
     let user = user.filter(|_| matches!(is_right, Ok(true)));
     is_right?;
     let counted = match user {
-        Some(_) => tried.succeed(&edge, &caller, deadline).await?,
-        None => tried.fail(&edge, &caller, deadline).await?,
+        Some(_) => tried.record_success(&edge, &caller, deadline).await?,
+        None => tried.record_failure(&edge, &caller, deadline).await?,
     };
-    queue.close(counted.is_err());
+    queue.set_locked_out(counted.is_err());
     drop(place);
     let user = match (user, counted) {
         (Some(user), Ok(())) => user,
@@ -95,10 +95,10 @@ async fn login(call: PublicCall, name: Rest, body: Body) -> Result<Answer, Refus
         }
     };
     let parameters = user.record.parameters.clone();
-    if !networks::include(&parameters.bound_cidrs, caller.remote.ip()) {
+    if !networks::allows(&parameters.bound_cidrs, caller.remote.ip()) {
         return Err(reject_login(&edge, &caller, &address, &name, OperationError::Denied.into()).await);
     }
-    caller.basis = user.basis(&edge, home, None);
+    caller.basis = user.into_preconditions(&edge, home, None);
     let who = AuthResult {
         alias: name.clone(),
         alias_metadata: BTreeMap::new(),

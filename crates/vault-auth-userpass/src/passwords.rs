@@ -4,8 +4,8 @@
 //! account.
 
 use conclave_process::telemetry::in_current_span;
-use conclave_service::operations::{Caller, OperationError, Turns};
-use conclave_vault::{errors::Refusal, fields::Fields, logins::lockout::Queue};
+use conclave_service::operations::{Caller, FairSemaphore, OperationError};
+use conclave_vault::{errors::VaultError, fields::Fields, logins::lockout::Queue};
 use serde::{Deserialize, Serialize};
 use std::{num::NonZero, sync::LazyLock, thread::available_parallelism};
 use tokio::time::Instant;
@@ -27,23 +27,24 @@ const PASSWORD_HASH: &str = "password_hash";
 
 impl PasswordHash {
     /// Hashes the request's `password`, or validates its `password_hash`. Returns `None` if it has neither.
-    pub(super) async fn given(
+    pub(super) async fn from_request(
         caller: &Caller,
         fields: &Fields,
         deadline: Instant,
-    ) -> Result<Option<Self>, Refusal> {
-        let supplied = |name| Ok::<_, Refusal>(fields.string(name)?.filter(|supplied| !supplied.is_empty()));
+    ) -> Result<Option<Self>, VaultError> {
+        let supplied =
+            |name| Ok::<_, VaultError>(fields.string(name)?.filter(|supplied| !supplied.is_empty()));
         match (supplied(PASSWORD)?, supplied(PASSWORD_HASH)?) {
             (None, None) => Ok(None),
             (Some(_), Some(_)) => {
                 let reason = "only one of password or password_hash may be provided";
-                Err(Refusal::field(PASSWORD_HASH, reason))
+                Err(VaultError::field(PASSWORD_HASH, reason))
             }
-            (None, Some(hash)) => Self::taken(&hash).map(Some),
+            (None, Some(hash)) => Self::parse(&hash).map(Some),
             (Some(password), None) => {
                 if password.len() > PASSWORD_BYTES_MAX {
                     let reason = format!("it has more than {PASSWORD_BYTES_MAX} bytes");
-                    return Err(Refusal::field(PASSWORD, reason));
+                    return Err(VaultError::field(PASSWORD, reason));
                 }
                 let hashed = run_blocking(caller, deadline, move || bcrypt::hash(password.as_bytes(), COST));
                 let hash = hashed.await?;
@@ -53,8 +54,8 @@ impl PasswordHash {
         }
     }
 
-    fn taken(hash: &str) -> Result<Self, Refusal> {
-        let wrong = |reason: String| Refusal::field(PASSWORD_HASH, reason);
+    fn parse(hash: &str) -> Result<Self, VaultError> {
+        let wrong = |reason: String| VaultError::field(PASSWORD_HASH, reason);
         let parts: bcrypt::HashParts = hash
             .parse()
             .map_err(|_| wrong("it is not a valid bcrypt hash".to_owned()))?;
@@ -72,7 +73,7 @@ impl PasswordHash {
 
 /// Verifies a password. If the user does not exist (`kept` is `None`), it takes the same time and returns
 /// false. It also returns false if the name was locked while the attempt waited.
-pub(super) async fn is_right(
+pub(super) async fn verify_password(
     caller: &Caller,
     queue: Queue,
     password: Zeroizing<String>,
@@ -80,7 +81,7 @@ pub(super) async fn is_right(
     deadline: Instant,
 ) -> Result<bool, OperationError> {
     let compare = move || match kept {
-        _ if queue.is_closed() => false,
+        _ if queue.is_locked_out() => false,
         Some(PasswordHash(hash)) => {
             let is_right = bcrypt::verify(password.as_bytes(), &hash).unwrap_or(false);
             is_right && password.len() <= PASSWORD_BYTES_MAX
@@ -99,11 +100,11 @@ async fn run_blocking<T: Send + 'static>(
     deadline: Instant,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, OperationError> {
-    static TURNS: LazyLock<Turns> = LazyLock::new(|| {
+    static PERMITS: LazyLock<FairSemaphore> = LazyLock::new(|| {
         let cores = available_parallelism().map_or(1, NonZero::get);
-        Turns::new((cores / 2).max(1))
+        FairSemaphore::new((cores / 2).max(1))
     });
-    let turn = TURNS.take(caller.account(), deadline).await?;
+    let turn = PERMITS.acquire(caller.account(), deadline).await?;
     let working = tokio::task::spawn_blocking(in_current_span(move || {
         // Keep the permit until the work is done, even if the request was cancelled.
         let _turn = turn;
@@ -115,7 +116,7 @@ async fn run_blocking<T: Send + 'static>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_service::operations::Dialect;
+    use conclave_service::operations::ApiKind;
     use futures::poll;
     use std::{pin::pin, time::Duration};
 
@@ -123,12 +124,12 @@ mod tests {
     fn imported_hashes_need_an_accepted_cost() {
         let hash = |cost: u32| bcrypt::hash("secret", cost).unwrap();
         let cheap = hash(5);
-        assert!(PasswordHash::taken(&cheap).is_ok());
-        assert!(PasswordHash::taken(&cheap.replacen("$2b$", "$2y$", 1)).is_ok());
+        assert!(PasswordHash::parse(&cheap).is_ok());
+        assert!(PasswordHash::parse(&cheap.replacen("$2b$", "$2y$", 1)).is_ok());
         let rejected = |hash: &str| {
             matches!(
-                PasswordHash::taken(hash),
-                Err(Refusal::Field {
+                PasswordHash::parse(hash),
+                Err(VaultError::Field {
                     name: PASSWORD_HASH,
                     ..
                 })
@@ -154,14 +155,14 @@ mod tests {
             grants: Default::default(),
             basis: Default::default(),
             remote: "192.0.2.7:4711".parse().unwrap(),
-            api: Dialect::Vault,
+            api: ApiKind::Vault,
             request_id: "r-1".into(),
             decision: None,
             asked: None,
         };
         let deadline = Instant::now() + Duration::from_secs(60);
         let fields = Fields::read(br#"{"password":"right"}"#).unwrap_or_else(|refusal| panic!("{refusal:?}"));
-        let mut hashing = pin!(PasswordHash::given(&caller, &fields, deadline));
+        let mut hashing = pin!(PasswordHash::from_request(&caller, &fields, deadline));
         assert!(poll!(&mut hashing).is_pending());
         let hash = hashing.await.unwrap_or_else(|refusal| panic!("{refusal:?}"));
         for (password, kept, expected) in [
@@ -170,9 +171,9 @@ mod tests {
             ("right", &None, false),
         ] {
             let password = Zeroizing::new(password.to_owned());
-            let mut comparing = pin!(is_right(
+            let mut comparing = pin!(verify_password(
                 &caller,
-                Queue::of("p/a"),
+                Queue::for_name("p/a"),
                 password,
                 kept.clone(),
                 deadline

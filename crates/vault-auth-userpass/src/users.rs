@@ -1,7 +1,7 @@
 //! The routes that create, read, update and delete users.
 
 use super::passwords::PasswordHash;
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_catalog::registry::Record;
 use conclave_cluster::model::Action;
 use conclave_types::plaintext;
@@ -9,24 +9,24 @@ use conclave_vault::{
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
-    logins::{DeprecatedField, TokenParameters, names::named, records},
-    paths::Rest,
-    routes::{At, Field, Kind, RouteOptions, field},
+    logins::{DeprecatedField, TokenParameters, names::name_from_path, records},
+    paths::PathParameter,
+    routes::{Field, Kind, RouteOptions, RouteSpec, field},
 };
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
-    let all = || At::new("Lists the users.").list(List, records::list::<User>);
+    let all = || RouteSpec::new("Lists the users.").list(List, records::list::<User>);
     vec![
         ("/userpass/users", all()),
         ("/userpass/users/", all()),
         (
             "/userpass/users/{name}",
-            At::new("A user who logs in with a password.")
+            RouteSpec::new("A user who logs in with a password.")
                 .read(Info, read)
                 .write(Put, write)
                 .delete(Delete, delete)
@@ -35,13 +35,13 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/userpass/users/{name}/password",
-            At::new("Changes a user's password.")
+            RouteSpec::new("Changes a user's password.")
                 .write(Put, write_password)
                 .fields(&[PASSWORD, PASSWORD_HASH]),
         ),
         (
             "/userpass/users/{name}/policies",
-            At::new("Replaces the policies of a user's tokens.")
+            RouteSpec::new("Replaces the policies of a user's tokens.")
                 .write(Put, write_policies)
                 .fields(&[
                     field("token_policies", Kind::Texts, "The names of the policies."),
@@ -93,16 +93,16 @@ impl Record for User {
     }
 }
 
-async fn read(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let user = records::look::<User>(&call, &named(&name)?).await?;
-    Ok(envelope::answer(&call.caller, &user.parameters.shown()))
+async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    let user = records::audited_read::<User>(&call, &name_from_path(&name)?).await?;
+    Ok(envelope::ok(&call.caller, &user.parameters.render()))
 }
 
-async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     TokenParameters::default().update(&fields, &DEPRECATED_FIELDS)?;
     TokenParameters::require_upgraded_nodes(&call, &fields).await?;
-    let password = PasswordHash::given(&call.caller, &fields, call.deadline()).await?;
+    let password = PasswordHash::from_request(&call.caller, &fields, call.deadline()).await?;
     let made = |present: Option<&User>| {
         let mut user = match (present, &password) {
             (Some(present), None) => present.clone(),
@@ -119,40 +119,43 @@ async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
         user.parameters.update(&fields, &DEPRECATED_FIELDS)?;
         Ok(user)
     };
-    records::change(&call, &named(&name)?, made).await?;
-    Ok(envelope::done(&call.caller, &fields.warnings(&user_fields())))
+    records::change(&call, &name_from_path(&name)?, made).await?;
+    Ok(envelope::no_content(
+        &call.caller,
+        &fields.warnings(&user_fields()),
+    ))
 }
 
-async fn write_password(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+async fn write_password(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
-    let password = PasswordHash::given(&call.caller, &fields, call.deadline()).await?;
+    let password = PasswordHash::from_request(&call.caller, &fields, call.deadline()).await?;
     let password = password.ok_or_else(|| invalid("must provide either password or password_hash"))?;
     let made = |present: Option<&User>| {
         Ok(User {
             password: password.clone(),
-            ..existing(present)?.clone()
+            ..require_existing(present)?.clone()
         })
     };
-    records::change(&call, &named(&name)?, made).await?;
-    Ok(envelope::done(&call.caller, &[]))
+    records::change(&call, &name_from_path(&name)?, made).await?;
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
-async fn write_policies(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+async fn write_policies(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     TokenParameters::default().update_policies(&fields)?;
     let made = |present: Option<&User>| {
-        let mut user = existing(present)?.clone();
+        let mut user = require_existing(present)?.clone();
         user.parameters.update_policies(&fields)?;
         Ok(user)
     };
-    records::change(&call, &named(&name)?, made).await?;
-    Ok(envelope::done(&call.caller, &[]))
+    records::change(&call, &name_from_path(&name)?, made).await?;
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
-async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    records::delete::<User>(&call, &named(&name)?).await
+async fn delete(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    records::delete::<User>(&call, &name_from_path(&name)?).await
 }
 
-fn existing(present: Option<&User>) -> Result<&User, Refusal> {
+fn require_existing(present: Option<&User>) -> Result<&User, VaultError> {
     present.ok_or_else(|| invalid("username does not exist"))
 }

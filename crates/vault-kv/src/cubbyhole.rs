@@ -1,25 +1,25 @@
 //! The cubbyhole engine: private storage for one token, which is deleted with that token.
 
-use conclave_api::{Answer, Edge};
+use conclave_api::{ApiResponse, AppState};
 use conclave_cluster::model::{Action, LeaseId, LeaseRecord};
 use conclave_service::{
-    leases::{Kept, Within, objects},
+    leases::{EntryOwner, LeaseContent, objects},
     mounts::Engine,
     operations::{Caller, OperationError},
 };
 use conclave_types::object::Object;
 use conclave_vault::{
-    address::Address,
+    address::MountAddress,
     authenticate,
     authorize::Bearer,
     backend::Backend,
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::{FieldSource, SNAPSHOT_FIELDS},
     query,
-    routes::At,
+    routes::RouteSpec,
 };
 use hyper::HeaderMap;
 use serde::{Deserialize, Serialize};
@@ -31,10 +31,10 @@ pub static BACKEND: Backend = Backend {
     ..Backend::new(Engine::Cubbyhole, "cubbyhole", routes)
 };
 
-fn routes() -> Vec<(&'static str, At)> {
+fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Grant, List, Redeem, Revoke};
     let all = || {
-        At::new("Lists the cubbyhole of the caller's token.")
+        RouteSpec::new("Lists the cubbyhole of the caller's token.")
             .list(List, list)
             .scan(List, scan)
     };
@@ -43,7 +43,7 @@ fn routes() -> Vec<(&'static str, At)> {
         ("/cubbyhole/", all()),
         (
             "/cubbyhole/{*path}",
-            At::new("A secret that only the caller's token can read. It is deleted with the token.")
+            RouteSpec::new("A secret that only the caller's token can read. It is deleted with the token.")
                 .read(Redeem, read)
                 .list(List, list)
                 .scan(List, scan)
@@ -65,27 +65,33 @@ struct Entry {
     object: Object,
 }
 
-impl Kept for Entry {
+impl LeaseContent for Entry {
     const KIND: &'static str = "cubbyhole entry";
 }
 
-async fn read(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
-    let (within, name) = (within(&call.edge, &call.bearer, &headers)?, name(&call.address)?);
+async fn read(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultError> {
+    let (within, name) = (
+        cubbyhole_scope(&call.edge, &call.bearer, &headers)?,
+        name(&call.address)?,
+    );
     let found = call
         .edge
         .leases
         .get_within::<Entry>(&call.caller, within, name, call.deadline());
-    let entry = found.await?.ok_or(Refusal::Nothing)?;
-    Ok(envelope::answer(
+    let entry = found.await?.ok_or(VaultError::Nothing)?;
+    Ok(envelope::ok(
         &call.caller,
         &envelope::RawObject::new(&entry.object),
     ))
 }
 
-async fn write(call: Call, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
-    let (within, name) = (within(&call.edge, &call.bearer, &headers)?, name(&call.address)?);
+async fn write(call: Call, headers: HeaderMap, body: Body) -> Result<ApiResponse, VaultError> {
+    let (within, name) = (
+        cubbyhole_scope(&call.edge, &call.bearer, &headers)?,
+        name(&call.address)?,
+    );
     if name.ends_with('/') {
-        return Err(Refusal::WriteToFolder);
+        return Err(VaultError::WriteToFolder);
     }
     let is_deepest = |depth| depth >= LeaseRecord::DEPTH_MAX;
     if call
@@ -99,43 +105,46 @@ async fn write(call: Call, headers: HeaderMap, body: Body) -> Result<Answer, Ref
         ));
     }
     let entry = Entry {
-        object: written(&body)?,
+        object: parse_value(&body)?,
     };
     call.edge
         .leases
         .put_within(&call.caller, within, name, entry, call.deadline())
         .await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
-async fn delete(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
-    let (within, name) = (within(&call.edge, &call.bearer, &headers)?, name(&call.address)?);
+async fn delete(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultError> {
+    let (within, name) = (
+        cubbyhole_scope(&call.edge, &call.bearer, &headers)?,
+        name(&call.address)?,
+    );
     call.edge
         .leases
         .delete_within::<Entry>(&call.caller, within, name, call.deadline())
         .await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
 /// Lists the direct children of a directory.
-async fn list(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
-    let within = within(&call.edge, &call.bearer, &headers)?;
+async fn list(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultError> {
+    let within = cubbyhole_scope(&call.edge, &call.bearer, &headers)?;
     let names = names(&call.edge, &call.caller, within).await?;
-    let keys = in_folder(&names, call.address.rest(), true);
-    let keys = shown(keys, &call.bearer, call.query())?;
+    let keys = directory_keys(&names, call.address.rest(), true);
+    let keys = visible_page(keys, &call.bearer, call.query())?;
     if keys.is_empty() {
-        return Err(Refusal::Nothing);
+        return Err(VaultError::Nothing);
     }
-    Ok(envelope::answer(&call.caller, &Keys { keys }))
+    Ok(envelope::ok(&call.caller, &Keys { keys }))
 }
 
 /// Lists everything below a directory.
-async fn scan(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
-    let within = within(&call.edge, &call.bearer, &headers)?;
+async fn scan(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultError> {
+    let within = cubbyhole_scope(&call.edge, &call.bearer, &headers)?;
     let names = names(&call.edge, &call.caller, within).await?;
-    let keys = in_folder(&names, call.address.rest(), false);
-    let keys = shown(keys, &call.bearer, call.query())?;
-    Ok(envelope::answer(&call.caller, &Keys { keys }))
+    let keys = directory_keys(&names, call.address.rest(), false);
+    let keys = visible_page(keys, &call.bearer, call.query())?;
+    Ok(envelope::ok(&call.caller, &Keys { keys }))
 }
 
 #[derive(Serialize)]
@@ -145,13 +154,13 @@ struct Keys {
     keys: Vec<String>,
 }
 
-async fn names(edge: &Edge, caller: &Caller, within: Within) -> Result<Vec<String>, Refusal> {
+async fn names(edge: &AppState, caller: &Caller, within: EntryOwner) -> Result<Vec<String>, VaultError> {
     let names = edge.leases.names_within::<Entry>(caller, within, edge.deadline());
     Ok(names.await?)
 }
 
 /// The sorted keys of a directory. With `with_folders`, deeper names are collapsed into their subdirectories.
-fn in_folder(names: &[String], path: &str, with_folders: bool) -> BTreeSet<String> {
+fn directory_keys(names: &[String], path: &str, with_folders: bool) -> BTreeSet<String> {
     let folder = match path.trim_end_matches('/') {
         "" => String::new(),
         folder => format!("{folder}/"),
@@ -165,8 +174,12 @@ fn in_folder(names: &[String], path: &str, with_folders: bool) -> BTreeSet<Strin
 }
 
 /// The requested page, without the keys that the token may not see.
-fn shown(keys: BTreeSet<String>, bearer: &Bearer, query: Option<&str>) -> Result<Vec<String>, Refusal> {
-    let limit = query::number_in(query, "limit")?.unwrap_or(0);
+fn visible_page(
+    keys: BTreeSet<String>,
+    bearer: &Bearer,
+    query: Option<&str>,
+) -> Result<Vec<String>, VaultError> {
+    let limit = query::number_parameter(query, "limit")?.unwrap_or(0);
     let limit = usize::try_from(limit).ok().filter(|&limit| limit > 0);
     let after = query::parameter(query, "after").unwrap_or_default();
     let keys = keys.into_iter().filter(|key| *key > after);
@@ -176,16 +189,16 @@ fn shown(keys: BTreeSet<String>, bearer: &Bearer, query: Option<&str>) -> Result
 }
 
 /// Identifies the caller's cubbyhole.
-fn within(edge: &Edge, bearer: &Bearer, headers: &HeaderMap) -> Result<Within, Refusal> {
+fn cubbyhole_scope(edge: &AppState, bearer: &Bearer, headers: &HeaderMap) -> Result<EntryOwner, VaultError> {
     Ok(match &bearer.token {
-        Some(token) => Within {
+        Some(token) => EntryOwner {
             lease: token.id,
             is_lease: true,
         },
         None => {
             let keyring = edge.sealer.keyring().map_err(OperationError::from)?;
-            let presented = authenticate::token(headers).unwrap_or_default();
-            Within {
+            let presented = authenticate::token_from_headers(headers).unwrap_or_default();
+            EntryOwner {
                 lease: LeaseId(keyring.lease_id(presented)),
                 is_lease: false,
             }
@@ -193,9 +206,9 @@ fn within(edge: &Edge, bearer: &Bearer, headers: &HeaderMap) -> Result<Within, R
     })
 }
 
-fn name(address: &Address) -> Result<&str, Refusal> {
+fn name(address: &MountAddress) -> Result<&str, VaultError> {
     let name = address.rest();
-    let refuse = |reason: &str| Err(Refusal::field("path", reason));
+    let refuse = |reason: &str| Err(VaultError::field("path", reason));
     if name.len() > PATH_BYTES_MAX {
         return refuse("it has more than 1024 bytes");
     }
@@ -205,7 +218,7 @@ fn name(address: &Address) -> Result<&str, Refusal> {
     Ok(name)
 }
 
-fn written(body: &(impl FieldSource + ?Sized)) -> Result<Object, Refusal> {
+fn parse_value(body: &(impl FieldSource + ?Sized)) -> Result<Object, VaultError> {
     let object = body.to_data()?;
     let size_bytes = object.as_str().len();
     if size_bytes > OBJECT_BYTES_MAX {
@@ -234,22 +247,22 @@ mod tests {
             ("", false, &["a", "a/b", "a/b/c", "a/d", "ab"]),
             ("a/", false, &["b", "b/c", "d"]),
         ] {
-            let found = in_folder(&names, path, with_folders);
+            let found = directory_keys(&names, path, with_folders);
             assert!(found.iter().eq(keys), "{path}: {found:?}");
         }
     }
 
     #[test]
     fn a_value_must_be_a_non_empty_object() {
-        assert_eq!(written(br#"{"a": 1}"#).unwrap().as_str(), r#"{"a":1}"#);
+        assert_eq!(parse_value(br#"{"a": 1}"#).unwrap().as_str(), r#"{"a":1}"#);
         for wrong in ["", "{}", "[]", "{", r#"{"a":1,"a":2}"#] {
-            assert!(written(wrong.as_bytes()).is_err(), "{wrong:?}");
+            assert!(parse_value(wrong.as_bytes()).is_err(), "{wrong:?}");
         }
         let large = format!(r#"{{"a":"{}"}}"#, "x".repeat(OBJECT_BYTES_MAX));
-        let refused = written(large.as_bytes());
+        let refused = parse_value(large.as_bytes());
         assert!(matches!(
             refused,
-            Err(Refusal::Operation(OperationError::TooLarge { .. }))
+            Err(VaultError::Operation(OperationError::TooLarge { .. }))
         ));
     }
 }

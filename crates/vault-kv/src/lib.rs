@@ -23,12 +23,12 @@ mod data;
 mod listing;
 mod metadata;
 mod request_fields;
-mod rules;
 mod secret_path;
 mod store_config;
 mod subkeys;
 mod v1;
 mod v1_path_hint;
+mod versioning;
 mod versions;
 
 use conclave_cluster::model::Action;
@@ -36,7 +36,7 @@ use conclave_service::mounts::Engine;
 use conclave_vault::{
     backend::Backend,
     fields::SNAPSHOT_FIELDS,
-    routes::{At, RouteOptions},
+    routes::{RouteOptions, RouteSpec},
 };
 use request_fields::{DATA, EXCLUDE_DELETED, SUBKEYS, VERSIONS};
 
@@ -66,11 +66,11 @@ fn v1_secret_name(path: &str) -> Option<&str> {
 
 fn v2_secret_name(path: &str) -> Option<&str> {
     let (route, name) = path.split_once('/')?;
-    (SECRETS.contains(&route) && !name.is_empty()).then_some(name)
+    (SECRET_ROUTES.contains(&route) && !name.is_empty()).then_some(name)
 }
 
 /// The first segments of the KV v2 paths that name a secret.
-const SECRETS: [&str; 7] = [
+const SECRET_ROUTES: [&str; 7] = [
     "data",
     "metadata",
     "detailed-metadata",
@@ -80,23 +80,23 @@ const SECRETS: [&str; 7] = [
     "destroy",
 ];
 
-fn v1_routes() -> Vec<(&'static str, At)> {
+fn v1_routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Get, List, Put};
     let all = || {
-        At::new("Lists the secrets.")
-            .read(Get, v1::nothing)
-            .list(List, listing::folder)
-            .scan(List, listing::all)
+        RouteSpec::new("Lists the secrets.")
+            .read(Get, v1::mount_root_error)
+            .list(List, listing::list)
+            .scan(List, listing::scan)
     };
     vec![
         ("/kv1", all()),
         ("/kv1/", all()),
         (
             "/kv1/{*path}",
-            At::new("A secret: any JSON object. A write destroys the previous value.")
+            RouteSpec::new("A secret: any JSON object. A write destroys the previous value.")
                 .read(Get, v1::read)
-                .list(List, listing::folder)
-                .scan(List, listing::all)
+                .list(List, listing::list)
+                .scan(List, listing::scan)
                 .write(Put, v1::write)
                 .delete(Delete, v1::delete)
                 .fields(&SNAPSHOT_FIELDS)
@@ -106,24 +106,24 @@ fn v1_routes() -> Vec<(&'static str, At)> {
     ]
 }
 
-fn v2_routes() -> Vec<(&'static str, At)> {
+fn v2_routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Configure, Delete, DeleteVersion, Get, Info, List, Put, Restore};
-    let all = |at: At| {
-        at.list(List, listing::folder)
-            .scan(List, listing::all)
+    let all = |at: RouteSpec| {
+        at.list(List, listing::list)
+            .scan(List, listing::scan)
             .fields(&[EXCLUDE_DELETED])
     };
     let which = "Lists the secrets.";
     let all_in_detail = || {
-        At::new("Lists the secrets with their metadata.")
-            .list(Info, listing::folder_in_detail)
-            .scan(Info, listing::all_in_detail)
+        RouteSpec::new("Lists the secrets with their metadata.")
+            .list(Info, listing::list_detailed)
+            .scan(Info, listing::scan_detailed)
             .fields(&[EXCLUDE_DELETED])
     };
     vec![
         (
             "/kv2/data/{*path}",
-            At::new("A secret's value: a JSON object. Each write creates a version.")
+            RouteSpec::new("A secret's value: a JSON object. Each write creates a version.")
                 .read(Get, data::read)
                 .write(Put, data::write)
                 .patch(Put, data::patch)
@@ -134,39 +134,46 @@ fn v2_routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/kv2/subkeys/{*path}",
-            At::new("The keys of a secret's value, without their values.")
+            RouteSpec::new("The keys of a secret's value, without their values.")
                 .read(Get, subkeys::read)
                 .fields(&SUBKEYS),
         ),
         (
             "/kv2/delete/{*path}",
-            At::new("Soft-deletes versions. They can be undeleted.")
+            RouteSpec::new("Soft-deletes versions. They can be undeleted.")
                 .write(DeleteVersion, versions::delete)
                 .fields(&VERSIONS),
         ),
         (
             "/kv2/undelete/{*path}",
-            At::new("Undeletes versions.")
+            RouteSpec::new("Undeletes versions.")
                 .write(Restore, versions::undelete)
                 .fields(&VERSIONS),
         ),
         (
             "/kv2/destroy/{*path}",
-            At::new("Destroys versions permanently.")
+            RouteSpec::new("Destroys versions permanently.")
                 .write(DeleteVersion, versions::destroy)
                 .fields(&VERSIONS),
         ),
         (
             "/kv2/metadata",
-            all(At::anything(which, Info, v1_path_hint::at_the_root)),
+            all(RouteSpec::for_all_operations(
+                which,
+                Info,
+                v1_path_hint::hint_at_root,
+            )),
         ),
-        ("/kv2/metadata/", all(At::new(which).read(Info, v1::nothing))),
+        (
+            "/kv2/metadata/",
+            all(RouteSpec::new(which).read(Info, v1::mount_root_error)),
+        ),
         (
             "/kv2/metadata/{*path}",
-            At::new("A secret's metadata, settings and versions. Deleting it destroys all versions.")
+            RouteSpec::new("A secret's metadata, settings and versions. Deleting it destroys all versions.")
                 .read(Info, metadata::read)
-                .list(List, listing::folder)
-                .scan(List, listing::all)
+                .list(List, listing::list)
+                .scan(List, listing::scan)
                 .write(Configure, metadata::write)
                 .patch(Configure, metadata::patch)
                 .delete(Delete, metadata::delete)
@@ -178,19 +185,19 @@ fn v2_routes() -> Vec<(&'static str, At)> {
         ("/kv2/detailed-metadata/{*path}", all_in_detail()),
         (
             "/kv2/config",
-            At::new("The settings for all secrets of the mount.")
+            RouteSpec::new("The settings for all secrets of the mount.")
                 .read(Info, store_config::read)
                 .write(Configure, store_config::write)
                 .fields(&store_config::SETTINGS.fields()),
         ),
         (
             "/kv2/{*path}",
-            At::anything(
+            RouteSpec::for_all_operations(
                 "Not supported: KV v1 paths do not exist on a KV v2 mount.",
                 Info,
-                v1_path_hint::elsewhere,
+                v1_path_hint::hint,
             )
-            .write(Info, v1_path_hint::written)
+            .write(Info, v1_path_hint::hint_for_write)
             .with_options(RouteOptions::UNAUDITED),
         ),
     ]

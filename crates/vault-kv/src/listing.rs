@@ -1,13 +1,13 @@
 //! Lists a directory's secrets, or scans all below it, optionally with their metadata.
 
-use super::{metadata::Metadata, request_fields::EXCLUDE_DELETED, secret_path::SecretPath};
-use conclave_api::{Answer, Edge};
-use conclave_service::operations::{Caller, Depth, OperationError, PageQuery, Section};
+use super::{metadata::MetadataResponse, request_fields::EXCLUDE_DELETED, secret_path::SecretPath};
+use conclave_api::{ApiResponse, AppState};
+use conclave_service::operations::{Caller, Depth, FolderQuery, OperationError, PageQuery};
 use conclave_types::name::SecretName;
 use conclave_vault::{
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     listing, paths, query,
 };
 use futures::future::try_join_all;
@@ -20,60 +20,60 @@ struct Keys<'a> {
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     keys: &'a [String],
     #[serde(skip_serializing_if = "Option::is_none")]
-    key_info: Option<BTreeMap<&'a str, Info>>,
+    key_info: Option<BTreeMap<&'a str, KeyInfo>>,
 }
 
 /// A value of `key_info`.
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Info {
-    OfSecret(Metadata),
+enum KeyInfo {
+    OfSecret(MetadataResponse),
     /// For a directory, or a secret that was deleted in the meantime.
     Nothing {},
 }
 
 /// Lists the direct children of a directory.
-pub(super) async fn folder(call: Call, named: SecretPath) -> Result<Answer, Refusal> {
+pub(super) async fn list(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
     let keys = keys(&call, &named, Depth::Folder).await?;
-    Ok(shown(&call, &keys, None))
+    Ok(list_response(&call, &keys, None))
 }
 
 /// Lists all secrets below a directory.
-pub(super) async fn all(call: Call, named: SecretPath) -> Result<Answer, Refusal> {
+pub(super) async fn scan(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
     let keys = keys(&call, &named, Depth::All).await?;
-    Ok(shown(&call, &keys, None))
+    Ok(list_response(&call, &keys, None))
 }
 
-/// Like [`folder`], with each secret's metadata.
-pub(super) async fn folder_in_detail(call: Call, named: SecretPath) -> Result<Answer, Refusal> {
-    in_detail(&call, &named, Depth::Folder).await
+/// Like [`list`], with each secret's metadata.
+pub(super) async fn list_detailed(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
+    detailed_response(&call, &named, Depth::Folder).await
 }
 
-/// Like [`all`], with each secret's metadata.
-pub(super) async fn all_in_detail(call: Call, named: SecretPath) -> Result<Answer, Refusal> {
-    in_detail(&call, &named, Depth::All).await
+/// Like [`scan`], with each secret's metadata.
+pub(super) async fn scan_detailed(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
+    detailed_response(&call, &named, Depth::All).await
 }
 
-async fn in_detail(call: &Call, named: &SecretPath, depth: Depth) -> Result<Answer, Refusal> {
+async fn detailed_response(call: &Call, named: &SecretPath, depth: Depth) -> Result<ApiResponse, VaultError> {
     let keys = keys(call, named, depth).await?;
-    let infos = infos(&call.edge, &call.caller, named, &keys).await?;
-    Ok(shown(call, &keys, Some(infos)))
+    let infos = key_infos(&call.edge, &call.caller, named, &keys).await?;
+    Ok(list_response(call, &keys, Some(infos)))
 }
 
-fn shown(call: &Call, keys: &[String], infos: Option<Vec<Info>>) -> Answer {
+fn list_response(call: &Call, keys: &[String], infos: Option<Vec<KeyInfo>>) -> ApiResponse {
     let names = keys.iter().map(String::as_str);
     let infos = infos.filter(|infos| !infos.is_empty());
     let key_info = infos.map(|infos| names.zip(infos).collect());
-    envelope::answer(&call.caller, &Keys { keys, key_info })
+    envelope::ok(&call.caller, &Keys { keys, key_info })
 }
 
-async fn keys(call: &Call, named: &SecretPath, depth: Depth) -> Result<Vec<String>, Refusal> {
+async fn keys(call: &Call, named: &SecretPath, depth: Depth) -> Result<Vec<String>, VaultError> {
     let limit = listing::limit(call)?.unwrap_or(usize::MAX);
     let mut after = query::parameter(call.query(), "after").unwrap_or_default();
-    let excludes_deleted = query::flag_in(call.query(), EXCLUDE_DELETED.name)?;
+    let excludes_deleted = query::flag_parameter(call.query(), EXCLUDE_DELETED.name)?;
     let mut keys = Vec::new();
     loop {
-        let section = Section {
+        let section = FolderQuery {
             folder: named.folder(),
             depth,
             after,
@@ -87,57 +87,62 @@ async fn keys(call: &Call, named: &SecretPath, depth: Depth) -> Result<Vec<Strin
         };
         let page = operations.list_page(caller, store, page_query, deadline).await?;
         after = page.entries.last().cloned().unwrap_or_default();
-        keys.extend(page.entries.iter().filter(|entry| has_path(entry)).cloned());
+        keys.extend(page.entries.iter().filter(|entry| is_addressable(entry)).cloned());
         if keys.len() >= limit || !page.has_more {
             break;
         }
     }
     call.bearer.retain_visible(&mut keys);
     if keys.is_empty() && depth == Depth::Folder {
-        return Err(Refusal::Nothing);
+        return Err(VaultError::Nothing);
     }
     Ok(keys)
 }
 
 /// Whether a Vault path can address this name. Other APIs can create names such as `a//b`, which none can.
-fn has_path(entry: &str) -> bool {
+fn is_addressable(entry: &str) -> bool {
     let name = entry.strip_suffix('/').unwrap_or(entry);
-    name.split('/').all(paths::is_name)
+    name.split('/').all(paths::is_clean_segment)
 }
 
 /// The maximum number of keys in a detailed list. Each is a separately audited lookup.
-const INFOS_MAX: usize = 1_000;
+const DETAILED_KEYS_MAX: usize = 1_000;
 const CONCURRENT_LOOKUPS: usize = 32;
 
-async fn infos(
-    edge: &Edge,
+async fn key_infos(
+    edge: &AppState,
     caller: &Caller,
     named: &SecretPath,
     keys: &[String],
-) -> Result<Vec<Info>, Refusal> {
-    if keys.len() > INFOS_MAX {
+) -> Result<Vec<KeyInfo>, VaultError> {
+    if keys.len() > DETAILED_KEYS_MAX {
         return Err(invalid(format!(
-            "the list has {} keys, but a detailed list returns at most {INFOS_MAX}: paginate with \
+            "the list has {} keys, but a detailed list returns at most {DETAILED_KEYS_MAX}: paginate with \
              `limit` and `after`",
             keys.len()
         )));
     }
     let mut infos = Vec::with_capacity(keys.len());
     for some in keys.chunks(CONCURRENT_LOOKUPS) {
-        infos.extend(try_join_all(some.iter().map(|key| info(edge, caller, named, key))).await?);
+        infos.extend(try_join_all(some.iter().map(|key| read_key_info(edge, caller, named, key))).await?);
     }
     Ok(infos)
 }
 
-async fn info(edge: &Edge, caller: &Caller, named: &SecretPath, key: &str) -> Result<Info, Refusal> {
+async fn read_key_info(
+    edge: &AppState,
+    caller: &Caller,
+    named: &SecretPath,
+    key: &str,
+) -> Result<KeyInfo, VaultError> {
     if key.ends_with('/') {
-        return Ok(Info::Nothing {});
+        return Ok(KeyInfo::Nothing {});
     }
-    let name = SecretName::new(named.folder() + key).map_err(|error| Refusal::field("path", error))?;
+    let name = SecretName::new(named.folder() + key).map_err(|error| VaultError::field("path", error))?;
     let name = named.store.secret(name);
-    match edge.operations.look(caller, &name, edge.deadline()).await {
-        Ok(seen) => Ok(Info::OfSecret(Metadata::from(&seen))),
-        Err(OperationError::NotFound) => Ok(Info::Nothing {}),
+    match edge.operations.describe(caller, &name, edge.deadline()).await {
+        Ok(seen) => Ok(KeyInfo::OfSecret(MetadataResponse::from(&seen))),
+        Err(OperationError::NotFound) => Ok(KeyInfo::Nothing {}),
         Err(error) => Err(error.into()),
     }
 }
@@ -149,10 +154,10 @@ mod tests {
     #[test]
     fn only_names_with_a_path_are_listed() {
         for name in ["a", "a/", "a/b", "..a/.b"] {
-            assert!(has_path(name), "{name}");
+            assert!(is_addressable(name), "{name}");
         }
         for name in ["", "/", "a//b", "a/../b", "./", "a/b//"] {
-            assert!(!has_path(name), "{name}");
+            assert!(!is_addressable(name), "{name}");
         }
     }
 }

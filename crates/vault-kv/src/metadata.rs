@@ -2,19 +2,20 @@
 
 use super::{
     request_fields::{EXCLUDE_DELETED, PATH},
-    rules::{FIELDS as RULES, METADATA_CAS_REQUIRED, VersioningRequest},
     secret_path::SecretPath,
+    versioning::{FIELDS as RULES, METADATA_CAS_REQUIRED, VersioningRequest},
 };
-use conclave_api::{Answer, Edge};
+use conclave_api::{ApiResponse, AppState};
 use conclave_cluster::model::{EndAction, Version};
 use conclave_service::operations::{
-    Caller, Change, Configuration, OperationError, SecretFacts, SecretMetadata, Seen, VersionFacts,
+    Caller, Change, OperationError, SecretConfiguration, SecretDetails, SecretFacts, SecretMetadata,
+    VersionFacts,
 };
 use conclave_vault::{
     body::Body,
     call::Call,
     envelope::{self, custom_metadata, deletion_time, is_destroyed},
-    errors::Refusal,
+    errors::VaultError,
     fields::{Field, Fields, Kind, Pairs, field},
     times,
 };
@@ -23,7 +24,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 /// The response to a metadata read.
 #[derive(Serialize)]
-pub(super) struct Metadata {
+pub(super) struct MetadataResponse {
     cas_required: bool,
     created_time: String,
     current_metadata_version: u64,
@@ -44,17 +45,17 @@ struct VersionView {
     destroyed: bool,
 }
 
-pub(super) async fn read(call: Call, named: SecretPath) -> Result<Answer, Refusal> {
+pub(super) async fn read(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
     let seen = call
         .edge
         .operations
-        .look(&call.caller, &named.secret()?, call.deadline())
+        .describe(&call.caller, &named.secret()?, call.deadline())
         .await?;
-    Ok(envelope::answer(&call.caller, &Metadata::from(&seen)))
+    Ok(envelope::ok(&call.caller, &MetadataResponse::from(&seen)))
 }
 
 /// Replaces the fields that the request sets, and creates the secret if it does not exist.
-pub(super) async fn write(call: Call, named: SecretPath, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn write(call: Call, named: SecretPath, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     configure(
         &call.edge,
@@ -67,7 +68,7 @@ pub(super) async fn write(call: Call, named: SecretPath, body: Body) -> Result<A
 }
 
 /// Like [`write()`], but merges custom metadata by key, and requires an existing secret.
-pub(super) async fn patch(call: Call, named: SecretPath, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn patch(call: Call, named: SecretPath, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     configure(
         &call.edge,
@@ -80,26 +81,26 @@ pub(super) async fn patch(call: Call, named: SecretPath, body: Body) -> Result<A
 }
 
 /// Destroys the secret with all its versions.
-pub(super) async fn delete(call: Call, named: SecretPath) -> Result<Answer, Refusal> {
+pub(super) async fn delete(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
     call.edge
         .operations
         .delete(&call.caller, &named.secret()?, call.deadline())
         .await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
 async fn configure(
-    edge: &Edge,
+    edge: &AppState,
     caller: &Caller,
     named: &SecretPath,
     fields: &Fields,
     custom: CustomMetadataMode,
-) -> Result<Answer, Refusal> {
+) -> Result<ApiResponse, VaultError> {
     let name = named.secret_to_write()?;
-    let wanted = MetadataRequest::read(fields, custom)?;
+    let wanted = MetadataRequest::parse(fields, custom)?;
     if wanted.changes_something() {
         let configure = |present: Option<&SecretFacts>| {
-            let mut made = wanted.made_of(present, custom)?;
+            let mut made = wanted.to_configuration(present, custom)?;
             let before = present.map(|present| &present.metadata.custom);
             let decides = |key: &str| edge.crud.decides_by(key);
             preserve_policy_keys(before, &mut made.metadata.custom, decides)?;
@@ -124,7 +125,7 @@ async fn configure(
             );
         }
     }
-    Ok(envelope::done(caller, &warnings))
+    Ok(envelope::no_content(caller, &warnings))
 }
 
 /// Preserves the custom metadata that the CRUD API's policy decision point uses. Permission to change
@@ -195,7 +196,7 @@ struct MetadataRequest {
 }
 
 impl MetadataRequest {
-    fn read(fields: &Fields, custom: CustomMetadataMode) -> Result<Self, Refusal> {
+    fn parse(fields: &Fields, custom: CustomMetadataMode) -> Result<Self, VaultError> {
         let mut pairs = fields.pairs(CUSTOM_METADATA)?;
         if custom == CustomMetadataMode::Replaced {
             // Only a patch can remove a key with `null`.
@@ -207,7 +208,7 @@ impl MetadataRequest {
             check_pairs(pairs)?;
         }
         Ok(Self {
-            rules: VersioningRequest::read(fields)?,
+            rules: VersioningRequest::parse(fields)?,
             custom: pairs,
             check_and_set_required: fields.flag(METADATA_CAS_REQUIRED)?,
             follows: fields.integer(METADATA_CAS)?,
@@ -223,17 +224,17 @@ impl MetadataRequest {
         *self != nothing
     }
 
-    fn made_of(
+    fn to_configuration(
         &self,
         present: Option<&SecretFacts>,
         custom: CustomMetadataMode,
-    ) -> Result<Configuration, OperationError> {
+    ) -> Result<SecretConfiguration, OperationError> {
         let mut made = match present {
-            Some(present) => Configuration::of(present),
+            Some(present) => SecretConfiguration::of(present),
             None if custom == CustomMetadataMode::Merged => return Err(OperationError::NotFound),
-            None => Configuration::default(),
+            None => SecretConfiguration::default(),
         };
-        self.check(&made.metadata)?;
+        self.check_cas(&made.metadata)?;
         made.metadata.changes += 1;
         if let Some(required) = self.check_and_set_required {
             made.metadata.check_and_set_required = required;
@@ -271,7 +272,7 @@ impl MetadataRequest {
     }
 
     /// Checks `metadata_cas` against the current metadata version.
-    fn check(&self, present: &SecretMetadata) -> Result<(), OperationError> {
+    fn check_cas(&self, present: &SecretMetadata) -> Result<(), OperationError> {
         let refused = |reason: &str| Err(OperationError::Invalid(reason.to_owned()));
         match self.follows {
             None if present.check_and_set_required => {
@@ -293,8 +294,8 @@ fn too_many_pairs(pairs: usize) -> String {
     format!("{CUSTOM_METADATA}: it has {pairs} keys; at most {PAIRS_MAX} are allowed")
 }
 
-fn check_pairs(pairs: &BTreeMap<String, Option<String>>) -> Result<(), Refusal> {
-    let refused = |reason: String| Err(Refusal::field(CUSTOM_METADATA, reason));
+fn check_pairs(pairs: &BTreeMap<String, Option<String>>) -> Result<(), VaultError> {
+    let refused = |reason: String| Err(VaultError::field(CUSTOM_METADATA, reason));
     if pairs.len() > PAIRS_MAX {
         return refused(format!(
             "it has {} keys; at most {PAIRS_MAX} are allowed",
@@ -319,17 +320,17 @@ fn check_pairs(pairs: &BTreeMap<String, Option<String>>) -> Result<(), Refusal> 
     Ok(())
 }
 
-impl From<&Seen> for Metadata {
-    fn from(Seen { secret, versions, .. }: &Seen) -> Self {
+impl From<&SecretDetails> for MetadataResponse {
+    fn from(SecretDetails { secret, versions, .. }: &SecretDetails) -> Self {
         // `oldest_version` is 0 as long as version 1 exists.
         let oldest = versions.first().map(|version| version.version);
         Self {
             cas_required: secret.settings.check_and_set_required,
-            created_time: times::time(secret.made_ms),
+            created_time: times::format_time(secret.made_ms),
             current_metadata_version: secret.metadata.changes,
             current_version: secret.active.map_or(0, Version::get),
             custom_metadata: custom_metadata(secret),
-            delete_version_after: times::written(Duration::from_millis(
+            delete_version_after: times::format_duration(Duration::from_millis(
                 secret.settings.default_lifetime_ms.unwrap_or(0),
             )),
             max_versions: secret.metadata.keep_versions.unwrap_or(0),
@@ -337,7 +338,7 @@ impl From<&Seen> for Metadata {
             oldest_version: oldest
                 .filter(|oldest| *oldest > Version::FIRST)
                 .map_or(0, Version::get),
-            updated_time: times::time(secret.changed_ms),
+            updated_time: times::format_time(secret.changed_ms),
             versions: versions
                 .iter()
                 .map(|version| (version.version.get(), VersionView::from(version)))
@@ -349,7 +350,7 @@ impl From<&Seen> for Metadata {
 impl From<&VersionFacts> for VersionView {
     fn from(version: &VersionFacts) -> Self {
         Self {
-            created_time: times::time(version.made_ms),
+            created_time: times::format_time(version.made_ms),
             deletion_time: deletion_time(version),
             destroyed: is_destroyed(version),
         }
@@ -362,8 +363,8 @@ mod tests {
     use conclave_cluster::model::SecretId;
     use conclave_types::name::FullName;
 
-    fn wanted(body: &str, custom: CustomMetadataMode) -> Result<MetadataRequest, Refusal> {
-        MetadataRequest::read(
+    fn parse_request(body: &str, custom: CustomMetadataMode) -> Result<MetadataRequest, VaultError> {
+        MetadataRequest::parse(
             &Fields::read(body.as_bytes()).expect("the body is a JSON object"),
             custom,
         )
@@ -372,12 +373,12 @@ mod tests {
     #[test]
     fn pairs_are_bounded() {
         for value in ["\"x\"", r#"{"":"x"}"#, r#"{"a":null}"#, r#"{"a":"b\n"}"#] {
-            let refused = wanted(
+            let refused = parse_request(
                 &format!(r#"{{"custom_metadata":{value}}}"#),
                 CustomMetadataMode::Replaced,
             );
             assert!(
-                matches!(&refused, Err(Refusal::Field { name, .. }) if *name == CUSTOM_METADATA),
+                matches!(&refused, Err(VaultError::Field { name, .. }) if *name == CUSTOM_METADATA),
                 "{value}"
             );
         }
@@ -391,9 +392,9 @@ mod tests {
             metadata
         };
         let check = |body: &str, present: SecretMetadata| {
-            wanted(body, CustomMetadataMode::Replaced)
+            parse_request(body, CustomMetadataMode::Replaced)
                 .unwrap()
-                .check(&present)
+                .check_cas(&present)
         };
         assert!(check("{}", present(3, false)).is_ok());
         assert!(check("{}", present(3, true)).is_err());
@@ -409,7 +410,7 @@ mod tests {
         }
         assert!(check(r#"{"metadata_cas":0}"#, present(0, false)).is_ok());
         assert!(
-            !wanted(r#"{"metadata_cas":1}"#, CustomMetadataMode::Merged)
+            !parse_request(r#"{"metadata_cas":1}"#, CustomMetadataMode::Merged)
                 .unwrap()
                 .changes_something()
         );
@@ -440,9 +441,9 @@ mod tests {
     #[test]
     fn pairs_are_replaced_or_merged() {
         let made = |first: &str, then: &str, custom: CustomMetadataMode| {
-            let mut configuration = wanted(first, CustomMetadataMode::Replaced)
+            let mut configuration = parse_request(first, CustomMetadataMode::Replaced)
                 .unwrap()
-                .made_of(None, CustomMetadataMode::Replaced)
+                .to_configuration(None, CustomMetadataMode::Replaced)
                 .ok()
                 .unwrap();
             let facts = SecretFacts {
@@ -457,9 +458,9 @@ mod tests {
                 settings: configuration.settings.clone(),
                 metadata: configuration.metadata.clone(),
             };
-            configuration = wanted(then, custom)
+            configuration = parse_request(then, custom)
                 .unwrap()
-                .made_of(Some(&facts), custom)
+                .to_configuration(Some(&facts), custom)
                 .ok()
                 .unwrap();
             let pairs = configuration.metadata.custom.into_iter();
@@ -492,9 +493,9 @@ mod tests {
             made(first, r#"{"cas_required":true}"#, CustomMetadataMode::Merged),
             "a=1 b=2"
         );
-        let absent = wanted(then, CustomMetadataMode::Merged)
+        let absent = parse_request(then, CustomMetadataMode::Merged)
             .unwrap()
-            .made_of(None, CustomMetadataMode::Merged);
+            .to_configuration(None, CustomMetadataMode::Merged);
         assert!(matches!(absent, Err(OperationError::NotFound)));
     }
 }

@@ -2,7 +2,7 @@
 
 use axum::extract::FromRequestParts;
 use conclave_types::name::{FullName, SecretName, StorePath};
-use conclave_vault::{address::RequestTarget, errors::Refusal};
+use conclave_vault::{address::RequestTarget, errors::VaultError};
 use hyper::http::request::Parts;
 
 /// A secret or directory in a KV mount.
@@ -14,16 +14,16 @@ pub(super) struct SecretPath {
 
 impl SecretPath {
     /// The path as a secret's name.
-    pub(super) fn secret(&self) -> Result<FullName, Refusal> {
+    pub(super) fn secret(&self) -> Result<FullName, VaultError> {
         let name = SecretName::new(self.name.as_str());
-        let name = name.map_err(|error| Refusal::field("path", error))?;
+        let name = name.map_err(|error| VaultError::field("path", error))?;
         Ok(self.store.secret(name))
     }
 
     /// Like [`Self::secret`], but rejects a trailing slash.
-    pub(super) fn secret_to_write(&self) -> Result<FullName, Refusal> {
+    pub(super) fn secret_to_write(&self) -> Result<FullName, VaultError> {
         if self.name.ends_with('/') {
-            return Err(Refusal::WriteToFolder);
+            return Err(VaultError::WriteToFolder);
         }
         self.secret()
     }
@@ -38,16 +38,16 @@ impl SecretPath {
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for SecretPath {
-    type Rejection = Refusal;
+    type Rejection = VaultError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Refusal> {
-        let target = RequestTarget::of(&parts.extensions);
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, VaultError> {
+        let target = RequestTarget::from_extensions(&parts.extensions);
         let (Some(mounted), Some(rest)) = (&target.mounted, target.rest()) else {
-            return Err(Refusal::UnsupportedPath);
+            return Err(VaultError::UnsupportedPath);
         };
         let name = (target.backend.secret_name)(rest).unwrap_or_default();
         if name.contains(char::is_control) {
-            return Err(Refusal::field("path", "it contains a control character"));
+            return Err(VaultError::field("path", "it contains a control character"));
         }
         Ok(Self {
             store: mounted.store(),

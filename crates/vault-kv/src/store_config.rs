@@ -1,14 +1,14 @@
 //! `config`: the rules for all secrets of a mount.
 
-use super::rules::{FIELDS as RULES, Lifetime, METADATA_CAS_REQUIRED, VersionLimit};
-use conclave_api::Answer;
+use super::versioning::{FIELDS as RULES, Lifetime, METADATA_CAS_REQUIRED, VersionLimit};
+use conclave_api::ApiResponse;
 use conclave_service::operations::{OperationError, StoreSettings};
 use conclave_types::name::StorePath;
 use conclave_vault::{
     body::Body,
     call::Call,
     envelope,
-    errors::Refusal,
+    errors::VaultError,
     fields::{Fields, Kind, Setting, Table, codec::Flag, field, setting},
 };
 use serde_json::Value;
@@ -50,7 +50,7 @@ const APPLY_TO_SETEC: &str = "apply_to_setec";
 const SETEC_IS_EXEMPT: &str = "Writes through setec's API and the conclave command are exempt from this mount's rules. \
                                Set apply_to_setec=true in this configuration to enforce the rules for them too.";
 
-pub(super) async fn read(call: Call) -> Result<Answer, Refusal> {
+pub(super) async fn read(call: Call) -> Result<ApiResponse, VaultError> {
     let settings = call
         .edge
         .operations
@@ -61,17 +61,17 @@ pub(super) async fn read(call: Call) -> Result<Answer, Refusal> {
         // By default, clients see only the fields that they know.
         config.remove(APPLY_TO_SETEC);
     }
-    Ok(envelope::answer(&call.caller, &config))
+    Ok(envelope::ok(&call.caller, &config))
 }
 
 /// Replaces the settings that the request names.
-pub(super) async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     let mut requested = StoreSettings::default();
     SETTINGS.update(&mut requested, &fields)?;
     let is_served_by_setec = call.address.store() == StorePath::setec();
     if requested.applies_to_setec && !is_served_by_setec {
-        return Err(Refusal::field(
+        return Err(VaultError::field(
             APPLY_TO_SETEC,
             "setec's API does not serve this mount",
         ));
@@ -91,5 +91,5 @@ pub(super) async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
     if is_served_by_setec && exempts_setec.load(Ordering::Relaxed) {
         warnings.push(SETEC_IS_EXEMPT.to_owned());
     }
-    Ok(envelope::done(&call.caller, &warnings))
+    Ok(envelope::no_content(&call.caller, &warnings))
 }

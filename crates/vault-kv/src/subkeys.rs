@@ -1,12 +1,12 @@
 //! The KV v2 `subkeys/` route, which returns a secret's keys without their values.
 
 use super::{data, secret_path::SecretPath};
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_types::object::Object;
 use conclave_vault::{
     call::Call,
     envelope::{self, RawObject, VersionMetadata},
-    errors::Refusal,
+    errors::VaultError,
     query,
 };
 use serde::Serialize;
@@ -17,10 +17,10 @@ struct Subkeys<'a> {
     subkeys: Option<RawObject<'a>>,
 }
 
-pub(super) async fn read(call: Call, named: SecretPath) -> Result<Answer, Refusal> {
+pub(super) async fn read(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
     let query = call.query();
     // 0 and negative numbers mean all levels.
-    let depth = query::number_in(query, "depth")?.unwrap_or(0);
+    let depth = query::number_parameter(query, "depth")?.unwrap_or(0);
     let levels = usize::try_from(depth).ok().filter(|&levels| levels > 0);
     let found = data::fetch(&call.edge, &call.caller, &named.secret()?, query).await?;
     let metadata = VersionMetadata::new(&found.secret, &found.version);
@@ -31,8 +31,8 @@ pub(super) async fn read(call: Call, named: SecretPath) -> Result<Answer, Refusa
     let is_gone = subkeys.is_none();
     let answer = Subkeys { metadata, subkeys };
     Ok(if is_gone {
-        envelope::gone(&call.caller, &answer)
+        envelope::not_found_with_data(&call.caller, &answer)
     } else {
-        envelope::answer(&call.caller, &answer)
+        envelope::ok(&call.caller, &answer)
     })
 }

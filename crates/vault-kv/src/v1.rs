@@ -1,29 +1,29 @@
 //! The KV v1 handlers. A secret has one value, and a write destroys the previous one.
 
 use super::secret_path::SecretPath;
-use conclave_api::Answer;
-use conclave_cluster::command::Which;
+use conclave_api::ApiResponse;
+use conclave_cluster::command::VersionRef;
 use conclave_service::{
-    mounts::Config,
-    operations::{New, Rules},
+    mounts::MountSettings,
+    operations::{NewValue, WriteRules},
 };
 use conclave_types::object::{self, Object};
-use conclave_vault::{body::Body, call::Call, envelope, errors::Refusal, fields::FieldSource, times};
+use conclave_vault::{body::Body, call::Call, envelope, errors::VaultError, fields::FieldSource, times};
 use std::time::Duration;
 
 /// A write activates the new version and retains only that one.
-const RULES: Rules = Rules::activating(Some(1));
+const RULES: WriteRules = WriteRules::activating(Some(1));
 
-pub(super) async fn read(call: Call, named: SecretPath) -> Result<Answer, Refusal> {
+pub(super) async fn read(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
     let name = named.secret()?;
     let found = call
         .edge
         .operations
-        .get(&call.caller, &name, Which::Active, call.deadline())
+        .get(&call.caller, &name, VersionRef::Active, call.deadline())
         .await?;
     let object = Object::of_value(&found.value);
-    let lease = lease(&object, &call.address.mounted.mount.config);
-    Ok(envelope::answer_with_lease(
+    let lease = lease_duration(&object, &call.address.mounted.mount.config);
+    Ok(envelope::ok_with_lease(
         &call.caller,
         &envelope::RawObject::new(&object),
         lease,
@@ -31,35 +31,35 @@ pub(super) async fn read(call: Call, named: SecretPath) -> Result<Answer, Refusa
 }
 
 /// The root of a mount is not a secret.
-pub(super) async fn nothing() -> Refusal {
-    Refusal::Nothing
+pub(super) async fn mount_root_error() -> VaultError {
+    VaultError::Nothing
 }
 
-pub(super) async fn write(call: Call, named: SecretPath, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn write(call: Call, named: SecretPath, body: Body) -> Result<ApiResponse, VaultError> {
     let name = named.secret_to_write()?;
     let object = body.to_data()?;
-    let value = New::Value(object.into_value());
+    let value = NewValue::Value(object.into_value());
     call.edge
         .operations
         .write(&call.caller, &name, value, &RULES, call.deadline())
         .await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
-pub(super) async fn delete(call: Call, named: SecretPath) -> Result<Answer, Refusal> {
+pub(super) async fn delete(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
     call.edge
         .operations
         .delete(&call.caller, &named.secret()?, call.deadline())
         .await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
 /// The `lease_duration` of a read: the secret's `ttl` or `lease` field, or otherwise the mount's default TTL.
-fn lease(object: &Object, config: &Config) -> Duration {
+fn lease_duration(object: &Object, config: &MountSettings) -> Duration {
     let supplied = object.field("ttl").or_else(|| object.field("lease"));
-    let supplied = supplied.and_then(|supplied| match object::text_of(supplied) {
-        Some(supplied) => times::duration(&supplied),
-        None => times::duration(supplied),
+    let supplied = supplied.and_then(|supplied| match object::decode_json_string(supplied) {
+        Some(supplied) => times::parse_duration(&supplied),
+        None => times::parse_duration(supplied),
     });
     match supplied {
         Some((false, lease)) => lease,
@@ -78,11 +78,11 @@ mod tests {
     #[test]
     fn lease_duration_comes_from_the_secret() {
         let lease = |object: &str, default_lease_ttl: u64| {
-            let config = Config {
+            let config = MountSettings {
                 default_lease_ttl,
-                ..Config::default()
+                ..MountSettings::default()
             };
-            lease(&Object::parse(object.as_bytes()).unwrap(), &config).as_secs()
+            lease_duration(&Object::parse(object.as_bytes()).unwrap(), &config).as_secs()
         };
         for (object, seconds) in [
             (r#"{"ttl":"1h"}"#, 3_600),

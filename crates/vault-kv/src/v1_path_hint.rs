@@ -1,14 +1,14 @@
 //! Hints for requests that use a KV v1 path on a KV v2 mount, that is, without `data/`.
 
-use conclave_api::Answer;
-use conclave_vault::{call::Call, envelope, errors::Refusal};
+use conclave_api::ApiResponse;
+use conclave_vault::{call::Call, envelope, errors::VaultError};
 
-pub(super) async fn elsewhere(call: Call) -> Answer {
+pub(super) async fn hint(call: Call) -> ApiResponse {
     if matches!(
         call.address.rest(),
         "data" | "metadata" | "delete" | "undelete" | "destroy"
     ) {
-        return at_the_root(call).await;
+        return hint_at_root(call).await;
     }
     // Clients match the first sentence, and then retry below `data/`.
     let supplied = format!(
@@ -20,14 +20,14 @@ pub(super) async fn elsewhere(call: Call) -> Answer {
 }
 
 /// The root of a KV v2 mount can only be listed.
-pub(super) async fn at_the_root(call: Call) -> Answer {
+pub(super) async fn hint_at_root(call: Call) -> ApiResponse {
     let supplied = "Non-listing operations on the root of a K/V v2 mount are not supported.";
     envelope::not_found_with_warning(&call.caller, supplied.to_owned())
 }
 
-pub(super) async fn written(call: Call) -> Result<Answer, Refusal> {
+pub(super) async fn hint_for_write(call: Call) -> Result<ApiResponse, VaultError> {
     if call.address.rest().ends_with('/') {
-        return Err(Refusal::WriteToFolder);
+        return Err(VaultError::WriteToFolder);
     }
-    Ok(elsewhere(call).await)
+    Ok(hint(call).await)
 }

@@ -1,21 +1,21 @@
 //! The KV v2 `delete/`, `undelete/` and `destroy/` routes, which act on the versions that a request lists.
 
 use super::{data, request_fields::VERSIONS, secret_path::SecretPath};
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::Version;
-use conclave_service::operations::{Change, Versions};
-use conclave_vault::{body::Body, call::Call, envelope, errors::Refusal, fields::Fields};
+use conclave_service::operations::{Change, VersionSelection};
+use conclave_vault::{body::Body, call::Call, envelope, errors::VaultError, fields::Fields};
 
-pub(super) async fn delete(call: Call, named: SecretPath, body: Body) -> Result<Answer, Refusal> {
-    let to_deleted = |versions| Change::Delete(Versions::Numbered(versions));
+pub(super) async fn delete(call: Call, named: SecretPath, body: Body) -> Result<ApiResponse, VaultError> {
+    let to_deleted = |versions| Change::Delete(VersionSelection::Numbered(versions));
     change(&call, &named, &body, to_deleted).await
 }
 
-pub(super) async fn undelete(call: Call, named: SecretPath, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn undelete(call: Call, named: SecretPath, body: Body) -> Result<ApiResponse, VaultError> {
     change(&call, &named, &body, Change::Undelete).await
 }
 
-pub(super) async fn destroy(call: Call, named: SecretPath, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn destroy(call: Call, named: SecretPath, body: Body) -> Result<ApiResponse, VaultError> {
     change(&call, &named, &body, Change::Destroy).await
 }
 
@@ -24,7 +24,7 @@ async fn change(
     named: &SecretPath,
     body: &Body,
     to: impl FnOnce(Vec<Version>) -> Change<'static>,
-) -> Result<Answer, Refusal> {
+) -> Result<ApiResponse, VaultError> {
     let name = named.secret_to_write()?;
     let fields = Fields::read(body)?;
     let versions = fields.versions()?;
@@ -36,5 +36,5 @@ async fn change(
             .await;
         data::ignore_not_found(changed)?;
     }
-    Ok(envelope::done(&call.caller, &fields.warnings(&VERSIONS)))
+    Ok(envelope::no_content(&call.caller, &fields.warnings(&VERSIONS)))
 }

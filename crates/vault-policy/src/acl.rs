@@ -4,15 +4,14 @@
 //! `deny` win.
 
 use super::{
-    Policy,
-    identity::{Filling, Identity},
+    Policy, case_folding,
+    identity::{Identity, TemplateOptions},
     keys_filter::KeysFilter,
     parameters::Parameters,
-    pattern::{Pattern, Weight, Wildcards},
+    pattern::{Pattern, Priority, Wildcards},
     permissions::Rule,
-    request::{Allowed, Operation, Request},
+    request::{AllowedRequest, Operation, Request},
     rules::PathRule,
-    spelling,
 };
 use conclave_types::name::NamespacePath;
 use std::{
@@ -26,23 +25,23 @@ pub struct Acl(AclKind);
 
 /// A policy that a token has, with its namespace and template options.
 #[derive(Clone, Copy)]
-pub struct Granted<'a> {
+pub struct GrantedPolicy<'a> {
     pub policy: &'a Policy,
     /// The policy's namespace. Its paths are relative to this.
     pub namespace: &'a NamespacePath,
-    pub filling: Filling,
+    pub filling: TemplateOptions,
 }
 
 enum AclKind {
     /// Allows everything in a namespace and its descendants.
     Root(NamespacePath),
-    Ruled(Rules),
+    Ruled(RuleIndex),
 }
 
 #[derive(Default)]
-struct Rules {
-    exact: ByPath,
-    prefixes: ByPath,
+struct RuleIndex {
+    exact: RulesByPath,
+    prefixes: RulesByPath,
     /// Sorted by priority: the first match decides.
     wildcards: Vec<(Wildcards, Rule)>,
     valid_until_ms: Option<u64>,
@@ -50,7 +49,7 @@ struct Rules {
     folded: Option<Box<Self>>,
 }
 
-type ByPath = BTreeMap<String, Rule>;
+type RulesByPath = BTreeMap<String, Rule>;
 
 impl Acl {
     /// The ACL of the `root` policy, which is never combined with others.
@@ -60,9 +59,13 @@ impl Acl {
 
     /// Merges policies. Rules that have expired, or whose templates cannot be filled for this identity, are
     /// left out.
-    pub fn of<'a>(policies: impl IntoIterator<Item = Granted<'a>>, identity: &Identity, now_ms: u64) -> Self {
+    pub fn from_policies<'a>(
+        policies: impl IntoIterator<Item = GrantedPolicy<'a>>,
+        identity: &Identity,
+        now_ms: u64,
+    ) -> Self {
         let mut found = Vec::new();
-        for Granted {
+        for GrantedPolicy {
             policy,
             namespace,
             filling,
@@ -72,18 +75,20 @@ impl Acl {
                 if rule.until_ms.is_some_and(|until_ms| until_ms < now_ms) {
                     continue;
                 }
-                if let Some(path) = rule.path.filled(identity, namespace, filling) {
-                    let path = below(namespace, path.strip_prefix('/').unwrap_or(&path));
+                if let Some(path) = rule.path.render(identity, namespace, filling) {
+                    let path = full_path(namespace, path.strip_prefix('/').unwrap_or(&path));
                     found.push((path.into_owned(), rule));
                 }
             }
         }
-        let mut rules = Rules::of(found.iter().map(|(path, rule)| (path.as_str(), *rule)));
-        let folded = found.iter().map(|(path, rule)| (spelling::folded(path), *rule));
+        let mut rules = RuleIndex::new(found.iter().map(|(path, rule)| (path.as_str(), *rule)));
+        let folded = found
+            .iter()
+            .map(|(path, rule)| (case_folding::fold_case(path), *rule));
         let folded: Vec<_> = folded.collect();
         if folded.iter().any(|(path, _)| matches!(path, Cow::Owned(_))) {
             let folded = folded.iter().map(|(path, rule)| (&**path, *rule));
-            rules.folded = Some(Rules::of(folded).into());
+            rules.folded = Some(RuleIndex::new(folded).into());
         }
         Self(AclKind::Ruled(rules))
     }
@@ -98,12 +103,12 @@ impl Acl {
 
     /// Whether the capabilities allow an operation, without checking parameters. For callers that have not
     /// read the body yet.
-    pub fn might(&self, namespace: &NamespacePath, path: &str, operation: Operation) -> bool {
+    pub fn may_allow(&self, namespace: &NamespacePath, path: &str, operation: Operation) -> bool {
         match (&self.0, operation.capability()) {
             (AclKind::Root(root), _) => is_within(root, namespace),
             (AclKind::Ruled(_), None) => true,
             (AclKind::Ruled(rules), Some(needed)) => {
-                let (rules, path) = rules.about(namespace, path);
+                let (rules, path) = rules.for_path(namespace, path);
                 let rule = rules.deciding_rule(&path, operation.is_listing());
                 let second = rules.second_list_rule(&path).filter(|_| operation.is_listing());
                 let permits = |rule: &Rule| rule.capabilities().contains(needed);
@@ -113,17 +118,21 @@ impl Acl {
     }
 
     /// Evaluates a request. Returns `None` if it is denied.
-    pub fn decide(&self, request: &Request<'_>) -> Option<Allowed<'_>> {
+    pub fn decide(&self, request: &Request<'_>) -> Option<AllowedRequest<'_>> {
         let rules = match &self.0 {
-            AclKind::Root(root) => return is_within(root, request.namespace).then_some(Allowed::EVERYTHING),
-            AclKind::Ruled(_) if request.operation == Operation::Help => return Some(Allowed::EVERYTHING),
+            AclKind::Root(root) => {
+                return is_within(root, request.namespace).then_some(AllowedRequest::UNRESTRICTED);
+            }
+            AclKind::Ruled(_) if request.operation == Operation::Help => {
+                return Some(AllowedRequest::UNRESTRICTED);
+            }
             AclKind::Ruled(rules) => rules,
         };
-        let (rules, path) = rules.about(request.namespace, request.path);
+        let (rules, path) = rules.for_path(request.namespace, request.path);
         let is_listing = request.operation.is_listing();
         let allowed = rules.deciding_rule(&path, is_listing)?.decide(request)?;
         match rules.second_list_rule(&path).filter(|_| is_listing) {
-            Some(second) => Some(allowed.and(second.decide(request)?)),
+            Some(second) => Some(allowed.intersect(second.decide(request)?)),
             None => Some(allowed),
         }
     }
@@ -134,8 +143,8 @@ impl Acl {
             AclKind::Root(root) if is_within(root, namespace) => vec!["root"],
             AclKind::Root(_) => vec![Rule::DENY],
             AclKind::Ruled(rules) => {
-                let (rules, path) = rules.about(namespace, path);
-                let mut granted = names(rules.deciding_rule(&path, true));
+                let (rules, path) = rules.for_path(namespace, path);
+                let mut granted = capability_names(rules.deciding_rule(&path, true));
                 if let Some(second) = rules.second_list_rule(&path) {
                     let also = second.capabilities().names();
                     granted.retain(|name| !matches!(*name, "list" | "scan") || also.contains(name));
@@ -150,28 +159,28 @@ impl Acl {
     }
 
     /// The capabilities of the exact paths, then those of the prefixes. `None` for the `root` policy.
-    pub fn named(&self) -> Option<[BTreeMap<&str, Vec<&'static str>>; 2]> {
+    pub fn capabilities_by_path(&self) -> Option<[BTreeMap<&str, Vec<&'static str>>; 2]> {
         let AclKind::Ruled(rules) = &self.0 else {
             return None;
         };
         Some([&rules.exact, &rules.prefixes].map(|rules| {
             let named = rules
                 .iter()
-                .map(|(path, rule)| (path.as_str(), names(Some(rule))));
+                .map(|(path, rule)| (path.as_str(), capability_names(Some(rule))));
             named.collect()
         }))
     }
 
     /// Whether any capability applies at or below a mount's path, which ends in a slash.
-    pub fn reaches(&self, namespace: &NamespacePath, mount: &str) -> bool {
+    pub fn has_capability_below(&self, namespace: &NamespacePath, mount: &str) -> bool {
         let rules = match &self.0 {
             AclKind::Root(root) => return is_within(root, namespace),
             AclKind::Ruled(rules) => rules,
         };
-        let (rules, mount) = rules.about(namespace, mount);
+        let (rules, mount) = rules.for_path(namespace, mount);
         let mount: &str = &mount;
         let allows = |rule: &Rule| !rule.capabilities().is_empty();
-        let allow_below = |rules: &ByPath| {
+        let allow_below = |rules: &RulesByPath| {
             let from = rules.range::<str, _>((Included(mount), Unbounded));
             let mut below = from.take_while(|(path, _)| path.starts_with(mount));
             below.any(|(_, rule)| allows(rule))
@@ -182,12 +191,12 @@ impl Acl {
             || allow_below(&rules.prefixes)
             || wildcards
                 .iter()
-                .any(|(pattern, rule)| allows(rule) && pattern.reaches(mount))
+                .any(|(pattern, rule)| allows(rule) && pattern.may_match_below(mount))
     }
 
-    /// Whether a key passes the filter of [`Allowed::keys`]: its path must be readable, or listable for a
+    /// Whether a key passes the filter of [`AllowedRequest::keys`]: its path must be readable, or listable for a
     /// directory.
-    pub fn shows(&self, keys: &KeysFilter, list: &Request<'_>, key: &str) -> bool {
+    pub fn passes_keys_filter(&self, keys: &KeysFilter, list: &Request<'_>, key: &str) -> bool {
         let operation = if key.ends_with('/') {
             Operation::List
         } else {
@@ -202,15 +211,49 @@ impl Acl {
         };
         self.decide(&request).is_some()
     }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `from_policies`")]
+    pub fn of<'a>(
+        policies: impl IntoIterator<Item = GrantedPolicy<'a>>,
+        identity: &Identity,
+        now_ms: u64,
+    ) -> Self {
+        Self::from_policies(policies, identity, now_ms)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `may_allow`")]
+    pub fn might(&self, namespace: &NamespacePath, path: &str, operation: Operation) -> bool {
+        self.may_allow(namespace, path, operation)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `capabilities_by_path`")]
+    pub fn named(&self) -> Option<[BTreeMap<&str, Vec<&'static str>>; 2]> {
+        self.capabilities_by_path()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `has_capability_below`")]
+    pub fn reaches(&self, namespace: &NamespacePath, mount: &str) -> bool {
+        self.has_capability_below(namespace, mount)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `passes_keys_filter`")]
+    pub fn shows(&self, keys: &KeysFilter, list: &Request<'_>, key: &str) -> bool {
+        self.passes_keys_filter(keys, list, key)
+    }
 }
 
 /// The names of a rule's capabilities, or `deny`.
-fn names(rule: Option<&Rule>) -> Vec<&'static str> {
+fn capability_names(rule: Option<&Rule>) -> Vec<&'static str> {
     let names = rule.map_or_else(Vec::new, |rule| rule.capabilities().names());
     if names.is_empty() { vec![Rule::DENY] } else { names }
 }
 
-fn below<'p>(namespace: &NamespacePath, path: &'p str) -> Cow<'p, str> {
+fn full_path<'p>(namespace: &NamespacePath, path: &'p str) -> Cow<'p, str> {
     match namespace.as_str() {
         "" => path.into(),
         namespace => format!("{namespace}/{path}").into(),
@@ -222,18 +265,18 @@ fn is_within(root: &NamespacePath, namespace: &NamespacePath) -> bool {
     below.is_some_and(|below| root.as_str().is_empty() || below.is_empty() || below.starts_with('/'))
 }
 
-impl Rules {
+impl RuleIndex {
     /// Indexes rules by their full paths.
-    fn of<'a>(paths: impl Iterator<Item = (&'a str, &'a PathRule)>) -> Self {
-        let (mut rules, mut wildcards) = (Self::default(), ByPath::new());
+    fn new<'a>(paths: impl Iterator<Item = (&'a str, &'a PathRule)>) -> Self {
+        let (mut rules, mut wildcards) = (Self::default(), RulesByPath::new());
         for (path, PathRule { rule, until_ms, .. }) in paths {
-            let (by_path, path) = match Pattern::of(path) {
+            let (by_path, path) = match Pattern::parse(path) {
                 Pattern::Exact(path) => (&mut rules.exact, path),
                 Pattern::Prefix(path) => (&mut rules.prefixes, path),
                 Pattern::Wildcards(path) => (&mut wildcards, path),
             };
             match by_path.get_mut(path) {
-                Some(known) => known.add(rule),
+                Some(known) => known.merge(rule),
                 None => {
                     by_path.insert(path.to_owned(), rule.clone());
                 }
@@ -245,22 +288,22 @@ impl Rules {
         }
         let wildcards = wildcards.into_iter();
         rules.wildcards = wildcards
-            .map(|(path, rule)| (Wildcards::of(&path), rule))
+            .map(|(path, rule)| (Wildcards::parse(&path), rule))
             .collect();
-        rules
-            .wildcards
-            .sort_by(|(one, _), (other, _)| (other.weight(), other.path()).cmp(&(one.weight(), one.path())));
+        rules.wildcards.sort_by(|(one, _), (other, _)| {
+            (other.priority(), other.path()).cmp(&(one.priority(), one.path()))
+        });
         rules
     }
 
     /// Returns the rule set for a path, and the full path in that set's spelling.
-    fn about<'p>(&self, namespace: &NamespacePath, path: &'p str) -> (&Self, Cow<'p, str>) {
+    fn for_path<'p>(&self, namespace: &NamespacePath, path: &'p str) -> (&Self, Cow<'p, str>) {
         let path = path.trim_start_matches('/');
-        let whole = below(namespace, path);
-        if !spelling::has_name(path) {
+        let whole = full_path(namespace, path);
+        if !case_folding::has_name(path) {
             return (self, whole);
         }
-        let folded = spelling::folded(&whole).into_owned();
+        let folded = case_folding::fold_case(&whole).into_owned();
         (self.folded.as_deref().unwrap_or(self), folded.into())
     }
 
@@ -270,8 +313,8 @@ impl Rules {
         let exact = |path: &str| self.exact.get(path);
         exact(path)
             .or_else(|| exact(bare?))
-            .or_else(|| Some(self.inexact(path)?.1))
-            .or_else(|| Some(self.inexact(bare?)?.1))
+            .or_else(|| Some(self.best_pattern_match(path)?.1))
+            .or_else(|| Some(self.best_pattern_match(bare?)?.1))
     }
 
     /// A rule that a list must satisfy in addition to the decisive one: a more specific pattern that matches only without the
@@ -281,22 +324,22 @@ impl Rules {
         if self.exact.contains_key(path) || self.exact.contains_key(bare) {
             return None;
         }
-        let (first_weight, _) = self.inexact(path)?;
-        let (weight, rule) = self.inexact(bare)?;
+        let (first_weight, _) = self.best_pattern_match(path)?;
+        let (weight, rule) = self.best_pattern_match(bare)?;
         (weight > first_weight).then_some(rule)
     }
 
-    fn inexact(&self, path: &str) -> Option<(Weight, &Rule)> {
+    fn best_pattern_match(&self, path: &str) -> Option<(Priority, &Rule)> {
         let prefix = self.longest_prefix(path);
-        let least = prefix.map(|(prefix, _)| Weight::of_prefix(prefix.len()));
+        let least = prefix.map(|(prefix, _)| Priority::for_prefix(prefix.len()));
         let weightier = self
             .wildcards
             .iter()
-            .take_while(|(pattern, _)| Some(pattern.weight()) > least);
+            .take_while(|(pattern, _)| Some(pattern.priority()) > least);
         let mut matching = weightier.filter(|(pattern, _)| pattern.matches(path));
         matching
             .next()
-            .map(|(pattern, rule)| (pattern.weight(), rule))
+            .map(|(pattern, rule)| (pattern.priority(), rule))
             .or(least.zip(prefix.map(|(_, rule)| rule)))
     }
 
@@ -338,12 +381,12 @@ mod tests {
     fn acl_at(now_ms: u64, namespace: &NamespacePath, texts: &[&str]) -> Acl {
         let read = |text: &&str| Policy::parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
         let policies: Vec<Policy> = texts.iter().map(read).collect();
-        let granted = policies.iter().map(|policy| Granted {
+        let granted = policies.iter().map(|policy| GrantedPolicy {
             policy,
             namespace,
-            filling: Filling::default(),
+            filling: TemplateOptions::default(),
         });
-        Acl::of(granted, &Identity::default(), now_ms)
+        Acl::from_policies(granted, &Identity::default(), now_ms)
     }
 
     fn acl(texts: &[&str]) -> Acl {
@@ -441,7 +484,7 @@ mod tests {
             for (acl, is_allowed) in [(&one, by_one), (&both, by_both)] {
                 assert_eq!(allows(acl, operation, path), is_allowed, "{operation:?} {path}");
                 assert_eq!(
-                    acl.might(&ROOT, path, operation),
+                    acl.may_allow(&ROOT, path, operation),
                     is_allowed,
                     "{operation:?} {path}"
                 );
@@ -523,7 +566,7 @@ mod tests {
             ("kv/b/private/", true),
         ] {
             assert_eq!(allows(&acl, List, path), is_allowed, "{path}");
-            assert_eq!(acl.might(&ROOT, path, List), is_allowed, "{path}");
+            assert_eq!(acl.may_allow(&ROOT, path, List), is_allowed, "{path}");
             assert_eq!(
                 acl.capabilities(&ROOT, path).contains(&"list"),
                 is_allowed,
@@ -649,7 +692,7 @@ mod tests {
             .decide(&list)
             .and_then(|allowed| allowed.keys)
             .expect("a filter");
-        let shown = ["a", "b", "b/", "c/"].map(|key| acl.shows(keys, &list, key));
+        let shown = ["a", "b", "b/", "c/"].map(|key| acl.passes_keys_filter(keys, &list, key));
         assert_eq!(shown, [true, false, false, true]);
         assert!(
             acl.decide(&request(Read, "kv/metadata/a"))
@@ -702,13 +745,13 @@ mod tests {
                     .is_some_and(|allowed| allowed.with_sudo),
                 may
             );
-            assert_eq!(everything.might(namespace, "a", Read), may);
-            assert_eq!(everything.reaches(namespace, "secret/"), may);
+            assert_eq!(everything.may_allow(namespace, "a", Read), may);
+            assert_eq!(everything.has_capability_below(namespace, "secret/"), may);
         }
     }
 
     #[test]
-    fn any_capability_below_a_mount_reaches_it() {
+    fn a_capability_below_a_mount_makes_it_visible() {
         for (rules, mount, is_reached) in [
             ("path \"secret/data/a\" { policy = \"read\" }", "secret/", true),
             ("path \"secret/data/*\" { policy = \"read\" }", "secret/", true),
@@ -732,7 +775,11 @@ mod tests {
             ("path \"foo/+/data\" { policy = \"read\" }", "bar/", false),
             ("path \"foo/+/data\" { policy = \"read\" }", "foo/a/b/", false),
         ] {
-            assert_eq!(acl(&[rules]).reaches(&ROOT, mount), is_reached, "{rules} {mount}");
+            assert_eq!(
+                acl(&[rules]).has_capability_below(&ROOT, mount),
+                is_reached,
+                "{rules} {mount}"
+            );
         }
     }
 
@@ -755,10 +802,10 @@ mod tests {
     }
 
     /// A rule of the reference model: its path and capabilities, or `None` for `deny`.
-    type Plain = (String, Option<Vec<&'static str>>);
+    type ModelRule = (String, Option<Vec<&'static str>>);
 
     /// The reference model: applies Vault's five documented priority criteria to every pair of rules.
-    fn reference_capabilities(rules: &[Plain], path: &str) -> Vec<&'static str> {
+    fn reference_capabilities(rules: &[ModelRule], path: &str) -> Vec<&'static str> {
         let bare = path.strip_suffix('/').unwrap_or(path);
         let has_wildcard = |pattern: &str| pattern.contains(['+', '*']);
         let exact = |path: &str| {
@@ -819,7 +866,7 @@ mod tests {
         }
     }
 
-    fn rules() -> impl Strategy<Value = Vec<Plain>> {
+    fn rules() -> impl Strategy<Value = Vec<ModelRule>> {
         let names = proptest::sample::subsequence(vec!["create", "list", "read"], 0..=3);
         let pattern = "((a|b|ab|é|\\+)/){0,3}((a|b|ab|é)\\*?|\\+|\\*|)";
         proptest::collection::vec((pattern, proptest::option::weighted(0.9, names)), 0..9)

@@ -79,7 +79,7 @@ path "sys/wrapping/unwrap" {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Acl, Entity, Filling, Granted, Identity, Policy};
+    use crate::{Acl, Entity, GrantedPolicy, Identity, Policy, TemplateOptions};
     use conclave_types::name::NamespacePath;
 
     #[test]
@@ -97,12 +97,12 @@ mod tests {
             entity: Some(entity),
             groups: Vec::new(),
         };
-        let granted = Granted {
+        let granted = GrantedPolicy {
             policy: &default,
             namespace: &root,
-            filling: Filling::default(),
+            filling: TemplateOptions::default(),
         };
-        let acl = Acl::of([granted], &identity, 0);
+        let acl = Acl::from_policies([granted], &identity, 0);
         for (path, capabilities) in [
             ("auth/token/lookup-self", &["read"][..]),
             ("auth/token/lookup", &["deny"]),

@@ -18,18 +18,18 @@ pub enum PolicyError {
 }
 
 /// An error at a byte offset of the text.
-pub struct Fault {
+pub struct SyntaxError {
     pub(super) at: usize,
     pub(super) reason: Cow<'static, str>,
 }
 
-impl Fault {
+impl SyntaxError {
     pub fn at(at: usize, reason: impl Into<Cow<'static, str>>) -> Self {
         let reason = reason.into();
         Self { at, reason }
     }
 
-    pub(super) fn shown_in(self, text: &str) -> PolicyError {
+    pub(super) fn into_policy_error(self, text: &str) -> PolicyError {
         let before = &text[..self.at];
         let line_at = before.rfind('\n').map_or(0, |end| end + 1);
         let line = text[line_at..].lines().next().unwrap_or_default();

@@ -29,15 +29,15 @@ pub enum Kind {
 }
 
 /// The text of a JSON scalar. `None` for an array or an object.
-pub fn plain(text: &str) -> Option<Zeroizing<String>> {
-    match object::text_of(text) {
+pub fn scalar_text(text: &str) -> Option<Zeroizing<String>> {
+    match object::decode_json_string(text) {
         Some(text) => Some(text),
         None => (!text.starts_with(['{', '['])).then(|| Zeroizing::new(text.to_owned())),
     }
 }
 
 /// Parses a boolean as Go does. An empty string is false.
-pub fn flag(text: &str) -> Option<bool> {
+pub fn parse_flag(text: &str) -> Option<bool> {
     match text {
         "true" | "TRUE" | "True" | "t" | "T" | "1" => Some(true),
         "false" | "FALSE" | "False" | "f" | "F" | "0" | "" => Some(false),
@@ -46,7 +46,7 @@ pub fn flag(text: &str) -> Option<bool> {
 }
 
 /// Converts a JSON value to an integer, as leniently as Vault does.
-pub fn integer(text: &str) -> Option<i64> {
+pub fn parse_integer(text: &str) -> Option<i64> {
     match text {
         "null" | "false" | "\"\"" => Some(0),
         "true" => Some(1),
@@ -56,7 +56,7 @@ pub fn integer(text: &str) -> Option<i64> {
 
 /// Parses seconds, days (`30d`) or a Go duration (`1h30m`). Returns whether it is negative, and its
 /// magnitude.
-pub fn duration(text: &str) -> Option<(bool, Duration)> {
+pub fn parse_duration(text: &str) -> Option<(bool, Duration)> {
     if text.is_empty() {
         return Some((false, Duration::ZERO));
     }

@@ -1,6 +1,6 @@
 //! Fuzzes the policy parser with arbitrary text.
 
-use super::{Acl, Filling, Granted, Identity, Policy, PolicyError};
+use super::{Acl, GrantedPolicy, Identity, Policy, PolicyError, TemplateOptions};
 use conclave_fuzz::{explore, in_bounded_memory};
 use conclave_types::name::NamespacePath;
 
@@ -30,18 +30,18 @@ fn policies() {
                 let saved = text.trim_start_matches('\u{feff}').replace('\n', "\r\n");
                 let saved = format!("\u{feff}{saved}");
                 assert!(Policy::parse(&saved).is_ok());
-                let granted = Granted {
+                let granted = GrantedPolicy {
                     policy: &policy,
                     namespace: &NamespacePath::root(),
-                    filling: Filling::default(),
+                    filling: TemplateOptions::default(),
                 };
-                let acl = Acl::of([granted], &Identity::default(), 0);
+                let acl = Acl::from_policies([granted], &Identity::default(), 0);
                 for path in ["a/b/b", "a/", &text] {
                     assert!(!acl.capabilities(granted.namespace, path).is_empty());
                 }
             }
             Err(PolicyError::At { line, column, reason }) => {
-                let text = super::plain(&text);
+                let text = super::normalize_text(&text);
                 let place = text.split('\n').nth(line - 1).expect("the reported line exists");
                 assert!((1..=place.chars().count() + 1).contains(&column));
                 assert!(!reason.contains(HIDDEN), "{reason}");

@@ -44,7 +44,7 @@ pub struct Group {
 /// Which special characters a substituted value may contain. A slash or wildcard would match other paths than
 /// intended.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Filling {
+pub struct TemplateOptions {
     pub slashes: bool,
     pub wildcards: bool,
 }
@@ -85,18 +85,18 @@ impl Template {
     }
 
     /// Fills in the templates. Returns `None` if a value is missing or contains a forbidden character.
-    pub(super) fn filled(
+    pub(super) fn render(
         &self,
         identity: &Identity,
         namespace: &NamespacePath,
-        filling: Filling,
+        filling: TemplateOptions,
     ) -> Option<Cow<'_, str>> {
         if !self.is_templated() {
             return Some(Cow::Borrowed(&self.beginning));
         }
         let mut path = self.beginning.clone();
         for (selector, text) in &self.gaps {
-            let known = identity.find(selector, namespace)?;
+            let known = identity.resolve(selector, namespace)?;
             if (known.contains('/') && !filling.slashes) || (known.contains(['*', '+']) && !filling.wildcards)
             {
                 return None;
@@ -110,9 +110,9 @@ impl Template {
 
 impl Identity {
     /// Resolves a selector. Groups are found by name only in the policy's namespace, and by ID in any.
-    fn find(&self, selector: &str, namespace: &NamespacePath) -> Option<&str> {
+    fn resolve(&self, selector: &str, namespace: &NamespacePath) -> Option<&str> {
         if let Some(selector) = selector.strip_prefix("identity.entity.") {
-            return self.entity.as_ref()?.find(selector);
+            return self.entity.as_ref()?.resolve(selector);
         }
         let (kind, selector) = selector.strip_prefix("identity.groups.")?.split_once('.')?;
         let (which, selector) = selector.split_once('.')?;
@@ -121,14 +121,14 @@ impl Identity {
             "names" => group.namespace == *namespace && group.name == which,
             _ => false,
         })?;
-        found(selector, &group.id, &group.name, &group.metadata)
+        resolve_common_selector(selector, &group.id, &group.name, &group.metadata)
     }
 }
 
 impl Entity {
-    fn find(&self, selector: &str) -> Option<&str> {
+    fn resolve(&self, selector: &str) -> Option<&str> {
         let Some(selector) = selector.strip_prefix("aliases.") else {
-            return found(selector, &self.id, &self.name, &self.metadata);
+            return resolve_common_selector(selector, &self.id, &self.name, &self.metadata);
         };
         let (accessor, selector) = selector.split_once('.')?;
         let alias = self
@@ -137,13 +137,13 @@ impl Entity {
             .find(|alias| alias.mount_accessor == accessor)?;
         match selector.strip_prefix("custom_metadata.") {
             Some(key) => alias.custom_metadata.get(key).map(String::as_str),
-            None => found(selector, &alias.id, &alias.name, &alias.metadata),
+            None => resolve_common_selector(selector, &alias.id, &alias.name, &alias.metadata),
         }
     }
 }
 
 /// Resolves the selectors that entities, aliases and groups share.
-fn found<'a>(
+fn resolve_common_selector<'a>(
     selector: &str,
     id: &'a str,
     name: &'a str,
@@ -194,9 +194,9 @@ mod tests {
         }
     }
 
-    fn filled(path: &str, identity: &Identity, filling: Filling) -> Option<String> {
+    fn render_path(path: &str, identity: &Identity, filling: TemplateOptions) -> Option<String> {
         let template = Template::parse(path).unwrap_or_else(|| panic!("{path}"));
-        let path = template.filled(identity, &NamespacePath::root(), filling);
+        let path = template.render(identity, &NamespacePath::root(), filling);
         path.map(Cow::into_owned)
     }
 
@@ -225,7 +225,7 @@ mod tests {
             ("{{identity.groups.ids.g-2.metadata.floor}}", "3"),
         ] {
             assert_eq!(
-                filled(path, &ada(), Filling::default()).as_deref(),
+                render_path(path, &ada(), TemplateOptions::default()).as_deref(),
                 Some(expected)
             );
             assert_eq!(Template::parse(path).unwrap().is_templated(), path.contains('{'));
@@ -248,25 +248,33 @@ mod tests {
             "",
         ] {
             assert_eq!(
-                filled(&format!("a/{{{{{selector}}}}}"), &ada(), Filling::default()),
+                render_path(
+                    &format!("a/{{{{{selector}}}}}"),
+                    &ada(),
+                    TemplateOptions::default()
+                ),
                 None,
                 "{selector}"
             );
         }
         assert_eq!(
-            filled("{{identity.entity.id}}", &Identity::default(), Filling::default()),
+            render_path(
+                "{{identity.entity.id}}",
+                &Identity::default(),
+                TemplateOptions::default()
+            ),
             None
         );
-        let filling = Filling {
+        let filling = TemplateOptions {
             slashes: true,
             wildcards: true,
         };
         assert_eq!(
-            filled("{{identity.entity.metadata.path}}", &ada(), filling).as_deref(),
+            render_path("{{identity.entity.metadata.path}}", &ada(), filling).as_deref(),
             Some("a/b")
         );
         assert_eq!(
-            filled("{{identity.entity.metadata.star}}", &ada(), filling).as_deref(),
+            render_path("{{identity.entity.metadata.star}}", &ada(), filling).as_deref(),
             Some("a*")
         );
     }

@@ -5,17 +5,17 @@
 
 /// A template that builds a key's path from the list's path and the key.
 #[derive(Clone)]
-pub struct KeysFilter(Vec<Piece>);
+pub struct KeysFilter(Vec<TemplatePart>);
 
 #[derive(Clone)]
-enum Piece {
+enum TemplatePart {
     Text(String),
-    Path(Vec<Change>),
-    Key(Vec<Change>),
+    Path(Vec<Transform>),
+    Key(Vec<Transform>),
 }
 
 #[derive(Clone)]
-enum Change {
+enum Transform {
     Replace { from: String, to: String },
     Lowercase,
     Uppercase,
@@ -32,12 +32,12 @@ impl KeysFilter {
         let mut rest = template;
         while let Some((text, after)) = rest.split_once("{{") {
             let (inner, after) = after.split_once("}}").ok_or("expected `}}` after `{{`")?;
-            pieces.push(Piece::Text(text.to_owned()));
-            pieces.push(Piece::parse(inner).ok_or(UNKNOWN)?);
+            pieces.push(TemplatePart::Text(text.to_owned()));
+            pieces.push(TemplatePart::parse(inner).ok_or(UNKNOWN)?);
             rest = after;
         }
-        pieces.push(Piece::Text(rest.to_owned()));
-        if !pieces.iter().any(|piece| matches!(piece, Piece::Key(_))) {
+        pieces.push(TemplatePart::Text(rest.to_owned()));
+        if !pieces.iter().any(|piece| matches!(piece, TemplatePart::Key(_))) {
             return Err("expected {{ .key }} in the template");
         }
         Ok(Self(pieces))
@@ -45,27 +45,27 @@ impl KeysFilter {
 
     pub(super) fn path_of(&self, list: &str, key: &str) -> String {
         let written = self.0.iter().map(|piece| match piece {
-            Piece::Text(text) => text.clone(),
-            Piece::Path(changes) => changed(list, changes),
-            Piece::Key(changes) => changed(key, changes),
+            TemplatePart::Text(text) => text.clone(),
+            TemplatePart::Path(changes) => apply_transforms(list, changes),
+            TemplatePart::Key(changes) => apply_transforms(key, changes),
         });
         written.collect()
     }
 }
 
-impl Piece {
+impl TemplatePart {
     fn parse(inner: &str) -> Option<Self> {
-        let mut words = words(inner)?.into_iter();
+        let mut words = split_words(inner)?.into_iter();
         let what = words.next()?;
         let mut changes = Vec::new();
         while let Some(bar) = words.next() {
             let change = match (bar, words.next()?) {
-                ("|", "replace") => Change::Replace {
-                    from: quoted(words.next()?)?,
-                    to: quoted(words.next()?)?,
+                ("|", "replace") => Transform::Replace {
+                    from: unquote(words.next()?)?,
+                    to: unquote(words.next()?)?,
                 },
-                ("|", "lowercase") => Change::Lowercase,
-                ("|", "uppercase") => Change::Uppercase,
+                ("|", "lowercase") => Transform::Lowercase,
+                ("|", "uppercase") => Transform::Uppercase,
                 _ => return None,
             };
             changes.push(change);
@@ -79,7 +79,7 @@ impl Piece {
 }
 
 /// Splits an action into words, pipes and quoted strings.
-fn words(inner: &str) -> Option<Vec<&str>> {
+fn split_words(inner: &str) -> Option<Vec<&str>> {
     let mut words = Vec::new();
     let mut rest = inner.trim_start();
     while let Some(first) = rest.chars().next() {
@@ -95,7 +95,7 @@ fn words(inner: &str) -> Option<Vec<&str>> {
     Some(words)
 }
 
-fn quoted(word: &str) -> Option<String> {
+fn unquote(word: &str) -> Option<String> {
     let inner = |mark: char| word.strip_prefix(mark)?.strip_suffix(mark);
     let text = inner('"')
         .filter(|text| !text.contains('\\'))
@@ -103,11 +103,11 @@ fn quoted(word: &str) -> Option<String> {
     Some(text.to_owned())
 }
 
-fn changed(text: &str, changes: &[Change]) -> String {
+fn apply_transforms(text: &str, changes: &[Transform]) -> String {
     changes.iter().fold(text.to_owned(), |text, change| match change {
-        Change::Replace { from, to } => text.replace(from, to),
-        Change::Lowercase => text.to_lowercase(),
-        Change::Uppercase => text.to_uppercase(),
+        Transform::Replace { from, to } => text.replace(from, to),
+        Transform::Lowercase => text.to_lowercase(),
+        Transform::Uppercase => text.to_uppercase(),
     })
 }
 

@@ -3,7 +3,7 @@
 //! Current HCL libraries implement version 2. In version 1, strings have C's escapes, and a quotation mark
 //! inside `${…}` does not end them. A text that starts with a brace is JSON.
 
-use super::Fault;
+use super::SyntaxError;
 use conclave_types::{name::is_format_character, object};
 
 /// Splits a policy into tokens.
@@ -50,25 +50,25 @@ impl<'t> Lexer<'t> {
     }
 
     /// Returns the next token's offset and the token.
-    pub(super) fn next(&mut self) -> Result<(usize, Token), Fault> {
-        self.skip_blank()?;
+    pub(super) fn next(&mut self) -> Result<(usize, Token), SyntaxError> {
+        self.skip_whitespace()?;
         let (at, rest) = (self.at, self.rest());
         let token = match rest.chars().next() {
             None => Token::End,
-            Some('"') if self.is_json => self.json_text()?,
-            Some('"') => self.text()?,
+            Some('"') if self.is_json => self.json_string()?,
+            Some('"') => self.hcl_string()?,
             Some('<') if rest.starts_with("<<") && !self.is_json => self.heredoc()?,
             Some('-' | '0'..='9') => self.number()?,
             Some(first) if first.is_alphabetic() || first == '_' => self.word()?,
-            Some(sign @ ('{' | '}' | '[' | ']' | ',')) => self.sign(sign),
-            Some('=') if !self.is_json => self.sign('='),
-            Some(':') if self.is_json => self.sign('='),
-            Some(other) => return Err(Fault::at(at, unexpected(other))),
+            Some(sign @ ('{' | '}' | '[' | ']' | ',')) => self.punctuation(sign),
+            Some('=') if !self.is_json => self.punctuation('='),
+            Some(':') if self.is_json => self.punctuation('='),
+            Some(other) => return Err(SyntaxError::at(at, unexpected_char_message(other))),
         };
         Ok((at, token))
     }
 
-    fn sign(&mut self, sign: char) -> Token {
+    fn punctuation(&mut self, sign: char) -> Token {
         self.at += 1;
         Token::Sign(sign)
     }
@@ -78,7 +78,7 @@ impl<'t> Lexer<'t> {
     }
 
     /// Skips white space and comments.
-    fn skip_blank(&mut self) -> Result<(), Fault> {
+    fn skip_whitespace(&mut self) -> Result<(), SyntaxError> {
         loop {
             self.at = self.text.len() - self.rest().trim_start_matches(BLANK).len();
             let rest = self.rest();
@@ -88,7 +88,7 @@ impl<'t> Lexer<'t> {
                 rest.find('\n').unwrap_or(rest.len())
             } else if let Some(comment) = rest.strip_prefix("/*") {
                 let end = comment.find("*/");
-                end.ok_or_else(|| Fault::at(self.at, "unterminated comment"))? + 4
+                end.ok_or_else(|| SyntaxError::at(self.at, "unterminated comment"))? + 4
             } else {
                 0
             };
@@ -99,7 +99,7 @@ impl<'t> Lexer<'t> {
         }
     }
 
-    fn word(&mut self) -> Result<Token, Fault> {
+    fn word(&mut self) -> Result<Token, SyntaxError> {
         let (at, rest) = (self.at, self.rest());
         let end = rest.find(|character: char| !character.is_alphanumeric() && !"_-.".contains(character));
         let word = &rest[..end.unwrap_or(rest.len())];
@@ -108,12 +108,12 @@ impl<'t> Lexer<'t> {
             "true" => Ok(Token::Bool(true)),
             "false" => Ok(Token::Bool(false)),
             "null" if self.is_json => Ok(Token::Null),
-            _ if self.is_json => Err(Fault::at(at, UNQUOTED)),
+            _ if self.is_json => Err(SyntaxError::at(at, UNQUOTED)),
             word => Ok(Token::Word(word.to_owned())),
         }
     }
 
-    fn number(&mut self) -> Result<Token, Fault> {
+    fn number(&mut self) -> Result<Token, SyntaxError> {
         let (at, rest) = (self.at, self.rest());
         // A sign is part of the number at its start and in an exponent.
         let mut before = 'e';
@@ -124,13 +124,13 @@ impl<'t> Lexer<'t> {
         });
         let text = &rest[..end.unwrap_or(rest.len())];
         self.at += text.len();
-        let number = number(text, self.is_json);
+        let number = parse_number(text, self.is_json);
         number
             .map(Token::Number)
-            .ok_or_else(|| Fault::at(at, "invalid number, or too large"))
+            .ok_or_else(|| SyntaxError::at(at, "invalid number, or too large"))
     }
 
-    fn json_text(&mut self) -> Result<Token, Fault> {
+    fn json_string(&mut self) -> Result<Token, SyntaxError> {
         let (at, rest) = (self.at, self.rest());
         let mut is_escaped = true;
         let end = rest.bytes().position(|byte| {
@@ -139,15 +139,16 @@ impl<'t> Lexer<'t> {
             is_end
         });
         let end = end.filter(|end| rest.as_bytes()[*end] == b'"');
-        let string = &rest[..=end.ok_or_else(|| Fault::at(at, UNENDED))?];
+        let string = &rest[..=end.ok_or_else(|| SyntaxError::at(at, UNTERMINATED))?];
         self.at += string.len();
-        let text = object::text_of(string).ok_or_else(|| Fault::at(at, "invalid escape in a JSON string"))?;
+        let text = object::decode_json_string(string)
+            .ok_or_else(|| SyntaxError::at(at, "invalid escape in a JSON string"))?;
         Ok(Token::Text(text.to_string()))
     }
 
-    fn text(&mut self) -> Result<Token, Fault> {
+    fn hcl_string(&mut self) -> Result<Token, SyntaxError> {
         let begin = self.at;
-        let unended = || Fault::at(begin, UNENDED);
+        let unended = || SyntaxError::at(begin, UNTERMINATED);
         self.at += 1;
         // Bytes, because one character may be written as several escapes.
         let mut text = Vec::new();
@@ -157,8 +158,8 @@ impl<'t> Lexer<'t> {
                 [b'"', ..] => break,
                 [] | [b'\n', ..] => return Err(unended()),
                 [b'\\', ..] => {
-                    let (length, what) = escape(rest).ok_or_else(|| {
-                        Fault::at(
+                    let (length, what) = decode_escape(rest).ok_or_else(|| {
+                        SyntaxError::at(
                             self.at,
                             "unknown escape; write a literal backslash as two backslashes",
                         )
@@ -167,7 +168,7 @@ impl<'t> Lexer<'t> {
                     text.extend(what);
                 }
                 [b'$', b'{', ..] => {
-                    let length = braced(rest).ok_or_else(unended)?;
+                    let length = interpolation_length(rest).ok_or_else(unended)?;
                     text.extend_from_slice(&rest[..length]);
                     self.at += length;
                 }
@@ -180,20 +181,22 @@ impl<'t> Lexer<'t> {
         self.at += 1;
         let text = String::from_utf8(text);
         text.map(Token::Text)
-            .map_err(|_| Fault::at(begin, "the escapes in this string are not valid UTF-8"))
+            .map_err(|_| SyntaxError::at(begin, "the escapes in this string are not valid UTF-8"))
     }
 
     /// Reads lines up to one that has only the word after `<<`. With `<<-`, that line's indentation is
     /// removed from all lines, provided that all have it.
-    fn heredoc(&mut self) -> Result<Token, Fault> {
+    fn heredoc(&mut self) -> Result<Token, SyntaxError> {
         let begin = self.at;
         let opening = &self.rest()[2..];
         let indented = opening.strip_prefix('-');
         let (word, body) = indented
             .unwrap_or(opening)
             .split_once('\n')
-            .filter(|(word, _)| !word.is_empty() && word.chars().all(belongs_to_heredocs))
-            .ok_or_else(|| Fault::at(begin, "expected a word after `<<`, and then the end of the line"))?;
+            .filter(|(word, _)| !word.is_empty() && word.chars().all(is_heredoc_marker_char))
+            .ok_or_else(|| {
+                SyntaxError::at(begin, "expected a word after `<<`, and then the end of the line")
+            })?;
         let mut length = 0;
         for line in body.split_inclusive('\n') {
             let closing = line.trim_start();
@@ -216,22 +219,22 @@ impl<'t> Lexer<'t> {
             };
             return Ok(Token::Text(text));
         }
-        Err(Fault::at(
+        Err(SyntaxError::at(
             begin,
             "unterminated heredoc: no line has only its closing word",
         ))
     }
 }
 
-fn belongs_to_heredocs(character: char) -> bool {
+fn is_heredoc_marker_char(character: char) -> bool {
     character.is_alphanumeric() || character == '_'
 }
 
 const UNQUOTED: &str = "strings need quotation marks (\")";
-const UNENDED: &str = "unterminated string: no closing quotation mark on this line";
+const UNTERMINATED: &str = "unterminated string: no closing quotation mark on this line";
 
 /// The error message for an unexpected character, with a hint at the likely mistake.
-fn unexpected(character: char) -> &'static str {
+fn unexpected_char_message(character: char) -> &'static str {
     match character {
         '\'' => "strings need double quotation marks (\"), not single ones",
         ':' => "expected `=` or `{`: colons are only in JSON, which begins with a brace",
@@ -245,7 +248,7 @@ fn unexpected(character: char) -> &'static str {
 }
 
 /// Parses a number. As in C, `0x1f` and `017` are integers, except in JSON.
-fn number(text: &str, is_json: bool) -> Option<Number> {
+fn parse_number(text: &str, is_json: bool) -> Option<Number> {
     let digits = text.strip_prefix('-').unwrap_or(text);
     let whole = |digits: &str, radix| {
         let sign = if text.starts_with('-') { "-" } else { "" };
@@ -270,7 +273,7 @@ fn number(text: &str, is_json: bool) -> Option<Number> {
 }
 
 /// Decodes an escape. Returns its length and the bytes that it stands for.
-fn escape(text: &[u8]) -> Option<(usize, Vec<u8>)> {
+fn decode_escape(text: &[u8]) -> Option<(usize, Vec<u8>)> {
     let number = |at: usize, digits: usize, radix: u32| {
         let digits = std::str::from_utf8(text.get(at..at + digits)?).ok()?;
         let is_number = digits.chars().all(|digit| digit.is_digit(radix));
@@ -297,7 +300,7 @@ fn escape(text: &[u8]) -> Option<(usize, Vec<u8>)> {
 }
 
 /// The length of a `${…}`, including nested braces.
-fn braced(text: &[u8]) -> Option<usize> {
+fn interpolation_length(text: &[u8]) -> Option<usize> {
     let mut depth = 0_usize;
     for (at, byte) in text.iter().enumerate() {
         match byte {
@@ -325,7 +328,7 @@ mod tests {
         }
     }
 
-    fn only(text: &str) -> Token {
+    fn single_token(text: &str) -> Token {
         let mut tokens = tokens(text).unwrap_or_else(|reason| panic!("{text}: {reason}"));
         assert_eq!(tokens.len(), 1, "{text}: {tokens:?}");
         tokens.remove(0)
@@ -344,7 +347,7 @@ mod tests {
             ("\"${\n}\"", "${\n}"),
             ("\"$\"", "$"),
         ] {
-            assert_eq!(only(text), Token::Text(meaning.to_owned()), "{text}");
+            assert_eq!(single_token(text), Token::Text(meaning.to_owned()), "{text}");
         }
         for text in [
             "\"a",
@@ -378,7 +381,7 @@ mod tests {
             ("<<-EOF\n  a\n b\n  EOF\n", "  a\n b\n"),
             ("<<-EOF\na EOF\nEOF\n", "a EOF\n"),
         ] {
-            assert_eq!(only(text), Token::Text(meaning.to_owned()), "{text}");
+            assert_eq!(single_token(text), Token::Text(meaning.to_owned()), "{text}");
         }
         for text in ["<<EOF", "<<\na\n", "<<EOF x\nEOF\n", "<<EOF\nEOF x\n", "<a"] {
             assert!(tokens(text).is_err(), "{text}");
@@ -386,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_whole_or_real() {
+    fn numbers_are_integers_or_floats() {
         for (text, number) in [
             ("0", Number::Whole(0)),
             ("-12", Number::Whole(-12)),
@@ -396,7 +399,7 @@ mod tests {
             ("2e-1", Number::Real(0.2)),
             ("-9223372036854775808", Number::Whole(i64::MIN)),
         ] {
-            assert_eq!(only(text), Token::Number(number), "{text}");
+            assert_eq!(single_token(text), Token::Number(number), "{text}");
         }
         for text in [
             "1a",

@@ -12,7 +12,7 @@
 //! | `field_types` | the types of request fields, and how their values are read |
 //! | `keys_filter` | filters the keys of a list |
 //! | `identity` | templated paths |
-//! | `spelling` | case-insensitive names in paths |
+//! | `case_folding` | case-insensitive names in paths |
 //! | `pattern` | path patterns and their priority |
 //! | `acl` | merges a token's policies and evaluates requests |
 //! | `outline` | a summary of a policy's rules, for imports |
@@ -25,6 +25,7 @@
 
 mod acl;
 mod built_in;
+mod case_folding;
 mod error;
 pub mod field_types;
 #[cfg(test)]
@@ -39,17 +40,16 @@ mod pattern;
 mod permissions;
 mod request;
 mod rules;
-mod spelling;
 mod values;
 
-pub use acl::{Acl, Granted};
+pub use acl::{Acl, GrantedPolicy};
 pub use built_in::{DEFAULT, RESPONSE_WRAPPING};
-pub use error::{Fault, PolicyError};
-pub use identity::{Alias, Entity, Filling, Group, Identity};
+pub use error::{PolicyError, SyntaxError};
+pub use identity::{Alias, Entity, Group, Identity, TemplateOptions};
 pub use keys_filter::KeysFilter;
 pub use outline::RuleOutline;
 pub use parameters::{Parameters, TypedBody};
-pub use request::{Allowed, Operation, Request};
+pub use request::{AllowedRequest, Operation, Request};
 pub use {
     lexer::Number,
     parser::{Field, Node, Value},
@@ -69,7 +69,7 @@ const TEXT_BYTES_MAX: usize = 1024 * 1024;
 impl Policy {
     /// Parses a policy. It may have a byte order mark, and LF, CRLF or CR line endings.
     pub fn parse(text: &str) -> Result<Self, PolicyError> {
-        read_as(text, rules::read).map(|rules| Self { rules })
+        parse_with(text, rules::parse_rules).map(|rules| Self { rules })
     }
 
     /// The number of `path` blocks.
@@ -89,18 +89,21 @@ impl Policy {
 }
 
 /// Parses HCL or JSON, and converts its top-level fields with `read`.
-pub fn read_as<T>(text: &str, read: impl FnOnce(Vec<Field>) -> Result<T, Fault>) -> Result<T, PolicyError> {
+pub fn parse_with<T>(
+    text: &str,
+    read: impl FnOnce(Vec<Field>) -> Result<T, SyntaxError>,
+) -> Result<T, PolicyError> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(PolicyError::TooLong {
             limit_bytes: TEXT_BYTES_MAX,
         });
     }
-    let text = plain(text);
+    let text = normalize_text(text);
     let read = parser::parse(&text).and_then(read);
-    read.map_err(|fault| fault.shown_in(&text))
+    read.map_err(|fault| fault.into_policy_error(&text))
 }
 
-fn plain(text: &str) -> Cow<'_, str> {
+fn normalize_text(text: &str) -> Cow<'_, str> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     if text.contains('\r') {
         text.replace("\r\n", "\n").replace('\r', "\n").into()

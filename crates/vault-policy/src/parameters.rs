@@ -74,9 +74,8 @@ impl Parameters<'_> {
         self.all(|name, value| {
             if name == wanted {
                 found = Some(match value {
-                    ParameterValue::Json(json) => {
-                        object::text_of(json).map_or_else(|| json.to_owned(), |text| text.to_string())
-                    }
+                    ParameterValue::Json(json) => object::decode_json_string(json)
+                        .map_or_else(|| json.to_owned(), |text| text.to_string()),
                     ParameterValue::Text(text) => text.to_owned(),
                 });
             }
@@ -90,18 +89,18 @@ impl ParameterValue<'_> {
     /// Its text, if it is a string.
     pub(super) fn string(&self) -> Option<Zeroizing<String>> {
         match *self {
-            Self::Json(json) => object::text_of(json),
+            Self::Json(json) => object::decode_json_string(json),
             Self::Text(text) => Some(Zeroizing::new(text.to_owned())),
         }
     }
 
     /// Whether it matches one of these values. An empty list matches everything.
-    pub(super) fn is_among(&self, values: &[Value]) -> bool {
+    pub(super) fn matches_any(&self, values: &[Value]) -> bool {
         let is = |value: &Value| match (value, self) {
             (Value::Text(pattern), Self::Text(text)) => matches(pattern, text),
             (_, Self::Text(_)) => false,
             (Value::Text(pattern), Self::Json(json)) => {
-                object::text_of(json).is_some_and(|text| matches(pattern, &text))
+                object::decode_json_string(json).is_some_and(|text| matches(pattern, &text))
             }
             (value, Self::Json(json)) => is_equal(value, json),
         };
@@ -132,7 +131,7 @@ fn is_equal(value: &Value, json: &str) -> bool {
             Err(_) => json.parse() == Ok(*number as f64),
         },
         Value::Number(Number::Real(number)) => json.parse() == Ok(*number),
-        Value::Text(text) => object::text_of(json).is_some_and(|json| *json == *text),
+        Value::Text(text) => object::decode_json_string(json).is_some_and(|json| *json == *text),
         Value::List(nodes) => serde_json::from_str::<Vec<&RawValue>>(json).is_ok_and(|list| {
             let is_equal = |(node, json): (&Node, &&RawValue)| is_equal(&node.value, json.get());
             list.len() == nodes.len() && nodes.iter().zip(&list).all(is_equal)
@@ -155,18 +154,18 @@ mod tests {
     use crate::parser;
 
     /// Whether a parameter with this value matches a rule's list.
-    fn is_among(list: &str, json: &str) -> bool {
+    fn list_matches(list: &str, json: &str) -> bool {
         let mut fields = parser::parse(&format!("a = {list}")).unwrap_or_else(|_| panic!("{list}"));
         let Value::List(nodes) = fields.remove(0).node.value else {
             panic!("{list}")
         };
         let values: Vec<Value> = nodes.into_iter().map(|node| node.value).collect();
         let body = Object::parse(format!("{{\"a\": {json}}}").as_bytes()).unwrap();
-        Parameters::Body(&body).all(|_, given| given.is_among(&values))
+        Parameters::Body(&body).all(|_, given| given.matches_any(&values))
     }
 
     #[test]
-    fn values_are_compared_by_what_they_mean() {
+    fn values_are_compared_after_parsing() {
         for (list, json) in [
             ("[]", "{}"),
             ("[\"a\", \"b\"]", "\"b\""),
@@ -186,7 +185,7 @@ mod tests {
                 r#"{"n": [{}], "good": "one"}"#,
             ),
         ] {
-            assert!(is_among(list, json), "{json} is not in {list}");
+            assert!(list_matches(list, json), "{json} is not in {list}");
         }
         for (list, json) in [
             ("[\"a\"]", "\"A\""),
@@ -203,7 +202,7 @@ mod tests {
             ("[{a = 1}]", "{}"),
             ("[{}]", r#"{"a": 1}"#),
         ] {
-            assert!(!is_among(list, json), "{json} is in {list}");
+            assert!(!list_matches(list, json), "{json} is in {list}");
         }
     }
 
@@ -213,7 +212,7 @@ mod tests {
         assert_eq!(query.text("limit").as_deref(), Some("10"));
         assert_eq!(query.text("a b").as_deref(), Some("/"));
         assert!(query.has("a b") && !query.has("a"));
-        assert!(!query.all(|_, given| given.is_among(&[Value::Number(Number::Whole(10))])));
+        assert!(!query.all(|_, given| given.matches_any(&[Value::Number(Number::Whole(10))])));
         assert_eq!(Parameters::None.text("limit"), None);
     }
 }

@@ -2,7 +2,7 @@
 //! `{"path": {"a": { … }}}` give the same tree.
 
 use super::{
-    Fault,
+    SyntaxError,
     lexer::{Lexer, Number, Token},
 };
 
@@ -36,7 +36,7 @@ pub struct Field {
 const DEPTH_MAX: usize = 32;
 
 /// Parses a whole text.
-pub(super) fn parse(text: &str) -> Result<Vec<Field>, Fault> {
+pub(super) fn parse(text: &str) -> Result<Vec<Field>, SyntaxError> {
     let mut lexer = Lexer::new(text);
     let next = lexer.next()?;
     let mut parser = Parser {
@@ -51,7 +51,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<Field>, Fault> {
     let fields = parser.fields(&Token::Sign('}'))?;
     match parser.take()? {
         (_, Token::End) => Ok(fields),
-        (at, _) => Err(Fault::at(at, "expected nothing after the closing brace")),
+        (at, _) => Err(SyntaxError::at(at, "expected nothing after the closing brace")),
     }
 }
 
@@ -63,7 +63,7 @@ struct Parser<'t> {
 }
 
 impl Parser<'_> {
-    fn take(&mut self) -> Result<(usize, Token), Fault> {
+    fn take(&mut self) -> Result<(usize, Token), SyntaxError> {
         // Do not read past the end.
         if self.next.1 == Token::End {
             return Ok((self.next.0, Token::End));
@@ -73,22 +73,22 @@ impl Parser<'_> {
     }
 
     /// Parses fields up to and including the `end` token.
-    fn fields(&mut self, end: &Token) -> Result<Vec<Field>, Fault> {
+    fn fields(&mut self, end: &Token) -> Result<Vec<Field>, SyntaxError> {
         let mut fields = Vec::new();
         while self.next.1 != *end {
             fields.push(self.field()?);
-            self.separated(end, self.lexer.is_json())?;
+            self.consume_comma(end, self.lexer.is_json())?;
         }
         self.take()?;
         Ok(fields)
     }
 
     /// Consumes a comma. A trailing one is allowed.
-    fn separated(&mut self, end: &Token, is_needed: bool) -> Result<(), Fault> {
+    fn consume_comma(&mut self, end: &Token, is_needed: bool) -> Result<(), SyntaxError> {
         if self.next.1 == Token::Sign(',') {
             self.take()?;
         } else if is_needed && self.next.1 != *end {
-            return Err(Fault::at(
+            return Err(SyntaxError::at(
                 self.next.0,
                 "expected a comma, or the closing brace or bracket",
             ));
@@ -96,10 +96,10 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn field(&mut self) -> Result<Field, Fault> {
+    fn field(&mut self) -> Result<Field, SyntaxError> {
         let (at, name) = match self.take()? {
             (at, Token::Word(name) | Token::Text(name)) => (at, name),
-            (at, _) => return Err(Fault::at(at, "expected a name, or the closing brace")),
+            (at, _) => return Err(SyntaxError::at(at, "expected a name, or the closing brace")),
         };
         let is_json = self.lexer.is_json();
         let node = match &self.next.1 {
@@ -108,54 +108,57 @@ impl Parser<'_> {
                 self.value()?
             }
             Token::Sign('{') if !is_json => self.value()?,
-            Token::Word(_) | Token::Text(_) if !is_json => self.deeper(|parser| {
+            Token::Word(_) | Token::Text(_) if !is_json => self.nested(|parser| {
                 let field = parser.field()?;
                 Ok(Node {
                     at: field.at,
                     value: Value::Object(vec![field]),
                 })
             })?,
-            _ if is_json => return Err(Fault::at(self.next.0, "expected a colon")),
-            _ => return Err(Fault::at(self.next.0, "expected `=` or `{`")),
+            _ if is_json => return Err(SyntaxError::at(self.next.0, "expected a colon")),
+            _ => return Err(SyntaxError::at(self.next.0, "expected `=` or `{`")),
         };
         Ok(Field { at, name, node })
     }
 
-    fn value(&mut self) -> Result<Node, Fault> {
+    fn value(&mut self) -> Result<Node, SyntaxError> {
         let (at, token) = self.take()?;
         let value = match token {
             Token::Null => Value::Null,
             Token::Bool(is_true) => Value::Bool(is_true),
             Token::Number(number) => Value::Number(number),
             Token::Text(text) => Value::Text(text),
-            Token::Sign('{') => Value::Object(self.deeper(|parser| parser.fields(&Token::Sign('}')))?),
-            Token::Sign('[') => Value::List(self.deeper(Self::list)?),
+            Token::Sign('{') => Value::Object(self.nested(|parser| parser.fields(&Token::Sign('}')))?),
+            Token::Sign('[') => Value::List(self.nested(Self::list)?),
             Token::Word(_) => {
-                return Err(Fault::at(
+                return Err(SyntaxError::at(
                     at,
                     "expected a value; strings need quotation marks (\")",
                 ));
             }
-            Token::Sign(_) | Token::End => return Err(Fault::at(at, "expected a value")),
+            Token::Sign(_) | Token::End => return Err(SyntaxError::at(at, "expected a value")),
         };
         Ok(Node { at, value })
     }
 
-    fn list(&mut self) -> Result<Vec<Node>, Fault> {
+    fn list(&mut self) -> Result<Vec<Node>, SyntaxError> {
         const END: Token = Token::Sign(']');
         let mut nodes = Vec::new();
         while self.next.1 != END {
             nodes.push(self.value()?);
-            self.separated(&END, true)?;
+            self.consume_comma(&END, true)?;
         }
         self.take()?;
         Ok(nodes)
     }
 
-    fn deeper<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, Fault>) -> Result<T, Fault> {
+    fn nested<T>(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Result<T, SyntaxError>,
+    ) -> Result<T, SyntaxError> {
         if self.depth == DEPTH_MAX {
             let reason = format!("this is nested more than {DEPTH_MAX} levels deep");
-            return Err(Fault::at(self.next.0, reason));
+            return Err(SyntaxError::at(self.next.0, reason));
         }
         self.depth += 1;
         let read = read(self);
@@ -170,14 +173,14 @@ mod tests {
     use serde_json::{Map, Value as Json, json};
 
     /// Converts a tree to JSON, without offsets. The last of repeated names wins.
-    fn shown(value: &Value) -> Json {
+    fn to_json(value: &Value) -> Json {
         match value {
             Value::Null => Json::Null,
             Value::Bool(is_true) => json!(is_true),
             Value::Number(Number::Whole(number)) => json!(number),
             Value::Number(Number::Real(number)) => json!(number),
             Value::Text(text) => json!(text),
-            Value::List(nodes) => nodes.iter().map(|node| shown(&node.value)).collect(),
+            Value::List(nodes) => nodes.iter().map(|node| to_json(&node.value)).collect(),
             Value::Object(fields) => object(fields),
         }
     }
@@ -185,7 +188,7 @@ mod tests {
     fn object(fields: &[Field]) -> Json {
         let fields = fields
             .iter()
-            .map(|field| (field.name.clone(), shown(&field.node.value)));
+            .map(|field| (field.name.clone(), to_json(&field.node.value)));
         Json::Object(fields.collect::<Map<_, _>>())
     }
 

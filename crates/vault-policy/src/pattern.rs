@@ -14,7 +14,7 @@ pub(super) enum Pattern<'p> {
 
 /// A pattern with `+`, which matches any one segment, and optionally a final `*`.
 pub(super) struct Wildcards {
-    weight: Weight,
+    weight: Priority,
     /// Without the star.
     path: String,
 }
@@ -22,7 +22,7 @@ pub(super) struct Wildcards {
 /// The priority of a pattern. The highest match decides: the one whose first wildcard comes last, then one
 /// without `*`, then one with fewer `+`, then the longest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Weight {
+pub(super) struct Priority {
     literal_bytes: usize,
     is_whole: bool,
     wildcards: Reverse<usize>,
@@ -30,7 +30,7 @@ pub(super) struct Weight {
 }
 
 impl<'p> Pattern<'p> {
-    pub(super) fn of(path: &'p str) -> Self {
+    pub(super) fn parse(path: &'p str) -> Self {
         if path == "+" || path.starts_with("+/") || path.contains("/+") {
             return Self::Wildcards(path);
         }
@@ -41,9 +41,9 @@ impl<'p> Pattern<'p> {
     }
 }
 
-impl Weight {
+impl Priority {
     /// The priority of a prefix pattern. The length excludes the `*`.
-    pub(super) fn of_prefix(length_bytes: usize) -> Self {
+    pub(super) fn for_prefix(length_bytes: usize) -> Self {
         Self {
             literal_bytes: length_bytes,
             is_whole: false,
@@ -54,9 +54,9 @@ impl Weight {
 }
 
 impl Wildcards {
-    pub(super) fn of(pattern: &str) -> Self {
+    pub(super) fn parse(pattern: &str) -> Self {
         let path = pattern.strip_suffix('*').unwrap_or(pattern);
-        let weight = Weight {
+        let weight = Priority {
             // Any `+` counts here, even one inside a segment.
             literal_bytes: path.find('+').unwrap_or(path.len()),
             is_whole: path.len() == pattern.len(),
@@ -67,7 +67,7 @@ impl Wildcards {
         Self { weight, path }
     }
 
-    pub(super) fn weight(&self) -> Weight {
+    pub(super) fn priority(&self) -> Priority {
         self.weight
     }
 
@@ -94,7 +94,7 @@ impl Wildcards {
     }
 
     /// Whether the pattern may match something in a directory, which ends in a slash.
-    pub(super) fn reaches(&self, folder: &str) -> bool {
+    pub(super) fn may_match_below(&self, folder: &str) -> bool {
         let mut wanted = self.path.split('/');
         let mut parts = folder.trim_end_matches('/').split('/');
         parts.all(|part| {
@@ -110,8 +110,8 @@ mod tests {
     use super::*;
 
     fn matches(pattern: &str, path: &str) -> bool {
-        match Pattern::of(pattern) {
-            Pattern::Wildcards(pattern) => Wildcards::of(pattern).matches(path),
+        match Pattern::parse(pattern) {
+            Pattern::Wildcards(pattern) => Wildcards::parse(pattern).matches(path),
             Pattern::Exact(_) | Pattern::Prefix(_) => panic!("{pattern} has no wildcards"),
         }
     }

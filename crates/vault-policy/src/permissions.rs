@@ -4,7 +4,7 @@ use super::{
     keys_filter::KeysFilter,
     parameters::Parameters,
     parser::Value,
-    request::{Allowed, Operation, Request},
+    request::{AllowedRequest, Operation, Request},
     values::{is_allowed, is_denied},
 };
 use std::{
@@ -58,11 +58,11 @@ impl Rule {
     pub(super) const DENY: &str = "deny";
 
     /// Adds another rule for the same path.
-    pub(super) fn add(&mut self, other: &Self) {
+    pub(super) fn merge(&mut self, other: &Self) {
         match (&mut *self, other) {
             (Self::Deny, _) => {}
             (Self::Permit(_), Self::Deny) => *self = Self::Deny,
-            (Self::Permit(permissions), Self::Permit(other)) => permissions.add(other),
+            (Self::Permit(permissions), Self::Permit(other)) => permissions.merge(other),
         }
     }
 
@@ -74,7 +74,7 @@ impl Rule {
         }
     }
 
-    pub(super) fn decide(&self, request: &Request<'_>) -> Option<Allowed<'_>> {
+    pub(super) fn decide(&self, request: &Request<'_>) -> Option<AllowedRequest<'_>> {
         match self {
             Self::Deny => None,
             Self::Permit(permissions) => permissions.decide(request),
@@ -85,33 +85,33 @@ impl Rule {
 impl Permissions {
     /// Capabilities and constraints both accumulate: a limit that only one rule has applies to the merged
     /// rule.
-    fn add(&mut self, other: &Self) {
+    fn merge(&mut self, other: &Self) {
         self.capabilities.0 |= other.capabilities.0;
-        self.wrap_min = least(self.wrap_min, other.wrap_min);
-        self.wrap_max = least(self.wrap_max, other.wrap_max);
-        self.page_max = least(self.page_max, other.page_max);
-        add_values(&mut self.allowed, &other.allowed);
-        add_values(&mut self.denied, &other.denied);
+        self.wrap_min = min_if_set(self.wrap_min, other.wrap_min);
+        self.wrap_max = min_if_set(self.wrap_max, other.wrap_max);
+        self.page_max = min_if_set(self.page_max, other.page_max);
+        merge_values(&mut self.allowed, &other.allowed);
+        merge_values(&mut self.denied, &other.denied);
         self.required.extend(other.required.iter().cloned());
         if self.keys.is_none() {
             self.keys.clone_from(&other.keys);
         }
     }
 
-    fn decide(&self, request: &Request<'_>) -> Option<Allowed<'_>> {
+    fn decide(&self, request: &Request<'_>) -> Option<AllowedRequest<'_>> {
         let needed = request.operation.capability();
         if needed.is_some_and(|needed| !self.capabilities.contains(needed))
-            || !self.is_wrapped(request.wrap_for)
+            || !self.allows_wrapping_ttl(request.wrap_for)
         {
             return None;
         }
         let limit = match request.operation {
-            Operation::List | Operation::Scan => self.limit(&request.parameters)?,
+            Operation::List | Operation::Scan => self.apply_pagination_limit(&request.parameters)?,
             Operation::Delete => None,
-            _ if self.allow_parameters(&request.parameters) => None,
+            _ if self.allows_parameters(&request.parameters) => None,
             _ => return None,
         };
-        Some(Allowed {
+        Some(AllowedRequest {
             with_sudo: self.capabilities.contains(Capability::Sudo),
             limit,
             keys: self.keys.as_ref().filter(|_| request.operation.is_listing()),
@@ -119,7 +119,7 @@ impl Permissions {
     }
 
     /// Whether the requested wrapping TTL is within the limits.
-    fn is_wrapped(&self, wrap_for: Option<Duration>) -> bool {
+    fn allows_wrapping_ttl(&self, wrap_for: Option<Duration>) -> bool {
         if self.wrap_min.is_none() && self.wrap_max.is_none() {
             return true;
         }
@@ -129,15 +129,15 @@ impl Permissions {
     }
 
     /// Whether the parameters satisfy the required, allowed and denied lists.
-    fn allow_parameters(&self, parameters: &Parameters<'_>) -> bool {
+    fn allows_parameters(&self, parameters: &Parameters<'_>) -> bool {
         if !self.required.iter().all(|name| parameters.has(name)) {
             return false;
         }
         if self.denied.is_empty() && self.allowed.is_empty() {
             return true;
         }
-        let allows_others = self.allowed.is_empty() || self.allowed.contains_key(OTHERS);
-        let denies_all = self.denied.contains_key(OTHERS);
+        let allows_others = self.allowed.is_empty() || self.allowed.contains_key(ANY_PARAMETER);
+        let denies_all = self.denied.contains_key(ANY_PARAMETER);
         parameters.all(|name, value| {
             let name = name.to_lowercase();
             let kind = parameters.kind(&name);
@@ -149,7 +149,7 @@ impl Permissions {
     }
 
     /// Applies `pagination_limit`. `None` denies the request, and an inner `Some` replaces its `limit`.
-    fn limit(&self, parameters: &Parameters<'_>) -> Option<Option<u64>> {
+    fn apply_pagination_limit(&self, parameters: &Parameters<'_>) -> Option<Option<u64>> {
         const NAME: &str = "limit";
         const MAX: &str = "max";
         let asked = parameters.text(NAME);
@@ -168,9 +168,9 @@ impl Permissions {
 }
 
 /// Stands for all parameters that are not listed.
-const OTHERS: &str = "*";
+const ANY_PARAMETER: &str = "*";
 
-fn least<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
+fn min_if_set<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
     match (one, other) {
         (Some(one), Some(other)) => Some(one.min(other)),
         (one, other) => one.or(other),
@@ -178,7 +178,7 @@ fn least<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
 }
 
 /// Merges value lists. If either matches any value, so does the result.
-fn add_values(into: &mut Values, other: &Values) {
+fn merge_values(into: &mut Values, other: &Values) {
     for (name, values) in other {
         match into.get_mut(name) {
             Some(known) if known.is_empty() || values.is_empty() => known.clear(),
@@ -215,7 +215,7 @@ impl Capability {
         }
     }
 
-    pub(super) fn named(name: &str) -> Option<Self> {
+    pub(super) fn from_name(name: &str) -> Option<Self> {
         Self::ALL
             .into_iter()
             .find(|capability| capability.as_str() == name)

@@ -51,7 +51,7 @@ impl Operation {
 
 /// The details of an allowed request.
 #[derive(Clone, Copy)]
-pub struct Allowed<'a> {
+pub struct AllowedRequest<'a> {
     /// Whether the rule also grants `sudo`.
     pub with_sudo: bool,
     /// The `limit` that replaces the one that a list requested. 0 means all.
@@ -81,15 +81,15 @@ impl Operation {
     }
 }
 
-impl Allowed<'_> {
-    pub(super) const EVERYTHING: Self = Self {
+impl AllowedRequest<'_> {
+    pub(super) const UNRESTRICTED: Self = Self {
         with_sudo: true,
         limit: None,
         keys: None,
     };
 
     /// What remains if two rules both apply.
-    pub(super) fn and(self, other: Self) -> Self {
+    pub(super) fn intersect(self, other: Self) -> Self {
         let limits = self.limit.into_iter().chain(other.limit);
         Self {
             with_sudo: self.with_sudo && other.with_sudo,

@@ -2,7 +2,7 @@
 //! constraint.
 
 use super::{
-    Fault, field_types,
+    SyntaxError, field_types,
     identity::Template,
     keys_filter::KeysFilter,
     lexer::Number,
@@ -29,7 +29,7 @@ const UNSUPPORTED_CAPABILITIES: [&str; 2] = ["subscribe", "recover"];
 pub(super) const RULES_MAX: usize = 10_000;
 
 /// Converts a policy's top-level fields.
-pub(super) fn read(fields: Vec<Field>) -> Result<Vec<PathRule>, Fault> {
+pub(super) fn parse_rules(fields: Vec<Field>) -> Result<Vec<PathRule>, SyntaxError> {
     let mut rules = Vec::new();
     for Field { at, name, node } in fields {
         match name.as_str() {
@@ -37,31 +37,31 @@ pub(super) fn read(fields: Vec<Field>) -> Result<Vec<PathRule>, Fault> {
                 for path in objects(node)?.into_iter().flatten() {
                     for supplied in objects(path.node)? {
                         if rules.len() == RULES_MAX {
-                            return Err(Fault::at(
+                            return Err(SyntaxError::at(
                                 path.at,
                                 format!("a policy can have at most {RULES_MAX} paths"),
                             ));
                         }
-                        rules.push(rule(path.at, &path.name, supplied)?);
+                        rules.push(parse_rule(path.at, &path.name, supplied)?);
                     }
                 }
             }
             // Ignored: the request's path names the policy.
             "name" => drop(text(node)?),
-            _ => return Err(Fault::at(at, "unknown key; expected path or name")),
+            _ => return Err(SyntaxError::at(at, "unknown key; expected path or name")),
         }
     }
     Ok(rules)
 }
 
-fn rule(at: usize, path: &str, fields: Vec<Field>) -> Result<PathRule, Fault> {
+fn parse_rule(at: usize, path: &str, fields: Vec<Field>) -> Result<PathRule, SyntaxError> {
     if path.contains("+*") {
-        return Err(Fault::at(
+        return Err(SyntaxError::at(
             at,
             "`+*` is invalid: `+` matches a whole path segment, and `*` any suffix",
         ));
     }
-    let template = Template::parse(path).ok_or_else(|| Fault::at(at, "`{{` and `}}` do not match"))?;
+    let template = Template::parse(path).ok_or_else(|| SyntaxError::at(at, "`{{` and `}}` do not match"))?;
     let (mut permissions, mut is_denied, mut until_ms) = (Permissions::default(), false, None);
     let mut has_unsupported_grant = false;
     let mut add = |to: &mut Permissions, capability| match capability {
@@ -87,18 +87,18 @@ fn rule(at: usize, path: &str, fields: Vec<Field>) -> Result<PathRule, Fault> {
                 has_unsupported_grant = true;
             }
             "policy" => {
-                for capability in shorthand(node)? {
+                for capability in expand_legacy_policy(node)? {
                     add(&mut permissions, *capability);
                 }
             }
             // An object here was probably meant as rules.
             "comment" if matches!(node.value, Value::Object(_)) => {
-                return Err(Fault::at(node.at, "expected a string"));
+                return Err(SyntaxError::at(node.at, "expected a string"));
             }
             "comment" => {}
             "expiration" => until_ms = time_ms(node)?,
-            "allowed_parameters" => values(node, &mut permissions.allowed)?,
-            "denied_parameters" => values(node, &mut permissions.denied)?,
+            "allowed_parameters" => add_parameter_values(node, &mut permissions.allowed)?,
+            "denied_parameters" => add_parameter_values(node, &mut permissions.denied)?,
             "required_parameters" => {
                 for node in list(node)? {
                     permissions.required.insert(text(node)?.to_lowercase());
@@ -106,18 +106,18 @@ fn rule(at: usize, path: &str, fields: Vec<Field>) -> Result<PathRule, Fault> {
             }
             "min_wrapping_ttl" => permissions.wrap_min = duration(node)?,
             "max_wrapping_ttl" => permissions.wrap_max = duration(node)?,
-            "pagination_limit" => permissions.page_max = page_max(node)?,
+            "pagination_limit" => permissions.page_max = pagination_limit(node)?,
             "list_scan_response_keys_filter_path" => permissions.keys = keys_filter(node)?,
             "mfa_methods" => {
                 if !list(node)?.is_empty() {
-                    return Err(Fault::at(
+                    return Err(SyntaxError::at(
                         at,
                         "MFA is not supported, and ignoring mfa_methods would allow access without it",
                     ));
                 }
             }
             _ => {
-                return Err(Fault::at(
+                return Err(SyntaxError::at(
                     at,
                     format!("unknown key; expected one of {}", KEYS.join(", ")),
                 ));
@@ -127,10 +127,13 @@ fn rule(at: usize, path: &str, fields: Vec<Field>) -> Result<PathRule, Fault> {
     if let (Some(min), Some(max)) = (permissions.wrap_min, permissions.wrap_max)
         && max < min
     {
-        return Err(Fault::at(at, "max_wrapping_ttl is less than min_wrapping_ttl"));
+        return Err(SyntaxError::at(
+            at,
+            "max_wrapping_ttl is less than min_wrapping_ttl",
+        ));
     }
     if permissions.keys.is_some() && !permissions.capabilities.contains(Capability::List) {
-        return Err(Fault::at(
+        return Err(SyntaxError::at(
             at,
             "list_scan_response_keys_filter_path needs the capability list",
         ));
@@ -165,15 +168,15 @@ const KEYS: [&str; 13] = [
 ];
 
 /// Parses a capability. `None` stands for `deny`.
-fn capability(node: Node) -> Result<Option<Capability>, Fault> {
+fn capability(node: Node) -> Result<Option<Capability>, SyntaxError> {
     let at = node.at;
     let name = text(node)?;
     if name == Rule::DENY {
         return Ok(None);
     }
-    Capability::named(&name).map(Some).ok_or_else(|| {
+    Capability::from_name(&name).map(Some).ok_or_else(|| {
         let known = Capability::ALL.map(Capability::as_str).join(", ");
-        Fault::at(
+        SyntaxError::at(
             at,
             format!("unknown capability; expected one of {known} or {}", Rule::DENY),
         )
@@ -181,7 +184,7 @@ fn capability(node: Node) -> Result<Option<Capability>, Fault> {
 }
 
 /// Expands the legacy `policy = "…"` form into capabilities.
-fn shorthand(node: Node) -> Result<&'static [Option<Capability>], Fault> {
+fn expand_legacy_policy(node: Node) -> Result<&'static [Option<Capability>], SyntaxError> {
     use Capability::{Create, Delete, List, Read, Sudo, Update};
     static SUDO: [Option<Capability>; 6] = [
         Some(Read),
@@ -198,7 +201,7 @@ fn shorthand(node: Node) -> Result<&'static [Option<Capability>], Fault> {
         "read" => Ok(&SUDO[..2]),
         "write" => Ok(&SUDO[..5]),
         "sudo" => Ok(&SUDO),
-        _ => Err(Fault::at(
+        _ => Err(SyntaxError::at(
             at,
             "unknown policy; expected read, write, sudo or deny",
         )),
@@ -207,7 +210,7 @@ fn shorthand(node: Node) -> Result<&'static [Option<Capability>], Fault> {
 
 /// Returns the fields of an object, or of each object in a list, as HCL-to-JSON converters write blocks.
 /// `null` has none.
-pub fn objects(node: Node) -> Result<Vec<Vec<Field>>, Fault> {
+pub fn objects(node: Node) -> Result<Vec<Vec<Field>>, SyntaxError> {
     let nodes = match node.value {
         Value::List(nodes) => nodes,
         Value::Null => Vec::new(),
@@ -215,30 +218,30 @@ pub fn objects(node: Node) -> Result<Vec<Vec<Field>>, Fault> {
     };
     let objects = nodes.into_iter().map(|node| match node.value {
         Value::Object(fields) => Ok(fields),
-        _ => Err(Fault::at(node.at, "expected an opening brace")),
+        _ => Err(SyntaxError::at(node.at, "expected an opening brace")),
     });
     objects.collect()
 }
 
-fn list(node: Node) -> Result<Vec<Node>, Fault> {
+fn list(node: Node) -> Result<Vec<Node>, SyntaxError> {
     match node.value {
         Value::List(nodes) => Ok(nodes),
         Value::Null => Ok(Vec::new()),
-        _ => Err(Fault::at(node.at, "expected a list in brackets")),
+        _ => Err(SyntaxError::at(node.at, "expected a list in brackets")),
     }
 }
 
-fn text(node: Node) -> Result<String, Fault> {
+fn text(node: Node) -> Result<String, SyntaxError> {
     match node.value {
         Value::Text(text) => Ok(text),
         Value::Number(Number::Whole(number)) => Ok(number.to_string()),
         Value::Null => Ok(String::new()),
-        _ => Err(Fault::at(node.at, "expected a string")),
+        _ => Err(SyntaxError::at(node.at, "expected a string")),
     }
 }
 
 /// Adds the allowed or denied values of each parameter. Parameter names are case-insensitive.
-fn values(node: Node, into: &mut Values) -> Result<(), Fault> {
+fn add_parameter_values(node: Node, into: &mut Values) -> Result<(), SyntaxError> {
     for parameter in objects(node)?.into_iter().flatten() {
         let values = list(parameter.node)?.into_iter().map(|node| node.value);
         into.entry(parameter.name.to_lowercase())
@@ -249,16 +252,16 @@ fn values(node: Node, into: &mut Values) -> Result<(), Fault> {
 }
 
 /// `None`: no limit.
-fn duration(node: Node) -> Result<Option<Duration>, Fault> {
+fn duration(node: Node) -> Result<Option<Duration>, SyntaxError> {
     const EXPECTED: &str = "expected a duration like 90s, 12h or 30d, or a number of seconds";
     let duration = parse_optional(node, EXPECTED, |text| {
-        let (is_negative, duration) = field_types::duration(text)?;
+        let (is_negative, duration) = field_types::parse_duration(text)?;
         (!is_negative).then_some(duration)
     })?;
     Ok(duration.filter(|duration| !duration.is_zero()))
 }
 
-fn time_ms(node: Node) -> Result<Option<u64>, Fault> {
+fn time_ms(node: Node) -> Result<Option<u64>, SyntaxError> {
     const EXPECTED: &str = "expected a time like 2026-01-31T12:00:00Z, or a number of seconds since 1970";
     parse_optional(node, EXPECTED, |text| {
         let seconds = || Timestamp::from_second(text.parse().ok()?).ok();
@@ -269,7 +272,7 @@ fn time_ms(node: Node) -> Result<Option<u64>, Fault> {
 }
 
 /// `None`: no limit.
-fn page_max(node: Node) -> Result<Option<u64>, Fault> {
+fn pagination_limit(node: Node) -> Result<Option<u64>, SyntaxError> {
     let max = parse_optional(node, "expected a whole number", |text| text.parse().ok())?;
     Ok(max.filter(|max| *max != 0))
 }
@@ -279,22 +282,22 @@ fn parse_optional<T>(
     node: Node,
     expected: &'static str,
     read: impl FnOnce(&str) -> Option<T>,
-) -> Result<Option<T>, Fault> {
+) -> Result<Option<T>, SyntaxError> {
     let at = node.at;
     match text(node) {
         Ok(text) if text.is_empty() => Ok(None),
-        Ok(text) => read(&text).map(Some).ok_or_else(|| Fault::at(at, expected)),
-        Err(_) => Err(Fault::at(at, expected)),
+        Ok(text) => read(&text).map(Some).ok_or_else(|| SyntaxError::at(at, expected)),
+        Err(_) => Err(SyntaxError::at(at, expected)),
     }
 }
 
-fn keys_filter(node: Node) -> Result<Option<KeysFilter>, Fault> {
+fn keys_filter(node: Node) -> Result<Option<KeysFilter>, SyntaxError> {
     let at = node.at;
     match text(node)?.as_str() {
         "" => Ok(None),
         text => KeysFilter::parse(text)
             .map(Some)
-            .map_err(|reason| Fault::at(at, reason)),
+            .map_err(|reason| SyntaxError::at(at, reason)),
     }
 }
 
@@ -305,7 +308,7 @@ mod tests {
 
     fn rules(text: &str) -> Result<Vec<PathRule>, String> {
         parser::parse(text)
-            .and_then(read)
+            .and_then(parse_rules)
             .map_err(|fault| fault.reason.into_owned())
     }
 

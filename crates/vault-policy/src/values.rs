@@ -20,8 +20,8 @@ pub(super) fn is_allowed(given: &ParameterValue<'_>, kind: Option<Kind>, values:
     }
     if let Some(elements) = elements(given) {
         // An empty list often selects a default, such as all of the parent's policies, so it must be allowed explicitly.
-        let each = !elements.is_empty() && elements.iter().all(|element| element.is_among(values));
-        return each || given.is_among(values);
+        let each = !elements.is_empty() && elements.iter().all(|element| element.matches_any(values));
+        return each || given.matches_any(values);
     }
     let is_list = matches!(kind, Some(Kind::Texts | Kind::Versions));
     match given
@@ -32,24 +32,24 @@ pub(super) fn is_allowed(given: &ParameterValue<'_>, kind: Option<Kind>, values:
         Some(text) => {
             let is_literal = |value: &Value| matches!(value, Value::Text(literal) if *literal == *text);
             values.iter().any(is_literal)
-                || items(&text).all(|item| ParameterValue::Text(item).is_among(values))
+                || items(&text).all(|item| ParameterValue::Text(item).matches_any(values))
         }
-        None => given.is_among(values),
+        None => given.matches_any(values),
     }
 }
 
 /// Whether a deny rule with these values matches a parameter. `kind` is `None` if the route does not declare it.
 pub(super) fn is_denied(given: &ParameterValue<'_>, kind: Option<Kind>, values: &[Value]) -> bool {
-    if given.is_among(values) {
+    if given.matches_any(values) {
         return true;
     }
     let elements = elements(given).unwrap_or_else(|| vec![*given]);
-    if elements.iter().any(|element| element.is_among(values)) {
+    if elements.iter().any(|element| element.matches_any(values)) {
         return true;
     }
     let texts: Vec<_> = elements
         .iter()
-        .filter_map(|element| given_text(element, kind))
+        .filter_map(|element| parameter_text(element, kind))
         .collect();
     let all_items = || texts.iter().flat_map(|text| items(text));
     values.iter().any(|value| match value {
@@ -89,14 +89,14 @@ fn items(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// A scalar parameter as text. Declared fields are compared in lowercase, because handlers lowercase most names.
-fn given_text(given: &ParameterValue<'_>, kind: Option<Kind>) -> Option<Zeroizing<String>> {
+fn parameter_text(given: &ParameterValue<'_>, kind: Option<Kind>) -> Option<Zeroizing<String>> {
     let text = match *given {
         // Handlers read it as 0 or false.
         ParameterValue::Json("null") if matches!(kind, Some(Kind::Integer | Kind::Flag)) => {
             Zeroizing::default()
         }
         ParameterValue::Json("null") => return None,
-        ParameterValue::Json(json) => field_types::plain(json)?,
+        ParameterValue::Json(json) => field_types::scalar_text(json)?,
         ParameterValue::Text(text) => Zeroizing::new(text.to_owned()),
     };
     Some(if kind.is_some() {
@@ -120,16 +120,16 @@ fn rule_text(value: &Value, kind: Option<Kind>) -> Option<String> {
 
 /// Whether a handler reads two texts as the same number, flag or duration.
 fn is_equivalent(kind: Option<Kind>, one: &str, other: &str) -> bool {
-    fn agree<T: PartialEq>(one: &str, other: &str, parse: impl Fn(&str) -> Option<T>) -> bool {
+    fn parse_to_same_value<T: PartialEq>(one: &str, other: &str, parse: impl Fn(&str) -> Option<T>) -> bool {
         parse(one).is_some_and(|one| Some(one) == parse(other))
     }
     match kind {
-        Some(Kind::Integer | Kind::Versions) => agree(one, other, |text| match text {
+        Some(Kind::Integer | Kind::Versions) => parse_to_same_value(one, other, |text| match text {
             "" => Some(0),
-            text => field_types::integer(text),
+            text => field_types::parse_integer(text),
         }),
-        Some(Kind::Flag) => agree(one, other, field_types::flag),
-        Some(Kind::Duration) => agree(one, other, field_types::duration),
+        Some(Kind::Flag) => parse_to_same_value(one, other, field_types::parse_flag),
+        Some(Kind::Duration) => parse_to_same_value(one, other, field_types::parse_duration),
         _ => false,
     }
 }

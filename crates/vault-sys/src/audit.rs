@@ -1,17 +1,17 @@
 //! `sys/audit` and `sys/audit-hash`. The only audit device is the cluster's own audit log, which is always
 //! on. The hashes are those that `conclave audit follow --format vault` writes.
 
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
 use conclave_service::{operations::OperationError, stream};
 use conclave_vault::{
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
-    paths::Rest,
-    routes::{At, Kind, RouteOptions, field},
+    paths::PathParameter,
+    routes::{Kind, RouteOptions, RouteSpec, field},
 };
 use hyper::StatusCode;
 use serde_json::json;
@@ -19,14 +19,14 @@ use serde_json::json;
 /// The path of the built-in device, with a trailing slash as in OpenBao.
 const DEVICE: &str = "conclave/";
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Info, Put};
     let all = || {
         let terms = RouteOptions {
             is_unaudited: true,
             ..RouteOptions::REQUIRES_SUDO
         };
-        At::new("Lists the audit devices. There is one, which is always on.")
+        RouteSpec::new("Lists the audit devices. There is one, which is always on.")
             .read(Info, devices)
             .with_options(terms)
             .only_in_root()
@@ -36,7 +36,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ("/sys/audit/", all()),
         (
             "/sys/audit/{*path}",
-            At::new("Not supported: audit devices cannot be enabled or disabled.")
+            RouteSpec::new("Not supported: audit devices cannot be enabled or disabled.")
                 .write(Put, enable)
                 .delete(Action::Delete, disable)
                 .fields(&[
@@ -50,7 +50,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/sys/audit-hash/{*path}",
-            At::new("Hashes a string as `conclave audit follow --format vault` does.")
+            RouteSpec::new("Hashes a string as `conclave audit follow --format vault` does.")
                 .write(Info, hash)
                 .fields(&[field(
                     "input",
@@ -62,7 +62,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     ]
 }
 
-async fn devices(call: Call) -> Answer {
+async fn devices(call: Call) -> ApiResponse {
     let device = json!({
         "path": DEVICE,
         "type": "conclave",
@@ -70,10 +70,10 @@ async fn devices(call: Call) -> Answer {
         "options": {},
         "local": false,
     });
-    envelope::answer_flattened(&call.caller, &json!({ DEVICE: device }))
+    envelope::ok_flattened(&call.caller, &json!({ DEVICE: device }))
 }
 
-async fn enable(_: Call) -> Refusal {
+async fn enable(_: Call) -> VaultError {
     invalid(
         "cannot enable an audit device: the cluster's built-in audit log is always on; use `conclave \
          audit follow --format vault` to stream it to a file or another program",
@@ -81,20 +81,20 @@ async fn enable(_: Call) -> Refusal {
 }
 
 /// Disabling a device that does not exist succeeds.
-async fn disable(path: Rest) -> Result<Answer, Refusal> {
+async fn disable(path: PathParameter) -> Result<ApiResponse, VaultError> {
     if is_device(&path) {
         return Err(invalid(
             "cannot disable this audit device: the cluster's built-in audit log is always on",
         ));
     }
-    Ok(Answer::empty(StatusCode::NO_CONTENT))
+    Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 
-fn is_device(path: &Rest) -> bool {
+fn is_device(path: &PathParameter) -> bool {
     path.as_str().trim_end_matches('/') == DEVICE.trim_end_matches('/')
 }
 
-async fn hash(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
+async fn hash(call: Call, path: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let input = Fields::read(&body)?.string("input")?;
     let input = input.filter(|input| !input.is_empty());
     let input = input.ok_or_else(|| invalid("the \"input\" parameter is empty"))?;
@@ -105,5 +105,5 @@ async fn hash(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
         .await?;
     let keyring = call.edge.sealer.keyring().map_err(OperationError::from)?;
     let hash = stream::hashed(&keyring, &input);
-    Ok(envelope::answer_flattened(&call.caller, &json!({ "hash": hash })))
+    Ok(envelope::ok_flattened(&call.caller, &json!({ "hash": hash })))
 }

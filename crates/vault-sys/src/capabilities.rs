@@ -1,10 +1,10 @@
 //! `sys/capabilities`: reports a token's capabilities on paths, for the caller's token or another one.
 
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
 use conclave_identity as identity;
 use conclave_service::{
-    leases::{By, Token},
+    leases::{LeaseSelector, Token},
     mounts::Namespace,
 };
 use conclave_vault::{
@@ -12,14 +12,14 @@ use conclave_vault::{
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
     policies,
-    routes::{At, Field, Kind, RouteOptions, field},
+    routes::{Field, Kind, RouteOptions, RouteSpec, field},
 };
 use std::collections::BTreeMap;
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     const PATHS: Field = field("paths", Kind::Texts, "The paths to check.");
     const PATH: Field = field("path", Kind::Texts, "Deprecated name of `paths`.");
     const NAMESPACE: Field = field(
@@ -33,22 +33,22 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     vec![
         (
             "/sys/capabilities-self",
-            At::new("The capabilities of the caller's token on the given paths.")
-                .write(Action::Info, of_self)
+            RouteSpec::new("The capabilities of the caller's token on the given paths.")
+                .write(Action::Info, for_self)
                 .fields(&[PATHS, PATH, OWN_TOKEN, NAMESPACE])
                 .with_options(RouteOptions::UNAUDITED),
         ),
         (
             "/sys/capabilities",
-            At::new("The capabilities of a token on the given paths.")
-                .write(Action::Info, of_token)
+            RouteSpec::new("The capabilities of a token on the given paths.")
+                .write(Action::Info, for_token)
                 .fields(&[field("token", Kind::Text, "The token."), PATHS, PATH])
                 .with_options(RouteOptions::UNAUDITED),
         ),
         (
             "/sys/capabilities-accessor",
-            At::new("The capabilities of a token, identified by its accessor, on the given paths.")
-                .write(Action::Info, of_accessor)
+            RouteSpec::new("The capabilities of a token, identified by its accessor, on the given paths.")
+                .write(Action::Info, for_accessor)
                 .fields(&[field("accessor", Kind::Text, "Its accessor."), PATHS, PATH])
                 .with_options(RouteOptions::UNAUDITED),
         ),
@@ -58,51 +58,51 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
 /// The maximum number of paths in a request.
 const PATHS_MAX: usize = 4_096;
 
-pub(super) async fn of_self(call: Call, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn for_self(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let own = call.bearer.token.as_ref().map(|token| &*token.content);
-    answer(&call, &Fields::read(&body)?, (&call.bearer.namespace, own)).await
+    capabilities_response(&call, &Fields::read(&body)?, (&call.bearer.namespace, own)).await
 }
 
-pub(super) async fn of_token(call: Call, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn for_token(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     let token = fields.string("token")?.filter(|token| !token.is_empty());
     let token = token.ok_or_else(|| invalid("no token found"))?;
     let namespace = &call.address.namespace;
     if authenticate::is_dev_root_token(&call.edge, &call.arrival, &token) {
-        return answer(&call, &fields, (namespace, None)).await;
+        return capabilities_response(&call, &fields, (namespace, None)).await;
     }
-    let by = By::Bearer(token.as_bytes());
+    let by = LeaseSelector::Bearer(token.as_bytes());
     let found = call
         .edge
         .leases
         .find_now::<Token>(&namespace.home, by, call.deadline())
         .await?;
     let found = found.ok_or_else(|| invalid("invalid token"))?;
-    answer(&call, &fields, (namespace, Some(&found.content))).await
+    capabilities_response(&call, &fields, (namespace, Some(&found.content))).await
 }
 
-pub(super) async fn of_accessor(call: Call, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn for_accessor(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     let accessor = fields.string("accessor")?.filter(|accessor| !accessor.is_empty());
     let accessor = accessor.ok_or_else(|| invalid("missing accessor"))?;
     let namespace = &call.address.namespace;
-    let by = By::Handle(&accessor);
+    let by = LeaseSelector::Handle(&accessor);
     let found = call
         .edge
         .leases
         .find_now::<Token>(&namespace.home, by, call.deadline())
         .await?;
     let found = found.ok_or_else(|| invalid("invalid accessor"))?;
-    answer(&call, &fields, (namespace, Some(&found.content))).await
+    capabilities_response(&call, &fields, (namespace, Some(&found.content))).await
 }
 
 /// Responds with a token's capabilities on the requested paths. `token` is `None` for the root token of a
 /// development cluster.
-async fn answer(
+async fn capabilities_response(
     call: &Call,
     fields: &Fields,
     (namespace, token): (&Namespace, Option<&Token>),
-) -> Result<Answer, Refusal> {
+) -> Result<ApiResponse, VaultError> {
     let mut paths = fields.strings("paths")?.unwrap_or_default();
     if paths.is_empty() {
         paths = fields.strings("path")?.unwrap_or_default();
@@ -111,7 +111,7 @@ async fn answer(
         return Err(invalid("paths must be supplied"));
     }
     if paths.len() > PATHS_MAX {
-        return Err(Refusal::field(
+        return Err(VaultError::field(
             "paths",
             format!("there are more than {PATHS_MAX}"),
         ));
@@ -119,7 +119,7 @@ async fn answer(
     let acl = match token.filter(|token| !token.is_root()) {
         None => None,
         Some(token) => {
-            let by = identity::By::Namespaces;
+            let by = identity::PreconditionGranularity::Namespaces;
             Some(
                 policies::acl_for_token(&call.edge, namespace, token, by, call.deadline())
                     .await?
@@ -136,5 +136,5 @@ async fn answer(
     if let [path] = paths.as_slice() {
         capabilities.insert("capabilities", of_path(path));
     }
-    Ok(envelope::answer_flattened(&call.caller, &capabilities))
+    Ok(envelope::ok_flattened(&call.caller, &capabilities))
 }

@@ -9,13 +9,13 @@ use axum::{
     middleware::Next,
     response::{IntoResponse, Response},
 };
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::Action::{Info, List, Put};
 use conclave_vault::{
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
-    routes::{At, Kind, RouteOptions, field},
+    errors::{VaultError, invalid},
+    routes::{Kind, RouteOptions, RouteSpec, field},
 };
 use hyper::{
     Method, StatusCode,
@@ -26,9 +26,9 @@ use hyper::{
 };
 use serde_json::json;
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     let at = |about| {
-        At::new(about)
+        RouteSpec::new(about)
             .with_options(RouteOptions::REQUIRES_SUDO)
             .only_in_root()
     };
@@ -38,8 +38,8 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             "/sys/config/cors",
             at("The allowed CORS origins. They are set in each node's configuration.")
                 .read(Info, show)
-                .write(Put, refuse)
-                .delete(Put, refuse)
+                .write(Put, reject_config_write)
+                .delete(Put, reject_config_write)
                 .fields(&[
                     field(
                         "allowed_origins",
@@ -57,14 +57,14 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
                     .rejected_by_handler(),
                 ]),
         ),
-        ("/sys/config/ui/headers", headers().list(List, no_header)),
-        ("/sys/config/ui/headers/", headers().list(List, no_header)),
+        ("/sys/config/ui/headers", headers().list(List, read_ui_header)),
+        ("/sys/config/ui/headers/", headers().list(List, read_ui_header)),
         (
             "/sys/config/ui/headers/{header}",
             headers()
-                .read(Info, no_header)
-                .write(Put, refuse_header)
-                .delete(Put, no_header_any_more)
+                .read(Info, read_ui_header)
+                .write(Put, reject_ui_header_write)
+                .delete(Put, delete_ui_header)
                 .fields(&[
                     field("values", Kind::Texts, "There is no UI.").rejected_by_handler(),
                     field("multivalue", Kind::Flag, "There is no UI.").rejected_by_handler(),
@@ -80,7 +80,7 @@ const METHODS: &str = "DELETE, GET, LIST, PATCH, POST, PUT, SCAN";
 /// How long a browser may cache a preflight response.
 const MAX_AGE_S: &str = "300";
 
-async fn show(call: Call) -> Result<Answer, Refusal> {
+async fn show(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("which pages may call").await?;
     let origins = &call.edge.allowed_origins;
     let shown = if origins.is_empty() {
@@ -94,38 +94,38 @@ async fn show(call: Call) -> Result<Answer, Refusal> {
             "allow_credentials": false,
         })
     };
-    Ok(envelope::answer_flattened(&call.caller, &shown))
+    Ok(envelope::ok_flattened(&call.caller, &shown))
 }
 
 /// Origins cannot be stored in the cluster: they are checked before authentication, also on a sealed node.
-async fn refuse() -> Refusal {
+async fn reject_config_write() -> VaultError {
     invalid(
         "CORS origins cannot be changed through the API: set api.allowed_origins in each node's \
          configuration, and restart the node",
     )
 }
 
-async fn no_header() -> Refusal {
-    Refusal::Nothing
+async fn read_ui_header() -> VaultError {
+    VaultError::Nothing
 }
 
-async fn no_header_any_more() -> Answer {
-    Answer::empty(StatusCode::NO_CONTENT)
+async fn delete_ui_header() -> ApiResponse {
+    ApiResponse::empty(StatusCode::NO_CONTENT)
 }
 
-async fn refuse_header() -> Refusal {
+async fn reject_ui_header_write() -> VaultError {
     invalid("UI headers are not supported, because there is no UI")
 }
 
 /// The CORS middleware. It responds to preflight requests and allows the origin to read responses.
-pub(crate) async fn readable(request: Request, next: Next) -> Response {
+pub(crate) async fn cors_middleware(request: Request, next: Next) -> Response {
     let Some(origin) = request.headers().get(ORIGIN).cloned() else {
         return next.run(request).await;
     };
     let asks_first =
         *request.method() == Method::OPTIONS && request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD);
     let mut response = if asks_first {
-        Answer::empty(StatusCode::NO_CONTENT)
+        ApiResponse::empty(StatusCode::NO_CONTENT)
             .with_header(ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static(METHODS))
             .with_header(ACCESS_CONTROL_ALLOW_HEADERS, HeaderValue::from_static(HEADERS))
             .with_header(ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static(MAX_AGE_S))

@@ -1,21 +1,21 @@
 //! Helpers that the routes for single leases and for prefixes share.
 
-use conclave_api::Answer;
-use conclave_service::leases::By;
-use conclave_vault::{call::Call, errors::Refusal, lease_id::parsed, tokens::AnyToken};
+use conclave_api::ApiResponse;
+use conclave_service::leases::LeaseSelector;
+use conclave_vault::{call::Call, errors::VaultError, lease_id::parse, tokens::AnyToken};
 use hyper::StatusCode;
 
 /// Finds the lease with this ID in the request's namespace, after a read barrier.
-pub(super) async fn find(call: &Call, id: &str) -> Result<Option<AnyToken>, Refusal> {
-    let Some((path, lease)) = parsed(id) else {
+pub(super) async fn find(call: &Call, id: &str) -> Result<Option<AnyToken>, VaultError> {
+    let Some((path, lease)) = parse(id) else {
         return Ok(None);
     };
-    let found = AnyToken::find(&call.edge, &call.address, By::Id(lease)).await?;
-    Ok(found.filter(|found| found.description().content.path == path))
+    let found = AnyToken::find(&call.edge, &call.address, LeaseSelector::Id(lease)).await?;
+    Ok(found.filter(|found| found.describe().content.path == path))
 }
 
 /// Normalizes a prefix to a directory: empty, or with one trailing slash.
-pub(super) fn folder(prefix: Option<&str>) -> String {
+pub(super) fn normalize_prefix(prefix: Option<&str>) -> String {
     match prefix.unwrap_or_default().trim_end_matches('/') {
         "" => String::new(),
         prefix => format!("{prefix}/"),
@@ -23,8 +23,8 @@ pub(super) fn folder(prefix: Option<&str>) -> String {
 }
 
 /// The response to a revocation. It is always complete, but a caller that sent `sync=false` expects a 202.
-pub(super) fn done(sync: Option<bool>) -> Answer {
-    Answer::empty(match sync {
+pub(super) fn revocation_response(sync: Option<bool>) -> ApiResponse {
+    ApiResponse::empty(match sync {
         Some(false) => StatusCode::ACCEPTED,
         _ => StatusCode::NO_CONTENT,
     })

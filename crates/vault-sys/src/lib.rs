@@ -11,7 +11,7 @@
 //! | `remount` | moves a mount |
 //! | `namespaces` | creates, lists and deletes namespaces |
 //! | `leases`, `revoke_prefix`, `lease_lookup` | looks up and revokes leases |
-//! | `availability` | HA status and step-down |
+//! | `high_availability` | HA status and step-down |
 //! | `raft` | members, autopilot state and snapshots |
 //! | `host` | host information, metrics and counters |
 //! | `cors` | CORS |
@@ -24,9 +24,9 @@
 //! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
 
 mod audit;
-mod availability;
 mod capabilities;
 mod cors;
+mod high_availability;
 mod host;
 mod lease_lookup;
 mod leases;
@@ -45,10 +45,10 @@ mod status;
 mod tools;
 mod ui;
 
-pub use status::asks_for_health;
+pub use status::is_health_check;
 
 use axum::{Router, extract::Request, middleware::from_fn};
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_cluster::model::Action;
 use conclave_service::mounts::Engine;
 use conclave_vault::{
@@ -56,7 +56,7 @@ use conclave_vault::{
     backend::{Backend, Backends},
     logins::lockout,
     openapi, policies,
-    routes::{At, RouteOptions, table},
+    routes::{RouteOptions, RouteSpec, build_router},
     wrapping,
 };
 use std::sync::Arc;
@@ -67,30 +67,32 @@ pub static BACKEND: Backend = Backend::new(Engine::System, "sys", routes);
 
 /// The router of everything below `/v1/`. Status endpoints are served even by a sealed or partitioned node.
 /// All other requests go to one of `backends`, within their quota.
-pub fn router(edge: Arc<Edge>, backends: Backends) -> Router {
+pub fn router(edge: Arc<AppState>, backends: Backends) -> Router {
     let status = status::router().with_state(edge.clone());
-    let table = quotas::limited(table(backends, edge.clone()), edge.clone());
+    let table = quotas::with_rate_limits(build_router(backends, edge.clone()), edge.clone());
     let dispatcher = Arc::new(Dispatcher {
         edge,
         backends,
         table,
     });
     let answer = async move |request: Request| {
-        if status::is_asked(request.uri()) {
+        if status::is_status_request(request.uri()) {
             let answer = status.oneshot(request).await;
             return answer.unwrap_or_else(|never| match never {});
         }
         dispatcher.respond(request).await
     };
-    Router::new().fallback(answer).layer(from_fn(cors::readable))
+    Router::new()
+        .fallback(answer)
+        .layer(from_fn(cors::cors_middleware))
 }
 
-fn routes() -> Vec<(&'static str, At)> {
+fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::Info;
     let mut paths = vec![
         (
             "/sys/internal/ui/mounts",
-            At::new(
+            RouteSpec::new(
                 "The mounts in which the token has any capability. Without a token, those with \
                  `listing_visibility=unauth`.",
             )
@@ -99,19 +101,19 @@ fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/sys/internal/ui/mounts/{*path}",
-            At::new("The mount that contains a path.")
+            RouteSpec::new("The mount that contains a path.")
                 .read(Info, ui::mount_of_path)
                 .with_options(RouteOptions::ANY_TOKEN),
         ),
         (
             "/sys/internal/ui/namespaces",
-            At::new("The namespaces below this one in which the token has any capability.")
+            RouteSpec::new("The namespaces below this one in which the token has any capability.")
                 .read(Info, ui::namespaces)
                 .with_options(RouteOptions::ANY_TOKEN),
         ),
         (
             "/sys/internal/ui/resultant-acl",
-            At::new("The token's merged policies.")
+            RouteSpec::new("The token's merged policies.")
                 .read(Info, ui::resultant_acl)
                 .with_options(RouteOptions::OPTIONAL_TOKEN),
         ),
@@ -123,7 +125,7 @@ fn routes() -> Vec<(&'static str, At)> {
     paths.extend(namespaces::routes());
     paths.extend(leases::routes());
     paths.extend(seal::routes());
-    paths.extend(availability::routes());
+    paths.extend(high_availability::routes());
     paths.extend(host::routes());
     paths.extend(raft::routes());
     paths.extend(cors::routes());

@@ -1,8 +1,8 @@
 //! The settings of a mount: the `config` object when it is enabled, and the body when it is tuned.
 
-use conclave_service::mounts::{Config, Mount};
+use conclave_service::mounts::{Mount, MountSettings};
 use conclave_vault::{
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::{
         Fields, Kind, Setting, Table,
         codec::{Codec, Flag},
@@ -27,7 +27,7 @@ const FORCE_NO_CACHE: &str = "force_no_cache";
 /// An informational list of strings that is stored and returned by reads.
 macro_rules! stored_list {
     ($name:expr, $about:expr $(,)?) => {
-        Setting::<Config>::new(field($name, Kind::Texts, $about), store_list, |config| {
+        Setting::<MountSettings>::new(field($name, Kind::Texts, $about), store_list, |config| {
             config.kept.get($name).cloned().unwrap_or_else(|| json!([]))
         })
         .informational()
@@ -35,11 +35,11 @@ macro_rules! stored_list {
     };
 }
 
-pub(super) const SETTINGS: Table<Config> = Table::new(&[
+pub(super) const SETTINGS: Table<MountSettings> = Table::new(&[
     setting!(
         DEFAULT_LEASE_TTL,
         LeaseTtl,
-        Config.default_lease_ttl,
+        MountSettings.default_lease_ttl,
         "The default TTL of an auth mount's tokens, such as `12h`. `system` means 768h."
     ),
     Setting::new(
@@ -54,25 +54,25 @@ pub(super) const SETTINGS: Table<Config> = Table::new(&[
     setting!(
         VISIBILITY,
         OneOf<Visibility>,
-        Config.listing_visibility,
+        MountSettings.listing_visibility,
         "`unauth` lists the mount for callers without a token."
     )
     .omitted_if_empty(),
     setting!(
         TRIM_SLASHES,
         Flag,
-        Config.trim_request_trailing_slashes,
+        MountSettings.trim_request_trailing_slashes,
         "Whether a trailing slash is removed from the path of a write, instead of causing an error."
     ),
     setting!(
         TOKEN_TYPE,
         OneOf<TokenType>,
-        Config.token_type,
+        MountSettings.token_type,
         "An auth mount's token type. `batch` and `default-batch` give service tokens and a warning."
     )
     .informational()
     .omitted_if_empty(),
-    Setting::<Config>::new(
+    Setting::<MountSettings>::new(
         field(
             FORCE_NO_CACHE,
             Kind::Flag,
@@ -123,7 +123,7 @@ pub(super) const SETTINGS: Table<Config> = Table::new(&[
 ]);
 
 /// Stores the settings that a request has, and checks the result.
-pub(super) fn update(config: &mut Config, fields: &Fields) -> Result<(), Refusal> {
+pub(super) fn update(config: &mut MountSettings, fields: &Fields) -> Result<(), VaultError> {
     SETTINGS.update(config, fields)?;
     let (default, max) = (config.default_lease_ttl, config.max_lease_ttl);
     if max != 0 && default > max {
@@ -142,13 +142,17 @@ pub(super) fn update(config: &mut Config, fields: &Fields) -> Result<(), Refusal
 
 /// Rejects a TTL in a part of the request where it has no effect, unless the mount has that TTL anyway. `place` says
 /// where it belongs.
-pub(super) fn reject_misplaced_ttls(config: &Config, misplaced: &Fields, place: &str) -> Result<(), Refusal> {
+pub(super) fn reject_misplaced_ttls(
+    config: &MountSettings,
+    misplaced: &Fields,
+    place: &str,
+) -> Result<(), VaultError> {
     for (name, stored_s) in [
         (DEFAULT_LEASE_TTL, config.default_lease_ttl),
         (MAX_LEASE_TTL, config.max_lease_ttl),
     ] {
         if LeaseTtl::parse(misplaced, name)?.is_some_and(|ttl_s| ttl_s != 0 && ttl_s != stored_s) {
-            return Err(Refusal::field(name, format!("it must be {place}")));
+            return Err(VaultError::field(name, format!("it must be {place}")));
         }
     }
     Ok(())
@@ -179,7 +183,7 @@ pub(super) fn warnings(mount: &Mount) -> Vec<String> {
     if config.wants_batch_tokens() {
         warnings.push(TokenParameters::BATCH_WARNING.to_owned());
     }
-    if MountTtls::of(config).max.as_secs() < config.max_lease_ttl {
+    if MountTtls::from_config(config).max.as_secs() < config.max_lease_ttl {
         let warning =
             "max_lease_ttl was stored by an earlier version and is capped at 768h until it is tuned again";
         warnings.push(warning.to_owned());
@@ -187,7 +191,7 @@ pub(super) fn warnings(mount: &Mount) -> Vec<String> {
     warnings
 }
 
-fn store_max_ttl(config: &mut Config, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+fn store_max_ttl(config: &mut MountSettings, fields: &Fields, name: &'static str) -> Result<(), VaultError> {
     if let Some(ttl_s) = LeaseTtl::parse(fields, name)? {
         config.max_lease_ttl = ttl_s;
         config.overrides_system_max = ttl_s > MAX_TTL.as_secs();
@@ -195,14 +199,14 @@ fn store_max_ttl(config: &mut Config, fields: &Fields, name: &'static str) -> Re
     Ok(())
 }
 
-fn store_list(config: &mut Config, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+fn store_list(config: &mut MountSettings, fields: &Fields, name: &'static str) -> Result<(), VaultError> {
     if let Some(list) = fields.strings(name)? {
         config.kept.insert(name.to_owned(), json!(list));
     }
     Ok(())
 }
 
-fn store_flag(config: &mut Config, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+fn store_flag(config: &mut MountSettings, fields: &Fields, name: &'static str) -> Result<(), VaultError> {
     if let Some(flag) = fields.flag(name)? {
         config.kept.insert(name.to_owned(), flag.into());
     }
@@ -217,20 +221,22 @@ impl Codec for LeaseTtl {
 
     const KIND: Kind = Kind::Text;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<u64>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<u64>, VaultError> {
         /// The longest duration that Go clients can read back.
-        const LONGEST: Duration = Duration::from_nanos(i64::MAX.unsigned_abs());
+        const DURATION_MAX: Duration = Duration::from_nanos(i64::MAX.unsigned_abs());
         let Some(text) = fields.string(name)?.filter(|text| !text.is_empty()) else {
             return Ok(None);
         };
         if text.as_str() == "system" {
             return Ok(Some(0));
         }
-        match times::duration(&text) {
+        match times::parse_duration(&text) {
             // Rounding down would turn a very short limit into none.
-            Some((false, ttl)) if ttl <= LONGEST => Ok(Some(ttl.as_secs().max(u64::from(!ttl.is_zero())))),
-            Some((false, _)) => Err(Refusal::field(name, "it is longer than 292 years")),
-            _ => Err(Refusal::field(
+            Some((false, ttl)) if ttl <= DURATION_MAX => {
+                Ok(Some(ttl.as_secs().max(u64::from(!ttl.is_zero()))))
+            }
+            Some((false, _)) => Err(VaultError::field(name, "it is longer than 292 years")),
+            _ => Err(VaultError::field(
                 name,
                 "it must be a duration like 90s, 12h or 30d, or a number of seconds",
             )),
@@ -257,7 +263,7 @@ impl<C: Choice> Codec for OneOf<C> {
 
     const KIND: Kind = Kind::Text;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<String>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<String>, VaultError> {
         match fields.string(name)?.map(|text| text.to_string()) {
             Some(other) if !C::VALUES.contains(&other.as_str()) => Err(invalid(C::error(&other))),
             value => Ok(value),

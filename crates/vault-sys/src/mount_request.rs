@@ -4,10 +4,10 @@ use super::mount_config::{
     self, DEFAULT_LEASE_TTL, MAX_LEASE_TTL, REQUEST_HEADERS, RESPONSE_HEADERS, TOKEN_TYPE, TRIM_SLASHES,
     VISIBILITY,
 };
-use conclave_service::mounts::{Engine, Mount, Mounted};
+use conclave_service::mounts::{Engine, LocatedMount, Mount};
 use conclave_vault::{
     backend::Backends,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::{Field, Fields, Kind, field},
 };
 use std::collections::BTreeMap;
@@ -72,9 +72,9 @@ pub(super) struct MountRequest {
 }
 
 impl MountRequest {
-    pub(super) fn read(body: Fields) -> Result<Self, Refusal> {
+    pub(super) fn parse(body: Fields) -> Result<Self, VaultError> {
         let text =
-            |fields: &Fields, name| Ok::<_, Refusal>(fields.string(name)?.map(|text| text.to_string()));
+            |fields: &Fields, name| Ok::<_, VaultError>(fields.string(name)?.map(|text| text.to_string()));
         let config = body.nested_ignoring_case("config")?;
         let mut kind = text(&body, "type")?.unwrap_or_default();
         if kind == "plugin" {
@@ -98,7 +98,7 @@ impl MountRequest {
     }
 
     /// Builds a new secrets engine mount or auth mount.
-    pub(super) fn made(&self, backends: Backends, is_login: bool) -> Result<Mount, Refusal> {
+    pub(super) fn build_mount(&self, backends: Backends, is_login: bool) -> Result<Mount, VaultError> {
         let mut options = self.options();
         let engine = match (is_login, self.kind.as_str()) {
             (_, "") => return Err(invalid("backend type must be specified as a string")),
@@ -115,7 +115,7 @@ impl MountRequest {
                 return Err(invalid(format!("mount type of {kind:?} is not mountable")));
             }
             (true, "token") => return Err(invalid("token credential backend cannot be instantiated")),
-            (_, kind) => match backends.named(kind, is_login) {
+            (_, kind) => match backends.by_name(kind, is_login) {
                 Some(backend) => backend.engine,
                 None => return Err(invalid(format!("plugin not found in the catalog: {kind}"))),
             },
@@ -144,7 +144,7 @@ impl MountRequest {
     }
 
     /// Returns the mount with the requested changes.
-    pub(super) fn tuned(&self, present: &Mounted) -> Result<Mount, Refusal> {
+    pub(super) fn tune_mount(&self, present: &LocatedMount) -> Result<Mount, VaultError> {
         let mut mount = Mount::clone(&present.mount);
         let path = &present.path;
         if matches!(
@@ -179,7 +179,7 @@ impl MountRequest {
         Ok(mount)
     }
 
-    fn tune_options(&self, mount: &mut Mount) -> Result<(), Refusal> {
+    fn tune_options(&self, mount: &mut Mount) -> Result<(), VaultError> {
         let Some(supplied) = self.options.as_ref().filter(|supplied| !supplied.is_empty()) else {
             return Ok(());
         };
@@ -232,11 +232,11 @@ impl MountRequest {
     }
 }
 
-fn kv_version(supplied: &str) -> Result<Engine, Refusal> {
+fn kv_version(supplied: &str) -> Result<Engine, VaultError> {
     match supplied {
         "" | "1" => Ok(Engine::KvV1),
         "2" => Ok(Engine::KvV2),
-        _ => Err(Refusal::field(
+        _ => Err(VaultError::field(
             "options",
             format!("unsupported kv version {supplied:?}; use 1 or 2"),
         )),
@@ -254,19 +254,20 @@ mod tests {
     static JWT: Backend = Backend::new(Engine::Jwt, "jwt", Vec::new);
     static BACKENDS: Backends = Backends(&[&APPROLE, &JWT, &USERPASS]);
 
-    fn made(is_login: bool, body: &str) -> Result<Mount, String> {
-        let wanted =
-            Fields::read(body.as_bytes()).and_then(|body| MountRequest::read(body)?.made(BACKENDS, is_login));
+    fn build_from_json(is_login: bool, body: &str) -> Result<Mount, String> {
+        let wanted = Fields::read(body.as_bytes())
+            .and_then(|body| MountRequest::parse(body)?.build_mount(BACKENDS, is_login));
         wanted.map_err(|refusal| format!("{refusal:?}"))
     }
 
-    fn tuned(mount: &Mount, body: &str) -> Result<Mount, String> {
-        let present = Mounted {
+    fn tune_from_json(mount: &Mount, body: &str) -> Result<Mount, String> {
+        let present = LocatedMount {
             namespace: Namespace::root(),
             path: "kv/".to_owned(),
             mount: mount.clone().into(),
         };
-        let mount = Fields::read(body.as_bytes()).and_then(|body| MountRequest::read(body)?.tuned(&present));
+        let mount =
+            Fields::read(body.as_bytes()).and_then(|body| MountRequest::parse(body)?.tune_mount(&present));
         mount.map_err(|refusal| format!("{refusal:?}"))
     }
 
@@ -280,7 +281,7 @@ mod tests {
             (false, r#"{"type":"plugin","plugin_name":"kv-v1"}"#, Engine::KvV1),
             (true, r#"{"type":"approle"}"#, Engine::Approle),
         ] {
-            assert_eq!(made(is_login, body).unwrap().engine, engine, "{body}");
+            assert_eq!(build_from_json(is_login, body).unwrap().engine, engine, "{body}");
         }
         for (is_login, body, supplied) in [
             (false, "", "backend type must be specified"),
@@ -337,7 +338,7 @@ mod tests {
                 "max_lease_ttl",
             ),
         ] {
-            let refused = made(is_login, body).err().unwrap_or_default();
+            let refused = build_from_json(is_login, body).err().unwrap_or_default();
             assert!(refused.contains(supplied), "{body}: {refused}");
         }
     }
@@ -346,10 +347,10 @@ mod tests {
     fn only_tuning_the_maximum_lifts_the_system_cap() {
         let mut stored = Mount::new(Engine::Approle);
         stored.config.max_lease_ttl = 8_760 * 3_600;
-        let described = tuned(&stored, r#"{"description":"d","max_lease_ttl":""}"#).unwrap();
+        let described = tune_from_json(&stored, r#"{"description":"d","max_lease_ttl":""}"#).unwrap();
         assert!(!described.config.overrides_system_max);
         assert!(mount_config::warnings(&described)[0].contains("capped at 768h"));
-        let raised = tuned(&stored, r#"{"max_lease_ttl":"8760h"}"#).unwrap();
+        let raised = tune_from_json(&stored, r#"{"max_lease_ttl":"8760h"}"#).unwrap();
         assert!(raised.config.overrides_system_max && mount_config::warnings(&raised).is_empty());
     }
 
@@ -357,8 +358,8 @@ mod tests {
     fn a_tune_changes_only_the_given_fields() {
         let config =
             r#"{"type":"kv","description":"d","config":{"default_lease_ttl":"1h","max_lease_ttl":"2h"}}"#;
-        let mount = made(false, config).unwrap();
-        let changed = tuned(
+        let mount = build_from_json(false, config).unwrap();
+        let changed = tune_from_json(
             &mount,
             r#"{"max_lease_ttl":"system","options":{"version":"2","x":"y"}}"#,
         )
@@ -381,7 +382,7 @@ mod tests {
                 "only be modified on auth mounts",
             ),
         ] {
-            let refused = tuned(mount, body).err().unwrap_or_default();
+            let refused = tune_from_json(mount, body).err().unwrap_or_default();
             assert!(refused.contains(supplied), "{body}: {refused}");
         }
     }

@@ -5,21 +5,21 @@ use super::{
     mount_config,
     mount_request::{self, MountRequest},
 };
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
 use conclave_service::{
-    mounts::{Engine, Mounted},
+    mounts::{Engine, LocatedMount},
     operations::OperationError,
 };
 use conclave_vault::{
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
     logins::into_operation_error,
-    paths::Rest,
-    routes::{At, RouteOptions},
+    paths::PathParameter,
+    routes::{RouteOptions, RouteSpec},
     tokens::MAX_TTL,
 };
 use serde_json::{Map, Value, json};
@@ -35,97 +35,104 @@ enum MountTable {
 /// The path suffix that selects a mount's settings.
 const TUNE: &str = "/tune";
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, Put};
-    let all_stores = || At::new("Lists the secrets engines of this namespace.").read(Info, stores);
-    let all_logins = || At::new("Lists the auth methods of this namespace.").read(Info, logins);
+    let all_stores =
+        || RouteSpec::new("Lists the secrets engines of this namespace.").read(Info, list_secrets_engines);
+    let all_logins =
+        || RouteSpec::new("Lists the auth methods of this namespace.").read(Info, list_auth_methods);
     vec![
         ("/sys/mounts", all_stores()),
         ("/sys/mounts/", all_stores()),
         (
             "/sys/mounts/{*path}",
-            At::new(
+            RouteSpec::new(
                 "Enables, reads or disables a secrets engine. With /tune after its path, reads or \
                  changes its settings.",
             )
-            .read(Info, store)
-            .write(Put, write_store)
-            .delete(Delete, disable_store)
+            .read(Info, read_secrets_engine)
+            .write(Put, write_secrets_engine)
+            .delete(Delete, disable_secrets_engine)
             .fields(&mount_request::fields()),
         ),
         ("/sys/auth", all_logins()),
         ("/sys/auth/", all_logins()),
         (
             "/sys/auth/{*path}",
-            At::new(
+            RouteSpec::new(
                 "Enables, reads or disables an auth method. With /tune after its path, reads or changes \
                  its settings.",
             )
-            .read(Info, login)
-            .write(Put, write_login)
-            .delete(Delete, disable_login)
+            .read(Info, read_auth_method)
+            .write(Put, write_auth_method)
+            .delete(Delete, disable_auth_method)
             .fields(&mount_request::fields())
             .with_options(RouteOptions::REQUIRES_SUDO),
         ),
     ]
 }
 
-async fn stores(call: Call) -> Result<Answer, Refusal> {
+async fn list_secrets_engines(call: Call) -> Result<ApiResponse, VaultError> {
     MountTable::Secrets.list(&call).await
 }
 
-async fn logins(call: Call) -> Result<Answer, Refusal> {
+async fn list_auth_methods(call: Call) -> Result<ApiResponse, VaultError> {
     MountTable::Auth.list(&call).await
 }
 
-async fn store(call: Call, path: Rest) -> Result<Answer, Refusal> {
+async fn read_secrets_engine(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
     MountTable::Secrets.read(&call, path.as_str()).await
 }
 
-async fn login(call: Call, path: Rest) -> Result<Answer, Refusal> {
+async fn read_auth_method(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
     MountTable::Auth.read(&call, path.as_str()).await
 }
 
-async fn write_store(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
+async fn write_secrets_engine(
+    call: Call,
+    path: PathParameter,
+    body: Body,
+) -> Result<ApiResponse, VaultError> {
     MountTable::Secrets.write(&call, path.as_str(), &body).await
 }
 
-async fn write_login(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
+async fn write_auth_method(call: Call, path: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     MountTable::Auth.write(&call, path.as_str(), &body).await
 }
 
-async fn disable_store(call: Call, path: Rest) -> Result<Answer, Refusal> {
+async fn disable_secrets_engine(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
     MountTable::Secrets.disable(&call, path.as_str()).await
 }
 
-async fn disable_login(call: Call, path: Rest) -> Result<Answer, Refusal> {
+async fn disable_auth_method(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
     MountTable::Auth.disable(&call, path.as_str()).await
 }
 
 impl MountTable {
-    async fn list(self, call: &Call) -> Result<Answer, Refusal> {
-        let all = look(call, "what is mounted").await?;
+    async fn list(self, call: &Call) -> Result<ApiResponse, VaultError> {
+        let all = audited_list(call, "what is mounted").await?;
         let mut shown = Map::new();
         for mounted in all {
             let is_login = mounted.path.starts_with(Self::Auth.prefix());
             if is_login == (self == Self::Auth) {
                 let path = mounted.path.strip_prefix(self.prefix()).unwrap_or(&mounted.path);
-                shown.insert(path.to_owned(), self::shown(&mounted));
+                shown.insert(path.to_owned(), self::render_mount(&mounted));
             }
         }
-        Ok(envelope::answer_flattened(&call.caller, &shown))
+        Ok(envelope::ok_flattened(&call.caller, &shown))
     }
 
-    async fn read(self, call: &Call, supplied: &str) -> Result<Answer, Refusal> {
+    async fn read(self, call: &Call, supplied: &str) -> Result<ApiResponse, VaultError> {
         let tuned = supplied.trim_end_matches('/').strip_suffix(TUNE);
         let path = self.path(tuned.unwrap_or(supplied));
-        let all = look(call, &format!("mount {path}")).await?;
+        let all = audited_list(call, &format!("mount {path}")).await?;
         let found = all.into_iter().find(|mounted| mounted.path == path);
         match (found, tuned) {
-            (Some(mounted), None) => Ok(envelope::answer_flattened(&call.caller, &self::shown(&mounted))),
-            (Some(mounted), Some(_)) => {
-                Ok(envelope::answer_flattened(&call.caller, &configuration(&mounted)))
-            }
+            (Some(mounted), None) => Ok(envelope::ok_flattened(
+                &call.caller,
+                &self::render_mount(&mounted),
+            )),
+            (Some(mounted), Some(_)) => Ok(envelope::ok_flattened(&call.caller, &render_tuning(&mounted))),
             (None, Some(_)) => Err(invalid(format!("cannot fetch sysview for path {path:?}"))),
             (None, None) => {
                 let at = path.strip_prefix(self.prefix()).unwrap_or(&path);
@@ -137,16 +144,16 @@ impl MountTable {
         }
     }
 
-    async fn write(self, call: &Call, supplied: &str, body: &Body) -> Result<Answer, Refusal> {
-        let wanted = MountRequest::read(Fields::read(body)?)?;
+    async fn write(self, call: &Call, supplied: &str, body: &Body) -> Result<ApiResponse, VaultError> {
+        let wanted = MountRequest::parse(Fields::read(body)?)?;
         if let Some(tuned) = supplied.trim_end_matches('/').strip_suffix(TUNE) {
             return tune(call, &self.path(tuned), &wanted).await;
         }
-        let mount = wanted.made(call.address.backends, self == Self::Auth)?;
+        let mount = wanted.build_mount(call.address.backends, self == Self::Auth)?;
         if let Engine::Registered(engine_type) = mount.engine {
             let operations = &call.edge.operations;
             operations
-                .wait_briefly_for_rules(engine_type.min_rules_version, call.deadline())
+                .wait_briefly_for_version(engine_type.min_rules_version, call.deadline())
                 .await?;
         }
         let (path, mounts) = (self.path(supplied), &call.edge.mounts);
@@ -154,10 +161,13 @@ impl MountTable {
         mounts
             .enable(&call.caller, namespace, &path, &mount, deadline)
             .await?;
-        Ok(envelope::done(&call.caller, &mount_config::warnings(&mount)))
+        Ok(envelope::no_content(
+            &call.caller,
+            &mount_config::warnings(&mount),
+        ))
     }
 
-    async fn disable(self, call: &Call, supplied: &str) -> Result<Answer, Refusal> {
+    async fn disable(self, call: &Call, supplied: &str) -> Result<ApiResponse, VaultError> {
         let path = self.path(supplied);
         // Disabling an auth method requires `sudo` at `sys/auth`, so it must not be possible through
         // `sys/mounts`.
@@ -167,7 +177,7 @@ impl MountTable {
         let (namespace, deadline) = (&call.address.namespace, call.deadline());
         let mounts = &call.edge.mounts;
         mounts.disable(&call.caller, namespace, &path, deadline).await?;
-        Ok(envelope::done(&call.caller, &[]))
+        Ok(envelope::no_content(&call.caller, &[]))
     }
 
     fn prefix(self) -> &'static str {
@@ -183,10 +193,10 @@ impl MountTable {
     }
 }
 
-async fn tune(call: &Call, path: &str, wanted: &MountRequest) -> Result<Answer, Refusal> {
+async fn tune(call: &Call, path: &str, wanted: &MountRequest) -> Result<ApiResponse, VaultError> {
     let warnings = Mutex::new(Vec::new());
-    let change = |present: &Mounted| {
-        let mount = wanted.tuned(present).map_err(into_operation_error)?;
+    let change = |present: &LocatedMount| {
+        let mount = wanted.tune_mount(present).map_err(into_operation_error)?;
         let mut warnings = warnings.lock().unwrap_or_else(PoisonError::into_inner);
         *warnings = mount_config::warnings(&mount);
         if mount.engine != present.mount.engine {
@@ -204,20 +214,20 @@ async fn tune(call: &Call, path: &str, wanted: &MountRequest) -> Result<Answer, 
         Err(error) => Err(error.into()),
         Ok(()) => {
             let warnings = warnings.lock().unwrap_or_else(PoisonError::into_inner);
-            Ok(envelope::done(caller, &warnings))
+            Ok(envelope::no_content(caller, &warnings))
         }
     }
 }
 
 /// Audits the lookup and returns all mounts of the namespace.
-pub(super) async fn look(call: &Call, what: &str) -> Result<Vec<Arc<Mounted>>, OperationError> {
+pub(super) async fn audited_list(call: &Call, what: &str) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
     call.audit_lookup(what).await?;
     let (mounts, namespace) = (&call.edge.mounts, &call.address.namespace);
     mounts.all(namespace, call.deadline()).await
 }
 
 /// A mount as a read returns it.
-pub(super) fn shown(mounted: &Mounted) -> Value {
+pub(super) fn render_mount(mounted: &LocatedMount) -> Value {
     let mount = &mounted.mount;
     let kept = |name| mount.kept.get(name).copied().unwrap_or_default();
     let mut shown = json!({
@@ -234,14 +244,14 @@ pub(super) fn shown(mounted: &Mounted) -> Value {
         "type": mount.type_name(),
         "uuid": mount.uuid,
     });
-    if !mounted.is_from_the_start() {
+    if !mounted.is_built_in() {
         shown["deprecation_status"] = "supported".into();
     }
     shown
 }
 
 /// A mount's settings as `tune` returns them, with the effective default TTLs.
-fn configuration(mounted: &Mounted) -> Value {
+fn render_tuning(mounted: &LocatedMount) -> Value {
     let (mount, of_all) = (&mounted.mount, MAX_TTL.as_secs());
     let or_of_all = |ttl_s| if ttl_s == 0 { of_all } else { ttl_s };
     let max = or_of_all(mount.config.max_lease_ttl);

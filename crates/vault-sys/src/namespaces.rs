@@ -1,20 +1,20 @@
 //! `sys/namespaces`: creates, reads, updates, lists and deletes child namespaces.
 
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
 use conclave_service::{
     mounts::{Metadata, Namespace},
     operations::OperationError,
 };
 use conclave_vault::{
-    address::Address,
+    address::MountAddress,
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::{Fields, Pairs},
-    paths::Rest,
-    routes::{At, Kind, field},
+    paths::PathParameter,
+    routes::{Kind, RouteSpec, field},
 };
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
@@ -22,10 +22,10 @@ use std::collections::BTreeSet;
 const METADATA: &str = "custom_metadata";
 const SEAL: &str = "seal";
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
     let all = || {
-        At::new("Lists the child namespaces. A scan returns all descendants.")
+        RouteSpec::new("Lists the child namespaces. A scan returns all descendants.")
             .list(List, list)
             .scan(List, scan)
     };
@@ -34,7 +34,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ("/sys/namespaces/", all()),
         (
             "/sys/namespaces/{*path}",
-            At::new("A child namespace, with its own policies, mounts and tokens.")
+            RouteSpec::new("A child namespace, with its own policies, mounts and tokens.")
                 .read(Info, read)
                 .write(Put, write)
                 .patch(Put, patch)
@@ -57,62 +57,65 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     ]
 }
 
-async fn list(call: Call) -> Result<Answer, Refusal> {
-    show_all(&call, false).await
+async fn list(call: Call) -> Result<ApiResponse, VaultError> {
+    list_response(&call, false).await
 }
 
-async fn scan(call: Call) -> Result<Answer, Refusal> {
-    show_all(&call, true).await
+async fn scan(call: Call) -> Result<ApiResponse, VaultError> {
+    list_response(&call, true).await
 }
 
-async fn show_all(call: &Call, at_any_depth: bool) -> Result<Answer, Refusal> {
-    let below = look(call, "the namespaces", at_any_depth).await?;
+async fn list_response(call: &Call, at_any_depth: bool) -> Result<ApiResponse, VaultError> {
+    let below = audited_list(call, "the namespaces", at_any_depth).await?;
     let mut keys: Vec<String> = below
         .iter()
-        .map(|namespace| from(&call.address, namespace))
+        .map(|namespace| relative_path(&call.address, namespace))
         .collect();
     call.bearer.retain_visible(&mut keys);
     if keys.is_empty() {
-        return Err(Refusal::Nothing);
+        return Err(VaultError::Nothing);
     }
-    let info = below
-        .iter()
-        .map(|namespace| (from(&call.address, namespace), shown(namespace)));
+    let info = below.iter().map(|namespace| {
+        (
+            relative_path(&call.address, namespace),
+            render_namespace(namespace),
+        )
+    });
     let may_be_shown: BTreeSet<&str> = keys.iter().map(String::as_str).collect();
     let info: Map<String, Value> = info
         .filter(|(key, _)| may_be_shown.contains(key.as_str()))
         .collect();
-    Ok(envelope::answer(
+    Ok(envelope::ok(
         &call.caller,
         &json!({ "keys": keys, "key_info": info }),
     ))
 }
 
-async fn read(call: Call, path: Rest) -> Result<Answer, Refusal> {
+async fn read(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
     let name = path.as_str().trim_matches('/');
-    let below = look(&call, &format!("namespace {name}"), false).await?;
+    let below = audited_list(&call, &format!("namespace {name}"), false).await?;
     let key = format!("{name}/");
     let found = below
         .iter()
-        .find(|namespace| from(&call.address, namespace) == key);
-    Ok(envelope::answer(
+        .find(|namespace| relative_path(&call.address, namespace) == key);
+    Ok(envelope::ok(
         &call.caller,
-        &shown(found.ok_or(Refusal::Nothing)?),
+        &render_namespace(found.ok_or(VaultError::Nothing)?),
     ))
 }
 
-async fn write(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
-    let supplied = read_metadata(&body)?.flatten().unwrap_or_default();
+async fn write(call: Call, path: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
+    let supplied = parse_metadata(&body)?.flatten().unwrap_or_default();
     let supplied: Metadata = supplied
         .into_iter()
         .filter_map(|(key, value)| Some((key, value?)))
         .collect();
-    set(&call, &path, |_| Ok(supplied.clone())).await
+    upsert(&call, &path, |_| Ok(supplied.clone())).await
 }
 
 /// Merges the request into the custom metadata.
-async fn patch(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
-    let supplied = read_metadata(&body)?;
+async fn patch(call: Call, path: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
+    let supplied = parse_metadata(&body)?;
     let change = |present: Option<&Metadata>| {
         let missing = || OperationError::Invalid("namespace not found".to_owned());
         let mut metadata = present.ok_or_else(missing)?.clone();
@@ -130,14 +133,14 @@ async fn patch(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
         }
         Ok(metadata)
     };
-    set(&call, &path, change).await
+    upsert(&call, &path, change).await
 }
 
 /// Parses the request's custom metadata.
-fn read_metadata(body: &Body) -> Result<Option<Pairs>, Refusal> {
+fn parse_metadata(body: &Body) -> Result<Option<Pairs>, VaultError> {
     let fields = Fields::read(body)?;
     if fields.string(SEAL)?.is_some_and(|seal| !seal.is_empty()) {
-        return Err(Refusal::field(
+        return Err(VaultError::field(
             SEAL,
             "a namespace cannot have its own seal; all namespaces use the cluster's keys",
         ));
@@ -145,20 +148,20 @@ fn read_metadata(body: &Body) -> Result<Option<Pairs>, Refusal> {
     fields.pairs(METADATA)
 }
 
-async fn set(
+async fn upsert(
     call: &Call,
-    path: &Rest,
+    path: &PathParameter,
     change: impl Fn(Option<&Metadata>) -> Result<Metadata, OperationError> + Send + Sync,
-) -> Result<Answer, Refusal> {
+) -> Result<ApiResponse, VaultError> {
     let (name, deadline) = (path.as_str().trim_matches('/'), call.deadline());
     let set = call
         .edge
         .mounts
         .set_namespace(&call.caller, &call.address.namespace, name, change, deadline);
-    Ok(envelope::answer(&call.caller, &shown(&set.await?)))
+    Ok(envelope::ok(&call.caller, &render_namespace(&set.await?)))
 }
 
-async fn delete(call: Call, path: Rest) -> Result<Answer, Refusal> {
+async fn delete(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
     let (name, deadline) = (path.as_str().trim_matches('/'), call.deadline());
     if name.contains('/') {
         return Err(invalid("namespace name cannot contain /"));
@@ -169,17 +172,14 @@ async fn delete(call: Call, path: Rest) -> Result<Answer, Refusal> {
         .delete_namespace(&call.caller, &call.address.namespace, name, deadline);
     if !deleting.await? {
         let supplied = "requested namespace does not exist".to_owned();
-        return Ok(envelope::done(&call.caller, &[supplied]));
+        return Ok(envelope::no_content(&call.caller, &[supplied]));
     }
     // The namespace's data is destroyed in the background.
-    Ok(envelope::answer(
-        &call.caller,
-        &json!({ "status": "in-progress" }),
-    ))
+    Ok(envelope::ok(&call.caller, &json!({ "status": "in-progress" })))
 }
 
 /// Audits the lookup and returns the child namespaces, or all descendants.
-async fn look(call: &Call, what: &str, at_any_depth: bool) -> Result<Vec<Namespace>, OperationError> {
+async fn audited_list(call: &Call, what: &str, at_any_depth: bool) -> Result<Vec<Namespace>, OperationError> {
     let deadline = call.deadline();
     call.edge
         .operations
@@ -194,12 +194,12 @@ async fn look(call: &Call, what: &str, at_any_depth: bool) -> Result<Vec<Namespa
 }
 
 /// A namespace's path relative to the request's, with a trailing slash.
-fn from(address: &Address, namespace: &Namespace) -> String {
+fn relative_path(address: &MountAddress, namespace: &Namespace) -> String {
     let here = address.namespace.path.as_str().len();
     format!("{}/", namespace.path.as_str()[here..].trim_start_matches('/'))
 }
 
-fn shown(namespace: &Namespace) -> Value {
+fn render_namespace(namespace: &Namespace) -> Value {
     json!({
         METADATA: *namespace.metadata,
         "id": namespace.id(),

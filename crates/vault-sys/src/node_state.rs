@@ -1,14 +1,14 @@
 //! The state of a node as the status and unseal endpoints see it, and their callers.
 
 use axum::extract::FromRequestParts;
-use conclave_api::{Edge, admission};
+use conclave_api::{AppState, admission};
 use conclave_cluster::model::Action;
-use conclave_proto::audit_entry::AskedPath;
-use conclave_seal::SharedSeal;
-use conclave_service::operations::{Caller, Dialect};
+use conclave_proto::audit_entry::AuditedVaultRequest;
+use conclave_seal::ShamirSealState;
+use conclave_service::operations::{ApiKind, Caller};
 use conclave_vault::{
     body::{BodyFormat, BodyLimit},
-    errors::Refusal,
+    errors::VaultError,
 };
 use conclave_vault_policy::Operation;
 use hyper::http::request::Parts;
@@ -20,19 +20,19 @@ pub(super) const INIT: &str = "/sys/init";
 /// A caller who is identified only by IP address, because a sealed node cannot look up tokens.
 pub(super) struct AnonymousCaller(pub(super) Caller);
 
-impl FromRequestParts<Arc<Edge>> for AnonymousCaller {
-    type Rejection = Refusal;
+impl FromRequestParts<Arc<AppState>> for AnonymousCaller {
+    type Rejection = VaultError;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, Refusal> {
-        let mut caller = admission::admit_anybody(edge, parts, Dialect::Vault, Action::Operate)?;
-        caller.asked = Some(Arc::new(AskedPath {
+    async fn from_request_parts(parts: &mut Parts, edge: &Arc<AppState>) -> Result<Self, VaultError> {
+        let mut caller = admission::admit_anonymous(edge, parts, ApiKind::Vault, Action::Operate)?;
+        caller.asked = Some(Arc::new(AuditedVaultRequest {
             namespace: None,
             operation: Operation::Update.as_str().to_owned(),
             path: parts.uri.path().trim_start_matches('/').to_owned(),
             policies: Vec::new(),
             token: None,
         }));
-        let is_initializing = parts.uri.path() == INIT && !NodeStatus::of(edge).is_initialised;
+        let is_initializing = parts.uri.path() == INIT && !NodeStatus::current(edge).is_initialised;
         let limit = if is_initializing {
             BodyLimit::Initialization
         } else {
@@ -56,12 +56,12 @@ pub(super) struct NodeStatus {
     /// The node has its keys and is in contact with a quorum.
     pub(super) serves: bool,
     /// The state of the Shamir seal. `None` if a key file unseals the node.
-    pub(super) shared: Option<SharedSeal>,
+    pub(super) shared: Option<ShamirSealState>,
     cluster_id: Option<String>,
 }
 
 impl NodeStatus {
-    pub(super) fn of(edge: &Edge) -> Self {
+    pub(super) fn current(edge: &AppState) -> Self {
         let status = edge.cluster.status().borrow().clone();
         let raft = status.raft;
         let without_keys = edge.sealer.keyring().err();
@@ -75,11 +75,11 @@ impl NodeStatus {
                 is_formed,
                 without_keys.as_ref().is_some_and(|reason| !reason.is_awaited()),
             ),
-            Some(SharedSeal::NotInitialised) => (false, true),
+            Some(ShamirSealState::NotInitialised) => (false, true),
             // Whatever the node is waiting for, operators must unseal it afterwards.
-            Some(SharedSeal::Unknown) => (edge.sealer.data_key_made_ms().is_some(), true),
-            Some(SharedSeal::Sealed(_)) => (true, true),
-            Some(SharedSeal::Open(_)) => (true, false),
+            Some(ShamirSealState::Unknown) => (edge.sealer.data_key_made_ms().is_some(), true),
+            Some(ShamirSealState::Sealed(_)) => (true, true),
+            Some(ShamirSealState::Open(_)) => (true, false),
         };
         Self {
             is_initialised,
@@ -93,7 +93,7 @@ impl NodeStatus {
 }
 
 /// Adds the cluster's name and ID. Only an unsealed development cluster reveals them without a token.
-pub(super) fn name_cluster(body: &mut Value, edge: &Edge, standing: &NodeStatus) {
+pub(super) fn add_cluster_identity(body: &mut Value, edge: &AppState, standing: &NodeStatus) {
     let is_told = edge.cluster.status().borrow().dev && !standing.is_sealed;
     if let Some(id) = standing.cluster_id.as_ref().filter(|_| is_told) {
         body["cluster_id"] = id.as_str().into();

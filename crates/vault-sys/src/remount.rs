@@ -2,26 +2,26 @@
 //! poll the status route anyway.
 
 use super::mounts;
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
-use conclave_identity::By;
+use conclave_identity::PreconditionGranularity;
 use conclave_vault::{
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
-    paths::Rest,
-    routes::{At, Kind, RouteOptions, field},
+    paths::PathParameter,
+    routes::{Kind, RouteOptions, RouteSpec, field},
 };
 use serde_json::json;
 use std::sync::Arc;
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     vec![
         (
             "/sys/remount",
-            At::new("Moves a mount and its data to another path in the same namespace.")
+            RouteSpec::new("Moves a mount and its data to another path in the same namespace.")
                 .write(Action::Put, remount)
                 .fields(&[
                     field("from", Kind::Text, "The mount's current path."),
@@ -31,14 +31,15 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/sys/remount/status/{*id}",
-            At::new("The status of a mount's last move, by its migration ID.").read(Action::Info, status),
+            RouteSpec::new("The status of a mount's last move, by its migration ID.")
+                .read(Action::Info, status),
         ),
     ]
 }
 
-async fn remount(call: Call, body: Body) -> Result<Answer, Refusal> {
+async fn remount(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
-    let path = |name: &'static str| -> Result<String, Refusal> {
+    let path = |name: &'static str| -> Result<String, VaultError> {
         let supplied = fields.string(name)?.filter(|path| !path.is_empty());
         let missing = || invalid("both 'from' and 'to' path must be specified as a string");
         let supplied = supplied.ok_or_else(missing)?;
@@ -53,7 +54,12 @@ async fn remount(call: Call, body: Body) -> Result<Answer, Refusal> {
     let (here, mounts) = (&call.address.namespace, &call.edge.mounts);
     for path in [&from, &to] {
         let found = mounts
-            .look(here.path.as_str(), path, By::Namespaces, deadline)
+            .find_local(
+                here.path.as_str(),
+                path,
+                PreconditionGranularity::Namespaces,
+                deadline,
+            )
             .await?;
         if found.is_some_and(|found| found.namespace.uuid != here.uuid) {
             let reason = format!("{path:?} is in another namespace: a mount can move only within its own");
@@ -61,16 +67,16 @@ async fn remount(call: Call, body: Body) -> Result<Answer, Refusal> {
         }
     }
     let id = mounts.move_to(&call.caller, here, &from, &to, deadline).await?;
-    Ok(envelope::answer_flattened(
+    Ok(envelope::ok_flattened(
         &call.caller,
         &json!({ "migration_id": id }),
     ))
 }
 
-async fn status(call: Call, id: Rest) -> Result<Answer, Refusal> {
-    let all = mounts::look(&call, "how a mount moved").await?;
+async fn status(call: Call, id: PathParameter) -> Result<ApiResponse, VaultError> {
+    let all = mounts::audited_list(&call, "how a mount moved").await?;
     let last_move = |mounted: &_| {
-        let mounted: &Arc<conclave_service::mounts::Mounted> = mounted;
+        let mounted: &Arc<conclave_service::mounts::LocatedMount> = mounted;
         mounted
             .mount
             .moved
@@ -80,8 +86,8 @@ async fn status(call: Call, id: Rest) -> Result<Answer, Refusal> {
     let found = all
         .iter()
         .find_map(|mounted| Some((last_move(mounted)?, &mounted.path)));
-    let (moved, path) = found.ok_or(Refusal::Nothing)?;
+    let (moved, path) = found.ok_or(VaultError::Nothing)?;
     let info = json!({ "source_mount": moved.from, "target_mount": path, "status": "success" });
     let shown = json!({ "migration_id": moved.id, "migration_info": info });
-    Ok(envelope::answer(&call.caller, &shown))
+    Ok(envelope::ok(&call.caller, &shown))
 }

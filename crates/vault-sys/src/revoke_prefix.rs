@@ -1,16 +1,17 @@
 //! Revokes all leases below a path prefix. All logins at a mount are revoked through one parent lease. Other leases are
 //! found through the path index and revoked individually, each batch with its own deadline.
 
-use super::lease_lookup::{done, find, folder};
-use conclave_api::{Answer, Edge};
+use super::lease_lookup::{find, normalize_prefix, revocation_response};
+use conclave_api::{ApiResponse, AppState};
 use conclave_cluster::model::LeaseId;
 use conclave_service::{
-    leases::{Indexed, Lease, PathScan, Token},
-    mounts::Mounted,
+    leases::{Lease, PathIndexed, PathScan, Token},
+    mounts::LocatedMount,
     operations::OperationError,
 };
 use conclave_vault::{
-    body::Body, call::Call, errors::Refusal, fields::Fields, lease_id::asked, tokens::revoke_lease, wrapping,
+    body::Body, call::Call, errors::VaultError, fields::Fields, lease_id::split_lease_path,
+    tokens::revoke_lease, wrapping,
 };
 use futures::future::try_join_all;
 use std::sync::Arc;
@@ -22,24 +23,24 @@ const WRAPPED_BATCH: usize = 16;
 
 /// Revokes the leases below a prefix, or the lease with exactly this ID. The caller's own token goes last, because every
 /// revocation needs it.
-pub(super) async fn revoke_prefix(call: Call, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn revoke_prefix(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let sync = Fields::read(&body)?.flag("sync")?;
     let (edge, caller, namespace) = (&call.edge, &call.caller, &call.address.namespace);
-    let prefix = asked(call.address.rest()).1;
+    let prefix = split_lease_path(call.address.rest()).1;
     if let Some(found) = find(&call, prefix.unwrap_or_default()).await? {
         found.revoke(edge, caller).await?;
-        return Ok(done(sync));
+        return Ok(revocation_response(sync));
     }
-    let folder = folder(prefix);
+    let folder = normalize_prefix(prefix);
     // Starting a scan is a read barrier, so the list of mounts below is current too.
     let wrapped = wrapping::scan(edge, namespace, &folder).await?;
-    let own_ancestry = line(edge, call.bearer.token.as_ref())?;
+    let own_ancestry = token_lineage(edge, call.bearer.token.as_ref())?;
     let mut mounted = edge.mounts.all(namespace, call.deadline()).await?;
     mounted.retain(|mounted| {
-        let auth = call.address.backends.of(mounted.mount.engine).auth;
+        let auth = call.address.backends.for_engine(mounted.mount.engine).auth;
         is_within(mounted, auth.map_or("", |auth| auth.login_prefix), &folder)
     });
-    let holds_own = |mounted: &Arc<Mounted>| {
+    let holds_own = |mounted: &Arc<LocatedMount>| {
         let logins = mounted.mount.logins;
         logins.is_some_and(|logins| own_ancestry.contains(&logins))
     };
@@ -51,7 +52,9 @@ pub(super) async fn revoke_prefix(call: Call, body: Body) -> Result<Answer, Refu
         logins: own_mount.as_ref().and_then(|mounted| mounted.mount.logins),
         own_ancestry,
     };
-    let tokens = edge.leases.scan::<Token>(call.home(), &folder, call.deadline());
+    let tokens = edge
+        .leases
+        .scan::<Token>(call.namespace_path(), &folder, call.deadline());
     let own = revoke_all(&call, tokens.await?, TOKEN_BATCH, &deferred).await?;
     revoke_all(&call, wrapped, WRAPPED_BATCH, &deferred).await?;
     if let Some(mounted) = own_mount {
@@ -59,17 +62,17 @@ pub(super) async fn revoke_prefix(call: Call, body: Body) -> Result<Answer, Refu
     } else if let Some(token) = own {
         revoke_lease(edge, caller, &token, false).await?;
     }
-    Ok(done(sync))
+    Ok(revocation_response(sync))
 }
 
 /// Whether all login paths of a mount are below `folder`.
-fn is_within(mounted: &Mounted, login_prefix: &str, folder: &str) -> bool {
+fn is_within(mounted: &LocatedMount, login_prefix: &str, folder: &str) -> bool {
     let path = format!("{}{login_prefix}", mounted.path);
     mounted.mount.logins.is_some() && path.starts_with(folder)
 }
 
 /// The IDs of a token and all its ancestors.
-fn line(edge: &Edge, token: Option<&Lease<Token>>) -> Result<Vec<LeaseId>, Refusal> {
+fn token_lineage(edge: &AppState, token: Option<&Lease<Token>>) -> Result<Vec<LeaseId>, VaultError> {
     let (view, mut line) = (edge.cluster.view(), Vec::new());
     let mut next = token.map(|token| token.id);
     while let Some(lease) = next {
@@ -90,12 +93,12 @@ struct DeferredLeases {
 
 /// Revokes what a scan finds, except deferred leases. Returns the highest of the caller's token and its
 /// ancestors that it found.
-async fn revoke_all<T: Indexed>(
+async fn revoke_all<T: PathIndexed>(
     call: &Call,
     mut scan: PathScan<'_, T>,
     batch_size: usize,
     deferred: &DeferredLeases,
-) -> Result<Option<Lease<T>>, Refusal> {
+) -> Result<Option<Lease<T>>, VaultError> {
     let (mut own, mut batch) = (None::<Lease<T>>, Vec::new());
     while let Some(lease) = scan.next_lease(call.deadline()).await? {
         if deferred.own_ancestry.contains(&lease.id) {
@@ -111,7 +114,7 @@ async fn revoke_all<T: Indexed>(
     Ok(own)
 }
 
-async fn revoke_batch<T: Indexed>(call: &Call, batch: Vec<Lease<T>>) -> Result<(), Refusal> {
+async fn revoke_batch<T: PathIndexed>(call: &Call, batch: Vec<Lease<T>>) -> Result<(), VaultError> {
     let revocations: Vec<_> = batch
         .iter()
         .map(|lease| revoke_lease(&call.edge, &call.caller, lease, false))
@@ -137,7 +140,7 @@ mod tests {
             (Engine::Token, "auth/a/", false),
         ] {
             let logins = (engine != Engine::Token).then_some(LeaseId([0; 16]));
-            let mounted = Mounted {
+            let mounted = LocatedMount {
                 namespace: Namespace::root(),
                 path: "auth/a/".to_owned(),
                 mount: Arc::new(Mount {

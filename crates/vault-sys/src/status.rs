@@ -2,7 +2,7 @@
 //! leader, init and unseal.
 
 use super::{
-    node_state::{INIT, NodeStatus, name_cluster},
+    node_state::{INIT, NodeStatus, add_cluster_identity},
     raft, seal,
 };
 use axum::{
@@ -10,15 +10,15 @@ use axum::{
     extract::{RawQuery, State},
     routing::{get, post},
 };
-use conclave_api::{Answer, Edge, admission};
+use conclave_api::{ApiResponse, AppState, admission};
 use conclave_cluster::model::Action;
 use conclave_raft::node::Role;
-use conclave_service::operations::Dialect;
+use conclave_service::operations::ApiKind;
 use conclave_vault::{
     envelope,
-    errors::{self, Refusal},
+    errors::{self, VaultError},
     query,
-    routes::{At, RouteOptions},
+    routes::{RouteOptions, RouteSpec},
     version::VERSION,
 };
 use hyper::{StatusCode, Uri, http::request::Parts};
@@ -35,7 +35,7 @@ const REPLICATION: &str = "/sys/replication/status";
 const UNSEAL: &str = "/sys/unseal";
 
 /// The router for these routes. It bypasses mount resolution.
-pub fn router() -> Router<Arc<Edge>> {
+pub fn router() -> Router<Arc<AppState>> {
     Router::new()
         .route(HEALTH, get(health))
         .route(SEAL_STATUS, get(seal::status))
@@ -44,8 +44,8 @@ pub fn router() -> Router<Arc<Edge>> {
         .route(
             INIT,
             get(seal::init_status)
-                .post(seal::initialise)
-                .put(seal::initialise),
+                .post(seal::initialize)
+                .put(seal::initialize),
         )
         .route(UNSEAL, post(seal::unseal).put(seal::unseal))
         .route(raft::JOIN, post(raft::join).put(raft::join))
@@ -53,7 +53,7 @@ pub fn router() -> Router<Arc<Edge>> {
 }
 
 /// Whether a request is for this router. Path help goes to the route table instead.
-pub(crate) fn is_asked(uri: &Uri) -> bool {
+pub(crate) fn is_status_request(uri: &Uri) -> bool {
     let wants_help = || query::parameter(uri.query(), "help").is_some_and(|help| !help.is_empty());
     matches!(
         uri.path(),
@@ -62,17 +62,17 @@ pub(crate) fn is_asked(uri: &Uri) -> bool {
 }
 
 /// Whether a request is a health check.
-pub fn asks_for_health(uri: &Uri) -> bool {
-    uri.path() == HEALTH && is_asked(uri)
+pub fn is_health_check(uri: &Uri) -> bool {
+    uri.path() == HEALTH && is_status_request(uri)
 }
 
 /// The same paths for the route table, which provides their help.
-pub(super) fn routes() -> [(&'static str, At); 6] {
+pub(super) fn routes() -> [(&'static str, RouteSpec); 6] {
     let terms = RouteOptions {
         ignores_field_case: true,
         ..RouteOptions::LOGIN
     };
-    let open = |about| At::new(about).with_options(terms);
+    let open = |about| RouteSpec::new(about).with_options(terms);
     [
         (
             HEALTH,
@@ -96,7 +96,7 @@ pub(super) fn routes() -> [(&'static str, At); 6] {
             INIT,
             open("Whether the cluster is initialized. A write creates its keys and returns the unseal keys.")
                 .read(Action::Info, seal::init_status)
-                .write(Action::Operate, seal::initialise)
+                .write(Action::Operate, seal::initialize)
                 .fields(&seal::INIT_FIELDS),
         ),
         (
@@ -110,8 +110,11 @@ pub(super) fn routes() -> [(&'static str, At); 6] {
 
 /// Every healthy node reports itself as active, because each serves all requests. The others appear as
 /// standbys that cannot reach the active node, so that load balancers avoid them.
-async fn health(State(edge): State<Arc<Edge>>, RawQuery(query): RawQuery) -> Result<Answer, Refusal> {
-    let (standing, wanted) = (NodeStatus::of(&edge), HealthCodes::read(query.as_deref())?);
+async fn health(
+    State(edge): State<Arc<AppState>>,
+    RawQuery(query): RawQuery,
+) -> Result<ApiResponse, VaultError> {
+    let (standing, wanted) = (NodeStatus::current(&edge), HealthCodes::parse(query.as_deref())?);
     let status = if !standing.is_initialised {
         wanted.uninitialised
     } else if standing.is_removed {
@@ -133,8 +136,8 @@ async fn health(State(edge): State<Arc<Edge>>, RawQuery(query): RawQuery) -> Res
         "server_time_utc": now.as_secs(),
         "version": VERSION,
     });
-    name_cluster(&mut body, &edge, &standing);
-    Ok(Answer::json(status, &body))
+    add_cluster_identity(&mut body, &edge, &standing);
+    Ok(ApiResponse::json(status, &body))
 }
 
 /// The status code for each state, which the query can override.
@@ -151,21 +154,21 @@ const REMOVED: u16 = 530;
 const PARTITIONED: u16 = 474;
 
 impl HealthCodes {
-    fn read(query: Option<&str>) -> Result<Self, Refusal> {
+    fn parse(query: Option<&str>) -> Result<Self, VaultError> {
         let status = |name: &'static str, else_: u16| {
             let wanted = query::parameter(query, name);
             let status =
                 wanted.map_or_else(|| StatusCode::from_u16(else_).ok(), |wanted| wanted.parse().ok());
             status
                 .filter(|status| status.as_u16() >= 200)
-                .ok_or_else(|| Refusal::field(name, "it must be an HTTP status code from 200 to 999"))
+                .ok_or_else(|| VaultError::field(name, "it must be an HTTP status code from 200 to 999"))
         };
         // These parameters are only validated, because there are no standbys or secondaries.
         for name in ["standbycode", "drsecondarycode", "performancestandbycode"] {
             status(name, 200)?;
         }
         for name in ["standbyok", "perfstandbyok"] {
-            query::flag_in(query, name)?;
+            query::flag_parameter(query, name)?;
         }
         // OpenBao's Go client misspells the parameter this way.
         let partitioned = status("haunhealhty", PARTITIONED)?.as_u16();
@@ -179,7 +182,7 @@ impl HealthCodes {
     }
 }
 
-async fn leader(State(edge): State<Arc<Edge>>) -> Answer {
+async fn leader(State(edge): State<Arc<AppState>>) -> ApiResponse {
     let mut body = json!({
         "ha_enabled": true,
         "is_self": edge.cluster.role() == Role::Leader,
@@ -192,7 +195,7 @@ async fn leader(State(edge): State<Arc<Edge>>) -> Answer {
     // In production this needs a token, at `sys/ha-status`.
     let is_dev = edge.cluster.status().borrow().dev;
     if is_dev {
-        let raft = edge.cluster.present_status().raft;
+        let raft = edge.cluster.current_status().raft;
         let leader = raft.leader.and_then(|id| raft.members.get(&id));
         if let Some(leader) = leader {
             body["leader_cluster_address"] = format!("https://{}", leader.record.address).into();
@@ -200,13 +203,16 @@ async fn leader(State(edge): State<Arc<Edge>>) -> Answer {
         body["raft_committed_index"] = raft.committed_index.into();
         body["raft_applied_index"] = raft.applied_index.into();
     }
-    Answer::json(StatusCode::OK, &body)
+    ApiResponse::json(StatusCode::OK, &body)
 }
 
 /// Monitoring tools request this without a token. It is about Vault Enterprise's replication between clusters, not Raft.
-async fn replication_status(State(edge): State<Arc<Edge>>, parts: Parts) -> Result<Answer, Refusal> {
-    let caller = admission::admit_anybody(&edge, &parts, Dialect::Vault, Action::Info)?;
-    Ok(envelope::answer(&caller, &json!({ "mode": "disabled" })))
+async fn replication_status(
+    State(edge): State<Arc<AppState>>,
+    parts: Parts,
+) -> Result<ApiResponse, VaultError> {
+    let caller = admission::admit_anonymous(&edge, &parts, ApiKind::Vault, Action::Info)?;
+    Ok(envelope::ok(&caller, &json!({ "mode": "disabled" })))
 }
 
 #[cfg(test)]
@@ -215,7 +221,7 @@ mod tests {
 
     #[test]
     fn the_query_overrides_health_codes() {
-        let wanted = |query| HealthCodes::read(Some(query)).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        let wanted = |query| HealthCodes::parse(Some(query)).unwrap_or_else(|refusal| panic!("{refusal:?}"));
         let statuses = |wanted: HealthCodes| {
             let HealthCodes {
                 uninitialised,
@@ -243,9 +249,9 @@ mod tests {
             "perfstandbyok=2",
         ] {
             let name = wrong.split('=').next();
-            let refusal = HealthCodes::read(Some(wrong)).err();
+            let refusal = HealthCodes::parse(Some(wrong)).err();
             assert!(
-                matches!(refusal, Some(Refusal::Field { name: named, .. }) if Some(named) == name),
+                matches!(refusal, Some(VaultError::Field { name: named, .. }) if Some(named) == name),
                 "{wrong}"
             );
         }

@@ -1,16 +1,16 @@
 //! `sys/tools`: random bytes and hashes. Neither is stored or audited.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
 use conclave_types::random::random_bytes;
 use conclave_vault::{
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
-    routes::{At, Field, Kind, RouteOptions, field},
+    routes::{Field, Kind, RouteOptions, RouteSpec, field},
 };
 use serde::Serialize;
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
@@ -21,7 +21,7 @@ use zeroize::Zeroizing;
 const RANDOM: &str = "tools/random";
 const HASH: &str = "tools/hash";
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     const FORMAT: Field = field("format", Kind::Text, "The output encoding: `hex` or `base64`.");
     const BYTES: Field = field(
         "bytes",
@@ -41,13 +41,13 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         "`sha2-` or `sha3-`, then 224, 256, 384 or 512, unless the path gives it. Default: `sha2-256`.",
     );
     let random = || {
-        At::new("Generates random bytes. The path may give the source and the count: `platform/32`.")
+        RouteSpec::new("Generates random bytes. The path may give the source and the count: `platform/32`.")
             .write(Action::Info, random)
             .fields(&[BYTES, FORMAT, DRBG])
             .with_options(RouteOptions::UNAUDITED)
     };
     let hash = || {
-        At::new("Hashes data. The path may give the algorithm.")
+        RouteSpec::new("Hashes data. The path may give the algorithm.")
             .write(Action::Info, hash)
             .fields(&[INPUT, ALGORITHM, FORMAT])
             .with_options(RouteOptions::UNAUDITED)
@@ -65,14 +65,14 @@ const BYTES: i64 = 32;
 /// The maximum number of random bytes.
 const BYTES_MAX: usize = 128 * 1024;
 
-async fn random(call: Call, body: Body) -> Result<Answer, Refusal> {
+async fn random(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     #[derive(Serialize)]
     struct RandomResponse<'a> {
         random_bytes: &'a str,
     }
     let fields = Fields::read(&body)?;
-    let format = Format::read(&fields, Format::Base64)?;
-    let (source, supplied) = asked(in_path(&call, RANDOM))?;
+    let format = Format::parse(&fields, Format::Base64)?;
+    let (source, supplied) = parse_random_path(path_after_tool(&call, RANDOM))?;
     let bytes = match supplied {
         Some(supplied) => supplied,
         None => fields.integer("bytes")?.unwrap_or(BYTES),
@@ -84,7 +84,7 @@ async fn random(call: Call, body: Body) -> Result<Answer, Refusal> {
         }
         Ok(bytes) => bytes,
     };
-    let drawn = format.write(&drawn(bytes));
+    let drawn = format.encode(&generate_bytes(bytes));
     let warnings = match source {
         Source::Platform => Vec::new(),
         Source::Seal => {
@@ -93,7 +93,7 @@ async fn random(call: Call, body: Body) -> Result<Answer, Refusal> {
         }
     };
     let drawn = RandomResponse { random_bytes: &drawn };
-    Ok(envelope::answer_with_warnings(&call.caller, &drawn, &warnings))
+    Ok(envelope::ok_with_warnings(&call.caller, &drawn, &warnings))
 }
 
 /// The requested entropy source. The bytes always come from the operating system.
@@ -105,7 +105,7 @@ enum Source {
 }
 
 impl Source {
-    fn named(name: &str) -> Option<Self> {
+    fn from_name(name: &str) -> Option<Self> {
         match name {
             "platform" | "all" => Some(Self::Platform),
             "seal" => Some(Self::Seal),
@@ -115,7 +115,7 @@ impl Source {
 }
 
 /// Parses the source and the optional byte count in a path.
-fn asked(path: &str) -> Result<(Source, Option<i64>), Refusal> {
+fn parse_random_path(path: &str) -> Result<(Source, Option<i64>), VaultError> {
     let count = |text: &str| {
         let count = text.parse::<i64>().map(Some);
         count.map_err(|_| invalid("error parsing url-set byte count: it must be a whole number"))
@@ -128,17 +128,17 @@ fn asked(path: &str) -> Result<(Source, Option<i64>), Refusal> {
                 );
                 invalid(reason)
             };
-            Ok((Source::named(source).ok_or_else(unknown)?, count(bytes)?))
+            Ok((Source::from_name(source).ok_or_else(unknown)?, count(bytes)?))
         }
         None if path.is_empty() => Ok((Source::Platform, None)),
-        None => match Source::named(path) {
+        None => match Source::from_name(path) {
             Some(source) => Ok((source, None)),
             None => Ok((Source::Platform, count(path)?)),
         },
     }
 }
 
-fn drawn(count: usize) -> Zeroizing<Vec<u8>> {
+fn generate_bytes(count: usize) -> Zeroizing<Vec<u8>> {
     // Reserve the full length, because a reallocation would leave a copy in freed memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(count));
     while bytes.len() < count {
@@ -149,49 +149,50 @@ fn drawn(count: usize) -> Zeroizing<Vec<u8>> {
     bytes
 }
 
-async fn hash(call: Call, body: Body) -> Result<Answer, Refusal> {
+async fn hash(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     #[derive(Serialize)]
-    struct Sum<'a> {
+    struct HashResponse<'a> {
         sum: &'a str,
     }
     let fields = Fields::read(&body)?;
     let input = fields.string("input")?.unwrap_or_default();
     let input = STANDARD.decode(input.as_bytes()).map(Zeroizing::new);
     let input = input.map_err(|error| invalid(format!("unable to decode input as base64: {error}")))?;
-    let format = Format::read(&fields, Format::Hexadecimal)?;
+    let format = Format::parse(&fields, Format::Hexadecimal)?;
     let supplied = fields
         .string("algorithm")?
         .filter(|supplied| !supplied.is_empty());
-    let algorithm = match (in_path(&call, HASH), &supplied) {
+    let algorithm = match (path_after_tool(&call, HASH), &supplied) {
         ("", Some(supplied)) => supplied.as_str(),
         ("", None) => "sha2-256",
         (in_path, _) => in_path,
     };
-    let sum = sum(algorithm, &input).ok_or_else(|| invalid(format!("unsupported algorithm {algorithm}")))?;
-    let sum = format.write(&sum);
-    Ok(envelope::answer(&call.caller, &Sum { sum: &sum }))
+    let sum = compute_hash(algorithm, &input)
+        .ok_or_else(|| invalid(format!("unsupported algorithm {algorithm}")))?;
+    let sum = format.encode(&sum);
+    Ok(envelope::ok(&call.caller, &HashResponse { sum: &sum }))
 }
 
 /// Returns `None` for an unknown algorithm.
-fn sum(algorithm: &str, input: &[u8]) -> Option<Vec<u8>> {
-    fn of<D: Digest>(input: &[u8]) -> Option<Vec<u8>> {
+fn compute_hash(algorithm: &str, input: &[u8]) -> Option<Vec<u8>> {
+    fn digest_with<D: Digest>(input: &[u8]) -> Option<Vec<u8>> {
         Some(D::digest(input).to_vec())
     }
     match algorithm {
-        "sha2-224" => of::<Sha224>(input),
-        "sha2-256" => of::<Sha256>(input),
-        "sha2-384" => of::<Sha384>(input),
-        "sha2-512" => of::<Sha512>(input),
-        "sha3-224" => of::<Sha3_224>(input),
-        "sha3-256" => of::<Sha3_256>(input),
-        "sha3-384" => of::<Sha3_384>(input),
-        "sha3-512" => of::<Sha3_512>(input),
+        "sha2-224" => digest_with::<Sha224>(input),
+        "sha2-256" => digest_with::<Sha256>(input),
+        "sha2-384" => digest_with::<Sha384>(input),
+        "sha2-512" => digest_with::<Sha512>(input),
+        "sha3-224" => digest_with::<Sha3_224>(input),
+        "sha3-256" => digest_with::<Sha3_256>(input),
+        "sha3-384" => digest_with::<Sha3_384>(input),
+        "sha3-512" => digest_with::<Sha3_512>(input),
         _ => None,
     }
 }
 
 /// The part of the path after the tool's name.
-fn in_path<'c>(call: &'c Call, tool: &str) -> &'c str {
+fn path_after_tool<'c>(call: &'c Call, tool: &str) -> &'c str {
     let supplied = call.address.rest().strip_prefix(tool).unwrap_or_default();
     supplied.trim_matches('/')
 }
@@ -204,7 +205,7 @@ enum Format {
 }
 
 impl Format {
-    fn read(fields: &Fields, default: Self) -> Result<Self, Refusal> {
+    fn parse(fields: &Fields, default: Self) -> Result<Self, VaultError> {
         match fields.string("format")?.as_deref().map(String::as_str) {
             None | Some("") => Ok(default),
             Some("hex") => Ok(Self::Hexadecimal),
@@ -216,7 +217,7 @@ impl Format {
         }
     }
 
-    fn write(self, bytes: &[u8]) -> Zeroizing<String> {
+    fn encode(self, bytes: &[u8]) -> Zeroizing<String> {
         let mut text = Zeroizing::new(String::with_capacity(2 * bytes.len() + 4));
         match self {
             Self::Hexadecimal => {
@@ -247,16 +248,16 @@ mod tests {
             ("platform/many", None),
             ("platform/16/2", None),
         ] {
-            assert_eq!(asked(path).ok(), expected, "{path}");
+            assert_eq!(parse_random_path(path).ok(), expected, "{path}");
         }
     }
 
     #[test]
     fn the_requested_number_of_bytes_is_generated() {
         for count in [1, 255, 256, 257, BYTES_MAX] {
-            assert_eq!(drawn(count).len(), count);
+            assert_eq!(generate_bytes(count).len(), count);
         }
-        assert_ne!(drawn(32), drawn(32));
+        assert_ne!(generate_bytes(32), generate_bytes(32));
     }
 
     /// Computed by Python's `hashlib`.
@@ -272,9 +273,9 @@ mod tests {
             ("sha3-384", "ec01498288516fc926459f58e2c6"),
             ("sha3-512", "b751850b1a57168a5693cd924b6b"),
         ] {
-            let sum = Format::Hexadecimal.write(&sum(algorithm, b"abc").unwrap());
+            let sum = Format::Hexadecimal.encode(&compute_hash(algorithm, b"abc").unwrap());
             assert!(sum.starts_with(beginning), "{algorithm}: {}", *sum);
         }
-        assert!(sum("md5", b"abc").is_none());
+        assert!(compute_hash("md5", b"abc").is_none());
     }
 }

@@ -1,15 +1,15 @@
 //! `sys/internal/ui`: the preflight requests by which clients discover mounts, KV versions, namespaces and
 //! their own permissions.
 
-use super::mounts::shown;
-use conclave_api::Answer;
-use conclave_identity::By;
-use conclave_service::mounts::Mounted;
+use super::mounts::render_mount;
+use conclave_api::ApiResponse;
+use conclave_identity::PreconditionGranularity;
+use conclave_service::mounts::LocatedMount;
 use conclave_vault::{
     call::{Call, PublicCall},
     envelope,
-    errors::Refusal,
-    paths::Rest,
+    errors::VaultError,
+    paths::PathParameter,
 };
 use conclave_vault_policy::Acl;
 use serde_json::{Map, Value, json};
@@ -17,7 +17,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 /// Lists the mounts in which the token has any capability. Callers without a token see those with
 /// `listing_visibility=unauth`.
-pub(super) async fn mounts(call: PublicCall) -> Result<Answer, Refusal> {
+pub(super) async fn mounts(call: PublicCall) -> Result<ApiResponse, VaultError> {
     let Call {
         edge,
         caller,
@@ -30,8 +30,8 @@ pub(super) async fn mounts(call: PublicCall) -> Result<Answer, Refusal> {
     for mounted in edge.mounts.all(&address.namespace, edge.deadline()).await? {
         let is_public = mounted.mount.config.listing_visibility == "unauth";
         let shown = match &bearer {
-            Some(bearer) if is_public || bearer.reaches(&mounted.path) => shown(&mounted),
-            None if is_public => shown_to_everybody(&mounted),
+            Some(bearer) if is_public || bearer.has_capability_below(&mounted.path) => render_mount(&mounted),
+            None if is_public => render_unauthenticated(&mounted),
             _ => continue,
         };
         match mounted.path.strip_prefix("auth/") {
@@ -40,33 +40,34 @@ pub(super) async fn mounts(call: PublicCall) -> Result<Answer, Refusal> {
         };
     }
     let mounts = json!({ "secret": of_stores, "auth": of_logins });
-    Ok(envelope::answer(&caller, &mounts))
+    Ok(envelope::ok(&caller, &mounts))
 }
 
 /// Returns the mount that contains a path.
-pub(super) async fn mount_of_path(call: Call, path: Rest) -> Result<Answer, Refusal> {
+pub(super) async fn mount_of_path(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
     let path = path.as_str().trim_matches('/');
     let within = call.address.namespace.path.as_str();
     let found = call
         .edge
         .mounts
-        .look(within, path, By::Namespaces, call.deadline())
+        .find_local(within, path, PreconditionGranularity::Namespaces, call.deadline())
         .await?;
     let mounted = found.and_then(|found| found.mounted);
     // The response does not reveal whether a mount exists that the token may not use.
-    let is_reached = |mounted: &Arc<Mounted>| {
-        call.bearer.reaches_in(&mounted.namespace.path, &mounted.path)
+    let is_reached = |mounted: &Arc<LocatedMount>| {
+        call.bearer
+            .has_capability_in(&mounted.namespace.path, &mounted.path)
             && call.caller.grants.reach_into(&mounted.store())
     };
     let mounted = mounted.filter(is_reached);
-    let mounted = mounted.ok_or_else(|| Refusal::NoMount(path.to_owned()))?;
-    let mut shown = shown(&mounted);
+    let mounted = mounted.ok_or_else(|| VaultError::NoMount(path.to_owned()))?;
+    let mut shown = render_mount(&mounted);
     shown["path"] = mounted.path.as_str().into();
-    Ok(envelope::answer(&call.caller, &shown))
+    Ok(envelope::ok(&call.caller, &shown))
 }
 
 /// Lists the namespaces in which the token has any capability, relative to the request's.
-pub(super) async fn namespaces(call: Call) -> Result<Answer, Refusal> {
+pub(super) async fn namespaces(call: Call) -> Result<ApiResponse, VaultError> {
     let here = &call.address.namespace;
     let below = call.edge.mounts.namespaces(here, call.deadline()).await?;
     let from_here = |path: &str| {
@@ -77,24 +78,24 @@ pub(super) async fn namespaces(call: Call) -> Result<Answer, Refusal> {
     };
     let reached = below
         .iter()
-        .filter(|namespace| call.bearer.reaches_in(&namespace.path, ""));
+        .filter(|namespace| call.bearer.has_capability_in(&namespace.path, ""));
     let keys: Vec<String> = reached
         .map(|namespace| from_here(namespace.path.as_str()))
         .collect();
     if keys.is_empty() {
-        return Err(Refusal::Nothing);
+        return Err(VaultError::Nothing);
     }
-    Ok(envelope::answer(&call.caller, &json!({ "keys": keys })))
+    Ok(envelope::ok(&call.caller, &json!({ "keys": keys })))
 }
 
 /// Returns the token's merged policies.
-pub(super) async fn resultant_acl(call: PublicCall) -> Answer {
+pub(super) async fn resultant_acl(call: PublicCall) -> ApiResponse {
     let Call { caller, bearer, .. } = call;
     let Some(bearer) = bearer else {
-        return envelope::done(&caller, &[]);
+        return envelope::no_content(&caller, &[]);
     };
-    let Some([exact, prefixes]) = bearer.rules().and_then(Acl::named) else {
-        return envelope::answer(&caller, &json!({ "root": true }));
+    let Some([exact, prefixes]) = bearer.acl().and_then(Acl::capabilities_by_path) else {
+        return envelope::ok(&caller, &json!({ "root": true }));
     };
     let shown = |rules: BTreeMap<&str, Vec<&str>>| -> Value {
         let rules = rules.into_iter();
@@ -103,10 +104,10 @@ pub(super) async fn resultant_acl(call: PublicCall) -> Answer {
             .collect()
     };
     let rules = json!({ "root": false, "exact_paths": shown(exact), "glob_paths": shown(prefixes) });
-    envelope::answer(&caller, &rules)
+    envelope::ok(&caller, &rules)
 }
 
-fn shown_to_everybody(mounted: &Mounted) -> Value {
+fn render_unauthenticated(mounted: &LocatedMount) -> Value {
     json!({
         "description": mounted.mount.description,
         "options": mounted.mount.options,

@@ -6,7 +6,7 @@
 use super::{
     audit_path,
     backend::{Backend, Backends},
-    errors::Refusal,
+    errors::VaultError,
     paths,
 };
 use axum::{
@@ -15,12 +15,12 @@ use axum::{
     extract::Request,
     response::{IntoResponse, Response},
 };
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_cluster::{apply::FETCH, command::Precondition, model::LeaseId};
-use conclave_identity::By;
-use conclave_proto::audit_entry::AskedPath;
+use conclave_identity::PreconditionGranularity;
+use conclave_proto::audit_entry::AuditedVaultRequest;
 use conclave_service::{
-    mounts::{Engine, Found, Mounted, Namespace, ResolvedPath},
+    mounts::{Engine, LocatedMount, Namespace, PathResolution, ResolvedPath},
     operations::OperationError,
 };
 use conclave_types::name::{NamespacePath, StorePath};
@@ -39,9 +39,9 @@ use tower::Service;
 
 /// The namespace, mount and path of a request, as its handler sees them.
 #[derive(Clone)]
-pub struct Address {
+pub struct MountAddress {
     pub namespace: Namespace,
-    pub mounted: Arc<Mounted>,
+    pub mounted: Arc<LocatedMount>,
     /// The path within the namespace, as policies see it: `kv/data/a`.
     pub path: Arc<str>,
     /// The backend that serves the mount.
@@ -50,9 +50,9 @@ pub struct Address {
     pub backends: Backends,
 }
 
-impl Address {
+impl MountAddress {
     /// Returns `None` if nothing is mounted at the path.
-    pub fn of(target: &RequestTarget) -> Option<Self> {
+    pub fn from_target(target: &RequestTarget) -> Option<Self> {
         Some(Self {
             namespace: target.namespace.clone(),
             mounted: target.mounted.clone()?,
@@ -63,7 +63,7 @@ impl Address {
     }
 
     /// The storage path of the namespace.
-    pub fn home(&self) -> &NamespacePath {
+    pub fn namespace_path(&self) -> &NamespacePath {
         &self.namespace.home
     }
 
@@ -92,7 +92,7 @@ pub struct RequestTarget {
     /// The path within the namespace.
     pub path: Arc<str>,
     /// `None` if nothing is mounted at the path.
-    pub mounted: Option<Arc<Mounted>>,
+    pub mounted: Option<Arc<LocatedMount>>,
     /// The backend that serves the mount.
     pub backend: &'static Backend,
     /// All backends of this node.
@@ -105,36 +105,36 @@ pub struct RequestTarget {
 
 impl RequestTarget {
     /// Returns the resolved path from a request's extensions.
-    pub fn of(extensions: &Extensions) -> &Arc<Self> {
+    pub fn from_extensions(extensions: &Extensions) -> &Arc<Self> {
         let target = extensions.get();
         target.expect("the dispatcher resolves the path before the route table runs")
     }
 
     async fn find(
-        edge: &Edge,
+        edge: &AppState,
         backends: Backends,
         headers: &HeaderMap,
         encoded: &str,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, VaultError> {
         let within = headers.get(NAMESPACE).map(|value| value.as_bytes());
-        let within = str::from_utf8(within.unwrap_or_default()).map_err(|_| Refusal::NoSuchNamespace)?;
-        Self::leading(edge, backends, within, &paths::decoded(encoded)?).await
+        let within = str::from_utf8(within.unwrap_or_default()).map_err(|_| VaultError::NoSuchNamespace)?;
+        Self::resolve(edge, backends, within, &paths::percent_decode_path(encoded)?).await
     }
 
     /// Resolves a path, starting in the namespace `within`.
-    pub(super) async fn leading(
-        edge: &Edge,
+    pub(super) async fn resolve(
+        edge: &AppState,
         backends: Backends,
         within: &str,
         path: &str,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, VaultError> {
         let found = edge.mounts.find(within, path, edge.deadline()).await?;
-        let found = found.ok_or(Refusal::NoSuchNamespace)?;
+        let found = found.ok_or(VaultError::NoSuchNamespace)?;
         let engine = found.mounted.as_ref().map(|mounted| mounted.mount.engine);
         Ok(Self {
-            backend: backends.of(engine.unwrap_or(Engine::Unsupported)),
+            backend: backends.for_engine(engine.unwrap_or(Engine::Unsupported)),
             backends,
-            by: conditions(edge, found.by),
+            by: supported_preconditions(edge, found.by),
             namespace: found.namespace,
             above: found.above,
             path: found.path.into(),
@@ -147,8 +147,8 @@ impl RequestTarget {
     /// result differs.
     pub(super) async fn resolve_again(
         &self,
-        edge: &Edge,
-        by: By,
+        edge: &AppState,
+        by: PreconditionGranularity,
         deadline: Instant,
     ) -> Result<Vec<Precondition>, OperationError> {
         let preconditions = edge.mounts.recheck(self, by, deadline).await?;
@@ -162,25 +162,30 @@ impl RequestTarget {
     }
 
     /// Describes the request for its audit entries, with the token's policies and its lease, if it has one.
-    pub fn asked(&self, operation: Operation, policies: &[String], token: Option<LeaseId>) -> Arc<AskedPath> {
+    pub fn audit_request(
+        &self,
+        operation: Operation,
+        policies: &[String],
+        token: Option<LeaseId>,
+    ) -> Arc<AuditedVaultRequest> {
         let namespace = Some(self.namespace.path.as_str()).filter(|path| !path.is_empty());
-        Arc::new(AskedPath {
+        Arc::new(AuditedVaultRequest {
             namespace: namespace.map(str::to_owned),
             operation: operation.as_str().to_owned(),
-            path: audit_path::redacted(&self.path),
+            path: audit_path::redact(&self.path),
             policies: truncated_policies(policies),
             token: token.map(|token| token.to_string()),
         })
     }
 
     /// The error for a path without a route. It may quote the path, which came from the caller.
-    pub(super) fn no_route_error(&self) -> Refusal {
+    pub(super) fn no_route_error(&self) -> VaultError {
         match &self.mounted {
             Some(mounted) => match mounted.mount.check_supported() {
-                Ok(()) => Refusal::UnsupportedPath,
+                Ok(()) => VaultError::UnsupportedPath,
                 Err(error) => error.into(),
             },
-            None => Refusal::NoRoute(self.path.to_string()),
+            None => VaultError::NoRoute(self.path.to_string()),
         }
     }
 
@@ -195,7 +200,11 @@ impl RequestTarget {
     /// The path under which the route table has this request.
     fn route(&self) -> String {
         match self.rest() {
-            Some(rest) => format!("/{}/{}", self.backend.route_prefix, paths::encoded(rest)),
+            Some(rest) => format!(
+                "/{}/{}",
+                self.backend.route_prefix,
+                paths::percent_encode_path(rest)
+            ),
             // Matches no route, so the fallback handles it.
             None => "/".to_owned(),
         }
@@ -207,8 +216,8 @@ impl ResolvedPath for RequestTarget {
         (&self.namespace.path, &self.path)
     }
 
-    fn is_same(&self, found: &Found<'_>) -> bool {
-        fn key(mounted: Option<&Mounted>) -> Option<(&str, &str, Engine)> {
+    fn is_same(&self, found: &PathResolution<'_>) -> bool {
+        fn key(mounted: Option<&LocatedMount>) -> Option<(&str, &str, Engine)> {
             mounted.map(|mounted| {
                 (
                     mounted.path.as_str(),
@@ -230,7 +239,7 @@ impl ResolvedPath for RequestTarget {
 
 /// Drops the preconditions while the state machine version is too old for them, during an upgrade or just
 /// after bootstrap. Mounts cannot be enabled or disabled then either.
-fn conditions(edge: &Edge, by: Vec<Precondition>) -> Vec<Precondition> {
+fn supported_preconditions(edge: &AppState, by: Vec<Precondition>) -> Vec<Precondition> {
     if edge.cluster.view().meta().rules_version < FETCH {
         return Vec::new();
     }
@@ -251,13 +260,13 @@ fn truncated_policies(policies: &[String]) -> Vec<String> {
 }
 
 /// The fallback handler for paths without a route.
-pub(super) async fn nowhere(Extension(target): Extension<Arc<RequestTarget>>) -> Refusal {
+pub(super) async fn no_route(Extension(target): Extension<Arc<RequestTarget>>) -> VaultError {
     target.no_route_error()
 }
 
 /// Resolves each request's namespace and mount, and passes the request to the table of routes.
 pub struct Dispatcher {
-    pub edge: Arc<Edge>,
+    pub edge: Arc<AppState>,
     pub backends: Backends,
     /// The result of [`table`](crate::routes::table), with any middleware that needs the resolved path.
     pub table: Router,
@@ -266,13 +275,13 @@ pub struct Dispatcher {
 impl Dispatcher {
     /// Responds to a request. The future is boxed so that it is compiled in this crate only.
     pub fn respond(&self, request: Request) -> BoxFuture<'_, Response> {
-        Box::pin(answer(&self.edge, self.backends, &self.table, request))
+        Box::pin(dispatch(&self.edge, self.backends, &self.table, request))
     }
 }
 
 /// Routes a request. If its mount changes before its command applies, nothing is done: a request without a
 /// body is then routed once more, and the others get a 503.
-async fn answer(edge: &Edge, backends: Backends, table: &Router, request: Request) -> Response {
+async fn dispatch(edge: &AppState, backends: Backends, table: &Router, request: Request) -> Response {
     if let Some(elsewhere) = paths::redirect_to_clean(request.uri()) {
         return elsewhere.into_response();
     }
@@ -280,10 +289,10 @@ async fn answer(edge: &Edge, backends: Backends, table: &Router, request: Reques
     let (parts, body) = request.into_parts();
     let again = has_no_body.then(|| parts.clone());
     let request = Request::from_parts(parts, body);
-    match (answer_once(edge, backends, table.clone(), request).await, again) {
+    match (dispatch_once(edge, backends, table.clone(), request).await, again) {
         (RoutedResponse::Elsewhere(_), Some(parts)) => {
             let request = Request::from_parts(parts, Body::empty());
-            answer_once(edge, backends, table.clone(), request)
+            dispatch_once(edge, backends, table.clone(), request)
                 .await
                 .into_response()
         }
@@ -305,8 +314,8 @@ impl IntoResponse for RoutedResponse {
     }
 }
 
-async fn answer_once(
-    edge: &Edge,
+async fn dispatch_once(
+    edge: &AppState,
     backends: Backends,
     mut table: Router,
     mut request: Request,
@@ -319,7 +328,7 @@ async fn answer_once(
         let target = Arc::new(target);
         *request.uri_mut() = with_path(request.uri(), &target.route())?;
         request.extensions_mut().insert(target.clone());
-        Ok::<_, Refusal>((target, request))
+        Ok::<_, VaultError>((target, request))
     };
     let (target, request) = match addressed.await {
         Ok(addressed) => addressed,
@@ -335,13 +344,13 @@ async fn answer_once(
 }
 
 /// Replaces the path of a URI. `path` is already percent-encoded.
-fn with_path(uri: &Uri, path: &str) -> Result<Uri, Refusal> {
+fn with_path(uri: &Uri, path: &str) -> Result<Uri, VaultError> {
     let path_and_query = match uri.query() {
         Some(query) => format!("{path}?{query}"),
         None => path.to_owned(),
     };
     let mut parts = uri.clone().into_parts();
-    let too_long = |_| Refusal::field("path", "it is too long");
+    let too_long = |_| VaultError::field("path", "it is too long");
     parts.path_and_query = Some(PathAndQuery::try_from(path_and_query).map_err(too_long)?);
     Ok(Uri::from_parts(parts).expect("only the path was replaced"))
 }

@@ -7,15 +7,15 @@ use super::{
     address::RequestTarget,
     authenticate::AuthorizedCaller,
     authorize::{Bearer, RouteOperation},
-    errors::Refusal,
+    errors::VaultError,
     wrapping,
 };
-use conclave_api::{Edge, admission::NotAdmitted, keyed};
+use conclave_api::{AppState, admission::CallerAdmissionError, api_key_auth};
 use conclave_audit::Subject;
-use conclave_identity::By;
+use conclave_identity::PreconditionGranularity;
 use conclave_service::{
     mounts::{Engine, MountUnchanged},
-    operations::{Dialect, OperationError},
+    operations::{ApiKind, OperationError},
 };
 use conclave_vault_policy::Operation;
 use hyper::http::request::Parts;
@@ -26,15 +26,15 @@ const MOUNT_OF_PATH: &str = "sys/internal/ui/mounts/";
 
 /// Admits a request if its key is valid and its path accepts keys.
 pub(super) async fn admit_with_credential(
-    edge: &Arc<Edge>,
+    edge: &Arc<AppState>,
     parts: &mut Parts,
     presented: &[u8],
     asked: RouteOperation,
-) -> Result<(), Refusal> {
-    let target = RequestTarget::of(&parts.extensions).clone();
-    let mut caller = keyed::admit(edge, parts, presented, Dialect::Vault, asked.action).await?;
-    caller.asked = Some(target.asked(asked.operation, &[], None));
-    let refused = if !is_served(&target, asked.operation) {
+) -> Result<(), VaultError> {
+    let target = RequestTarget::from_extensions(&parts.extensions).clone();
+    let mut caller = api_key_auth::admit(edge, parts, presented, ApiKind::Vault, asked.action).await?;
+    caller.asked = Some(target.audit_request(asked.operation, &[], None));
+    let refused = if !accepts_api_key(&target, asked.operation) {
         Some("permission denied: a Tailscale API key can access only KV mounts")
     } else if wrapping::requested_ttl(&parts.headers)?.is_some() {
         Some(
@@ -50,7 +50,7 @@ pub(super) async fn admit_with_credential(
             .operations
             .deny(&caller, asked.action, subject, edge.deadline());
         return Err(match denied.await {
-            OperationError::Denied => Refusal::Forbidden(reason.to_owned()),
+            OperationError::Denied => VaultError::Forbidden(reason.to_owned()),
             // The denial could not be audited.
             error => error.into(),
         });
@@ -58,17 +58,22 @@ pub(super) async fn admit_with_credential(
     let caller = MountUnchanged::require(&edge.mounts, target.clone(), target.by.clone(), caller);
     // A request without a command has no precondition that would notice a revoked key.
     if asked.options.is_unaudited {
-        let judging = caller.basis.judge_again(By::Namespaces, edge.deadline()).await;
+        let judging = caller
+            .basis
+            .reauthorize(PreconditionGranularity::Namespaces, edge.deadline())
+            .await;
         if !judging.map_err(OperationError::from)? {
-            return Err(NotAdmitted::UnknownKey.into());
+            return Err(CallerAdmissionError::UnknownKey.into());
         }
     }
-    parts.extensions.insert(Bearer::of_key(target.namespace.clone()));
+    parts
+        .extensions
+        .insert(Bearer::for_api_key(target.namespace.clone()));
     parts.extensions.insert(AuthorizedCaller(caller));
     Ok(())
 }
 
-fn is_served(target: &RequestTarget, operation: Operation) -> bool {
+fn accepts_api_key(target: &RequestTarget, operation: Operation) -> bool {
     let engine = target.mounted.as_ref().map(|mounted| mounted.mount.engine);
     let is_store = matches!(engine, Some(Engine::KvV1 | Engine::KvV2));
     (is_store || target.path.starts_with(MOUNT_OF_PATH)) && operation != Operation::Help

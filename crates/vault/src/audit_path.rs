@@ -25,7 +25,7 @@ const RANDOM_BYTES: usize = 24;
 const PLACEHOLDER: &str = "[redacted]";
 
 /// The path to record. Anything that is shaped like a token is replaced, wherever it appears.
-pub(super) fn redacted(path: &str) -> String {
+pub(super) fn redact(path: &str) -> String {
     let is_parent = |parent: &&str| {
         path.strip_prefix(*parent)
             .is_some_and(|rest| rest.starts_with('/'))
@@ -77,7 +77,7 @@ mod tests {
             ("cubbyhole/for-you", "cubbyhole"),
             ("sys/wrapping/unwrap/w.abc/d", "sys/wrapping/unwrap"),
         ] {
-            assert_eq!(redacted(path), expected);
+            assert_eq!(redact(path), expected);
         }
     }
 
@@ -87,7 +87,7 @@ mod tests {
         for prefix in ["s.", "w.", "hvs.CAES_-", "tskey-api-k1-"] {
             for (before, after) in [("", ""), ("auth/token/renew-self", ""), ("sys/é/", ".ns1/more")] {
                 let path = format!("{before}{prefix}{random}{after}");
-                assert_eq!(redacted(&path), format!("{before}{PLACEHOLDER}{after}"));
+                assert_eq!(redact(&path), format!("{before}{PLACEHOLDER}{after}"));
             }
         }
     }
@@ -102,13 +102,13 @@ mod tests {
             "secret/data/users.5f2b9c0e7d1a4b3c8e6f0a1d",
             "secret/data/tskey-for-ci",
         ] {
-            assert_eq!(redacted(path), path);
+            assert_eq!(redact(path), path);
         }
     }
 
     #[test]
     fn long_paths_are_cut_between_characters() {
-        assert_eq!(redacted(&"ü".repeat(5_000)).len(), 1_024);
-        assert_eq!(redacted(&format!("a{}", "ü".repeat(5_000))).len(), 1_023);
+        assert_eq!(redact(&"ü".repeat(5_000)).len(), 1_024);
+        assert_eq!(redact(&format!("a{}", "ü".repeat(5_000))).len(), 1_023);
     }
 }

@@ -7,17 +7,17 @@ use super::{
     address::RequestTarget,
     api_key,
     authorize::{self, PresentedToken, RouteOperation},
-    errors::Refusal,
+    errors::VaultError,
     token_namespace,
 };
-use conclave_api::{self as api, Edge, admission, guesses};
-use conclave_identity::{Identity, Unidentified};
-use conclave_proto::audit_entry::AskedPath;
-use conclave_server::Arrival;
+use conclave_api::{self as api, AppState, admission, failed_auth_limiter};
+use conclave_identity::{CallerAuthError, Identity};
+use conclave_proto::audit_entry::AuditedVaultRequest;
+use conclave_server::RequestContext;
 use conclave_service::{
     leases::{Lease, Token},
     mounts::Namespace,
-    operations::{Caller, Dialect},
+    operations::{ApiKind, Caller},
 };
 use conclave_types::{
     grants::{Grants, Principal, PrincipalKind},
@@ -38,29 +38,37 @@ const TOKEN: &str = "x-vault-token";
 
 /// Authenticates and authorizes a request that needs a token. Its handler gets a [`Call`](crate::call::Call).
 pub(super) async fn admit_with_credential(
-    edge: &Arc<Edge>,
+    edge: &Arc<AppState>,
     parts: &mut Parts,
     asked: RouteOperation,
-) -> Result<(), Refusal> {
-    if let Some(key) = token(&parts.headers).filter(|token| api::keyed::is_one(token)) {
+) -> Result<(), VaultError> {
+    if let Some(key) =
+        token_from_headers(&parts.headers).filter(|token| api::api_key_auth::has_key_prefix(token))
+    {
         let key = Zeroizing::new(key.to_vec());
         return Box::pin(api_key::admit_with_credential(edge, parts, &key, asked)).await;
     }
     let deadline = edge.deadline();
-    let target = RequestTarget::of(&parts.extensions).clone();
-    let (identified, held) = match identify(edge, parts, &target, deadline).await? {
+    let target = RequestTarget::from_extensions(&parts.extensions).clone();
+    let (identified, held) = match look_up_token(edge, parts, &target, deadline).await? {
         TokenLookup::As(identity, held) => (identity, held),
         TokenLookup::Not(reason, refusal) => {
             // Only logs and counts the failure.
-            let _ = admission::admit_as(edge, parts, Err(reason), Dialect::Vault, asked.action);
+            let _ = admission::admit_as(edge, parts, Err(reason), ApiKind::Vault, asked.action);
             return Err(refusal);
         }
     };
-    let account = held.as_ref().map(|held| named(held.token.account()));
-    let mut caller =
-        admission::admit_on_account(edge, parts, Ok(identified), account, Dialect::Vault, asked.action)?;
+    let account = held.as_ref().map(|held| token_principal(held.token.account()));
+    let mut caller = admission::admit_with_shared_limits(
+        edge,
+        parts,
+        Ok(identified),
+        account,
+        ApiKind::Vault,
+        asked.action,
+    )?;
     let target = token_namespace::retarget(edge, parts, target, held.as_ref()).await?;
-    caller.asked = Some(asked_by(held.as_ref(), &target, asked));
+    caller.asked = Some(describe_for_audit(held.as_ref(), &target, asked));
     let bearer = authorize::authorize(edge, &mut caller, parts, target, held, asked).await?;
     parts.extensions.insert(bearer);
     parts.extensions.insert(AuthorizedCaller(caller));
@@ -69,13 +77,13 @@ pub(super) async fn admit_with_credential(
 
 /// Admits a request that needs no token. Its handler gets a [`PublicCall`](crate::call::PublicCall).
 pub(super) async fn admit_anonymous(
-    edge: &Arc<Edge>,
+    edge: &Arc<AppState>,
     parts: &mut Parts,
     asked: RouteOperation,
-) -> Result<(), Refusal> {
-    let target = RequestTarget::of(&parts.extensions).clone();
-    let mut caller = admission::admit_anybody(edge, parts, Dialect::Vault, asked.action)?;
-    caller.asked = Some(target.asked(asked.operation, &[], None));
+) -> Result<(), VaultError> {
+    let target = RequestTarget::from_extensions(&parts.extensions).clone();
+    let mut caller = admission::admit_anonymous(edge, parts, ApiKind::Vault, asked.action)?;
+    caller.asked = Some(target.audit_request(asked.operation, &[], None));
     authorize::authorize(edge, &mut caller, parts, target, None, asked).await?;
     parts.extensions.insert(AuthorizedCaller(caller));
     Ok(())
@@ -84,34 +92,40 @@ pub(super) async fn admit_anonymous(
 /// Admits a request that submits an unseal key or reads the progress. Clients send their token with every
 /// request; here it only identifies the caller in the audit log.
 pub(super) async fn admit_share_holder(
-    edge: &Arc<Edge>,
+    edge: &Arc<AppState>,
     parts: &mut Parts,
     asked: RouteOperation,
-) -> Result<(), Refusal> {
-    let target = RequestTarget::of(&parts.extensions).clone();
+) -> Result<(), VaultError> {
+    let target = RequestTarget::from_extensions(&parts.extensions).clone();
     let identified = match asked.operation {
         // Reading the progress is not audited, so the caller's identity is not needed.
         Operation::Read => None,
-        _ => identify(edge, parts, &target, edge.deadline()).await.ok(),
+        _ => look_up_token(edge, parts, &target, edge.deadline()).await.ok(),
     };
     let Some(TokenLookup::As(identity, held)) = identified else {
         return admit_anonymous(edge, parts, asked).await;
     };
-    let account = held.as_ref().map(|held| named(held.token.account()));
+    let account = held.as_ref().map(|held| token_principal(held.token.account()));
     let caller =
-        admission::admit_on_account(edge, parts, Ok(identity), account, Dialect::Vault, asked.action);
+        admission::admit_with_shared_limits(edge, parts, Ok(identity), account, ApiKind::Vault, asked.action);
     let mut caller = caller?;
-    caller.asked = Some(asked_by(held.as_ref(), &target, asked));
+    caller.asked = Some(describe_for_audit(held.as_ref(), &target, asked));
     authorize::authorize(edge, &mut caller, parts, target, None, asked).await?;
     parts.extensions.insert(AuthorizedCaller(caller));
     Ok(())
 }
 
 /// Describes the request for the audit log. `held` is `None` for the root token of a development cluster.
-fn asked_by(held: Option<&PresentedToken>, target: &RequestTarget, asked: RouteOperation) -> Arc<AskedPath> {
+fn describe_for_audit(
+    held: Option<&PresentedToken>,
+    target: &RequestTarget,
+    asked: RouteOperation,
+) -> Arc<AuditedVaultRequest> {
     match held {
-        Some(held) => target.asked(asked.operation, &held.token.content.policies, Some(held.token.id)),
-        None => target.asked(asked.operation, &[Token::ROOT.to_owned()], None),
+        Some(held) => {
+            target.audit_request(asked.operation, &held.token.content.policies, Some(held.token.id))
+        }
+        None => target.audit_request(asked.operation, &[Token::ROOT.to_owned()], None),
     }
 }
 
@@ -120,31 +134,31 @@ fn asked_by(held: Option<&PresentedToken>, target: &RequestTarget, asked: RouteO
 enum TokenLookup {
     As(Identity, Option<PresentedToken>),
     /// The reason for the log, and the response.
-    Not(Unidentified, Refusal),
+    Not(CallerAuthError, VaultError),
 }
 
 /// Looks up the request's token, whose policies apply in its own namespace and those below. An identity
 /// without a lease is the root token of a development cluster.
-async fn identify(
-    edge: &Edge,
+async fn look_up_token(
+    edge: &AppState,
     parts: &Parts,
     target: &RequestTarget,
     deadline: Instant,
-) -> Result<TokenLookup, Refusal> {
-    let presented = token(&parts.headers);
-    let connection = &Arrival::of(&parts.extensions).connection;
+) -> Result<TokenLookup, VaultError> {
+    let presented = token_from_headers(&parts.headers);
+    let connection = &RequestContext::of(&parts.extensions).connection;
     let identified = edge.identifier.identify_by_token(connection, presented);
-    let denied = || Refusal::from(admission::NotAdmitted::Unidentified);
+    let denied = || VaultError::from(admission::CallerAdmissionError::Unidentified);
     let presented = match (identified, presented) {
         (Ok(identity), _) => return Ok(TokenLookup::As(identity, None)),
-        (Err(Unidentified::TokenUnknown), Some(presented)) => presented,
-        (Err(reason @ Unidentified::TokenMissing), _) => {
-            return Ok(TokenLookup::Not(reason, Refusal::TokenMissing));
+        (Err(CallerAuthError::TokenUnknown), Some(presented)) => presented,
+        (Err(reason @ CallerAuthError::TokenMissing), _) => {
+            return Ok(TokenLookup::Not(reason, VaultError::TokenMissing));
         }
         (Err(reason), _) => return Ok(TokenLookup::Not(reason, denied())),
     };
     let from = connection.remote.ip();
-    guesses::allow_lookup(edge, presented, from, deadline).await?;
+    failed_auth_limiter::allow_lookup(edge, presented, from, deadline).await?;
     let on_the_way: Vec<&Namespace> = target.above.iter().chain([&target.namespace]).collect();
     let elsewhere = token_namespace::foreign_namespace(edge, &on_the_way, presented, from, deadline).await?;
     let namespaces: Vec<&Namespace> = on_the_way.iter().copied().chain(&elsewhere).collect();
@@ -156,8 +170,8 @@ async fn identify(
     if found.is_none() {
         edge.guesses.count(from);
         return Ok(TokenLookup::Not(
-            Unidentified::TokenUnknown,
-            Refusal::InvalidToken,
+            CallerAuthError::TokenUnknown,
+            VaultError::InvalidToken,
         ));
     }
     // A token is unusable outside its bound CIDRs. A root token is unusable outside its namespace and those
@@ -167,11 +181,11 @@ async fn identify(
     };
     let Some((at, token)) = found.filter(is_usable) else {
         // Not `InvalidToken`: a client that logged in again would be denied again.
-        return Ok(TokenLookup::Not(Unidentified::TokenUnknown, denied()));
+        return Ok(TokenLookup::Not(CallerAuthError::TokenUnknown, denied()));
     };
     let namespace = namespaces[at].clone();
     let identity = Identity {
-        principal: named(token.holder()),
+        principal: token_principal(token.holder()),
         device: None,
         // The token's policies authorize each request, so grants must not restrict it.
         grants: Arc::new(Grants::all()),
@@ -182,13 +196,13 @@ async fn identify(
     ))
 }
 
-fn named(name: String) -> Principal {
+fn token_principal(name: String) -> Principal {
     let principal = Principal::new(PrincipalKind::Token, name);
     principal.expect("token names are valid principal names")
 }
 
 /// Whether this is the root token of a development cluster, which has no lease.
-pub fn is_dev_root_token(edge: &Edge, arrival: &Arrival, token: &str) -> bool {
+pub fn is_dev_root_token(edge: &AppState, arrival: &RequestContext, token: &str) -> bool {
     let token = Some(token.as_bytes());
     edge.identifier
         .identify_by_token(&arrival.connection, token)
@@ -196,10 +210,10 @@ pub fn is_dev_root_token(edge: &Edge, arrival: &Arrival, token: &str) -> bool {
 }
 
 /// The presented token, from `X-Vault-Token` or otherwise from `Authorization: Bearer`.
-pub fn token(headers: &HeaderMap) -> Option<&[u8]> {
+pub fn token_from_headers(headers: &HeaderMap) -> Option<&[u8]> {
     let own = headers.get(TOKEN).map(|token| token.as_bytes());
     let own = own.filter(|token| !token.is_empty());
-    own.or_else(|| api::keyed::bearer(headers).map(str::as_bytes))
+    own.or_else(|| api::api_key_auth::bearer(headers).map(str::as_bytes))
 }
 
 #[cfg(test)]
@@ -231,7 +245,11 @@ mod tests {
             (&[("X-Vault-Token", "")], None),
             (&[], None),
         ] {
-            assert_eq!(token(&headers(given)), found.map(str::as_bytes), "{given:?}");
+            assert_eq!(
+                token_from_headers(&headers(given)),
+                found.map(str::as_bytes),
+                "{given:?}"
+            );
         }
     }
 }

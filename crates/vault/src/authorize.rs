@@ -1,24 +1,24 @@
 //! Authorizes a request against its token's policies, by path, operation and parameters.
 //!
 //! A request may be allowed from this node's possibly stale state. Its commands then carry preconditions, and
-//! if one fails, the request is authorized again ([`Judge`]). A request is denied only after a read barrier.
+//! if one fails, the request is authorized again ([`Authorizer`]). A request is denied only after a read barrier.
 
 use super::{
     address::RequestTarget,
     body::{Body, BodyFormat, FieldTypes},
-    errors::Refusal,
+    errors::VaultError,
     fields::FieldSource,
     paths, policies, query,
     routes::RouteOptions,
     wrapping,
 };
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_audit::Subject;
 use conclave_cluster::{
     command::Precondition,
     model::{Action, LeaseId},
 };
-use conclave_identity::{Basis, By, Judge, Judgement, Unjudged};
+use conclave_identity::{Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, PreconditionGranularity};
 use conclave_service::{
     leases::{self, Lease, Token},
     mounts::Namespace,
@@ -71,7 +71,7 @@ pub struct Bearer {
 }
 
 impl Bearer {
-    pub(super) fn of_development() -> Self {
+    pub(super) fn for_dev_root_token() -> Self {
         Self {
             token: None,
             namespace: Namespace::root(),
@@ -83,11 +83,11 @@ impl Bearer {
 
     /// The bearer for an API key, which is restricted by grants and has no policies. Routes that need more
     /// reject such keys.
-    pub(super) fn of_key(namespace: Namespace) -> Self {
+    pub(super) fn for_api_key(namespace: Namespace) -> Self {
         Self {
             namespace,
             has_sudo: false,
-            ..Self::of_development()
+            ..Self::for_dev_root_token()
         }
     }
 
@@ -100,19 +100,19 @@ impl Bearer {
     }
 
     /// Whether the token has any capability within this mount of the request's namespace.
-    pub fn reaches(&self, mount: &str) -> bool {
+    pub fn has_capability_below(&self, mount: &str) -> bool {
         let asked = self.asked.as_ref();
-        asked.is_none_or(|asked| self.reaches_in(asked.namespace(), mount))
+        asked.is_none_or(|asked| self.has_capability_in(asked.namespace(), mount))
     }
 
-    /// Like [`Self::reaches`], for any namespace. An empty `mount` stands for all its mounts.
-    pub fn reaches_in(&self, namespace: &NamespacePath, mount: &str) -> bool {
+    /// Like [`Self::has_capability_below`], for any namespace. An empty `mount` stands for all its mounts.
+    pub fn has_capability_in(&self, namespace: &NamespacePath, mount: &str) -> bool {
         let acl = self.acl.as_ref();
-        acl.is_none_or(|acl| acl.reaches(namespace, mount))
+        acl.is_none_or(|acl| acl.has_capability_below(namespace, mount))
     }
 
     /// The compiled policies. `None` if policies do not restrict the caller.
-    pub fn rules(&self) -> Option<&Acl> {
+    pub fn acl(&self) -> Option<&Acl> {
         self.acl.as_deref()
     }
 
@@ -126,7 +126,7 @@ impl Bearer {
             ..asked.request(asked.asked.operation)
         };
         if let Some(filter) = acl.decide(&list).and_then(|allowed| allowed.keys) {
-            keys.retain(|key| acl.shows(filter, &list, key));
+            keys.retain(|key| acl.passes_keys_filter(filter, &list, key));
         }
     }
 }
@@ -134,13 +134,13 @@ impl Bearer {
 /// Authorizes a request, and spends one use of a limited-use token. `held` is `None` if the caller needs no
 /// policy.
 pub(super) async fn authorize(
-    edge: &Arc<Edge>,
+    edge: &Arc<AppState>,
     caller: &mut Caller,
     parts: &mut Parts,
     target: Arc<RequestTarget>,
     held: Option<PresentedToken>,
     asked: RouteOperation,
-) -> Result<Bearer, Refusal> {
+) -> Result<Bearer, VaultError> {
     let question = Arc::new(PolicyRequest::read(edge, parts, target, held.as_ref(), asked).await?);
     let deadline = edge.deadline();
     let judge = Arc::new(PolicyAuthorizer {
@@ -152,16 +152,20 @@ pub(super) async fn authorize(
         permission: OnceLock::new(),
     });
     let path_preconditions = question.target.by.clone();
-    let mut decision = judge.decide(path_preconditions, By::Namespaces, deadline).await?;
+    let mut decision = judge
+        .decide(path_preconditions, PreconditionGranularity::Namespaces, deadline)
+        .await?;
     if decision.permission.is_none() || asked.options.is_unaudited {
-        decision = judge.decide_now(By::Namespaces, deadline).await?;
+        decision = judge
+            .decide_after_barrier(PreconditionGranularity::Namespaces, deadline)
+            .await?;
     }
     let Some(permission) = decision.permission else {
         let denied = edge
             .operations
             .deny(caller, asked.action, question.subject(), deadline);
         return Err(match denied.await {
-            OperationError::Denied if decision.is_token_invalid => Refusal::InvalidToken,
+            OperationError::Denied if decision.is_token_invalid => VaultError::InvalidToken,
             error => error.into(),
         });
     };
@@ -169,11 +173,11 @@ pub(super) async fn authorize(
         parts.uri = query::with_limit(&parts.uri, limit)?;
     }
     let _ = judge.permission.set(permission);
-    caller.basis = Basis::new(judge.clone(), decision.by);
+    caller.basis = AuthzPreconditions::new(judge.clone(), decision.by);
     let (Some(mut token), Some(held)) = (decision.token, &judge.held) else {
         return Ok(Bearer {
             asked: Some(question),
-            ..Bearer::of_development()
+            ..Bearer::for_dev_root_token()
         });
     };
     // The preflight requests of clients spend no use.
@@ -219,12 +223,12 @@ enum RequestParameters {
 
 impl PolicyRequest {
     async fn read(
-        edge: &Edge,
+        edge: &AppState,
         parts: &mut Parts,
         target: Arc<RequestTarget>,
         held: Option<&PresentedToken>,
         asked: RouteOperation,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, VaultError> {
         let wrap_for = wrapping::requested_ttl(&parts.headers)?;
         let is_write = matches!(asked.operation, Operation::Update | Operation::Patch);
         let is_restricted = held.is_some_and(|held| !held.token.content.is_root());
@@ -246,8 +250,8 @@ impl PolicyRequest {
         };
         Ok(Self {
             asked,
-            secret: secret_at(&target),
-            path: paths::for_policies(&target.path, asked.operation),
+            secret: target_secret(&target),
+            path: paths::normalize_for_policies(&target.path, asked.operation),
             target,
             parameters,
             wrap_for,
@@ -291,7 +295,7 @@ impl PolicyRequest {
 }
 
 /// The secret that a resolved path names, if any.
-fn secret_at(target: &RequestTarget) -> Option<FullName> {
+fn target_secret(target: &RequestTarget) -> Option<FullName> {
     let mounted = target.mounted.as_ref()?;
     let name = (target.backend.secret_name)(target.rest()?)?;
     Some(mounted.store().secret(SecretName::new(name).ok()?))
@@ -299,13 +303,13 @@ fn secret_at(target: &RequestTarget) -> Option<FullName> {
 
 /// Whether the secret that a request's path names exists.
 pub(super) fn secret_exists<'a>(
-    edge: &'a Edge,
+    edge: &'a AppState,
     target: &'a RequestTarget,
     deadline: Instant,
 ) -> BoxFuture<'a, Result<bool, OperationError>> {
     Box::pin(async move {
-        match secret_at(target) {
-            Some(secret) => edge.operations.is_there(&secret, deadline).await,
+        match target_secret(target) {
+            Some(secret) => edge.operations.exists(&secret, deadline).await,
             // The handler rejects an invalid name with a better message.
             None => Ok(true),
         }
@@ -314,7 +318,7 @@ pub(super) fn secret_exists<'a>(
 
 /// Authorizes one request, and authorizes it again when a precondition fails.
 struct PolicyAuthorizer {
-    edge: Arc<Edge>,
+    edge: Arc<AppState>,
     question: Arc<PolicyRequest>,
     /// `None` if the request is allowed as long as its path resolves to the same mount.
     held: Option<PresentedToken>,
@@ -323,19 +327,19 @@ struct PolicyAuthorizer {
     /// The parent of a limited-use token, while that parent is valid.
     lives_by: Mutex<Option<LeaseId>>,
     /// The first decision. A later one must be equal, because the handler has acted on it.
-    permission: OnceLock<Permission>,
+    permission: OnceLock<AccessDetails>,
 }
 
 /// The details of an allowed request.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Permission {
+struct AccessDetails {
     has_sudo: bool,
     /// The page size that a policy imposes on a list, in place of the requested one.
     limit: Option<u64>,
 }
 
 struct Decision {
-    permission: Option<Permission>,
+    permission: Option<AccessDetails>,
     /// The token as of this decision.
     token: Option<Lease<Token>>,
     /// The token turned out to be revoked or expired.
@@ -349,13 +353,13 @@ impl PolicyAuthorizer {
     async fn decide(
         &self,
         path_preconditions: Vec<Precondition>,
-        by: By,
+        by: PreconditionGranularity,
         deadline: Instant,
     ) -> Result<Decision, OperationError> {
-        let mut by_what = self.living()?;
+        let mut by_what = self.lease_preconditions()?;
         by_what.extend(path_preconditions);
         let mut decision = Decision {
-            permission: Some(Permission {
+            permission: Some(AccessDetails {
                 has_sudo: true,
                 limit: None,
             }),
@@ -368,7 +372,7 @@ impl PolicyAuthorizer {
         if let Some(PresentedToken { token, namespace }) = self.held.as_ref().filter(is_restricted) {
             let rights = policies::acl_for_token(&self.edge, namespace, &token.content, by, deadline);
             let (acl, unchanged) = rights.await?;
-            decision.permission = self.allowed(&acl, deadline).await?;
+            decision.permission = self.evaluate(&acl, deadline).await?;
             decision.acl = Some(acl);
             decision.by.extend(unchanged);
         }
@@ -376,11 +380,15 @@ impl PolicyAuthorizer {
     }
 
     /// Decides after a read barrier.
-    async fn decide_now(&self, by: By, deadline: Instant) -> Result<Decision, OperationError> {
+    async fn decide_after_barrier(
+        &self,
+        by: PreconditionGranularity,
+        deadline: Instant,
+    ) -> Result<Decision, OperationError> {
         let (edge, target) = (&self.edge, &self.question.target);
         let found = match &self.held {
             Some(PresentedToken { token, namespace }) => {
-                let id = leases::By::Id(token.id);
+                let id = leases::LeaseSelector::Id(token.id);
                 edge.leases.find_now(&namespace.home, id, deadline).await?
             }
             None => {
@@ -403,7 +411,7 @@ impl PolicyAuthorizer {
 
     /// Preconditions on the leases that must stay valid: the token until its use is spent, and the parent of
     /// a limited-use token.
-    fn living(&self) -> io::Result<Vec<Precondition>> {
+    fn lease_preconditions(&self) -> io::Result<Vec<Precondition>> {
         let Some(PresentedToken { token, .. }) = &self.held else {
             return Ok(Vec::new());
         };
@@ -426,11 +434,11 @@ impl PolicyAuthorizer {
         Ok(own.into_iter().chain(*lives_by).map(living).collect())
     }
 
-    async fn allowed(&self, acl: &Acl, deadline: Instant) -> Result<Option<Permission>, OperationError> {
+    async fn evaluate(&self, acl: &Acl, deadline: Instant) -> Result<Option<AccessDetails>, OperationError> {
         let RouteOperation {
             operation, options, ..
         } = self.question.asked;
-        let ordinary = Permission {
+        let ordinary = AccessDetails {
             has_sudo: false,
             limit: None,
         };
@@ -447,7 +455,7 @@ impl PolicyAuthorizer {
                 allowed.with_sudo &= acl.decide(&Request { path, ..request })?.with_sudo;
             }
             (allowed.with_sudo || !options.requires_sudo_for(self.question.asked.operation)).then_some(
-                Permission {
+                AccessDetails {
                     has_sudo: allowed.with_sudo,
                     limit: allowed.limit,
                 },
@@ -471,15 +479,19 @@ impl PolicyAuthorizer {
             self.question.path.trim_end_matches('/'),
         );
         let can = acl.capabilities(namespace, path);
-        can != ["deny"] || acl.reaches(namespace, &format!("{path}/"))
+        can != ["deny"] || acl.has_capability_below(namespace, &format!("{path}/"))
     }
 }
 
-impl Judge for PolicyAuthorizer {
-    fn judge(&self, by: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
+impl Authorizer for PolicyAuthorizer {
+    fn judge(
+        &self,
+        by: PreconditionGranularity,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
-            let decision = self.decide_now(by, deadline).await?;
-            Ok(Judgement {
+            let decision = self.decide_after_barrier(by, deadline).await?;
+            Ok(AuthzDecision {
                 is_allowed: decision.permission.is_some()
                     && decision.permission.as_ref() == self.permission.get(),
                 by: decision.by,

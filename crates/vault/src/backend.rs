@@ -3,12 +3,12 @@
 //! This crate learns everything about a backend from its [`Backend`]. The root crate lists them all, in `src/backends.rs`.
 
 use crate::{
-    address::Address,
+    address::MountAddress,
     fields::Fields,
     logins::{Renewal, RenewalFuture},
-    routes::At,
+    routes::RouteSpec,
 };
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_service::{mounts::Engine, operations::OperationError};
 use conclave_types::object::Object;
 use futures::future::BoxFuture;
@@ -21,7 +21,7 @@ pub struct Backend {
     /// The first segment of its routes. With `kv2`, a request for `MOUNT/data/a` is routed as `/kv2/data/a`.
     pub route_prefix: &'static str,
     /// Its routes.
-    pub routes: fn() -> Vec<(&'static str, At)>,
+    pub routes: fn() -> Vec<(&'static str, RouteSpec)>,
     /// Returns the name of the secret that a path within a mount refers to. Denials and unwraps are audited under it.
     pub secret_name: fn(&str) -> Option<&str>,
     /// Whether a response for such a path contains the secret's value.
@@ -48,15 +48,18 @@ pub struct AuthMethod {
 }
 
 /// Returns the role that a login's fields ask for, whether or not it exists. The login itself reports malformed fields.
-pub type LoginRole =
-    for<'a> fn(&'a Edge, &'a Address, &'a Fields) -> BoxFuture<'a, Result<Option<String>, OperationError>>;
+pub type LoginRole = for<'a> fn(
+    &'a AppState,
+    &'a MountAddress,
+    &'a Fields,
+) -> BoxFuture<'a, Result<Option<String>, OperationError>>;
 
 impl Backend {
     /// A backend whose paths name no secrets and at which no one logs in.
     pub const fn new(
         engine: Engine,
         route_prefix: &'static str,
-        routes: fn() -> Vec<(&'static str, At)>,
+        routes: fn() -> Vec<(&'static str, RouteSpec)>,
     ) -> Self {
         Self {
             engine,
@@ -107,19 +110,19 @@ impl Backends {
     }
 
     /// The backend that serves mounts of this type.
-    pub fn of(self, engine: Engine) -> &'static Backend {
+    pub fn for_engine(self, engine: Engine) -> &'static Backend {
         let found = self.0.iter().copied().find(|backend| backend.engine == engine);
         found.unwrap_or(&UNSUPPORTED)
     }
 
     /// The auth method (`is_login`) or secrets engine with this type name.
-    pub fn named(self, name: &str, is_login: bool) -> Option<&'static Backend> {
+    pub fn by_name(self, name: &str, is_login: bool) -> Option<&'static Backend> {
         let mut all = self.0.iter().copied();
         all.find(|backend| backend.engine.name() == name && backend.engine.is_login() == is_login)
     }
 
     /// The routes of all backends.
-    pub(crate) fn routes(self) -> Vec<(&'static str, At)> {
+    pub(crate) fn routes(self) -> Vec<(&'static str, RouteSpec)> {
         self.0.iter().flat_map(|backend| (backend.routes)()).collect()
     }
 }

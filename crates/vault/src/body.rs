@@ -2,13 +2,13 @@
 //! [`Body`], so they cannot disagree about what the request contains.
 
 use super::{
-    errors::Refusal,
+    errors::VaultError,
     fields::{self, FieldSource, Kind},
     form,
 };
 use axum::extract::{FromRequest, Request};
-use conclave_api::Edge;
-use conclave_server::{Arrival, BodyError};
+use conclave_api::AppState;
+use conclave_server::{BodyError, RequestContext};
 use conclave_types::object::{Object, ObjectError};
 use hyper::{
     Method,
@@ -112,7 +112,7 @@ impl BodyFormat {
 
 impl Body {
     /// Reads and parses the body on the first call. Later calls, and the handler, get the same value.
-    pub async fn read_early(edge: &Edge, extensions: &mut Extensions) -> Result<Self, Refusal> {
+    pub async fn read_early(edge: &AppState, extensions: &mut Extensions) -> Result<Self, VaultError> {
         if let Some(body) = extensions.get::<Self>() {
             return Ok(body.clone());
         }
@@ -121,10 +121,10 @@ impl Body {
             BodyLimit::Unauthenticated => UNAUTHENTICATED_BYTES_MAX.min(edge.limits.body_bytes),
             _ => edge.limits.body_bytes,
         };
-        let arrival = Arrival::of(extensions).clone();
+        let arrival = RequestContext::of(extensions).clone();
         let bytes = match arrival.read_body(limit_bytes, edge.limits.body_timeout_ms).await {
             Err(BodyError::TooLarge { limit_bytes }) if format.limit == BodyLimit::Unauthenticated => {
-                return Err(Refusal::UnauthenticatedBodyTooLarge { limit_bytes });
+                return Err(VaultError::UnauthenticatedBodyTooLarge { limit_bytes });
             }
             read => read?,
         };
@@ -136,15 +136,15 @@ impl Body {
 }
 
 impl FieldSource for Body {
-    fn to_object(&self) -> Result<Option<Arc<Object>>, Refusal> {
-        self.parsed.clone().map_err(Refusal::Json)
+    fn to_object(&self) -> Result<Option<Arc<Object>>, VaultError> {
+        self.parsed.clone().map_err(VaultError::Json)
     }
 }
 
-impl FromRequest<Arc<Edge>> for Body {
-    type Rejection = Refusal;
+impl FromRequest<Arc<AppState>> for Body {
+    type Rejection = VaultError;
 
-    async fn from_request(request: Request, edge: &Arc<Edge>) -> Result<Self, Refusal> {
+    async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, VaultError> {
         let (mut parts, _) = request.into_parts();
         let body = Self::read_early(edge, &mut parts.extensions).await?;
         body.to_object()?;
@@ -162,7 +162,7 @@ mod tests {
         BodyFormat::new(&request.into_parts().0, BodyLimit::Unauthenticated)
     }
 
-    fn parsed(format: &BodyFormat, body: &str) -> Result<String, ObjectError> {
+    fn parse_body(format: &BodyFormat, body: &str) -> Result<String, ObjectError> {
         let object = format.parse(body.as_bytes())?;
         Ok(object.map_or_else(String::new, |object| object.as_str().to_owned()))
     }
@@ -176,7 +176,7 @@ mod tests {
             (Method::PATCH, "null", ""),
         ] {
             let format = request_format(method, "/path?a=1", "application/json");
-            assert_eq!(parsed(&format, body).unwrap(), expected);
+            assert_eq!(parse_body(&format, body).unwrap(), expected);
         }
     }
 
@@ -187,17 +187,20 @@ mod tests {
             "/",
             "Application/X-WWW-Form-Urlencoded; charset=utf-8",
         );
-        assert_eq!(parsed(&form, "a=b").unwrap(), r#"{"a":"b"}"#);
-        assert_eq!(parsed(&form, r#" {"a": "b=c"}"#).unwrap(), r#"{"a":"b=c"}"#);
-        assert!(parsed(&request_format(Method::POST, "/", "text/plain"), "a=b").is_err());
+        assert_eq!(parse_body(&form, "a=b").unwrap(), r#"{"a":"b"}"#);
+        assert_eq!(parse_body(&form, r#" {"a": "b=c"}"#).unwrap(), r#"{"a":"b=c"}"#);
+        assert!(parse_body(&request_format(Method::POST, "/", "text/plain"), "a=b").is_err());
     }
 
     #[test]
     fn names_that_differ_only_in_case_are_duplicates_where_case_is_ignored() {
         let mut format = request_format(Method::POST, "/", "application/json");
         format.ignores_case = true;
-        assert_eq!(parsed(&format, r#"{"Backup":"A"}"#).unwrap(), r#"{"backup":"A"}"#);
-        let both = parsed(&format, r#"{"backup":false,"Backup":true}"#);
+        assert_eq!(
+            parse_body(&format, r#"{"Backup":"A"}"#).unwrap(),
+            r#"{"backup":"A"}"#
+        );
+        let both = parse_body(&format, r#"{"backup":false,"Backup":true}"#);
         assert!(matches!(both, Err(ObjectError::DuplicateKey { .. })));
     }
 }

@@ -1,14 +1,14 @@
 //! The first argument of a handler: an authorized request.
 
 use super::{
-    address::{Address, RequestTarget},
+    address::{MountAddress, RequestTarget},
     authenticate::AuthorizedCaller,
     authorize::Bearer,
 };
 use axum::extract::FromRequestParts;
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_catalog::registry::Draft;
-use conclave_server::Arrival;
+use conclave_server::RequestContext;
 use conclave_service::operations::{Caller, OperationError};
 use conclave_types::name::NamespacePath;
 use futures::future::BoxFuture;
@@ -18,45 +18,45 @@ use tokio::time::Instant;
 
 /// An authorized request. A handler can extract it only once.
 pub struct Call<B = Bearer> {
-    pub edge: Arc<Edge>,
+    pub edge: Arc<AppState>,
     pub caller: Caller,
     /// The namespace, mount and path.
-    pub address: Address,
+    pub address: MountAddress,
     /// The presented token and its permissions.
     pub bearer: B,
     /// The connection, and when the request arrived.
-    pub arrival: Arc<Arrival>,
+    pub arrival: Arc<RequestContext>,
     uri: Uri,
 }
 
 /// The call at a route that admits callers without a token, such as a login. A plain [`Call`] cannot be extracted there.
 pub type PublicCall = Call<Option<Bearer>>;
 
-impl FromRequestParts<Arc<Edge>> for Call {
+impl FromRequestParts<Arc<AppState>> for Call {
     type Rejection = Infallible;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, edge: &Arc<AppState>) -> Result<Self, Infallible> {
         Ok(Self::with_token(parts, edge))
     }
 }
 
-impl FromRequestParts<Arc<Edge>> for PublicCall {
+impl FromRequestParts<Arc<AppState>> for PublicCall {
     type Rejection = Infallible;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, edge: &Arc<AppState>) -> Result<Self, Infallible> {
         Ok(Self::with_optional_token(parts, edge))
     }
 }
 
 impl PublicCall {
-    fn with_optional_token(parts: &mut Parts, edge: &Arc<Edge>) -> Self {
+    fn with_optional_token(parts: &mut Parts, edge: &Arc<AppState>) -> Self {
         let bearer = parts.extensions.remove();
         Self::new(parts, edge, bearer)
     }
 }
 
 impl<B> Call<B> {
-    fn new(parts: &mut Parts, edge: &Arc<Edge>, bearer: B) -> Self {
+    fn new(parts: &mut Parts, edge: &Arc<AppState>, bearer: B) -> Self {
         let AuthorizedCaller(caller) = parts
             .extensions
             .remove()
@@ -64,17 +64,17 @@ impl<B> Call<B> {
         Self {
             edge: edge.clone(),
             caller,
-            address: Address::of(RequestTarget::of(&parts.extensions))
+            address: MountAddress::from_target(RequestTarget::from_extensions(&parts.extensions))
                 .expect("a route matches only where something is mounted"),
             bearer,
-            arrival: Arrival::of(&parts.extensions).clone(),
+            arrival: RequestContext::of(&parts.extensions).clone(),
             uri: parts.uri.clone(),
         }
     }
 
     /// The storage path of the namespace.
-    pub fn home(&self) -> &NamespacePath {
-        self.address.home()
+    pub fn namespace_path(&self) -> &NamespacePath {
+        self.address.namespace_path()
     }
 
     /// The query string, still percent-encoded.
@@ -89,7 +89,7 @@ impl<B> Call<B> {
 }
 
 impl Call {
-    fn with_token(parts: &mut Parts, edge: &Arc<Edge>) -> Self {
+    fn with_token(parts: &mut Parts, edge: &Arc<AppState>) -> Self {
         let bearer = parts.extensions.remove().expect("the route requires a token");
         Self::new(parts, edge, bearer)
     }

@@ -1,7 +1,7 @@
 //! Vault's JSON response envelope, and the functions that build responses with it.
 
 use super::{times, tokens::Auth};
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::VersionState;
 use conclave_service::operations::{Caller, SecretFacts, VersionFacts};
 use conclave_types::{object::Object, plaintext};
@@ -49,7 +49,7 @@ pub struct VersionMetadata {
 impl VersionMetadata {
     pub fn new(secret: &SecretFacts, version: &VersionFacts) -> Self {
         Self {
-            created_time: times::time(version.made_ms),
+            created_time: times::format_time(version.made_ms),
             custom_metadata: custom_metadata(secret),
             deletion_time: deletion_time(version),
             destroyed: is_destroyed(version),
@@ -71,7 +71,7 @@ pub fn is_destroyed(version: &VersionFacts) -> bool {
 /// When the version was or will be deleted. Empty for a destroyed version, which has the `destroyed` flag
 /// instead.
 pub fn deletion_time(version: &VersionFacts) -> String {
-    times::time_or_nothing(version.hidden_ms.filter(|_| !is_destroyed(version)))
+    times::format_time_or_empty(version.hidden_ms.filter(|_| !is_destroyed(version)))
 }
 
 /// A JSON object that is copied into a response verbatim.
@@ -86,50 +86,50 @@ impl<'a> RawObject<'a> {
 }
 
 /// A 200 with `data`.
-pub fn answer(caller: &Caller, data: &impl Serialize) -> Answer {
-    enveloped(StatusCode::OK, caller, Some(data), &[])
+pub fn ok(caller: &Caller, data: &impl Serialize) -> ApiResponse {
+    envelope_response(StatusCode::OK, caller, Some(data), &[])
 }
 
 /// A 200 with `data` and a `lease_duration`, after which the client should read again.
-pub fn answer_with_lease(caller: &Caller, data: &impl Serialize, lease: Duration) -> Answer {
+pub fn ok_with_lease(caller: &Caller, data: &impl Serialize, lease: Duration) -> ApiResponse {
     let envelope = Envelope {
         lease_duration: lease.as_secs(),
         ..Envelope::new(&caller.request_id, Some(data), &[])
     };
-    written(StatusCode::OK, &envelope)
+    json_response(StatusCode::OK, &envelope)
 }
 
 /// A 200 with `data` and warnings.
-pub fn answer_with_warnings(caller: &Caller, data: &impl Serialize, warnings: &[String]) -> Answer {
-    enveloped(StatusCode::OK, caller, Some(data), warnings)
+pub fn ok_with_warnings(caller: &Caller, data: &impl Serialize, warnings: &[String]) -> ApiResponse {
+    envelope_response(StatusCode::OK, caller, Some(data), warnings)
 }
 
 /// A 404 with the metadata that remains of something deleted.
-pub fn gone(caller: &Caller, data: &impl Serialize) -> Answer {
-    enveloped(StatusCode::NOT_FOUND, caller, Some(data), &[])
+pub fn not_found_with_data(caller: &Caller, data: &impl Serialize) -> ApiResponse {
+    envelope_response(StatusCode::NOT_FOUND, caller, Some(data), &[])
 }
 
 /// A 404 with only a warning.
-pub fn not_found_with_warning(caller: &Caller, warning: String) -> Answer {
-    enveloped::<()>(StatusCode::NOT_FOUND, caller, None, &[warning])
+pub fn not_found_with_warning(caller: &Caller, warning: String) -> ApiResponse {
+    envelope_response::<()>(StatusCode::NOT_FOUND, caller, None, &[warning])
 }
 
 /// A 204, or a 200 if there are warnings.
-pub fn done(caller: &Caller, warnings: &[String]) -> Answer {
+pub fn no_content(caller: &Caller, warnings: &[String]) -> ApiResponse {
     if warnings.is_empty() {
-        Answer::empty(StatusCode::NO_CONTENT)
+        ApiResponse::empty(StatusCode::NO_CONTENT)
     } else {
-        enveloped::<()>(StatusCode::OK, caller, None, warnings)
+        envelope_response::<()>(StatusCode::OK, caller, None, warnings)
     }
 }
 
 /// A 202 with a warning.
-pub fn accepted(caller: &Caller, warning: &str) -> Answer {
-    enveloped::<()>(StatusCode::ACCEPTED, caller, None, &[warning.to_owned()])
+pub fn accepted(caller: &Caller, warning: &str) -> ApiResponse {
+    envelope_response::<()>(StatusCode::ACCEPTED, caller, None, &[warning.to_owned()])
 }
 
 /// A 200 that repeats the fields of `data` at the top level, where old clients look for them.
-pub fn answer_flattened(caller: &Caller, data: &impl Serialize) -> Answer {
+pub fn ok_flattened(caller: &Caller, data: &impl Serialize) -> ApiResponse {
     #[derive(Serialize)]
     struct FlattenedEnvelope<'a, T: Serialize> {
         #[serde(flatten)]
@@ -138,34 +138,34 @@ pub fn answer_flattened(caller: &Caller, data: &impl Serialize) -> Answer {
         data: &'a T,
     }
     let envelope = Envelope::new(&caller.request_id, Some(data), &[]);
-    written(StatusCode::OK, &FlattenedEnvelope { envelope, data })
+    json_response(StatusCode::OK, &FlattenedEnvelope { envelope, data })
 }
 
 /// A 200 with a token in `auth`.
-pub(super) fn of_token(caller: &Caller, auth: &Auth<'_>, warnings: &[String]) -> Answer {
+pub(super) fn ok_with_auth(caller: &Caller, auth: &Auth<'_>, warnings: &[String]) -> ApiResponse {
     let envelope = Envelope {
         auth: Some(auth),
         ..Envelope::<()>::new(&caller.request_id, None, warnings)
     };
-    written(StatusCode::OK, &envelope)
+    json_response(StatusCode::OK, &envelope)
 }
 
 /// A 200 with a wrapping token in place of the real response.
-pub(super) fn of_wrapped(caller: &Caller, wrap_info: &WrapInfo<'_>) -> Answer {
+pub(super) fn ok_with_wrap_info(caller: &Caller, wrap_info: &WrapInfo<'_>) -> ApiResponse {
     let envelope = Envelope {
         wrap_info: Some(wrap_info),
         ..Envelope::<()>::new(&caller.request_id, None, &[])
     };
-    written(StatusCode::OK, &envelope)
+    json_response(StatusCode::OK, &envelope)
 }
 
-fn enveloped<T: Serialize>(
+fn envelope_response<T: Serialize>(
     status: StatusCode,
     caller: &Caller,
     data: Option<&T>,
     warnings: &[String],
-) -> Answer {
-    written(status, &Envelope::new(&caller.request_id, data, warnings))
+) -> ApiResponse {
+    json_response(status, &Envelope::new(&caller.request_id, data, warnings))
 }
 
 impl<'a, T> Envelope<'a, T> {
@@ -183,6 +183,6 @@ impl<'a, T> Envelope<'a, T> {
     }
 }
 
-fn written(status: StatusCode, envelope: &impl Serialize) -> Answer {
-    Answer::json_bytes(status, plaintext::json(envelope))
+fn json_response(status: StatusCode, envelope: &impl Serialize) -> ApiResponse {
+    ApiResponse::json_bytes(status, plaintext::json(envelope))
 }

@@ -5,7 +5,7 @@
 //! giving up.
 
 use axum::response::{IntoResponse, Response};
-use conclave_api::{Answer, admission::NotAdmitted, retry};
+use conclave_api::{ApiResponse, admission::CallerAdmissionError, retry};
 use conclave_cluster::node::OperateError;
 use conclave_seal::SealError;
 use conclave_server::BodyError;
@@ -19,13 +19,13 @@ const LOG_TARGET: &str = "conclave::api::vault::errors";
 
 /// The error with which a request fails.
 #[derive(Debug)]
-pub enum Refusal {
+pub enum VaultError {
     /// No token was presented.
     TokenMissing,
     /// The presented token is unknown, revoked or expired.
     InvalidToken,
     /// The caller is not authenticated, or is over a limit.
-    NotAdmitted(NotAdmitted),
+    NotAdmitted(CallerAdmissionError),
     /// The token that the request is about, not the caller's own, is invalid.
     BadToken,
     /// No mount that the token may use is at this path.
@@ -70,7 +70,7 @@ pub enum Refusal {
     Operation(OperationError),
 }
 
-impl Refusal {
+impl VaultError {
     /// A 400 that names the invalid field.
     pub fn field(name: &'static str, reason: impl Display) -> Self {
         let reason = reason.to_string();
@@ -79,7 +79,7 @@ impl Refusal {
 
     /// The message that the error response contains.
     pub(crate) fn message(&self) -> String {
-        let body: serde_json::Value = serde_json::from_slice(answer(self).body()).unwrap_or_default();
+        let body: serde_json::Value = serde_json::from_slice(to_response(self).body()).unwrap_or_default();
         // Only a 404 has an empty error list.
         body["errors"][0].as_str().unwrap_or("not found").to_owned()
     }
@@ -87,41 +87,41 @@ impl Refusal {
     /// Adds a hint on how to get a new root token to an authentication failure.
     pub(super) fn with_root_token_hint(self) -> Self {
         match self {
-            Self::TokenMissing | Self::InvalidToken | Self::NotAdmitted(NotAdmitted::Unidentified) => {
-                Self::Forbidden(format!(
-                    "{DENIED}: starting or cancelling this attempt needs a token that allows it; if all \
+            Self::TokenMissing
+            | Self::InvalidToken
+            | Self::NotAdmitted(CallerAdmissionError::Unidentified) => Self::Forbidden(format!(
+                "{DENIED}: starting or cancelling this attempt needs a token that allows it; if all \
                      such tokens are lost, create one with `conclave vault root-token`"
-                ))
-            }
+            )),
             other => other,
         }
     }
 }
 
 /// A 400 with this reason.
-pub fn invalid(reason: impl Into<String>) -> Refusal {
+pub fn invalid(reason: impl Into<String>) -> VaultError {
     OperationError::Invalid(reason.into()).into()
 }
 
-impl From<NotAdmitted> for Refusal {
-    fn from(refusal: NotAdmitted) -> Self {
+impl From<CallerAdmissionError> for VaultError {
+    fn from(refusal: CallerAdmissionError) -> Self {
         Self::NotAdmitted(refusal)
     }
 }
 
-impl From<BodyError> for Refusal {
+impl From<BodyError> for VaultError {
     fn from(error: BodyError) -> Self {
         Self::Body(error)
     }
 }
 
-impl From<OperationError> for Refusal {
+impl From<OperationError> for VaultError {
     fn from(error: OperationError) -> Self {
         Self::Operation(error)
     }
 }
 
-impl From<OperatorError> for Refusal {
+impl From<OperatorError> for VaultError {
     fn from(error: OperatorError) -> Self {
         match error {
             OperatorError::Operation(error) => error.into(),
@@ -137,7 +137,7 @@ impl From<OperatorError> for Refusal {
     }
 }
 
-impl From<SealError> for Refusal {
+impl From<SealError> for VaultError {
     fn from(error: SealError) -> Self {
         match error {
             SealError::Sealed(reason) => OperationError::Sealed { reason }.into(),
@@ -149,111 +149,121 @@ impl From<SealError> for Refusal {
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for VaultError {
     fn into_response(self) -> Response {
-        answer(&self).into_response()
+        to_response(&self).into_response()
     }
 }
 
 /// Builds an error response in Vault's format. The middleware uses it for requests that never reach a route.
-pub fn refuse(status: StatusCode, message: &str) -> Answer {
-    Answer::json(status, &json!({ "errors": [message] }))
+pub fn error_response(status: StatusCode, message: &str) -> ApiResponse {
+    ApiResponse::json(status, &json!({ "errors": [message] }))
 }
 
 /// The handler for an HTTP method that a route does not support.
-pub async fn unsupported_operation() -> Refusal {
-    Refusal::UnsupportedOperation
+pub async fn unsupported_operation() -> VaultError {
+    VaultError::UnsupportedOperation
 }
 
 const DENIED: &str = "permission denied";
 
-fn answer(refusal: &Refusal) -> Answer {
-    let bad = |message: &str| refuse(StatusCode::BAD_REQUEST, message);
+fn to_response(refusal: &VaultError) -> ApiResponse {
+    let bad = |message: &str| error_response(StatusCode::BAD_REQUEST, message);
     match refusal {
-        Refusal::TokenMissing => refuse(
+        VaultError::TokenMissing => error_response(
             StatusCode::FORBIDDEN,
             &format!("{DENIED}: the request has no token (X-Vault-Token)"),
         ),
         // Vault Agent and Vault Proxy log in again only if the error contains "invalid token".
-        Refusal::InvalidToken => refuse(StatusCode::FORBIDDEN, &format!("{DENIED}: invalid token")),
-        Refusal::BadToken => refuse(StatusCode::FORBIDDEN, "bad token"),
-        Refusal::NotAdmitted(
-            NotAdmitted::Unidentified | NotAdmitted::UnknownDevice | NotAdmitted::UnknownKey,
-        ) => refuse(StatusCode::FORBIDDEN, DENIED),
-        Refusal::NotAdmitted(lacking @ NotAdmitted::KeyWithoutSecrets) => {
-            refuse(StatusCode::FORBIDDEN, &format!("{DENIED}: {lacking}"))
+        VaultError::InvalidToken => {
+            error_response(StatusCode::FORBIDDEN, &format!("{DENIED}: invalid token"))
         }
-        Refusal::NotAdmitted(NotAdmitted::Limited(error)) => of_operation(error),
-        Refusal::NotAdmitted(NotAdmitted::Busy) => refuse(
+        VaultError::BadToken => error_response(StatusCode::FORBIDDEN, "bad token"),
+        VaultError::NotAdmitted(
+            CallerAdmissionError::Unidentified
+            | CallerAdmissionError::UnknownDevice
+            | CallerAdmissionError::UnknownKey,
+        ) => error_response(StatusCode::FORBIDDEN, DENIED),
+        VaultError::NotAdmitted(lacking @ CallerAdmissionError::KeyWithoutSecrets) => {
+            error_response(StatusCode::FORBIDDEN, &format!("{DENIED}: {lacking}"))
+        }
+        VaultError::NotAdmitted(CallerAdmissionError::Limited(error)) => operation_error_response(error),
+        VaultError::NotAdmitted(CallerAdmissionError::Busy) => error_response(
             StatusCode::SERVICE_UNAVAILABLE,
             "too many requests are in progress; retry later",
         )
-        .retry_after(retry::SOON),
-        Refusal::NoMount(path) => refuse(
+        .retry_after(retry::TRANSIENT_OUTAGE),
+        VaultError::NoMount(path) => error_response(
             StatusCode::FORBIDDEN,
             &format!("preflight capability check returned 403: the token has access to no mount at {path:?}"),
         ),
-        Refusal::NoSuchNamespace => refuse(StatusCode::NOT_FOUND, "namespace not found"),
-        Refusal::NoRoute(path) => {
+        VaultError::NoSuchNamespace => error_response(StatusCode::NOT_FOUND, "namespace not found"),
+        VaultError::NoRoute(path) => {
             let message = format!("no handler for route {path:?}. route entry not found.");
-            refuse(StatusCode::NOT_FOUND, &message)
+            error_response(StatusCode::NOT_FOUND, &message)
         }
-        Refusal::UnsupportedPath => refuse(StatusCode::NOT_FOUND, "unsupported path"),
-        Refusal::Body(error) => {
+        VaultError::UnsupportedPath => error_response(StatusCode::NOT_FOUND, "unsupported path"),
+        VaultError::Body(error) => {
             let status = match error {
                 BodyError::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
                 BodyError::TooSlow { .. } => StatusCode::REQUEST_TIMEOUT,
                 BodyError::Broken => StatusCode::BAD_REQUEST,
             };
-            refuse(status, &error.to_string())
+            error_response(status, &error.to_string())
         }
-        Refusal::UnauthenticatedBodyTooLarge { limit_bytes } => refuse(
+        VaultError::UnauthenticatedBodyTooLarge { limit_bytes } => error_response(
             StatusCode::PAYLOAD_TOO_LARGE,
             &format!(
                 "the request body has more than {limit_bytes} bytes, the limit for paths that need no token"
             ),
         ),
-        Refusal::Json(error) => bad(&format!("failed to decode JSON input: {error}")),
-        Refusal::Untyped => {
+        VaultError::Json(error) => bad(&format!("failed to decode JSON input: {error}")),
+        VaultError::Untyped => {
             bad("Content-Type: mime: no media type; PATCH requires application/merge-patch+json")
         }
-        Refusal::NoPatch => refuse(
+        VaultError::NoPatch => error_response(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
             "PATCH requires Content-Type of application/merge-patch+json",
         ),
-        Refusal::Field { name, reason } => bad(&format!("{name}: {reason}")),
-        Refusal::NoData => bad("no data provided: the body needs a field \"data\" that is an object"),
-        Refusal::NoVersions => bad("No version number provided: the body needs a list \"versions\""),
-        Refusal::WriteToFolder => bad("cannot write to a path ending in '/'"),
-        Refusal::UnsupportedOperation => refuse(StatusCode::METHOD_NOT_ALLOWED, "unsupported operation"),
-        Refusal::Nothing => nothing(),
-        Refusal::Forbidden(reason) => refuse(StatusCode::FORBIDDEN, reason),
-        Refusal::Provider(reason) => refuse(StatusCode::BAD_GATEWAY, reason),
-        Refusal::Unfinished(reason) => refuse(StatusCode::SERVICE_UNAVAILABLE, reason).outage(retry::SOON),
-        Refusal::OverQuota { path, retry_after } => {
-            let message = format!("request path {path:?}: rate limit quota exceeded");
-            refuse(StatusCode::TOO_MANY_REQUESTS, &message).retry_after(*retry_after)
+        VaultError::Field { name, reason } => bad(&format!("{name}: {reason}")),
+        VaultError::NoData => bad("no data provided: the body needs a field \"data\" that is an object"),
+        VaultError::NoVersions => bad("No version number provided: the body needs a list \"versions\""),
+        VaultError::WriteToFolder => bad("cannot write to a path ending in '/'"),
+        VaultError::UnsupportedOperation => {
+            error_response(StatusCode::METHOD_NOT_ALLOWED, "unsupported operation")
         }
-        Refusal::Operation(error) => of_operation(error),
+        VaultError::Nothing => empty_not_found(),
+        VaultError::Forbidden(reason) => error_response(StatusCode::FORBIDDEN, reason),
+        VaultError::Provider(reason) => error_response(StatusCode::BAD_GATEWAY, reason),
+        VaultError::Unfinished(reason) => {
+            error_response(StatusCode::SERVICE_UNAVAILABLE, reason).outage(retry::TRANSIENT_OUTAGE)
+        }
+        VaultError::OverQuota { path, retry_after } => {
+            let message = format!("request path {path:?}: rate limit quota exceeded");
+            error_response(StatusCode::TOO_MANY_REQUESTS, &message).retry_after(*retry_after)
+        }
+        VaultError::Operation(error) => operation_error_response(error),
     }
 }
 
 /// Clients take a 404 with an empty error list to mean "not found".
-fn nothing() -> Answer {
-    Answer::json(StatusCode::NOT_FOUND, &json!({ "errors": [] }))
+fn empty_not_found() -> ApiResponse {
+    ApiResponse::json(StatusCode::NOT_FOUND, &json!({ "errors": [] }))
 }
 
-fn of_operation(error: &OperationError) -> Answer {
-    let with = |status: StatusCode| refuse(status, &error.to_string());
-    let bad = |message: &str| refuse(StatusCode::BAD_REQUEST, message);
+fn operation_error_response(error: &OperationError) -> ApiResponse {
+    let with = |status: StatusCode| error_response(status, &error.to_string());
+    let bad = |message: &str| error_response(StatusCode::BAD_REQUEST, message);
     match error {
         OperationError::NotFound | OperationError::VersionNotFound | OperationError::NotAvailable => {
-            nothing()
+            empty_not_found()
         }
-        OperationError::Denied => refuse(StatusCode::FORBIDDEN, DENIED),
+        OperationError::Denied => error_response(StatusCode::FORBIDDEN, DENIED),
         OperationError::CheckAndSet => bad("check-and-set parameter did not match the current version"),
         OperationError::CheckAndSetRequired => bad("check-and-set parameter required for this call"),
-        OperationError::TooLarge { .. } => refuse(StatusCode::PAYLOAD_TOO_LARGE, &format!("data: {error}")),
+        OperationError::TooLarge { .. } => {
+            error_response(StatusCode::PAYLOAD_TOO_LARGE, &format!("data: {error}"))
+        }
         OperationError::MetadataTooLarge { .. } => bad(&format!("custom_metadata: {error}")),
         OperationError::Invalid(_)
         | OperationError::ActiveVersion
@@ -270,7 +280,7 @@ fn of_operation(error: &OperationError) -> Answer {
         }
         OperationError::Sealed { reason } => {
             let message = format!("Vault is sealed: {reason}; ask an unsealed node");
-            refuse(StatusCode::SERVICE_UNAVAILABLE, &message).outage(retry::SOON)
+            error_response(StatusCode::SERVICE_UNAVAILABLE, &message).outage(retry::TRANSIENT_OUTAGE)
         }
         OperationError::NoMajority
         | OperationError::OutcomeUnknown
@@ -278,14 +288,16 @@ fn of_operation(error: &OperationError) -> Answer {
         | OperationError::Stopping
         | OperationError::NoSpace
         | OperationError::AuditFull
-        | OperationError::NeedsUpgrade => with(StatusCode::SERVICE_UNAVAILABLE).outage(retry::SOON),
+        | OperationError::NeedsUpgrade => {
+            with(StatusCode::SERVICE_UNAVAILABLE).outage(retry::TRANSIENT_OUTAGE)
+        }
         OperationError::PreconditionFailed(_) | OperationError::Changing | OperationError::JudgedAnew => {
-            with(StatusCode::SERVICE_UNAVAILABLE).retry_after(retry::SOON)
+            with(StatusCode::SERVICE_UNAVAILABLE).retry_after(retry::TRANSIENT_OUTAGE)
         }
         OperationError::Damaged(reason) => {
             tracing::error!(target: LOG_TARGET, reason, "an operation failed with an internal error");
             let message = "internal error; see the node's log";
-            refuse(StatusCode::INTERNAL_SERVER_ERROR, message)
+            error_response(StatusCode::INTERNAL_SERVER_ERROR, message)
         }
     }
 }
@@ -308,12 +320,16 @@ mod tests {
             limit_bytes: 1,
         };
         for (refusal, status, words) in [
-            (Refusal::TokenMissing, 403, "permission denied"),
-            (Refusal::InvalidToken, 403, "permission denied: invalid token"),
-            (NotAdmitted::Unidentified.into(), 403, "permission denied"),
+            (VaultError::TokenMissing, 403, "permission denied"),
+            (VaultError::InvalidToken, 403, "permission denied: invalid token"),
+            (
+                CallerAdmissionError::Unidentified.into(),
+                403,
+                "permission denied",
+            ),
             (OperationError::Denied.into(), 403, "permission denied"),
             (OperationError::NotFound.into(), 404, r#"{"errors":[]}"#),
-            (Refusal::Nothing, 404, r#"{"errors":[]}"#),
+            (VaultError::Nothing, 404, r#"{"errors":[]}"#),
             (
                 OperationError::CheckAndSet.into(),
                 400,
@@ -328,10 +344,10 @@ mod tests {
             (OperationError::NoMajority.into(), 503, ""),
             (limited.into(), 429, ""),
             (large.into(), 413, "data: "),
-            (Refusal::NoData, 400, "no data provided"),
-            (Refusal::UnsupportedOperation, 405, "unsupported operation"),
+            (VaultError::NoData, 400, "no data provided"),
+            (VaultError::UnsupportedOperation, 405, "unsupported operation"),
             (
-                Refusal::OverQuota {
+                VaultError::OverQuota {
                     path: "secret/data/a".into(),
                     retry_after: Duration::from_millis(300),
                 },
@@ -344,7 +360,7 @@ mod tests {
                 "internal error",
             ),
         ] {
-            let answer = answer(&refusal);
+            let answer = to_response(&refusal);
             let body = String::from_utf8_lossy(answer.body()).into_owned();
             assert_eq!(answer.status().as_u16(), status, "{refusal:?}");
             assert!(
@@ -363,12 +379,12 @@ mod tests {
     fn conversion_to_an_operation_error_keeps_the_message() {
         for (refusal, expected) in [
             (
-                Refusal::Forbidden("the role was deleted".to_owned()),
+                VaultError::Forbidden("the role was deleted".to_owned()),
                 "the role was deleted",
             ),
-            (Refusal::field("ttl", "too long"), "ttl: too long"),
-            (Refusal::BadToken, "bad token"),
-            (Refusal::Nothing, "not found"),
+            (VaultError::field("ttl", "too long"), "ttl: too long"),
+            (VaultError::BadToken, "bad token"),
+            (VaultError::Nothing, "not found"),
         ] {
             assert_eq!(crate::logins::into_operation_error(refusal).to_string(), expected);
         }

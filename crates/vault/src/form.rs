@@ -31,7 +31,7 @@ pub(super) fn parse(form: &[u8], values_max: usize) -> Result<Option<Object>, Ob
     for (name, value) in encoded.keys().zip(&decoded) {
         fields.insert(*name, str::from_utf8(value).map_err(|_| ObjectError::NotText)?);
     }
-    Ok(Some(Object::of_strings(&fields)))
+    Ok(Some(Object::from_strings(&fields)))
 }
 
 fn split_pair(pair: &[u8]) -> Option<(&str, &[u8])> {

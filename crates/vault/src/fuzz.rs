@@ -34,13 +34,13 @@ fn addresses() {
                 .expect("the redirect stays below /v1");
             let there = Uri::try_from(there).expect("the redirect is a valid URI");
             assert!(paths::redirect_to_clean(&there).is_none(), "{there}");
-        } else if let Ok(path) = paths::decoded(uri.path()) {
-            let again = format!("/{}", paths::encoded(&path));
-            assert_eq!(paths::decoded(&again).ok().as_deref(), Some(&*path));
+        } else if let Ok(path) = paths::percent_decode_path(uri.path()) {
+            let again = format!("/{}", paths::percent_encode_path(&path));
+            assert_eq!(paths::percent_decode_path(&again).ok().as_deref(), Some(&*path));
             // Normalizing a path for authorization is idempotent.
             for operation in [Operation::Read, Operation::List] {
-                let judged = paths::for_policies(&Arc::from(&*path), operation);
-                assert_eq!(paths::for_policies(&judged, operation), judged);
+                let judged = paths::normalize_for_policies(&Arc::from(&*path), operation);
+                assert_eq!(paths::normalize_for_policies(&judged, operation), judged);
             }
         }
     });

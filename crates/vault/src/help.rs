@@ -2,12 +2,12 @@
 
 use super::{
     address::RequestTarget,
-    errors::Refusal,
+    errors::VaultError,
     fields::{Field, Kind},
     openapi,
-    routes::At,
+    routes::RouteSpec,
 };
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_vault_policy::Operation;
 use hyper::StatusCode;
 use serde_json::json;
@@ -30,7 +30,7 @@ pub(super) struct RouteDescription {
 }
 
 impl RouteDescription {
-    pub(super) fn new(route: &'static str, at: &At) -> Self {
+    pub(super) fn new(route: &'static str, at: &RouteSpec) -> Self {
         Self {
             route,
             about: at.about,
@@ -42,7 +42,7 @@ impl RouteDescription {
     }
 
     /// Splits the route into the backend's prefix and the rest: `kv2` and `data/{path}`.
-    pub(super) fn parts(&self) -> (&'static str, String) {
+    pub(super) fn split_route(&self) -> (&'static str, String) {
         let route = self.route.trim_start_matches('/');
         let (engine, path) = route.split_once('/').unwrap_or((route, ""));
         (engine, path.replace("{*", "{"))
@@ -50,8 +50,8 @@ impl RouteDescription {
 }
 
 impl Help {
-    pub(super) fn of(paths: &[(&'static str, At)]) -> Self {
-        let is_told = |(route, at): &&(&str, At)| !(at.is_catch_all || route.ends_with('/'));
+    pub(super) fn new(paths: &[(&'static str, RouteSpec)]) -> Self {
+        let is_told = |(route, at): &&(&str, RouteSpec)| !(at.is_catch_all || route.ends_with('/'));
         let paths = paths.iter().filter(is_told);
         Self {
             paths: paths
@@ -61,52 +61,56 @@ impl Help {
     }
 
     /// Returns the help for a request's path. `route` is the route that matched, if any.
-    pub(super) fn answer(&self, route: Option<&str>, target: &RequestTarget) -> Result<Answer, Refusal> {
+    pub(super) fn respond(
+        &self,
+        route: Option<&str>,
+        target: &RequestTarget,
+    ) -> Result<ApiResponse, VaultError> {
         let nowhere = || target.no_route_error();
         let mounted = target.mounted.as_ref().ok_or_else(nowhere)?;
         let (text, paths) = if target.rest() == Some("") {
-            let paths = self.of_engine(target.backend.route_prefix);
-            (mount(&target.path, &paths), paths)
+            let paths = self.routes_for_backend(target.backend.route_prefix);
+            (mount_help(&target.path, &paths), paths)
         } else {
             // A trailing slash makes no difference.
             let route = route.map(|route| route.trim_end_matches('/'));
             let path = self.paths.iter().find(|path| Some(path.route) == route);
             let path = path.ok_or_else(nowhere)?;
-            (self::path(&target.path, path), vec![path])
+            (self::path_help(&target.path, path), vec![path])
         };
         let openapi = openapi::document(openapi::paths(&paths, &mounted.path, None));
         let help = json!({ "help": text, "see_also": null, "openapi": openapi });
-        Ok(Answer::json(StatusCode::OK, &help))
+        Ok(ApiResponse::json(StatusCode::OK, &help))
     }
 
     /// The routes of the backend with this route prefix.
-    pub(super) fn of_engine(&self, engine: &str) -> Vec<&RouteDescription> {
+    pub(super) fn routes_for_backend(&self, engine: &str) -> Vec<&RouteDescription> {
         let paths = self.paths.iter();
-        paths.filter(|path| path.parts().0 == engine).collect()
+        paths.filter(|path| path.split_route().0 == engine).collect()
     }
 }
 
 /// The help text for a mount, which lists its routes.
-fn mount(path: &str, paths: &[&RouteDescription]) -> String {
+fn mount_help(path: &str, paths: &[&RouteDescription]) -> String {
     let mut text = format!("{path}\n\n## PATHS\n");
     for path in paths {
-        let (_, route) = path.parts();
-        let _ = write!(text, "\n    {}\n        {}\n", shown(&route), path.about);
+        let (_, route) = path.split_route();
+        let _ = write!(text, "\n    {}\n        {}\n", display_route(&route), path.about);
     }
     text.push_str("\nAdd `?help=1` to any of these paths for details.\n");
     text
 }
 
 /// Shows the mount's own, empty route as `/`.
-fn shown(route: &str) -> &str {
+fn display_route(route: &str) -> &str {
     if route.is_empty() { "/" } else { route }
 }
 
-fn path(asked: &str, path: &RouteDescription) -> String {
-    let (_, route) = path.parts();
+fn path_help(asked: &str, path: &RouteDescription) -> String {
+    let (_, route) = path.split_route();
     let mut text = format!(
         "Request:        {asked}\nMatching Route: {}\n\n{}\n",
-        shown(&route),
+        display_route(&route),
         path.about
     );
     let operations = path.operations.iter().map(|operation| match operation {

@@ -6,7 +6,7 @@ use conclave_cluster::model::LeaseId;
 pub const ID: &str = "lease_id";
 
 /// Splits a lease ID into its path and its lease.
-pub fn parsed(id: &str) -> Option<(&str, LeaseId)> {
+pub fn parse(id: &str) -> Option<(&str, LeaseId)> {
     let (path, name) = id.rsplit_once('/')?;
     let digits = name.strip_prefix('h')?.split('.').next()?;
     let is_hex = digits.len() == 32 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
@@ -16,12 +16,12 @@ pub fn parsed(id: &str) -> Option<(&str, LeaseId)> {
 
 /// The namespace ID in a lease ID's suffix, if it has one.
 pub(crate) fn namespace_in_id(id: &str) -> Option<&str> {
-    parsed(id)?;
+    parse(id)?;
     Some(id.rsplit_once('/')?.1.split_once('.')?.1).filter(|id| !id.is_empty())
 }
 
 /// Splits a path below `sys/` into the lease operation and its argument, if any.
-pub fn asked(path: &str) -> (&str, Option<&str>) {
+pub fn split_lease_path(path: &str) -> (&str, Option<&str>) {
     let path = path.strip_prefix("leases/").unwrap_or(path);
     match path.split_once('/') {
         Some((done, to)) => (done, Some(to).filter(|to| !to.is_empty())),
@@ -53,9 +53,9 @@ mod tests {
             (format!("a/h+{}", &digits[1..]), None, None),
             (String::new(), None, None),
         ] {
-            assert_eq!(parsed(&id).map(|(path, _)| path), path, "{id}");
+            assert_eq!(parse(&id).map(|(path, _)| path), path, "{id}");
             assert_eq!(namespace_in_id(&id), namespace, "{id}");
-            assert!(parsed(&id).is_none_or(|(_, lease)| lease.to_string() == digits));
+            assert!(parse(&id).is_none_or(|(_, lease)| lease.to_string() == digits));
         }
     }
 }

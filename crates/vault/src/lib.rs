@@ -58,4 +58,4 @@ pub mod tokens;
 pub mod version;
 pub mod wrapping;
 
-pub use errors::refuse;
+pub use errors::error_response;

@@ -1,8 +1,8 @@
 //! Builds `LIST` responses, with pagination by `after` and `limit`.
 
-use super::{call::Call, envelope, errors::Refusal, query};
-use conclave_api::Answer;
-use conclave_service::leases::Kept;
+use super::{call::Call, envelope, errors::VaultError, query};
+use conclave_api::ApiResponse;
+use conclave_service::leases::LeaseContent;
 use conclave_types::name::NamespacePath;
 use serde::Serialize;
 
@@ -13,22 +13,25 @@ pub const LISTED_MAX: usize = 100_000;
 ///
 /// # Errors
 /// `Nothing` if no name is left.
-pub fn answer(call: &Call, mut keys: Vec<String>) -> Result<Answer, Refusal> {
+pub fn list_response(call: &Call, mut keys: Vec<String>) -> Result<ApiResponse, VaultError> {
     let after = query::parameter(call.query(), "after").unwrap_or_default();
     keys.retain(|key| *key > after);
     keys.sort_unstable();
     keys.truncate(limit(call)?.unwrap_or(usize::MAX));
-    answer_in_order(call, keys)
+    list_response_in_order(call, keys)
 }
 
 /// The error for a list that is too long to return without pagination.
-pub fn too_many() -> Refusal {
+pub fn too_many_keys_error() -> VaultError {
     let reason = format!("the list has more than {LISTED_MAX} items: paginate with `limit` and `after`");
-    Refusal::field("limit", reason)
+    VaultError::field("limit", reason)
 }
 
 /// Responds with a page of the accessors of all leases of one kind, in an arbitrary but stable order.
-pub async fn handles<T: Kept>(call: &Call, namespace: &NamespacePath) -> Result<Answer, Refusal> {
+pub async fn accessors_response<T: LeaseContent>(
+    call: &Call,
+    namespace: &NamespacePath,
+) -> Result<ApiResponse, VaultError> {
     let after = query::parameter(call.query(), "after").filter(|after| !after.is_empty());
     let (wanted, leases) = (limit(call)?, &call.edge.leases);
     let most = wanted.unwrap_or(LISTED_MAX).min(LISTED_MAX);
@@ -36,26 +39,26 @@ pub async fn handles<T: Kept>(call: &Call, namespace: &NamespacePath) -> Result<
     let page = leases.page::<T>(namespace, after.as_deref(), most, call.deadline());
     let page = page.await?;
     if page.has_more && wanted.is_none() {
-        return Err(too_many());
+        return Err(too_many_keys_error());
     }
-    answer_in_order(call, page.handles)
+    list_response_in_order(call, page.handles)
 }
 
 /// Returns these names in the given order, without those that the token may not see.
-pub(super) fn answer_in_order(call: &Call, mut keys: Vec<String>) -> Result<Answer, Refusal> {
+pub(super) fn list_response_in_order(call: &Call, mut keys: Vec<String>) -> Result<ApiResponse, VaultError> {
     #[derive(Serialize)]
     struct Keys {
         keys: Vec<String>,
     }
     call.bearer.retain_visible(&mut keys);
     if keys.is_empty() {
-        return Err(Refusal::Nothing);
+        return Err(VaultError::Nothing);
     }
-    Ok(envelope::answer(&call.caller, &Keys { keys }))
+    Ok(envelope::ok(&call.caller, &Keys { keys }))
 }
 
 /// The requested page size. `None` means all.
-pub fn limit(call: &Call) -> Result<Option<usize>, Refusal> {
-    let limit = query::number_in(call.query(), "limit")?.unwrap_or(0);
+pub fn limit(call: &Call) -> Result<Option<usize>, VaultError> {
+    let limit = query::number_parameter(call.query(), "limit")?.unwrap_or(0);
     Ok(usize::try_from(limit).ok().filter(|limit| *limit > 0))
 }

@@ -2,15 +2,15 @@
 
 use crate::{
     call::Call,
-    errors::Refusal,
+    errors::VaultError,
     fields::{Field, Kind, Location, field},
     help::{Help, RouteDescription},
     query,
-    routes::{At, RouteOptions},
+    routes::{RouteOptions, RouteSpec},
     version::VERSION,
 };
 use axum::Extension;
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
 use conclave_vault_policy::Operation;
 use hyper::StatusCode;
@@ -37,8 +37,8 @@ const FIELDS: [Field; 2] = [
 ];
 
 /// The route of the document.
-pub fn route() -> (&'static str, At) {
-    let at = At::new("An OpenAPI document of every mount in which the token has any capability.");
+pub fn route() -> (&'static str, RouteSpec) {
+    let at = RouteSpec::new("An OpenAPI document of every mount in which the token has any capability.");
     (
         ROUTE,
         at.read(Action::Info, read)
@@ -47,24 +47,32 @@ pub fn route() -> (&'static str, At) {
     )
 }
 
-async fn read(call: Call, Extension(help): Extension<Arc<Help>>) -> Result<Answer, Refusal> {
-    let is_generic = query::flag_in(call.query(), "generic_mount_paths")?;
+async fn read(call: Call, Extension(help): Extension<Arc<Help>>) -> Result<ApiResponse, VaultError> {
+    let is_generic = query::flag_parameter(call.query(), "generic_mount_paths")?;
     let mounts = call
         .edge
         .mounts
         .all(&call.address.namespace, call.deadline())
         .await?;
     let mut paths = Map::new();
-    for mounted in mounts.iter().filter(|mounted| call.bearer.reaches(&mounted.path)) {
-        let described = help.of_engine(call.address.backends.of(mounted.mount.engine).route_prefix);
-        let parameter = parameter(&mounted.path).filter(|_| is_generic && !mounted.is_from_the_start());
+    for mounted in mounts
+        .iter()
+        .filter(|mounted| call.bearer.has_capability_below(&mounted.path))
+    {
+        let described = help.routes_for_backend(
+            call.address
+                .backends
+                .for_engine(mounted.mount.engine)
+                .route_prefix,
+        );
+        let parameter = mount_parameter(&mounted.path).filter(|_| is_generic && !mounted.is_built_in());
         paths.extend(self::paths(&described, &mounted.path, parameter.as_deref()));
     }
-    Ok(Answer::json(StatusCode::OK, &document(paths)))
+    Ok(ApiResponse::json(StatusCode::OK, &document(paths)))
 }
 
 /// The name of the parameter that replaces a mount's path with `generic_mount_paths`.
-fn parameter(mount: &str) -> Option<String> {
+fn mount_parameter(mount: &str) -> Option<String> {
     let name = mount.trim_end_matches('/').rsplit('/').next()?;
     Some(format!("{}_mount_path", name.replace('-', "_")))
 }
@@ -90,26 +98,23 @@ pub(super) fn paths(
     parameter: Option<&str>,
 ) -> Map<String, Value> {
     let mount = match parameter {
-        Some(parameter) => mounted_at(mount, parameter),
+        Some(parameter) => generic_mount_path(mount, parameter),
         None => mount.to_owned(),
     };
     let paths = described.iter().map(|path| {
-        let (_, route) = path.parts();
-        (
-            format!("/{mount}{route}"),
-            described_path(path, &route, parameter),
-        )
+        let (_, route) = path.split_route();
+        (format!("/{mount}{route}"), path_item(path, &route, parameter))
     });
     paths.collect()
 }
 
 /// Auth methods stay below `auth/`.
-fn mounted_at(mount: &str, parameter: &str) -> String {
+fn generic_mount_path(mount: &str, parameter: &str) -> String {
     let auth = if mount.starts_with("auth/") { "auth/" } else { "" };
     format!("{auth}{{{parameter}}}/")
 }
 
-fn described_path(path: &RouteDescription, route: &str, mount: Option<&str>) -> Value {
+fn path_item(path: &RouteDescription, route: &str, mount: Option<&str>) -> Value {
     let in_route = route.split('{').skip(1).filter_map(|part| part.split('}').next());
     let parameters = mount
         .into_iter()

@@ -4,11 +4,11 @@
 //! HTTP server does. An encoded slash counts as a slash.
 
 use super::{
-    errors::{self, Refusal},
+    errors::{self, VaultError},
     policies,
 };
 use axum::extract::{FromRequestParts, Path};
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_vault_policy::Operation;
 use hyper::{
     StatusCode, Uri,
@@ -20,31 +20,31 @@ use std::{borrow::Cow, sync::Arc};
 
 /// Returns a redirect to the clean form of a URI, if that differs. The redirect preserves the method and
 /// body.
-pub(super) fn redirect_to_clean(uri: &Uri) -> Option<Answer> {
-    let path = cleaned(uri.path())?;
+pub(super) fn redirect_to_clean(uri: &Uri) -> Option<ApiResponse> {
+    let path = clean_path(uri.path())?;
     let query = uri.query().map_or_else(String::new, |query| format!("?{query}"));
-    let location = format!("/v1{}{query}", encoded(&path));
+    let location = format!("/v1{}{query}", percent_encode_path(&path));
     // The query is copied verbatim, and may not be ASCII.
     Some(match HeaderValue::from_bytes(location.as_bytes()) {
-        Ok(location) => Answer::empty(StatusCode::TEMPORARY_REDIRECT).with_header(LOCATION, location),
-        Err(_) => errors::refuse(StatusCode::BAD_REQUEST, "path: it has empty or relative segments"),
+        Ok(location) => ApiResponse::empty(StatusCode::TEMPORARY_REDIRECT).with_header(LOCATION, location),
+        Err(_) => errors::error_response(StatusCode::BAD_REQUEST, "path: it has empty or relative segments"),
     })
 }
 
 /// Percent-encodes a path.
-pub(super) fn encoded(path: &str) -> PercentEncode<'_> {
-    utf8_percent_encode(path, ENCODED)
+pub(super) fn percent_encode_path(path: &str) -> PercentEncode<'_> {
+    utf8_percent_encode(path, ENCODE_SET)
 }
 
 /// Percent-decodes a path and removes its leading slash.
-pub(super) fn decoded(encoded: &str) -> Result<Cow<'_, str>, Refusal> {
+pub(super) fn percent_decode_path(encoded: &str) -> Result<Cow<'_, str>, VaultError> {
     let path = encoded.strip_prefix('/').unwrap_or(encoded);
     let path = percent_decode_str(path).decode_utf8();
-    path.map_err(|_| Refusal::field("path", "it is not UTF-8"))
+    path.map_err(|_| VaultError::field("path", "it is not UTF-8"))
 }
 
 /// The characters that are special or invalid in a URI's path.
-const ENCODED: &AsciiSet = &CONTROLS
+const ENCODE_SET: &AsciiSet = &CONTROLS
     .add(b' ')
     .add(b'"')
     .add(b'#')
@@ -57,7 +57,7 @@ const ENCODED: &AsciiSet = &CONTROLS
     .add(b'}');
 
 /// Returns the clean form of a path, or `None` if it is already clean.
-fn cleaned(encoded: &str) -> Option<String> {
+fn clean_path(encoded: &str) -> Option<String> {
     if !encoded.contains('%') && is_clean(encoded) {
         return None;
     }
@@ -88,7 +88,7 @@ fn is_clean(path: &str) -> bool {
     let mut parts = path.split('/').skip(1).peekable();
     while let Some(part) = parts.next() {
         let ends_in_slash = part.is_empty() && parts.peek().is_none();
-        if !(is_name(part) || ends_in_slash) {
+        if !(is_clean_segment(part) || ends_in_slash) {
             return false;
         }
     }
@@ -96,25 +96,25 @@ fn is_clean(path: &str) -> bool {
 }
 
 /// Whether a clean path can have this segment.
-pub fn is_name(part: &str) -> bool {
+pub fn is_clean_segment(part: &str) -> bool {
     !matches!(part, "" | "." | "..")
 }
 
 /// Normalizes a path within a namespace for policy matching. The path of a list ends in a slash.
-pub(super) fn for_policies(path: &Arc<str>, operation: Operation) -> Arc<str> {
+pub(super) fn normalize_for_policies(path: &Arc<str>, operation: Operation) -> Arc<str> {
     // A policy name has several spellings, and none may bypass a rule for it.
     for policies in ["sys/policies/acl/", "sys/policy/"] {
         if let Some(name) = path.strip_prefix(policies) {
-            return listed(
-                &format!("{policies}{}", policies::cleaned(name)).into(),
+            return with_list_slash(
+                &format!("{policies}{}", policies::normalize_name(name)).into(),
                 operation,
             );
         }
     }
-    listed(path, operation)
+    with_list_slash(path, operation)
 }
 
-fn listed(path: &Arc<str>, operation: Operation) -> Arc<str> {
+fn with_list_slash(path: &Arc<str>, operation: Operation) -> Arc<str> {
     if matches!(operation, Operation::List | Operation::Scan) && !path.ends_with('/') {
         format!("{path}/").into()
     } else {
@@ -123,23 +123,23 @@ fn listed(path: &Arc<str>, operation: Operation) -> Arc<str> {
 }
 
 /// Extracts the path parameter of a route.
-pub struct Rest(String);
+pub struct PathParameter(String);
 
-impl Rest {
+impl PathParameter {
     /// The parameter, percent-decoded.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Rest {
-    type Rejection = Refusal;
+impl<S: Send + Sync> FromRequestParts<S> for PathParameter {
+    type Rejection = VaultError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, VaultError> {
         let path = Path::<String>::from_request_parts(parts, state).await;
-        let Path(path) = path.map_err(|_| Refusal::field("path", "it is not UTF-8"))?;
+        let Path(path) = path.map_err(|_| VaultError::field("path", "it is not UTF-8"))?;
         if path.contains(char::is_control) {
-            return Err(Refusal::field("path", "it contains a control character"));
+            return Err(VaultError::field("path", "it contains a control character"));
         }
         Ok(Self(path))
     }
@@ -161,7 +161,7 @@ mod tests {
             ("/../..", "/"),
             ("//evil.example/a", "/evil.example/a"),
         ] {
-            assert_eq!(cleaned(path).as_deref(), Some(clean), "{path}");
+            assert_eq!(clean_path(path).as_deref(), Some(clean), "{path}");
         }
         for path in [
             "/",
@@ -170,15 +170,15 @@ mod tests {
             "/secret/data/..a/.b",
             "/a%FF//",
         ] {
-            assert_eq!(cleaned(path), None, "{path}");
+            assert_eq!(clean_path(path), None, "{path}");
         }
     }
 
     #[test]
     fn policies_see_normalized_paths() {
         let normalized = |path: &str, operation| {
-            let path = decoded(path).unwrap_or_else(|refusal| panic!("{refusal:?}"));
-            super::for_policies(&path.into(), operation).to_string()
+            let path = percent_decode_path(path).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+            super::normalize_for_policies(&path.into(), operation).to_string()
         };
         for (path, operation, seen) in [
             ("/secret/data/a%2Fb%20c", Operation::Read, "secret/data/a/b c"),
@@ -189,17 +189,17 @@ mod tests {
         ] {
             assert_eq!(normalized(path, operation), seen);
         }
-        assert!(decoded("/secret/data/%FF").is_err());
+        assert!(percent_decode_path("/secret/data/%FF").is_err());
     }
 
     proptest! {
         #[test]
         fn redirects_never_loop(path in "(/|\\.|\\.\\.|%2F|%2e|a|é| |%|\\?){0,12}") {
-            if let Some(clean) = cleaned(&format!("/{path}")) {
+            if let Some(clean) = clean_path(&format!("/{path}")) {
                 prop_assert!(clean.starts_with('/') && !clean.starts_with("//"));
-                let encoded = utf8_percent_encode(&clean, ENCODED).to_string();
+                let encoded = utf8_percent_encode(&clean, ENCODE_SET).to_string();
                 prop_assert!(HeaderValue::from_str(&encoded).is_ok());
-                prop_assert_eq!(cleaned(&encoded), None);
+                prop_assert_eq!(clean_path(&encoded), None);
             }
         }
     }

@@ -1,8 +1,8 @@
 //! Parses and rewrites query strings.
 
 use super::{
-    errors::Refusal,
-    fields::{flag, version},
+    errors::VaultError,
+    fields::{parse_flag, version},
 };
 use conclave_cluster::model::Version;
 use conclave_vault_policy::Operation;
@@ -24,7 +24,7 @@ pub fn parameter(query: Option<&str>, name: &str) -> Option<String> {
 }
 
 /// Parses an integer parameter. An empty one is 0.
-pub fn number_in(query: Option<&str>, name: &'static str) -> Result<Option<i64>, Refusal> {
+pub fn number_parameter(query: Option<&str>, name: &'static str) -> Result<Option<i64>, VaultError> {
     let Some(text) = parameter(query, name) else {
         return Ok(None);
     };
@@ -33,19 +33,22 @@ pub fn number_in(query: Option<&str>, name: &'static str) -> Result<Option<i64>,
     }
     text.parse()
         .map(Some)
-        .map_err(|_| Refusal::field(name, "it must be a whole number"))
+        .map_err(|_| VaultError::field(name, "it must be a whole number"))
 }
 
 /// The operation of a `GET`: read, list, scan or help.
-pub(super) fn asked(query: Option<&str>) -> Result<Operation, Refusal> {
+pub(super) fn parse_operation(query: Option<&str>) -> Result<Operation, VaultError> {
     let Some(query) = query else {
         return Ok(Operation::Read);
     };
     if parameter(Some(query), "help").is_some_and(|help| !help.is_empty()) {
         return Ok(Operation::Help);
     }
-    match (flag_in(Some(query), "list")?, flag_in(Some(query), "scan")?) {
-        (true, true) => Err(Refusal::field("scan", "it cannot be used together with list")),
+    match (
+        flag_parameter(Some(query), "list")?,
+        flag_parameter(Some(query), "scan")?,
+    ) {
+        (true, true) => Err(VaultError::field("scan", "it cannot be used together with list")),
         (true, false) => Ok(Operation::List),
         (false, true) => Ok(Operation::Scan),
         (false, false) => Ok(Operation::Read),
@@ -53,14 +56,14 @@ pub(super) fn asked(query: Option<&str>) -> Result<Operation, Refusal> {
 }
 
 /// Parses a boolean parameter. A missing one is false.
-pub fn flag_in(query: Option<&str>, name: &'static str) -> Result<bool, Refusal> {
+pub fn flag_parameter(query: Option<&str>, name: &'static str) -> Result<bool, VaultError> {
     let text = parameter(query, name).unwrap_or_default();
-    flag(&text).ok_or_else(|| Refusal::field(name, "it must be true or false"))
+    parse_flag(&text).ok_or_else(|| VaultError::field(name, "it must be true or false"))
 }
 
 /// Parses the `version` parameter. 0 and negative numbers select the current version.
-pub fn version_in(query: Option<&str>) -> Result<VersionSelector, Refusal> {
-    let number = number_in(query, "version")?.unwrap_or(0);
+pub fn version_parameter(query: Option<&str>) -> Result<VersionSelector, VaultError> {
+    let number = number_parameter(query, "version")?.unwrap_or(0);
     Ok(match version(number) {
         _ if number <= 0 => VersionSelector::Current,
         Some(version) => VersionSelector::Version(version),
@@ -78,7 +81,7 @@ pub(super) fn without_listing(query: &str) -> String {
 }
 
 /// Replaces the `limit` parameter.
-pub(super) fn with_limit(uri: &Uri, limit: u64) -> Result<Uri, Refusal> {
+pub(super) fn with_limit(uri: &Uri, limit: u64) -> Result<Uri, VaultError> {
     let pairs = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
     let pairs = pairs.filter(|(name, _)| name != "limit");
     let query = form_urlencoded::Serializer::new(String::new())
@@ -87,7 +90,7 @@ pub(super) fn with_limit(uri: &Uri, limit: u64) -> Result<Uri, Refusal> {
         .finish();
     let mut parts = uri.clone().into_parts();
     let path_and_query = format!("{}?{query}", uri.path());
-    let too_long = |_| Refusal::field("after", "it is too long");
+    let too_long = |_| VaultError::field("after", "it is too long");
     parts.path_and_query = Some(path_and_query.parse().map_err(too_long)?);
     Ok(Uri::from_parts(parts).expect("only the query was replaced"))
 }
@@ -98,9 +101,9 @@ mod tests {
 
     #[test]
     fn a_query_names_a_version() {
-        let named = |query| version_in(Some(query)).unwrap();
+        let named = |query| version_parameter(Some(query)).unwrap();
         let two = Version::new(2).unwrap();
-        assert_eq!(version_in(None).unwrap(), VersionSelector::Current);
+        assert_eq!(version_parameter(None).unwrap(), VersionSelector::Current);
         for (query, expected) in [
             ("version=2", VersionSelector::Version(two)),
             ("x=1&version=2&version=3", VersionSelector::Version(two)),
@@ -112,7 +115,7 @@ mod tests {
             assert_eq!(named(query), expected, "{query}");
         }
         assert_eq!(
-            invalid_field(version_in(Some("version=two")).unwrap_err()),
+            invalid_field(version_parameter(Some("version=two")).unwrap_err()),
             "version"
         );
     }
@@ -127,11 +130,14 @@ mod tests {
             (Some("list=true&help=1"), Operation::Help),
             (Some("help="), Operation::Read),
         ] {
-            assert_eq!(asked(query).unwrap(), expected, "{query:?}");
+            assert_eq!(parse_operation(query).unwrap(), expected, "{query:?}");
         }
-        assert_eq!(invalid_field(asked(Some("list=perhaps")).unwrap_err()), "list");
         assert_eq!(
-            invalid_field(asked(Some("list=true&scan=true")).unwrap_err()),
+            invalid_field(parse_operation(Some("list=perhaps")).unwrap_err()),
+            "list"
+        );
+        assert_eq!(
+            invalid_field(parse_operation(Some("list=true&scan=true")).unwrap_err()),
             "scan"
         );
     }

@@ -10,7 +10,7 @@ use super::{
     authorize::{self, RouteOperation},
     backend::Backends,
     body::{Body, BodyFormat, BodyLimit, FieldTypes},
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::{Fields, Location},
     help::Help,
     openapi, query, wrapping,
@@ -22,7 +22,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::any,
 };
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
 use conclave_vault_policy::Operation;
@@ -32,7 +32,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 /// The definition of a route: what can be done at one path.
-pub struct At {
+pub struct RouteSpec {
     /// The help text, in one sentence.
     pub(super) about: &'static str,
     /// The request fields.
@@ -55,7 +55,7 @@ pub struct At {
 /// How requests to a route are authenticated, authorized and parsed.
 #[derive(Clone, Copy)]
 pub struct RouteOptions {
-    pub callers: Callers,
+    pub callers: AllowedCallers,
     /// Every operation requires `sudo`.
     pub requires_sudo: bool,
     /// Only listing requires `sudo`.
@@ -75,17 +75,17 @@ pub struct RouteOptions {
 
 /// Checks whether the object at a request's path exists, after a read barrier.
 pub type ExistenceCheck =
-    for<'a> fn(&'a Edge, &'a RequestTarget, Instant) -> BoxFuture<'a, Result<bool, OperationError>>;
+    for<'a> fn(&'a AppState, &'a RequestTarget, Instant) -> BoxFuture<'a, Result<bool, OperationError>>;
 
 /// A check that runs once a caller without a token has been admitted, when the body may be read. Middleware puts an
 /// `Arc<dyn LoginCheck>` into the request's extensions.
 pub trait LoginCheck: Send + Sync {
-    fn check<'a>(&'a self, parts: &'a mut Parts) -> BoxFuture<'a, Result<(), Refusal>>;
+    fn check<'a>(&'a self, parts: &'a mut Parts) -> BoxFuture<'a, Result<(), VaultError>>;
 }
 
 /// Which callers a route admits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Callers {
+pub enum AllowedCallers {
     /// Only callers with a token.
     Holders,
     /// Anyone. A token is ignored, and the caller is identified by IP address.
@@ -99,8 +99,8 @@ pub enum Callers {
 }
 
 impl RouteOptions {
-    const ORDINARY: Self = Self {
-        callers: Callers::Holders,
+    const DEFAULT: Self = Self {
+        callers: AllowedCallers::Holders,
         requires_sudo: false,
         list_requires_sudo: false,
         allows_any_token: false,
@@ -111,46 +111,46 @@ impl RouteOptions {
     };
     pub const REQUIRES_SUDO: Self = Self {
         requires_sudo: true,
-        ..Self::ORDINARY
+        ..Self::DEFAULT
     };
     pub const LIST_REQUIRES_SUDO: Self = Self {
         list_requires_sudo: true,
-        ..Self::ORDINARY
+        ..Self::DEFAULT
     };
     pub const CREATES_SECRETS: Self = Self {
         existence_check: Some(authorize::secret_exists),
-        ..Self::ORDINARY
+        ..Self::DEFAULT
     };
     /// The options for a route whose writes can create or update.
     pub const fn with_existence_check(existence_check: ExistenceCheck) -> Self {
         Self {
             existence_check: Some(existence_check),
-            ..Self::ORDINARY
+            ..Self::DEFAULT
         }
     }
     pub const UNAUDITED: Self = Self {
         is_unaudited: true,
-        ..Self::ORDINARY
+        ..Self::DEFAULT
     };
     pub const ANY_TOKEN: Self = Self {
         allows_any_token: true,
         ..Self::UNAUDITED
     };
     pub const OPTIONAL_TOKEN: Self = Self {
-        callers: Callers::WithOrWithoutToken,
+        callers: AllowedCallers::WithOrWithoutToken,
         ..Self::ANY_TOKEN
     };
     pub(super) const UNWRAP: Self = Self {
-        callers: Callers::WithOrWithoutToken,
-        ..Self::ORDINARY
+        callers: AllowedCallers::WithOrWithoutToken,
+        ..Self::DEFAULT
     };
     pub const FILE_BODY: Self = Self {
         has_file_body: true,
-        ..Self::ORDINARY
+        ..Self::DEFAULT
     };
     pub const LOGIN: Self = Self {
-        callers: Callers::Anybody,
-        ..Self::ORDINARY
+        callers: AllowedCallers::Anybody,
+        ..Self::DEFAULT
     };
 
     /// Whether an operation on this route requires `sudo`.
@@ -161,10 +161,10 @@ impl RouteOptions {
 }
 
 /// Builds the router for the routes of all backends, with a fallback for unknown paths.
-pub fn table(backends: Backends, edge: Arc<Edge>) -> Router {
+pub fn build_router(backends: Backends, edge: Arc<AppState>) -> Router {
     let paths = backends.routes();
-    let help = Arc::new(Help::of(&paths));
-    let routed = |route, at: At| {
+    let help = Arc::new(Help::new(&paths));
+    let routed = |route, at: RouteSpec| {
         let in_body = at.fields.iter().filter(|field| field.location == Location::Body);
         let declared = in_body.map(|field| (field.name, field.kind)).collect();
         RouteService(Arc::new(Route {
@@ -182,7 +182,7 @@ pub fn table(backends: Backends, edge: Arc<Edge>) -> Router {
         };
         router.route(route, routed)
     };
-    let nowhere = At::anything("An unknown path.", Action::Info, address::nowhere)
+    let nowhere = RouteSpec::for_all_operations("An unknown path.", Action::Info, address::no_route)
         .with_options(RouteOptions::UNAUDITED);
     let router = paths.into_iter().fold(Router::new(), add);
     router.fallback(routed(None, nowhere)).with_state(edge)
@@ -192,7 +192,7 @@ pub fn table(backends: Backends, edge: Arc<Edge>) -> Router {
 struct Route {
     /// The path pattern. `None` for the fallback.
     route: Option<&'static str>,
-    at: At,
+    at: RouteSpec,
     /// The body fields of `at`, shared with each request.
     declared: FieldTypes,
     help: Arc<Help>,
@@ -202,13 +202,13 @@ struct Route {
 #[derive(Clone)]
 struct RouteHandler {
     action: Action,
-    handler: Arc<dyn Fn(Request, Arc<Edge>) -> BoxFuture<'static, Response> + Send + Sync>,
+    handler: Arc<dyn Fn(Request, Arc<AppState>) -> BoxFuture<'static, Response> + Send + Sync>,
 }
 
 impl RouteHandler {
     fn new<H, T>(action: Action, handler: H) -> Self
     where
-        H: Handler<T, Arc<Edge>>,
+        H: Handler<T, Arc<AppState>>,
         T: 'static,
     {
         let handler = move |request, edge| -> BoxFuture<'static, Response> {
@@ -227,7 +227,7 @@ macro_rules! handler_setters {
         $(#[$documentation])*
         pub fn $name<H, T>(self, action: Action, handler: H) -> Self
         where
-            H: Handler<T, Arc<Edge>>,
+            H: Handler<T, Arc<AppState>>,
             T: 'static,
         {
             Self { $name: Some(RouteHandler::new(action, handler)), ..self }
@@ -235,7 +235,7 @@ macro_rules! handler_setters {
     )*};
 }
 
-impl At {
+impl RouteSpec {
     handler_setters! {
         /// `GET`.
         read;
@@ -262,7 +262,7 @@ impl At {
             write: None,
             patch: None,
             delete: None,
-            options: RouteOptions::ORDINARY,
+            options: RouteOptions::DEFAULT,
             is_only_in_root: false,
             has_data_body: false,
             is_catch_all: false,
@@ -270,9 +270,9 @@ impl At {
     }
 
     /// A route that only returns an error: `handler` responds to every operation.
-    pub fn anything<H, T>(about: &'static str, action: Action, handler: H) -> Self
+    pub fn for_all_operations<H, T>(about: &'static str, action: Action, handler: H) -> Self
     where
-        H: Handler<T, Arc<Edge>>,
+        H: Handler<T, Arc<AppState>>,
         T: 'static,
     {
         let route_handler = Some(RouteHandler::new(action, handler));
@@ -331,7 +331,7 @@ impl At {
 
     /// Whether the route admits callers without a token.
     pub(super) fn is_public(&self) -> bool {
-        self.options.callers != Callers::Holders
+        self.options.callers != AllowedCallers::Holders
     }
 
     pub(super) fn requires_sudo(&self) -> bool {
@@ -352,17 +352,25 @@ impl At {
 }
 
 impl Route {
-    async fn answer(&self, request: Request, edge: Arc<Edge>) -> Result<Response, Refusal> {
+    async fn handle(&self, request: Request, edge: Arc<AppState>) -> Result<Response, VaultError> {
         let at = &self.at;
         let (mut parts, body) = request.into_parts();
-        if at.is_only_in_root && !RequestTarget::of(&parts.extensions).namespace.is_root() {
+        if at.is_only_in_root
+            && !RequestTarget::from_extensions(&parts.extensions)
+                .namespace
+                .is_root()
+        {
             return Err(invalid("operation only available in root namespace"));
         }
         let operation = operation(&parts)?;
         let is_write = matches!(operation, Operation::Update | Operation::Patch);
         // A handler that ignores the slash would write to a path that a policy denies.
-        if is_write && RequestTarget::of(&parts.extensions).path.ends_with('/') {
-            return Err(Refusal::WriteToFolder);
+        if is_write
+            && RequestTarget::from_extensions(&parts.extensions)
+                .path
+                .ends_with('/')
+        {
+            return Err(VaultError::WriteToFolder);
         }
         if operation == Operation::Patch {
             check_patch(&parts.headers)?;
@@ -374,10 +382,10 @@ impl Route {
             options: at.options,
         };
         let is_public = match at.options.callers {
-            Callers::Holders | Callers::ShareHolders(_) => false,
-            Callers::Anybody => true,
-            Callers::WithOrWithoutToken => {
-                authenticate::token(&parts.headers).is_none_or(wrapping::is_wrapping_token)
+            AllowedCallers::Holders | AllowedCallers::ShareHolders(_) => false,
+            AllowedCallers::Anybody => true,
+            AllowedCallers::WithOrWithoutToken => {
+                authenticate::token_from_headers(&parts.headers).is_none_or(wrapping::is_wrapping_token)
             }
         };
         let format = self.body_format(&parts, operation, is_public);
@@ -389,34 +397,34 @@ impl Route {
                     check.check(&mut parts).await?;
                 }
             }
-            Callers::ShareHolders(theirs) if theirs.contains(&operation) => {
+            AllowedCallers::ShareHolders(theirs) if theirs.contains(&operation) => {
                 authenticate::admit_share_holder(&edge, &mut parts, asked).await?;
             }
-            Callers::ShareHolders(_) => {
+            AllowedCallers::ShareHolders(_) => {
                 let admitted = authenticate::admit_with_credential(&edge, &mut parts, asked).await;
-                admitted.map_err(Refusal::with_root_token_hint)?;
+                admitted.map_err(VaultError::with_root_token_hint)?;
             }
             _ => authenticate::admit_with_credential(&edge, &mut parts, asked).await?,
         }
         if operation == Operation::Help {
-            let target = RequestTarget::of(&parts.extensions);
-            return Ok(self.help.answer(self.route, target)?.into_response());
+            let target = RequestTarget::from_extensions(&parts.extensions);
+            return Ok(self.help.respond(self.route, target)?.into_response());
         }
         // This comes after authorization, so that a denied caller does not learn which methods the path
         // supports.
-        let route_handler = route_handler.ok_or(Refusal::UnsupportedOperation)?;
+        let route_handler = route_handler.ok_or(VaultError::UnsupportedOperation)?;
         Fields::check_query(parts.uri.query(), &at.fields)?;
         if is_write && at.fields.iter().any(|field| field.location == Location::Body) {
             let body = Body::read_early(&edge, &mut parts.extensions).await?;
             Fields::read(&body)?.check(&at.fields)?;
         }
-        let wrap = wrapping::Wrap::for_request(&parts, asked.action)?;
+        let wrap = wrapping::WrapRequest::for_request(&parts, asked.action)?;
         if let Some(wrap) = &wrap {
             wrap.check_quota(&edge).await?;
         }
         let response = (route_handler.handler)(Request::from_parts(parts, body), edge.clone()).await;
         Ok(match wrap {
-            Some(wrap) => wrap.answer(&edge, response).await,
+            Some(wrap) => wrap.wrap_response(&edge, response).await,
             None => response,
         })
     }
@@ -424,7 +432,7 @@ impl Route {
     fn body_format(&self, parts: &Parts, operation: Operation, is_public: bool) -> BodyFormat {
         let options = self.at.options;
         let is_for_key_holders =
-            matches!(options.callers, Callers::ShareHolders(theirs) if theirs.contains(&operation));
+            matches!(options.callers, AllowedCallers::ShareHolders(theirs) if theirs.contains(&operation));
         let limit = if is_public || is_for_key_holders {
             BodyLimit::Unauthenticated
         } else if self.at.has_data_body {
@@ -440,20 +448,24 @@ impl Route {
 }
 
 /// The Vault operation for a request's method and query.
-pub fn operation(parts: &Parts) -> Result<Operation, Refusal> {
+pub fn operation(parts: &Parts) -> Result<Operation, VaultError> {
     match parts.method {
         // `HEAD` is not supported: it would be audited as a secret read although no value is returned.
-        Method::GET => query::asked(parts.uri.query()),
+        Method::GET => query::parse_operation(parts.uri.query()),
         Method::POST | Method::PUT => Ok(Operation::Update),
         Method::PATCH => Ok(Operation::Patch),
         Method::DELETE => Ok(Operation::Delete),
-        _ => Err(Refusal::UnsupportedOperation),
+        _ => Err(VaultError::UnsupportedOperation),
     }
 }
 
 /// Requires the merge patch `Content-Type` for a `PATCH`.
-fn check_patch(headers: &HeaderMap) -> Result<(), Refusal> {
-    let supplied = headers.get(CONTENT_TYPE).ok_or(Refusal::Untyped)?.to_str().ok();
+fn check_patch(headers: &HeaderMap) -> Result<(), VaultError> {
+    let supplied = headers
+        .get(CONTENT_TYPE)
+        .ok_or(VaultError::Untyped)?
+        .to_str()
+        .ok();
     let media_type = supplied
         .and_then(|supplied| supplied.split(';').next())
         .unwrap_or_default();
@@ -463,7 +475,7 @@ fn check_patch(headers: &HeaderMap) -> Result<(), Refusal> {
     {
         Ok(())
     } else {
-        Err(Refusal::NoPatch)
+        Err(VaultError::NoPatch)
     }
 }
 
@@ -471,12 +483,12 @@ fn check_patch(headers: &HeaderMap) -> Result<(), Refusal> {
 #[derive(Clone)]
 struct RouteService(Arc<Route>);
 
-impl Handler<(), Arc<Edge>> for RouteService {
+impl Handler<(), Arc<AppState>> for RouteService {
     type Future = BoxFuture<'static, Response>;
 
-    fn call(self, request: Request, edge: Arc<Edge>) -> Self::Future {
+    fn call(self, request: Request, edge: Arc<AppState>) -> Self::Future {
         Box::pin(async move {
-            let answer = self.0.answer(request, edge).await;
+            let answer = self.0.handle(request, edge).await;
             answer.unwrap_or_else(IntoResponse::into_response)
         })
     }

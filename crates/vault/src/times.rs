@@ -1,22 +1,22 @@
 //! Formats and parses times and durations as Go does, because Go clients read them back.
 
-pub use conclave_vault_policy::field_types::duration;
+pub use conclave_vault_policy::field_types::parse_duration;
 
 use conclave_api::state_time::timestamp;
 use std::{fmt::Write, time::Duration};
 
 /// Formats a Unix time in milliseconds as RFC 3339, without trailing zeros in the fraction.
-pub fn time(time_ms: u64) -> String {
+pub fn format_time(time_ms: u64) -> String {
     timestamp(time_ms).to_string()
 }
 
-/// Like [`time`], with an empty string for `None`.
-pub fn time_or_nothing(time_ms: Option<u64>) -> String {
-    time_ms.map(time).unwrap_or_default()
+/// Like [`format_time`], with an empty string for `None`.
+pub fn format_time_or_empty(time_ms: Option<u64>) -> String {
+    time_ms.map(format_time).unwrap_or_default()
 }
 
 /// Writes a duration as Go does: `0s`, `1m30s`, `720h0m0s`, `1.5s`, `250ms`.
-pub fn written(duration: Duration) -> String {
+pub fn format_duration(duration: Duration) -> String {
     let (seconds, ms) = (duration.as_secs(), duration.subsec_millis());
     if seconds == 0 && ms > 0 {
         return format!("{ms}ms");
@@ -47,10 +47,10 @@ mod tests {
             (1_700_000_000_120, "2023-11-14T22:13:20.12Z"),
             (1_700_000_000_001, "2023-11-14T22:13:20.001Z"),
         ] {
-            assert_eq!(time(time_ms), written);
+            assert_eq!(format_time(time_ms), written);
         }
-        assert!(time(u64::MAX).starts_with("9999-12-30"));
-        assert_eq!(time_or_nothing(None), "");
+        assert!(format_time(u64::MAX).starts_with("9999-12-30"));
+        assert_eq!(format_time_or_empty(None), "");
     }
 
     #[test]
@@ -66,13 +66,13 @@ mod tests {
             ("1h", 3_600_000, "1h0m0s"),
         ] {
             let duration_ms = Duration::from_millis(ms);
-            assert_eq!(duration(text), Some((false, duration_ms)), "{text}");
-            assert_eq!(written(duration_ms), printed);
-            assert_eq!(duration(printed), Some((false, duration_ms)));
+            assert_eq!(parse_duration(text), Some((false, duration_ms)), "{text}");
+            assert_eq!(format_duration(duration_ms), printed);
+            assert_eq!(parse_duration(printed), Some((false, duration_ms)));
         }
-        assert_eq!(duration("-1s"), Some((true, Duration::from_secs(1))));
+        assert_eq!(parse_duration("-1s"), Some((true, Duration::from_secs(1))));
         for text in ["soon", "1x", "h", "99999999999999999999", "9223372036854775807d"] {
-            assert_eq!(duration(text), None, "{text}");
+            assert_eq!(parse_duration(text), None, "{text}");
         }
     }
 }

@@ -4,11 +4,12 @@
 //! one is authorized and executed in that namespace, whichever namespace it was sent to.
 
 use super::{
-    address::RequestTarget, authorize::PresentedToken, body::Body, errors::Refusal, fields::Fields, lease_id,
+    address::RequestTarget, authorize::PresentedToken, body::Body, errors::VaultError, fields::Fields,
+    lease_id,
 };
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_service::{
-    leases::{Names, Token},
+    leases::{LeaseIdentifiers, Token},
     mounts::Namespace,
     operations::OperationError,
 };
@@ -17,8 +18,8 @@ use std::{net::IpAddr, sync::Arc};
 use tokio::time::Instant;
 
 /// Generates a token and its accessor. The token is `s.…`, or `s.….ID` outside the root namespace.
-pub(super) fn token_names(namespace: &Namespace) -> Names {
-    Names::random_within(Token::PREFIX, &id_suffix(namespace))
+pub(super) fn token_names(namespace: &Namespace) -> LeaseIdentifiers {
+    LeaseIdentifiers::random_within(Token::PREFIX, &id_suffix(namespace))
 }
 
 /// The suffix of tokens and lease IDs in a namespace.
@@ -39,7 +40,7 @@ fn id_in_token(token: &str) -> Option<&str> {
 /// Finds the namespace that a presented token names, unless it is one of `these`. `from` is the caller's
 /// address.
 pub(super) async fn foreign_namespace(
-    edge: &Edge,
+    edge: &AppState,
     these: &[&Namespace],
     token: &[u8],
     from: IpAddr,
@@ -60,11 +61,11 @@ pub(super) async fn foreign_namespace(
 
 /// Resolves the path again in the owning namespace if the request is about a token or lease of another one.
 pub(super) async fn retarget(
-    edge: &Edge,
+    edge: &AppState,
     parts: &mut Parts,
     asked: Arc<RequestTarget>,
     held: Option<&PresentedToken>,
-) -> Result<Arc<RequestTarget>, Refusal> {
+) -> Result<Arc<RequestTarget>, VaultError> {
     let deadline = edge.deadline();
     let own = || held.map(|held| held.namespace.clone());
     let namespace = match request_subject(&asked.path) {
@@ -95,7 +96,7 @@ pub(super) async fn retarget(
         None => Ok(asked),
         Some(namespace) => {
             let target =
-                RequestTarget::leading(edge, asked.backends, namespace.path.as_str(), &asked.path).await?;
+                RequestTarget::resolve(edge, asked.backends, namespace.path.as_str(), &asked.path).await?;
             let target = Arc::new(target);
             parts.extensions.insert(target.clone());
             Ok(target)
@@ -124,7 +125,7 @@ fn request_subject(path: &str) -> Option<RequestSubject<'_>> {
             _ => None,
         };
     }
-    let (done, in_path) = lease_id::asked(path.strip_prefix("sys/")?);
+    let (done, in_path) = lease_id::split_lease_path(path.strip_prefix("sys/")?);
     let is_about_one = matches!((done, in_path), ("renew" | "revoke", _) | ("lookup", None));
     is_about_one.then_some(RequestSubject::Named {
         field: lease_id::ID,

@@ -1,9 +1,9 @@
 //! Tests our linearizability checker against stateright's `LinearizabilityTester`, on random histories of one
 //! secret. Some are valid, and some have one wrong response.
 
-use super::linearizability::{self, Entry, Search};
+use super::linearizability::{self, Entry, SearchOutcome};
 use crate::{
-    history::{Answer, Call},
+    history::{Call, NodeResponse},
     model::Secret,
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
@@ -11,9 +11,9 @@ use stateright::semantics::{ConsistencyTester, LinearizabilityTester, Sequential
 
 impl SequentialSpec for Secret {
     type Op = Call;
-    type Ret = Answer;
+    type Ret = NodeResponse;
 
-    fn invoke(&mut self, call: &Call) -> Answer {
+    fn invoke(&mut self, call: &Call) -> NodeResponse {
         let (answer, next) = self.apply(call);
         if let Some(next) = next {
             *self = next;
@@ -29,14 +29,14 @@ const EVENTS: usize = 22;
 #[derive(Clone, Debug)]
 enum Event {
     Invoke(usize, Call),
-    Return(usize, Answer),
+    Return(usize, NodeResponse),
 }
 
 /// The state of a simulated thread.
 enum Thread {
     Idle,
     Invoked(Call),
-    Effective(Answer),
+    Effective(NodeResponse),
     /// The thread never gets a response to its last call.
     Lost,
 }
@@ -48,13 +48,13 @@ fn both_checkers_agree_on_random_histories() {
         let mut random = StdRng::seed_from_u64(seed);
         let mut events = simulate(&mut random);
         if random.random_range(0..3) > 0 {
-            spoil(&mut events, &mut random);
+            swap_in_wrong_response(&mut events, &mut random);
         }
-        let theirs = stateright(&events);
+        let theirs = stateright_accepts(&events);
         let ours = linearizability::search(&entries(&events));
-        assert_ne!(ours, Search::GaveUp);
+        assert_ne!(ours, SearchOutcome::GaveUp);
         assert_eq!(
-            ours == Search::Linearizable,
+            ours == SearchOutcome::Linearizable,
             theirs,
             "seed {seed}: {events:?} gave {ours:?}"
         );
@@ -80,11 +80,11 @@ fn simulate(random: &mut StdRng) -> Vec<Event> {
         let thread = &mut threads[number];
         *thread = match std::mem::replace(thread, Thread::Lost) {
             Thread::Idle => {
-                let call = any_call(random);
+                let call = random_call(random);
                 events.push(Event::Invoke(number, call.clone()));
                 Thread::Invoked(call)
             }
-            Thread::Invoked(call) if call.writes() && random.random_range(0..12) == 0 => {
+            Thread::Invoked(call) if call.is_write() && random.random_range(0..12) == 0 => {
                 // The write may or may not take effect.
                 if random.random_range(0..2) == 0 {
                     secret.invoke(&call);
@@ -102,7 +102,7 @@ fn simulate(random: &mut StdRng) -> Vec<Event> {
     events
 }
 
-fn any_call(random: &mut StdRng) -> Call {
+fn random_call(random: &mut StdRng) -> Call {
     let value = random.random_range(1..4);
     let version = random.random_range(1..5);
     match random.random_range(0..14) {
@@ -119,15 +119,15 @@ fn any_call(random: &mut StdRng) -> Call {
 }
 
 /// Replaces one call's response with that of another.
-fn spoil(events: &mut [Event], random: &mut StdRng) {
-    let answers: Vec<Answer> = events
+fn swap_in_wrong_response(events: &mut [Event], random: &mut StdRng) {
+    let answers: Vec<NodeResponse> = events
         .iter()
         .filter_map(|event| match event {
             Event::Return(_, answer) => Some(answer.clone()),
             Event::Invoke(..) => None,
         })
         .collect();
-    let mut returns: Vec<&mut Answer> = events
+    let mut returns: Vec<&mut NodeResponse> = events
         .iter_mut()
         .filter_map(|event| match event {
             Event::Return(_, answer) => Some(answer),
@@ -140,7 +140,7 @@ fn spoil(events: &mut [Event], random: &mut StdRng) {
     }
 }
 
-fn stateright(events: &[Event]) -> bool {
+fn stateright_accepts(events: &[Event]) -> bool {
     let mut tester = LinearizabilityTester::new(Secret::default());
     for event in events {
         let taken = match event {
@@ -173,6 +173,6 @@ fn entries(events: &[Event]) -> Vec<Entry> {
             }
         }
     }
-    entries.retain(|entry| entry.until.is_some() || entry.call.writes());
+    entries.retain(|entry| entry.until.is_some() || entry.call.is_write());
     entries
 }

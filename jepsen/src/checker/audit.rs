@@ -6,7 +6,7 @@
 //! without permission on a secret learns nothing about it.
 
 use super::{Check, Finding, metadata_reads::MetadataReads};
-use crate::history::{Answer, Call, KeyCall, Operation};
+use crate::history::{Call, KeyCall, NodeResponse, Operation};
 use conclave_proto::messages::AuditEntry;
 use std::collections::HashMap;
 
@@ -19,35 +19,35 @@ pub fn check(history: &[Operation], audit: &[AuditEntry], denied_principals: &[S
         }
     }
     let looks = MetadataReads::of(history);
-    let mut findings = looks.wrong_records(audit);
+    let mut findings = looks.check_aggregated_entries(audit);
     let (mut disclosures, mut unchanged) = (0, 0);
     // Token requests have their own checkers, `uses` and `revocations`.
     for operation in history
         .iter()
         .filter(|operation| operation.call.token().is_none())
     {
-        let Some(answer) = operation.answer() else {
+        let Some(answer) = operation.response() else {
             continue;
         };
-        if matches!(answer, Answer::Value { .. }) {
+        if matches!(answer, NodeResponse::Value { .. }) {
             disclosures += 1;
         }
-        if *answer == Answer::NotModified {
+        if *answer == NodeResponse::NotModified {
             unchanged += 1;
         }
         let own = operation.request_id.as_deref().and_then(|id| records.get(id));
         let own = own.map_or(&[][..], Vec::as_slice);
         let is_denied = denied_principals.contains(&operation.principal);
-        let shares = operation.call.is_look() && looks.may_share(operation);
+        let shares = operation.call.is_metadata_read() && looks.may_be_aggregated(operation);
         let wrong = match answer {
-            // Denials can be aggregated; see `wrong_refusals`.
-            Answer::Denied if is_denied && own.is_empty() => None,
+            // Denials can be aggregated; see `check_denials`.
+            NodeResponse::Denied if is_denied && own.is_empty() => None,
             // Identical metadata reads can be aggregated too; see `metadata_reads`.
             _ if own.is_empty() && shares => None,
-            _ if is_denied && *answer != Answer::Denied => {
+            _ if is_denied && *answer != NodeResponse::Denied => {
                 Some("a caller without permission was not denied".to_owned())
             }
-            _ => wrong(operation, answer, own, shares),
+            _ => find_violation(operation, answer, own, shares),
         };
         if let Some(text) = wrong {
             findings.push(Finding {
@@ -58,7 +58,7 @@ pub fn check(history: &[Operation], audit: &[AuditEntry], denied_principals: &[S
         }
     }
     for principal in denied_principals {
-        findings.extend(wrong_refusals(history, audit, principal));
+        findings.extend(check_denials(history, audit, principal));
     }
     let figures = vec![
         ("records", audit.len().into()),
@@ -71,12 +71,12 @@ pub fn check(history: &[Operation], audit: &[AuditEntry], denied_principals: &[S
 /// Checks the denials of one caller. Most are aggregated, and a node that crashes loses its pending counts.
 /// So the log may count fewer denials than the caller saw, but it must count at least one, and never more
 /// than the calls made.
-fn wrong_refusals(history: &[Operation], audit: &[AuditEntry], principal: &str) -> Option<Finding> {
+fn check_denials(history: &[Operation], audit: &[AuditEntry], principal: &str) -> Option<Finding> {
     let made: Vec<&Operation> = history
         .iter()
         .filter(|operation| operation.principal == principal)
         .collect();
-    let is_denied = |operation: &&&Operation| operation.answer() == Some(&Answer::Denied);
+    let is_denied = |operation: &&&Operation| operation.response() == Some(&NodeResponse::Denied);
     let answered = made.iter().filter(is_denied).count();
     let records = audit
         .iter()
@@ -99,26 +99,31 @@ fn wrong_refusals(history: &[Operation], audit: &[AuditEntry], principal: &str) 
     })
 }
 
-fn wrong(operation: &Operation, answer: &Answer, own: &[&AuditEntry], shares: bool) -> Option<String> {
+fn find_violation(
+    operation: &Operation,
+    answer: &NodeResponse,
+    own: &[&AuditEntry],
+    shares: bool,
+) -> Option<String> {
     if operation.request_id.is_none() {
         return Some("the response has no request ID".to_owned());
     }
-    if *answer == Answer::NotModified {
+    if *answer == NodeResponse::NotModified {
         return (!own.is_empty()).then(|| "an unchanged poll has an audit entry".to_owned());
     }
     let expected: &[&str] = match (answer, &operation.call) {
         // The read succeeded, its response was lost, and the secret was gone when the node retried.
-        (Answer::NotFound, Call::Info) => &["not-found", "refused", "done"],
+        (NodeResponse::NotFound, Call::Info) => &["not-found", "refused", "done"],
         // A missing secret is `not-found`; a missing version is `refused`.
-        (Answer::NotFound, _) => &["not-found", "refused"],
-        (Answer::Denied, _) => &["denied"],
+        (NodeResponse::NotFound, _) => &["not-found", "refused"],
+        (NodeResponse::Denied, _) => &["denied"],
         (
-            Answer::VersionUsed
-            | Answer::ActiveVersion
-            | Answer::AnotherVersion
-            | Answer::UsedUp
-            | Answer::NameTaken
-            | Answer::NumbersOverlap,
+            NodeResponse::VersionUsed
+            | NodeResponse::ActiveVersion
+            | NodeResponse::AnotherVersion
+            | NodeResponse::UsedUp
+            | NodeResponse::NameTaken
+            | NodeResponse::NumbersOverlap,
             _,
         ) => &["refused"],
         // The secret may have been deleted before the aggregated entry was written.
@@ -153,7 +158,7 @@ fn wrong(operation: &Operation, answer: &Answer, own: &[&AuditEntry], shares: bo
         _ => action(&operation.call),
     };
     let version = match (answer, &operation.call) {
-        (Answer::Value { version, .. } | Answer::Version { version }, _) => Some(*version),
+        (NodeResponse::Value { version, .. } | NodeResponse::Version { version }, _) => Some(*version),
         _ => None,
     };
     let facts = [
@@ -216,7 +221,7 @@ pub(super) mod test_records {
     use super::*;
 
     /// Builds an operation's audit entry, as written by the first node.
-    pub fn record(operation: &Operation, action: &str, outcome: &str, version: Option<u32>) -> AuditEntry {
+    pub fn entry_for(operation: &Operation, action: &str, outcome: &str, version: Option<u32>) -> AuditEntry {
         AuditEntry {
             id: format!("{}-0-0", operation.id),
             time_ms: 0,
@@ -243,37 +248,43 @@ pub(super) mod test_records {
 
 #[cfg(test)]
 mod tests {
-    use super::{test_records::record, *};
+    use super::{test_records::entry_for, *};
     use crate::checker::{
         Verdict,
-        test_history::{answered, put, value, version},
+        test_history::{completed_operation, put, value, version},
     };
 
     #[test]
-    fn each_answer_with_its_record_is_accepted() {
+    fn each_response_with_its_entry_is_accepted() {
         let history = [
-            answered(0, put(7), 0, 1, version(1)),
-            answered(1, Call::Get, 2, 3, value(1, 7)),
-            answered(2, Call::Poll { version: 1 }, 4, 5, Answer::NotModified),
-            answered(3, Call::Activate { version: 9 }, 6, 7, Answer::NotFound),
-            answered(4, Call::List, 8, 9, Answer::Listing { secrets: Vec::new() }),
-            answered(5, Call::DeleteVersion { version: 1 }, 8, 9, Answer::ActiveVersion),
+            completed_operation(0, put(7), 0, 1, version(1)),
+            completed_operation(1, Call::Get, 2, 3, value(1, 7)),
+            completed_operation(2, Call::Poll { version: 1 }, 4, 5, NodeResponse::NotModified),
+            completed_operation(3, Call::Activate { version: 9 }, 6, 7, NodeResponse::NotFound),
+            completed_operation(4, Call::List, 8, 9, NodeResponse::Listing { secrets: Vec::new() }),
+            completed_operation(
+                5,
+                Call::DeleteVersion { version: 1 },
+                8,
+                9,
+                NodeResponse::ActiveVersion,
+            ),
         ];
         let audit = [
-            record(&history[0], "put", "done", Some(1)),
-            record(&history[1], "get", "done", Some(1)),
-            record(&history[3], "activate", "not-found", Some(9)),
-            record(&history[4], "list", "done", None),
-            record(&history[5], "delete-version", "refused", Some(1)),
+            entry_for(&history[0], "put", "done", Some(1)),
+            entry_for(&history[1], "get", "done", Some(1)),
+            entry_for(&history[3], "activate", "not-found", Some(9)),
+            entry_for(&history[4], "list", "done", None),
+            entry_for(&history[5], "delete-version", "refused", Some(1)),
         ];
         let check = check(&history, &audit, &[]);
         assert_eq!((check.verdict, check.findings), (Verdict::Valid, Vec::new()));
     }
 
     #[test]
-    fn a_disclosure_without_its_own_record_is_caught() {
-        let history = [answered(0, Call::Get, 2, 3, value(2, 7))];
-        let good = record(&history[0], "get", "done", Some(2));
+    fn a_secret_read_without_its_own_entry_is_caught() {
+        let history = [completed_operation(0, Call::Get, 2, 3, value(2, 7))];
+        let good = entry_for(&history[0], "get", "done", Some(2));
         let findings = |audit: &[AuditEntry]| check(&history, audit, &[]).findings.len();
         assert_eq!(findings(std::slice::from_ref(&good)), 0);
         assert_eq!(findings(&[]), 1);
@@ -296,11 +307,17 @@ mod tests {
 
     #[test]
     fn an_audited_304_and_an_unauthorized_success_are_caught() {
-        let poll = [answered(0, Call::Poll { version: 1 }, 4, 5, Answer::NotModified)];
-        let recorded = [record(&poll[0], "get", "done", Some(1))];
+        let poll = [completed_operation(
+            0,
+            Call::Poll { version: 1 },
+            4,
+            5,
+            NodeResponse::NotModified,
+        )];
+        let recorded = [entry_for(&poll[0], "get", "done", Some(1))];
         assert_eq!(check(&poll, &recorded, &[]).verdict, Verdict::Invalid);
-        let get = [answered(0, Call::Get, 2, 3, Answer::NotFound)];
-        let recorded = [record(&get[0], "get", "not-found", None)];
+        let get = [completed_operation(0, Call::Get, 2, 3, NodeResponse::NotFound)];
+        let recorded = [entry_for(&get[0], "get", "not-found", None)];
         let denied = [get[0].principal.clone()];
         assert_eq!(check(&get, &recorded, &denied).verdict, Verdict::Invalid);
         assert_eq!(check(&get, &recorded, &[]).verdict, Verdict::Valid);
@@ -309,15 +326,15 @@ mod tests {
     #[test]
     fn denials_may_be_aggregated_but_not_dropped_or_invented() {
         let history: Vec<Operation> = (0..5)
-            .map(|id| answered(id, Call::Get, 2, 3, Answer::Denied))
+            .map(|id| completed_operation(id, Call::Get, 2, 3, NodeResponse::Denied))
             .collect();
         let denied = [history[0].principal.clone()];
         let shared = |attempts| AuditEntry {
             attempts,
             request_id: Some("another".to_owned()),
-            ..record(&history[0], "get", "denied", None)
+            ..entry_for(&history[0], "get", "denied", None)
         };
-        let own = record(&history[1], "get", "denied", None);
+        let own = entry_for(&history[1], "get", "denied", None);
         let verdict = |audit: &[AuditEntry]| check(&history, audit, &denied).verdict;
         assert_eq!(verdict(&[own.clone(), shared(4)]), Verdict::Valid);
         assert_eq!(verdict(&[own.clone(), shared(2)]), Verdict::Valid);

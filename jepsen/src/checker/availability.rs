@@ -3,21 +3,21 @@
 
 use super::Check;
 use crate::{
-    history::{Answer, Operation},
-    nemesis::Done,
+    history::{NodeResponse, Operation},
+    nemesis::InjectedFault,
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// Finds the longest time without a successful write, and without an unchanged poll, from the start of each
 /// fault until shortly after its end. Reports the median and the maximum per kind of fault.
-pub fn check(history: &[Operation], faults: &[Done], end_ns: u64) -> Check {
+pub fn check(history: &[Operation], faults: &[InjectedFault], end_ns: u64) -> Check {
     let mut writes: Vec<u64> = Vec::new();
     let mut polls: Vec<u64> = Vec::new();
     for operation in history.iter().filter(|operation| operation.workload == PROBE) {
-        match (operation.completed_ns, operation.answer()) {
-            (Some(at_ns), Some(Answer::NotModified)) => polls.push(at_ns),
-            (Some(at_ns), Some(_)) if operation.call.writes() => writes.push(at_ns),
+        match (operation.completed_ns, operation.response()) {
+            (Some(at_ns), Some(NodeResponse::NotModified)) => polls.push(at_ns),
+            (Some(at_ns), Some(_)) if operation.call.is_write() => writes.push(at_ns),
             _ => {}
         }
     }
@@ -77,7 +77,7 @@ fn median(mut values: Vec<u64>) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::test_history::{answered, put, version};
+    use crate::checker::test_history::{completed_operation, put, version};
 
     #[test]
     fn the_longest_pause_within_a_fault_is_found() {
@@ -85,13 +85,13 @@ mod tests {
         let history: Vec<Operation> = times
             .iter()
             .enumerate()
-            .map(|(id, at)| answered(id, put(7), at * 1_000 - 1, at * 1_000, version(1)))
+            .map(|(id, at)| completed_operation(id, put(7), at * 1_000 - 1, at * 1_000, version(1)))
             .map(|operation| Operation {
                 workload: PROBE.to_owned(),
                 ..operation
             })
             .collect();
-        let fault = Done {
+        let fault = InjectedFault {
             fault: "kill-leader".to_owned(),
             nodes: vec![0],
             leader: Some(0),

@@ -2,7 +2,7 @@
 //! preconditions apply to the whole command). `linearizability` checks that the others were rightly rejected.
 
 use super::{Check, Finding};
-use crate::history::{Answer, Call, Operation};
+use crate::history::{Call, NodeResponse, Operation};
 use std::collections::BTreeMap;
 
 /// Reports any two successful writes that expected the same version.
@@ -14,9 +14,9 @@ pub fn check(history: &[Operation]) -> Check {
         let (Some(secret), Call::CheckAndSet { version, .. }) = (&operation.secret, &operation.call) else {
             continue;
         };
-        match operation.answer() {
-            Some(Answer::Version { .. }) => {}
-            Some(Answer::AnotherVersion) => {
+        match operation.response() {
+            Some(NodeResponse::Version { .. }) => {}
+            Some(NodeResponse::AnotherVersion) => {
                 refused += 1;
                 continue;
             }
@@ -39,20 +39,20 @@ mod tests {
     use super::*;
     use crate::checker::{
         Verdict,
-        test_history::{answered, unknown, version},
+        test_history::{completed_operation, unknown_operation, version},
     };
 
     #[test]
     fn two_successes_on_the_same_version_are_caught() {
         let write = |version, value| Call::CheckAndSet { version, value };
         let mut history = vec![
-            answered(0, write(0, 7), 0, 5, version(1)),
-            answered(1, write(0, 8), 0, 5, Answer::AnotherVersion),
-            unknown(2, write(1, 9), 6),
-            answered(3, write(1, 10), 6, 9, version(2)),
+            completed_operation(0, write(0, 7), 0, 5, version(1)),
+            completed_operation(1, write(0, 8), 0, 5, NodeResponse::AnotherVersion),
+            unknown_operation(2, write(1, 9), 6),
+            completed_operation(3, write(1, 10), 6, 9, version(2)),
         ];
         assert_eq!(check(&history).verdict, Verdict::Valid);
-        history.push(answered(4, write(1, 11), 7, 9, version(3)));
+        history.push(completed_operation(4, write(1, 11), 7, 9, version(3)));
         let check = check(&history);
         assert_eq!(check.verdict, Verdict::Invalid);
         assert_eq!(check.findings[0].operations, [3, 4]);

@@ -10,7 +10,7 @@
 //! unknown outcome is ignored.
 
 use crate::{
-    history::{Answer, Call, Operation, Outcome},
+    history::{Call, NodeResponse, Operation, Outcome},
     model::Secret,
 };
 use std::collections::{BTreeMap, HashSet};
@@ -24,12 +24,12 @@ pub struct Entry {
     /// The earliest time at which it can have taken effect.
     pub from_ns: u64,
     /// The completion time and the response. `None` if the outcome is unknown.
-    pub until: Option<(u64, Answer)>,
+    pub until: Option<(u64, NodeResponse)>,
 }
 
 /// The result of a search.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Search {
+pub enum SearchOutcome {
     Linearizable,
     /// No valid order remained when this operation returned.
     Stuck {
@@ -43,7 +43,7 @@ pub enum Search {
 }
 
 /// The maximum number of configurations searched per secret.
-pub const MOST_CONFIGURATIONS: usize = 4_000_000;
+pub const MAX_CONFIGURATIONS: usize = 4_000_000;
 
 /// Splits a history by secret. A listing counts as an `info` on every secret that its workload ever named. A
 /// 304 may reflect a state that is up to `stale_ns` old, and is dropped if `stale_ns` is `None`. Workloads
@@ -63,7 +63,7 @@ pub fn entries(history: &[Operation], stale_ns: Option<u64>) -> BTreeMap<String,
     let mut entries: BTreeMap<String, Vec<Entry>> = BTreeMap::new();
     let mut add = |secret: &str, entry: Entry| entries.entry(secret.to_owned()).or_default().push(entry);
     for operation in history {
-        let entry = |call: &Call, from_ns: u64, answer: Option<Answer>| Entry {
+        let entry = |call: &Call, from_ns: u64, answer: Option<NodeResponse>| Entry {
             id: operation.id,
             call: call.clone(),
             from_ns,
@@ -74,22 +74,25 @@ pub fn entries(history: &[Operation], stale_ns: Option<u64>) -> BTreeMap<String,
             | (
                 _,
                 Outcome::Ok {
-                    answer: Answer::Denied,
+                    answer: NodeResponse::Denied,
                 },
             ) => {}
-            (Some(secret), Outcome::Info { .. }) if operation.call.writes() => {
+            (Some(secret), Outcome::Info { .. }) if operation.call.is_write() => {
                 add(secret, entry(&operation.call, operation.invoked_ns, None));
             }
             (_, Outcome::Info { .. }) => {}
             (
                 Some(secret),
                 Outcome::Ok {
-                    answer: Answer::NotModified,
+                    answer: NodeResponse::NotModified,
                 },
             ) => {
                 if let Some(stale_ns) = stale_ns {
                     let from_ns = operation.invoked_ns.saturating_sub(stale_ns);
-                    add(secret, entry(&operation.call, from_ns, Some(Answer::NotModified)));
+                    add(
+                        secret,
+                        entry(&operation.call, from_ns, Some(NodeResponse::NotModified)),
+                    );
                 }
             }
             (Some(secret), Outcome::Ok { answer }) => {
@@ -101,12 +104,12 @@ pub fn entries(history: &[Operation], stale_ns: Option<u64>) -> BTreeMap<String,
             (
                 None,
                 Outcome::Ok {
-                    answer: Answer::Listing { secrets },
+                    answer: NodeResponse::Listing { secrets },
                 },
             ) => {
                 for secret in named.get(operation.workload.as_str()).into_iter().flatten() {
                     let listed = secrets.iter().find(|listed| listed.name == *secret);
-                    let seen = listed.map_or(Answer::NotFound, |listed| Answer::Versions {
+                    let seen = listed.map_or(NodeResponse::NotFound, |listed| NodeResponse::Versions {
                         versions: listed.versions.clone(),
                         active: listed.active,
                     });
@@ -120,8 +123,8 @@ pub fn entries(history: &[Operation], stale_ns: Option<u64>) -> BTreeMap<String,
 }
 
 /// Searches for a linearization of one secret's operations.
-pub fn search(entries: &[Entry]) -> Search {
-    search_within(entries, MOST_CONFIGURATIONS)
+pub fn search(entries: &[Entry]) -> SearchOutcome {
+    search_within(entries, MAX_CONFIGURATIONS)
 }
 
 /// A possible state of the secret, with the slots of the pending operations that have taken effect.
@@ -162,11 +165,11 @@ impl Slots {
 
 /// Operations that were invoked and have not returned, each in a slot of [`Configuration::effective`].
 #[derive(Default)]
-struct Pending<'a> {
+struct PendingOperations<'a> {
     slots: Vec<Option<&'a Entry>>,
 }
 
-fn search_within(entries: &[Entry], most: usize) -> Search {
+fn search_within(entries: &[Entry], most: usize) -> SearchOutcome {
     let mut events: Vec<(u64, bool, &Entry)> = Vec::new();
     for entry in entries {
         events.push((entry.from_ns, false, entry));
@@ -176,7 +179,7 @@ fn search_within(entries: &[Entry], most: usize) -> Search {
     }
     // On a tie, invocations come before responses, so the operations count as concurrent.
     events.sort_by_key(|(time_ns, returns, entry)| (*time_ns, *returns, entry.id));
-    let mut pending = Pending::default();
+    let mut pending = PendingOperations::default();
     let mut configurations = HashSet::from([Configuration {
         effective: Slots::default(),
         state: Secret::default(),
@@ -185,28 +188,28 @@ fn search_within(entries: &[Entry], most: usize) -> Search {
     for (_, returns, entry) in events {
         if !returns {
             if !pending.add(entry) {
-                return Search::GaveUp;
+                return SearchOutcome::GaveUp;
             }
             continue;
         }
         let slot = pending.slot(entry);
         let Some(next) = pending.configurations_after(slot, &configurations, &mut searched, most) else {
-            return Search::GaveUp;
+            return SearchOutcome::GaveUp;
         };
         if next.is_empty() {
             let mut states: Vec<Secret> = configurations.into_iter().map(|kept| kept.state).collect();
             states.truncate(SHOWN_STATES);
-            return Search::Stuck { id: entry.id, states };
+            return SearchOutcome::Stuck { id: entry.id, states };
         }
         pending.slots[slot] = None;
         configurations = next;
     }
-    Search::Linearizable
+    SearchOutcome::Linearizable
 }
 
 const SHOWN_STATES: usize = 4;
 
-impl<'a> Pending<'a> {
+impl<'a> PendingOperations<'a> {
     /// Assigns a slot. Returns false if too many operations are pending.
     fn add(&mut self, entry: &'a Entry) -> bool {
         let free = self.slots.iter().position(Option::is_none);
@@ -238,7 +241,7 @@ impl<'a> Pending<'a> {
         let mut seen = HashSet::new();
         let mut open: Vec<Configuration> = before.iter().cloned().collect();
         while let Some(mut configuration) = open.pop() {
-            self.let_reads_take_effect(&mut configuration);
+            self.apply_matching_reads(&mut configuration);
             if configuration.effective.contains(slot) {
                 configuration.effective.remove(slot);
                 after.insert(configuration);
@@ -274,10 +277,10 @@ impl<'a> Pending<'a> {
 
     /// Applies every pending read whose response matches the state. That never rules out a valid order. The
     /// same is not true of a write that is a no-op now, because it may be needed later.
-    fn let_reads_take_effect(&self, configuration: &mut Configuration) {
+    fn apply_matching_reads(&self, configuration: &mut Configuration) {
         for (position, entry) in self.slots.iter().enumerate() {
             if let Some(entry) = entry
-                && !entry.call.writes()
+                && !entry.call.is_write()
                 && let Some((_, seen)) = &entry.until
                 && configuration.state.apply(&entry.call).0 == *seen
             {
@@ -291,7 +294,7 @@ impl<'a> Pending<'a> {
 mod tests {
     use super::*;
 
-    fn entry(id: usize, call: Call, from_ns: u64, until: Option<(u64, Answer)>) -> Entry {
+    fn entry(id: usize, call: Call, from_ns: u64, until: Option<(u64, NodeResponse)>) -> Entry {
         Entry {
             id,
             call,
@@ -304,12 +307,12 @@ mod tests {
         Call::Put { value }
     }
 
-    fn version(at: u64, version: u32) -> Option<(u64, Answer)> {
-        Some((at, Answer::Version { version }))
+    fn version(at: u64, version: u32) -> Option<(u64, NodeResponse)> {
+        Some((at, NodeResponse::Version { version }))
     }
 
-    fn value(at: u64, version: u32, value: u64) -> Option<(u64, Answer)> {
-        Some((at, Answer::Value { version, value }))
+    fn value(at: u64, version: u32, value: u64) -> Option<(u64, NodeResponse)> {
+        Some((at, NodeResponse::Value { version, value }))
     }
 
     #[test]
@@ -318,21 +321,26 @@ mod tests {
             entry(0, put(7), 0, version(10, 1)),
             entry(1, put(8), 2, version(8, 2)),
             entry(2, Call::Get, 5, value(9, 1, 7)),
-            entry(3, Call::Activate { version: 2 }, 11, Some((15, Answer::Done))),
+            entry(
+                3,
+                Call::Activate { version: 2 },
+                11,
+                Some((15, NodeResponse::Done)),
+            ),
             entry(4, Call::Get, 12, value(20, 1, 7)),
             entry(5, Call::Get, 12, value(20, 2, 8)),
         ];
-        assert_eq!(search(&history), Search::Linearizable);
+        assert_eq!(search(&history), SearchOutcome::Linearizable);
     }
 
     #[test]
     fn an_acknowledged_write_that_is_not_seen_later_is_caught() {
         let lost = [
             entry(0, put(7), 0, version(1, 1)),
-            entry(1, Call::Get, 2, Some((3, Answer::NotFound))),
+            entry(1, Call::Get, 2, Some((3, NodeResponse::NotFound))),
         ];
         let states = vec![Secret::default().apply(&put(7)).1.expect("it was stored")];
-        assert_eq!(search(&lost), Search::Stuck { id: 1, states });
+        assert_eq!(search(&lost), SearchOutcome::Stuck { id: 1, states });
     }
 
     #[test]
@@ -341,31 +349,31 @@ mod tests {
         let history = [
             entry(0, put(7), 0, version(1, 1)),
             entry(1, put(8), 2, version(3, 2)),
-            entry(2, activate(1), 4, Some((20, Answer::Done))),
-            entry(3, activate(2), 4, Some((9, Answer::Done))),
+            entry(2, activate(1), 4, Some((20, NodeResponse::Done))),
+            entry(3, activate(2), 4, Some((9, NodeResponse::Done))),
             entry(4, Call::Get, 5, value(10, 2, 8)),
             entry(5, Call::Get, 30, value(31, 1, 7)),
         ];
-        assert_eq!(search(&history), Search::Linearizable);
+        assert_eq!(search(&history), SearchOutcome::Linearizable);
     }
 
     #[test]
     fn a_stale_read_and_a_read_that_goes_back_are_caught() {
-        let activated = entry(2, Call::Activate { version: 2 }, 4, Some((9, Answer::Done)));
+        let activated = entry(2, Call::Activate { version: 2 }, 4, Some((9, NodeResponse::Done)));
         let first = [
             entry(0, put(7), 0, version(1, 1)),
             entry(1, put(8), 2, version(3, 2)),
         ];
         let mut stale = first.to_vec();
         stale.extend([activated.clone(), entry(3, Call::Get, 10, value(11, 1, 7))]);
-        assert!(matches!(search(&stale), Search::Stuck { id: 3, .. }));
+        assert!(matches!(search(&stale), SearchOutcome::Stuck { id: 3, .. }));
         let mut back = first.to_vec();
         back.extend([
             activated,
             entry(3, Call::Get, 5, value(6, 2, 8)),
             entry(4, Call::Get, 7, value(8, 1, 7)),
         ]);
-        assert!(matches!(search(&back), Search::Stuck { id: 4, .. }));
+        assert!(matches!(search(&back), SearchOutcome::Stuck { id: 4, .. }));
     }
 
     #[test]
@@ -376,20 +384,20 @@ mod tests {
         let late = entry(2, put(9), 30, version(31, 3));
         assert_eq!(
             search(&[first.clone(), unknown.clone(), never]),
-            Search::Linearizable
+            SearchOutcome::Linearizable
         );
         assert_eq!(
             search(&[first.clone(), unknown.clone(), late]),
-            Search::Linearizable
+            SearchOutcome::Linearizable
         );
         let versions = |at, versions: &[u32]| {
             let (versions, active) = (versions.to_vec(), 1);
-            Some((at, Answer::Versions { versions, active }))
+            Some((at, NodeResponse::Versions { versions, active }))
         };
         let twice = entry(2, Call::Info, 30, versions(31, &[1, 2, 3]));
         assert!(matches!(
             search(&[first.clone(), unknown.clone(), twice]),
-            Search::Stuck { id: 2, .. }
+            SearchOutcome::Stuck { id: 2, .. }
         ));
         let gone_again = [
             first,
@@ -397,7 +405,7 @@ mod tests {
             entry(2, Call::Info, 30, versions(31, &[1, 2])),
             entry(3, Call::Info, 32, versions(33, &[1])),
         ];
-        assert!(matches!(search(&gone_again), Search::Stuck { id: 3, .. }));
+        assert!(matches!(search(&gone_again), SearchOutcome::Stuck { id: 3, .. }));
     }
 
     #[test]
@@ -416,15 +424,15 @@ mod tests {
             request_id: None,
         };
         let history = [
-            operation(0, put(7), 0, 1, Answer::Version { version: 1 }),
-            operation(1, put(8), 2, 3, Answer::Version { version: 2 }),
-            operation(2, Call::Activate { version: 2 }, 10, 20, Answer::Done),
-            operation(3, Call::Poll { version: 1 }, 30, 40, Answer::NotModified),
+            operation(0, put(7), 0, 1, NodeResponse::Version { version: 1 }),
+            operation(1, put(8), 2, 3, NodeResponse::Version { version: 2 }),
+            operation(2, Call::Activate { version: 2 }, 10, 20, NodeResponse::Done),
+            operation(3, Call::Poll { version: 1 }, 30, 40, NodeResponse::NotModified),
         ];
         let within = |stale_ns| search(&entries(&history, stale_ns)["a"]);
-        assert_eq!(within(Some(10)), Search::Linearizable);
-        assert!(matches!(within(Some(9)), Search::Stuck { id: 3, .. }));
-        assert_eq!(within(None), Search::Linearizable);
+        assert_eq!(within(Some(10)), SearchOutcome::Linearizable);
+        assert!(matches!(within(Some(9)), SearchOutcome::Stuck { id: 3, .. }));
+        assert_eq!(within(None), SearchOutcome::Linearizable);
     }
 
     #[test]
@@ -442,12 +450,12 @@ mod tests {
             outcome: Outcome::Ok { answer },
             request_id: None,
         };
-        let listed = |name: &str| crate::history::Listed {
+        let listed = |name: &str| crate::history::ListedSecret {
             name: name.to_owned(),
             versions: vec![1],
             active: 1,
         };
-        let stored = Answer::Version { version: 1 };
+        let stored = NodeResponse::Version { version: 1 };
         let mut history = vec![
             operation(0, Some("a"), put(7), 0, stored.clone()),
             operation(1, Some("b"), put(8), 2, stored),
@@ -456,7 +464,7 @@ mod tests {
                 None,
                 Call::List,
                 4,
-                Answer::Listing {
+                NodeResponse::Listing {
                     secrets: vec![listed("a"), listed("b")],
                 },
             ),
@@ -465,7 +473,7 @@ mod tests {
             let by_secret = entries(history, None);
             by_secret
                 .values()
-                .filter(|entries| search(entries) != Search::Linearizable)
+                .filter(|entries| search(entries) != SearchOutcome::Linearizable)
                 .count()
         };
         assert_eq!(wrong(&history), 0);
@@ -474,7 +482,7 @@ mod tests {
             None,
             Call::List,
             6,
-            Answer::Listing {
+            NodeResponse::Listing {
                 secrets: vec![listed("a")],
             },
         ));
@@ -482,16 +490,16 @@ mod tests {
     }
 
     #[test]
-    fn a_search_that_is_too_wide_is_given_up() {
+    fn a_search_that_is_too_wide_is_abandoned() {
         let unknown = (0..20).zip(0..).map(|(id, value)| entry(id, put(value), 0, None));
         let seen = Some((
             90,
-            Answer::Versions {
+            NodeResponse::Versions {
                 versions: vec![1, 2, 3],
                 active: 3,
             },
         ));
         let history: Vec<Entry> = unknown.chain([entry(20, Call::Info, 80, seen)]).collect();
-        assert_eq!(search_within(&history, 1_000), Search::GaveUp);
+        assert_eq!(search_within(&history, 1_000), SearchOutcome::GaveUp);
     }
 }

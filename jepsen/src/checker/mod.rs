@@ -16,14 +16,13 @@
 //! | `stream` | a stream reader that switches nodes gets each entry once, in order |
 //! | `tree` | each audit checkpoint continues the previous one, across nodes |
 //! | `availability` | measures how long requests stalled during each fault |
-//! | `enough` | enough operations succeeded for the run to be meaningful |
+//! | `success_rate` | enough operations succeeded for the run to be meaningful |
 //!
 //! The rule numbers refer to docs/architecture.md.
 
 pub mod audit;
 pub mod availability;
 pub mod check_and_set;
-pub mod enough;
 pub mod linearizability;
 mod metadata_reads;
 pub mod order;
@@ -32,6 +31,7 @@ pub mod renames;
 pub mod revocations;
 pub mod single_access;
 pub mod stream;
+pub mod success_rate;
 pub mod tree;
 pub mod uses;
 pub mod versions;
@@ -95,10 +95,16 @@ mod against_stateright;
 mod test_history {
     //! Builders of short histories for the checkers' tests.
 
-    use crate::history::{Answer, Call, Operation, Outcome};
+    use crate::history::{Call, NodeResponse, Operation, Outcome};
 
     /// Builds a completed operation on the secret `a`.
-    pub fn answered(id: usize, call: Call, from_ms: u64, until_ms: u64, answer: Answer) -> Operation {
+    pub fn completed_operation(
+        id: usize,
+        call: Call,
+        from_ms: u64,
+        until_ms: u64,
+        answer: NodeResponse,
+    ) -> Operation {
         Operation {
             id,
             process: 0,
@@ -115,12 +121,12 @@ mod test_history {
     }
 
     /// Builds an operation with an unknown outcome.
-    pub fn unknown(id: usize, call: Call, from_ms: u64) -> Operation {
+    pub fn unknown_operation(id: usize, call: Call, from_ms: u64) -> Operation {
         let reason = "time-out".to_owned();
         Operation {
             outcome: Outcome::Info { reason },
             request_id: None,
-            ..answered(id, call, from_ms, from_ms + 2_500, Answer::Done)
+            ..completed_operation(id, call, from_ms, from_ms + 2_500, NodeResponse::Done)
         }
     }
 
@@ -128,11 +134,11 @@ mod test_history {
         Call::Put { value }
     }
 
-    pub fn version(version: u32) -> Answer {
-        Answer::Version { version }
+    pub fn version(version: u32) -> NodeResponse {
+        NodeResponse::Version { version }
     }
 
-    pub fn value(version: u32, value: u64) -> Answer {
-        Answer::Value { version, value }
+    pub fn value(version: u32, value: u64) -> NodeResponse {
+        NodeResponse::Value { version, value }
     }
 }

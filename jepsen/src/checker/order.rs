@@ -3,7 +3,7 @@
 //! docs/architecture.md). It needs only the harness's clock, and applies under every fault.
 
 use super::{Check, Finding, metadata_reads::MetadataReads};
-use crate::history::{Answer, Operation};
+use crate::history::{NodeResponse, Operation};
 use conclave_proto::messages::AuditEntry;
 use std::collections::HashMap;
 
@@ -18,7 +18,7 @@ pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
         let Some(request_id) = &record.request_id else {
             continue;
         };
-        let Some(place) = place(&record.id) else {
+        let Some(place) = parse_log_position(&record.id) else {
             findings.push(Finding {
                 secret: None,
                 operations: Vec::new(),
@@ -36,8 +36,11 @@ pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
     let recorded = history.iter().filter_map(|operation| {
         // Denials and identical metadata reads can share an entry, which is written later under the first
         // one's request ID.
-        let is_late = operation.call.is_look() && looks.may_share(operation);
-        let answered = operation.answer().is_some_and(|answer| *answer != Answer::Denied) && !is_late;
+        let is_late = operation.call.is_metadata_read() && looks.may_be_aggregated(operation);
+        let answered = operation
+            .response()
+            .is_some_and(|answer| *answer != NodeResponse::Denied)
+            && !is_late;
         let place = places.get(operation.request_id.as_deref()?).copied().flatten()?;
         Some((operation, place)).filter(|_| answered)
     });
@@ -71,7 +74,7 @@ pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
     Check::of("order", findings, vec![("records", compared.into())])
 }
 
-fn place(id: &str) -> Option<LogPosition> {
+fn parse_log_position(id: &str) -> Option<LogPosition> {
     let mut parts = id.split('-').map(str::parse);
     let mut next = || parts.next()?.ok();
     Some((next()?, next()?, next()?))
@@ -83,24 +86,24 @@ mod tests {
     use crate::{
         checker::{
             Verdict,
-            audit::test_records::record,
-            test_history::{answered, put, value, version},
+            audit::test_records::entry_for,
+            test_history::{completed_operation, put, value, version},
         },
         history::Call,
     };
 
     #[test]
-    fn a_record_that_came_after_its_answer_is_caught() {
+    fn an_entry_that_came_after_its_response_is_caught() {
         let history = [
-            answered(0, put(7), 0, 10, version(1)),
-            answered(1, Call::Get, 20, 30, value(1, 7)),
-            answered(2, put(8), 25, 50, version(2)),
-            answered(3, Call::Get, 40, 60, value(1, 7)),
+            completed_operation(0, put(7), 0, 10, version(1)),
+            completed_operation(1, Call::Get, 20, 30, value(1, 7)),
+            completed_operation(2, put(8), 25, 50, version(2)),
+            completed_operation(3, Call::Get, 40, 60, value(1, 7)),
         ];
         let verdict = |indices: [u64; 4]| {
             let audit = history.iter().zip(indices).map(|(operation, index)| AuditEntry {
                 id: format!("{index}-2-0"),
-                ..record(operation, operation.call.name(), "done", None)
+                ..entry_for(operation, operation.call.name(), "done", None)
             });
             check(&history, &audit.collect::<Vec<_>>()).verdict
         };
@@ -116,17 +119,17 @@ mod tests {
     fn only_reads_that_cannot_be_aggregated_are_compared() {
         let look = |id: usize| {
             let from_ms = 10 * u64::try_from(id).expect("a small number");
-            answered(id, Call::Info, from_ms, from_ms + 5, Answer::NotFound)
+            completed_operation(id, Call::Info, from_ms, from_ms + 5, NodeResponse::NotFound)
         };
         let mut history: Vec<_> = (0..12).map(look).collect();
-        history.push(answered(12, put(7), 200, 210, version(1)));
+        history.push(completed_operation(12, put(7), 200, 210, version(1)));
         let verdict = |late: usize| {
             let audit = history
                 .iter()
                 .enumerate()
                 .map(|(position, operation)| AuditEntry {
                     id: format!("{}-0-0", if position == late { 99 } else { position }),
-                    ..record(operation, "info", "not-found", None)
+                    ..entry_for(operation, "info", "not-found", None)
                 });
             check(&history, &audit.collect::<Vec<_>>()).verdict
         };
@@ -136,10 +139,10 @@ mod tests {
 
     #[test]
     fn an_entry_with_a_malformed_id_is_caught() {
-        let history = [answered(0, put(7), 0, 10, version(1))];
+        let history = [completed_operation(0, put(7), 0, 10, version(1))];
         let audit = [AuditEntry {
             id: "elsewhere".to_owned(),
-            ..record(&history[0], "put", "done", Some(1))
+            ..entry_for(&history[0], "put", "done", Some(1))
         }];
         assert_eq!(check(&history, &audit).verdict, Verdict::Invalid);
     }

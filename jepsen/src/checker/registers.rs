@@ -4,7 +4,7 @@
 
 use super::{
     Check, Finding, Verdict,
-    linearizability::{self, Entry, Search},
+    linearizability::{self, Entry, SearchOutcome},
 };
 use crate::history::Operation;
 use std::{collections::BTreeMap, sync::Mutex, thread, time::Duration};
@@ -18,14 +18,14 @@ pub fn check(history: &[Operation], staleness_bound: Duration) -> [Check; 2] {
         .iter()
         .filter(|operation| is_not_modified(operation))
         .count();
-    let good = |(secret, _): &(String, Vec<Entry>)| strict.get(secret) == Some(&Search::Linearizable);
+    let good = |(secret, _): &(String, Vec<Entry>)| strict.get(secret) == Some(&SearchOutcome::Linearizable);
     let stale = search_all(with_polls.into_iter().filter(good).collect());
     // Count the secrets that had any stale 304, by searching again with a bound of zero.
     let fresh = linearizability::entries(history, Some(0));
     let fresh = search_all(fresh.into_iter().filter(good).collect());
     let seen_stale = fresh
         .values()
-        .filter(|search| matches!(search, Search::Stuck { .. }))
+        .filter(|search| matches!(search, SearchOutcome::Stuck { .. }))
         .count();
     let linearizable = verdict(
         "linearizability",
@@ -59,11 +59,11 @@ pub fn check(history: &[Operation], staleness_bound: Duration) -> [Check; 2] {
 }
 
 fn is_not_modified(operation: &Operation) -> bool {
-    operation.answer() == Some(&crate::history::Answer::NotModified)
+    operation.response() == Some(&crate::history::NodeResponse::NotModified)
 }
 
 /// Searches the secrets in parallel on all CPUs.
-fn search_all(secrets: BTreeMap<String, Vec<Entry>>) -> BTreeMap<String, Search> {
+fn search_all(secrets: BTreeMap<String, Vec<Entry>>) -> BTreeMap<String, SearchOutcome> {
     let work = Mutex::new(secrets.into_iter());
     let done = Mutex::new(BTreeMap::new());
     let next = || {
@@ -89,7 +89,7 @@ fn search_all(secrets: BTreeMap<String, Vec<Entry>>) -> BTreeMap<String, Search>
 
 fn verdict(
     name: &'static str,
-    searches: &BTreeMap<String, Search>,
+    searches: &BTreeMap<String, SearchOutcome>,
     mut figures: Vec<(&str, serde_json::Value)>,
     text: impl Fn(String) -> String,
 ) -> Check {
@@ -97,9 +97,9 @@ fn verdict(
     let mut given_up = Vec::new();
     for (secret, search) in searches {
         match search {
-            Search::Linearizable => {}
-            Search::GaveUp => given_up.push(secret.clone()),
-            Search::Stuck { id, states } => findings.push(Finding {
+            SearchOutcome::Linearizable => {}
+            SearchOutcome::GaveUp => given_up.push(secret.clone()),
+            SearchOutcome::Stuck { id, states } => findings.push(Finding {
                 secret: Some(secret.clone()),
                 operations: vec![*id],
                 text: text(
@@ -126,17 +126,23 @@ fn verdict(
 mod tests {
     use super::*;
     use crate::{
-        checker::test_history::{answered, put, version},
-        history::{Answer, Call},
+        checker::test_history::{completed_operation, put, version},
+        history::{Call, NodeResponse},
     };
 
     #[test]
     fn a_poll_beyond_the_bound_is_stale_and_all_else_stays_linearizable() {
         let history = [
-            answered(0, put(7), 0, 1, version(1)),
-            answered(1, put(8), 2, 3, version(2)),
-            answered(2, Call::Activate { version: 2 }, 10, 20, Answer::Done),
-            answered(3, Call::Poll { version: 1 }, 1_000, 1_010, Answer::NotModified),
+            completed_operation(0, put(7), 0, 1, version(1)),
+            completed_operation(1, put(8), 2, 3, version(2)),
+            completed_operation(2, Call::Activate { version: 2 }, 10, 20, NodeResponse::Done),
+            completed_operation(
+                3,
+                Call::Poll { version: 1 },
+                1_000,
+                1_010,
+                NodeResponse::NotModified,
+            ),
         ];
         let verdicts = |bound_ms| check(&history, Duration::from_millis(bound_ms)).map(|check| check.verdict);
         assert_eq!(verdicts(2_000), [Verdict::Valid, Verdict::Valid]);
@@ -148,10 +154,10 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_write_is_no_staleness() {
+    fn a_lost_write_is_not_reported_as_staleness() {
         let history = [
-            answered(0, put(7), 0, 1, version(1)),
-            answered(1, Call::Info, 2, 3, Answer::NotFound),
+            completed_operation(0, put(7), 0, 1, version(1)),
+            completed_operation(1, Call::Info, 2, 3, NodeResponse::NotFound),
         ];
         let [linearizable, stale] = check(&history, Duration::from_secs(2));
         assert_eq!(linearizable.verdict, Verdict::Invalid);

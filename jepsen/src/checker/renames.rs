@@ -4,8 +4,8 @@
 
 use super::{Check, Finding};
 use crate::{
-    client::place,
-    history::{Answer, Call, KeyCall, Operation},
+    client::rename_target,
+    history::{Call, KeyCall, NodeResponse, Operation},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,13 +14,13 @@ pub fn check(history: &[Operation]) -> Check {
     let mut added: BTreeMap<u32, Vec<(&Operation, u32, u64)>> = BTreeMap::new();
     let mut names = BTreeSet::new();
     for operation in history {
-        match (&operation.call, operation.answer()) {
-            (Call::ByKey(KeyCall::Add { secret, value }), Some(Answer::Version { version })) => {
+        match (&operation.call, operation.response()) {
+            (Call::ByKey(KeyCall::Add { secret, value }), Some(NodeResponse::Version { version })) => {
                 let of = added.entry(*secret).or_default();
                 of.push((operation, *version, *value));
             }
             (Call::ByKey(KeyCall::Rename { to, .. }), _) => {
-                names.insert(place(*to));
+                names.insert(rename_target(*to));
             }
             _ => {}
         }
@@ -28,20 +28,20 @@ pub fn check(history: &[Operation]) -> Check {
     let (mut renamed, mut refused) = (0_u64, 0_u64);
     let mut held = ObservedValues::default();
     for operation in history {
-        match (&operation.call, operation.answer()) {
-            (Call::ByKey(KeyCall::Rename { secret, to }), Some(Answer::Done)) => {
+        match (&operation.call, operation.response()) {
+            (Call::ByKey(KeyCall::Rename { secret, to }), Some(NodeResponse::Done)) => {
                 renamed += 1;
                 for (by, version, value) in added.get(secret).into_iter().flatten() {
                     if by.completed_ns < Some(operation.invoked_ns) {
-                        held.note(&place(*to), *version, *value, &[by.id, operation.id]);
+                        held.record(&rename_target(*to), *version, *value, &[by.id, operation.id]);
                     }
                 }
             }
-            (Call::ByKey(KeyCall::Rename { .. }), Some(Answer::NumbersOverlap)) => refused += 1,
-            (Call::Poll { .. }, Some(Answer::Value { version, value })) => {
+            (Call::ByKey(KeyCall::Rename { .. }), Some(NodeResponse::NumbersOverlap)) => refused += 1,
+            (Call::Poll { .. }, Some(NodeResponse::Value { version, value })) => {
                 let name = operation.secret.as_deref().unwrap_or_default();
                 if names.contains(name) {
-                    held.note(name, *version, *value, &[operation.id]);
+                    held.record(name, *version, *value, &[operation.id]);
                 }
             }
             _ => {}
@@ -63,7 +63,7 @@ struct ObservedValues {
 }
 
 impl ObservedValues {
-    fn note(&mut self, name: &str, version: u32, value: u64, shown_by: &[usize]) {
+    fn record(&mut self, name: &str, version: u32, value: u64, shown_by: &[usize]) {
         let first = self.values.entry((name.to_owned(), version));
         let (other, by) = first.or_insert_with(|| (value, shown_by.to_vec()));
         if *other != value {
@@ -83,16 +83,17 @@ mod tests {
     use super::*;
     use crate::checker::{
         Verdict,
-        test_history::{answered, value, version},
+        test_history::{completed_operation, value, version},
     };
 
     #[test]
     fn a_version_that_another_secret_brings_is_caught() {
-        let by_key =
-            |id, call, from_ms, answer| answered(id, Call::ByKey(call), from_ms, from_ms + 1, answer);
+        let by_key = |id, call, from_ms, answer| {
+            completed_operation(id, Call::ByKey(call), from_ms, from_ms + 1, answer)
+        };
         let polled = |id, from_ms, answer| Operation {
-            secret: Some(place(9)),
-            ..answered(id, Call::Poll { version: 1 }, from_ms, from_ms + 1, answer)
+            secret: Some(rename_target(9)),
+            ..completed_operation(id, Call::Poll { version: 1 }, from_ms, from_ms + 1, answer)
         };
         let add = KeyCall::Add { secret: 2, value: 8 };
         let rename = KeyCall::Rename { secret: 2, to: 9 };
@@ -101,12 +102,15 @@ mod tests {
                 polled(0, 0, value(3, 7)),
                 by_key(1, add, 2, version(number)),
                 by_key(2, rename, 4, answer),
-                polled(3, 6, Answer::NotModified),
+                polled(3, 6, NodeResponse::NotModified),
             ]
         };
-        assert_eq!(check(&history(4, Answer::Done)).verdict, Verdict::Valid);
-        assert_eq!(check(&history(3, Answer::NumbersOverlap)).verdict, Verdict::Valid);
-        let check = check(&history(3, Answer::Done));
+        assert_eq!(check(&history(4, NodeResponse::Done)).verdict, Verdict::Valid);
+        assert_eq!(
+            check(&history(3, NodeResponse::NumbersOverlap)).verdict,
+            Verdict::Valid
+        );
+        let check = check(&history(3, NodeResponse::Done));
         assert_eq!(check.verdict, Verdict::Invalid);
         assert_eq!(check.findings[0].operations, [0, 1, 2]);
     }

@@ -2,7 +2,7 @@
 //! until it is revoked (rule 16 of docs/architecture.md).
 
 use super::{Check, Finding, uses::is_accepted};
-use crate::history::{Answer, Call, Operation, Outcome};
+use crate::history::{Call, NodeResponse, Operation, Outcome};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -89,7 +89,7 @@ pub fn check(history: &[Operation]) -> Check {
             }
             _ => {}
         }
-        if operation.answer() == Some(&Answer::Denied) {
+        if operation.response() == Some(&NodeResponse::Denied) {
             refused_after += 1;
             if revocation
                 .invoked_ns
@@ -116,14 +116,14 @@ mod tests {
     use super::*;
     use crate::checker::{
         Verdict,
-        test_history::{answered, unknown},
+        test_history::{completed_operation, unknown_operation},
     };
 
     const USE: Call = Call::UseToken { token: 1 };
     const REVOKE: Call = Call::RevokeToken { token: 1 };
 
     fn verdict(operations: &[Operation]) -> Verdict {
-        let made = answered(0, Call::MakeToken { token: 1, uses: 0 }, 0, 1, Answer::Done);
+        let made = completed_operation(0, Call::MakeToken { token: 1, uses: 0 }, 0, 1, NodeResponse::Done);
         let mut history = vec![made];
         history.extend_from_slice(operations);
         check(&history).verdict
@@ -131,38 +131,56 @@ mod tests {
 
     #[test]
     fn an_accepted_revoked_token_is_caught() {
-        let revoked = answered(1, REVOKE, 10, 20, Answer::Done);
-        let used = |from_ms| answered(2, USE, from_ms, 30, Answer::Done);
+        let revoked = completed_operation(1, REVOKE, 10, 20, NodeResponse::Done);
+        let used = |from_ms| completed_operation(2, USE, from_ms, 30, NodeResponse::Done);
         assert_eq!(verdict(&[revoked.clone(), used(15)]), Verdict::Valid);
         assert_eq!(verdict(&[revoked, used(21)]), Verdict::Invalid);
         // An unacknowledged revocation guarantees nothing.
-        assert_eq!(verdict(&[unknown(1, REVOKE, 10), used(5_000)]), Verdict::Valid);
+        assert_eq!(
+            verdict(&[unknown_operation(1, REVOKE, 10), used(5_000)]),
+            Verdict::Valid
+        );
     }
 
     #[test]
     fn child_tokens_are_revoked_with_their_parent() {
         let (made, revoked) = (
-            answered(3, Call::MakeTokenBelow { token: 2, above: 1 }, 2, 3, Answer::Done),
-            answered(1, REVOKE, 10, 20, Answer::Done),
+            completed_operation(
+                3,
+                Call::MakeTokenBelow { token: 2, above: 1 },
+                2,
+                3,
+                NodeResponse::Done,
+            ),
+            completed_operation(1, REVOKE, 10, 20, NodeResponse::Done),
         );
-        let used = |call, from_ms, answer| answered(2, call, from_ms, from_ms + 5, answer);
+        let used = |call, from_ms, answer| completed_operation(2, call, from_ms, from_ms + 5, answer);
         let below = Call::UseToken { token: 2 };
         let verdict = |used: Operation| verdict(&[made.clone(), revoked.clone(), used]);
-        assert_eq!(verdict(used(below.clone(), 21, Answer::Denied)), Verdict::Valid);
-        assert_eq!(verdict(used(below, 21, Answer::Done)), Verdict::Invalid);
+        assert_eq!(
+            verdict(used(below.clone(), 21, NodeResponse::Denied)),
+            Verdict::Valid
+        );
+        assert_eq!(verdict(used(below, 21, NodeResponse::Done)), Verdict::Invalid);
         let renewed = Call::RenewToken { token: 2 };
-        assert_eq!(verdict(used(renewed, 21, Answer::Done)), Verdict::Invalid);
+        assert_eq!(verdict(used(renewed, 21, NodeResponse::Done)), Verdict::Invalid);
         let made_later = Call::MakeTokenBelow { token: 4, above: 1 };
-        assert_eq!(verdict(used(made_later, 21, Answer::Done)), Verdict::Invalid);
+        assert_eq!(
+            verdict(used(made_later, 21, NodeResponse::Done)),
+            Verdict::Invalid
+        );
     }
 
     #[test]
     fn a_token_denied_without_a_revocation_is_caught() {
-        let refused = answered(1, USE, 2, 3, Answer::Denied);
+        let refused = completed_operation(1, USE, 2, 3, NodeResponse::Denied);
         assert_eq!(verdict(std::slice::from_ref(&refused)), Verdict::Invalid);
-        let later = answered(2, REVOKE, 4, 5, Answer::Done);
+        let later = completed_operation(2, REVOKE, 4, 5, NodeResponse::Done);
         assert_eq!(verdict(&[refused, later]), Verdict::Invalid);
-        let refused = answered(2, USE, 2, 13, Answer::Denied);
-        assert_eq!(verdict(&[unknown(1, REVOKE, 10), refused]), Verdict::Valid);
+        let refused = completed_operation(2, USE, 2, 13, NodeResponse::Denied);
+        assert_eq!(
+            verdict(&[unknown_operation(1, REVOKE, 10), refused]),
+            Verdict::Valid
+        );
     }
 }

@@ -7,8 +7,8 @@ use super::{
     uses::{LimitedUse, check_all},
 };
 use crate::{
-    client::ONCE,
-    history::{Answer, Call, KeyCall, Operation},
+    client::SINGLE_ACCESS_SECRET,
+    history::{Call, KeyCall, NodeResponse, Operation},
 };
 use std::collections::BTreeMap;
 
@@ -17,12 +17,12 @@ pub fn check(history: &[Operation]) -> Check {
     let mut versions: BTreeMap<u32, Vec<&Operation>> = BTreeMap::new();
     let mut put: BTreeMap<u32, u64> = BTreeMap::new();
     for operation in history {
-        match (&operation.call, operation.answer()) {
+        match (&operation.call, operation.response()) {
             (Call::ByKey(KeyCall::ReadOnce { version }), _) => {
                 versions.entry(*version).or_default().push(operation);
             }
-            (Call::ByKey(KeyCall::Add { secret, value }), Some(Answer::Version { version }))
-                if *secret == ONCE.0 =>
+            (Call::ByKey(KeyCall::Add { secret, value }), Some(NodeResponse::Version { version }))
+                if *secret == SINGLE_ACCESS_SECRET.0 =>
             {
                 put.insert(*version, *value);
             }
@@ -30,11 +30,13 @@ pub fn check(history: &[Operation]) -> Check {
         }
     }
     let wrong = |(version, operation): (u32, &Operation)| {
-        let text = match operation.answer()? {
-            Answer::Value { version: of, value } if *of == version && put.get(&version) == Some(value) => {
+        let text = match operation.response()? {
+            NodeResponse::Value { version: of, value }
+                if *of == version && put.get(&version) == Some(value) =>
+            {
                 None
             }
-            Answer::UsedUp => None,
+            NodeResponse::UsedUp => None,
             answer => Some(format!(
                 "version {version} holds {:?}, but the response was {answer:?}",
                 put.get(&version)
@@ -52,7 +54,7 @@ pub fn check(history: &[Operation]) -> Check {
     let wrong: Vec<Finding> = read.filter_map(wrong).collect();
     let counted = versions.into_iter().map(|(version, presented)| LimitedUse {
         what: format!("version {version}"),
-        secret: Some(ONCE.1.to_owned()),
+        secret: Some(SINGLE_ACCESS_SECRET.1.to_owned()),
         uses: 1,
         presented,
     });
@@ -71,35 +73,38 @@ mod tests {
     use super::*;
     use crate::checker::{
         Verdict,
-        test_history::{answered, unknown, value, version},
+        test_history::{completed_operation, unknown_operation, value, version},
     };
 
     const READ: Call = Call::ByKey(KeyCall::ReadOnce { version: 1 });
 
     fn verdict(read: &[Operation]) -> Verdict {
         let add = KeyCall::Add {
-            secret: ONCE.0,
+            secret: SINGLE_ACCESS_SECRET.0,
             value: 7,
         };
-        let mut history = vec![answered(0, Call::ByKey(add), 0, 1, version(1))];
+        let mut history = vec![completed_operation(0, Call::ByKey(add), 0, 1, version(1))];
         history.extend_from_slice(read);
         check(&history).verdict
     }
 
     #[test]
     fn a_second_reader_and_another_value_are_caught() {
-        let first = answered(1, READ, 2, 5, value(1, 7));
-        let refused = answered(2, READ, 2, 5, Answer::UsedUp);
+        let first = completed_operation(1, READ, 2, 5, value(1, 7));
+        let refused = completed_operation(2, READ, 2, 5, NodeResponse::UsedUp);
         assert_eq!(verdict(&[first.clone(), refused.clone()]), Verdict::Valid);
-        let second = answered(3, READ, 2, 5, value(1, 7));
+        let second = completed_operation(3, READ, 2, 5, value(1, 7));
         assert_eq!(verdict(&[first, second]), Verdict::Invalid);
-        assert_eq!(verdict(&[answered(1, READ, 2, 5, value(1, 8))]), Verdict::Invalid);
         assert_eq!(
-            verdict(&[answered(1, READ, 2, 5, Answer::NotFound)]),
+            verdict(&[completed_operation(1, READ, 2, 5, value(1, 8))]),
+            Verdict::Invalid
+        );
+        assert_eq!(
+            verdict(&[completed_operation(1, READ, 2, 5, NodeResponse::NotFound)]),
             Verdict::Invalid
         );
         // No read succeeded, so the rejection is wrong.
         assert_eq!(verdict(std::slice::from_ref(&refused)), Verdict::Invalid);
-        assert_eq!(verdict(&[unknown(1, READ, 2), refused]), Verdict::Valid);
+        assert_eq!(verdict(&[unknown_operation(1, READ, 2), refused]), Verdict::Valid);
     }
 }

@@ -3,7 +3,7 @@
 //! stream's position, and its last stream must catch up with the log.
 
 use super::{Check, Finding};
-use crate::history::{Answer, Call, Operation, ToldRecord};
+use crate::history::{Call, DeliveredEntry, NodeResponse, Operation};
 use conclave_proto::messages::AuditEntry;
 use std::collections::BTreeMap;
 
@@ -21,21 +21,21 @@ struct Reader {
 /// Compares what each reader received with the whole audit log.
 pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
     let recorded = audit.iter().zip(1..);
-    let recorded: Vec<ToldRecord> = recorded
-        .map(|(record, number)| ToldRecord::new(number, record))
+    let recorded: Vec<DeliveredEntry> = recorded
+        .map(|(record, number)| DeliveredEntry::new(number, record))
         .collect();
     let mut findings = Vec::new();
     let mut readers: BTreeMap<&str, Reader> = BTreeMap::new();
     let (mut streams, mut told) = (0, 0);
     for operation in history {
-        let (Call::Follow { .. }, Some(answer)) = (&operation.call, operation.answer()) else {
+        let (Call::Follow { .. }, Some(answer)) = (&operation.call, operation.response()) else {
             continue;
         };
         let reader = readers.entry(&operation.principal).or_default();
         reader.stream = operation.id;
         streams += 1;
         let wrong = match answer {
-            Answer::Told {
+            NodeResponse::Told {
                 records,
                 is_caught_up,
                 ..
@@ -43,7 +43,7 @@ pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
                 reader.is_caught_up = *is_caught_up;
                 told += records.len();
                 // Report only the first error of a stream, because it can cause the rest.
-                let wrong = records.iter().map(|record| reader.see(*record, &recorded));
+                let wrong = records.iter().map(|record| reader.observe(*record, &recorded));
                 wrong.fold(None, Option::or)
             }
             other => Some(format!("expected a stream, got {other:?}")),
@@ -60,7 +60,7 @@ pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
 
 impl Reader {
     /// Processes one entry, and returns a description if it is wrong.
-    fn see(&mut self, told: ToldRecord, recorded: &[ToldRecord]) -> Option<String> {
+    fn observe(&mut self, told: DeliveredEntry, recorded: &[DeliveredEntry]) -> Option<String> {
         let (number, next) = (told.number, self.last + 1);
         self.last = number;
         if number > next {
@@ -95,31 +95,31 @@ mod tests {
     use super::*;
     use crate::checker::{
         Verdict,
-        audit::test_records::record,
-        test_history::{answered, put, version},
+        audit::test_records::entry_for,
+        test_history::{completed_operation, put, version},
     };
 
     fn audit() -> Vec<AuditEntry> {
-        let puts = (0..9).map(|id| answered(id, put(7), 0, 1, version(1)));
-        puts.map(|put| record(&put, "put", "done", Some(1))).collect()
+        let puts = (0..9).map(|id| completed_operation(id, put(7), 0, 1, version(1)));
+        puts.map(|put| entry_for(&put, "put", "done", Some(1))).collect()
     }
 
     /// Checks a reader that received these sequence numbers on consecutive streams.
-    fn findings(streams: &[&[u64]], change: impl Fn(&mut ToldRecord), is_caught_up: bool) -> Vec<String> {
+    fn findings(streams: &[&[u64]], change: impl Fn(&mut DeliveredEntry), is_caught_up: bool) -> Vec<String> {
         let audit = audit();
         let told = |number: &u64| {
-            let mut told = ToldRecord::new(*number, &audit[*number as usize - 1]);
+            let mut told = DeliveredEntry::new(*number, &audit[*number as usize - 1]);
             change(&mut told);
             told
         };
         let streams = streams.iter().enumerate().map(|(id, numbers)| {
-            let answer = Answer::Told {
+            let answer = NodeResponse::Told {
                 records: numbers.iter().map(told).collect(),
                 position: 0,
                 is_caught_up,
             };
             let call = Call::Follow { after: 0, for_ms: 1 };
-            answered(id, call, id as u64, id as u64, answer)
+            completed_operation(id, call, id as u64, id as u64, answer)
         });
         let check = check(&streams.collect::<Vec<_>>(), &audit);
         assert_eq!(check.verdict == Verdict::Valid, check.findings.is_empty());
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn each_record_once_and_in_order_is_accepted() {
+    fn each_entry_once_and_in_order_is_accepted() {
         let whole: [&[u64]; 4] = [&[1, 2, 3], &[], &[4], &[5, 6, 7]];
         assert_eq!(findings(&whole, |_| {}, true), Vec::<String>::new());
     }
@@ -137,15 +137,15 @@ mod tests {
         let streamed = &mut audit()[0];
         let mut listed = streamed.clone();
         listed.access.effect = Some("permit".into());
-        assert_eq!(ToldRecord::new(1, streamed), ToldRecord::new(1, &listed));
+        assert_eq!(DeliveredEntry::new(1, streamed), DeliveredEntry::new(1, &listed));
         for record in [&mut *streamed, &mut listed] {
             record.access.decided_by = Some("grants".into());
         }
-        assert_ne!(ToldRecord::new(1, streamed), ToldRecord::new(1, &listed));
+        assert_ne!(DeliveredEntry::new(1, streamed), DeliveredEntry::new(1, &listed));
     }
 
     #[test]
-    fn a_gap_and_a_double_are_caught_within_a_stream_and_between_two() {
+    fn gaps_and_duplicates_are_caught_within_and_between_streams() {
         for gap in [&[&[1, 2, 5, 6][..]][..], &[&[1, 2], &[5, 6]]] {
             assert_eq!(findings(gap, |_| {}, true), ["entries 3 to 4 were skipped"]);
         }
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn uncommitted_and_undelivered_entries_are_caught() {
-        let other = |told: &mut ToldRecord| told.checksum ^= u32::from(told.number == 2);
+        let other = |told: &mut DeliveredEntry| told.checksum ^= u32::from(told.number == 2);
         assert_eq!(
             findings(&[&[1, 2, 3]], other, true),
             ["entry 2 differs from the audit log"]
@@ -173,14 +173,14 @@ mod tests {
             ["uri:jepsen://registers-0 never received the entries after 2"]
         );
         let follow = Call::Follow { after: 0, for_ms: 1 };
-        let first = ToldRecord::new(1, &audit()[0]);
-        let told = Answer::Told {
+        let first = DeliveredEntry::new(1, &audit()[0]);
+        let told = NodeResponse::Told {
             records: vec![first],
             position: 1,
             is_caught_up: true,
         };
-        for answer in [told, Answer::Denied] {
-            let history = [answered(0, follow.clone(), 0, 1, answer)];
+        for answer in [told, NodeResponse::Denied] {
+            let history = [completed_operation(0, follow.clone(), 0, 1, answer)];
             assert_eq!(check(&history, &[]).verdict, Verdict::Invalid);
         }
     }

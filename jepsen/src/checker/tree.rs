@@ -5,7 +5,7 @@
 //! Checkpoints are parsed and proofs are verified without Conclave's own code.
 
 use super::{Check, Finding};
-use crate::history::{Answer, Call, Operation};
+use crate::history::{Call, NodeResponse, Operation};
 use std::collections::BTreeSet;
 use tlog_tiles::{Hash, TreeProof, check_tree};
 
@@ -24,14 +24,15 @@ pub fn check(history: &[Operation]) -> Check {
     let mut findings = Vec::new();
     let mut kept: Vec<ReceivedCheckpoint> = Vec::new();
     for operation in history {
-        let (Call::Checkpoint { previous_size }, Some(answer)) = (&operation.call, operation.answer()) else {
+        let (Call::Checkpoint { previous_size }, Some(answer)) = (&operation.call, operation.response())
+        else {
             continue;
         };
         let previous = kept.last().copied();
-        let wrong = match read(operation, answer) {
+        let wrong = match parse_checkpoint(operation, answer) {
             Some((next, proof)) => {
                 kept.push(next);
-                previous.and_then(|previous| broken(&previous, *previous_size, &next, &proof))
+                previous.and_then(|previous| find_inconsistency(&previous, *previous_size, &next, &proof))
             }
             None => Some(format!("expected a checkpoint, got {answer:?}")),
         };
@@ -70,8 +71,8 @@ pub fn check(history: &[Operation]) -> Check {
 }
 
 /// Parses the size and root of a signed checkpoint, and its consistency proof.
-fn read(operation: &Operation, answer: &Answer) -> Option<(ReceivedCheckpoint, TreeProof)> {
-    let Answer::Checkpoint {
+fn parse_checkpoint(operation: &Operation, answer: &NodeResponse) -> Option<(ReceivedCheckpoint, TreeProof)> {
+    let NodeResponse::Checkpoint {
         note,
         consistency_proof,
         ..
@@ -91,7 +92,7 @@ fn read(operation: &Operation, answer: &Answer) -> Option<(ReceivedCheckpoint, T
 }
 
 /// Returns a description unless the proof shows that the earlier tree is a prefix of the later one.
-fn broken(
+fn find_inconsistency(
     earlier: &ReceivedCheckpoint,
     asked_size: Option<u64>,
     later: &ReceivedCheckpoint,
@@ -113,19 +114,19 @@ fn broken(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::{Verdict, test_history::answered};
+    use crate::checker::{Verdict, test_history::completed_operation};
     use tlog_tiles::{node_hash, record_hash};
 
     /// Builds an operation that returns a checkpoint.
     fn checkpoint(id: usize, previous_size: Option<u64>, size: u64, root: Hash, proof: &[Hash]) -> Operation {
-        let answer = Answer::Checkpoint {
+        let answer = NodeResponse::Checkpoint {
             note: format!("conclave/1\n{size}\n{root}\nentry 7\n\n— conclave/1 AAAA\n"),
             size,
             consistency_proof: proof.iter().map(Hash::to_string).collect(),
         };
         Operation {
             node: id % 2,
-            ..answered(id, Call::Checkpoint { previous_size }, 0, 1, answer)
+            ..completed_operation(id, Call::Checkpoint { previous_size }, 0, 1, answer)
         }
     }
 
@@ -169,7 +170,7 @@ mod tests {
         assert_eq!(findings(std::slice::from_ref(&taken)), Vec::<String>::new());
         let elsewhere = Operation {
             node: 1,
-            ..answered(1, Call::Get, 0, 1, Answer::NotFound)
+            ..completed_operation(1, Call::Get, 0, 1, NodeResponse::NotFound)
         };
         assert_eq!(
             findings(&[taken, elsewhere]),

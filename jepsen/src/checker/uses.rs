@@ -2,7 +2,7 @@
 //! request is denied only after that many others succeeded, or may have (rule 16 of docs/architecture.md).
 
 use super::{Check, Finding};
-use crate::history::{Answer, Call, Operation, Outcome};
+use crate::history::{Call, NodeResponse, Operation, Outcome};
 use std::collections::BTreeMap;
 
 /// Counts the uses of each limited-use token.
@@ -49,16 +49,16 @@ pub(super) fn check_all<'a>(
     let (mut count, mut used_up) = (0_u64, 0_u64);
     for one in counted {
         count += 1;
-        used_up += u64::from(one.first_refused().is_some());
-        findings.extend(one.too_many());
-        findings.extend(one.too_few());
+        used_up += u64::from(one.first_rejected().is_some());
+        findings.extend(one.check_too_many_uses());
+        findings.extend(one.check_too_few_uses());
     }
     let figures = vec![(things, count.into()), ("used-up", used_up.into())];
     Check::of(name, findings, figures)
 }
 
 impl LimitedUse<'_> {
-    fn too_many(&self) -> Option<Finding> {
+    fn check_too_many_uses(&self) -> Option<Finding> {
         let let_through = self.presented.iter().filter(|operation| is_accepted(operation));
         let let_through: Vec<usize> = let_through.map(|operation| operation.id).collect();
         if let_through.len() <= self.uses as usize {
@@ -73,8 +73,8 @@ impl LimitedUse<'_> {
         Some(self.finding(let_through, text))
     }
 
-    fn too_few(&self) -> Option<Finding> {
-        let refused = self.first_refused()?;
+    fn check_too_few_uses(&self) -> Option<Finding> {
+        let refused = self.first_rejected()?;
         // Any request that started before the denial was returned may have spent a use.
         let came_before = |other: &&&Operation| Some(other.invoked_ns) < refused.completed_ns;
         let spent = self
@@ -87,8 +87,8 @@ impl LimitedUse<'_> {
         (spent < *uses as usize).then(|| self.finding(vec![refused.id], text))
     }
 
-    fn first_refused(&self) -> Option<&Operation> {
-        let refused = |operation: &&&Operation| operation.answer().is_some_and(is_refusal);
+    fn first_rejected(&self) -> Option<&Operation> {
+        let refused = |operation: &&&Operation| operation.response().is_some_and(is_rejection);
         self.presented.iter().find(refused).copied()
     }
 
@@ -102,19 +102,19 @@ impl LimitedUse<'_> {
 }
 
 pub(super) fn is_accepted(operation: &Operation) -> bool {
-    operation.answer().is_some_and(|answer| !is_refusal(answer))
+    operation.response().is_some_and(|answer| !is_rejection(answer))
 }
 
 fn may_have_spent(operation: &Operation) -> bool {
     match &operation.outcome {
-        Outcome::Ok { answer } => !is_refusal(answer),
+        Outcome::Ok { answer } => !is_rejection(answer),
         Outcome::Info { .. } => true,
         Outcome::Fail { .. } => false,
     }
 }
 
-fn is_refusal(answer: &Answer) -> bool {
-    matches!(answer, Answer::Denied | Answer::UsedUp)
+fn is_rejection(answer: &NodeResponse) -> bool {
+    matches!(answer, NodeResponse::Denied | NodeResponse::UsedUp)
 }
 
 #[cfg(test)]
@@ -122,13 +122,13 @@ mod tests {
     use super::*;
     use crate::checker::{
         Verdict,
-        test_history::{answered, unknown},
+        test_history::{completed_operation, unknown_operation},
     };
 
     const USE: Call = Call::UseToken { token: 1 };
 
     fn verdict(presented: &[Operation]) -> Verdict {
-        let made = answered(0, Call::MakeToken { token: 1, uses: 2 }, 0, 1, Answer::Done);
+        let made = completed_operation(0, Call::MakeToken { token: 1, uses: 2 }, 0, 1, NodeResponse::Done);
         let mut history = vec![made];
         history.extend_from_slice(presented);
         check(&history).verdict
@@ -137,22 +137,22 @@ mod tests {
     #[test]
     fn one_use_too_many_is_caught() {
         let mut history = vec![
-            answered(1, USE, 2, 3, Answer::Done),
-            answered(2, USE, 2, 3, Answer::Done),
-            answered(3, USE, 4, 5, Answer::Denied),
+            completed_operation(1, USE, 2, 3, NodeResponse::Done),
+            completed_operation(2, USE, 2, 3, NodeResponse::Done),
+            completed_operation(3, USE, 4, 5, NodeResponse::Denied),
         ];
         assert_eq!(verdict(&history), Verdict::Valid);
-        history.push(answered(4, USE, 4, 5, Answer::Done));
+        history.push(completed_operation(4, USE, 4, 5, NodeResponse::Done));
         assert_eq!(verdict(&history), Verdict::Invalid);
     }
 
     #[test]
     fn a_use_that_was_spent_twice_is_caught() {
-        let used = answered(1, USE, 2, 3, Answer::Done);
-        let refused = answered(3, USE, 4, 5, Answer::Denied);
+        let used = completed_operation(1, USE, 2, 3, NodeResponse::Done);
+        let refused = completed_operation(3, USE, 4, 5, NodeResponse::Denied);
         assert_eq!(verdict(&[used.clone(), refused.clone()]), Verdict::Invalid);
         // The request with the unknown outcome may have spent the use.
-        let unknown = unknown(2, USE, 2);
+        let unknown = unknown_operation(2, USE, 2);
         assert_eq!(verdict(&[used, unknown, refused]), Verdict::Valid);
     }
 }

@@ -3,7 +3,7 @@
 //! 10 and 5 of docs/architecture.md).
 
 use super::{Check, Finding};
-use crate::history::{Answer, Call, Operation};
+use crate::history::{Call, NodeResponse, Operation};
 use std::collections::BTreeMap;
 
 /// Compares all pairs of version and value that clients observed.
@@ -21,7 +21,7 @@ pub fn check(history: &[Operation]) -> Check {
         }
     }
     let mut findings = Vec::new();
-    for (secret, version, value, id) in history.iter().filter_map(seen) {
+    for (secret, version, value, id) in history.iter().filter_map(observed_version) {
         let (other, by) = *values.entry((secret, version)).or_insert((value, id));
         if other != value {
             findings.push(Finding {
@@ -43,14 +43,14 @@ pub fn check(history: &[Operation]) -> Check {
 }
 
 /// Returns the secret, version, value and operation index that a response shows.
-fn seen(operation: &Operation) -> Option<(&str, u32, u64, usize)> {
+fn observed_version(operation: &Operation) -> Option<(&str, u32, u64, usize)> {
     let secret = operation.secret.as_deref()?;
-    let (version, value) = match (&operation.call, operation.answer()?) {
-        (Call::Put { value } | Call::CheckAndSet { value, .. }, Answer::Version { version }) => {
+    let (version, value) = match (&operation.call, operation.response()?) {
+        (Call::Put { value } | Call::CheckAndSet { value, .. }, NodeResponse::Version { version }) => {
             (*version, *value)
         }
-        (Call::CreateVersion { version, value }, Answer::Done) => (*version, *value),
-        (_, Answer::Value { version, value }) => (*version, *value),
+        (Call::CreateVersion { version, value }, NodeResponse::Done) => (*version, *value),
+        (_, NodeResponse::Value { version, value }) => (*version, *value),
         _ => return None,
     };
     Some((secret, version, value, operation.id))
@@ -61,27 +61,27 @@ mod tests {
     use super::*;
     use crate::checker::{
         Verdict,
-        test_history::{answered, put, unknown, value, version},
+        test_history::{completed_operation, put, unknown_operation, value, version},
     };
 
     #[test]
     fn a_repeated_put_may_have_one_number_or_two() {
         let history = [
-            answered(0, put(7), 0, 1, version(1)),
-            answered(1, put(8), 2, 3, version(2)),
-            answered(2, put(9), 4, 5, version(3)),
-            answered(3, put(8), 6, 7, version(4)),
-            answered(4, put(8), 8, 9, version(4)),
+            completed_operation(0, put(7), 0, 1, version(1)),
+            completed_operation(1, put(8), 2, 3, version(2)),
+            completed_operation(2, put(9), 4, 5, version(3)),
+            completed_operation(3, put(8), 6, 7, version(4)),
+            completed_operation(4, put(8), 8, 9, version(4)),
         ];
         assert_eq!(check(&history).verdict, Verdict::Valid);
     }
 
     #[test]
-    fn a_number_with_two_values_is_caught_also_across_a_deletion() {
+    fn a_version_with_two_values_is_caught_even_across_a_deletion() {
         let history = [
-            answered(0, put(7), 0, 1, version(1)),
-            answered(1, Call::Delete, 2, 3, Answer::Done),
-            answered(2, put(8), 4, 5, version(1)),
+            completed_operation(0, put(7), 0, 1, version(1)),
+            completed_operation(1, Call::Delete, 2, 3, NodeResponse::Done),
+            completed_operation(2, put(8), 4, 5, version(1)),
         ];
         let check = check(&history);
         assert_eq!(check.verdict, Verdict::Invalid);
@@ -91,9 +91,9 @@ mod tests {
     #[test]
     fn one_put_that_was_stored_twice_is_caught() {
         let history = [
-            unknown(0, put(7), 0),
-            answered(1, Call::GetVersion { version: 1 }, 2, 3, value(1, 7)),
-            answered(2, Call::GetVersion { version: 2 }, 4, 5, value(2, 7)),
+            unknown_operation(0, put(7), 0),
+            completed_operation(1, Call::GetVersion { version: 1 }, 2, 3, value(1, 7)),
+            completed_operation(2, Call::GetVersion { version: 2 }, 4, 5, value(2, 7)),
         ];
         let check = check(&history);
         assert_eq!(check.verdict, Verdict::Invalid);

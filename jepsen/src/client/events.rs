@@ -1,6 +1,6 @@
 //! Reads the audit stream (server-sent events), independently of Conclave's own client.
 
-use crate::history::{Answer, ToldRecord};
+use crate::history::{DeliveredEntry, NodeResponse};
 use conclave_proto::messages::AuditEntry;
 use reqwest::Response;
 use serde::Deserialize;
@@ -15,8 +15,8 @@ struct Event {
 }
 
 /// What a stream has delivered so far.
-struct Told<'a> {
-    records: Vec<ToldRecord>,
+struct StreamProgress<'a> {
+    records: Vec<DeliveredEntry>,
     position: u64,
     /// The ID of the request that opened the stream.
     request_id: Option<&'a str>,
@@ -24,8 +24,12 @@ struct Told<'a> {
 }
 
 /// Reads until the stream ends, the node disconnects or the request times out.
-pub(super) async fn read(mut response: Response, after: u64, request_id: Option<&str>) -> Answer {
-    let mut told = Told {
+pub(super) async fn read_stream(
+    mut response: Response,
+    after: u64,
+    request_id: Option<&str>,
+) -> NodeResponse {
+    let mut told = StreamProgress {
         records: Vec::new(),
         position: after,
         request_id,
@@ -40,23 +44,23 @@ pub(super) async fn read(mut response: Response, after: u64, request_id: Option<
         let rest = unread.split_off(end + 2);
         let whole = String::from_utf8_lossy(&unread);
         for block in whole.split_terminator("\n\n") {
-            if told.take(block).is_none() {
+            if told.process_block(block).is_none() {
                 let text = block.chars().take(200).collect();
-                return Answer::Foreign { text };
+                return NodeResponse::Foreign { text };
             }
         }
         unread = rest;
     }
-    Answer::Told {
+    NodeResponse::Told {
         records: told.records,
         position: told.position,
         is_caught_up: told.is_caught_up,
     }
 }
 
-impl Told<'_> {
+impl StreamProgress<'_> {
     /// Processes one event block. Returns `None` if it is malformed.
-    fn take(&mut self, block: &str) -> Option<()> {
+    fn process_block(&mut self, block: &str) -> Option<()> {
         let field = |name: &str| block.lines().find_map(|line| line.strip_prefix(name));
         // A reader resumes after the last ID, even one that came without data.
         if let Some(id) = field("id: ") {
@@ -70,7 +74,7 @@ impl Told<'_> {
             let record: AuditEntry = serde_json::from_value(event.data).ok()?;
             self.is_caught_up |=
                 record.request_id.is_some() && record.request_id.as_deref() == self.request_id;
-            self.records.push(ToldRecord::new(self.position, &record));
+            self.records.push(DeliveredEntry::new(self.position, &record));
         }
         Some(())
     }
@@ -87,7 +91,7 @@ mod tests {
             "id": "7-0-0", "time_ms": 5, "action": "audit-read", "outcome": "done", "node_id": 1, "attempts": 1,
             "request_id": "own",
         });
-        let mut told = Told {
+        let mut told = StreamProgress {
             records: Vec::new(),
             position: 3,
             request_id: Some("own"),
@@ -95,21 +99,21 @@ mod tests {
         };
         let mut event = json!({ "type": "dev.conclave.audit.audit-read", "data": record });
         event["data"]["leaf"] = 4.into();
-        assert_eq!(told.take("retry: 1000\n: \nid: 4"), Some(()));
+        assert_eq!(told.process_block("retry: 1000\n: \nid: 4"), Some(()));
         assert_eq!((told.position, told.is_caught_up), (4, false));
-        assert_eq!(told.take(&format!("id: 5\ndata: {event}")), Some(()));
+        assert_eq!(told.process_block(&format!("id: 5\ndata: {event}")), Some(()));
         let record: AuditEntry = serde_json::from_value(record).expect("a record");
-        assert_eq!(told.records, [ToldRecord::new(5, &record)]);
+        assert_eq!(told.records, [DeliveredEntry::new(5, &record)]);
         assert!(told.is_caught_up);
         let closing = json!({ "type": "dev.conclave.stream.closing", "data": { "reason": "stopping" } });
-        assert_eq!(told.take(&format!("data: {closing}")), Some(()));
+        assert_eq!(told.process_block(&format!("data: {closing}")), Some(()));
         assert_eq!((told.position, told.records.len()), (5, 1));
         for foreign in [
             "id: x",
             "id: 6\ndata: {",
             "id: 6\ndata: {\"type\":\"dev.conclave.audit.get\",\"data\":1}",
         ] {
-            assert_eq!(told.take(foreign), None, "{foreign}");
+            assert_eq!(told.process_block(foreign), None, "{foreign}");
         }
     }
 }

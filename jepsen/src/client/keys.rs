@@ -1,10 +1,10 @@
 //! The harness's client for Scaleway's API, used for single-access versions and renames. Histories refer to
 //! secrets by number instead of ID.
 
-use super::{number_of, refused, text_of};
+use super::{classify_rejection, decode_value, encode_value};
 use crate::{
     HarnessError,
-    history::{Answer, KeyCall, Outcome},
+    history::{KeyCall, NodeResponse, Outcome},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_client::Client;
@@ -23,16 +23,16 @@ pub struct Keys {
 }
 
 /// The number and name of the secret whose versions can each be read once.
-pub const ONCE: (u32, &str) = (0, "single-access/once");
+pub const SINGLE_ACCESS_SECRET: (u32, &str) = (0, "single-access/once");
 /// The first version number of each secret that is renamed. The first two overlap on purpose.
-const MOVED: [u32; 4] = [1, 1, 1_000_000, 2_000_000];
+const RENAMED_FIRST_VERSIONS: [u32; 4] = [1, 1, 1_000_000, 2_000_000];
 
 impl Keys {
     /// Creates the API key and the secrets. `api` is the URL of a node.
     ///
     /// # Errors
     /// Fails if a node rejects a request.
-    pub async fn first(
+    pub async fn create(
         administrator: &Client,
         http: &reqwest::Client,
         api: &str,
@@ -44,7 +44,7 @@ impl Keys {
             ttl_ms: None,
         };
         let key = administrator.create_scaleway_key(&request).await;
-        let key = key.map_err(|error| HarnessError::about("creating a Scaleway API key", error))?;
+        let key = key.map_err(|error| HarnessError::with_context("creating a Scaleway API key", error))?;
         let mut keys = Self {
             principal: format!("key:{}", key.access_key),
             secret_key: key.secret_key.to_string(),
@@ -52,23 +52,25 @@ impl Keys {
             ids: Vec::new(),
         };
         let once = json!({ "ephemeral_policy": { "expires_once_accessed": true, "action": "disable" } });
-        keys.make(http, api, ONCE.1, once).await?;
-        for (position, first_version) in (1..).zip(MOVED) {
-            let name = place(position);
-            keys.make(http, api, &name, json!({})).await?;
-            let value = text_of(FIRST_VALUES + u64::from(position));
+        keys.create_secret(http, api, SINGLE_ACCESS_SECRET.1, once)
+            .await?;
+        for (position, first_version) in (1..).zip(RENAMED_FIRST_VERSIONS) {
+            let name = rename_target(position);
+            keys.create_secret(http, api, &name, json!({})).await?;
+            let value = encode_value(FIRST_VALUES + u64::from(position));
             let made = administrator.create_version(&name, first_version, value.as_bytes());
-            made.await.map_err(|error| HarnessError::about(&name, error))?;
+            made.await
+                .map_err(|error| HarnessError::with_context(&name, error))?;
         }
         Ok(keys)
     }
 
     /// Returns how many secrets are renamed. They are numbered from 1.
-    pub const fn moved() -> u32 {
-        MOVED.len() as u32
+    pub const fn renamed_secret_count() -> u32 {
+        RENAMED_FIRST_VERSIONS.len() as u32
     }
 
-    async fn make(
+    async fn create_secret(
         &mut self,
         http: &reqwest::Client,
         api: &str,
@@ -79,13 +81,14 @@ impl Keys {
         said["path"] = format!("/{folder}").into();
         said["name"] = last.into();
         said["project_id"] = self.project_id.as_str().into();
-        let failed = |error: reqwest::Error| HarnessError::about(name, error.without_url());
+        let failed = |error: reqwest::Error| HarnessError::with_context(name, error.without_url());
         let request = http
             .post(format!("{api}{SECRETS}"))
             .header(HEADER, &self.secret_key);
         let answer = request.body(said.to_string()).send().await.map_err(failed)?;
         let text = answer.text().await.map_err(failed)?;
-        let made: Made = serde_json::from_str(&text).map_err(|_| HarnessError::about(name, &text))?;
+        let made: CreatedSecret =
+            serde_json::from_str(&text).map_err(|_| HarnessError::with_context(name, &text))?;
         self.ids.push(made.id);
         Ok(())
     }
@@ -104,11 +107,11 @@ impl Keys {
         let id = |secret: u32| self.ids.get(secret as usize).map_or("", String::as_str);
         let request = match call {
             KeyCall::Add { secret, value } => {
-                let body = json!({ "data": STANDARD.encode(text_of(*value)) });
+                let body = json!({ "data": STANDARD.encode(encode_value(*value)) });
                 to(Method::POST, &format!("{SECRETS}/{}/versions", id(*secret))).body(body.to_string())
             }
             KeyCall::ReadOnce { version } => {
-                let (folder, name) = ONCE.1.split_once('/').unwrap_or_default();
+                let (folder, name) = SINGLE_ACCESS_SECRET.1.split_once('/').unwrap_or_default();
                 let query = format!("secret_path=/{folder}&secret_name={name}");
                 to(
                     Method::GET,
@@ -125,45 +128,45 @@ impl Keys {
 }
 
 /// Classifies a response as an outcome.
-pub(super) fn read(call: &KeyCall, status: StatusCode, body: &[u8]) -> Outcome {
+pub(super) fn classify_response(call: &KeyCall, status: StatusCode, body: &[u8]) -> Outcome {
     let text = String::from_utf8_lossy(body);
-    let precondition = serde_json::from_slice::<Unmet>(body).map(|unmet| unmet.precondition);
+    let precondition = serde_json::from_slice::<PreconditionFailure>(body).map(|unmet| unmet.precondition);
     let precondition = precondition.unwrap_or_default();
     let answer = match (status, call) {
         (StatusCode::OK, KeyCall::Add { .. }) => {
             let added = serde_json::from_slice::<Version>(body).ok();
-            added.map(|added| Answer::Version {
+            added.map(|added| NodeResponse::Version {
                 version: added.revision,
             })
         }
-        (StatusCode::OK, KeyCall::ReadOnce { .. }) => disclosed(body),
-        (StatusCode::OK, KeyCall::Rename { .. }) => Some(Answer::Done),
-        (StatusCode::NOT_FOUND, _) => Some(Answer::NotFound),
-        (StatusCode::CONFLICT, KeyCall::Rename { .. }) => Some(Answer::NameTaken),
+        (StatusCode::OK, KeyCall::ReadOnce { .. }) => parse_accessed_version(body),
+        (StatusCode::OK, KeyCall::Rename { .. }) => Some(NodeResponse::Done),
+        (StatusCode::NOT_FOUND, _) => Some(NodeResponse::NotFound),
+        (StatusCode::CONFLICT, KeyCall::Rename { .. }) => Some(NodeResponse::NameTaken),
         (StatusCode::PRECONDITION_FAILED, _) => match precondition.as_str() {
-            "version_already_accessed" => Some(Answer::UsedUp),
-            "version_numbers_overlap" => Some(Answer::NumbersOverlap),
+            "version_already_accessed" => Some(NodeResponse::UsedUp),
+            "version_numbers_overlap" => Some(NodeResponse::NumbersOverlap),
             _ => None,
         },
         _ => None,
     };
     match answer {
         Some(answer) => Outcome::Ok { answer },
-        None => refused(status, text.trim()),
+        None => classify_rejection(status, text.trim()),
     }
 }
 
-fn disclosed(body: &[u8]) -> Option<Answer> {
+fn parse_accessed_version(body: &[u8]) -> Option<NodeResponse> {
     let version: Version = serde_json::from_slice(body).ok()?;
     let text = String::from_utf8(STANDARD.decode(version.data?).ok()?).ok()?;
-    Some(Answer::Value {
+    Some(NodeResponse::Value {
         version: version.revision,
-        value: number_of(&text)?,
+        value: decode_value(&text)?,
     })
 }
 
 /// Returns the rename target with this number.
-pub fn place(number: u32) -> String {
+pub fn rename_target(number: u32) -> String {
     format!("renames/{number}")
 }
 
@@ -173,7 +176,7 @@ const SECRETS: &str = "/secret-manager/v1beta1/regions/fr-par/secrets";
 const FIRST_VALUES: u64 = 1 << 40;
 
 #[derive(Deserialize)]
-struct Made {
+struct CreatedSecret {
     id: String,
 }
 
@@ -184,7 +187,7 @@ struct Version {
 }
 
 #[derive(Deserialize)]
-struct Unmet {
+struct PreconditionFailure {
     precondition: String,
 }
 
@@ -196,26 +199,26 @@ mod tests {
     fn only_definite_failures_are_classified_as_fail() {
         let read = |call: &KeyCall, status: u16, body: &str| {
             let status = StatusCode::from_u16(status).expect("a status");
-            read(call, status, body.as_bytes())
+            classify_response(call, status, body.as_bytes())
         };
         let ok = |answer| Outcome::Ok { answer };
         let (once, value) = (KeyCall::ReadOnce { version: 3 }, 7);
-        let disclosed = json!({ "revision": 3, "data": STANDARD.encode(text_of(value)) }).to_string();
-        let answer = Answer::Value { version: 3, value };
+        let disclosed = json!({ "revision": 3, "data": STANDARD.encode(encode_value(value)) }).to_string();
+        let answer = NodeResponse::Value { version: 3, value };
         assert_eq!(read(&once, 200, &disclosed), ok(answer));
         let used_up = r#"{"precondition":"version_already_accessed"}"#;
-        assert_eq!(read(&once, 412, used_up), ok(Answer::UsedUp));
+        assert_eq!(read(&once, 412, used_up), ok(NodeResponse::UsedUp));
         let foreign = read(&once, 412, r#"{"precondition":"another"}"#);
         assert!(matches!(
             foreign,
             Outcome::Ok {
-                answer: Answer::Foreign { .. }
+                answer: NodeResponse::Foreign { .. }
             }
         ));
 
         let rename = KeyCall::Rename { secret: 1, to: 2 };
-        assert_eq!(read(&rename, 200, "{}"), ok(Answer::Done));
-        assert_eq!(read(&rename, 409, "{}"), ok(Answer::NameTaken));
+        assert_eq!(read(&rename, 200, "{}"), ok(NodeResponse::Done));
+        assert_eq!(read(&rename, 409, "{}"), ok(NodeResponse::NameTaken));
         let unknown = read(&rename, 503, r#"{"current_state":"the outcome is unknown"}"#);
         assert!(matches!(unknown, Outcome::Info { .. }));
         assert!(matches!(read(&rename, 503, "{}"), Outcome::Fail { .. }));

@@ -10,12 +10,12 @@ mod events;
 mod keys;
 mod tokens;
 
-pub use keys::{Keys, ONCE, place};
+pub use keys::{Keys, SINGLE_ACCESS_SECRET, rename_target};
 pub use tokens::Tokens;
 
 use crate::{
     HarnessError,
-    history::{Answer, Call, Invocation, Listed, Outcome, Recorder},
+    history::{Call, Invocation, ListedSecret, NodeResponse, Outcome, Recorder},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_client::{Client, Settings};
@@ -115,7 +115,7 @@ impl Caller {
         let to = |method, path: &str| self.http.request(method, format!("{api}{path}"));
         let sending = match call {
             Call::ByKey(call) => keys.request(call, to),
-            _ if tokens::is_by_token(call) => tokens.request(secret, call, to),
+            _ if tokens::uses_token(call) => tokens.request(secret, call, to),
             Call::Follow { after, for_ms } => self
                 .http
                 .get(format!("{api}{}", path(call)))
@@ -131,11 +131,11 @@ impl Caller {
         let response = match sending.send().await {
             Ok(response) => response,
             Err(error) if error.is_connect() => {
-                let reason = format!("no connection: {}", chain(&error.without_url()));
+                let reason = format!("no connection: {}", format_error_chain(&error.without_url()));
                 return (Outcome::Fail { reason }, None);
             }
             Err(error) => {
-                let reason = chain(&error.without_url());
+                let reason = format_error_chain(&error.without_url());
                 return (Outcome::Info { reason }, None);
             }
         };
@@ -146,18 +146,18 @@ impl Caller {
         };
         let request_id = header("x-request-id");
         if let (Call::Follow { after, .. }, StatusCode::OK) = (call, status) {
-            let answer = events::read(response, *after, request_id.as_deref()).await;
+            let answer = events::read_stream(response, *after, request_id.as_deref()).await;
             return (Outcome::Ok { answer }, request_id);
         }
         let asks_to_try_again = response.headers().contains_key(RETRY_AFTER);
         let outcome = match response.bytes().await {
             Ok(body) => match call {
-                Call::ByKey(call) => keys::read(call, status, &body),
-                _ if tokens::is_by_token(call) => tokens.read(call, status, &body),
-                _ => read(call, status, asks_to_try_again, &body),
+                Call::ByKey(call) => keys::classify_response(call, status, &body),
+                _ if tokens::uses_token(call) => tokens.classify_response(call, status, &body),
+                _ => classify_response(call, status, asks_to_try_again, &body),
             },
             Err(error) => Outcome::Info {
-                reason: chain(&error.without_url()),
+                reason: format_error_chain(&error.without_url()),
             },
         };
         (outcome, request_id)
@@ -169,14 +169,15 @@ impl Credentials {
     ///
     /// # Errors
     /// Fails if a node rejects a request.
-    pub async fn first(settings: &Settings) -> Result<Self, HarnessError> {
+    pub async fn create(settings: &Settings) -> Result<Self, HarnessError> {
         let administrator = Client::new(settings);
-        let administrator = administrator.map_err(|error| HarnessError::about("the administrator", error))?;
+        let administrator =
+            administrator.map_err(|error| HarnessError::with_context("the administrator", error))?;
         let http = http(settings, settings.timeout)?;
         let api = settings.addresses.first().map_or("", String::as_str);
         Ok(Self {
-            tokens: Tokens::first(&administrator).await?,
-            keys: Keys::first(&administrator, &http, api).await?,
+            tokens: Tokens::create(&administrator).await?,
+            keys: Keys::create(&administrator, &http, api).await?,
         })
     }
 
@@ -200,7 +201,7 @@ fn http(settings: &Settings, timeout: Duration) -> Result<reqwest::Client, Harne
         // Never retry, because each operation must be exactly one request.
         .retry(reqwest::retry::never())
         .build()
-        .map_err(|error| HarnessError::about("HTTP client", error))
+        .map_err(|error| HarnessError::with_context("HTTP client", error))
 }
 
 /// Longer than an election and shorter than most faults, so that clients see both successes and timeouts.
@@ -213,7 +214,7 @@ const UNKNOWN_OUTCOME: &str = "outcome is unknown";
 pub const INTERNAL_ERROR: &str = "internal error";
 
 /// Classifies a response of Vault's or Scaleway's API that is none of the call's expected results.
-fn refused(status: StatusCode, text: &str) -> Outcome {
+fn classify_rejection(status: StatusCode, text: &str) -> Outcome {
     let said = format!("{}: {text}", status.as_u16());
     match status {
         StatusCode::SERVICE_UNAVAILABLE if text.contains(UNKNOWN_OUTCOME) => Outcome::Info { reason: said },
@@ -224,7 +225,7 @@ fn refused(status: StatusCode, text: &str) -> Outcome {
             reason: format!("{INTERNAL_ERROR}: {said}"),
         },
         _ => Outcome::Ok {
-            answer: Answer::Foreign {
+            answer: NodeResponse::Foreign {
                 text: said.chars().take(200).collect(),
             },
         },
@@ -268,9 +269,9 @@ fn body(secret: Option<&str>, call: &Call) -> Value {
         | Call::RevokeToken { .. } => json!({}),
         Call::Checkpoint { previous_size } => json!({ "previous_size": previous_size }),
         Call::Get | Call::Info | Call::Delete => json!({ "Name": secret }),
-        Call::Put { value } => json!({ "Name": secret, "Value": STANDARD.encode(text_of(*value)) }),
+        Call::Put { value } => json!({ "Name": secret, "Value": STANDARD.encode(encode_value(*value)) }),
         Call::CreateVersion { version, value } => {
-            json!({ "Name": secret, "Version": version, "Value": STANDARD.encode(text_of(*value)) })
+            json!({ "Name": secret, "Version": version, "Value": STANDARD.encode(encode_value(*value)) })
         }
         Call::Poll { version } => json!({ "Name": secret, "Version": version, "UpdateIfChanged": true }),
         Call::GetVersion { version } | Call::Activate { version } | Call::DeleteVersion { version } => {
@@ -280,7 +281,7 @@ fn body(secret: Option<&str>, call: &Call) -> Value {
 }
 
 /// Returns the stored text of a value. Some are padded, so that logs and snapshots grow.
-fn text_of(value: u64) -> String {
+fn encode_value(value: u64) -> String {
     let length = match value % 16 {
         0 => 8 << 10,
         1..4 => 512,
@@ -290,33 +291,35 @@ fn text_of(value: u64) -> String {
 }
 
 /// Parses a stored value. Returns `None` if no client could have written it.
-fn number_of(text: &str) -> Option<u64> {
+fn decode_value(text: &str) -> Option<u64> {
     let number = text
         .strip_prefix(VALUE_PREFIX)?
         .trim_end_matches('.')
         .parse()
         .ok()?;
-    (text_of(number) == text).then_some(number)
+    (encode_value(number) == text).then_some(number)
 }
 
 const VALUE_PREFIX: &str = "value ";
 
-fn read(call: &Call, status: StatusCode, asks_to_try_again: bool, body: &[u8]) -> Outcome {
+fn classify_response(call: &Call, status: StatusCode, asks_to_try_again: bool, body: &[u8]) -> Outcome {
     let text = String::from_utf8_lossy(body);
     let ok = |answer| Outcome::Ok { answer };
     let said = format!("{}: {}", status.as_u16(), text.trim());
     match status {
-        StatusCode::OK => match answer(call, body) {
+        StatusCode::OK => match parse_response(call, body) {
             Some(answer) => ok(answer),
-            None => ok(Answer::Foreign {
+            None => ok(NodeResponse::Foreign {
                 text: text.chars().take(200).collect(),
             }),
         },
-        StatusCode::NOT_MODIFIED => ok(Answer::NotModified),
-        StatusCode::NOT_FOUND => ok(Answer::NotFound),
-        StatusCode::PRECONDITION_FAILED => ok(Answer::VersionUsed),
-        StatusCode::FORBIDDEN => ok(Answer::Denied),
-        StatusCode::BAD_REQUEST if matches!(call, Call::DeleteVersion { .. }) => ok(Answer::ActiveVersion),
+        StatusCode::NOT_MODIFIED => ok(NodeResponse::NotModified),
+        StatusCode::NOT_FOUND => ok(NodeResponse::NotFound),
+        StatusCode::PRECONDITION_FAILED => ok(NodeResponse::VersionUsed),
+        StatusCode::FORBIDDEN => ok(NodeResponse::Denied),
+        StatusCode::BAD_REQUEST if matches!(call, Call::DeleteVersion { .. }) => {
+            ok(NodeResponse::ActiveVersion)
+        }
         // The native API reports an unknown outcome with a different status than setec's API.
         StatusCode::INTERNAL_SERVER_ERROR | StatusCode::SERVICE_UNAVAILABLE
             if text.contains(UNKNOWN_OUTCOME) =>
@@ -332,7 +335,7 @@ fn read(call: &Call, status: StatusCode, asks_to_try_again: bool, body: &[u8]) -
         }
         // A node that starts with an empty state has no tree for a moment.
         StatusCode::CONFLICT if matches!(call, Call::Checkpoint { .. }) => Outcome::Fail { reason: said },
-        _ => ok(Answer::Foreign { text: said }),
+        _ => ok(NodeResponse::Foreign { text: said }),
     }
 }
 
@@ -359,44 +362,44 @@ struct Checkpoint {
 }
 
 /// Parses the body of a 200. Returns `None` if it does not fit the call.
-fn answer(call: &Call, body: &[u8]) -> Option<Answer> {
+fn parse_response(call: &Call, body: &[u8]) -> Option<NodeResponse> {
     Some(match call {
-        Call::Put { .. } => Answer::Version {
+        Call::Put { .. } => NodeResponse::Version {
             version: serde_json::from_slice(body).ok()?,
         },
         Call::CreateVersion { .. } | Call::Activate { .. } | Call::DeleteVersion { .. } | Call::Delete => {
             let nothing: Value = serde_json::from_slice(body).ok()?;
-            nothing.is_null().then_some(Answer::Done)?
+            nothing.is_null().then_some(NodeResponse::Done)?
         }
         Call::Get | Call::GetVersion { .. } | Call::Poll { .. } => {
             let secret: Secret = serde_json::from_slice(body).ok()?;
             let text = String::from_utf8(STANDARD.decode(secret.value).ok()?).ok()?;
-            Answer::Value {
+            NodeResponse::Value {
                 version: secret.version,
-                value: number_of(&text)?,
+                value: decode_value(&text)?,
             }
         }
         Call::Info => {
             let info: Info = serde_json::from_slice(body).ok()?;
-            Answer::Versions {
+            NodeResponse::Versions {
                 versions: info.versions,
                 active: info.active_version,
             }
         }
         Call::List => {
             let listed: Vec<Info> = serde_json::from_slice(body).ok()?;
-            let listed = listed.into_iter().map(|info| Listed {
+            let listed = listed.into_iter().map(|info| ListedSecret {
                 name: info.name,
                 versions: info.versions,
                 active: info.active_version,
             });
-            Answer::Listing {
+            NodeResponse::Listing {
                 secrets: listed.collect(),
             }
         }
         Call::Checkpoint { .. } => {
             let signed: Checkpoint = serde_json::from_slice(body).ok()?;
-            Answer::Checkpoint {
+            NodeResponse::Checkpoint {
                 note: signed.checkpoint,
                 size: signed.size,
                 consistency_proof: signed.consistency_proof.unwrap_or_default(),
@@ -415,7 +418,7 @@ fn answer(call: &Call, body: &[u8]) -> Option<Answer> {
 }
 
 /// Formats an error with its causes.
-fn chain(error: &dyn std::error::Error) -> String {
+fn format_error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut next = error.source();
     while let Some(cause) = next {
@@ -432,10 +435,10 @@ mod tests {
     #[test]
     fn every_byte_of_a_value_is_checked() {
         for value in 0..40 {
-            assert_eq!(number_of(&text_of(value)), Some(value));
+            assert_eq!(decode_value(&encode_value(value)), Some(value));
         }
         for text in ["", "value ", "value 7..", "value 07", "value 16.", "7", "value x"] {
-            assert_eq!(number_of(text), None, "{text}");
+            assert_eq!(decode_value(text), None, "{text}");
         }
     }
 
@@ -443,7 +446,7 @@ mod tests {
     fn only_definite_failures_are_classified_as_fail() {
         let is = |status: u16, asks_to_try_again, body: &str| {
             let status = StatusCode::from_u16(status).expect("a status");
-            read(
+            classify_response(
                 &Call::Put { value: 7 },
                 status,
                 asks_to_try_again,
@@ -458,32 +461,32 @@ mod tests {
             panic!("an internal error says nothing about what was done");
         };
         assert!(reason.starts_with(INTERNAL_ERROR));
-        let answer = Answer::Version { version: 3 };
+        let answer = NodeResponse::Version { version: 3 };
         assert_eq!(is(200, false, "3"), Outcome::Ok { answer });
         assert!(matches!(
             is(200, false, "null"),
             Outcome::Ok {
-                answer: Answer::Foreign { .. }
+                answer: NodeResponse::Foreign { .. }
             }
         ));
         assert!(matches!(
             is(418, false, ""),
             Outcome::Ok {
-                answer: Answer::Foreign { .. }
+                answer: NodeResponse::Foreign { .. }
             }
         ));
     }
 
     #[test]
-    fn a_value_that_nobody_put_is_foreign() {
+    fn a_value_that_no_client_put_is_foreign() {
         let body = |text: &str| json!({ "Value": STANDARD.encode(text), "Version": 2 }).to_string();
-        let get = |text: &str| read(&Call::Get, StatusCode::OK, false, body(text).as_bytes());
-        let answer = Answer::Value { version: 2, value: 4 };
+        let get = |text: &str| classify_response(&Call::Get, StatusCode::OK, false, body(text).as_bytes());
+        let answer = NodeResponse::Value { version: 2, value: 4 };
         assert_eq!(get("value 4"), Outcome::Ok { answer });
         assert!(matches!(
             get("valuf 4"),
             Outcome::Ok {
-                answer: Answer::Foreign { .. }
+                answer: NodeResponse::Foreign { .. }
             }
         ));
     }

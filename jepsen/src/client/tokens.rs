@@ -1,10 +1,10 @@
 //! The harness's client for Vault's API: check-and-set writes, and creating, using and revoking tokens.
 //! Histories refer to tokens by number.
 
-use super::{refused, text_of};
+use super::{classify_rejection, encode_value};
 use crate::{
     HarnessError,
-    history::{Answer, Call, Outcome},
+    history::{Call, NodeResponse, Outcome},
 };
 use conclave_client::Client;
 use reqwest::{RequestBuilder, StatusCode};
@@ -25,7 +25,7 @@ pub struct Tokens {
 }
 
 /// The tokens' TTL, which is longer than any clock fault's offset.
-const LIFETIME: &str = "700h";
+const TOKEN_TTL: &str = "700h";
 /// The secret that every token reads.
 const SECRET: &str = "tokens/value";
 
@@ -34,8 +34,8 @@ impl Tokens {
     ///
     /// # Errors
     /// Fails if a node rejects a request.
-    pub async fn first(administrator: &Client) -> Result<Self, HarnessError> {
-        let refused = |error| HarnessError::about("creating the root token", error);
+    pub async fn create(administrator: &Client) -> Result<Self, HarnessError> {
+        let refused = |error| HarnessError::with_context("creating the root token", error);
         administrator.put(SECRET, b"let through").await.map_err(refused)?;
         let root = administrator.make_root_token().await.map_err(refused)?;
         Ok(Self {
@@ -48,7 +48,7 @@ impl Tokens {
     /// Returns the principal of a call, if it uses a token.
     pub(super) fn principal(&self, call: &Call) -> Option<&str> {
         let principal = self.principal.as_str();
-        is_by_token(call).then_some(principal)
+        uses_token(call).then_some(principal)
     }
 
     /// Builds the request for a call. `to` supplies the node's address.
@@ -65,16 +65,17 @@ impl Tokens {
         match call {
             Call::CheckAndSet { version, value } => {
                 let path = format!("/v1/secret/data/{}", secret.unwrap_or_default());
-                let body = json!({ "data": { "value": text_of(*value) }, "options": { "cas": version } });
+                let body =
+                    json!({ "data": { "value": encode_value(*value) }, "options": { "cas": version } });
                 post(&path, &self.root, body)
             }
             Call::MakeToken { uses, .. } => {
                 // The new token inherits the root token's policies.
-                let body = json!({ "num_uses": uses, "ttl": LIFETIME });
+                let body = json!({ "num_uses": uses, "ttl": TOKEN_TTL });
                 post("/v1/auth/token/create", &self.root, body)
             }
             Call::MakeTokenBelow { above, .. } => {
-                let body = json!({ "ttl": LIFETIME });
+                let body = json!({ "ttl": TOKEN_TTL });
                 post("/v1/auth/token/create", &self.text(*above), body)
             }
             Call::RenewToken { token } => post("/v1/auth/token/renew-self", &self.text(*token), json!({})),
@@ -91,46 +92,46 @@ impl Tokens {
     }
 
     /// Classifies a response as an outcome.
-    pub(super) fn read(&self, call: &Call, status: StatusCode, body: &[u8]) -> Outcome {
+    pub(super) fn classify_response(&self, call: &Call, status: StatusCode, body: &[u8]) -> Outcome {
         let text = String::from_utf8_lossy(body);
         let answer = match (status, call) {
             (StatusCode::OK, Call::CheckAndSet { .. }) => {
-                let written = serde_json::from_slice::<Enveloped<Written>>(body).ok();
-                written.map(|written| Answer::Version {
+                let written = serde_json::from_slice::<DataEnvelope<WriteResponse>>(body).ok();
+                written.map(|written| NodeResponse::Version {
                     version: written.data.version,
                 })
             }
             (StatusCode::BAD_REQUEST, Call::CheckAndSet { .. }) => {
-                text.contains(MISMATCH).then_some(Answer::AnotherVersion)
+                text.contains(MISMATCH).then_some(NodeResponse::AnotherVersion)
             }
             (StatusCode::OK, Call::MakeToken { token, .. } | Call::MakeTokenBelow { token, .. }) => {
-                let made = serde_json::from_slice::<Made>(body).ok();
+                let made = serde_json::from_slice::<CreateTokenResponse>(body).ok();
                 made.map(|made| {
-                    self.made().insert(*token, made.auth.client_token);
-                    Answer::Done
+                    self.created_tokens().insert(*token, made.auth.client_token);
+                    NodeResponse::Done
                 })
             }
-            (StatusCode::OK | StatusCode::NO_CONTENT, _) => Some(Answer::Done),
-            (StatusCode::FORBIDDEN, _) => Some(Answer::Denied),
+            (StatusCode::OK | StatusCode::NO_CONTENT, _) => Some(NodeResponse::Done),
+            (StatusCode::FORBIDDEN, _) => Some(NodeResponse::Denied),
             _ => None,
         };
         match answer {
             Some(answer) => Outcome::Ok { answer },
-            None => refused(status, text.trim()),
+            None => classify_rejection(status, text.trim()),
         }
     }
 
     fn text(&self, token: u64) -> String {
-        self.made().get(&token).cloned().unwrap_or_default()
+        self.created_tokens().get(&token).cloned().unwrap_or_default()
     }
 
-    fn made(&self) -> MutexGuard<'_, HashMap<u64, String>> {
+    fn created_tokens(&self) -> MutexGuard<'_, HashMap<u64, String>> {
         self.made.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Whether a call uses Vault's API, and therefore a token.
-pub(super) fn is_by_token(call: &Call) -> bool {
+pub(super) fn uses_token(call: &Call) -> bool {
     matches!(call, Call::CheckAndSet { .. }) || call.token().is_some()
 }
 
@@ -138,17 +139,17 @@ const HEADER: &str = "X-Vault-Token";
 const MISMATCH: &str = "did not match the current version";
 
 #[derive(Deserialize)]
-struct Enveloped<T> {
+struct DataEnvelope<T> {
     data: T,
 }
 
 #[derive(Deserialize)]
-struct Written {
+struct WriteResponse {
     version: u32,
 }
 
 #[derive(Deserialize)]
-struct Made {
+struct CreateTokenResponse {
     auth: Auth,
 }
 
@@ -170,14 +171,14 @@ mod tests {
         };
         let read = |call: &Call, status: u16, body: &str| {
             let status = StatusCode::from_u16(status).expect("a status");
-            tokens.read(call, status, body.as_bytes())
+            tokens.classify_response(call, status, body.as_bytes())
         };
         let ok = |answer| Outcome::Ok { answer };
         let write = Call::CheckAndSet { version: 1, value: 7 };
-        let answer = Answer::Version { version: 2 };
+        let answer = NodeResponse::Version { version: 2 };
         assert_eq!(read(&write, 200, r#"{"data":{"version":2}}"#), ok(answer));
         let mismatch = r#"{"errors":["check-and-set parameter did not match the current version"]}"#;
-        assert_eq!(read(&write, 400, mismatch), ok(Answer::AnotherVersion));
+        assert_eq!(read(&write, 400, mismatch), ok(NodeResponse::AnotherVersion));
         let unknown = r#"{"errors":["no majority answered in time; the outcome is unknown"]}"#;
         assert!(matches!(read(&write, 503, unknown), Outcome::Info { .. }));
         assert!(matches!(read(&write, 503, "{}"), Outcome::Fail { .. }));
@@ -186,13 +187,13 @@ mod tests {
         assert!(matches!(
             foreign,
             Outcome::Ok {
-                answer: Answer::Foreign { .. }
+                answer: NodeResponse::Foreign { .. }
             }
         ));
 
         let (made, used) = (Call::MakeToken { token: 3, uses: 1 }, Call::UseToken { token: 3 });
         let answer = read(&made, 200, r#"{"auth":{"client_token":"s.x"}}"#);
-        assert_eq!((answer, tokens.text(3).as_str()), (ok(Answer::Done), "s.x"));
-        assert_eq!(read(&used, 403, "{}"), ok(Answer::Denied));
+        assert_eq!((answer, tokens.text(3).as_str()), (ok(NodeResponse::Done), "s.x"));
+        assert_eq!(read(&used, 403, "{}"), ok(NodeResponse::Denied));
     }
 }

@@ -17,14 +17,14 @@ use std::{
 const DISK_BYTES: u64 = 16 << 30;
 const FILLER: &str = "filler";
 /// The environment variable that is set once this process has a private mount namespace.
-const PRIVATE: &str = "CONCLAVE_JEPSEN_PRIVATE_MOUNTS";
+const PRIVATE_MOUNTS_VARIABLE: &str = "CONCLAVE_JEPSEN_PRIVATE_MOUNTS";
 
 /// Re-executes this program in a private mount namespace. Returns only in the re-executed process.
 ///
 /// # Errors
 /// Fails without root, or if util-linux's `unshare` is missing.
 pub fn enter_private_mounts() -> Result<(), HarnessError> {
-    if std::env::var_os(PRIVATE).is_some() {
+    if std::env::var_os(PRIVATE_MOUNTS_VARIABLE).is_some() {
         return Ok(());
     }
     if !rustix::process::geteuid().is_root() {
@@ -32,14 +32,15 @@ pub fn enter_private_mounts() -> Result<(), HarnessError> {
             "network namespaces and mounts need root: run this as root, or with sudo".to_owned(),
         ));
     }
-    let program = std::env::current_exe().map_err(|error| HarnessError::about("this program", error))?;
+    let program =
+        std::env::current_exe().map_err(|error| HarnessError::with_context("this program", error))?;
     let error = Command::new("unshare")
         .args(["--mount", "--propagation", "private"])
         .arg(program)
         .args(std::env::args_os().skip(1))
-        .env(PRIVATE, "1")
+        .env(PRIVATE_MOUNTS_VARIABLE, "1")
         .exec();
-    Err(HarnessError::about("unshare", error))
+    Err(HarnessError::with_context("unshare", error))
 }
 
 /// Returns the free bytes of the file system that holds a directory.
@@ -55,12 +56,12 @@ pub(super) struct Disk {
 
 impl Disk {
     /// Creates a file system in a new image and mounts it at a new directory.
-    pub(super) fn make(image: &Path, at: &Path) -> Result<Self, HarnessError> {
-        let about = |error: io::Error| HarnessError::about(image.display(), error);
+    pub(super) fn create(image: &Path, at: &Path) -> Result<Self, HarnessError> {
+        let about = |error: io::Error| HarnessError::with_context(image.display(), error);
         fs::create_dir_all(image.parent().unwrap_or(at)).map_err(about)?;
         let file = File::create(image).map_err(about)?;
         file.set_len(DISK_BYTES).map_err(about)?;
-        fs::create_dir_all(at).map_err(|error| HarnessError::about(at.display(), error))?;
+        fs::create_dir_all(at).map_err(|error| HarnessError::with_context(at.display(), error))?;
         // Reserve no blocks for root, so that all free space is available to the node.
         run(Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0"]).arg(image))?;
         // `discard` returns freed blocks to the host's disk.
@@ -75,7 +76,7 @@ impl Disk {
 
     /// Fills the file system until at most `leave_bytes` are free.
     pub(super) fn fill(&self, leave_bytes: u64) -> Result<(), HarnessError> {
-        let about = |error: io::Error| HarnessError::about(self.mounted_at.display(), error);
+        let about = |error: io::Error| HarnessError::with_context(self.mounted_at.display(), error);
         let free_bytes = free_bytes(&self.mounted_at).map_err(about)?;
         if free_bytes > leave_bytes {
             let filler = File::create(self.mounted_at.join(FILLER)).map_err(about)?;
@@ -89,7 +90,7 @@ impl Disk {
     pub(super) fn empty(&self) -> Result<(), HarnessError> {
         match fs::remove_file(self.mounted_at.join(FILLER)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(HarnessError::about(self.mounted_at.display(), error))
+                Err(HarnessError::with_context(self.mounted_at.display(), error))
             }
             _ => Ok(()),
         }
@@ -107,11 +108,11 @@ fn run(command: &mut Command) -> Result<(), HarnessError> {
     let name = command.get_program().to_string_lossy().into_owned();
     let output = command
         .output()
-        .map_err(|error| HarnessError::about(&name, error))?;
+        .map_err(|error| HarnessError::with_context(&name, error))?;
     if output.status.success() {
         Ok(())
     } else {
-        Err(HarnessError::about(
+        Err(HarnessError::with_context(
             name,
             String::from_utf8_lossy(&output.stderr).trim(),
         ))

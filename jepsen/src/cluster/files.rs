@@ -15,7 +15,7 @@
 use crate::HarnessError;
 use conclave_dev::generate_seal_key;
 use conclave_dev::{NodeLayout, NodePorts};
-use conclave_pki::{Authority, AuthorityKind, ClientName, Issued, NodeName, Validity};
+use conclave_pki::{CaKind, CertificateAuthority, ClientName, IssuedCertificate, NodeName, Validity};
 use std::{
     fmt::Write,
     fs,
@@ -55,7 +55,7 @@ impl ClusterFiles {
     ///
     /// # Errors
     /// Fails if a file cannot be written.
-    pub fn make(
+    pub fn generate(
         folder: &Path,
         addresses: &[Ipv4Addr],
         accounts: &[ClientAccount],
@@ -66,13 +66,13 @@ impl ClusterFiles {
             nodes: (0..addresses.len()).map(|node| layout(folder, node)).collect(),
         };
         files
-            .make_authorities(addresses, settings, accounts)
-            .map_err(|error| HarnessError::about(folder.display(), error))?;
+            .generate_cas(addresses, settings, accounts)
+            .map_err(|error| HarnessError::with_context(folder.display(), error))?;
         Ok(files)
     }
 
     /// The CA that clients trust.
-    pub fn authority(&self) -> PathBuf {
+    pub fn ca_file(&self) -> PathBuf {
         self.folder.join("ca.pem")
     }
 
@@ -88,20 +88,20 @@ impl ClusterFiles {
 
     /// A node's copy of the seal key.
     pub fn seal_key(&self, node: usize) -> PathBuf {
-        self.own_folder(node).join("seal.key")
+        self.node_directory(node).join("seal.key")
     }
 
     /// The directory that holds one node's files.
-    pub fn own_folder(&self, node: usize) -> PathBuf {
-        own_folder(&self.folder, node)
+    pub fn node_directory(&self, node: usize) -> PathBuf {
+        directory_of_node(&self.folder, node)
     }
 
     /// The directory in which the fault layer records what a node synced.
-    pub fn notes(&self, node: usize) -> PathBuf {
+    pub fn sync_journal_directory(&self, node: usize) -> PathBuf {
         self.folder.join("notes").join(&self.nodes[node].name)
     }
 
-    fn make_authorities(
+    fn generate_cas(
         &self,
         addresses: &[Ipv4Addr],
         settings: &[(&str, &str, Value)],
@@ -109,9 +109,9 @@ impl ClusterFiles {
     ) -> Result<(), Box<dyn std::error::Error>> {
         let folder = &self.folder;
         let valid = validity();
-        let nodes = Authority::generate(AuthorityKind::Nodes, CLUSTER_NAME, valid)?;
-        nodes.write(&self.authority(), &folder.join("node-ca.key"))?;
-        let clients = Authority::generate(AuthorityKind::Clients, CLUSTER_NAME, valid)?;
+        let nodes = CertificateAuthority::generate(CaKind::Nodes, CLUSTER_NAME, valid)?;
+        nodes.write(&self.ca_file(), &folder.join("node-ca.key"))?;
+        let clients = CertificateAuthority::generate(CaKind::Clients, CLUSTER_NAME, valid)?;
         clients.write(&folder.join("client-ca.pem"), &folder.join("client-ca.key"))?;
         fs::create_dir(folder.join("clients"))?;
         fs::create_dir(folder.join("logs"))?;
@@ -128,7 +128,9 @@ impl ClusterFiles {
             clients.issue_client(&name, valid)?.write(&certificate, &key)?;
             let mut rules = Vec::new();
             if let Some(secrets) = &account.secrets {
-                rules.push(format!("{{ action = {ALL_OF_SECRETS}, secret = [{secrets:?}] }}"));
+                rules.push(format!(
+                    "{{ action = {ALL_SECRET_ACTIONS}, secret = [{secrets:?}] }}"
+                ));
             }
             if account.operates {
                 rules.push("{ action = [\"audit\", \"operate\"] }".to_owned());
@@ -139,7 +141,7 @@ impl ClusterFiles {
         let seal_key = folder.join("seal.key");
         generate_seal_key(&seal_key)?;
         for (node, address) in addresses.iter().enumerate() {
-            let own = self.own_folder(node);
+            let own = self.node_directory(node);
             fs::create_dir_all(&own)?;
             fs::copy(&seal_key, self.seal_key(node))?;
             let hosts = [address.to_string()];
@@ -160,7 +162,7 @@ impl ClusterFiles {
     }
 
     fn config(&self, node: usize, addresses: &[Ipv4Addr]) -> Table {
-        let own = self.own_folder(node);
+        let own = self.node_directory(node);
         let path = |path: PathBuf| Value::from(path.to_string_lossy().into_owned());
         let listen = |port: u16| Value::from(format!("{}:{port}", addresses[node]));
         let peers = self.nodes.iter().zip(addresses).map(|(peer, address)| {
@@ -180,7 +182,7 @@ impl ClusterFiles {
             ("client_authority", path(self.folder.join("client-ca.pem"))),
             ("node_certificate", path(own.join("node.pem"))),
             ("node_private_key", path(own.join("node.key"))),
-            ("node_authority", path(self.authority())),
+            ("node_authority", path(self.ca_file())),
         ]);
         table([
             ("node_name", self.nodes[node].name.clone().into()),
@@ -208,7 +210,7 @@ pub const API_PORT: u16 = 8200;
 pub(super) const CLUSTER_PORT: u16 = 8201;
 const METRICS_PORT: u16 = 8202;
 const CLUSTER_NAME: &str = "jepsen";
-const ALL_OF_SECRETS: &str = r#"["get", "info", "put", "create-version", "activate", "delete"]"#;
+const ALL_SECRET_ACTIONS: &str = r#"["get", "info", "put", "create-version", "activate", "delete"]"#;
 
 /// Returns a validity period that covers every clock fault.
 fn validity() -> Validity {
@@ -219,12 +221,12 @@ fn validity() -> Validity {
     }
 }
 
-pub(super) fn own_folder(folder: &Path, node: usize) -> PathBuf {
+pub(super) fn directory_of_node(folder: &Path, node: usize) -> PathBuf {
     folder.join(format!("node-{}", node + 1))
 }
 
 fn layout(folder: &Path, node: usize) -> NodeLayout {
-    let own = own_folder(folder, node);
+    let own = directory_of_node(folder, node);
     NodeLayout {
         name: format!("node-{}", node + 1),
         config: own.join("node.toml"),
@@ -238,7 +240,7 @@ fn layout(folder: &Path, node: usize) -> NodeLayout {
     }
 }
 
-fn write(issued: &Issued, folder: &Path, name: &str) -> Result<(), conclave_pki::PkiError> {
+fn write(issued: &IssuedCertificate, folder: &Path, name: &str) -> Result<(), conclave_pki::PkiError> {
     issued.write(
         &folder.join(format!("{name}.pem")),
         &folder.join(format!("{name}.key")),
@@ -258,7 +260,7 @@ mod tests {
     use conclave_config_check as config_check;
 
     #[test]
-    fn every_node_gets_a_configuration_that_can_be_used() {
+    fn every_node_gets_a_valid_configuration() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let addresses = [1, 2, 3].map(|last| Ipv4Addr::new(10, 213, 0, last));
         let account = ClientAccount {
@@ -267,7 +269,7 @@ mod tests {
             operates: true,
         };
         let settings = [("cluster", "snapshot_log_bytes", Value::from(1_000_000))];
-        let files = ClusterFiles::make(folder.path(), &addresses, &[account], &settings).expect("files");
+        let files = ClusterFiles::generate(folder.path(), &addresses, &[account], &settings).expect("files");
         for node in &files.nodes {
             let (read, findings) = config_check::check(&node.config, &[]);
             let errors: Vec<_> = findings

@@ -4,19 +4,19 @@
 //! Nodes exit when the thread that started them does, so all are started from one thread that lasts for the
 //! whole run.
 
-mod damage;
+mod corruption;
 mod disk;
 mod files;
+mod latency_proxy;
 mod network;
-mod slow;
 
-pub use damage::FlippedByte;
+pub use corruption::FlippedByte;
 pub use disk::{enter_private_mounts, free_bytes};
 pub use files::{API_PORT, ClientAccount, ClusterFiles};
+pub use latency_proxy::{LinkSpeed, SlowLink, run_proxy};
 pub use network::{Links, Network, sweep_all, watch_and_sweep};
-pub use slow::{Pace, SlowLink, slow_links};
 
-use crate::{HarnessError, schedule::Region};
+use crate::{HarnessError, schedule::DiskRegion};
 use conclave_client::{Client, Settings};
 use conclave_dev::NodeProcess;
 use conclave_fault_layer::{FaultLayer, copy_directory};
@@ -68,14 +68,17 @@ impl Cluster {
     /// # Errors
     /// Fails if any of these steps does.
     pub fn start(options: &ClusterOptions<'_>) -> Result<Self, HarnessError> {
-        let network = Network::make(options.nodes)?;
+        let network = Network::create(options.nodes)?;
         let mut disks = Vec::new();
         for node in 0..options.nodes {
             let image = options
                 .folder
                 .join("disks")
                 .join(format!("node-{}.ext4", node + 1));
-            disks.push(Disk::make(&image, &files::own_folder(options.folder, node))?);
+            disks.push(Disk::create(
+                &image,
+                &files::directory_of_node(options.folder, node),
+            )?);
         }
         let addresses: Vec<_> = (0..options.nodes).map(|node| network.address(node)).collect();
         let settings = [
@@ -92,26 +95,26 @@ impl Cluster {
             ("limits", "request_timeout_ms", Value::from(1_800)),
             ("log", "format", Value::from("json")),
         ];
-        let files = ClusterFiles::make(options.folder, &addresses, options.accounts, &settings)?;
+        let files = ClusterFiles::generate(options.folder, &addresses, options.accounts, &settings)?;
         let operator = Settings {
             addresses: addresses
                 .iter()
                 .map(|address| format!("https://{address}:{API_PORT}"))
                 .collect(),
-            authority: files.authority(),
+            authority: files.ca_file(),
             identity: Some(files.identity(options.operator)),
             timeout: Duration::from_secs(10),
         };
         let operator = Client::new(&operator).map_err(|error| HarnessError(error.to_string()))?;
         let mut nodes = Vec::new();
         for (node, disk) in disks.into_iter().enumerate() {
-            let own = files.own_folder(node);
-            let notes = files.notes(node);
-            fs::create_dir_all(&notes).map_err(|error| HarnessError::about(notes.display(), error))?;
+            let own = files.node_directory(node);
+            let notes = files.sync_journal_directory(node);
+            fs::create_dir_all(&notes).map_err(|error| HarnessError::with_context(notes.display(), error))?;
             nodes.push(Node {
                 disk,
-                program: network.program_within(node, options.program, &own)?,
-                faults: FaultLayer::with_notes_in(&own, &notes),
+                program: network.write_wrapper_script(node, options.program, &own)?,
+                faults: FaultLayer::with_journal_in(&own, &notes),
                 process: None,
             });
         }
@@ -160,7 +163,7 @@ impl Cluster {
     /// # Errors
     /// Fails if the process cannot be started.
     pub fn start_node(&mut self, node: usize) -> Result<(), HarnessError> {
-        if self.runs(node) {
+        if self.is_running(node) {
             return Ok(());
         }
         let own = &mut self.nodes[node];
@@ -175,18 +178,18 @@ impl Cluster {
     }
 
     /// Whether a node's process is running or paused.
-    pub fn runs(&mut self, node: usize) -> bool {
+    pub fn is_running(&mut self, node: usize) -> bool {
         self.nodes[node]
             .process
             .as_mut()
-            .is_some_and(|process| process.ended().is_none())
+            .is_some_and(|process| process.exit_status().is_none())
     }
 
     /// Returns the nodes that exited unexpectedly, each with its exit status.
-    pub fn ended_by_themselves(&mut self) -> Vec<(usize, String)> {
+    pub fn unexpected_exits(&mut self) -> Vec<(usize, String)> {
         let mut ended = Vec::new();
         for (position, node) in self.nodes.iter_mut().enumerate() {
-            if let Some(how) = node.process.as_mut().and_then(NodeProcess::ended) {
+            if let Some(how) = node.process.as_mut().and_then(NodeProcess::exit_status) {
                 ended.push((position, how.to_string()));
                 node.process = None;
             }
@@ -214,13 +217,13 @@ impl Cluster {
         self.kill(nodes).await;
         let lost = nodes.iter().map(|node| {
             let data_dir = &self.files.nodes[*node].data_dir;
-            self.nodes[*node].faults.lose_what_was_not_synced(data_dir).len()
+            self.nodes[*node].faults.discard_unsynced(data_dir).len()
         });
         lost.sum()
     }
 
     /// Lets the fault layers drop the deleted files that a power cut can no longer bring back.
-    pub fn tidy_disks(&self) {
+    pub fn prune_deleted_files(&self) {
         self.nodes
             .iter()
             .for_each(|node| node.faults.forget_durable_removals());
@@ -266,9 +269,9 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the file cannot be moved.
-    pub fn take_seal_key(&self, node: usize) -> Result<(), HarnessError> {
+    pub fn remove_seal_key(&self, node: usize) -> Result<(), HarnessError> {
         let key = self.files.seal_key(node);
-        move_if_there(&key, &key.with_extension("taken"))
+        move_if_exists(&key, &key.with_extension("taken"))
     }
 
     /// Restores a removed seal key file and asks the node to unseal. Does nothing if the file was not
@@ -276,16 +279,16 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the file cannot be moved.
-    pub async fn give_seal_key_back(&self, node: usize) -> Result<(), HarnessError> {
+    pub async fn restore_seal_key(&self, node: usize) -> Result<(), HarnessError> {
         let key = self.files.seal_key(node);
         let taken = key.with_extension("taken");
         if !taken.exists() {
             return Ok(());
         }
-        move_if_there(&taken, &key)?;
+        move_if_exists(&taken, &key)?;
         // SIGHUP would work too, but it kills a process that has not installed its handler yet.
         let operator = self.operator.at(node).with_timeout(QUERY_TIMEOUT);
-        for _ in 0..SEAL_TRIES {
+        for _ in 0..UNSEAL_ATTEMPTS {
             if operator.seal_retry().await.is_ok_and(|seal| !seal.sealed) {
                 break;
             }
@@ -299,12 +302,12 @@ impl Cluster {
     /// # Errors
     /// Fails if it cannot be deleted.
     pub fn wipe(&mut self, node: usize) -> Result<(), HarnessError> {
-        assert!(!self.runs(node), "stop a node before wiping its disk");
+        assert!(!self.is_running(node), "stop a node before wiping its disk");
         let data_dir = &self.files.nodes[node].data_dir;
         let wiped =
             fs::remove_dir_all(data_dir).and_then(|()| fs::DirBuilder::new().mode(0o700).create(data_dir));
-        wiped.map_err(|error| HarnessError::about(data_dir.display(), error))?;
-        self.nodes[node].faults.take_as_durable(data_dir);
+        wiped.map_err(|error| HarnessError::with_context(data_dir.display(), error))?;
+        self.nodes[node].faults.mark_durable(data_dir);
         Ok(())
     }
 
@@ -315,11 +318,11 @@ impl Cluster {
     pub fn flip_a_byte(
         &mut self,
         node: usize,
-        region: Region,
+        region: DiskRegion,
         draw: u64,
     ) -> Result<Option<FlippedByte>, HarnessError> {
-        assert!(!self.runs(node), "stop a node before corrupting its files");
-        damage::flip_a_byte(&self.files.nodes[node].data_dir, region, draw)
+        assert!(!self.is_running(node), "stop a node before corrupting its files");
+        corruption::flip_a_byte(&self.files.nodes[node].data_dir, region, draw)
     }
 
     /// Whether a node detected that its disk was reverted, and set its data aside.
@@ -328,12 +331,12 @@ impl Cluster {
     }
 
     /// Returns the size of a node's log file.
-    pub fn said_bytes(&self, node: usize) -> u64 {
+    pub fn log_size_bytes(&self, node: usize) -> u64 {
         fs::metadata(&self.files.nodes[node].log).map_or(0, |log| log.len())
     }
 
     /// Returns a node's log from this byte offset on.
-    pub fn said_since(&self, node: usize, bytes: u64) -> String {
+    pub fn log_since(&self, node: usize, bytes: u64) -> String {
         let said = fs::read(&self.files.nodes[node].log).unwrap_or_default();
         let from = usize::try_from(bytes).unwrap_or(usize::MAX).min(said.len());
         String::from_utf8_lossy(&said[from..]).into_owned()
@@ -367,24 +370,24 @@ impl Cluster {
     }
 
     /// Saves a copy of a stopped node's data directory.
-    pub fn keep_copy_of_disk(&mut self, node: usize) {
-        assert!(!self.runs(node), "stop a node before copying its disk");
-        copy_directory(&self.files.nodes[node].data_dir, &self.kept_copy(node));
+    pub fn save_disk_copy(&mut self, node: usize) {
+        assert!(!self.is_running(node), "stop a node before copying its disk");
+        copy_directory(&self.files.nodes[node].data_dir, &self.saved_copy_path(node));
     }
 
     /// Replaces a stopped node's data directory with the saved copy.
     ///
     /// # Errors
     /// Fails if the files cannot be moved.
-    pub fn put_kept_disk_back(&mut self, node: usize) -> Result<(), HarnessError> {
-        assert!(!self.runs(node), "stop a node before replacing its disk");
+    pub fn restore_disk_copy(&mut self, node: usize) -> Result<(), HarnessError> {
+        assert!(!self.is_running(node), "stop a node before replacing its disk");
         let data_dir = &self.files.nodes[node].data_dir;
-        let kept = self.kept_copy(node);
+        let kept = self.saved_copy_path(node);
         let replaced = fs::remove_dir_all(data_dir)
             .and_then(|()| fs::rename(&kept, data_dir))
             .and_then(|()| fs::set_permissions(data_dir, fs::Permissions::from_mode(0o700)));
-        replaced.map_err(|error| HarnessError::about(data_dir.display(), error))?;
-        self.nodes[node].faults.take_as_durable(data_dir);
+        replaced.map_err(|error| HarnessError::with_context(data_dir.display(), error))?;
+        self.nodes[node].faults.mark_durable(data_dir);
         Ok(())
     }
 
@@ -408,7 +411,7 @@ impl Cluster {
     }
 
     /// Whether the node is a voter under a Raft ID other than `former`.
-    pub async fn votes_anew(&self, node: usize, former: u64) -> bool {
+    pub async fn is_voter_with_new_id(&self, node: usize, former: u64) -> bool {
         let own = self.status(node).await.and_then(|status| status.node_id);
         let own = own.filter(|own| *own != former);
         let Ok(members) = self.operator.members().await else {
@@ -526,10 +529,10 @@ impl Cluster {
     ///
     /// # Errors
     /// On timeout, returns the condition that is not met.
-    pub async fn wait_until_whole(&self, time: Duration) -> Result<(), String> {
+    pub async fn wait_until_healthy(&self, time: Duration) -> Result<(), String> {
         let deadline = Instant::now() + time;
         loop {
-            let lacking = match self.lacking().await {
+            let lacking = match self.check_healthy().await {
                 Ok(()) => return Ok(()),
                 Err(lacking) => lacking,
             };
@@ -540,7 +543,7 @@ impl Cluster {
         }
     }
 
-    async fn lacking(&self) -> Result<(), String> {
+    async fn check_healthy(&self) -> Result<(), String> {
         let mut seen = Vec::new();
         for node in 0..self.len() {
             let status = self.status(node).await;
@@ -570,8 +573,8 @@ impl Cluster {
         Ok(())
     }
 
-    fn kept_copy(&self, node: usize) -> PathBuf {
-        self.files.own_folder(node).join("kept-disk")
+    fn saved_copy_path(&self, node: usize) -> PathBuf {
+        self.files.node_directory(node).join("kept-disk")
     }
 
     fn signal(&mut self, node: usize, signal: Signal) {
@@ -598,15 +601,15 @@ const QUERY_TIMEOUT: Duration = Duration::from_millis(1_500);
 const RESERVE_MIB: i64 = 512;
 const LAST_RESERVE_MIB: i64 = 256;
 /// If a node stays sealed after these tries, the wait for a healthy cluster reports it.
-const SEAL_TRIES: usize = 25;
+const UNSEAL_ATTEMPTS: usize = 25;
 /// The timeout for one step of a membership change. It is shorter than the operator client's timeout.
 const MEMBER_TIMEOUT_MS: u64 = 8_000;
 const STOP_GRACE: Duration = Duration::from_secs(30);
 
-fn move_if_there(from: &Path, to: &Path) -> Result<(), HarnessError> {
+fn move_if_exists(from: &Path, to: &Path) -> Result<(), HarnessError> {
     match fs::rename(from, to) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(HarnessError::about(from.display(), error))
+            Err(HarnessError::with_context(from.display(), error))
         }
         _ => Ok(()),
     }

@@ -9,7 +9,7 @@
 
 use super::{
     files::CLUSTER_PORT,
-    slow::{self, OWN_PORTS, Pace, Proxy, SlowLink},
+    latency_proxy::{self, LinkSpeed, OWN_PORTS, Proxy, SlowLink},
 };
 use crate::HarnessError;
 use std::{
@@ -39,12 +39,12 @@ pub struct Links {
     /// `lost[to][from]`: the fraction of packets dropped, from 0 to 1.
     lost: Vec<Vec<f64>>,
     /// `slow[from][to]`: the slowdown of connections that `from` opens to `to`.
-    slow: Vec<Vec<Option<Pace>>>,
+    slow: Vec<Vec<Option<LinkSpeed>>>,
 }
 
 impl Links {
     /// Returns links without faults.
-    pub fn open(nodes: usize) -> Self {
+    pub fn healthy(nodes: usize) -> Self {
         Self {
             lost: vec![vec![0.0; nodes]; nodes],
             slow: vec![vec![None; nodes]; nodes],
@@ -52,21 +52,21 @@ impl Links {
     }
 
     /// Drops this fraction of the packets from one node to another. A higher existing loss wins.
-    pub fn lose(&mut self, from: usize, to: usize, share: f64) {
+    pub fn set_loss(&mut self, from: usize, to: usize, share: f64) {
         let lost = &mut self.lost[to][from];
         *lost = lost.max(share);
     }
 
     /// Drops all packets from one node to another.
     pub fn cut(&mut self, from: usize, to: usize) {
-        self.lose(from, to, 1.0);
+        self.set_loss(from, to, 1.0);
     }
 
     /// Slows both directions of the connections that one node opens to another. A slower existing setting
     /// wins.
-    pub fn slow(&mut self, from: usize, to: usize, pace: Pace) {
+    pub fn slow(&mut self, from: usize, to: usize, pace: LinkSpeed) {
         let slow = &mut self.slow[from][to];
-        *slow = Some(slow.map_or(pace, |other| other.and(pace)));
+        *slow = Some(slow.map_or(pace, |other| other.slower_of(pace)));
     }
 
     /// Adds the faults of `others`.
@@ -80,7 +80,7 @@ impl Links {
         }
         for (to, from) in others.lost.iter().enumerate() {
             for (from, share) in from.iter().enumerate() {
-                self.lose(from, to, *share);
+                self.set_loss(from, to, *share);
             }
         }
     }
@@ -107,7 +107,10 @@ impl Links {
                     "-A OUTPUT -p tcp -d {} --dport {CLUSTER_PORT} ! --sport {first}:{last} -j",
                     address(to)
                 );
-                nat += &format!("{the_nodes_own} REDIRECT --to-ports {}\n", slow::port(to));
+                nat += &format!(
+                    "{the_nodes_own} REDIRECT --to-ports {}\n",
+                    latency_proxy::port(to)
+                );
                 // Reset existing connections, which the redirect does not affect.
                 filter += &format!("{the_nodes_own} REJECT --reject-with tcp-reset\n");
             }
@@ -120,7 +123,7 @@ impl Links {
         let slow = self.slow[node].iter().enumerate();
         slow.filter_map(|(to, pace)| {
             Some(SlowLink {
-                port: slow::port(to),
+                port: latency_proxy::port(to),
                 to: (address(to), CLUSTER_PORT).into(),
                 pace: (*pace)?,
             })
@@ -134,23 +137,25 @@ impl Network {
     ///
     /// # Errors
     /// Fails if one of those is missing or a command fails.
-    pub fn make(nodes: usize) -> Result<Self, HarnessError> {
+    pub fn create(nodes: usize) -> Result<Self, HarnessError> {
         require_tools()?;
-        fs::create_dir_all(LOCKS).map_err(|error| HarnessError::about(LOCKS, error))?;
-        for number in 0..=MOST_NUMBER {
-            let Some(lock) = hold(number)? else { continue };
+        fs::create_dir_all(LOCKS).map_err(|error| HarnessError::with_context(LOCKS, error))?;
+        for number in 0..=MAX_NETWORK_NUMBER {
+            let Some(lock) = try_lock_network(number)? else {
+                continue;
+            };
             sweep(number);
             let program =
-                std::env::current_exe().map_err(|error| HarnessError::about("this program", error))?;
+                std::env::current_exe().map_err(|error| HarnessError::with_context("this program", error))?;
             let sweeper = Command::new(&program)
                 .args(["sweep", "--when-input-closes", &number.to_string()])
                 .stdin(Stdio::piped())
                 .spawn()
-                .map_err(|error| HarnessError::about(program.display(), error))?;
+                .map_err(|error| HarnessError::with_context(program.display(), error))?;
             let network = Self {
                 number,
                 nodes,
-                links: Links::open(nodes),
+                links: Links::healthy(nodes),
                 proxies: (0..nodes).map(|_| None).collect(),
                 _lock: lock,
                 sweeper,
@@ -160,7 +165,7 @@ impl Network {
         }
         Err(HarnessError(format!(
             "no network number is free: at least {} harnesses are already running",
-            MOST_NUMBER
+            MAX_NETWORK_NUMBER
         )))
     }
 
@@ -173,7 +178,7 @@ impl Network {
     ///
     /// # Errors
     /// Fails if the script cannot be written.
-    pub fn program_within(
+    pub fn write_wrapper_script(
         &self,
         node: usize,
         program: &Path,
@@ -189,7 +194,7 @@ impl Network {
             use std::os::unix::fs::PermissionsExt;
             fs::set_permissions(&script, fs::Permissions::from_mode(0o700))
         });
-        written.map_err(|error| HarnessError::about(script.display(), error))?;
+        written.map_err(|error| HarnessError::with_context(script.display(), error))?;
         Ok(script)
     }
 
@@ -245,7 +250,7 @@ impl Network {
     }
 
     fn restore(&self, node: usize, rules: &str) -> Result<(), HarnessError> {
-        let about = |error: String| HarnessError::about("iptables-restore", error);
+        let about = |error: String| HarnessError::with_context("iptables-restore", error);
         let mut restore = Command::new("ip")
             .args(["netns", "exec", &namespace(self.number, node), "iptables-restore"])
             .stdin(Stdio::piped())
@@ -291,9 +296,9 @@ pub fn watch_and_sweep(number: u8) {
 /// # Errors
 /// Fails if a lock file cannot be opened.
 pub fn sweep_all() -> Result<(), HarnessError> {
-    fs::create_dir_all(LOCKS).map_err(|error| HarnessError::about(LOCKS, error))?;
-    for number in 0..=MOST_NUMBER {
-        if let Some(_lock) = hold(number)? {
+    fs::create_dir_all(LOCKS).map_err(|error| HarnessError::with_context(LOCKS, error))?;
+    for number in 0..=MAX_NETWORK_NUMBER {
+        if let Some(_lock) = try_lock_network(number)? {
             sweep(number);
         }
     }
@@ -301,22 +306,22 @@ pub fn sweep_all() -> Result<(), HarnessError> {
 }
 
 const LOCKS: &str = "/run/conclave-jepsen";
-const MOST_NUMBER: u8 = 31;
+const MAX_NETWORK_NUMBER: u8 = 31;
 /// The maximum number of nodes in one network.
-const MOST_NODES: usize = 9;
+const MAX_NODES: usize = 9;
 
-fn hold(number: u8) -> Result<Option<File>, HarnessError> {
+fn try_lock_network(number: u8) -> Result<Option<File>, HarnessError> {
     let path = Path::new(LOCKS).join(number.to_string());
     let lock = OpenOptions::new()
         .write(true)
         .create(true)
         .truncate(false)
         .open(&path)
-        .map_err(|error| HarnessError::about(path.display(), error))?;
+        .map_err(|error| HarnessError::with_context(path.display(), error))?;
     match lock.try_lock() {
         Ok(()) => Ok(Some(lock)),
         Err(fs::TryLockError::WouldBlock) => Ok(None),
-        Err(fs::TryLockError::Error(error)) => Err(HarnessError::about(path.display(), error)),
+        Err(fs::TryLockError::Error(error)) => Err(HarnessError::with_context(path.display(), error)),
     }
 }
 
@@ -325,7 +330,7 @@ fn sweep(number: u8) {
     if !Path::new(&format!("/sys/class/net/{}", bridge(number))).exists() {
         return;
     }
-    for node in 0..MOST_NODES {
+    for node in 0..MAX_NODES {
         let namespace = namespace(number, node);
         if !Path::new("/run/netns").join(&namespace).exists() {
             continue;
@@ -367,12 +372,12 @@ fn run(words: &[&str]) -> Result<(), HarnessError> {
     let output = Command::new(words[0])
         .args(&words[1..])
         .output()
-        .map_err(|error| HarnessError::about(words[0], error))?;
+        .map_err(|error| HarnessError::with_context(words[0], error))?;
     if output.status.success() {
         return Ok(());
     }
     let said = String::from_utf8_lossy(&output.stderr);
-    Err(HarnessError::about(words.join(" "), said.trim()))
+    Err(HarnessError::with_context(words.join(" "), said.trim()))
 }
 
 fn bridge(number: u8) -> String {
@@ -398,11 +403,11 @@ mod tests {
 
     #[test]
     fn rules_drop_and_redirect_the_right_packets() {
-        let mut links = Links::open(3);
-        links.lose(0, 1, 0.25);
-        links.lose(2, 1, 0.5);
+        let mut links = Links::healthy(3);
+        links.set_loss(0, 1, 0.25);
+        links.set_loss(2, 1, 0.5);
         links.cut(2, 1);
-        let pace = |delay_ms| Pace {
+        let pace = |delay_ms| LinkSpeed {
             delay_ms,
             kib_per_s: None,
         };

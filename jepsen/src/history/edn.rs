@@ -1,7 +1,7 @@
 //! Writes a history in Jepsen's EDN format, which its tools and Knossos read: one map per event, in time
 //! order.
 
-use super::{Answer, Call, History, KeyCall, Listed, Operation, Outcome};
+use super::{Call, History, KeyCall, ListedSecret, NodeResponse, Operation, Outcome};
 use std::io::{self, Write};
 
 /// Writes an `:invoke` event and a completion event for each operation. The value is `[secret arguments...]`,
@@ -25,8 +25,8 @@ pub fn write_edn(history: &History, out: &mut impl Write) -> io::Result<()> {
     events.sort_by_key(|(time_ns, operation, kind)| (*time_ns, operation.id, *kind != "invoke"));
     for (index, (time_ns, operation, kind)) in events.iter().enumerate() {
         let value = match (&operation.outcome, *kind) {
-            (Outcome::Ok { answer }, "ok") => format!("[{} {}]", secret(operation), of_answer(answer)),
-            _ => format!("[{} {}]", secret(operation), of_call(&operation.call)),
+            (Outcome::Ok { answer }, "ok") => format!("[{} {}]", secret(operation), format_response(answer)),
+            _ => format!("[{} {}]", secret(operation), format_call(&operation.call)),
         };
         let error = match (&operation.outcome, *kind) {
             (_, "invoke") | (Outcome::Ok { .. }, _) => String::new(),
@@ -49,7 +49,7 @@ fn secret(operation: &Operation) -> String {
     operation.secret.as_deref().map_or("nil".to_owned(), quoted)
 }
 
-fn of_call(call: &Call) -> String {
+fn format_call(call: &Call) -> String {
     match call {
         Call::Put { value } => value.to_string(),
         Call::CreateVersion { version, value } => format!("{version} {value}"),
@@ -76,34 +76,34 @@ fn of_call(call: &Call) -> String {
     }
 }
 
-fn of_answer(answer: &Answer) -> String {
+fn format_response(answer: &NodeResponse) -> String {
     match answer {
-        Answer::Done => ":done".to_owned(),
-        Answer::Version { version } => version.to_string(),
-        Answer::Value { version, value } => format!("{version} {value}"),
-        Answer::NotModified => ":not-modified".to_owned(),
-        Answer::Versions { versions, active } => format!("{} {active}", numbers(versions)),
-        Answer::NotFound => ":not-found".to_owned(),
-        Answer::VersionUsed => ":version-used".to_owned(),
-        Answer::ActiveVersion => ":active-version".to_owned(),
-        Answer::AnotherVersion => ":another-version".to_owned(),
-        Answer::Denied => ":denied".to_owned(),
-        Answer::UsedUp => ":used-up".to_owned(),
-        Answer::NameTaken => ":name-taken".to_owned(),
-        Answer::NumbersOverlap => ":numbers-overlap".to_owned(),
-        Answer::Listing { secrets } => {
-            let listed = |secret: &Listed| {
+        NodeResponse::Done => ":done".to_owned(),
+        NodeResponse::Version { version } => version.to_string(),
+        NodeResponse::Value { version, value } => format!("{version} {value}"),
+        NodeResponse::NotModified => ":not-modified".to_owned(),
+        NodeResponse::Versions { versions, active } => format!("{} {active}", numbers(versions)),
+        NodeResponse::NotFound => ":not-found".to_owned(),
+        NodeResponse::VersionUsed => ":version-used".to_owned(),
+        NodeResponse::ActiveVersion => ":active-version".to_owned(),
+        NodeResponse::AnotherVersion => ":another-version".to_owned(),
+        NodeResponse::Denied => ":denied".to_owned(),
+        NodeResponse::UsedUp => ":used-up".to_owned(),
+        NodeResponse::NameTaken => ":name-taken".to_owned(),
+        NodeResponse::NumbersOverlap => ":numbers-overlap".to_owned(),
+        NodeResponse::Listing { secrets } => {
+            let listed = |secret: &ListedSecret| {
                 let (name, versions) = (quoted(&secret.name), numbers(&secret.versions));
                 format!("[{name} {versions} {}]", secret.active)
             };
             let secrets: Vec<String> = secrets.iter().map(listed).collect();
             format!("[{}]", secrets.join(" "))
         }
-        Answer::Told {
+        NodeResponse::Told {
             records, position, ..
         } => format!("{} {position}", records.len()),
-        Answer::Checkpoint { size, .. } => size.to_string(),
-        Answer::Foreign { text } => quoted(text),
+        NodeResponse::Checkpoint { size, .. } => size.to_string(),
+        NodeResponse::Foreign { text } => quoted(text),
     }
 }
 
@@ -136,7 +136,10 @@ mod tests {
             outcome,
             request_id: None,
         };
-        let (reason, answer) = ("time-out".to_owned(), Answer::Value { version: 1, value: 8 });
+        let (reason, answer) = (
+            "time-out".to_owned(),
+            NodeResponse::Value { version: 1, value: 8 },
+        );
         let history = History {
             operations: vec![
                 operation(0, Call::Put { value: 8 }, 1, 30, Outcome::Info { reason }),

@@ -118,7 +118,7 @@ pub enum KeyCall {
 
 impl Call {
     /// Whether this is a metadata read, whose audit entry can be aggregated.
-    pub fn is_look(&self) -> bool {
+    pub fn is_metadata_read(&self) -> bool {
         matches!(self, Self::Info | Self::List)
     }
 }
@@ -126,7 +126,7 @@ impl Call {
 /// A node's response.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "is")]
-pub enum Answer {
+pub enum NodeResponse {
     Done,
     Version {
         version: u32,
@@ -157,11 +157,11 @@ pub enum Answer {
     /// 412: another secret used the same version numbers under that name.
     NumbersOverlap,
     Listing {
-        secrets: Vec<Listed>,
+        secrets: Vec<ListedSecret>,
     },
     /// The entries that a stream delivered before it ended, for whatever reason.
     Told {
-        records: Vec<ToldRecord>,
+        records: Vec<DeliveredEntry>,
         /// The position from which to resume.
         position: u64,
         /// Whether the stream delivered the entry of its own request, and therefore all earlier ones.
@@ -181,7 +181,7 @@ pub enum Answer {
 
 /// A secret in a listing.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub struct Listed {
+pub struct ListedSecret {
     pub name: String,
     pub versions: Vec<u32>,
     pub active: u32,
@@ -189,7 +189,7 @@ pub struct Listed {
 
 /// An audit entry that a stream delivered.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub struct ToldRecord {
+pub struct DeliveredEntry {
     pub number: u64,
     /// A checksum of the entry. It excludes the derived access fields, which only listings have.
     pub checksum: u32,
@@ -200,7 +200,7 @@ pub struct ToldRecord {
 #[serde(rename_all = "kebab-case", tag = "type")]
 pub enum Outcome {
     Ok {
-        answer: Answer,
+        answer: NodeResponse,
     },
     /// It certainly did not happen.
     Fail {
@@ -259,7 +259,7 @@ impl Call {
     }
 
     /// Whether the call can change a secret.
-    pub fn writes(&self) -> bool {
+    pub fn is_write(&self) -> bool {
         match self {
             Self::Put { .. }
             | Self::CreateVersion { .. }
@@ -284,7 +284,7 @@ impl Call {
     }
 }
 
-impl ToldRecord {
+impl DeliveredEntry {
     /// Summarizes the audit entry with this sequence number.
     pub fn new(number: u64, record: &AuditEntry) -> Self {
         let mut record = record.clone();
@@ -301,7 +301,7 @@ impl ToldRecord {
 
 impl Operation {
     /// Returns the response, if the outcome is *ok*.
-    pub fn answer(&self) -> Option<&Answer> {
+    pub fn response(&self) -> Option<&NodeResponse> {
         match &self.outcome {
             Outcome::Ok { answer } => Some(answer),
             Outcome::Fail { .. } | Outcome::Info { .. } => None,
@@ -342,7 +342,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_history_is_read_back() {
+    fn a_history_round_trips() {
         let operation = |id, call, outcome| Operation {
             id,
             process: 3,
@@ -357,7 +357,7 @@ mod tests {
             request_id: None,
         };
         let (reason, value) = ("timed out".to_owned(), 7);
-        let answer = Answer::Value { version: 2, value };
+        let answer = NodeResponse::Value { version: 2, value };
         let history = History {
             operations: vec![
                 operation(0, Call::Put { value }, Outcome::Info { reason }),

@@ -5,7 +5,7 @@ use super::{Report, name};
 use crate::{
     checker::Verdict,
     history::{Operation, Outcome},
-    nemesis::Done,
+    nemesis::InjectedFault,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -58,7 +58,7 @@ fn write_checks(report: &Report<'_>, out: &mut impl Write) -> io::Result<()> {
         let findings: Vec<String> = check
             .findings
             .iter()
-            .take(MOST_FINDINGS)
+            .take(MAX_FINDINGS)
             .map(|finding| {
                 let secret = finding.secret.as_deref().unwrap_or("-");
                 format!("{secret}: {} (operations {:?})", finding.text, finding.operations)
@@ -76,7 +76,7 @@ fn write_checks(report: &Report<'_>, out: &mut impl Write) -> io::Result<()> {
     writeln!(out, "</table>")
 }
 
-fn write_faults(done: &[Done], out: &mut impl Write) -> io::Result<()> {
+fn write_faults(done: &[InjectedFault], out: &mut impl Write) -> io::Result<()> {
     writeln!(
         out,
         "<h2>Faults</h2><table><tr><th>from<th>until<th>fault<th>nodes<th>leader<th>notes"
@@ -125,7 +125,7 @@ fn write_timelines(report: &Report<'_>, out: &mut impl Write) -> io::Result<()> 
         .iter()
         .copied()
         .chain(rest)
-        .take(MOST_TIMELINES.max(first.len().min(200)))
+        .take(MAX_TIMELINES.max(first.len().min(200)))
         .collect();
     writeln!(
         out,
@@ -144,8 +144,8 @@ fn write_timelines(report: &Report<'_>, out: &mut impl Write) -> io::Result<()> 
     Ok(())
 }
 
-const MOST_TIMELINES: usize = 24;
-const MOST_FINDINGS: usize = 40;
+const MAX_TIMELINES: usize = 24;
+const MAX_FINDINGS: usize = 40;
 const WIDTH: f64 = 1_600.0;
 const ROW: usize = 14;
 const TOP: usize = 16;
@@ -153,7 +153,7 @@ const TOP: usize = 16;
 fn write_timeline(
     secret: &str,
     operations: &[&Operation],
-    faults: &[Done],
+    faults: &[InjectedFault],
     offending: &BTreeSet<usize>,
     out: &mut impl Write,
 ) -> io::Result<()> {
@@ -204,7 +204,7 @@ fn write_timeline(
             .position(|row| *row == operation.principal)
             .unwrap_or(0);
         let class = match &operation.outcome {
-            Outcome::Ok { .. } if operation.call.writes() => "write",
+            Outcome::Ok { .. } if operation.call.is_write() => "write",
             Outcome::Ok { .. } => "ok",
             Outcome::Fail { .. } => "fail",
             Outcome::Info { .. } => "info",
@@ -221,13 +221,13 @@ fn write_timeline(
             TOP + row * ROW,
             (x(end(operation)) - x(operation.invoked_ns)).max(1.5),
             ROW - 3,
-            escaped(&described(operation)),
+            escaped(&describe_operation(operation)),
         )?;
     }
     writeln!(out, "</svg>")
 }
 
-fn described(operation: &Operation) -> String {
+fn describe_operation(operation: &Operation) -> String {
     let completed = operation.completed_ns.map_or_else(|| "never".to_owned(), seconds);
     format!(
         "{} by {} at node {}, {} to {}: {:?} gave {:?}",
@@ -262,7 +262,7 @@ mod tests {
     use super::*;
     use crate::{
         checker::{Check, Finding},
-        history::{Answer, Call, History},
+        history::{Call, History, NodeResponse},
         report::Summary,
         schedule::{Fault, Schedule},
     };
@@ -281,14 +281,14 @@ mod tests {
             invoked_ns: 10_000_000,
             completed_ns: Some(20_000_000),
             outcome: Outcome::Ok {
-                answer: Answer::NotFound,
+                answer: NodeResponse::NotFound,
             },
             request_id: None,
         };
         let history = History {
             operations: vec![operation(0, "good"), operation(1, "bad")],
         };
-        let done = [Done {
+        let done = [InjectedFault {
             fault: "kill-leader".to_owned(),
             nodes: vec![0],
             leader: Some(0),
@@ -303,7 +303,7 @@ mod tests {
         };
         let report = Report {
             history: &history,
-            schedule: &Schedule::draw(1, Duration::from_secs(1), &Fault::all(), false),
+            schedule: &Schedule::generate(1, Duration::from_secs(1), &Fault::all(), false),
             done: &done,
             audit: &[],
             summary: Summary {

@@ -17,7 +17,7 @@ use crate::{
     HarnessError,
     checker::{Check, Verdict},
     history::{History, write_edn},
-    nemesis::Done,
+    nemesis::InjectedFault,
     schedule::Schedule,
 };
 use conclave_proto::messages::AuditEntry;
@@ -32,7 +32,7 @@ use std::{
 pub struct Report<'a> {
     pub history: &'a History,
     pub schedule: &'a Schedule,
-    pub done: &'a [Done],
+    pub done: &'a [InjectedFault],
     pub audit: &'a [AuditEntry],
     pub summary: Summary,
 }
@@ -66,7 +66,7 @@ impl Report<'_> {
                 write(&mut out)?;
                 out.flush()
             });
-            written.map_err(|error| HarnessError::about(path.display(), error))
+            written.map_err(|error| HarnessError::with_context(path.display(), error))
         };
         file("verdict.json", &|out| {
             Ok(serde_json::to_writer_pretty(out, &self.summary)?)
@@ -90,18 +90,14 @@ impl Report<'_> {
 
 impl Summary {
     /// Formats the summary that is printed at the end of a run.
-    pub fn for_people(&self) -> String {
+    pub fn to_text(&self) -> String {
         let verdict = name(self.verdict).to_uppercase();
-        format!(
-            "{}seed {}: {verdict}\n",
-            checks_for_people(&self.checks),
-            self.seed
-        )
+        format!("{}seed {}: {verdict}\n", format_checks(&self.checks), self.seed)
     }
 }
 
 /// Formats each check's verdict and its first findings.
-pub fn checks_for_people(checks: &[Check]) -> String {
+pub fn format_checks(checks: &[Check]) -> String {
     let mut text = String::new();
     for check in checks {
         text += &format!("{:18} {}\n", check.name, name(check.verdict));

@@ -7,55 +7,58 @@ use serde::Serialize;
 #[serde(rename_all = "kebab-case", tag = "is")]
 pub enum Fault {
     /// SIGKILL. The nodes restart at the end.
-    Kill { who: Who },
+    Kill { who: FaultTarget },
     /// SIGKILL, and unsynced writes are discarded.
-    PowerCut { who: Who },
+    PowerCut { who: FaultTarget },
     /// SIGSTOP, then SIGCONT.
-    Pause { who: Who, length: Length },
+    Pause { who: FaultTarget, length: PauseLength },
     /// A symmetric partition between nodes. Clients still reach all of them.
     Partition { between: Partition },
     /// An asymmetric partition: one node cannot receive, or cannot send.
-    OneWay { who: Who, direction: Direction },
+    OneWay { who: FaultTarget, direction: Direction },
     /// Every link between nodes drops this percentage of its packets.
     Lossy { percent: u8 },
     /// Every link of these nodes has added latency in each direction, or limited bandwidth.
     Slow {
-        who: Who,
+        who: FaultTarget,
         delay_ms: u64,
         kib_per_s: Option<u64>,
     },
     /// The wall clock jumps, and jumps back at the end.
-    ClockJump { who: Who, offset_ms: i64 },
+    ClockJump { who: FaultTarget, offset_ms: i64 },
     /// The wall clock drifts, in many small steps.
-    ClockDrift { who: Who, ms_per_s: i64 },
+    ClockDrift { who: FaultTarget, ms_per_s: i64 },
     /// Leadership is transferred repeatedly.
     Transfers,
     /// Each node in turn gets SIGTERM and restarts.
     RollingRestart,
     /// The node restarts without its seal key, which is restored at the end.
-    SealKeyLoss { who: Who },
+    SealKeyLoss { who: FaultTarget },
     /// SIGKILL, and the disk is wiped. The node rejoins under a new Raft ID at the end.
-    Wipe { who: Who },
+    Wipe { who: FaultTarget },
     /// Some followers are down for a while. Then all other nodes stop, and one of those is wiped. Only the
     /// stale nodes and the wiped node start: they are a majority, but must not elect a leader.
     WipeBesideStale,
     /// SIGKILL, and one bit in one file is flipped. The node refuses to start, halts or is unaffected. At the
     /// end it is wiped and replaced.
-    FlippedByte { region: Region },
+    FlippedByte { region: DiskRegion },
     /// At the end, the node's disk is reverted to its state at the start, which the cluster must detect.
-    OldDisk { who: Who },
+    OldDisk { who: FaultTarget },
     /// The node's free space falls below its first reserve, or below the last one.
-    FullDisk { who: Who, below_the_last_reserve: bool },
+    FullDisk {
+        who: FaultTarget,
+        below_the_last_reserve: bool,
+    },
     /// The node is removed from the membership. At the end it is wiped and added as a voter.
-    Removal { who: Who },
+    Removal { who: FaultTarget },
     /// The node is removed, wiped and added as a new learner. It is promoted at the end.
-    Learner { who: Who },
+    Learner { who: FaultTarget },
 }
 
 /// The nodes that a fault targets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Who {
+pub enum FaultTarget {
     /// Any one node.
     One,
     Leader,
@@ -71,7 +74,7 @@ pub enum Who {
 /// The length of a pause, compared with the election timeout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Length {
+pub enum PauseLength {
     Shorter,
     Longer,
 }
@@ -100,7 +103,7 @@ pub enum Direction {
 /// The files that a fault corrupts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Region {
+pub enum DiskRegion {
     /// The Raft log's segments.
     Log,
     /// Tables, write-ahead logs and manifests of the state.
@@ -114,25 +117,41 @@ impl Fault {
     pub fn all() -> Vec<Self> {
         let minute_ms = 60_000;
         vec![
-            Self::Kill { who: Who::One },
-            Self::Kill { who: Who::Leader },
-            Self::Kill { who: Who::Majority },
-            Self::Kill { who: Who::All },
-            Self::PowerCut { who: Who::One },
-            Self::PowerCut { who: Who::Leader },
-            Self::PowerCut { who: Who::Majority },
-            Self::PowerCut { who: Who::All },
-            Self::Pause {
-                who: Who::Leader,
-                length: Length::Shorter,
+            Self::Kill {
+                who: FaultTarget::One,
+            },
+            Self::Kill {
+                who: FaultTarget::Leader,
+            },
+            Self::Kill {
+                who: FaultTarget::Majority,
+            },
+            Self::Kill {
+                who: FaultTarget::All,
+            },
+            Self::PowerCut {
+                who: FaultTarget::One,
+            },
+            Self::PowerCut {
+                who: FaultTarget::Leader,
+            },
+            Self::PowerCut {
+                who: FaultTarget::Majority,
+            },
+            Self::PowerCut {
+                who: FaultTarget::All,
             },
             Self::Pause {
-                who: Who::Leader,
-                length: Length::Longer,
+                who: FaultTarget::Leader,
+                length: PauseLength::Shorter,
             },
             Self::Pause {
-                who: Who::Majority,
-                length: Length::Longer,
+                who: FaultTarget::Leader,
+                length: PauseLength::Longer,
+            },
+            Self::Pause {
+                who: FaultTarget::Majority,
+                length: PauseLength::Longer,
             },
             Self::Partition {
                 between: Partition::LeaderAlone,
@@ -147,115 +166,133 @@ impl Fault {
                 between: Partition::Ring,
             },
             Self::OneWay {
-                who: Who::Leader,
+                who: FaultTarget::Leader,
                 direction: Direction::HearsNothing,
             },
             Self::OneWay {
-                who: Who::Leader,
+                who: FaultTarget::Leader,
                 direction: Direction::IsNotHeard,
             },
             Self::OneWay {
-                who: Who::Follower,
+                who: FaultTarget::Follower,
                 direction: Direction::HearsNothing,
             },
             Self::OneWay {
-                who: Who::Follower,
+                who: FaultTarget::Follower,
                 direction: Direction::IsNotHeard,
             },
             Self::Lossy { percent: 10 },
             Self::Lossy { percent: 30 },
             Self::Slow {
-                who: Who::All,
+                who: FaultTarget::All,
                 delay_ms: 50,
                 kib_per_s: None,
             },
             // Wide-area latency: for the whole cluster, then for one node.
             Self::Slow {
-                who: Who::All,
+                who: FaultTarget::All,
                 delay_ms: 75,
                 kib_per_s: None,
             },
             Self::Slow {
-                who: Who::Follower,
+                who: FaultTarget::Follower,
                 delay_ms: 75,
                 kib_per_s: None,
             },
             Self::Slow {
-                who: Who::Leader,
+                who: FaultTarget::Leader,
                 delay_ms: 200,
                 kib_per_s: None,
             },
             Self::Slow {
-                who: Who::All,
+                who: FaultTarget::All,
                 delay_ms: 500,
                 kib_per_s: None,
             },
             Self::Slow {
-                who: Who::All,
+                who: FaultTarget::All,
                 delay_ms: 5,
                 kib_per_s: Some(128),
             },
             // Heartbeats get through, but the bandwidth is below the write rate, so the follower falls
             // behind.
             Self::Slow {
-                who: Who::Follower,
+                who: FaultTarget::Follower,
                 delay_ms: 0,
                 kib_per_s: Some(8),
             },
             Self::ClockJump {
-                who: Who::Leader,
+                who: FaultTarget::Leader,
                 offset_ms: 3 * 60 * minute_ms,
             },
             Self::ClockJump {
-                who: Who::Leader,
+                who: FaultTarget::Leader,
                 offset_ms: -7 * minute_ms,
             },
             Self::ClockJump {
-                who: Who::Follower,
+                who: FaultTarget::Follower,
                 offset_ms: -5 * 60 * minute_ms,
             },
             Self::ClockJump {
-                who: Who::Majority,
+                who: FaultTarget::Majority,
                 offset_ms: 2 * minute_ms,
             },
             Self::ClockDrift {
-                who: Who::Leader,
+                who: FaultTarget::Leader,
                 ms_per_s: 400,
             },
             Self::Transfers,
             Self::RollingRestart,
-            Self::SealKeyLoss { who: Who::Leader },
-            Self::SealKeyLoss { who: Who::Follower },
-            Self::Wipe { who: Who::Follower },
-            Self::Wipe { who: Who::Leader },
+            Self::SealKeyLoss {
+                who: FaultTarget::Leader,
+            },
+            Self::SealKeyLoss {
+                who: FaultTarget::Follower,
+            },
+            Self::Wipe {
+                who: FaultTarget::Follower,
+            },
+            Self::Wipe {
+                who: FaultTarget::Leader,
+            },
             Self::WipeBesideStale,
-            Self::OldDisk { who: Who::Follower },
-            Self::FlippedByte { region: Region::Log },
-            Self::FlippedByte {
-                region: Region::State,
+            Self::OldDisk {
+                who: FaultTarget::Follower,
             },
             Self::FlippedByte {
-                region: Region::Marks,
+                region: DiskRegion::Log,
+            },
+            Self::FlippedByte {
+                region: DiskRegion::State,
+            },
+            Self::FlippedByte {
+                region: DiskRegion::Marks,
             },
             Self::FullDisk {
-                who: Who::Leader,
+                who: FaultTarget::Leader,
                 below_the_last_reserve: false,
             },
             Self::FullDisk {
-                who: Who::Follower,
+                who: FaultTarget::Follower,
                 below_the_last_reserve: true,
             },
             Self::FullDisk {
-                who: Who::Majority,
+                who: FaultTarget::Majority,
                 below_the_last_reserve: false,
             },
             Self::FullDisk {
-                who: Who::All,
+                who: FaultTarget::All,
                 below_the_last_reserve: true,
             },
-            Self::Removal { who: Who::Follower },
-            Self::Removal { who: Who::Leader },
-            Self::Learner { who: Who::Follower },
+            Self::Removal {
+                who: FaultTarget::Follower,
+            },
+            Self::Removal {
+                who: FaultTarget::Leader,
+            },
+            Self::Learner {
+                who: FaultTarget::Follower,
+            },
         ]
     }
 
@@ -266,11 +303,11 @@ impl Fault {
             Self::PowerCut { who } => format!("power-cut-{}", who.name()),
             Self::Pause {
                 who,
-                length: Length::Shorter,
+                length: PauseLength::Shorter,
             } => format!("pause-{}-shortly", who.name()),
             Self::Pause {
                 who,
-                length: Length::Longer,
+                length: PauseLength::Longer,
             } => format!("pause-{}", who.name()),
             Self::Partition { between } => match between {
                 Partition::LeaderAlone => "partition-leader-alone".to_owned(),
@@ -334,7 +371,7 @@ impl Fault {
 
     /// Whether the fault affects processes and disks, as opposed to links, clocks and roles. A mixed run
     /// overlaps one fault of each group.
-    pub fn is_of_processes(&self) -> bool {
+    pub fn affects_processes(&self) -> bool {
         match self {
             Self::Kill { .. }
             | Self::PowerCut { .. }
@@ -362,7 +399,7 @@ impl Fault {
 /// The name prefix of the faults that flip a byte.
 pub const FLIPPED_BYTE: &str = "flipped-byte";
 
-impl Who {
+impl FaultTarget {
     fn name(self) -> &'static str {
         match self {
             Self::One => "one",
@@ -375,7 +412,7 @@ impl Who {
     }
 
     /// Returns the indexes of the targeted nodes. `draw` makes any random choice.
-    pub fn among(self, nodes: usize, leader: usize, draw: u64) -> Vec<usize> {
+    pub fn select_nodes(self, nodes: usize, leader: usize, draw: u64) -> Vec<usize> {
         let any = pick(draw, nodes);
         let from = |first: usize, count: usize| (0..count).map(|step| (first + step) % nodes).collect();
         let follower = (leader + 1 + pick(draw, nodes - 1)) % nodes;
@@ -393,7 +430,7 @@ impl Who {
     }
 }
 
-impl Region {
+impl DiskRegion {
     fn name(self) -> &'static str {
         match self {
             Self::Log => "log",
@@ -408,7 +445,7 @@ impl Partition {
     pub fn cuts(self, nodes: usize, leader: usize, draw: u64) -> Vec<(usize, usize)> {
         let side: Vec<usize> = match self {
             Self::LeaderAlone => vec![leader],
-            Self::Minority => Who::Minority.among(nodes, leader, draw),
+            Self::Minority => FaultTarget::Minority.select_nodes(nodes, leader, draw),
             Self::MajorityWithoutLeader => {
                 let majority = (1..nodes).map(|step| (leader + step) % nodes);
                 majority.take(nodes / 2 + 1).collect()
@@ -449,7 +486,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_fault_has_a_name_of_its_own() {
+    fn fault_names_are_unique() {
         let names: Vec<String> = Fault::all().iter().map(Fault::name).collect();
         assert_eq!(
             names.iter().collect::<BTreeSet<_>>().len(),
@@ -459,25 +496,25 @@ mod tests {
     }
 
     #[test]
-    fn roles_are_given_to_nodes() {
+    fn roles_resolve_to_nodes() {
         for nodes in [3, 5] {
             for leader in 0..nodes {
                 for draw in 0..20 {
-                    let among = |who: Who| who.among(nodes, leader, draw);
-                    assert_eq!(among(Who::Leader), [leader]);
-                    assert_ne!(among(Who::Follower), [leader]);
-                    assert!(among(Who::One)[0] < nodes);
-                    assert_eq!(among(Who::Majority).len(), nodes / 2 + 1);
-                    assert_eq!(among(Who::Minority).len(), nodes / 2);
-                    assert!(!among(Who::Minority).contains(&leader));
-                    assert_eq!(among(Who::All).len(), nodes);
+                    let among = |who: FaultTarget| who.select_nodes(nodes, leader, draw);
+                    assert_eq!(among(FaultTarget::Leader), [leader]);
+                    assert_ne!(among(FaultTarget::Follower), [leader]);
+                    assert!(among(FaultTarget::One)[0] < nodes);
+                    assert_eq!(among(FaultTarget::Majority).len(), nodes / 2 + 1);
+                    assert_eq!(among(FaultTarget::Minority).len(), nodes / 2);
+                    assert!(!among(FaultTarget::Minority).contains(&leader));
+                    assert_eq!(among(FaultTarget::All).len(), nodes);
                 }
             }
         }
     }
 
     #[test]
-    fn partitions_cut_both_ways_and_what_they_should() {
+    fn partitions_cut_the_right_links_in_both_directions() {
         for nodes in [3, 5] {
             for leader in 0..nodes {
                 for between in [

@@ -7,7 +7,7 @@
 mod fault;
 
 pub(crate) use fault::pick;
-pub use fault::{Direction, FLIPPED_BYTE, Fault, Length, Partition, Region, Who};
+pub use fault::{Direction, DiskRegion, FLIPPED_BYTE, Fault, FaultTarget, Partition, PauseLength};
 
 use rand::{Rng, RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use serde::Serialize;
@@ -17,12 +17,12 @@ use std::time::Duration;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Schedule {
     pub seed: u64,
-    pub strikes: Vec<Strike>,
+    pub strikes: Vec<ScheduledFault>,
 }
 
 /// A scheduled fault.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Strike {
+pub struct ScheduledFault {
     /// The start, measured from the start of the load.
     pub at_ms: u64,
     pub lasts_ms: u64,
@@ -37,20 +37,20 @@ impl Schedule {
     ///
     /// # Panics
     /// Panics if `faults` is empty.
-    pub fn draw(seed: u64, time: Duration, faults: &[Fault], mixed: bool) -> Self {
+    pub fn generate(seed: u64, time: Duration, faults: &[Fault], mixed: bool) -> Self {
         assert!(!faults.is_empty(), "a schedule needs faults");
         let mut random = StdRng::seed_from_u64(seed);
         let mut strikes = Vec::new();
         if mixed {
             let faults = faults.iter().filter(|fault| !fault.reverts_a_disk());
             let (processes, others): (Vec<Fault>, Vec<Fault>) =
-                faults.cloned().partition(Fault::is_of_processes);
+                faults.cloned().partition(Fault::affects_processes);
             for track in [processes, others] {
-                strikes.extend(draw_track(&mut random, time, track));
+                strikes.extend(generate_track(&mut random, time, track));
             }
             strikes.sort_by_key(|strike| strike.at_ms);
         } else {
-            strikes = draw_track(&mut random, time, faults.to_vec());
+            strikes = generate_track(&mut random, time, faults.to_vec());
         }
         Self { seed, strikes }
     }
@@ -59,7 +59,7 @@ impl Schedule {
 /// The delay before the first fault, so that there is data to lose.
 const WARM_UP_MS: u64 = 3_000;
 
-fn draw_track(random: &mut impl Rng, time: Duration, faults: Vec<Fault>) -> Vec<Strike> {
+fn generate_track(random: &mut impl Rng, time: Duration, faults: Vec<Fault>) -> Vec<ScheduledFault> {
     let end_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let mut at_ms = WARM_UP_MS + random.random_range(0..1_500);
     let (mut strikes, mut left) = (Vec::new(), Vec::new());
@@ -72,7 +72,7 @@ fn draw_track(random: &mut impl Rng, time: Duration, faults: Vec<Fault>) -> Vec<
         let lasts_ms = match &fault {
             // Shorter than the minimum election timeout of 150 ms.
             Fault::Pause {
-                length: Length::Shorter,
+                length: PauseLength::Shorter,
                 ..
             } => random.random_range(60..140),
             Fault::Kill { .. } | Fault::PowerCut { .. } => random.random_range(500..4_000),
@@ -84,7 +84,7 @@ fn draw_track(random: &mut impl Rng, time: Duration, faults: Vec<Fault>) -> Vec<
             return strikes;
         }
         let draw = random.random();
-        strikes.push(Strike {
+        strikes.push(ScheduledFault {
             at_ms,
             lasts_ms,
             fault,
@@ -101,16 +101,16 @@ mod tests {
 
     #[test]
     fn the_same_seed_gives_the_same_schedule() {
-        let draw = |seed, mixed| Schedule::draw(seed, Duration::from_secs(300), &Fault::all(), mixed);
+        let draw = |seed, mixed| Schedule::generate(seed, Duration::from_secs(300), &Fault::all(), mixed);
         assert_eq!(draw(7, true), draw(7, true));
         assert_ne!(draw(7, true), draw(8, true));
         assert_ne!(draw(7, true), draw(7, false));
     }
 
     #[test]
-    fn every_fault_strikes_before_any_strikes_again() {
+    fn every_fault_occurs_once_before_any_repeats() {
         let faults = Fault::all();
-        let schedule = Schedule::draw(3, Duration::from_secs(3_600), &faults, false);
+        let schedule = Schedule::generate(3, Duration::from_secs(3_600), &faults, false);
         assert!(schedule.strikes.len() > 2 * faults.len());
         for fault in &faults {
             let first = &schedule.strikes[..faults.len()];
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn mixed_faults_overlap() {
-        let schedule = Schedule::draw(3, Duration::from_secs(600), &Fault::all(), true);
+        let schedule = Schedule::generate(3, Duration::from_secs(600), &Fault::all(), true);
         let overlaps = schedule
             .strikes
             .windows(2)

@@ -4,7 +4,7 @@ use rand::{Rng, RngExt};
 
 /// A kind of call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Kind {
+pub(super) enum CallKind {
     Put,
     CreateVersion,
     Activate,
@@ -19,17 +19,17 @@ pub(super) enum Kind {
 
 /// The relative frequency of each kind.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Weights(pub [(Kind, u32); 10]);
+pub(super) struct Weights(pub [(CallKind, u32); 10]);
 
 impl Weights {
     /// Kinds that are not listed have weight 0.
-    pub(super) fn of(some: &[(Kind, u32)]) -> Self {
-        let mut weights = [(Kind::Put, 0); 10];
+    pub(super) fn of(some: &[(CallKind, u32)]) -> Self {
+        let mut weights = [(CallKind::Put, 0); 10];
         weights[..some.len()].copy_from_slice(some);
         Self(weights)
     }
 
-    pub(super) fn draw(&self, random: &mut impl Rng) -> Kind {
+    pub(super) fn draw(&self, random: &mut impl Rng) -> CallKind {
         let total: u32 = self.0.iter().map(|(_, weight)| weight).sum();
         let mut left = random.random_range(0..total);
         for (kind, weight) in self.0 {
@@ -49,11 +49,11 @@ mod tests {
 
     #[test]
     fn kinds_are_drawn_by_their_weights() {
-        let weights = Weights::of(&[(Kind::Get, 1), (Kind::Poll, 9), (Kind::Delete, 0)]);
+        let weights = Weights::of(&[(CallKind::Get, 1), (CallKind::Poll, 9), (CallKind::Delete, 0)]);
         let mut random = StdRng::seed_from_u64(1);
-        let drawn: Vec<Kind> = (0..1_000).map(|_| weights.draw(&mut random)).collect();
+        let drawn: Vec<CallKind> = (0..1_000).map(|_| weights.draw(&mut random)).collect();
         let count = |kind| drawn.iter().filter(|drawn| **drawn == kind).count();
-        assert_eq!(count(Kind::Get) + count(Kind::Poll), 1_000);
-        assert!((50..200).contains(&count(Kind::Get)));
+        assert_eq!(count(CallKind::Get) + count(CallKind::Poll), 1_000);
+        assert!((50..200).contains(&count(CallKind::Get)));
     }
 }

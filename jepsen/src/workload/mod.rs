@@ -15,9 +15,9 @@ pub use pool::{Pool, PoolLimits};
 use crate::{
     client::{CALL_TIMEOUT, Caller},
     cluster::ClientAccount,
-    history::{Answer, Call, Outcome},
+    history::{Call, NodeResponse, Outcome},
 };
-use calls::{Kind, Weights};
+use calls::{CallKind, Weights};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     collections::HashMap,
@@ -65,20 +65,20 @@ pub enum Workload {
 }
 
 /// The parameters of a workload's clients.
-struct Shape {
+struct WorkloadParams {
     clients: usize,
     limits: PoolLimits,
     weights: Weights,
     /// How many puts in ten repeat an earlier value of the secret.
     repeated_of_ten: u32,
-    nodes: Nodes,
+    nodes: NodeChoice,
     /// The mean pause between a client's calls.
     think_ms: u64,
 }
 
 /// How a client chooses a node.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Nodes {
+enum NodeChoice {
     Any,
     /// Polls go to one follower, even after it fails; all other calls go to the leader. Staleness shows only
     /// in polls that reach a follower long after it was partitioned. A poll that finds a change fails there,
@@ -89,7 +89,7 @@ enum Nodes {
 }
 
 /// The state that all clients share.
-pub struct Shared {
+pub struct SharedState {
     /// The next unused value.
     next_value: AtomicU64,
     /// Set when the clients must stop.
@@ -98,10 +98,10 @@ pub struct Shared {
     leader: watch::Receiver<Option<usize>>,
     counted: TokenPool,
     revocable: TokenPool,
-    by_key: scaleway::Told,
+    by_key: scaleway::ScalewayState,
 }
 
-impl Shared {
+impl SharedState {
     /// `leader` reports the index of the current leader.
     pub fn new(leader: watch::Receiver<Option<usize>>) -> Self {
         Self {
@@ -110,7 +110,7 @@ impl Shared {
             leader,
             counted: TokenPool::default(),
             revocable: TokenPool::default(),
-            by_key: scaleway::Told::default(),
+            by_key: scaleway::ScalewayState::default(),
         }
     }
 
@@ -124,7 +124,7 @@ impl Shared {
         self.stop.store(true, Ordering::Relaxed);
     }
 
-    fn is_over(&self) -> bool {
+    fn is_stopped(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
     }
 }
@@ -180,7 +180,7 @@ impl Workload {
             },
             operates: matches!(self, Self::Stream | Self::Witness),
         };
-        (0..self.shape().clients).map(account).collect()
+        (0..self.params().clients).map(account).collect()
     }
 
     /// Creates the workload's pool of secrets. [`Workload::Denied`] requests a secret of the ledger workload.
@@ -189,7 +189,7 @@ impl Workload {
             Self::Denied => Self::Ledger.name(),
             _ => self.name(),
         };
-        Pool::new(prefix, self.shape().limits)
+        Pool::new(prefix, self.params().limits)
     }
 
     /// Returns the request timeout of the workload's clients.
@@ -202,32 +202,36 @@ impl Workload {
     }
 
     /// Runs one client until it is told to stop.
-    pub async fn run(self, mut caller: Caller, pool: Arc<Pool>, shared: Arc<Shared>, seed: u64) {
+    pub async fn run(self, mut caller: Caller, pool: Arc<Pool>, shared: Arc<SharedState>, seed: u64) {
         let mut random = StdRng::seed_from_u64(seed);
         match self {
             Self::Stream => return auditors::follow(caller, &shared, random).await,
             Self::Witness => return auditors::witness(caller, &shared, random).await,
             Self::CheckAndSet => return vault::check_and_set(caller, &pool, &shared, random).await,
-            Self::CountedTokens => return vault::counted(caller, &shared.counted, &shared, random).await,
-            Self::RevokedTokens => return vault::revoked(caller, &shared.revocable, &shared, random).await,
+            Self::CountedTokens => {
+                return vault::run_limited_uses(caller, &shared.counted, &shared, random).await;
+            }
+            Self::RevokedTokens => {
+                return vault::run_revocations(caller, &shared.revocable, &shared, random).await;
+            }
             Self::SingleAccess => return scaleway::single_access(caller, &shared, random).await,
             Self::Renames => return scaleway::renames(caller, &shared, random).await,
             _ => {}
         }
-        let shape = self.shape();
+        let shape = self.params();
         let mut same = random.random_range(0..caller.nodes());
         // Like a real polling client, this one learns of changes only from its own polls.
         let mut held: HashMap<String, u32> = HashMap::new();
-        while !shared.is_over() {
+        while !shared.is_stopped() {
             let kind = shape.weights.draw(&mut random);
             let node = choose_node(&shape, kind, (same, caller.nodes()), &shared, &mut random);
-            if kind == Kind::List {
+            if kind == CallKind::List {
                 caller.call(node, None, Call::List).await;
             } else {
                 let secret = pool.draw(&mut random);
                 let repeats = random.random_range(0..10) < shape.repeated_of_ten;
                 let mut call = secret.call(kind, repeats, || shared.new_value(), &mut random);
-                if let (Call::Poll { version }, Nodes::OneFollower) = (&mut call, shape.nodes) {
+                if let (Call::Poll { version }, NodeChoice::OneFollower) = (&mut call, shape.nodes) {
                     *version = held.get(&secret.name).copied().unwrap_or(1);
                 }
                 let outcome = caller.call(node, Some(&secret.name), call.clone()).await;
@@ -235,18 +239,18 @@ impl Workload {
                 if let (
                     Call::Poll { .. },
                     Outcome::Ok {
-                        answer: Answer::Value { version, .. },
+                        answer: NodeResponse::Value { version, .. },
                     },
                 ) = (&call, &outcome)
                 {
                     held.insert(secret.name.clone(), *version);
                 }
-                if shape.nodes == Nodes::Same && !matches!(outcome, Outcome::Ok { .. }) {
+                if shape.nodes == NodeChoice::Same && !matches!(outcome, Outcome::Ok { .. }) {
                     same = (same + 1) % caller.nodes();
                 }
                 if matches!(outcome, Outcome::Fail { .. }) {
                     // Back off briefly after a failure.
-                    tokio::time::sleep(AFTER_FAILURE).await;
+                    tokio::time::sleep(FAILURE_BACKOFF).await;
                 }
             }
             let think_ms = random.random_range(0..=2 * shape.think_ms);
@@ -254,22 +258,22 @@ impl Workload {
         }
     }
 
-    fn shape(self) -> Shape {
+    fn params(self) -> WorkloadParams {
         let everything = Weights([
-            (Kind::Put, 24),
-            (Kind::CreateVersion, 6),
-            (Kind::Activate, 14),
-            (Kind::Get, 16),
-            (Kind::GetVersion, 8),
-            (Kind::Poll, 12),
-            (Kind::Info, 8),
-            (Kind::DeleteVersion, 8),
-            (Kind::Delete, 3),
-            (Kind::List, 0),
+            (CallKind::Put, 24),
+            (CallKind::CreateVersion, 6),
+            (CallKind::Activate, 14),
+            (CallKind::Get, 16),
+            (CallKind::GetVersion, 8),
+            (CallKind::Poll, 12),
+            (CallKind::Info, 8),
+            (CallKind::DeleteVersion, 8),
+            (CallKind::Delete, 3),
+            (CallKind::List, 0),
         ]);
-        let some = |weights: &[(Kind, u32)]| Weights::of(weights);
+        let some = |weights: &[(CallKind, u32)]| Weights::of(weights);
         match self {
-            Self::Registers => Shape {
+            Self::Registers => WorkloadParams {
                 clients: 6,
                 limits: PoolLimits {
                     secrets: 3,
@@ -278,10 +282,10 @@ impl Workload {
                 },
                 weights: everything,
                 repeated_of_ten: 3,
-                nodes: Nodes::Any,
+                nodes: NodeChoice::Any,
                 think_ms: 20,
             },
-            Self::Wide => Shape {
+            Self::Wide => WorkloadParams {
                 clients: 3,
                 limits: PoolLimits {
                     secrets: 150,
@@ -290,10 +294,10 @@ impl Workload {
                 },
                 weights: everything,
                 repeated_of_ten: 2,
-                nodes: Nodes::Any,
+                nodes: NodeChoice::Any,
                 think_ms: 20,
             },
-            Self::Ledger => Shape {
+            Self::Ledger => WorkloadParams {
                 clients: 3,
                 limits: PoolLimits {
                     secrets: 3,
@@ -301,17 +305,17 @@ impl Workload {
                     unknown: 4,
                 },
                 weights: some(&[
-                    (Kind::Put, 25),
-                    (Kind::Activate, 20),
-                    (Kind::Get, 35),
-                    (Kind::GetVersion, 15),
-                    (Kind::Poll, 5),
+                    (CallKind::Put, 25),
+                    (CallKind::Activate, 20),
+                    (CallKind::Get, 35),
+                    (CallKind::GetVersion, 15),
+                    (CallKind::Poll, 5),
                 ]),
                 repeated_of_ten: 0,
-                nodes: Nodes::Any,
+                nodes: NodeChoice::Any,
                 think_ms: 20,
             },
-            Self::List => Shape {
+            Self::List => WorkloadParams {
                 clients: 2,
                 limits: PoolLimits {
                     secrets: 8,
@@ -319,70 +323,70 @@ impl Workload {
                     unknown: 4,
                 },
                 weights: some(&[
-                    (Kind::Put, 30),
-                    (Kind::Activate, 15),
-                    (Kind::DeleteVersion, 10),
-                    (Kind::Delete, 5),
-                    (Kind::List, 15),
+                    (CallKind::Put, 30),
+                    (CallKind::Activate, 15),
+                    (CallKind::DeleteVersion, 10),
+                    (CallKind::Delete, 5),
+                    (CallKind::List, 15),
                 ]),
                 repeated_of_ten: 1,
-                nodes: Nodes::Any,
+                nodes: NodeChoice::Any,
                 think_ms: 40,
             },
-            Self::Polling => Shape {
+            Self::Polling => WorkloadParams {
                 clients: 3,
                 limits: PoolLimits {
                     secrets: 3,
                     calls: 300,
                     unknown: 4,
                 },
-                weights: some(&[(Kind::Put, 4), (Kind::Activate, 6), (Kind::Poll, 90)]),
+                weights: some(&[(CallKind::Put, 4), (CallKind::Activate, 6), (CallKind::Poll, 90)]),
                 repeated_of_ten: 0,
-                nodes: Nodes::OneFollower,
+                nodes: NodeChoice::OneFollower,
                 think_ms: 15,
             },
-            Self::Probe => Shape {
+            Self::Probe => WorkloadParams {
                 clients: 3,
                 limits: PoolLimits {
                     secrets: 3,
                     calls: 160,
                     unknown: 4,
                 },
-                weights: some(&[(Kind::Put, 1), (Kind::Poll, 1)]),
+                weights: some(&[(CallKind::Put, 1), (CallKind::Poll, 1)]),
                 repeated_of_ten: 0,
-                nodes: Nodes::Same,
+                nodes: NodeChoice::Same,
                 think_ms: 12,
             },
-            Self::Denied => Shape {
+            Self::Denied => WorkloadParams {
                 clients: 1,
                 limits: PoolLimits {
                     secrets: 1,
                     calls: u32::MAX,
                     unknown: u32::MAX,
                 },
-                weights: some(&[(Kind::Get, 1)]),
+                weights: some(&[(CallKind::Get, 1)]),
                 repeated_of_ten: 0,
-                nodes: Nodes::Any,
+                nodes: NodeChoice::Any,
                 // Slow, because a node logs only a burst of ten denials individually.
                 think_ms: 1_500,
             },
-            Self::Stream => Shape::without_secrets(3),
-            Self::Witness => Shape::without_secrets(1),
-            Self::CheckAndSet => Shape {
+            Self::Stream => WorkloadParams::without_secrets(3),
+            Self::Witness => WorkloadParams::without_secrets(1),
+            Self::CheckAndSet => WorkloadParams {
                 limits: PoolLimits {
                     secrets: 2,
                     calls: 160,
                     unknown: 4,
                 },
-                ..Shape::without_secrets(4)
+                ..WorkloadParams::without_secrets(4)
             },
-            Self::CountedTokens | Self::RevokedTokens | Self::Renames => Shape::without_secrets(3),
-            Self::SingleAccess => Shape::without_secrets(6),
+            Self::CountedTokens | Self::RevokedTokens | Self::Renames => WorkloadParams::without_secrets(3),
+            Self::SingleAccess => WorkloadParams::without_secrets(6),
         }
     }
 }
 
-impl Shape {
+impl WorkloadParams {
     /// Returns the parameters of a workload that does not use the weighted mix of calls.
     fn without_secrets(clients: usize) -> Self {
         Self {
@@ -394,7 +398,7 @@ impl Shape {
             },
             weights: Weights::of(&[]),
             repeated_of_ten: 0,
-            nodes: Nodes::Any,
+            nodes: NodeChoice::Any,
             think_ms: 0,
         }
     }
@@ -405,53 +409,53 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
 /// A poll that finds a change blocks on a partitioned node. The client must move on to other secrets before
 /// the partition heals.
 const POLLER_TIMEOUT: Duration = Duration::from_millis(300);
-const AFTER_FAILURE: Duration = Duration::from_millis(40);
+const FAILURE_BACKOFF: Duration = Duration::from_millis(40);
 
 fn choose_node(
-    shape: &Shape,
-    kind: Kind,
+    shape: &WorkloadParams,
+    kind: CallKind,
     (same, nodes): (usize, usize),
-    shared: &Shared,
+    shared: &SharedState,
     random: &mut StdRng,
 ) -> usize {
     let leader = *shared.leader.borrow();
     match (shape.nodes, leader) {
-        (Nodes::Same, _) => same,
-        (Nodes::OneFollower, leader) if kind == Kind::Poll => match leader {
+        (NodeChoice::Same, _) => same,
+        (NodeChoice::OneFollower, leader) if kind == CallKind::Poll => match leader {
             Some(leader) if leader == same => (same + 1) % nodes,
             _ => same,
         },
-        (Nodes::OneFollower, Some(leader)) => leader,
+        (NodeChoice::OneFollower, Some(leader)) => leader,
         _ => random.random_range(0..nodes),
     }
 }
 
 impl pool::PooledSecret {
     /// Builds a call of this kind with arguments that are plausible for the secret.
-    fn call(&self, kind: Kind, repeats: bool, new: impl Fn() -> u64, random: &mut StdRng) -> Call {
+    fn call(&self, kind: CallKind, repeats: bool, new: impl Fn() -> u64, random: &mut StdRng) -> Call {
         let highest = self.highest_version();
         // Sometimes choose a version that does not exist.
         let version = random.random_range(1..=highest + 1);
         match kind {
-            Kind::Put => Call::Put {
+            CallKind::Put => Call::Put {
                 value: self.known_value(random).filter(|_| repeats).unwrap_or_else(new),
             },
-            Kind::CreateVersion => Call::CreateVersion {
+            CallKind::CreateVersion => Call::CreateVersion {
                 version: random.random_range(1..=highest + 3),
                 value: new(),
             },
-            Kind::Activate => Call::Activate { version },
-            Kind::Get | Kind::List => Call::Get,
-            Kind::GetVersion => Call::GetVersion { version },
-            Kind::Poll => Call::Poll {
+            CallKind::Activate => Call::Activate { version },
+            CallKind::Get | CallKind::List => Call::Get,
+            CallKind::GetVersion => Call::GetVersion { version },
+            CallKind::Poll => Call::Poll {
                 version: self
                     .polled_version()
                     .filter(|_| random.random_range(0..10) < 8)
                     .unwrap_or(version),
             },
-            Kind::Info => Call::Info,
-            Kind::DeleteVersion => Call::DeleteVersion { version },
-            Kind::Delete => Call::Delete,
+            CallKind::Info => Call::Info,
+            CallKind::DeleteVersion => Call::DeleteVersion { version },
+            CallKind::Delete => Call::Delete,
         }
     }
 
@@ -459,21 +463,23 @@ impl pool::PooledSecret {
     fn learn(&self, call: &Call, outcome: &Outcome) {
         let answer = match outcome {
             Outcome::Ok { answer } => answer,
-            Outcome::Info { .. } if call.writes() => return self.saw_unknown(),
+            Outcome::Info { .. } if call.is_write() => return self.observe_unknown_write(),
             Outcome::Info { .. } | Outcome::Fail { .. } => return,
         };
         match (answer, call) {
-            (Answer::Version { version }, Call::Put { value }) => self.saw_value(*version, *value),
-            (Answer::Version { version }, Call::CheckAndSet { value, .. }) => {
-                self.saw_value(*version, *value);
-                self.saw_active(*version);
+            (NodeResponse::Version { version }, Call::Put { value }) => self.observe_value(*version, *value),
+            (NodeResponse::Version { version }, Call::CheckAndSet { value, .. }) => {
+                self.observe_value(*version, *value);
+                self.observe_active(*version);
             }
-            (Answer::Done, Call::CreateVersion { version, value }) => {
-                self.saw_value(*version, *value);
-                self.saw_active(*version);
+            (NodeResponse::Done, Call::CreateVersion { version, value }) => {
+                self.observe_value(*version, *value);
+                self.observe_active(*version);
             }
-            (Answer::Done, Call::Activate { version }) => self.saw_active(*version),
-            (Answer::Value { version, .. }, Call::Get | Call::Poll { .. }) => self.saw_active(*version),
+            (NodeResponse::Done, Call::Activate { version }) => self.observe_active(*version),
+            (NodeResponse::Value { version, .. }, Call::Get | Call::Poll { .. }) => {
+                self.observe_active(*version)
+            }
             _ => {}
         }
     }

@@ -35,11 +35,11 @@ pub(super) struct PooledSecret {
     pub(super) name: String,
     calls: AtomicU32,
     unknown: AtomicU32,
-    known: Mutex<Known>,
+    known: Mutex<ObservedState>,
 }
 
 #[derive(Default)]
-struct Known {
+struct ObservedState {
     highest: u32,
     active: Option<u32>,
     values: Vec<u64>,
@@ -104,34 +104,34 @@ impl Secrets {
 impl PooledSecret {
     /// Returns the highest version that any client has seen.
     pub(super) fn highest_version(&self) -> u32 {
-        self.known().highest
+        self.observed().highest
     }
 
     /// Returns the version that a client last saw as active.
     pub(super) fn polled_version(&self) -> Option<u32> {
-        self.known().active
+        self.observed().active
     }
 
     /// Picks a value that the secret once had.
     pub(super) fn known_value(&self, random: &mut impl Rng) -> Option<u64> {
-        self.known().values.choose(random).copied()
+        self.observed().values.choose(random).copied()
     }
 
-    pub(super) fn saw_value(&self, version: u32, value: u64) {
-        let mut known = self.known();
+    pub(super) fn observe_value(&self, version: u32, value: u64) {
+        let mut known = self.observed();
         known.highest = known.highest.max(version);
         known.values.push(value);
     }
 
-    pub(super) fn saw_active(&self, version: u32) {
-        self.known().active = Some(version);
+    pub(super) fn observe_active(&self, version: u32) {
+        self.observed().active = Some(version);
     }
 
-    pub(super) fn saw_unknown(&self) {
+    pub(super) fn observe_unknown_write(&self) {
         self.unknown.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn observed(&self) -> MutexGuard<'_, ObservedState> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -157,8 +157,8 @@ mod tests {
         let mut drawn = || pool.draw(&mut random).name.clone();
         assert_eq!([drawn(), drawn(), drawn(), drawn()], ["a/1", "a/1", "a/1", "a/2"]);
         let secret = pool.draw(&mut StdRng::seed_from_u64(2));
-        secret.saw_unknown();
-        secret.saw_unknown();
+        secret.observe_unknown_write();
+        secret.observe_unknown_write();
         assert_eq!(pool.draw(&mut StdRng::seed_from_u64(3)).name, "a/3");
         assert_eq!(pool.names(), ["a/1", "a/2", "a/3"]);
     }

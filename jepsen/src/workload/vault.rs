@@ -1,9 +1,9 @@
 //! Workloads for Vault's API: check-and-set writes, limited-use tokens and token revocation.
 
-use super::{AFTER_FAILURE, Pool, Shared};
+use super::{FAILURE_BACKOFF, Pool, SharedState};
 use crate::{
     client::Caller,
-    history::{Answer, Call, Outcome},
+    history::{Call, NodeResponse, Outcome},
 };
 use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use std::{
@@ -19,8 +19,8 @@ const TOKENS: usize = 2;
 /// The highest use limit of a token.
 const USES_MAX: u32 = 6;
 /// The percentages of calls that revoke and that renew a token.
-const REVOCATIONS_OF_100: u32 = 8;
-const RENEWALS_OF_100: u32 = 20;
+const REVOCATION_PERCENT: u32 = 8;
+const RENEWAL_PERCENT: u32 = 20;
 
 /// The tokens that a workload is using.
 #[derive(Default)]
@@ -29,31 +29,31 @@ pub struct TokenPool(Mutex<Vec<u64>>);
 impl TokenPool {
     /// Picks a random token, or returns `None` if there are fewer than `TOKENS`.
     fn draw(&self, random: &mut StdRng) -> Option<u64> {
-        let held = self.held();
+        let held = self.lock();
         held.choose(random).copied().filter(|_| held.len() >= TOKENS)
     }
 
     /// Picks a random token, however few there are.
     fn any(&self, random: &mut StdRng) -> Option<u64> {
-        self.held().choose(random).copied()
+        self.lock().choose(random).copied()
     }
 
     fn add(&self, token: u64) {
-        self.held().push(token);
+        self.lock().push(token);
     }
 
     fn drop(&self, token: u64) {
-        self.held().retain(|held| *held != token);
+        self.lock().retain(|held| *held != token);
     }
 
-    fn held(&self) -> MutexGuard<'_, Vec<u64>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<u64>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Reads secrets, and writes them with check-and-set on the last version seen.
-pub(super) async fn check_and_set(mut caller: Caller, pool: &Pool, shared: &Shared, mut random: StdRng) {
-    while !shared.is_over() {
+pub(super) async fn check_and_set(mut caller: Caller, pool: &Pool, shared: &SharedState, mut random: StdRng) {
+    while !shared.is_stopped() {
         let secret = pool.draw(&mut random);
         let call = match random.random_range(0..10) {
             0..4 => Call::Get,
@@ -70,13 +70,18 @@ pub(super) async fn check_and_set(mut caller: Caller, pool: &Pool, shared: &Shar
 }
 
 /// Races the other clients to use up limited-use tokens.
-pub(super) async fn counted(mut caller: Caller, held: &TokenPool, shared: &Shared, mut random: StdRng) {
-    while !shared.is_over() {
+pub(super) async fn run_limited_uses(
+    mut caller: Caller,
+    held: &TokenPool,
+    shared: &SharedState,
+    mut random: StdRng,
+) {
+    while !shared.is_stopped() {
         let Some(token) = held.draw(&mut random) else {
             let uses = random.random_range(1..=USES_MAX);
             let token = shared.new_value();
             let call = Call::MakeToken { token, uses };
-            make(&mut caller, held, token, call, &mut random).await;
+            create_token(&mut caller, held, token, call, &mut random).await;
             continue;
         };
         let node = random.random_range(0..caller.nodes());
@@ -90,23 +95,28 @@ pub(super) async fn counted(mut caller: Caller, held: &TokenPool, shared: &Share
 
 /// Uses and renews tokens, some of them child tokens, and occasionally revokes one. Immediately after a
 /// revocation it tries the token on every node.
-pub(super) async fn revoked(mut caller: Caller, held: &TokenPool, shared: &Shared, mut random: StdRng) {
-    while !shared.is_over() {
+pub(super) async fn run_revocations(
+    mut caller: Caller,
+    held: &TokenPool,
+    shared: &SharedState,
+    mut random: StdRng,
+) {
+    while !shared.is_stopped() {
         let Some(token) = held.draw(&mut random) else {
             let token = shared.new_value();
             let call = match held.any(&mut random) {
                 Some(above) => Call::MakeTokenBelow { token, above },
                 None => Call::MakeToken { token, uses: 0 },
             };
-            make(&mut caller, held, token, call, &mut random).await;
+            create_token(&mut caller, held, token, call, &mut random).await;
             continue;
         };
         let node = random.random_range(0..caller.nodes());
         let drawn = random.random_range(0..100);
-        let revokes = drawn < REVOCATIONS_OF_100;
+        let revokes = drawn < REVOCATION_PERCENT;
         let call = if revokes {
             Call::RevokeToken { token }
-        } else if drawn < REVOCATIONS_OF_100 + RENEWALS_OF_100 {
+        } else if drawn < REVOCATION_PERCENT + RENEWAL_PERCENT {
             Call::RenewToken { token }
         } else {
             Call::UseToken { token }
@@ -127,14 +137,17 @@ pub(super) async fn revoked(mut caller: Caller, held: &TokenPool, shared: &Share
 }
 
 /// Creates a token and adds it to `held`. If the parent was revoked, it drops the parent instead.
-async fn make(caller: &mut Caller, held: &TokenPool, token: u64, call: Call, random: &mut StdRng) {
+async fn create_token(caller: &mut Caller, held: &TokenPool, token: u64, call: Call, random: &mut StdRng) {
     let node = random.random_range(0..caller.nodes());
     let above = match call {
         Call::MakeTokenBelow { above, .. } => Some(above),
         _ => None,
     };
     let outcome = caller.call(node, None, call).await;
-    if let Outcome::Ok { answer: Answer::Done } = outcome {
+    if let Outcome::Ok {
+        answer: NodeResponse::Done,
+    } = outcome
+    {
         held.add(token);
     }
     if let (true, Some(above)) = (is_denied(&outcome), above) {
@@ -147,14 +160,14 @@ fn is_denied(outcome: &Outcome) -> bool {
     matches!(
         outcome,
         Outcome::Ok {
-            answer: Answer::Denied
+            answer: NodeResponse::Denied
         }
     )
 }
 
 async fn pause(outcome: &Outcome, random: &mut StdRng) {
     if matches!(outcome, Outcome::Fail { .. }) {
-        sleep(AFTER_FAILURE).await;
+        sleep(FAILURE_BACKOFF).await;
     }
     sleep(Duration::from_millis(random.random_range(0..=2 * THINK_MS))).await;
 }

@@ -2,9 +2,9 @@
 //! accepted.
 
 use super::{
-    ClusterConfig, OwnIdentity, PAUSE, STEP_DEADLINE, ask,
-    messages::{FormationAnswer, FormationRequest, Proposal},
-    others,
+    ClusterConfig, OwnIdentity, RETRY_INTERVAL, STEP_TIMEOUT,
+    messages::{FormationRequest, FormationResponse, Proposal},
+    other_nodes, send_to_configured,
 };
 use crate::{
     identity::{ClusterId, NodeRecord, RaftId},
@@ -38,7 +38,7 @@ pub(super) async fn propose(own: &OwnIdentity) -> io::Result<()> {
     let formation = formation_of(configured, &proposal, true)
         .ok_or_else(|| io::Error::other("this node is not among the configured nodes"))?;
     tracing::info!(cluster_id = %proposal.cluster_id, "proposing a new cluster");
-    own.step(Identity::Accepted(formation)).await
+    own.advance(Identity::Accepted(formation)).await
 }
 
 /// Sends this node's proposal until every other node has accepted it.
@@ -50,25 +50,25 @@ pub(crate) async fn collect_acceptances(
     let proposal = Proposal {
         cluster_id: formation.cluster_id,
         cluster_name: formation.cluster_name.clone(),
-        members: records(formation),
+        members: member_records(formation),
         dev: formation.dev,
     };
-    let asked = others(&own.configured).map(|node| {
+    let asked = other_nodes(&own.configured).map(|node| {
         let proposal = &proposal;
         async move {
             let mut said = String::new();
             loop {
                 let request = FormationRequest::Propose(proposal.clone());
-                let reason = match ask(transport, node, request, STEP_DEADLINE).await {
-                    Ok(FormationAnswer::Accepted) => return,
-                    Ok(FormationAnswer::Refused(reason)) | Err(reason) => reason,
+                let reason = match send_to_configured(transport, node, request, STEP_TIMEOUT).await {
+                    Ok(FormationResponse::Accepted) => return,
+                    Ok(FormationResponse::Refused(reason)) | Err(reason) => reason,
                     Ok(_) => "unexpected response to a bootstrap proposal".into(),
                 };
                 if reason != said {
                     tracing::warn!(node = %node.0, %reason, "a node has not accepted the cluster yet");
                     said = reason;
                 }
-                tokio::time::sleep(jittered(PAUSE)).await;
+                tokio::time::sleep(jittered(RETRY_INTERVAL)).await;
             }
         }
     });
@@ -76,7 +76,11 @@ pub(crate) async fn collect_acceptances(
 }
 
 /// Accepts or rejects another node's proposal. An acceptance is durable when this returns.
-pub(crate) async fn consider(own: &OwnIdentity, from: &Peer, proposal: Proposal) -> Result<(), String> {
+pub(crate) async fn handle_proposal(
+    own: &OwnIdentity,
+    from: &Peer,
+    proposal: Proposal,
+) -> Result<(), String> {
     let configured = &own.configured;
     let first = configured.nodes.first().map(|(name, _)| name);
     if first != Some(&from.name) {
@@ -101,7 +105,7 @@ pub(crate) async fn consider(own: &OwnIdentity, from: &Peer, proposal: Proposal)
     let formation = formation_of(configured, &proposal, false)
         .ok_or_else(|| "this node is not among the proposed members".to_owned())?;
     let _one_step_at_a_time = own.forming.lock().await;
-    match own.present() {
+    match own.current() {
         Identity::Empty => {
             if let Some(cluster_id) = own.set_aside_from {
                 return Err(format!(
@@ -109,7 +113,7 @@ pub(crate) async fn consider(own: &OwnIdentity, from: &Peer, proposal: Proposal)
                 ));
             }
             tracing::info!(cluster_id = %proposal.cluster_id, raft_id = %formation.raft_id, "accepting a new cluster");
-            own.step(Identity::Accepted(formation))
+            own.advance(Identity::Accepted(formation))
                 .await
                 .map_err(|error| error.to_string())
         }
@@ -128,7 +132,7 @@ pub(crate) async fn consider(own: &OwnIdentity, from: &Peer, proposal: Proposal)
 }
 
 /// A formation's members, by Raft id.
-pub(crate) fn records(formation: &Formation) -> BTreeMap<RaftId, NodeRecord> {
+pub(crate) fn member_records(formation: &Formation) -> BTreeMap<RaftId, NodeRecord> {
     formation
         .members
         .iter()

@@ -20,13 +20,13 @@ use std::{
 /// The name of the snapshot directory within a data directory.
 pub(crate) const SNAPSHOT_DIRECTORY: &str = "snapshots";
 /// The directories that are set aside in addition to the log.
-const SET_ASIDE: [&str; 2] = ["state", SNAPSHOT_DIRECTORY];
+const SET_ASIDE_DIRECTORIES: [&str; 2] = ["state", SNAPSHOT_DIRECTORY];
 
 /// The marker file that records that the data was set aside, and its cluster ID.
-const MARK: &str = "set-aside";
+const MARKER_FILE: &str = "set-aside";
 
 #[derive(Serialize, Deserialize)]
-struct MarkRecord {
+struct MarkerRecord {
     cluster_id: ClusterId,
 }
 
@@ -36,13 +36,14 @@ struct MarkRecord {
 ///
 /// # Errors
 /// The marker file is unreadable or corrupt.
-pub(super) fn set_aside_from(data_dir: &Path) -> io::Result<Option<ClusterId>> {
-    let bytes = match fs::read(data_dir.join(MARK)) {
+pub(super) fn previous_cluster_id(data_dir: &Path) -> io::Result<Option<ClusterId>> {
+    let bytes = match fs::read(data_dir.join(MARKER_FILE)) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
     };
-    let record: MarkRecord = record::open(&bytes, &data_dir.display().to_string(), "the `set-aside` file")?;
+    let record: MarkerRecord =
+        record::decode_checksummed(&bytes, &data_dir.display().to_string(), "the `set-aside` file")?;
     Ok(Some(record.cluster_id))
 }
 
@@ -58,14 +59,14 @@ pub fn set_aside_if_reverted(data_dir: &Path, disk: &dyn LogDisk) -> io::Result<
         return Ok(None);
     }
     // Open the whole log only if the quick check cannot rule out a marker.
-    if let Ok(Identity::Empty | Identity::Accepted(_) | Identity::Member(_)) = IdentityStore::look(disk) {
+    if let Ok(Identity::Empty | Identity::Accepted(_) | Identity::Member(_)) = IdentityStore::peek(disk) {
         return Ok(None);
     }
     let identity = IdentityStore::new(disk.open()?, OnFatal::exit()).load()?;
     let (was, reason) = match identity {
         Identity::Reverted { was, reason } => (was, reason),
         Identity::Disproved { was, reason, by } => {
-            let refused = disproved(&was, &reason, by);
+            let refused = corrupt_directory_error(&was, &reason, by);
             return Err(io::Error::new(
                 refused.kind(),
                 format!("{}: {refused}", data_dir.display()),
@@ -75,12 +76,12 @@ pub fn set_aside_if_reverted(data_dir: &Path, disk: &dyn LogDisk) -> io::Result<
     };
     let aside = data_dir.join(format!("reverted-{}", was.raft_id));
     tracing::warn!(%reason, aside = %aside.display(), "setting the reverted disk's data aside");
-    let mark = MarkRecord {
+    let mark = MarkerRecord {
         cluster_id: was.cluster_id,
     };
-    replace_file(data_dir, MARK, &record::seal(&mark))?;
+    replace_file(data_dir, MARKER_FILE, &record::encode_checksummed(&mark))?;
     fs::create_dir_all(&aside)?;
-    for name in SET_ASIDE {
+    for name in SET_ASIDE_DIRECTORIES {
         let path = data_dir.join(name);
         if path.exists() {
             fs::rename(&path, aside.join(name))?;
@@ -100,15 +101,15 @@ pub fn set_aside_if_reverted(data_dir: &Path, disk: &dyn LogDisk) -> io::Result<
 ///
 /// # Errors
 /// An I/O error, which names the path.
-pub fn acquit(disk: &dyn LogDisk) -> io::Result<bool> {
+pub fn clear_corruption_marker(disk: &dyn LogDisk) -> io::Result<bool> {
     if !disk.exists() {
         return Ok(false);
     }
-    IdentityStore::new(disk.open()?, OnFatal::exit()).acquit()
+    IdentityStore::new(disk.open()?, OnFatal::exit()).clear_corruption_marker()
 }
 
 /// The startup error for a disproved directory, with recovery instructions.
-pub(crate) fn disproved(was: &Formation, reason: &str, by: Evidence) -> io::Error {
+pub(crate) fn corrupt_directory_error(was: &Formation, reason: &str, by: Evidence) -> io::Error {
     let raft_id = was.raft_id;
     let or = match by {
         Evidence::Majority => "",

@@ -5,9 +5,9 @@
 //! may have been removed or partitioned without knowing it.
 
 use super::{
-    ClusterConfig, OwnIdentity, PAUSE, STEP_DEADLINE, ask, bootstrap,
-    messages::{FormationAnswer, FormationRequest, JoinGrant, Standing},
-    others,
+    ClusterConfig, OwnIdentity, RETRY_INTERVAL, STEP_TIMEOUT, bootstrap,
+    messages::{FormationRequest, FormationResponse, FormationState, JoinGrant},
+    other_nodes, send_to_configured,
 };
 use crate::{
     identity::{ClusterId, NodeRecord},
@@ -18,7 +18,7 @@ use futures::future::join_all;
 use std::{io, sync::Arc, time::Duration};
 
 /// The timeout of a join request, which has to commit a new Raft ID.
-const JOIN_DEADLINE: Duration = Duration::from_secs(30);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause after a rejected join request.
 const JOIN_PAUSE: Duration = Duration::from_secs(2);
 
@@ -34,21 +34,21 @@ pub(crate) async fn find_cluster(
         let prospect = discover(own, transport).await;
         // The cluster that peers report may be one that this node has accepted in the meantime. It then has
         // an ID there, and asking for another would leave an orphaned member.
-        if own.present() != Identity::Empty {
+        if own.current() != Identity::Empty {
             return Ok(());
         }
         let pause = match prospect {
             Discovery::Formable => {
                 let _one_step_at_a_time = own.forming.lock().await;
-                if own.present() == Identity::Empty {
+                if own.current() == Identity::Empty {
                     bootstrap::propose(own).await?;
                 }
-                PAUSE
+                RETRY_INTERVAL
             }
             Discovery::Members(nodes) => {
                 let node = &nodes[refusals % nodes.len()];
                 match join(own, transport, node).await {
-                    Ok(()) => PAUSE,
+                    Ok(()) => RETRY_INTERVAL,
                     Err(reason) => {
                         refusals = refusals.wrapping_add(1);
                         say(format!(
@@ -61,7 +61,7 @@ pub(crate) async fn find_cluster(
             }
             Discovery::Wait(reason) => {
                 say(reason);
-                PAUSE
+                RETRY_INTERVAL
             }
         };
         let changed = identity.wait_for(|identity| *identity != Identity::Empty);
@@ -83,10 +83,10 @@ enum Discovery {
 
 async fn discover(own: &OwnIdentity, transport: &Arc<Transport>) -> Discovery {
     let configured = &own.configured;
-    let asked = others(configured).map(|node| async move {
+    let asked = other_nodes(configured).map(|node| async move {
         (
             node,
-            ask(transport, node, FormationRequest::Inquire, STEP_DEADLINE).await,
+            send_to_configured(transport, node, FormationRequest::Inquire, STEP_TIMEOUT).await,
         )
     });
     let mut unreachable = Vec::new();
@@ -96,10 +96,14 @@ async fn discover(own: &OwnIdentity, transport: &Arc<Transport>) -> Discovery {
     set_aside.extend(own.set_aside_from.map(|from| (&configured.node_name, from)));
     for (node, answer) in join_all(asked).await {
         match answer {
-            Ok(FormationAnswer::Standing(Standing::Empty)) => {}
-            Ok(FormationAnswer::Standing(Standing::Accepted(cluster_id))) => accepted.push(cluster_id),
-            Ok(FormationAnswer::Standing(Standing::Formed(cluster_id))) => formed.push((node, cluster_id)),
-            Ok(FormationAnswer::Standing(Standing::SetAside(cluster_id))) => {
+            Ok(FormationResponse::Standing(FormationState::Empty)) => {}
+            Ok(FormationResponse::Standing(FormationState::Accepted(cluster_id))) => {
+                accepted.push(cluster_id)
+            }
+            Ok(FormationResponse::Standing(FormationState::Formed(cluster_id))) => {
+                formed.push((node, cluster_id))
+            }
+            Ok(FormationResponse::Standing(FormationState::SetAside(cluster_id))) => {
                 set_aside.push((&node.0, cluster_id));
             }
             _ => unreachable.push(node.0.as_str()),
@@ -152,7 +156,7 @@ async fn discover(own: &OwnIdentity, transport: &Arc<Transport>) -> Discovery {
 
 /// A planted fault: reuses this node's first Raft ID although its disk is empty.
 #[cfg(feature = "planted-faults")]
-async fn take_first_id_again(own: &OwnIdentity, cluster_id: ClusterId) -> Discovery {
+async fn reuse_first_id(own: &OwnIdentity, cluster_id: ClusterId) -> Discovery {
     let configured = &own.configured;
     let members: std::collections::BTreeMap<_, _> = (1..)
         .map(crate::identity::RaftId)
@@ -179,29 +183,29 @@ async fn take_first_id_again(own: &OwnIdentity, cluster_id: ClusterId) -> Discov
 }
 
 async fn join(own: &OwnIdentity, transport: &Arc<Transport>, node: &(String, String)) -> Result<(), String> {
-    let mut answer = ask(transport, node, FormationRequest::Join, JOIN_DEADLINE).await?;
-    if let FormationAnswer::AskLeader(NodeRecord { name, address }) = answer {
+    let mut answer = send_to_configured(transport, node, FormationRequest::Join, JOIN_TIMEOUT).await?;
+    if let FormationResponse::AskLeader(NodeRecord { name, address }) = answer {
         let leader = (name, address);
-        answer = ask(transport, &leader, FormationRequest::Join, JOIN_DEADLINE)
+        answer = send_to_configured(transport, &leader, FormationRequest::Join, JOIN_TIMEOUT)
             .await
             .map_err(|reason| format!("it redirected to the leader, {}: {reason}", leader.0))?;
     }
     match answer {
-        FormationAnswer::Granted(grant) => {
+        FormationResponse::Granted(grant) => {
             let _one_step_at_a_time = own.forming.lock().await;
-            if own.present() != Identity::Empty {
+            if own.current() != Identity::Empty {
                 return Ok(());
             }
             if own.set_aside_from.is_some_and(|from| from != grant.cluster_id) {
                 return Err(format!("it belongs to a different cluster, {}", grant.cluster_id));
             }
             tracing::info!(cluster_id = %grant.cluster_id, raft_id = %grant.raft_id, "joining a cluster");
-            own.step(Identity::Member(formation_of(&own.configured, grant)))
+            own.advance(Identity::Member(formation_of(&own.configured, grant)))
                 .await
                 .map_err(|error| error.to_string())
         }
-        FormationAnswer::Refused(reason) => Err(reason),
-        FormationAnswer::AskLeader(_) => Err("leadership is changing".into()),
+        FormationResponse::Refused(reason) => Err(reason),
+        FormationResponse::AskLeader(_) => Err("leadership is changing".into()),
         _ => Err("unexpected response to a join request".into()),
     }
 }

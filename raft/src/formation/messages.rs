@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 /// A bootstrap or join request. The variant order is part of the format: only append.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum FormationRequest {
-    /// Asks for the node's [`Standing`].
+    /// Asks for the node's [`FormationState`].
     Inquire,
     /// Asks the node to accept a new cluster.
     Propose(Proposal),
@@ -17,9 +17,9 @@ pub enum FormationRequest {
 
 /// The response to a [`FormationRequest`]. The variant order is part of the format: only append.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum FormationAnswer {
+pub enum FormationResponse {
     /// The response to an inquiry.
-    Standing(Standing),
+    Standing(FormationState),
     /// The proposal is stored durably.
     Accepted,
     /// The node may join.
@@ -32,7 +32,7 @@ pub enum FormationAnswer {
 
 /// Why this node does not grant a join request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum JoinRefusal {
+pub enum JoinRejection {
     /// Only the leader grants joins, and the joining node must authenticate to it directly.
     AskLeader(NodeRecord),
     /// Rejected, temporarily or permanently, with a human-readable reason. The node retries every few
@@ -40,13 +40,13 @@ pub enum JoinRefusal {
     Because(String),
 }
 
-impl From<String> for JoinRefusal {
+impl From<String> for JoinRejection {
     fn from(reason: String) -> Self {
         Self::Because(reason)
     }
 }
 
-impl From<&str> for JoinRefusal {
+impl From<&str> for JoinRejection {
     fn from(reason: &str) -> Self {
         Self::Because(reason.to_owned())
     }
@@ -54,7 +54,7 @@ impl From<&str> for JoinRefusal {
 
 /// Whether a node belongs to a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Standing {
+pub enum FormationState {
     /// Its directory is empty.
     Empty,
     /// It accepted this cluster's proposal, but does not know whether the bootstrap completed.
@@ -90,3 +90,9 @@ pub struct JoinGrant {
     /// Whether this is a development cluster.
     pub dev: bool,
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{
+    FormationResponse as FormationAnswer, FormationState as Standing, JoinRejection as JoinRefusal,
+};

@@ -6,7 +6,7 @@
 //! - `bootstrap`: if every configured node is empty, the first one proposes a cluster. Each node syncs its
 //!   acceptance, and the proposer initializes Raft only when all have accepted.
 //! - `joining`: otherwise the node asks to join, gets an ID through the log, and starts as a learner.
-//! - `founding`: an operator creates a single-node cluster from an existing state.
+//! - `staged_cluster`: an operator creates a single-node cluster from an existing state.
 //!
 //! Every step can be repeated after a crash. The proposal stays the same as long as the proposer's disk
 //! lasts, and a proposer that lost its disk cannot propose again while another node remembers the first
@@ -14,73 +14,80 @@
 
 mod bootstrap;
 pub(crate) mod directory;
-mod founding;
 mod joining;
 pub mod messages;
 mod own_identity;
+mod staged_cluster;
 
-pub(crate) use bootstrap::{collect_acceptances, consider, records};
-pub(crate) use directory::disproved;
-pub use directory::{acquit, set_aside_if_reverted};
-pub use founding::{Founded, Founding, finish_founding};
+pub(crate) use bootstrap::{collect_acceptances, handle_proposal, member_records};
+pub(crate) use directory::corrupt_directory_error;
+pub use directory::{clear_corruption_marker, set_aside_if_reverted};
 pub(crate) use joining::find_cluster;
 pub(crate) use own_identity::{ClusterConfig, OwnIdentity};
+pub use staged_cluster::{RestoredCluster, StagedCluster, finish_staged_cluster};
 
 use crate::transport::{
     Target, Transport,
     greeting::Lane,
-    messages::{Question, Reply},
+    messages::{RequestMessage, ResponseMessage},
 };
 use bytes::Bytes;
-use messages::{FormationAnswer, FormationRequest};
+use messages::{FormationRequest, FormationResponse};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 /// The timeout of a request that the other node answers from its own disk.
-const STEP_DEADLINE: Duration = Duration::from_secs(5);
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between attempts while there is nothing to do.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Sends a request to a configured node, whatever its current incarnation is.
-async fn ask(
+async fn send_to_configured(
     transport: &Arc<Transport>,
     (name, address): &(String, String),
     request: FormationRequest,
     deadline: Duration,
-) -> Result<FormationAnswer, String> {
+) -> Result<FormationResponse, String> {
     let target = Target {
         name: name.clone(),
         address: address.clone(),
         raft_id: None,
     };
-    ask_node(transport, &target, request, deadline).await
+    send_to_target(transport, &target, request, deadline).await
 }
 
 /// Sends a formation request to one node.
-pub(crate) async fn ask_node(
+pub(crate) async fn send_to_target(
     transport: &Arc<Transport>,
     target: &Target,
     request: FormationRequest,
     deadline: Duration,
-) -> Result<FormationAnswer, String> {
+) -> Result<FormationResponse, String> {
     let link = transport.link(target, Lane::Control);
     match link
-        .ask(
-            Question::Formation(request),
+        .request(
+            RequestMessage::Formation(request),
             Bytes::new(),
             Instant::now() + deadline,
         )
         .await
     {
-        Ok((Reply::Formation(answer), _)) => Ok(answer),
-        Ok((Reply::Refused(refusal), _)) => Err(refusal.to_string()),
+        Ok((ResponseMessage::Formation(answer), _)) => Ok(answer),
+        Ok((ResponseMessage::Refused(refusal), _)) => Err(refusal.to_string()),
         Ok(_) => Err("unexpected response to a formation request".into()),
         Err(fault) => Err(fault.to_string()),
     }
 }
 
 /// Every configured node but this one.
-fn others(configured: &ClusterConfig) -> impl Iterator<Item = &(String, String)> {
+fn other_nodes(configured: &ClusterConfig) -> impl Iterator<Item = &(String, String)> {
     let own = &configured.node_name;
     configured.nodes.iter().filter(move |(name, _)| name != own)
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{
+    RestoredCluster as Founded, StagedCluster as Founding, clear_corruption_marker as acquit,
+    finish_staged_cluster as finish_founding,
+};

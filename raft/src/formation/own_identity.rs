@@ -1,6 +1,6 @@
 //! The identity of this node's data directory, with durable updates and change notifications.
 
-use super::directory::set_aside_from;
+use super::directory::previous_cluster_id;
 use crate::{
     identity::{ClusterId, RaftId},
     storage::{
@@ -8,7 +8,7 @@ use crate::{
         fatal::OnFatal,
         identity_store::{Identity, IdentityStore},
     },
-    transport::sending_snapshot::off_thread,
+    transport::sending_snapshot::run_blocking,
 };
 use std::{
     io,
@@ -54,7 +54,7 @@ impl OwnIdentity {
         let present = store.load_for(&configured.cluster_name, &configured.node_name)?;
         Ok(Self {
             configured,
-            set_aside_from: set_aside_from(data_dir)?,
+            set_aside_from: previous_cluster_id(data_dir)?,
             forming: tokio::sync::Mutex::default(),
             present: watch::Sender::new(present),
             store: Mutex::new(Some(store)),
@@ -62,7 +62,7 @@ impl OwnIdentity {
     }
 
     /// Returns the current identity.
-    pub fn present(&self) -> Identity {
+    pub fn current(&self) -> Identity {
         self.present.borrow().clone()
     }
 
@@ -85,12 +85,12 @@ impl OwnIdentity {
     ///
     /// # Errors
     /// An I/O error, or the node has stopped.
-    pub async fn step(&self, next: Identity) -> io::Result<()> {
+    pub async fn advance(&self, next: Identity) -> io::Result<()> {
         let store = self.locked_store().clone();
         let store =
             store.ok_or_else(|| io::Error::new(io::ErrorKind::NotConnected, "the node has stopped"))?;
         let saved = next.clone();
-        off_thread(move || store.save(&saved)).await?;
+        run_blocking(move || store.save(&saved)).await?;
         self.present.send_replace(next);
         Ok(())
     }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// A follower starts an election after it has heard nothing for the lease (twice the election timeout) plus
 /// its own random timeout (one to two times), so after three to four times the configured timeout. With 150
 /// ms, a killed leader is replaced after 450 to 600 ms. All these are times on openraft's clock, which runs
-/// slower if the nodes are far apart ([`crate::runtime::Pace`]).
+/// slower if the nodes are far apart ([`crate::runtime::ScaledClock`]).
 pub(super) fn raft_config(options: &RaftOptions) -> Result<Arc<Config>, StartError> {
     let election_timeout = options.election_timeout.unwrap_or(NEAR_ELECTION_TIMEOUT);
     let election_ms = election_timeout.as_millis() as u64;

@@ -3,16 +3,16 @@
 use super::{
     Member, Peer, PeerService, RaftStatus, Role,
     options::RaftOptions,
-    peer_rtt::{Distances, NEAR_ELECTION_TIMEOUT},
-    peer_space::{Leader, PeerSpace},
+    peer_rtt::{NEAR_ELECTION_TIMEOUT, PeerRoundTrips},
+    peer_space::{LeaderState, PeerSpace},
 };
 use crate::{
     formation::{
         self, OwnIdentity,
-        messages::{FormationAnswer, FormationRequest, JoinRefusal, Standing},
+        messages::{FormationRequest, FormationResponse, FormationState, JoinRejection},
     },
     identity::{ClusterId, NodeRecord, RaftId},
-    runtime::{Pace, Runtime},
+    runtime::{Runtime, ScaledClock},
     storage::{
         engine::LogEngine,
         identity_store::Identity,
@@ -22,10 +22,10 @@ use crate::{
         state_machine_adapter::StateMachineThread,
     },
     transport::{
-        acknowledged::{Acknowledged, Durable},
+        acknowledged::{AcknowledgedState, DurableState},
         endpoint::Endpoint,
         host::Host,
-        sending_snapshot::off_thread,
+        sending_snapshot::run_blocking,
     },
     types::{LogTypes, Raft, SnapshotMeta},
 };
@@ -65,9 +65,9 @@ pub(crate) struct Core {
     /// How often a member rejected this node's snapshot as invalid.
     pub doubts: watch::Sender<u64>,
     /// The round-trip times to the other members.
-    pub distances: Distances,
+    pub distances: PeerRoundTrips,
     /// The clock that openraft reads.
-    pub pace: Pace,
+    pub pace: ScaledClock,
     probe: Arc<dyn SpaceProbe>,
     raft: watch::Sender<Option<Raft>>,
     /// Set when shutdown is requested. The node keeps participating until it has transferred leadership.
@@ -108,8 +108,8 @@ impl Core {
             may_lead: AtomicBool::new(true),
             space,
             doubts: watch::Sender::default(),
-            distances: Distances::default(),
-            pace: Pace::default(),
+            distances: PeerRoundTrips::default(),
+            pace: ScaledClock::default(),
             probe,
             raft: watch::Sender::default(),
             leaving: AtomicBool::new(false),
@@ -128,7 +128,7 @@ impl Core {
 
     /// Whether the cluster was bootstrapped as a development cluster.
     pub fn dev(&self) -> bool {
-        self.identity.present().formation().is_some_and(|of| of.dev)
+        self.identity.current().formation().is_some_and(|of| of.dev)
     }
 
     /// Returns the openraft handle, if Raft is running.
@@ -158,7 +158,7 @@ impl Core {
         if self.withdrawn.swap(true, Ordering::SeqCst) {
             return false;
         }
-        self.end_raft();
+        self.shut_down_raft();
         true
     }
 
@@ -171,8 +171,8 @@ impl Core {
     ///
     /// # Errors
     /// The node has stopped.
-    pub fn opened(&self) -> io::Result<Resources> {
-        self.locked_opened()
+    pub fn resources(&self) -> io::Result<Resources> {
+        self.lock_resources()
             .clone()
             .ok_or_else(|| io::Error::new(io::ErrorKind::NotConnected, "the node has stopped"))
     }
@@ -181,11 +181,11 @@ impl Core {
     /// engine is dropped.
     pub fn close(&self) -> Option<Arc<dyn LogEngine>> {
         self.identity.close();
-        self.locked_opened().take().map(|opened| opened.engine)
+        self.lock_resources().take().map(|opened| opened.engine)
     }
 
     /// Stops standing for election, because the node is about to shut down.
-    pub fn leave(&self) {
+    pub fn prepare_to_leave(&self) {
         self.leaving.store(true, Ordering::Release);
         if let Some(raft) = self.running() {
             raft.runtime_config().elect(false);
@@ -202,13 +202,13 @@ impl Core {
     }
 
     /// Waits until the openraft handle is unpublished.
-    pub async fn retired(&self) {
+    pub async fn wait_retired(&self) {
         // The sender lives as long as `self`.
         let _ = self.raft.subscribe().wait_for(Option::is_none).await;
     }
 
     /// Marks the node as stopping. From now on, a task that ends does not halt it.
-    pub fn begin_to_stop(&self) {
+    pub fn mark_stopping(&self) {
         self.stopping.store(true, Ordering::Release);
     }
 
@@ -238,7 +238,7 @@ impl Core {
         });
         if first {
             tracing::error!(%reason, "this node has halted");
-            self.end_raft();
+            self.shut_down_raft();
         }
     }
 
@@ -247,8 +247,8 @@ impl Core {
         if let Some(member) = self.status.borrow().members.get(&raft_id) {
             return Some(member.record.clone());
         }
-        let identity = self.identity.present();
-        formation::records(identity.formation()?).remove(&raft_id)
+        let identity = self.identity.current();
+        formation::member_records(identity.formation()?).remove(&raft_id)
     }
 
     /// Whether a member last reported its disk as below the reserve; `None` if it never reported.
@@ -273,7 +273,7 @@ impl Core {
         let (true, Role::Leader, Some(own)) = (has_space, status.role, status.raft_id) else {
             return has_space;
         };
-        let leader = Leader {
+        let leader = LeaderState {
             term: status.term,
             own,
             has_space,
@@ -293,26 +293,26 @@ impl Core {
         match (self.options.classify)(payload) {
             EntryClass::Relieving => self.space.admits(EntryClass::Relieving),
             EntryClass::Ordinary => {
-                space::refused();
+                space::count_rejection();
                 false
             }
         }
     }
 
-    fn end_raft(&self) {
+    fn shut_down_raft(&self) {
         if let Some(raft) = self.running() {
             Runtime::spawn(async move { raft.shutdown().await });
         }
     }
 
-    fn locked_opened(&self) -> MutexGuard<'_, Option<Resources>> {
+    fn lock_resources(&self) -> MutexGuard<'_, Option<Resources>> {
         self.opened.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether a node of this name is a known member or is configured. The configuration is included because
     /// an old disk does not know members that joined later.
-    fn knows(&self, name: &str) -> bool {
-        let identity = self.identity.present();
+    fn is_known_node(&self, name: &str) -> bool {
+        let identity = self.identity.current();
         let status = self.status.borrow();
         let is_member = if status.members.is_empty() {
             identity
@@ -324,21 +324,21 @@ impl Core {
         is_member || self.configured_address(name).is_some()
     }
 
-    fn standing(&self) -> Standing {
+    fn formation_state(&self) -> FormationState {
         let knows_members = !self.status.borrow().members.is_empty();
-        match self.identity.present() {
+        match self.identity.current() {
             Identity::Empty => self
                 .identity
                 .set_aside_from
-                .map_or(Standing::Empty, Standing::SetAside),
-            Identity::Reverted { was, .. } => Standing::SetAside(was.cluster_id),
+                .map_or(FormationState::Empty, FormationState::SetAside),
+            Identity::Reverted { was, .. } => FormationState::SetAside(was.cluster_id),
             Identity::Accepted(formation)
             | Identity::Member(formation)
             | Identity::Disproved { was: formation, .. } => {
                 if knows_members {
-                    Standing::Formed(formation.cluster_id)
+                    FormationState::Formed(formation.cluster_id)
                 } else {
-                    Standing::Accepted(formation.cluster_id)
+                    FormationState::Accepted(formation.cluster_id)
                 }
             }
         }
@@ -371,9 +371,9 @@ impl Host for Core {
         self.identity.incarnation()
     }
 
-    fn durable(&self) -> io::Result<Durable> {
-        let durable = self.opened()?.log.durable();
-        Ok(Durable {
+    fn durable(&self) -> io::Result<DurableState> {
+        let durable = self.resources()?.log.durable();
+        Ok(DurableState {
             log: durable.last.map(Into::into),
             term: durable.vote.map_or(0, |vote| vote.leader_id.term),
         })
@@ -396,47 +396,47 @@ impl Host for Core {
     }
 
     fn service(&self) -> io::Result<Arc<dyn PeerService>> {
-        Ok(self.opened()?.service)
+        Ok(self.resources()?.service)
     }
 
-    fn form(self: Arc<Self>, from: Peer, request: FormationRequest) -> BoxFuture<'static, FormationAnswer> {
+    fn form(self: Arc<Self>, from: Peer, request: FormationRequest) -> BoxFuture<'static, FormationResponse> {
         Box::pin(async move {
             match request {
                 // The asking node must not count this one towards a quorum.
                 FormationRequest::Inquire if self.is_withdrawn() || self.status.borrow().halted.is_some() => {
-                    FormationAnswer::Refused("this node is about to halt".into())
+                    FormationResponse::Refused("this node is about to halt".into())
                 }
                 FormationRequest::Inquire if self.leaving.load(Ordering::Acquire) => {
-                    FormationAnswer::Refused("this node is about to stop".into())
+                    FormationResponse::Refused("this node is about to stop".into())
                 }
-                FormationRequest::Inquire => FormationAnswer::Standing(self.standing()),
+                FormationRequest::Inquire => FormationResponse::Standing(self.formation_state()),
                 FormationRequest::Propose(proposal) => {
-                    match formation::consider(&self.identity, &from, proposal).await {
-                        Ok(()) => FormationAnswer::Accepted,
-                        Err(reason) => FormationAnswer::Refused(reason),
+                    match formation::handle_proposal(&self.identity, &from, proposal).await {
+                        Ok(()) => FormationResponse::Accepted,
+                        Err(reason) => FormationResponse::Refused(reason),
                     }
                 }
                 FormationRequest::Join if from.raft_id.is_some() => {
-                    FormationAnswer::Refused("a node that already has a Raft ID cannot join".into())
+                    FormationResponse::Refused("a node that already has a Raft ID cannot join".into())
                 }
                 FormationRequest::Join => match self.service() {
                     Ok(service) => match service.join(from).await {
-                        Ok(grant) => FormationAnswer::Granted(grant),
-                        Err(JoinRefusal::AskLeader(leader)) => FormationAnswer::AskLeader(leader),
-                        Err(JoinRefusal::Because(reason)) => FormationAnswer::Refused(reason),
+                        Ok(grant) => FormationResponse::Granted(grant),
+                        Err(JoinRejection::AskLeader(leader)) => FormationResponse::AskLeader(leader),
+                        Err(JoinRejection::Because(reason)) => FormationResponse::Refused(reason),
                     },
-                    Err(error) => FormationAnswer::Refused(error.to_string()),
+                    Err(error) => FormationResponse::Refused(error.to_string()),
                 },
             }
         })
     }
 
-    fn reverted(self: Arc<Self>, by: &Peer, acknowledged: Acknowledged) -> Result<(), String> {
+    fn reverted(self: Arc<Self>, by: &Peer, acknowledged: AcknowledgedState) -> Result<(), String> {
         let durable = self.durable().map_err(|error| error.to_string())?;
-        if by.raft_id.is_none() || !self.knows(&by.name) {
+        if by.raft_id.is_none() || !self.is_known_node(&by.name) {
             return Err(format!("node {} is not a known member", by.name));
         }
-        if !acknowledged.is_near(&durable) {
+        if !acknowledged.is_plausible(&durable) {
             return Err(format!(
                 "its claim has an implausible term (it claims {acknowledged}; this disk has {durable})"
             ));
@@ -452,12 +452,12 @@ impl Host for Core {
         }
         Runtime::spawn(async move {
             let _one_step_at_a_time = self.identity.forming.lock().await;
-            if let Identity::Accepted(was) | Identity::Member(was) = self.identity.present() {
+            if let Identity::Accepted(was) | Identity::Member(was) = self.identity.current() {
                 let marked = Identity::Reverted {
                     was,
                     reason: reason.clone(),
                 };
-                match self.identity.step(marked).await {
+                match self.identity.advance(marked).await {
                     Ok(()) => self.status.send_modify(|status| status.reverted = true),
                     Err(error) => tracing::error!(%error, "failed to mark the disk as reverted"),
                 }
@@ -469,7 +469,7 @@ impl Host for Core {
 
     fn peer_out_of_space(&self, peer: RaftId, out_of_space: bool) {
         match (
-            self.peer_space.hear(peer, out_of_space, Instant::now()),
+            self.peer_space.record_report(peer, out_of_space, Instant::now()),
             out_of_space,
         ) {
             (false, _) => {}
@@ -495,7 +495,9 @@ impl Host for Core {
             return true;
         }
         // A new leader probes with entries that are already in the log, and those need no space.
-        let Ok(opened) = self.opened() else { return false };
+        let Ok(opened) = self.resources() else {
+            return false;
+        };
         let new = append
             .entries
             .iter()
@@ -531,7 +533,7 @@ impl Host for Core {
     }
 
     fn verify_snapshot(&self, meta: SnapshotMeta, data: SnapshotData) -> BoxFuture<'static, io::Result<()>> {
-        let opened = self.opened();
+        let opened = self.resources();
         async move { opened?.machine.verify(&meta, &data).await }.boxed()
     }
 
@@ -540,13 +542,13 @@ impl Host for Core {
         meta: SnapshotMeta,
         data: SnapshotData,
     ) -> BoxFuture<'static, io::Result<()>> {
-        let opened = self.opened();
+        let opened = self.resources();
         async move {
             let Resources {
                 snapshots, machine, ..
             } = opened?;
             let original = data.clone();
-            let copy = off_thread(move || snapshots.copy_to_look_at(&original)).await?;
+            let copy = run_blocking(move || snapshots.copy_for_verification(&original)).await?;
             machine.verify(&meta, &copy).await?;
             data.mark_verified();
             Ok(())
@@ -564,7 +566,7 @@ impl Host for Core {
     }
 
     fn incoming(&self) -> io::Result<SnapshotData> {
-        self.opened()?.snapshots.incoming()
+        self.resources()?.snapshots.incoming()
     }
 }
 
@@ -574,7 +576,7 @@ mod tests {
     use crate::{node::lone::LoneNode, state_machine::LogPosition};
 
     #[tokio::test]
-    async fn a_disk_that_is_called_reverted_takes_part_in_nothing_from_that_moment_on() {
+    async fn a_node_withdraws_immediately_when_its_disk_is_reported_reverted() {
         let node = LoneNode::start().await;
         let core = &node.core;
         let mut status = core.status.subscribe();
@@ -584,7 +586,7 @@ mod tests {
             term: 1,
             index: 1_000,
         };
-        let acknowledged = Acknowledged {
+        let acknowledged = AcknowledgedState {
             committed: Some(newer),
             log: Some((newer, 1)),
             term: 1,
@@ -601,7 +603,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn raft_does_not_start_on_a_node_that_halted_meanwhile() {
+    async fn raft_does_not_start_on_a_node_that_has_halted() {
         let node = LoneNode::start().await;
         assert!(node.core.running().is_none(), "nothing had its turn yet");
         node.core.halt("of something else".into());
@@ -614,7 +616,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_disk_takes_only_entries_again_that_it_has() {
+    async fn a_full_disk_accepts_only_resent_entries_that_it_already_has() {
         let node = LoneNode::start().await;
         let mut applied = node.core.status.subscribe();
         let applied = applied.wait_for(|status| status.applied_index == Some(1));
@@ -643,7 +645,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_that_is_no_members_and_not_new_was_removed() {
+    fn an_old_id_that_is_not_a_member_counts_as_removed() {
         let member = |raft_id| {
             let record = NodeRecord {
                 name: format!("n{raft_id}"),

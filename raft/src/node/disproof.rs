@@ -10,7 +10,7 @@ use super::{RaftStatus, core::Core};
 use crate::{
     formation::{
         self,
-        messages::{FormationAnswer, FormationRequest, Standing},
+        messages::{FormationRequest, FormationResponse, FormationState},
     },
     identity::RaftId,
     runtime::Runtime,
@@ -23,13 +23,13 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
 /// How long to wait for another voter's response, including retries of the connection.
-const ANSWER_DEADLINE: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between retries.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Halts a node whose state was disproved. The work runs in its own task; the returned future only waits for
 /// it.
-pub(super) fn halt_for_good(
+pub(super) fn halt_and_mark(
     core: &Arc<Core>,
     transport: &Arc<Transport>,
     reason: String,
@@ -40,12 +40,12 @@ pub(super) fn halt_for_good(
         Runtime::spawn(async move {
             let missed = match evidence {
                 Evidence::Majority => None,
-                Evidence::OwnLook => missed(&core, &transport).await,
+                Evidence::OwnLook => indispensable_reason(&core, &transport).await,
             };
-            transport.cut();
+            transport.close_connections();
             core.halt(match missed {
                 None => {
-                    mark(&core, reason.clone(), evidence).await;
+                    mark_directory(&core, reason.clone(), evidence).await;
                     reason
                 }
                 Some(missed) => format!("{reason}; {missed}"),
@@ -61,18 +61,18 @@ pub(super) fn halt_for_good(
     }
 }
 
-async fn mark(core: &Core, reason: String, by: Evidence) {
+async fn mark_directory(core: &Core, reason: String, by: Evidence) {
     let _one_step_at_a_time = core.identity.forming.lock().await;
-    if let Identity::Accepted(was) | Identity::Member(was) = core.identity.present() {
+    if let Identity::Accepted(was) | Identity::Member(was) = core.identity.current() {
         let marked = Identity::Disproved { was, reason, by };
-        if let Err(error) = core.identity.step(marked).await {
+        if let Err(error) = core.identity.advance(marked).await {
             tracing::error!(%error, "failed to mark the data as corrupt or diverged");
         }
     }
 }
 
 /// If the cluster cannot do without this node, returns the reason and advice for the operator.
-async fn missed(core: &Arc<Core>, transport: &Arc<Transport>) -> Option<&'static str> {
+async fn indispensable_reason(core: &Arc<Core>, transport: &Arc<Transport>) -> Option<&'static str> {
     let status = core.status.borrow().clone();
     let own = status.raft_id?;
     let voters: BTreeSet<RaftId> = status.voter_sets.iter().flatten().copied().collect();
@@ -85,9 +85,9 @@ async fn missed(core: &Arc<Core>, transport: &Arc<Transport>) -> Option<&'static
         );
     }
     let asked = voters.iter().filter(|voter| **voter != own);
-    let answers = join_all(asked.map(|voter| takes_part(core, transport, &status, *voter))).await;
+    let answers = join_all(asked.map(|voter| probe_voter(core, transport, &status, *voter))).await;
     let others: BTreeSet<RaftId> = answers.into_iter().flatten().collect();
-    (!suffice(&status.voter_sets, &others)).then_some(
+    (!form_quorum(&status.voter_sets, &others)).then_some(
         "too few other voters respond to form a quorum without this one, so its directory is not marked: \
          after a restart, the node serves until it encounters the corruption again. Find the cause \
          (memory, disk or a bug), and bring the other voters back. `conclave server --rescan` checks \
@@ -97,13 +97,13 @@ async fn missed(core: &Arc<Core>, transport: &Arc<Transport>) -> Option<&'static
 }
 
 /// Whether `others` are a majority of each voter set.
-fn suffice(voter_sets: &[BTreeSet<RaftId>], others: &BTreeSet<RaftId>) -> bool {
+fn form_quorum(voter_sets: &[BTreeSet<RaftId>], others: &BTreeSet<RaftId>) -> bool {
     let mut sets = voter_sets.iter();
     sets.all(|voters| voters.intersection(others).count() > voters.len() / 2)
 }
 
 /// Returns the voter if it responds as a participating member of this cluster.
-async fn takes_part(
+async fn probe_voter(
     core: &Core,
     transport: &Arc<Transport>,
     status: &RaftStatus,
@@ -115,13 +115,13 @@ async fn takes_part(
         address: record.address,
         raft_id: Some(voter),
     };
-    let formed = Standing::Formed(core.identity.present().formation()?.cluster_id);
-    let deadline = Instant::now() + ANSWER_DEADLINE;
+    let formed = FormationState::Formed(core.identity.current().formation()?.cluster_id);
+    let deadline = Instant::now() + RESPONSE_TIMEOUT;
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
-        match formation::ask_node(transport, &target, FormationRequest::Inquire, left).await {
-            Ok(FormationAnswer::Standing(standing)) => return (standing == formed).then_some(voter),
-            Err(_) if Instant::now() + PAUSE < deadline => sleep(PAUSE).await,
+        match formation::send_to_target(transport, &target, FormationRequest::Inquire, left).await {
+            Ok(FormationResponse::Standing(standing)) => return (standing == formed).then_some(voter),
+            Err(_) if Instant::now() + RETRY_INTERVAL < deadline => sleep(RETRY_INTERVAL).await,
             _ => return None,
         }
     }
@@ -138,21 +138,21 @@ mod tests {
     }
 
     #[test]
-    fn others_suffice_only_as_a_majority_of_all_voters() {
+    fn the_others_must_be_a_quorum_of_every_voter_set() {
         let three = [ids(&[1, 2, 3])];
-        assert!(suffice(&three, &ids(&[2, 3])));
-        assert!(!suffice(&three, &ids(&[2])), "the third is silent or marked");
-        assert!(!suffice(&[ids(&[1, 2])], &ids(&[2])));
+        assert!(form_quorum(&three, &ids(&[2, 3])));
+        assert!(!form_quorum(&three, &ids(&[2])), "the third is silent or marked");
+        assert!(!form_quorum(&[ids(&[1, 2])], &ids(&[2])));
         let joint = [ids(&[1, 2, 3]), ids(&[1, 4])];
-        assert!(!suffice(&joint, &ids(&[2, 3, 4])), "the new voters need it");
+        assert!(!form_quorum(&joint, &ids(&[2, 3, 4])), "the new voters need it");
     }
 
     #[tokio::test]
     async fn the_only_voter_is_not_marked_for_locally_detected_corruption() {
         let node = LoneNode::start().await;
-        leads(&node).await;
+        wait_until_leader(&node).await;
         let reason = "a row is not what was written".to_owned();
-        halt_for_good(&node.core, &node.transport, reason, Evidence::OwnLook).await;
+        halt_and_mark(&node.core, &node.transport, reason, Evidence::OwnLook).await;
         let halted = node.core.status.borrow().halted.clone().expect("it halts");
         assert!(halted.contains("not what was written"), "{halted}");
         assert!(halted.contains("the only voter"), "{halted}");
@@ -163,7 +163,7 @@ mod tests {
     async fn corruption_found_by_apply_is_handled_like_any_other() {
         for (kind, told) in [(io::ErrorKind::InvalidData, true), (io::ErrorKind::Other, false)] {
             let node = LoneNode::start().await;
-            leads(&node).await;
+            wait_until_leader(&node).await;
             *node.state.fails.lock().unwrap() = Some(kind);
             let raft = node.core.running().expect("it runs");
             let proposal = crate::types::Proposal("a".into());
@@ -176,7 +176,7 @@ mod tests {
         }
     }
 
-    async fn leads(node: &LoneNode) {
+    async fn wait_until_leader(node: &LoneNode) {
         let mut status = node.core.status.subscribe();
         let leads = status.wait_for(|status| status.role == Role::Leader);
         leads.await.expect("it leads");

@@ -21,7 +21,7 @@ pub(super) struct NodeGauges {
 }
 
 impl NodeGauges {
-    pub(super) fn show(&self, status: &RaftStatus) {
+    pub(super) fn update(&self, status: &RaftStatus) {
         metric::log_indexes(
             status.last_log_index,
             status.committed_index,
@@ -42,7 +42,7 @@ impl NodeGauges {
         }
     }
 
-    pub(super) fn show_distances(&self, status: &RaftStatus, round_trips: &BTreeMap<RaftId, Duration>) {
+    pub(super) fn update_round_trips(&self, status: &RaftStatus, round_trips: &BTreeMap<RaftId, Duration>) {
         let distances: BTreeMap<&str, Duration> = round_trips
             .iter()
             .filter_map(|(raft_id, round_trip)| {
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_knows_its_followers_by_their_newest_incarnations() {
+    fn followers_are_reported_by_their_newest_incarnation() {
         let mut status = RaftStatus {
             raft_id: Some(RaftId(1)),
             role: Role::Leader,

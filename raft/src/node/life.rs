@@ -4,16 +4,16 @@ use super::{
     MembershipError, PeerService, Role,
     config::raft_config,
     core::{Core, Resources},
+    dependencies::NodeDependencies,
     membership,
     options::{RaftOptions, StartError},
-    parts::NodeParts,
     peer_rtt, status,
 };
 use crate::{
     formation::{
         self, ClusterConfig, OwnIdentity,
         directory::SNAPSHOT_DIRECTORY,
-        messages::{FormationAnswer, FormationRequest},
+        messages::{FormationRequest, FormationResponse},
     },
     identity::RaftId,
     runtime::Runtime,
@@ -28,7 +28,7 @@ use crate::{
         state_machine_adapter::{StateMachineAdapter, StateMachineThread},
     },
     transport::{
-        Target, Transport, host::Host, raft_network::NetworkFactory, sending_snapshot::off_thread, server,
+        Target, Transport, host::Host, raft_network::NetworkFactory, sending_snapshot::run_blocking, server,
     },
     types::Raft,
 };
@@ -47,26 +47,26 @@ use std::{
 use tokio::time::{Instant, timeout};
 
 /// How often free space is measured.
-const MEASURE_SPACE_EVERY: Duration = Duration::from_millis(500);
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval between progress log lines during startup.
-const LOG_PROGRESS_EVERY: Duration = Duration::from_secs(1);
+const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for openraft's tasks to end after its shutdown.
-const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time allowed for a leadership transfer, in election timeouts. An ordinary election takes about four.
-const HAND_OVER_ELECTION_TIMEOUTS: u32 = 8;
+const TRANSFER_ELECTION_TIMEOUTS: u32 = 8;
 /// The time allowed for one attempt, because the chosen voter may be stopping too.
-const TRY_ELECTION_TIMEOUTS: u32 = 3;
+const ATTEMPT_ELECTION_TIMEOUTS: u32 = 3;
 
 /// Opens everything and starts the tasks.
 pub(super) async fn start(
     options: RaftOptions,
-    parts: NodeParts,
+    parts: NodeDependencies,
     state_machine: Arc<dyn StateMachine>,
     service: Arc<dyn PeerService>,
 ) -> Result<(Arc<Core>, Arc<Transport>), StartError> {
     raft_config(&options)?;
     fs::create_dir_all(&options.data_dir)?;
-    let NodeParts {
+    let NodeDependencies {
         disk,
         network,
         listener,
@@ -75,8 +75,8 @@ pub(super) async fn start(
     let space = SpaceGate::new(Arc::clone(&probe), options.reserves)?;
     let opening = options.clone();
     let (identity, applied, opened) =
-        off_thread(move || open(&opening, &*disk, state_machine, service)).await?;
-    check(&identity.present(), applied, opened.log.clone())
+        run_blocking(move || open(&opening, &*disk, state_machine, service)).await?;
+    check_consistency(&identity.current(), applied, opened.log.clone())
         .await
         .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", options.data_dir.display())))?;
     finish_snapshot_install(applied, opened.log.clone()).await?;
@@ -88,17 +88,17 @@ pub(super) async fn start(
     spawn("accepts connections from other nodes", serving.boxed());
     spawn(
         "measures free space",
-        space.keep_measuring(MEASURE_SPACE_EVERY).boxed(),
+        space.keep_measuring(SPACE_CHECK_INTERVAL).boxed(),
     );
-    let living = live(Arc::clone(&core), Arc::clone(&transport));
+    let living = run_or_halt(Arc::clone(&core), Arc::clone(&transport));
     spawn("takes part in the cluster", living.boxed());
     Ok((core, transport))
 }
 
 /// Transfers leadership before shutdown, if this node is the leader and another voter responds and is not
 /// stopping. Otherwise, or if the transfer fails, the others hold an election as after a crash.
-pub(super) async fn hand_over(core: &Arc<Core>, transport: &Arc<Transport>, grace: Duration) {
-    core.leave();
+pub(super) async fn transfer_before_shutdown(core: &Arc<Core>, transport: &Arc<Transport>, grace: Duration) {
+    core.prepare_to_leave();
     let leads = {
         let status = core.status.borrow();
         status.role == Role::Leader && status.halted.is_none()
@@ -106,14 +106,14 @@ pub(super) async fn hand_over(core: &Arc<Core>, transport: &Arc<Transport>, grac
     if grace.is_zero() || !leads {
         return;
     }
-    let deadline = Instant::now() + grace.min(core.election_timeout() * HAND_OVER_ELECTION_TIMEOUTS);
+    let deadline = Instant::now() + grace.min(core.election_timeout() * TRANSFER_ELECTION_TIMEOUTS);
     loop {
-        let staying = staying(core, transport).await;
+        let staying = remaining_voters(core, transport).await;
         if staying.is_empty() {
             tracing::info!("not transferring leadership: no other voter stays running");
             return;
         }
-        let attempt = deadline.min(Instant::now() + core.election_timeout() * TRY_ELECTION_TIMEOUTS);
+        let attempt = deadline.min(Instant::now() + core.election_timeout() * ATTEMPT_ELECTION_TIMEOUTS);
         match membership::transfer(core, membership::Successor::OneOf(staying), attempt).await {
             Ok(leader) => return tracing::info!(%leader, "transferred leadership before stopping"),
             Err(MembershipError::Unfinished(_)) if Instant::now() < deadline => {}
@@ -123,7 +123,7 @@ pub(super) async fn hand_over(core: &Arc<Core>, transport: &Arc<Transport>, grac
 }
 
 /// The other voters that respond and are not about to stop. When a whole cluster is stopped, there are none.
-async fn staying(core: &Arc<Core>, transport: &Arc<Transport>) -> BTreeSet<RaftId> {
+async fn remaining_voters(core: &Arc<Core>, transport: &Arc<Transport>) -> BTreeSet<RaftId> {
     let status = core.status.borrow().clone();
     let others = status
         .members
@@ -137,20 +137,20 @@ async fn staying(core: &Arc<Core>, transport: &Arc<Transport>) -> BTreeSet<RaftI
                 address: member.record.address.clone(),
                 raft_id: Some(*raft_id),
             };
-            let answer = formation::ask_node(
+            let answer = formation::send_to_target(
                 transport,
                 &target,
                 FormationRequest::Inquire,
                 core.election_timeout(),
             );
-            matches!(answer.await, Ok(FormationAnswer::Standing(_))).then_some(*raft_id)
+            matches!(answer.await, Ok(FormationResponse::Standing(_))).then_some(*raft_id)
         });
     join_all(asked).await.into_iter().flatten().collect()
 }
 
 /// Stops the tasks and closes the storage.
 pub(super) async fn stop(core: &Arc<Core>, transport: &Arc<Transport>) {
-    core.begin_to_stop();
+    core.mark_stopping();
     // Stop local calls and peer traffic before Raft shuts down.
     let raft = core.retire_raft();
     transport.stop().await;
@@ -160,7 +160,7 @@ pub(super) async fn stop(core: &Arc<Core>, transport: &Arc<Transport>) {
             tracing::warn!(%error, "Raft shut down with an error");
         }
     }
-    if let Ok(opened) = core.opened() {
+    if let Ok(opened) = core.resources() {
         opened.machine.write_out_before_the_end().await;
     }
     let Some(engine) = core.close() else { return };
@@ -172,7 +172,7 @@ pub(super) async fn stop(core: &Arc<Core>, transport: &Arc<Transport>) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
-    if timeout(CLOSE_DEADLINE, closed).await.is_err() {
+    if timeout(CLOSE_TIMEOUT, closed).await.is_err() {
         tracing::warn!("the log is still in use after the node has stopped");
     }
 }
@@ -220,7 +220,11 @@ fn open(
 }
 
 /// Rejects a data directory whose identity, log and state are inconsistent.
-async fn check(identity: &Identity, applied: Option<LogPosition>, mut log: LogStore) -> io::Result<()> {
+async fn check_consistency(
+    identity: &Identity,
+    applied: Option<LogPosition>,
+    mut log: LogStore,
+) -> io::Result<()> {
     let refuse = |reason: String| Err(io::Error::new(io::ErrorKind::InvalidData, reason));
     let log = log.get_log_state().await?;
     match identity {
@@ -229,7 +233,9 @@ async fn check(identity: &Identity, applied: Option<LogPosition>, mut log: LogSt
                 "this data directory is reverted and was not set aside: {reason}"
             ));
         }
-        Identity::Disproved { was, reason, by } => return Err(formation::disproved(was, reason, *by)),
+        Identity::Disproved { was, reason, by } => {
+            return Err(formation::corrupt_directory_error(was, reason, *by));
+        }
         Identity::Empty if applied.is_some() || log.last_log_id.is_some() => {
             return refuse(
                 "the data directory has no identity, but has a state or a log: part of it was lost or belongs \
@@ -263,7 +269,7 @@ async fn finish_snapshot_install(applied: Option<LogPosition>, mut log: LogStore
 }
 
 /// Bootstraps or joins a cluster if necessary, then starts Raft. An error halts the node.
-async fn live(core: Arc<Core>, transport: Arc<Transport>) {
+async fn run_or_halt(core: Arc<Core>, transport: Arc<Transport>) {
     if let Err(error) = form_and_run(&core, &transport).await
         && !core.is_withdrawn()
     {
@@ -273,11 +279,11 @@ async fn live(core: Arc<Core>, transport: Arc<Transport>) {
 
 async fn form_and_run(core: &Arc<Core>, transport: &Arc<Transport>) -> io::Result<()> {
     let identity = &core.identity;
-    if identity.present() == Identity::Empty {
+    if identity.current() == Identity::Empty {
         let say = |reason| status::publish_waiting(core, reason);
         formation::find_cluster(identity, transport, &say).await?;
     }
-    if let Identity::Accepted(accepted) = identity.present()
+    if let Identity::Accepted(accepted) = identity.current()
         && accepted.proposer
     {
         formation::collect_acceptances(identity, transport, &accepted).await;
@@ -287,26 +293,26 @@ async fn form_and_run(core: &Arc<Core>, transport: &Arc<Transport>) -> io::Resul
             initialised: true,
             ..accepted
         };
-        identity.step(Identity::Member(formed)).await?;
+        identity.advance(Identity::Member(formed)).await?;
     }
-    let Some(formation) = identity.present().formation().cloned() else {
+    let Some(formation) = identity.current().formation().cloned() else {
         return Err(io::Error::other("the directory has no identity"));
     };
     status::publish_identity(core);
     let spawn = |what, task| transport.spawn(Arc::clone(core).supervise(what, task));
-    let measuring = peer_rtt::follow(Arc::clone(core), Arc::clone(transport));
+    let measuring = peer_rtt::monitor(Arc::clone(core), Arc::clone(transport));
     spawn("measures round-trip times to the other nodes", measuring.boxed());
     let raft = run(core, transport, &formation).await?;
-    if formation.proposer || matches!(identity.present(), Identity::Member(_)) {
+    if formation.proposer || matches!(identity.current(), Identity::Member(_)) {
         initialise(&raft, &formation).await?;
     }
-    let following = status::follow(Arc::clone(core), Arc::clone(transport), raft.clone());
+    let following = status::publish_changes(Arc::clone(core), Arc::clone(transport), raft.clone());
     spawn("publishes the status", following.boxed());
     let finishing = membership::finish_changes(Arc::clone(core));
     spawn("finishes membership changes", finishing.boxed());
-    let leaving = membership::leave_full_disks(Arc::clone(core));
+    let leaving = membership::transfer_when_disk_is_full(Arc::clone(core));
     spawn("transfers leadership when the disk is full", leaving.boxed());
-    let opened = core.opened()?;
+    let opened = core.resources()?;
     let policy = snapshot_policy::run(
         raft,
         opened.log,
@@ -317,19 +323,19 @@ async fn form_and_run(core: &Arc<Core>, transport: &Arc<Transport>) -> io::Resul
         transport.purging.clone(),
     );
     spawn("takes snapshots", policy.boxed());
-    if let Identity::Accepted(accepted) = identity.present() {
+    if let Identity::Accepted(accepted) = identity.current() {
         // The cluster is formed once its membership arrives.
         let mut status = core.status.subscribe();
         let formed = status.wait_for(|status| !status.members.is_empty()).await.is_ok();
         if formed {
-            identity.step(Identity::Member(accepted)).await?;
+            identity.advance(Identity::Member(accepted)).await?;
         }
     }
     Ok(())
 }
 
 async fn run(core: &Arc<Core>, transport: &Arc<Transport>, formation: &Formation) -> io::Result<Raft> {
-    let opened = core.opened()?;
+    let opened = core.resources()?;
     let config = raft_config(&core.options).map_err(io::Error::other)?;
     let network = NetworkFactory {
         transport: Arc::clone(transport),
@@ -360,7 +366,7 @@ async fn with_progress_log<T>(
 ) -> T {
     let mut starting = pin!(starting);
     loop {
-        if let Ok(started) = timeout(LOG_PROGRESS_EVERY, starting.as_mut()).await {
+        if let Ok(started) = timeout(PROGRESS_LOG_INTERVAL, starting.as_mut()).await {
             return started;
         }
         let applied = machine.applied().await.ok().and_then(|state| state.position);
@@ -378,7 +384,7 @@ async fn initialise(raft: &Raft, formation: &Formation) -> io::Result<()> {
     if !(formation.proposer && formation.initialised) {
         return Ok(());
     }
-    let members: BTreeMap<u64, _> = formation::records(formation)
+    let members: BTreeMap<u64, _> = formation::member_records(formation)
         .into_iter()
         .map(|(raft_id, record)| (raft_id.0, record))
         .collect();

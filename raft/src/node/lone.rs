@@ -1,7 +1,7 @@
 //! A single node for unit tests, with a simulated disk, no network, and a state machine that accepts
 //! everything.
 
-use super::{NodeParts, Peer, PeerService, RaftOptions, core::Core, life, options::StartError};
+use super::{NodeDependencies, Peer, PeerService, RaftOptions, core::Core, life, options::StartError};
 use crate::{
     identity::{ClusterId, RaftId},
     state_machine::{AppliedState, Checkpoint, CommittedEntry, CommittedPayload, LogPosition, StateMachine},
@@ -15,7 +15,7 @@ use crate::{
     },
     transport::{
         Transport,
-        network::{Incoming, Listener, Network, NetworkFault, Proven},
+        network::{AuthenticatedStream, Incoming, Listener, Network, StreamOpenError},
         tls::{Revocations, TlsFiles},
     },
 };
@@ -39,7 +39,7 @@ pub(crate) struct LoneNode {
     pub transport: Arc<Transport>,
     pub disk: Arc<SimulatedDisk>,
     pub state: Arc<State>,
-    pub free_bytes: Arc<Free>,
+    pub free_bytes: Arc<FakeSpaceProbe>,
     _directory: TempDir,
 }
 
@@ -57,8 +57,8 @@ impl LoneNode {
         let store = IdentityStore::new(disk.open().expect("a simulated disk"), OnFatal::new(|_| {}));
         store.save(&Identity::Member(formation())).expect("it is saved");
         let state = Arc::new(State::default());
-        let free_bytes = Arc::new(Free(AtomicU64::new(1 << 40)));
-        let parts = NodeParts {
+        let free_bytes = Arc::new(FakeSpaceProbe(AtomicU64::new(1 << 40)));
+        let parts = NodeDependencies {
             disk: Arc::clone(&disk) as _,
             network: Arc::new(NoNetwork),
             listener: Box::new(NoNetwork),
@@ -136,9 +136,9 @@ fn options(data_dir: PathBuf) -> RaftOptions {
 }
 
 /// A settable number of free bytes.
-pub(crate) struct Free(pub AtomicU64);
+pub(crate) struct FakeSpaceProbe(pub AtomicU64);
 
-impl SpaceProbe for Free {
+impl SpaceProbe for FakeSpaceProbe {
     fn free_bytes(&self) -> io::Result<u64> {
         Ok(self.0.load(Ordering::SeqCst))
     }
@@ -159,7 +159,7 @@ pub(crate) struct State {
 
 impl State {
     /// Waits until `count` verifications have started.
-    pub async fn until_verifications(&self, count: u32) {
+    pub async fn wait_for_verifications(&self, count: u32) {
         while self.verifications.load(Ordering::SeqCst) < count {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
@@ -213,7 +213,7 @@ impl StateMachine for State {
 struct NoNetwork;
 
 impl Network for NoNetwork {
-    fn dial<'a>(&'a self, _address: &'a str) -> BoxFuture<'a, Result<Proven, NetworkFault>> {
+    fn dial<'a>(&'a self, _address: &'a str) -> BoxFuture<'a, Result<AuthenticatedStream, StreamOpenError>> {
         async { Err(io::Error::from(io::ErrorKind::HostUnreachable).into()) }.boxed()
     }
 }

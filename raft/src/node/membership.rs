@@ -42,7 +42,7 @@ pub(super) async fn change(core: &Arc<Core>, change: MembershipChange) -> Result
     let mut status = core.status.subscribe();
     loop {
         let metrics = raft.metrics().borrow_watched().clone();
-        let view = View::of(core, &metrics)?;
+        let view = MembershipView::of(core, &metrics)?;
         let tried = if view.is_joint() {
             finish(core, &raft, &metrics, &view).await.map(|()| None)
         } else {
@@ -99,14 +99,19 @@ async fn finish_if_joint(core: &Core) -> Result<bool, MembershipError> {
         .running()
         .ok_or(MembershipError::NotLeader { leader: None })?;
     let metrics = raft.metrics().borrow_watched().clone();
-    let view = View::of(core, &metrics)?;
+    let view = MembershipView::of(core, &metrics)?;
     if view.is_joint() {
         finish(core, &raft, &metrics, &view).await?;
     }
     Ok(view.is_joint())
 }
 
-async fn finish(core: &Core, raft: &Raft, metrics: &Metrics, view: &View) -> Result<(), MembershipError> {
+async fn finish(
+    core: &Core,
+    raft: &Raft,
+    metrics: &Metrics,
+    view: &MembershipView,
+) -> Result<(), MembershipError> {
     for voters in &view.voter_sets {
         view.require_quorum(voters)?;
     }
@@ -173,7 +178,7 @@ pub(super) async fn transfer(
     let mut status = core.status.subscribe();
     loop {
         let metrics = raft.metrics().borrow_watched().clone();
-        let view = View::of(core, &metrics)?;
+        let view = MembershipView::of(core, &metrics)?;
         let own = view.own;
         if to == Successor::This(own) {
             return Ok(own);
@@ -210,7 +215,7 @@ pub(super) async fn transfer(
 
 /// A background task that transfers leadership when this node's disk is below its reserve and another voter's
 /// is not.
-pub(super) async fn leave_full_disks(core: Arc<Core>) {
+pub(super) async fn transfer_when_disk_is_full(core: Arc<Core>) {
     let mut space = core.space.watch();
     loop {
         if space.wait_for(|level| *level < SpaceLevel::Enough).await.is_err() {
@@ -232,7 +237,7 @@ pub(super) async fn leave_full_disks(core: Arc<Core>) {
 }
 
 /// The leader's view of the membership, against which a change is validated.
-struct View {
+struct MembershipView {
     own: RaftId,
     last_log_index: u64,
     members: BTreeMap<RaftId, Member>,
@@ -244,7 +249,7 @@ struct View {
     answering_ms: u64,
 }
 
-impl View {
+impl MembershipView {
     fn of(core: &Core, metrics: &Metrics) -> Result<Self, MembershipError> {
         if metrics.current_leader != Some(metrics.id) || metrics.replication.is_none() {
             return Err(MembershipError::NotLeader {
@@ -334,7 +339,7 @@ impl View {
             return Ok(to);
         }
         self.voters()
-            .filter(|voter| *voter != self.own && self.answers(*voter))
+            .filter(|voter| *voter != self.own && self.is_responding(*voter))
             .filter(|voter| match to {
                 Successor::AnyWithSpace => {
                     core.peer_has_space(*voter, Duration::from_millis(self.answering_ms))
@@ -359,7 +364,7 @@ impl View {
             .map(|(raft_id, _)| *raft_id)
     }
 
-    fn answers(&self, raft_id: RaftId) -> bool {
+    fn is_responding(&self, raft_id: RaftId) -> bool {
         raft_id == self.own
             || self
                 .members
@@ -371,7 +376,7 @@ impl View {
     fn require_caught_up(&self, raft_id: RaftId) -> Result<(), MembershipError> {
         let matched = self.member(raft_id)?.matched_index;
         let behind_entries = self.last_log_index - matched.unwrap_or(0).min(self.last_log_index);
-        if matched.is_none() || behind_entries > CAUGHT_UP_ENTRIES || !self.answers(raft_id) {
+        if matched.is_none() || behind_entries > CAUGHT_UP_ENTRIES || !self.is_responding(raft_id) {
             return Err(MembershipError::NotCaughtUp { behind_entries });
         }
         Ok(())
@@ -396,12 +401,12 @@ impl View {
     fn has_space(&self, voters: &BTreeSet<RaftId>) -> bool {
         let writing = voters
             .difference(&self.full)
-            .filter(|voter| self.answers(**voter));
+            .filter(|voter| self.is_responding(**voter));
         writing.count() * 2 > voters.len()
     }
 
     fn require_quorum(&self, voters: &BTreeSet<RaftId>) -> Result<(), MembershipError> {
-        let answering = voters.iter().filter(|voter| self.answers(**voter)).count();
+        let answering = voters.iter().filter(|voter| self.is_responding(**voter)).count();
         if answering * 2 <= voters.len() {
             return Err(MembershipError::WouldLoseQuorum(format!(
                 "only {answering} of the {} voters that must agree are responding, so there would be no \
@@ -419,7 +424,7 @@ mod tests {
     use crate::identity::NodeRecord;
 
     /// Builds a view from (ID, is a voter, responds). The first member is the leader.
-    fn view(members: &[(u64, bool, bool)]) -> View {
+    fn view(members: &[(u64, bool, bool)]) -> MembershipView {
         let member = |&(raft_id, voter, answers): &(u64, bool, bool)| {
             let record = NodeRecord {
                 name: format!("n{raft_id}"),
@@ -434,7 +439,7 @@ mod tests {
             (RaftId(raft_id), member)
         };
         let voters = members.iter().filter(|(_, voter, _)| *voter);
-        View {
+        MembershipView {
             own: RaftId(members[0].0),
             last_log_index: 9,
             members: members.iter().map(member).collect(),
@@ -451,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_leaves_a_quorum_of_those_that_answer() {
+    fn a_removal_must_leave_a_quorum_of_responding_voters() {
         let members = [(1, true, true), (2, true, true), (3, true, false)];
         let refused = view(&members).decide(remove(2));
         assert!(
@@ -462,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_leaves_a_majority_with_space() {
+    fn a_removal_must_leave_a_quorum_with_disk_space() {
         let mut view = view(&[(1, true, true), (2, true, true), (3, true, true)]);
         view.full = BTreeSet::from([RaftId(1)]);
         let refused = view.decide(remove(3));
@@ -489,7 +494,7 @@ mod tests {
     }
 
     #[test]
-    fn the_old_voters_have_to_agree_as_well() {
+    fn the_old_voters_need_a_quorum_too() {
         // Two of the new voters 1, 2 and 4 respond, but of the old ones only the leader does.
         let members = [
             (1, true, true),

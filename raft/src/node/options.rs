@@ -4,7 +4,7 @@ use crate::{
     storage::{
         fatal::OnFatal,
         snapshot_policy::SnapshotPolicyOptions,
-        space::{Classify, Reserves},
+        space::{EntryClassifier, Reserves},
     },
     transport::tls::TlsFiles,
 };
@@ -37,7 +37,7 @@ pub struct RaftOptions {
     /// The free disk space below which entries are rejected.
     pub reserves: Reserves,
     /// Identifies proposals that only free space. They are admitted down to the second reserve.
-    pub classify: Classify,
+    pub classify: EntryClassifier,
     /// For tests: a file that contains the number of free bytes, read instead of asking the file system.
     pub free_space_file: Option<PathBuf>,
     /// Whether the log is synced. False only in a test that shows that it matters.
@@ -59,7 +59,7 @@ pub enum StartError {
     Storage(#[from] io::Error),
     /// Certificates cannot be used.
     #[error("{0}")]
-    Certificate(#[from] crate::transport::tls::CertificateFault),
+    Certificate(#[from] crate::transport::tls::CertificateLoadError),
     /// Options that contradict each other.
     #[error("{0}")]
     Options(String),

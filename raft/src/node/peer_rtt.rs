@@ -1,7 +1,7 @@
 //! Measures the round-trip time to the other members, and adapts the election timeout to it.
 //!
 //! Each node times a request that its peers answer without Raft or the disk. The farthest voter determines
-//! the election timeout, and so how slowly openraft's clock runs ([`Pace`]), because after any failure
+//! the election timeout, and so how slowly openraft's clock runs ([`ScaledClock`]), because after any failure
 //! heartbeats and votes may have to come from there. Learners are measured but have no influence. Nodes reach
 //! similar results and need not agree. A configured election timeout is never changed.
 
@@ -9,7 +9,7 @@ use super::core::Core;
 use crate::{
     formation::{self, messages::FormationRequest},
     identity::{NodeRecord, RaftId},
-    runtime::Pace,
+    runtime::ScaledClock,
     transport::{Target, Transport},
 };
 use futures::future::join_all;
@@ -25,23 +25,23 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 pub(super) const NEAR_ELECTION_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// The minimum election timeout, in round trips. A heartbeat's deadline is a third of that.
-const ROUND_TRIPS: u32 = 6;
+const ELECTION_TIMEOUT_ROUND_TRIPS: u32 = 6;
 
 /// A longer round trip indicates an overloaded link, not distance. Such a voter is ignored while the others
 /// form a quorum, and otherwise counts as this far away.
-const FARTHEST: Duration = Duration::from_millis(400);
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(400);
 
 /// The interval between probes.
-const ASK_EVERY: Duration = Duration::from_millis(500);
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The timeout of one probe.
-const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The number of samples whose median is used, so that a paused host or a reconnect has no effect.
-const ROUND_TRIPS_KEPT: usize = 5;
+const SAMPLE_COUNT: usize = 5;
 
 /// A member's samples are ignored after it has been silent for this long.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
+const SAMPLE_TTL: Duration = Duration::from_secs(30);
 
 /// A member that has been silent for this long does not count towards a quorum. Two responses can normally be
 /// this far apart.
@@ -49,14 +49,14 @@ const SILENT_AFTER: Duration = Duration::from_secs(5);
 
 /// Recent round-trip samples for each other member.
 #[derive(Default)]
-pub(crate) struct Distances(Mutex<BTreeMap<RaftId, RoundTripSamples>>);
+pub(crate) struct PeerRoundTrips(Mutex<BTreeMap<RaftId, RoundTripSamples>>);
 
 struct RoundTripSamples {
     round_trips: VecDeque<Duration>,
     heard: Instant,
 }
 
-impl Distances {
+impl PeerRoundTrips {
     /// The median round-trip time to each member that responds.
     pub fn round_trips(&self) -> BTreeMap<RaftId, Duration> {
         let measured = self.lock();
@@ -67,7 +67,7 @@ impl Distances {
     }
 
     /// The members that responded recently.
-    fn answering(&self) -> BTreeSet<RaftId> {
+    fn responding(&self) -> BTreeSet<RaftId> {
         let measured = self.lock();
         let answering = measured
             .iter()
@@ -75,7 +75,7 @@ impl Distances {
         answering.map(|(member, _)| *member).collect()
     }
 
-    fn note(&self, member: RaftId, round_trip: Duration) {
+    fn record(&self, member: RaftId, round_trip: Duration) {
         let mut measured = self.lock();
         let measured = measured.entry(member).or_insert_with(|| RoundTripSamples {
             round_trips: VecDeque::new(),
@@ -83,7 +83,7 @@ impl Distances {
         });
         measured.heard = Instant::now();
         measured.round_trips.push_back(round_trip);
-        if measured.round_trips.len() > ROUND_TRIPS_KEPT {
+        if measured.round_trips.len() > SAMPLE_COUNT {
             measured.round_trips.pop_front();
         }
     }
@@ -99,7 +99,7 @@ impl Distances {
 
 impl RoundTripSamples {
     fn round_trip(&self) -> Option<Duration> {
-        if self.heard.elapsed() > FORGOTTEN_AFTER {
+        if self.heard.elapsed() > SAMPLE_TTL {
             return None;
         }
         let mut sorted: Vec<_> = self.round_trips.iter().copied().collect();
@@ -109,17 +109,17 @@ impl RoundTripSamples {
 }
 
 /// The round-trip time to the farthest voter that this node depends on.
-pub(super) fn to_farthest_voter(core: &Core) -> Duration {
-    let identity = core.identity.present();
+pub(super) fn farthest_voter_round_trip(core: &Core) -> Duration {
+    let identity = core.identity.current();
     let Some(formation) = identity.formation() else {
         return Duration::ZERO;
     };
     let mut voter_sets = core.status.borrow().voter_sets.clone();
     if voter_sets.is_empty() {
-        voter_sets.push(formation::records(formation).into_keys().collect());
+        voter_sets.push(formation::member_records(formation).into_keys().collect());
     }
     let distances = &core.distances;
-    let (round_trips, answering) = (distances.round_trips(), distances.answering());
+    let (round_trips, answering) = (distances.round_trips(), distances.responding());
     farthest(&voter_sets, formation.raft_id, &round_trips, &answering)
 }
 
@@ -132,7 +132,7 @@ fn farthest(
 ) -> Duration {
     let is_near = |voter: &RaftId| {
         let round_trip = round_trips.get(voter);
-        *voter == this || round_trip.is_some_and(|round_trip| *round_trip <= FARTHEST)
+        *voter == this || round_trip.is_some_and(|round_trip| *round_trip <= ROUND_TRIP_MAX)
     };
     let decides = |voter: &&RaftId| is_near(voter) && (**voter == this || answering.contains(voter));
     let near_ones_decide = voter_sets
@@ -143,37 +143,38 @@ fn farthest(
         .filter(|voter| is_near(voter) || !near_ones_decide)
         .filter_map(|voter| round_trips.get(voter))
         .max()
-        .map_or(Duration::ZERO, |farthest| FARTHEST.min(*farthest))
+        .map_or(Duration::ZERO, |farthest| ROUND_TRIP_MAX.min(*farthest))
 }
 
 /// Measures round-trip times while the node runs, and adapts the election timeout unless it is configured.
-pub(super) async fn follow(core: Arc<Core>, transport: Arc<Transport>) {
-    tokio::join!(measure_all(&core, &transport), follow_voters(&core));
+pub(super) async fn monitor(core: Arc<Core>, transport: Arc<Transport>) {
+    tokio::join!(measure_all(&core, &transport), watch_voters(&core));
 }
 
 /// Recomputes the timeout when the voters change, so that a promoted distant learner counts immediately.
-async fn follow_voters(core: &Core) {
+async fn watch_voters(core: &Core) {
     let mut status = core.status.subscribe();
     let mut voter_sets = Vec::new();
     while let Ok(present) = status.wait_for(|status| status.voter_sets != voter_sets).await {
         voter_sets.clone_from(&present.voter_sets);
         drop(present);
-        set_pace(core);
+        adapt_election_timeout(core);
     }
 }
 
-fn set_pace(core: &Core) {
+fn adapt_election_timeout(core: &Core) {
     if core.options.election_timeout.is_none() {
-        let wanted = (to_farthest_voter(core) * ROUND_TRIPS).max(NEAR_ELECTION_TIMEOUT);
+        let wanted =
+            (farthest_voter_round_trip(core) * ELECTION_TIMEOUT_ROUND_TRIPS).max(NEAR_ELECTION_TIMEOUT);
         let permille =
-            wanted.as_micros() * u128::from(Pace::FULL_PERMILLE) / NEAR_ELECTION_TIMEOUT.as_micros();
+            wanted.as_micros() * u128::from(ScaledClock::FULL_PERMILLE) / NEAR_ELECTION_TIMEOUT.as_micros();
         core.pace
             .slow_down_to(u32::try_from(permille).unwrap_or(u32::MAX));
     }
 }
 
 async fn measure_all(core: &Core, transport: &Arc<Transport>) {
-    let mut rounds = interval(ASK_EVERY);
+    let mut rounds = interval(PROBE_INTERVAL);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         rounds.tick().await;
@@ -183,7 +184,7 @@ async fn measure_all(core: &Core, transport: &Arc<Transport>) {
             .into_iter()
             .map(|(raft_id, record)| measure(core, transport, raft_id, record));
         join_all(asked).await;
-        set_pace(core);
+        adapt_election_timeout(core);
     }
 }
 
@@ -196,7 +197,7 @@ async fn measure(core: &Core, transport: &Arc<Transport>, raft_id: RaftId, recor
     let ask = async || {
         let asked = Instant::now();
         let inquiry = FormationRequest::Inquire;
-        let answer = formation::ask_node(transport, &target, inquiry, ANSWER_DEADLINE).await;
+        let answer = formation::send_to_target(transport, &target, inquiry, PROBE_TIMEOUT).await;
         answer.is_ok().then(|| asked.elapsed())
     };
     let is_new = !core.distances.lock().contains_key(&raft_id);
@@ -205,18 +206,18 @@ async fn measure(core: &Core, transport: &Arc<Transport>, raft_id: RaftId, recor
         return;
     }
     if let Some(round_trip) = ask().await {
-        core.distances.note(raft_id, round_trip);
+        core.distances.record(raft_id, round_trip);
     }
 }
 
 fn other_members(core: &Core) -> BTreeMap<RaftId, NodeRecord> {
-    let identity = core.identity.present();
+    let identity = core.identity.current();
     let Some(formation) = identity.formation() else {
         return BTreeMap::new();
     };
     let status = core.status.borrow();
     let mut members: BTreeMap<_, _> = match status.members.is_empty() {
-        true => formation::records(formation),
+        true => formation::member_records(formation),
         false => {
             let members = status.members.iter();
             members
@@ -236,11 +237,11 @@ mod tests {
 
     /// The result on node 1 of the voters 1 to `voters`, given the round trips in milliseconds.
     fn farthest_ms(voters: u64, round_trips: &[(u64, u64)]) -> u128 {
-        farthest_of_answering_ms(voters, round_trips, &[2, 3, 4, 5])
+        farthest_of_responding_ms(voters, round_trips, &[2, 3, 4, 5])
     }
 
     /// Like `farthest_ms`, when only the voters in `answering` respond.
-    fn farthest_of_answering_ms(voters: u64, round_trips: &[(u64, u64)], answering: &[u64]) -> u128 {
+    fn farthest_of_responding_ms(voters: u64, round_trips: &[(u64, u64)], answering: &[u64]) -> u128 {
         let voters = (1..=voters).map(RaftId).collect();
         let round_trips = round_trips
             .iter()
@@ -251,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn an_overloaded_voter_is_ignored_only_while_the_others_decide() {
+    fn an_overloaded_voter_is_ignored_only_while_the_others_are_a_quorum() {
         assert_eq!(farthest_ms(3, &[(2, 150), (3, 150)]), 150);
         assert_eq!(farthest_ms(3, &[(2, 150), (3, 900)]), 150);
         assert_eq!(farthest_ms(3, &[(3, 900)]), 400);
@@ -264,10 +265,10 @@ mod tests {
     #[test]
     fn a_dead_voter_does_not_count_towards_the_nearby_quorum() {
         let round_trips = [(2, 150), (3, 900)];
-        assert_eq!(farthest_of_answering_ms(3, &round_trips, &[2, 3]), 150);
-        assert_eq!(farthest_of_answering_ms(3, &round_trips, &[3]), 400);
+        assert_eq!(farthest_of_responding_ms(3, &round_trips, &[2, 3]), 150);
+        assert_eq!(farthest_of_responding_ms(3, &round_trips, &[3]), 400);
         // A pause of all links changes nothing.
-        assert_eq!(farthest_of_answering_ms(3, &[(2, 150), (3, 150)], &[]), 150);
+        assert_eq!(farthest_of_responding_ms(3, &[(2, 150), (3, 150)], &[]), 150);
     }
 
     #[test]
@@ -284,27 +285,27 @@ mod tests {
 
     /// Slowing openraft's clock would stretch the configured timeout.
     #[tokio::test]
-    async fn an_election_timeout_that_is_set_stays_on_distant_nodes() {
+    async fn a_configured_election_timeout_is_not_adapted() {
         let node = LoneNode::start().await;
         let core = &node.core;
         let (set, far) = (core.options.election_timeout.unwrap(), Duration::from_millis(150));
-        core.distances.note(RaftId(2), far);
+        core.distances.record(RaftId(2), far);
         let voters = BTreeSet::from([1, 2].map(RaftId));
         core.status.send_modify(|status| status.voter_sets = vec![voters]);
-        assert_eq!(to_farthest_voter(core), far);
-        set_pace(core);
+        assert_eq!(farthest_voter_round_trip(core), far);
+        adapt_election_timeout(core);
         assert_eq!(core.pace.stretch(set), set);
         assert_eq!(core.election_timeout(), set);
     }
 
     #[test]
-    fn each_set_of_voters_has_to_decide() {
+    fn each_voter_set_needs_a_quorum() {
         let sets = [[1, 2, 3], [1, 4, 5]].map(|voters| voters.into_iter().map(RaftId).collect());
         let round_trips = [(2, 1), (3, 1), (4, 900)].map(|(id, ms)| (RaftId(id), Duration::from_millis(ms)));
         let answering = BTreeSet::from([2, 3, 4].map(RaftId));
         assert_eq!(
             farthest(&sets, RaftId(1), &round_trips.into(), &answering),
-            FARTHEST
+            ROUND_TRIP_MAX
         );
     }
 }

@@ -31,7 +31,7 @@ struct DiskReport {
 }
 
 /// The leader's own state, as input to [`PeerSpace::majorities_have_space`].
-pub(crate) struct Leader<'l> {
+pub(crate) struct LeaderState<'l> {
     /// The leader's term.
     pub term: u64,
     /// The leader's Raft ID.
@@ -61,35 +61,35 @@ impl PeerSpace {
     }
 
     /// Records a peer's report. Returns true if its disk state changed.
-    pub fn hear(&self, peer: RaftId, below_reserve: bool, now: Instant) -> bool {
+    pub fn record_report(&self, peer: RaftId, below_reserve: bool, now: Instant) -> bool {
         let heard = DiskReport {
             below_reserve,
             at: now,
         };
-        let before = self.known().heard.insert(peer, heard);
+        let before = self.lock().heard.insert(peer, heard);
         before.is_some_and(|before| before.below_reserve) != below_reserve
     }
 
     /// Whether a member last reported its disk as below the reserve; `None` if it never reported.
     pub fn is_below_reserve(&self, peer: RaftId) -> Option<bool> {
-        self.known().heard.get(&peer).map(|heard| heard.below_reserve)
+        self.lock().heard.get(&peer).map(|heard| heard.below_reserve)
     }
 
     /// When a member last answered a heartbeat.
     pub fn last_heard(&self, peer: RaftId) -> Option<Instant> {
-        self.known().heard.get(&peer).map(|heard| heard.at)
+        self.lock().heard.get(&peer).map(|heard| heard.at)
     }
 
     /// Whether a voter reported within `within` that its disk has space.
     pub fn has_space(&self, peer: RaftId, within: Duration, now: Instant) -> bool {
-        let heard = self.known().heard.get(&peer).copied();
+        let heard = self.lock().heard.get(&peer).copied();
         heard.is_some_and(|heard| !heard.below_reserve && now.saturating_duration_since(heard.at) <= within)
     }
 
     /// Whether enough disks have space to commit ordinary entries. A voter that has been silent for longer
     /// than `silence` counts as having none. That period restarts with each term.
-    pub fn majorities_have_space(&self, leader: &Leader<'_>, silence: Duration, now: Instant) -> bool {
-        let mut known = self.known();
+    pub fn majorities_have_space(&self, leader: &LeaderState<'_>, silence: Duration, now: Instant) -> bool {
+        let mut known = self.lock();
         if known.term != leader.term {
             known.term = leader.term;
             known.since = now;
@@ -115,7 +115,7 @@ impl PeerSpace {
             })
     }
 
-    fn known(&self) -> MutexGuard<'_, DiskReports> {
+    fn lock(&self) -> MutexGuard<'_, DiskReports> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -129,8 +129,13 @@ mod tests {
     const B: RaftId = RaftId(2);
     const C: RaftId = RaftId(3);
 
-    fn open(peers: &PeerSpace, has_space: bool, voter_sets: &[BTreeSet<RaftId>], now: Instant) -> bool {
-        let leader = Leader {
+    fn accepts_ordinary(
+        peers: &PeerSpace,
+        has_space: bool,
+        voter_sets: &[BTreeSet<RaftId>],
+        now: Instant,
+    ) -> bool {
+        let leader = LeaderState {
             term: 1,
             own: OWN,
             has_space,
@@ -140,49 +145,55 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_of_full_disks_takes_nothing_ordinary() {
+    fn a_majority_of_full_disks_rejects_ordinary_entries() {
         let (peers, now) = (PeerSpace::new(), Instant::now());
         let voters = [BTreeSet::from([OWN, B, C])];
-        assert!(open(&peers, true, &voters, now));
-        assert!(open(&peers, false, &voters, now), "the others have space");
-        peers.hear(B, true, now);
-        assert!(open(&peers, true, &voters, now));
-        assert!(!open(&peers, false, &voters, now));
-        peers.hear(C, true, now);
-        assert!(!open(&peers, true, &voters, now));
-        peers.hear(B, false, now);
-        assert!(open(&peers, true, &voters, now));
+        assert!(accepts_ordinary(&peers, true, &voters, now));
+        assert!(
+            accepts_ordinary(&peers, false, &voters, now),
+            "the others have space"
+        );
+        peers.record_report(B, true, now);
+        assert!(accepts_ordinary(&peers, true, &voters, now));
+        assert!(!accepts_ordinary(&peers, false, &voters, now));
+        peers.record_report(C, true, now);
+        assert!(!accepts_ordinary(&peers, true, &voters, now));
+        peers.record_report(B, false, now);
+        assert!(accepts_ordinary(&peers, true, &voters, now));
     }
 
     #[test]
     fn silent_voters_matter_only_if_a_disk_is_full() {
         let (peers, now) = (PeerSpace::new(), Instant::now());
         let voters = [BTreeSet::from([OWN, B, C])];
-        assert!(open(&peers, true, &voters, now));
+        assert!(accepts_ordinary(&peers, true, &voters, now));
         let later = now + 2 * SILENCE;
-        assert!(open(&peers, true, &voters, later), "nobody is known to be full");
-        peers.hear(C, true, later);
-        assert!(!open(&peers, true, &voters, later));
-        peers.hear(B, false, later);
-        assert!(open(&peers, true, &voters, later));
+        assert!(
+            accepts_ordinary(&peers, true, &voters, later),
+            "nobody is known to be full"
+        );
+        peers.record_report(C, true, later);
+        assert!(!accepts_ordinary(&peers, true, &voters, later));
+        peers.record_report(B, false, later);
+        assert!(accepts_ordinary(&peers, true, &voters, later));
         assert!(peers.has_space(B, SILENCE, later) && !peers.has_space(C, SILENCE, later));
         assert!(!peers.has_space(B, SILENCE, later + 2 * SILENCE));
     }
 
     #[test]
-    fn both_sets_of_a_joint_membership_count() {
+    fn both_sets_of_a_joint_membership_need_space() {
         let (peers, now) = (PeerSpace::new(), Instant::now());
         let voters = [BTreeSet::from([OWN, B]), BTreeSet::from([OWN, B, C])];
-        peers.hear(B, true, now);
-        peers.hear(C, false, now);
-        assert!(!open(&peers, true, &voters, now));
-        assert!(open(&peers, true, &voters[1..], now));
+        peers.record_report(B, true, now);
+        peers.record_report(C, false, now);
+        assert!(!accepts_ordinary(&peers, true, &voters, now));
+        assert!(accepts_ordinary(&peers, true, &voters[1..], now));
     }
 
     #[test]
     fn each_change_of_disk_state_is_reported_once() {
         let (peers, now) = (PeerSpace::new(), Instant::now());
-        let said = [false, true, true, false, false].map(|below| peers.hear(B, below, now));
+        let said = [false, true, true, false, false].map(|below| peers.record_report(B, below, now));
         assert_eq!(said, [false, true, false, true, false]);
     }
 }

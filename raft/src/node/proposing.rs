@@ -1,7 +1,7 @@
 //! The queue that passes proposals to openraft. It makes the log order equal the call order, however the
 //! callers' futures are polled.
 
-use super::{Applied, ProposeError, core::Core};
+use super::{ProposalResult, ProposeError, core::Core};
 use crate::{
     identity::RaftId,
     types::{CommittedLeaderId, LogTypes, Proposal},
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 
 /// The queue's capacity. Raft takes proposals immediately, so few ever wait.
-pub(super) const QUEUE: usize = 4096;
+pub(super) const QUEUE_CAPACITY: usize = 4096;
 
 /// A queued proposal.
 pub(crate) struct QueuedProposal {
@@ -32,13 +32,13 @@ impl QueuedProposal {
         payload: Bytes,
     ) -> (
         Self,
-        impl Future<Output = Result<Applied, ProposeError>> + Send + 'static,
+        impl Future<Output = Result<ProposalResult, ProposeError>> + Send + 'static,
     ) {
         let (responder, completed) =
             ProgressResponder::<LogTypes, ClientWriteResult<LogTypes>>::complete_only();
         let outcome = async {
             match completed.await {
-                Ok(Ok(written)) => Ok(Applied {
+                Ok(Ok(written)) => Ok(ProposalResult {
                     position: written.log_id.into(),
                     response: written.data.0,
                 }),
@@ -61,11 +61,11 @@ impl QueuedProposal {
 /// Hands proposals to Raft in order.
 pub(super) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<QueuedProposal>) {
     while let Some(queued) = queue.recv().await {
-        hand_over(&core, queued).await;
+        submit(&core, queued).await;
     }
 }
 
-async fn hand_over(core: &Core, queued: QueuedProposal) {
+async fn submit(core: &Core, queued: QueuedProposal) {
     let Some(raft) = core.running() else {
         let not_here = ClientWriteError::ForwardToLeader(ForwardToLeader::empty());
         return queued.responder.on_complete(Err(not_here));

@@ -43,12 +43,12 @@ pub(super) fn publish_waiting(core: &Core, reason: String) {
 
 /// The minimum interval between status updates that only report log progress. openraft reports several
 /// changes per entry, and each update wakes all subscribers.
-const GROWTH_EVERY: Duration = Duration::from_millis(10);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Publishes the status until Raft stops. Leadership and membership changes appear immediately; log progress
-/// and Raft's termination appear within [`GROWTH_EVERY`]. If Raft stops unexpectedly, the node halts. That
+/// and Raft's termination appear within [`PROGRESS_INTERVAL`]. If Raft stops unexpectedly, the node halts. That
 /// includes a panic, which shows only as a closed metrics channel.
-pub(super) async fn follow(core: Arc<Core>, transport: Arc<Transport>, raft: Raft) {
+pub(super) async fn publish_changes(core: Arc<Core>, transport: Arc<Transport>, raft: Raft) {
     let (mut metrics, mut standing) = (raft.metrics(), raft.server_metrics());
     let mut space = core.space.watch();
     let mut members = Vec::new();
@@ -67,7 +67,7 @@ pub(super) async fn follow(core: Arc<Core>, transport: Arc<Transport>, raft: Raf
         if let Err(ended) = &present.running_state {
             return halt(&core, &transport, ended.to_string());
         }
-        let growth_due = Instant::now() + GROWTH_EVERY;
+        let growth_due = Instant::now() + PROGRESS_INTERVAL;
         // openraft publishes its server metrics before the full metrics, and its termination only in the
         // latter.
         let changed = async {
@@ -119,8 +119,12 @@ fn halt(core: &Arc<Core>, transport: &Arc<Transport>, reason: String) {
     if core.is_withdrawn() {
         return;
     }
-    match core.opened().ok().and_then(|opened| opened.machine.damage()) {
-        Some(damage) => drop(disproof::halt_for_good(
+    match core
+        .resources()
+        .ok()
+        .and_then(|opened| opened.machine.corruption())
+    {
+        Some(damage) => drop(disproof::halt_and_mark(
             core,
             transport,
             damage,

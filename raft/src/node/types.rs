@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The result of a proposal that was applied.
 #[derive(Clone, Debug)]
-pub struct Applied {
+pub struct ProposalResult {
     /// The index of the entry that carried it.
     pub position: LogPosition,
     /// The state machine's response.

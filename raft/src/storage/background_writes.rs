@@ -18,20 +18,20 @@ const TABLE_BYTES_PER_S: i64 = 16 * 1024 * 1024;
 /// rate by 5% if 90% of the periods were exhausted, lowers it by 5% if fewer than half were, and drops to the
 /// minimum if fewer than 1% were. It starts at half the maximum, so a node that is busy at startup slows down
 /// after some minutes, or after its first long pause.
-const RANGE: i64 = 20;
+const RATE_RANGE_FACTOR: i64 = 20;
 /// The limiter's refill period, in microseconds. A sync waits for at most one period's writes.
-const PORTION_US: i64 = 20_000;
+const REFILL_PERIOD_US: i64 = 20_000;
 /// In one of this many periods, compactions have priority over flushes.
 const FAIRNESS: i32 = 10;
 /// Tables are synced incrementally after this many bytes, instead of all at once at the end.
-const OUT_EVERY_BYTES: u64 = 1024 * 1024;
+const BYTES_PER_SYNC: u64 = 1024 * 1024;
 /// One thread flushes and one compacts. A compaction keeps its input files until it ends, so two would use
 /// twice as much of the disk reserve.
 const THREADS: i32 = 2;
 
 /// Configures a database's background writes as described in the module documentation.
-pub fn write_in_background(options: &mut Options) {
-    options.set_auto_tuned_ratelimiter(RANGE * TABLE_BYTES_PER_S, PORTION_US, FAIRNESS);
-    options.set_bytes_per_sync(OUT_EVERY_BYTES);
+pub fn configure_background_writes(options: &mut Options) {
+    options.set_auto_tuned_ratelimiter(RATE_RANGE_FACTOR * TABLE_BYTES_PER_S, REFILL_PERIOD_US, FAIRNESS);
+    options.set_bytes_per_sync(BYTES_PER_SYNC);
     options.set_max_background_jobs(THREADS);
 }

@@ -35,20 +35,20 @@ impl DirectoryLock {
     /// # Errors
     /// The directory is already locked, or cannot be used.
     pub fn take(path: &Path) -> io::Result<Self> {
-        Self::take_by(path, FILE)
+        Self::take_with_file(path, FILE)
     }
 
     /// Like [`Self::take`], with a different name for the lock file.
-    pub(super) fn take_by(path: &Path, file: &str) -> io::Result<Self> {
+    pub(super) fn take_with_file(path: &Path, file: &str) -> io::Result<Self> {
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
         let directory = File::open(path).map_err(named)?;
         directory.try_lock().map_err(|error| match error {
-            TryLockError::WouldBlock => named(used("another process")),
+            TryLockError::WouldBlock => named(in_use_error("another process")),
             TryLockError::Error(error) => named(error),
         })?;
         Ok(Self {
             path: path.to_owned(),
-            _file: take_file(&path.join(file)).map_err(named)?,
+            _file: lock_file(&path.join(file)).map_err(named)?,
             _directory: directory,
         })
     }
@@ -59,13 +59,13 @@ impl DirectoryLock {
     }
 }
 
-fn take_file(path: &Path) -> io::Result<File> {
+fn lock_file(path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(false).mode(0o600);
     let file = options.open(path)?;
     match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(file),
-        Err(Errno::AGAIN | Errno::ACCESS) => Err(used("a process, possibly on another machine,")),
+        Err(Errno::AGAIN | Errno::ACCESS) => Err(in_use_error("a process, possibly on another machine,")),
         Err(Errno::NOLCK) => Err(io::Error::other(
             "its file system does not support locks, so two nodes could write to it; mount it with \
              locking enabled",
@@ -74,7 +74,7 @@ fn take_file(path: &Path) -> io::Result<File> {
     }
 }
 
-fn used(by: &str) -> io::Error {
+fn in_use_error(by: &str) -> io::Error {
     io::Error::new(
         io::ErrorKind::ResourceBusy,
         format!("{by} uses this data directory"),
@@ -91,7 +91,7 @@ mod tests {
     };
 
     #[test]
-    fn one_has_it_at_a_time() {
+    fn the_lock_is_exclusive() {
         let directory = tempfile::tempdir().unwrap();
         let first = DirectoryLock::take(directory.path()).unwrap();
         let refused = DirectoryLock::take(directory.path()).err().unwrap();
@@ -102,7 +102,7 @@ mod tests {
 
     /// A host that uses the directory over NFS is visible only through its lock on the file.
     #[test]
-    fn another_machines_lock_holds() {
+    fn a_lock_from_another_host_is_respected() {
         let directory = tempfile::tempdir().unwrap();
         let mut other = Command::new(env::current_exe().unwrap())
             .args(["--exact", "--ignored", "--nocapture", OTHER_MACHINE])
@@ -115,7 +115,7 @@ mod tests {
         let has_it = said
             .lines()
             .map_while(Result::ok)
-            .any(|line| line.contains(HAS_IT));
+            .any(|line| line.contains(LOCKED_MESSAGE));
         assert!(has_it, "the other process took no lock");
         let refused = DirectoryLock::take(directory.path()).err().unwrap();
         assert_eq!(refused.kind(), io::ErrorKind::ResourceBusy);
@@ -127,7 +127,7 @@ mod tests {
 
     const OTHER_MACHINE: &str = "storage::directory_lock::tests::another_machine";
     const OTHERS_DIRECTORY: &str = "DIRECTORY_OF_ANOTHER_MACHINE";
-    const HAS_IT: &str = "it is taken";
+    const LOCKED_MESSAGE: &str = "it is taken";
 
     #[test]
     #[ignore = "runs in a process of its own, for another test"]
@@ -135,8 +135,8 @@ mod tests {
         let Some(directory) = env::var_os(OTHERS_DIRECTORY) else {
             return;
         };
-        let _file = take_file(&Path::new(&directory).join(FILE)).unwrap();
-        println!("{HAS_IT}");
+        let _file = lock_file(&Path::new(&directory).join(FILE)).unwrap();
+        println!("{LOCKED_MESSAGE}");
         // Hold the lock until the parent test closes stdin.
         io::stdin().read_to_end(&mut Vec::new()).unwrap();
     }

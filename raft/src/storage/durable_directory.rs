@@ -13,7 +13,7 @@ use std::{
 ///
 /// # Errors
 /// The directory cannot be created, or its parent cannot be opened or synced.
-pub fn make_durable(directory: &Path) -> io::Result<()> {
+pub fn create_directory_durably(directory: &Path) -> io::Result<()> {
     fs::create_dir_all(directory)?;
     match directory.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => sync_directory(parent),
@@ -44,3 +44,7 @@ pub fn replace_file(directory: &Path, name: &str, content: &[u8]) -> io::Result<
     fs::rename(&new, directory.join(name))?;
     sync_directory(directory)
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::create_directory_durably as make_durable;

@@ -87,7 +87,7 @@ impl Batch {
 }
 
 /// A callback for each key and value of a scan. It returns whether to continue.
-pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<bool> + 'a;
+pub type ScanVisitor<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<bool> + 'a;
 
 /// An ordered key-value store, with the guarantees in the module documentation.
 pub trait LogEngine: Send + Sync + 'static {
@@ -105,7 +105,7 @@ pub trait LogEngine: Send + Sync + 'static {
     ///
     /// # Errors
     /// As [`Self::get`], and whatever `visit` returns.
-    fn scan(&self, keys: Range<Bytes>, visit: &mut Visit<'_>) -> io::Result<()>;
+    fn scan(&self, keys: Range<Bytes>, visit: &mut ScanVisitor<'_>) -> io::Result<()>;
 
     /// Applies a batch.
     ///
@@ -127,3 +127,7 @@ pub trait LogEngine: Send + Sync + 'static {
     /// first one after the next start frees the rest. Nothing is written after this call.
     fn stop_reclaiming(&self);
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::ScanVisitor as Visit;

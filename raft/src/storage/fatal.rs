@@ -10,13 +10,13 @@ use std::{
 };
 
 /// The function that logs the final message.
-static SAY_LAST: OnceLock<fn(&str)> = OnceLock::new();
+static FATAL_LOGGER: OnceLock<fn(&str)> = OnceLock::new();
 
 /// Sets the function that logs the reason before the process aborts. It must return once the message is
 /// written, or soon if the output is blocked. Without one, the reason goes to standard error.
-pub fn say_last_with(say: fn(&str)) {
+pub fn set_fatal_logger(say: fn(&str)) {
     // The first call wins, because a process has only one logger.
-    let _ = SAY_LAST.set(say);
+    let _ = FATAL_LOGGER.set(say);
 }
 
 /// A hook that is called once, with the reason, when the disk has failed. In production it does not return.
@@ -35,7 +35,7 @@ impl OnFatal {
             let said = format!(
                 "the disk failed; aborting, because a failed write cannot be retried safely: {reason}"
             );
-            match SAY_LAST.get() {
+            match FATAL_LOGGER.get() {
                 Some(say) => say(&said),
                 // Abort even if standard error cannot be written.
                 None => drop(writeln!(io::stderr(), "{said}")),
@@ -49,3 +49,7 @@ impl OnFatal {
         (self.0)(reason);
     }
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::set_fatal_logger as say_last_with;

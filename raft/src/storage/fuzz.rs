@@ -15,7 +15,7 @@ use crate::{
     types::{decode_membership, encode_membership},
 };
 use bytes::Bytes;
-use conclave_fuzz::{explore, in_bounded_memory, read_alike};
+use conclave_fuzz::{check_round_trip, explore, in_bounded_memory};
 use std::sync::Arc;
 
 #[test]
@@ -24,15 +24,15 @@ fn log_disks() {
         let mut parts = Parts(input);
         let mut batch = Batch::default();
         for key in [VOTE_KEY, COMMITTED_KEY, PURGED_KEY] {
-            put_sealed(&mut batch, Bytes::from_static(key), parts.next());
+            put_checksummed(&mut batch, Bytes::from_static(key), parts.next());
         }
         let identity = parts.next();
-        put_sealed(&mut batch, Bytes::from_static(IdentityStore::KEY), identity);
+        put_checksummed(&mut batch, Bytes::from_static(IdentityStore::KEY), identity);
         let first = parts.next().and_then(|part| part.first_chunk()).copied();
         let first = first.map_or(1, u64::from_be_bytes);
         let mut last = first;
         for record in parts.take_while(|part| !part.is_empty()) {
-            put_sealed(&mut batch, entry_key(last), Some(record));
+            put_checksummed(&mut batch, entry_key(last), Some(record));
             last = last.wrapping_add(1);
         }
         let engine = Arc::new(SimulatedEngine::default());
@@ -61,7 +61,7 @@ fn memberships() {
         1, 1, 2, 1, 2, 2, 1, 1, b'a', 3, b'h', b':', b'1', 2, 1, b'b', 3, b'h', b':', b'1',
     ];
     explore!("memberships", [seed], |input: &[u8]| {
-        read_alike(input, decode_membership, |membership| {
+        check_round_trip(input, decode_membership, |membership| {
             encode_membership(membership).to_vec()
         });
     });
@@ -78,7 +78,7 @@ fn snapshot_records() {
         &[251, 44, 1, 7],
     ];
     explore!("snapshot_records", [seed.concat()], |input: &[u8]| {
-        read_alike(
+        check_round_trip(
             input,
             codec::decode::<CurrentRecord>,
             codec::encode::<CurrentRecord>,
@@ -148,7 +148,7 @@ impl<'a> Iterator for Parts<'a> {
     }
 }
 
-fn put_sealed(batch: &mut Batch, key: Bytes, record: Option<&[u8]>) {
+fn put_checksummed(batch: &mut Batch, key: Bytes, record: Option<&[u8]>) {
     if let Some(record) = record
         && !record.is_empty()
     {

@@ -120,7 +120,7 @@ impl IdentityStore {
     ///
     /// # Errors
     /// The record is corrupt.
-    pub fn look(disk: &dyn LogDisk) -> io::Result<Identity> {
+    pub fn peek(disk: &dyn LogDisk) -> io::Result<Identity> {
         Self::read(disk.look(Self::KEY)?, "the log")
     }
 
@@ -128,12 +128,14 @@ impl IdentityStore {
         let Some(bytes) = stored else {
             return Ok(Identity::Empty);
         };
-        Ok(match record::open(&bytes, location, "the identity record")? {
-            IdentityRecord::Accepted(formation) => Identity::Accepted(formation),
-            IdentityRecord::Member(formation) => Identity::Member(formation),
-            IdentityRecord::Reverted { was, reason } => Identity::Reverted { was, reason },
-            IdentityRecord::Disproved { was, reason, by } => Identity::Disproved { was, reason, by },
-        })
+        Ok(
+            match record::decode_checksummed(&bytes, location, "the identity record")? {
+                IdentityRecord::Accepted(formation) => Identity::Accepted(formation),
+                IdentityRecord::Member(formation) => Identity::Member(formation),
+                IdentityRecord::Reverted { was, reason } => Identity::Reverted { was, reason },
+                IdentityRecord::Disproved { was, reason, by } => Identity::Disproved { was, reason, by },
+            },
+        )
     }
 
     /// Reads the identity, and rejects the disk of another cluster or node.
@@ -169,7 +171,7 @@ impl IdentityStore {
     /// # Errors
     /// The step goes backwards, or changes the cluster or Raft ID. A failed sync is fatal.
     pub fn save(&self, next: &Identity) -> io::Result<()> {
-        check_step(&self.load()?, next).map_err(|reason| {
+        check_transition(&self.load()?, next).map_err(|reason| {
             io::Error::new(
                 io::ErrorKind::InvalidInput,
                 format!("the data directory {}: {reason}", self.engine.location()),
@@ -190,7 +192,7 @@ impl IdentityStore {
     ///
     /// # Errors
     /// The record is corrupt. A failed sync is fatal.
-    pub fn acquit(&self) -> io::Result<bool> {
+    pub fn clear_corruption_marker(&self) -> io::Result<bool> {
         let Identity::Disproved {
             was,
             by: Evidence::OwnLook,
@@ -205,11 +207,23 @@ impl IdentityStore {
 
     fn write(&self, stored: &IdentityRecord) -> io::Result<()> {
         let mut batch = Batch::default();
-        batch.put(Self::KEY, record::seal(stored));
+        batch.put(Self::KEY, record::encode_checksummed(stored));
         self.engine.write(batch, Durability::Synced).inspect_err(|error| {
             self.on_fatal
                 .call(&format!("the identity could not be synced: {error}"));
         })
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `peek`")]
+    pub fn look(disk: &dyn LogDisk) -> io::Result<Identity> {
+        Self::peek(disk)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `clear_corruption_marker`")]
+    pub fn acquit(&self) -> io::Result<bool> {
+        self.clear_corruption_marker()
     }
 }
 
@@ -237,7 +251,7 @@ impl Identity {
     }
 }
 
-fn check_step(present: &Identity, next: &Identity) -> Result<(), String> {
+fn check_transition(present: &Identity, next: &Identity) -> Result<(), String> {
     if next.stage() < present.stage() {
         return Err("its identity cannot go back to an earlier stage".to_owned());
     }
@@ -282,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_saved_survives_a_power_cut() {
+    fn a_saved_identity_survives_a_power_cut() {
         let mut engine = SimulatedEngine::default();
         assert_eq!(store(&engine).load().unwrap(), Identity::Empty);
         for identity in [
@@ -328,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn steps_only_go_forward_within_one_incarnation() {
+    fn transitions_only_go_forward_within_one_incarnation() {
         let engine = SimulatedEngine::default();
         let store = store(&engine);
         store.save(&Identity::Member(formation())).unwrap();
@@ -369,17 +383,17 @@ mod tests {
                 by,
             };
             store(&engine).save(&disproved).unwrap();
-            assert_eq!(store(&engine).acquit().unwrap(), taken_back);
+            assert_eq!(store(&engine).clear_corruption_marker().unwrap(), taken_back);
             let left = store(&engine.crash()).load().unwrap();
             let member = Identity::Member(formation());
             assert_eq!(left, if taken_back { member } else { disproved });
         }
         let empty = SimulatedEngine::default();
-        assert!(!store(&empty).acquit().unwrap());
+        assert!(!store(&empty).clear_corruption_marker().unwrap());
     }
 
     #[test]
-    fn anothers_disk_is_refused_by_name() {
+    fn a_foreign_disk_is_rejected_and_its_owner_named() {
         let engine = SimulatedEngine::default();
         let store = store(&engine);
         store.save(&Identity::Member(formation())).unwrap();
@@ -391,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_record_is_refused() {
+    fn a_corrupt_record_is_rejected() {
         let engine = SimulatedEngine::default();
         store(&engine).save(&Identity::Accepted(formation())).unwrap();
         assert!(engine.damage(IdentityStore::KEY));

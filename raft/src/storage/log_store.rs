@@ -259,7 +259,7 @@ impl RaftLogStorage<LogTypes> for LogStore {
                 Ok((Operation::SaveVote { vote, reply }, done))
             })
             .await?;
-        answered(done).await
+        wait_for_writer(done).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
@@ -298,7 +298,7 @@ impl RaftLogStorage<LogTypes> for LogStore {
                 Payload::Blank | Payload::Membership(_) => 0,
             };
             let mut buffer = self.shared.spare_buffer();
-            record::seal_into(&EntryRecord::from(&entry), content_bytes, &mut buffer);
+            record::encode_checksummed_into(&EntryRecord::from(&entry), content_bytes, &mut buffer);
             let encoded = Bytes::from(buffer);
             if encoded.len() > ENTRY_LIMIT_BYTES {
                 return Err(io::Error::new(
@@ -323,7 +323,7 @@ impl RaftLogStorage<LogTypes> for LogStore {
             .await
             .map_err(|_| io::Error::other("the log's writer thread has stopped"))?;
         let end = self.queue(move |memory| {
-            memory.check_follows(records.iter().map(|(entry, _)| entry.log_id.index))?;
+            memory.check_contiguous(records.iter().map(|(entry, _)| entry.log_id.index))?;
             memory.sequence += 1;
             let mut encoded = Vec::with_capacity(records.len());
             for (entry, record) in records {
@@ -361,7 +361,7 @@ impl RaftLogStorage<LogTypes> for LogStore {
                 ))
             })
             .await?;
-        answered(done).await
+        wait_for_writer(done).await
     }
 
     async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
@@ -386,11 +386,11 @@ impl RaftLogStorage<LogTypes> for LogStore {
                 ))
             })
             .await?;
-        answered(done).await
+        wait_for_writer(done).await
     }
 }
 
-async fn answered(done: oneshot::Receiver<io::Result<()>>) -> io::Result<()> {
+async fn wait_for_writer(done: oneshot::Receiver<io::Result<()>>) -> io::Result<()> {
     done.await
         .map_err(|_| io::Error::other("the log's writer thread has stopped"))?
 }
@@ -412,8 +412,8 @@ impl LogReader {
             let (on_disk, in_memory, generation) = {
                 let memory = self.shared.lock();
                 memory.check_not_failed()?;
-                let range = memory.within(range.clone(), limit_bytes);
-                let memory_from = memory.tail_from().clamp(range.start, range.end);
+                let range = memory.clamp_range(range.clone(), limit_bytes);
+                let memory_from = memory.first_cached_index().clamp(range.start, range.end);
                 let tail = memory
                     .tail_range(memory_from..range.end)
                     .cloned()
@@ -433,7 +433,7 @@ impl LogReader {
             let mut entries = read?;
             let found = entries.len() as u64;
             if found != on_disk.end - on_disk.start {
-                return Err(hole(&*self.shared.engine, on_disk.start + found));
+                return Err(missing_entry_error(&*self.shared.engine, on_disk.start + found));
             }
             entries.extend(in_memory);
             return Ok(entries);
@@ -615,7 +615,7 @@ impl Memory {
     }
 
     /// Rejects an append that would leave a gap. The first entry of an empty log may have any index.
-    fn check_follows(&self, indexes: impl Iterator<Item = u64>) -> io::Result<()> {
+    fn check_contiguous(&self, indexes: impl Iterator<Item = u64>) -> io::Result<()> {
         let mut next = if self.sizes.is_empty() {
             None
         } else {
@@ -685,7 +685,7 @@ impl Memory {
     }
 
     /// Evicts the oldest written entries until the cache is within the limit.
-    fn shrink(&mut self, limit_bytes: usize) {
+    fn evict(&mut self, limit_bytes: usize) {
         while self.tail_bytes > limit_bytes
             && self
                 .tail
@@ -707,7 +707,7 @@ impl Memory {
     }
 
     /// The part of a range that the log holds, cut to the first entries within `limit_bytes`.
-    fn within(&self, range: Range<u64>, limit_bytes: Option<usize>) -> Range<u64> {
+    fn clamp_range(&self, range: Range<u64>, limit_bytes: Option<usize>) -> Range<u64> {
         let start = range.start.max(self.first());
         let end = range.end.min(self.end()).max(start);
         let Some(limit_bytes) = limit_bytes else {
@@ -732,12 +732,12 @@ impl Memory {
     }
 
     /// The first index that is cached in memory.
-    fn tail_from(&self) -> u64 {
+    fn first_cached_index(&self) -> u64 {
         self.end() - self.tail.len() as u64
     }
 
     fn tail_range(&self, range: Range<u64>) -> impl Iterator<Item = &Entry> {
-        let from = self.tail_from();
+        let from = self.first_cached_index();
         let at = |index: u64| {
             usize::try_from(index.saturating_sub(from))
                 .unwrap_or(usize::MAX)
@@ -848,8 +848,8 @@ fn write_batch(shared: &Shared, operations: Vec<Operation>, bytes: usize) {
         let mut memory = shared.lock();
         operations
             .iter()
-            .for_each(|operation| operation.note_written(&mut memory));
-        memory.shrink(shared.options.memory_limit_bytes);
+            .for_each(|operation| operation.mark_written(&mut memory));
+        memory.evict(shared.options.memory_limit_bytes);
         metric::log_bytes(memory.sizes_bytes);
     }
     let result = || match &written {
@@ -916,19 +916,21 @@ impl Operation {
                     batch.put(COMMITTED_KEY, committed_record(append.committed));
                 }
             }
-            Self::SaveVote { vote, .. } => batch.put(VOTE_KEY, record::seal(&VoteRecord::from(vote))),
+            Self::SaveVote { vote, .. } => {
+                batch.put(VOTE_KEY, record::encode_checksummed(&VoteRecord::from(vote)))
+            }
             Self::SaveCommitted { committed } => {
                 batch.put(COMMITTED_KEY, committed_record(*committed));
             }
-            Self::Truncate { from, .. } => batch.delete_range(entry_key(*from)..after_every_entry()),
+            Self::Truncate { from, .. } => batch.delete_range(entry_key(*from)..entries_end_key()),
             Self::Purge { upto, .. } => {
-                batch.put(PURGED_KEY, record::seal(&LogPosition::from(*upto)));
+                batch.put(PURGED_KEY, record::encode_checksummed(&LogPosition::from(*upto)));
                 batch.delete_range(entry_key(0)..entry_key(upto.index.saturating_add(1)));
             }
         }
     }
 
-    fn note_written(&self, memory: &mut Memory) {
+    fn mark_written(&self, memory: &mut Memory) {
         match self {
             Self::Append(append) => {
                 memory.written = append.sequence;
@@ -950,12 +952,12 @@ pub(super) fn entry_key(index: u64) -> Bytes {
     [ENTRY_PREFIX, &index.to_be_bytes()].concat().into()
 }
 
-pub(super) fn after_every_entry() -> Bytes {
+pub(super) fn entries_end_key() -> Bytes {
     Bytes::from_static(b"entry0")
 }
 
 fn committed_record(committed: Option<LogId>) -> Vec<u8> {
-    record::seal(&committed.map(LogPosition::from))
+    record::encode_checksummed(&committed.map(LogPosition::from))
 }
 
 /// The stored form of an entry.
@@ -986,9 +988,9 @@ impl From<&Entry> for EntryRecord {
     }
 }
 
-pub(super) fn open_entry(value: &[u8], index: u64, location: &str) -> io::Result<Entry> {
+pub(super) fn decode_entry(value: &[u8], index: u64, location: &str) -> io::Result<Entry> {
     let what = || format!("log entry {index}");
-    let EntryRecord { position, payload } = record::open(value, location, &what())?;
+    let EntryRecord { position, payload } = record::decode_checksummed(value, location, &what())?;
     let damaged = |reason: &str| {
         io::Error::new(
             io::ErrorKind::InvalidData,
@@ -1014,7 +1016,7 @@ pub(super) fn open_entry(value: &[u8], index: u64, location: &str) -> io::Result
 /// Durably stores the vote in an engine that no [`LogStore`] has open.
 pub(crate) fn save_first_vote(engine: &dyn LogEngine, vote: &Vote) -> io::Result<()> {
     let mut batch = Batch::default();
-    batch.put(VOTE_KEY, record::seal(&VoteRecord::from(vote)));
+    batch.put(VOTE_KEY, record::encode_checksummed(&VoteRecord::from(vote)));
     engine.write(batch, Durability::Synced)
 }
 
@@ -1050,7 +1052,7 @@ impl From<VoteRecord> for Vote {
     }
 }
 
-fn hole(engine: &dyn LogEngine, index: u64) -> io::Error {
+fn missing_entry_error(engine: &dyn LogEngine, index: u64) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         format!("log entry {index} in {} is missing", engine.location()),
@@ -1066,7 +1068,7 @@ pub(super) fn read_entries(engine: &dyn LogEngine, range: Range<u64>) -> io::Res
         if key != entry_key(next) {
             return Ok(false);
         }
-        entries.push(open_entry(value, next, &location)?);
+        entries.push(decode_entry(value, next, &location)?);
         next += 1;
         Ok(true)
     })?;
@@ -1078,18 +1080,20 @@ pub(super) fn load(engine: &dyn LogEngine) -> io::Result<Memory> {
     let location = engine.location();
     let mut memory = Memory::default();
     if let Some(bytes) = engine.get(VOTE_KEY)? {
-        memory.vote = Some(record::open::<VoteRecord>(&bytes, &location, "the vote record")?.into());
+        memory.vote =
+            Some(record::decode_checksummed::<VoteRecord>(&bytes, &location, "the vote record")?.into());
     }
     if let Some(bytes) = engine.get(COMMITTED_KEY)? {
-        let committed: Option<LogPosition> = record::open(&bytes, &location, "the committed record")?;
+        let committed: Option<LogPosition> =
+            record::decode_checksummed(&bytes, &location, "the committed record")?;
         memory.committed = committed.map(LogId::from);
     }
     if let Some(bytes) = engine.get(PURGED_KEY)? {
-        let purged: LogPosition = record::open(&bytes, &location, "the purged record")?;
+        let purged: LogPosition = record::decode_checksummed(&bytes, &location, "the purged record")?;
         memory.purged = Some(purged.into());
     }
     let mut last: Option<LogId> = None;
-    engine.scan(entry_key(0)..after_every_entry(), &mut |key, value| {
+    engine.scan(entry_key(0)..entries_end_key(), &mut |key, value| {
         let index = key
             .strip_prefix(ENTRY_PREFIX)
             .and_then(|index| index.try_into().ok())
@@ -1103,10 +1107,10 @@ pub(super) fn load(engine: &dyn LogEngine) -> io::Result<Memory> {
         if let Some(before) = last.or(memory.purged)
             && before.index.checked_add(1) != Some(index)
         {
-            return Err(hole(engine, before.index.saturating_add(1)));
+            return Err(missing_entry_error(engine, before.index.saturating_add(1)));
         }
-        last = Some(open_entry(value, index, &location)?.log_id);
-        let size = u32::try_from(value.len()).map_err(|_| hole(engine, index))?;
+        last = Some(decode_entry(value, index, &location)?.log_id);
+        let size = u32::try_from(value.len()).map_err(|_| missing_entry_error(engine, index))?;
         memory.sizes.push_back(size);
         memory.sizes_bytes += u64::from(size);
         Ok(true)
@@ -1129,7 +1133,7 @@ mod tests {
                 log_id: LogId::new_term_index(3, 300),
                 payload,
             };
-            record::seal(&EntryRecord::from(&entry))
+            record::encode_checksummed(&EntryRecord::from(&entry))
         };
         let nodes = BTreeMap::from([(
             1,
@@ -1158,14 +1162,20 @@ mod tests {
             },
             committed: true,
         };
-        assert_eq!(unchecked(&record::seal(&VoteRecord::from(&vote))), [1, 5, 2, 1]);
+        assert_eq!(
+            unchecked(&record::encode_checksummed(&VoteRecord::from(&vote))),
+            [1, 5, 2, 1]
+        );
         let position = LogPosition { term: 5, index: 9 };
-        assert_eq!(unchecked(&record::seal(&position)), [1, 5, 9]);
-        assert_eq!(unchecked(&record::seal(&Some(position))), [1, 1, 5, 9]);
+        assert_eq!(unchecked(&record::encode_checksummed(&position)), [1, 5, 9]);
+        assert_eq!(
+            unchecked(&record::encode_checksummed(&Some(position))),
+            [1, 1, 5, 9]
+        );
     }
 
     #[test]
-    fn nothing_follows_the_last_of_all_indexes() {
+    fn no_entry_can_follow_the_maximum_index() {
         let engine = crate::storage::simulated_engine::SimulatedEngine::default();
         let position = |index| LogPosition { term: 1, index };
         let first = EntryRecord {
@@ -1173,19 +1183,19 @@ mod tests {
             payload: PayloadRecord::Blank,
         };
         let mut batch = Batch::default();
-        batch.put(entry_key(0), record::seal(&first));
+        batch.put(entry_key(0), record::encode_checksummed(&first));
         engine.write(batch, Durability::Synced).unwrap();
         assert!(load(&engine).is_ok());
         let mut batch = Batch::default();
-        batch.put(PURGED_KEY, record::seal(&position(u64::MAX)));
+        batch.put(PURGED_KEY, record::encode_checksummed(&position(u64::MAX)));
         engine.write(batch, Durability::Synced).unwrap();
         assert!(load(&engine).is_err());
     }
 
     #[test]
-    fn keys_sort_as_indexes_do_and_before_the_end() {
+    fn keys_sort_by_index_and_before_the_end_key() {
         assert_eq!(&entry_key(258)[..], b"entry/\0\0\0\0\0\0\x01\x02");
         assert!(entry_key(255) < entry_key(256));
-        assert!(entry_key(u64::MAX) < after_every_entry());
+        assert!(entry_key(u64::MAX) < entries_end_key());
     }
 }

@@ -4,9 +4,8 @@
 //! requires. `state` belongs to the state machine and is written without syncs; the log is its durable copy
 //! until it is flushed.
 
-pub mod abandoned_log;
 pub mod background_writes;
-pub mod database_figures;
+pub mod database_metrics;
 pub mod directory_lock;
 pub mod durable_directory;
 pub mod engine;
@@ -15,6 +14,7 @@ pub mod fatal;
 mod fuzz;
 pub mod identity_store;
 pub mod log_store;
+pub mod offline_log;
 pub mod record;
 pub mod segments;
 pub mod simulated_engine;
@@ -23,3 +23,7 @@ pub mod snapshot_store;
 pub mod space;
 pub mod state_machine_adapter;
 pub mod write_ahead_log;
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{database_metrics as database_figures, offline_log as abandoned_log};

@@ -10,19 +10,19 @@ use std::io;
 
 const CHECKSUM_BYTES: usize = 4;
 /// Enough capacity for the overhead of most records.
-const MOST_OTHER_BYTES: usize = 128;
+const OVERHEAD_BYTES: usize = 128;
 
 /// Encodes a record with its checksum.
-pub fn seal<T: Serialize>(record: &T) -> Vec<u8> {
+pub fn encode_checksummed<T: Serialize>(record: &T) -> Vec<u8> {
     let mut bytes = Vec::new();
-    seal_into(record, 0, &mut bytes);
+    encode_checksummed_into(record, 0, &mut bytes);
     bytes
 }
 
-/// Like [`seal`], into an empty buffer. It reserves space for `content_bytes` up front, so that the content
+/// Like [`encode_checksummed`], into an empty buffer. It reserves space for `content_bytes` up front, so that the content
 /// is copied only once.
-pub fn seal_into<T: Serialize>(record: &T, content_bytes: usize, bytes: &mut Vec<u8>) {
-    bytes.reserve(content_bytes + MOST_OTHER_BYTES);
+pub fn encode_checksummed_into<T: Serialize>(record: &T, content_bytes: usize, bytes: &mut Vec<u8>) {
+    bytes.reserve(content_bytes + OVERHEAD_BYTES);
     codec::encode_into(record, bytes);
     let checksum = crc32c::crc32c(bytes);
     bytes.extend_from_slice(&checksum.to_le_bytes());
@@ -32,7 +32,7 @@ pub fn seal_into<T: Serialize>(record: &T, content_bytes: usize, bytes: &mut Vec
 ///
 /// # Errors
 /// `location` and `what` name the record in the error.
-pub fn open<T: DeserializeOwned>(bytes: &[u8], location: &str, what: &str) -> io::Result<T> {
+pub fn decode_checksummed<T: DeserializeOwned>(bytes: &[u8], location: &str, what: &str) -> io::Result<T> {
     let damaged = |reason: String| {
         io::Error::new(
             io::ErrorKind::InvalidData,
@@ -48,6 +48,12 @@ pub fn open<T: DeserializeOwned>(bytes: &[u8], location: &str, what: &str) -> io
     codec::decode(record).map_err(|error| damaged(error.to_string()))
 }
 
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{
+    decode_checksummed as open, encode_checksummed as seal, encode_checksummed_into as seal_into,
+};
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -55,23 +61,23 @@ mod tests {
 
     #[test]
     fn golden_record() {
-        assert_eq!(seal(&7_u8), [1, 7, 78, 139, 9, 54]);
+        assert_eq!(encode_checksummed(&7_u8), [1, 7, 78, 139, 9, 54]);
     }
 
     proptest! {
         #[test]
-        fn every_flipped_bit_is_found(value: (u64, String), at: prop::sample::Index, bit in 0_u8..8) {
-            let mut bytes = seal(&value);
-            prop_assert_eq!(&open::<(u64, String)>(&bytes, "d", "r").unwrap(), &value);
+        fn every_flipped_bit_is_detected(value: (u64, String), at: prop::sample::Index, bit in 0_u8..8) {
+            let mut bytes = encode_checksummed(&value);
+            prop_assert_eq!(&decode_checksummed::<(u64, String)>(&bytes, "d", "r").unwrap(), &value);
             let at = at.index(bytes.len());
             bytes[at] ^= 1 << bit;
-            let error = open::<(u64, String)>(&bytes, "directory", "record").unwrap_err();
+            let error = decode_checksummed::<(u64, String)>(&bytes, "directory", "record").unwrap_err();
             prop_assert!(error.to_string().contains("record in directory"));
         }
 
         #[test]
         fn garbage_never_panics(bytes: Vec<u8>) {
-            let _ = open::<(u64, String)>(&bytes, "d", "r");
+            let _ = decode_checksummed::<(u64, String)>(&bytes, "d", "r");
         }
     }
 }

@@ -3,7 +3,7 @@
 //! Invariant: after [`SimulatedEngine::crash`], exactly the synced writes remain, and old handles cannot
 //! write.
 
-use super::engine::{Batch, Change, Durability, LogDisk, LogEngine, Visit};
+use super::engine::{Batch, Change, Durability, LogDisk, LogEngine, ScanVisitor};
 use bytes::Bytes;
 use std::{
     collections::BTreeMap,
@@ -61,11 +61,11 @@ impl LogDisk for SimulatedDisk {
 /// A [`LogEngine`] for tests and simulations. Clones share the same data.
 #[derive(Clone, Default)]
 pub struct SimulatedEngine {
-    machine: Arc<Mutex<Machine>>,
+    machine: Arc<Mutex<EngineState>>,
 }
 
 #[derive(Default)]
-struct Machine {
+struct EngineState {
     /// What reads see.
     present: BTreeMap<Bytes, Bytes>,
     /// What survives a power cut.
@@ -84,10 +84,10 @@ impl SimulatedEngine {
         let mut machine = self.lock();
         machine.stopped = Some("the power is cut");
         let durable = machine.durable.clone();
-        let next = Machine {
+        let next = EngineState {
             present: durable.clone(),
             durable,
-            ..Machine::default()
+            ..EngineState::default()
         };
         Self {
             machine: Arc::new(Mutex::new(next)),
@@ -121,7 +121,7 @@ impl SimulatedEngine {
         true
     }
 
-    fn lock(&self) -> MutexGuard<'_, Machine> {
+    fn lock(&self) -> MutexGuard<'_, EngineState> {
         self.machine.lock().expect("no holder of the lock panics")
     }
 }
@@ -135,7 +135,7 @@ impl LogEngine for SimulatedEngine {
         Ok(self.lock().present.get(key).cloned())
     }
 
-    fn scan(&self, keys: Range<Bytes>, visit: &mut Visit<'_>) -> io::Result<()> {
+    fn scan(&self, keys: Range<Bytes>, visit: &mut ScanVisitor<'_>) -> io::Result<()> {
         if keys.is_empty() {
             return Ok(());
         }
@@ -189,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_an_opened_log_shows_survives_a_power_cut() {
+    fn data_visible_after_opening_survives_a_power_cut() {
         let disk = SimulatedDisk::default();
         let write = |key: &'static [u8]| {
             let mut batch = Batch::default();

@@ -21,19 +21,19 @@ use tokio::{
 
 /// The minimum interval between snapshots that replace corrupt ones, because a bad disk corrupts the next one
 /// too.
-const REPLACE_EVERY: Duration = Duration::from_secs(30);
+const REPLACE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How long a requested snapshot is assumed to be in progress before it is requested again.
-const ASK_AGAIN_AFTER: Duration = Duration::from_secs(30);
+const REQUEST_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A follower counts as silent after this long without a response.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
 
 /// The far limit is at most this multiple of the ordinary limit.
-const FAR_LIMITS: u64 = 4;
+const FAR_LIMIT_FACTOR: u64 = 4;
 
 /// The amount of log that is worth retaining however small the snapshot is.
-const WORTH_KEEPING_BYTES: u64 = 16 * 1024 * 1024;
+const RETAINED_MIN_BYTES: u64 = 16 * 1024 * 1024;
 
 /// The limits of the policy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -84,10 +84,11 @@ pub async fn run(
     loop {
         ticks.tick().await;
         let observed = observer.observe();
-        let is_being_built = asked
-            .is_some_and(|(before, when)| before == observed.snapshot && when.elapsed() < ASK_AGAIN_AFTER);
-        let is_damaged = snapshots.is_current_damaged()
-            && replaced.is_none_or(|replaced| replaced.elapsed() >= REPLACE_EVERY);
+        let is_being_built = asked.is_some_and(|(before, when)| {
+            before == observed.snapshot && when.elapsed() < REQUEST_RETRY_INTERVAL
+        });
+        let is_damaged = snapshots.is_current_corrupt()
+            && replaced.is_none_or(|replaced| replaced.elapsed() >= REPLACE_INTERVAL);
         let triggered = if is_damaged || (observed.wants_snapshot(&options) && !is_being_built) {
             let now = Instant::now();
             asked = Some((observed.snapshot, now));
@@ -140,8 +141,8 @@ fn not_durable(error: &io::Error) {
 impl SnapshotPolicyOptions {
     /// The minimum bytes of log to retain with a snapshot of this size. A follower that lags by more than a
     /// fraction of the snapshot catches up faster from the snapshot than from the log.
-    fn keep_log_with(&self, snapshot_bytes: u64) -> u64 {
-        let worth_bytes = (snapshot_bytes / 8).max(WORTH_KEEPING_BYTES);
+    fn retained_log_bytes(&self, snapshot_bytes: u64) -> u64 {
+        let worth_bytes = (snapshot_bytes / 8).max(RETAINED_MIN_BYTES);
         self.keep_log_bytes.min(worth_bytes)
     }
 
@@ -151,8 +152,8 @@ impl SnapshotPolicyOptions {
     /// follower that could not continue from the log would be sent one snapshot after another. The limit is
     /// capped at half of the log plus the spare disk space, and also so that startup, which reads the whole
     /// log, does not take minutes.
-    fn far_limit_with(&self, snapshot_bytes: u64, log_bytes: u64, spare_bytes: impl FnOnce() -> u64) -> u64 {
-        let farthest_bytes = self.log_limit_bytes.saturating_mul(FAR_LIMITS);
+    fn far_limit_bytes(&self, snapshot_bytes: u64, log_bytes: u64, spare_bytes: impl FnOnce() -> u64) -> u64 {
+        let farthest_bytes = self.log_limit_bytes.saturating_mul(FAR_LIMIT_FACTOR);
         let wanted_bytes = snapshot_bytes.saturating_mul(2).min(farthest_bytes);
         if wanted_bytes <= self.log_limit_bytes {
             return self.log_limit_bytes;
@@ -224,9 +225,9 @@ impl<'n> Observer<'n> {
             .collect();
         self.receiving_before = receiving;
         let snapshot_bytes = self.snapshots.current_bytes();
-        let kept_bytes = options.keep_log_with(snapshot_bytes);
+        let kept_bytes = options.retained_log_bytes(snapshot_bytes);
         let far_limit_bytes =
-            options.far_limit_with(snapshot_bytes, log.log_bytes(), || self.space.spare_bytes());
+            options.far_limit_bytes(snapshot_bytes, log.log_bytes(), || self.space.spare_bytes());
         PolicyInputs {
             applied: metrics.last_applied.map(|log_id| log_id.index),
             snapshot,
@@ -340,20 +341,20 @@ mod tests {
     }
 
     #[test]
-    fn behind_a_small_snapshot_little_log_is_kept() {
+    fn a_small_snapshot_retains_little_log() {
         let options = SnapshotPolicyOptions {
             keep_log_bytes: 256 << 20,
             ..OPTIONS
         };
-        assert_eq!(options.keep_log_with(0), 16 << 20);
-        assert_eq!(options.keep_log_with(200 << 20), 25 << 20);
-        assert_eq!(options.keep_log_with(4 << 30), 256 << 20);
-        assert_eq!(OPTIONS.keep_log_with(4 << 30), 10);
+        assert_eq!(options.retained_log_bytes(0), 16 << 20);
+        assert_eq!(options.retained_log_bytes(200 << 20), 25 << 20);
+        assert_eq!(options.retained_log_bytes(4 << 30), 256 << 20);
+        assert_eq!(OPTIONS.retained_log_bytes(4 << 30), 10);
     }
 
     #[test]
-    fn the_far_limit_follows_the_snapshot_as_long_as_the_disk_has_room() {
-        let limit = |snapshot, log, spare| OPTIONS.far_limit_with(snapshot, log, || spare);
+    fn the_far_limit_scales_with_the_snapshot_while_there_is_space() {
+        let limit = |snapshot, log, spare| OPTIONS.far_limit_bytes(snapshot, log, || spare);
         assert_eq!(limit(500, 0, 0), 1000);
         assert_eq!(limit(1500, 800, 20_000), 3000);
         assert_eq!(limit(90_000, 800, 90_000), 4000);
@@ -399,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_is_kept_for_followers_within_its_limit() {
+    fn the_log_is_retained_for_followers_within_its_limit() {
         let observed = PolicyInputs {
             snapshot: Some(60),
             purged: Some(10),

@@ -7,7 +7,7 @@
 //! state, so a corrupt one is logged, discarded and replaced.
 
 use super::{
-    durable_directory::{make_durable, replace_file, sync_directory},
+    durable_directory::{create_directory_durably, replace_file, sync_directory},
     record,
 };
 use crate::{
@@ -93,7 +93,7 @@ impl SnapshotStore {
     /// # Errors
     /// The directory cannot be read or written.
     pub fn open(directory: &Path) -> io::Result<Self> {
-        make_durable(directory)?;
+        create_directory_durably(directory)?;
         let current = match read_current(directory) {
             Ok(current) => current,
             Err(error) => {
@@ -156,7 +156,7 @@ impl SnapshotStore {
     }
 
     /// Whether the current snapshot is corrupt and must be replaced.
-    pub(super) fn is_current_damaged(&self) -> bool {
+    pub(super) fn is_current_corrupt(&self) -> bool {
         self.current().is_some_and(|(_, data)| data.is_damaged())
     }
 
@@ -180,7 +180,7 @@ impl SnapshotStore {
     }
 
     /// Copies a received snapshot to a new directory, with hard links if possible.
-    pub(super) fn copy_in(&self, received: &SnapshotData) -> io::Result<PathBuf> {
+    pub(super) fn copy_received(&self, received: &SnapshotData) -> io::Result<PathBuf> {
         let path = self.checkpoint_path();
         fs::create_dir(&path)?;
         link_files(received.directory(), &path)?;
@@ -188,7 +188,7 @@ impl SnapshotStore {
     }
 
     /// Makes a temporary copy of a snapshot for verification, which creates files in it. Does blocking I/O.
-    pub(crate) fn copy_to_look_at(&self, snapshot: &SnapshotData) -> io::Result<SnapshotData> {
+    pub(crate) fn copy_for_verification(&self, snapshot: &SnapshotData) -> io::Result<SnapshotData> {
         let copy = self.incoming()?;
         link_files(snapshot.directory(), copy.directory())?;
         Ok(copy)
@@ -205,7 +205,7 @@ impl SnapshotStore {
             membership: checkpoint.membership.clone(),
             files: sync_files(&checkpoint.directory, former.as_ref())?,
         };
-        let sealed = record::seal(&record);
+        let sealed = record::encode_checksummed(&record);
         let mut directory = SnapshotDirectory::new(checkpoint.directory.clone(), false);
         if let Some(former) = former {
             directory.damaged = Arc::clone(&former.directory.damaged);
@@ -367,7 +367,7 @@ fn read_current(directory: &Path) -> io::Result<Option<CurrentRecord>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
     };
-    let record: CurrentRecord = record::open(
+    let record: CurrentRecord = record::decode_checksummed(
         &bytes,
         &directory.display().to_string(),
         "the record of the snapshot",
@@ -484,7 +484,7 @@ mod tests {
                 crc32c: 7,
             }],
         };
-        let sealed = record::seal(&record);
+        let sealed = record::encode_checksummed(&record);
         let golden = [
             &[1, 10][..],
             b"snapshot-1",
@@ -512,7 +512,7 @@ mod tests {
         assert_eq!(second.files()[1], first.files()[0]);
         // A sender of the first snapshot detects it, which also marks the second.
         first.report_damage("state");
-        assert!(second.is_damaged() && store.is_current_damaged());
+        assert!(second.is_damaged() && store.is_current_corrupt());
         let third = link(7);
         assert!(!third.is_damaged());
         assert_ne!(third.files()[1], first.files()[0]);
@@ -545,7 +545,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_that_took_long_does_not_replace_a_later_one() {
+    fn a_slow_snapshot_does_not_replace_a_later_one() {
         let folder = tempfile::tempdir().unwrap();
         let store = SnapshotStore::open(folder.path()).unwrap();
         drop(take(&store, 7));
@@ -560,7 +560,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_that_is_being_sent_stays_until_it_was_sent() {
+    fn a_snapshot_is_retained_while_it_is_being_sent() {
         let folder = tempfile::tempdir().unwrap();
         let store = SnapshotStore::open(folder.path()).unwrap();
         let sending = take(&store, 5);
@@ -574,7 +574,7 @@ mod tests {
     }
 
     #[test]
-    fn a_truncated_or_damaged_snapshot_is_thrown_away() {
+    fn a_truncated_or_corrupt_snapshot_is_discarded() {
         let folder = tempfile::tempdir().unwrap();
         let store = SnapshotStore::open(folder.path()).unwrap();
         let file = take(&store, 5).directory().join("state");
@@ -590,9 +590,9 @@ mod tests {
 
         let store = SnapshotStore::open(folder.path()).unwrap();
         take(&store, 7).report_damage("state");
-        assert!(store.is_current_damaged());
+        assert!(store.is_current_corrupt());
         drop(take(&store, 8));
-        assert!(!store.is_current_damaged());
+        assert!(!store.is_current_corrupt());
 
         let current = folder.path().join("current");
         let mut bytes = fs::read(&current).unwrap();
@@ -607,7 +607,7 @@ mod tests {
         let store = SnapshotStore::open(folder.path()).unwrap();
         let received = store.incoming().unwrap();
         fs::write(received.directory().join("state"), "theirs").unwrap();
-        let copy = store.copy_in(&received).unwrap();
+        let copy = store.copy_received(&received).unwrap();
         drop(received);
         assert_eq!(directories(folder.path()), 1);
         assert_eq!(fs::read_to_string(copy.join("state")).unwrap(), "theirs");

@@ -30,7 +30,7 @@ use tokio::sync::watch;
 
 /// For tests of whole processes: the environment variable that names a file with the free bytes as a decimal
 /// number, which overrides the file system.
-pub const FIGURE_FILE_VARIABLE: &str = "CONCLAVE_TEST_FREE_SPACE_FILE";
+pub const FREE_BYTES_FILE_VARIABLE: &str = "CONCLAVE_TEST_FREE_SPACE_FILE";
 
 /// Measures free disk space.
 pub trait SpaceProbe: Send + Sync + 'static {
@@ -47,15 +47,15 @@ pub struct FileSystemProbe {
 }
 
 /// Reads the free bytes from a file, as a decimal number.
-pub struct FigureFileProbe {
+pub struct FreeBytesFileProbe {
     path: PathBuf,
 }
 
-/// Returns the probe for a data directory: `figure_file`, or the file that [`FIGURE_FILE_VARIABLE`] names, or
+/// Returns the probe for a data directory: `figure_file`, or the file that [`FREE_BYTES_FILE_VARIABLE`] names, or
 /// otherwise the file system.
 pub fn probe_for(data_directory: &Path, figure_file: Option<PathBuf>) -> Arc<dyn SpaceProbe> {
-    match figure_file.or_else(|| std::env::var_os(FIGURE_FILE_VARIABLE).map(PathBuf::from)) {
-        Some(path) => Arc::new(FigureFileProbe { path }),
+    match figure_file.or_else(|| std::env::var_os(FREE_BYTES_FILE_VARIABLE).map(PathBuf::from)) {
+        Some(path) => Arc::new(FreeBytesFileProbe { path }),
         None => Arc::new(FileSystemProbe {
             path: data_directory.to_owned(),
         }),
@@ -69,7 +69,7 @@ impl SpaceProbe for FileSystemProbe {
     }
 }
 
-impl SpaceProbe for FigureFileProbe {
+impl SpaceProbe for FreeBytesFileProbe {
     fn free_bytes(&self) -> io::Result<u64> {
         fs::read_to_string(&self.path)?.trim().parse().map_err(|error| {
             io::Error::new(
@@ -115,10 +115,10 @@ pub enum EntryClass {
 }
 
 /// Classifies a proposal. The caller supplies this, because payloads are opaque here.
-pub type Classify = Arc<dyn Fn(&Bytes) -> EntryClass + Send + Sync>;
+pub type EntryClassifier = Arc<dyn Fn(&Bytes) -> EntryClass + Send + Sync>;
 
 /// The class of an entry's payload.
-pub fn class_of(payload: &Payload, classify: &Classify) -> EntryClass {
+pub fn class_of(payload: &Payload, classify: &EntryClassifier) -> EntryClass {
     match payload {
         Payload::Blank | Payload::Membership(_) => EntryClass::Relieving,
         Payload::Normal(proposal) => classify(&proposal.0),
@@ -171,7 +171,7 @@ impl SpaceGate {
             EntryClass::Relieving => self.level() >= SpaceLevel::BelowReserve,
         };
         if !admitted {
-            refused();
+            count_rejection();
         }
         admitted
     }
@@ -191,15 +191,15 @@ impl SpaceGate {
         let admitted = match (any, any_ordinary) {
             (false, _) => true,
             (true, false) => level >= SpaceLevel::BelowReserve,
-            (true, true) => level >= SpaceLevel::BelowReserve && draining && self.has_room_to_drain(),
+            (true, true) => level >= SpaceLevel::BelowReserve && draining && self.has_space_to_drain(),
         };
         if !admitted {
-            refused();
+            count_rejection();
         }
         admitted
     }
 
-    fn has_room_to_drain(&self) -> bool {
+    fn has_space_to_drain(&self) -> bool {
         let free_bytes = self.probe.free_bytes();
         free_bytes.is_ok_and(|free_bytes| free_bytes >= self.reserves.draining_bytes())
     }
@@ -253,8 +253,8 @@ impl SpaceGate {
 }
 
 /// Counts a rejection in the metrics.
-pub fn refused() {
-    metric::space_refused();
+pub fn count_rejection() {
+    metric::space_rejected();
 }
 
 /// Computes the level with hysteresis: it rises only once the free space exceeds a reserve by 1/16.
@@ -274,6 +274,13 @@ fn level(free_bytes: u64, reserves: Reserves, before: SpaceLevel) -> SpaceLevel 
         SpaceLevel::Exhausted
     }
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{
+    EntryClassifier as Classify, FREE_BYTES_FILE_VARIABLE as FIGURE_FILE_VARIABLE,
+    FreeBytesFileProbe as FigureFileProbe, count_rejection as refused,
+};
 
 #[cfg(test)]
 mod tests {
@@ -315,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_draining_leader_brings_ordinary_entries_until_a_third_is_used_up() {
+    fn a_draining_leaders_ordinary_entries_may_use_a_third_of_the_reserve() {
         use EntryClass::{Ordinary, Relieving};
         let (_folder, gate, measure) = gate(1600);
         let admits = |classes: &[EntryClass], draining| gate.admits_append(classes.iter().copied(), draining);
@@ -367,7 +374,7 @@ mod tests {
 
     #[test]
     fn the_caller_classifies_proposals_only() {
-        let classify: Classify = Arc::new(|bytes| {
+        let classify: EntryClassifier = Arc::new(|bytes| {
             if bytes[..] == b"delete"[..] {
                 EntryClass::Relieving
             } else {

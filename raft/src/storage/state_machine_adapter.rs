@@ -19,7 +19,7 @@ use crate::{
     },
     types::{
         Entry, LogId, LogTypes, Payload, Response, SnapshotMeta, StoredMembership, encode_membership,
-        known_membership, stored_membership,
+        encode_stored_membership, stored_membership,
     },
 };
 use bytes::Bytes;
@@ -94,7 +94,7 @@ impl RaftStateMachine<LogTypes> for StateMachineAdapter {
                     break;
                 };
                 let (entry, responder) = next?;
-                let entry = committed(entry, responder.is_some());
+                let entry = to_committed_entry(entry, responder.is_some());
                 bytes += entry.payload.bytes();
                 batch.push(entry);
                 responders.push(responder);
@@ -106,7 +106,7 @@ impl RaftStateMachine<LogTypes> for StateMachineAdapter {
                 .thread
                 .run_on_state(move |machine| apply(machine, batch))
                 .await?;
-            self.thread.note_applied(last);
+            self.thread.record_applied(last);
             for (responder, response) in responders.into_iter().zip(responses) {
                 if let Some(responder) = responder {
                     responder.send(Response(response));
@@ -137,11 +137,11 @@ impl RaftStateMachine<LogTypes> for StateMachineAdapter {
         }
         let began = Instant::now();
         let (snapshots, meta) = (self.snapshots.clone(), meta.clone());
-        let checkpoint = blocking(move || checkpoint_of(&meta, snapshots.copy_in(&data)?)).await?;
+        let checkpoint = blocking(move || checkpoint_of(&meta, snapshots.copy_received(&data)?)).await?;
         let installed = checkpoint.clone();
         self.thread.run(move |machine| machine.install(installed)).await?;
-        self.thread.note_applied(checkpoint.position);
-        self.thread.note_durable(Some(checkpoint.position));
+        self.thread.record_applied(checkpoint.position);
+        self.thread.record_durable(Some(checkpoint.position));
         let snapshots = self.snapshots.clone();
         blocking(move || snapshots.record(&checkpoint)).await?;
         metric::snapshot_installed(began.elapsed());
@@ -178,7 +178,7 @@ impl RaftSnapshotBuilder<LogTypes> for SnapshotBuilder {
     }
 }
 
-pub(super) fn committed(entry: Entry, answered: bool) -> CommittedEntry {
+pub(super) fn to_committed_entry(entry: Entry, answered: bool) -> CommittedEntry {
     let payload = match entry.payload {
         Payload::Blank => CommittedPayload::Blank,
         Payload::Normal(proposal) => CommittedPayload::Proposal(proposal.0),
@@ -213,7 +213,7 @@ fn checkpoint_of(meta: &SnapshotMeta, directory: PathBuf) -> io::Result<Checkpoi
     Ok(Checkpoint {
         directory,
         position,
-        membership: known_membership(&meta.last_membership),
+        membership: encode_stored_membership(&meta.last_membership),
         size_bytes,
     })
 }
@@ -267,7 +267,7 @@ struct Calls {
 
 impl StateMachineThread {
     /// The queue's capacity. There are few callers and each waits for its result, so it never fills.
-    const WAITING_CALLS: usize = 64;
+    const QUEUE_CAPACITY: usize = 64;
 
     /// Starts the thread. `on_fatal` is called if the state cannot be flushed.
     ///
@@ -275,7 +275,7 @@ impl StateMachineThread {
     /// The thread cannot be created, or as [`StateMachine::applied`].
     pub fn start(machine: Arc<dyn StateMachine>, on_fatal: OnFatal) -> io::Result<Self> {
         let applied = machine.applied()?.position.map(|position| position.index);
-        let (sender, mut calls) = mpsc::channel::<Call>(Self::WAITING_CALLS);
+        let (sender, mut calls) = mpsc::channel::<Call>(Self::QUEUE_CAPACITY);
         let called = Arc::clone(&machine);
         let thread = Runtime::spawn_thread("raft-state", async move {
             while let Some(call) = calls.recv().await {
@@ -323,7 +323,7 @@ impl StateMachineThread {
 
     /// The corruption that an apply or a checkpoint found, if any. Such an error stops openraft, which does
     /// not distinguish it from others.
-    pub fn damage(&self) -> Option<String> {
+    pub fn corruption(&self) -> Option<String> {
         self.damage.get().cloned()
     }
 
@@ -340,7 +340,7 @@ impl StateMachineThread {
         self.applied.subscribe()
     }
 
-    fn note_applied(&self, position: LogPosition) {
+    fn record_applied(&self, position: LogPosition) {
         self.applied.send_replace(Some(position.index));
     }
 
@@ -367,11 +367,11 @@ impl StateMachineThread {
             })
         });
         let flushed = flushed.await?;
-        self.note_durable(flushed);
+        self.record_durable(flushed);
         Ok(flushed)
     }
 
-    fn note_durable(&self, position: Option<LogPosition>) {
+    fn record_durable(&self, position: Option<LogPosition>) {
         let entries = position.map_or(0, |position| position.index + 1);
         self.durable.fetch_max(entries, Ordering::AcqRel);
     }
@@ -432,6 +432,12 @@ impl StateMachineThread {
         self.calls.sender.try_send(call).map_err(|_| ended())?;
         answer.await.map_err(|_| ended())?
     }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `corruption`")]
+    pub fn damage(&self) -> Option<String> {
+        self.corruption()
+    }
 }
 
 fn disk_failed() -> io::Error {
@@ -459,7 +465,7 @@ mod tests {
             let abandoned = thread.verify(&meta, &data);
             tokio::select! {
                 ended = abandoned => panic!("it ended: {ended:?}"),
-                () = state.until_verifications(round) => {}
+                () = state.wait_for_verifications(round) => {}
             }
         }
         while state.verifying.load(Ordering::SeqCst) > 0 {

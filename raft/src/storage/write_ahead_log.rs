@@ -21,7 +21,7 @@ use std::{
 /// # Errors
 /// A later write follows corruption; the error names the file and offset. Or the database has tables but no
 /// write-ahead log, and so has lost its newest writes.
-pub fn cut_torn_tail(directory: &Path) -> io::Result<()> {
+pub fn truncate_torn_tail(directory: &Path) -> io::Result<()> {
     let mut torn: Option<(PathBuf, usize)> = None;
     let files = numbered_files(directory, "log")?;
     if files.is_empty() && !numbered_files(directory, "sst")?.is_empty() {
@@ -39,29 +39,29 @@ pub fn cut_torn_tail(directory: &Path) -> io::Result<()> {
         if let Some((damaged, offset)) = &torn
             && found.writes
         {
-            return Err(damage(damaged, *offset));
+            return Err(corruption_error(damaged, *offset));
         }
         if let Some(offset) = found.bad_from {
             if found.writes_after {
-                return Err(damage(&path, offset));
+                return Err(corruption_error(&path, offset));
             }
             torn.get_or_insert((path, offset));
         }
     }
     if let Some((path, offset)) = torn {
-        cut(&path, offset)?;
+        truncate(&path, offset)?;
     }
     Ok(())
 }
 
-fn cut(path: &Path, offset: usize) -> io::Result<()> {
+fn truncate(path: &Path, offset: usize) -> io::Result<()> {
     tracing::warn!(file = %path.display(), offset, "truncated the torn tail of the write-ahead log");
     let file = fs::OpenOptions::new().write(true).open(path)?;
     file.set_len(offset as u64)?;
     file.sync_all()
 }
 
-fn damage(path: &Path, offset: usize) -> io::Error {
+fn corruption_error(path: &Path, offset: usize) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         format!(
@@ -138,7 +138,7 @@ pub(super) fn examine(bytes: &[u8]) -> FileReport {
                 return FileReport {
                     writes,
                     bad_from: Some(write_from.unwrap_or(at)),
-                    writes_after: begins_after(bytes, at),
+                    writes_after: has_write_after(bytes, at),
                 };
             }
             (Some((_, end)), _) => at = end,
@@ -171,7 +171,7 @@ pub(super) fn checksum(covered: &[u8]) -> u32 {
 
 /// Whether a write begins after the bad record at `bad`. In its own block it may begin anywhere; in
 /// later blocks the records line up with the block.
-fn begins_after(bytes: &[u8], bad: usize) -> bool {
+fn has_write_after(bytes: &[u8], bad: usize) -> bool {
     let begins = |at: usize| matches!(record_at(bytes, at), Some((FULL | FIRST, _)));
     let block_end = bytes.len().min((bad / BLOCK_BYTES + 1) * BLOCK_BYTES);
     if (bad + 1..block_end).any(begins) {
@@ -191,13 +191,17 @@ fn begins_after(bytes: &[u8], bad: usize) -> bool {
     false
 }
 
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::truncate_torn_tail as cut_torn_tail;
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
 
     /// A file as RocksDB would write it, and where each write begins.
-    fn written(writes: &[Vec<u8>]) -> (Vec<u8>, Vec<usize>) {
+    fn encode_file(writes: &[Vec<u8>]) -> (Vec<u8>, Vec<usize>) {
         let (mut file, mut begins) = (Vec::new(), Vec::new());
         for write in writes {
             let mut left = &write[..];
@@ -244,16 +248,16 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
         #[test]
-        fn a_whole_file_is_good(writes in writes()) {
-            let (file, _) = written(&writes);
+        fn an_intact_file_is_accepted(writes in writes()) {
+            let (file, _) = encode_file(&writes);
             let examined = examine(&file);
             prop_assert!(examined.writes && !examined.writes_after);
             prop_assert_eq!(examined.bad_from, None);
         }
 
         #[test]
-        fn a_cut_file_is_torn_and_never_damaged(writes in writes(), cut: prop::sample::Index) {
-            let (file, begins) = written(&writes);
+        fn a_truncated_file_is_torn_and_never_corrupt(writes in writes(), cut: prop::sample::Index) {
+            let (file, begins) = encode_file(&writes);
             let cut = cut.index(file.len());
             let examined = examine(&file[..cut]);
             prop_assert!(!examined.writes_after);
@@ -263,10 +267,10 @@ mod tests {
         }
 
         #[test]
-        fn a_flipped_bit_is_damage_except_in_the_last_write(
+        fn a_flipped_bit_is_corruption_except_in_the_last_write(
             writes in writes(), at: prop::sample::Index, bit in 0_u8..8,
         ) {
-            let (mut file, begins) = written(&writes);
+            let (mut file, begins) = encode_file(&writes);
             let at = at.index(file.len());
             let padding = in_padding(&file, at);
             file[at] ^= 1 << bit;

@@ -23,7 +23,7 @@ use std::{
 
 /// The log end and term on a node's disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Durable {
+pub struct DurableState {
     /// The last entry of its log, purged ones included.
     pub log: Option<LogPosition>,
     /// The term of its vote.
@@ -32,7 +32,7 @@ pub struct Durable {
 
 /// What one peer is known to have had on its disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Acknowledged {
+pub struct AcknowledgedState {
     /// The highest acknowledged position that was committed; no leader ever overwrites it.
     pub committed: Option<LogPosition>,
     /// The highest acknowledged position, and the term of the leader that it was acknowledged to.
@@ -41,13 +41,13 @@ pub struct Acknowledged {
     pub term: u64,
 }
 
-impl fmt::Display for Durable {
+impl fmt::Display for DurableState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "term {}, log up to {}", self.term, describe_position(self.log))
     }
 }
 
-impl fmt::Display for Acknowledged {
+impl fmt::Display for AcknowledgedState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let log = self.committed.max(self.log.map(|(position, _)| position));
         write!(f, "term {}, log up to {}", self.term, describe_position(log))
@@ -55,12 +55,12 @@ impl fmt::Display for Acknowledged {
 }
 
 /// The largest plausible gap in terms. With an election every second, it would take more than a day.
-const TERMS_BEHIND: u64 = 100_000;
+const TERM_GAP_MAX: u64 = 100_000;
 
-impl Acknowledged {
+impl AcknowledgedState {
     /// Whether these terms are plausible for a disk that has `durable`. A peer with corrupt memory must not
     /// make other nodes set their data aside.
-    pub fn is_near(&self, durable: &Durable) -> bool {
+    pub fn is_plausible(&self, durable: &DurableState) -> bool {
         let positions = [self.committed, self.log.map(|(position, _)| position)];
         let terms = positions
             .into_iter()
@@ -68,12 +68,12 @@ impl Acknowledged {
             .map(|position| position.term)
             .chain(self.log.map(|(_, term)| term))
             .chain([self.term]);
-        let furthest = durable.term.saturating_add(TERMS_BEHIND);
+        let furthest = durable.term.saturating_add(TERM_GAP_MAX);
         terms.max().is_none_or(|term| term <= furthest)
     }
 
     /// Whether a disk that holds `durable` has forgotten something that it acknowledged.
-    pub fn forgotten_by(&self, durable: &Durable) -> bool {
+    pub fn is_lost_by(&self, durable: &DurableState) -> bool {
         let lost_committed = self.committed > durable.log;
         let lost_uncommitted = self
             .log
@@ -85,13 +85,13 @@ impl Acknowledged {
 /// What every peer acknowledged to this process. It is keyed by Raft ID, so a new incarnation starts empty.
 #[derive(Default)]
 pub struct Acknowledgements {
-    peers: Mutex<HashMap<RaftId, Acknowledged>>,
+    peers: Mutex<HashMap<RaftId, AcknowledgedState>>,
 }
 
 impl Acknowledgements {
     /// Records that a peer acknowledged `position` to the leader of `term`, whose commit position was
     /// `committed`.
-    pub fn appended(
+    pub fn record_append(
         &self,
         peer: RaftId,
         term: u64,
@@ -113,17 +113,17 @@ impl Acknowledgements {
     }
 
     /// Records that a peer granted or requested a vote in `term`.
-    pub fn voted(&self, peer: RaftId, term: u64) {
+    pub fn record_vote(&self, peer: RaftId, term: u64) {
         self.update(peer, |known| known.term = known.term.max(term));
     }
 
     /// Copies the current records. Take the copy before the peer reads its disk state, so that it cannot be
     /// newer than the peer's report.
-    pub fn snapshot(&self) -> HashMap<RaftId, Acknowledged> {
+    pub fn snapshot(&self) -> HashMap<RaftId, AcknowledgedState> {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn update(&self, peer: RaftId, change: impl FnOnce(&mut Acknowledged)) {
+    fn update(&self, peer: RaftId, change: impl FnOnce(&mut AcknowledgedState)) {
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         change(peers.entry(peer).or_default());
     }
@@ -139,78 +139,78 @@ mod tests {
         Some(LogPosition { term, index })
     }
 
-    fn forgotten(acknowledgements: &Acknowledgements, log: Option<LogPosition>, term: u64) -> bool {
-        acknowledgements.snapshot()[&PEER].forgotten_by(&Durable { log, term })
+    fn is_lost(acknowledgements: &Acknowledgements, log: Option<LogPosition>, term: u64) -> bool {
+        acknowledgements.snapshot()[&PEER].is_lost_by(&DurableState { log, term })
     }
 
     #[test]
     fn a_shorter_log_of_the_same_term_is_a_reverted_disk() {
         let known = Acknowledgements::default();
-        known.appended(PEER, 1, at(1, 7), at(1, 5));
-        assert!(forgotten(&known, at(1, 6), 1));
-        assert!(forgotten(&known, None, 1));
-        assert!(!forgotten(&known, at(1, 7), 1));
-        assert!(!forgotten(&known, at(1, 8), 1));
+        known.record_append(PEER, 1, at(1, 7), at(1, 5));
+        assert!(is_lost(&known, at(1, 6), 1));
+        assert!(is_lost(&known, None, 1));
+        assert!(!is_lost(&known, at(1, 7), 1));
+        assert!(!is_lost(&known, at(1, 8), 1));
     }
 
     #[test]
     fn a_later_leader_may_overwrite_what_was_not_committed() {
         let known = Acknowledgements::default();
-        known.appended(PEER, 1, at(1, 7), at(1, 5));
-        assert!(!forgotten(&known, at(1, 5), 2));
-        assert!(forgotten(&known, at(1, 4), 2), "what was committed");
-        assert!(!forgotten(&known, at(2, 6), 2));
+        known.record_append(PEER, 1, at(1, 7), at(1, 5));
+        assert!(!is_lost(&known, at(1, 5), 2));
+        assert!(is_lost(&known, at(1, 4), 2), "what was committed");
+        assert!(!is_lost(&known, at(2, 6), 2));
     }
 
     #[test]
     fn a_lost_vote_is_a_reverted_disk() {
         let known = Acknowledgements::default();
-        known.voted(PEER, 3);
-        known.voted(PEER, 2);
-        assert!(forgotten(&known, at(2, 9), 2));
-        assert!(!forgotten(&known, at(2, 9), 3));
+        known.record_vote(PEER, 3);
+        known.record_vote(PEER, 2);
+        assert!(is_lost(&known, at(2, 9), 2));
+        assert!(!is_lost(&known, at(2, 9), 3));
     }
 
     #[test]
-    fn only_terms_that_can_have_come_meanwhile_are_believed() {
-        let durable = Durable {
+    fn implausible_terms_are_ignored() {
+        let durable = DurableState {
             log: at(3, 9),
             term: 3,
         };
-        let known = Acknowledged {
+        let known = AcknowledgedState {
             committed: at(4, 20),
             log: Some((LogPosition { term: 4, index: 21 }, 5)),
             term: 5,
         };
-        assert!(known.forgotten_by(&durable) && known.is_near(&durable));
-        assert!(Acknowledged::default().is_near(&durable));
+        assert!(known.is_lost_by(&durable) && known.is_plausible(&durable));
+        assert!(AcknowledgedState::default().is_plausible(&durable));
         for far in [
-            Acknowledged {
+            AcknowledgedState {
                 term: u64::MAX,
                 ..known
             },
-            Acknowledged {
+            AcknowledgedState {
                 committed: at(1 << 40, 20),
                 ..known
             },
-            Acknowledged {
+            AcknowledgedState {
                 log: Some((LogPosition { term: 4, index: 21 }, 1 << 40)),
                 ..known
             },
         ] {
-            assert!(far.forgotten_by(&durable) && !far.is_near(&durable), "{far:?}");
+            assert!(far.is_lost_by(&durable) && !far.is_plausible(&durable), "{far:?}");
         }
     }
 
     #[test]
-    fn acknowledgements_never_go_back() {
+    fn acknowledgements_never_decrease() {
         let known = Acknowledgements::default();
-        known.appended(PEER, 2, at(2, 9), at(2, 9));
-        known.appended(PEER, 1, at(1, 12), at(1, 3));
-        known.appended(PEER, 2, None, at(2, 9));
+        known.record_append(PEER, 2, at(2, 9), at(2, 9));
+        known.record_append(PEER, 1, at(1, 12), at(1, 3));
+        known.record_append(PEER, 2, None, at(2, 9));
         assert_eq!(
             known.snapshot()[&PEER],
-            Acknowledged {
+            AcknowledgedState {
                 committed: at(2, 9),
                 log: Some((LogPosition { term: 2, index: 9 }, 2)),
                 term: 2,

@@ -30,12 +30,12 @@ impl AppendPacer {
     }
 
     /// Records an append that the stream yielded.
-    pub fn given(&mut self, append: &AppendEntriesRequest<LogTypes>) {
+    pub fn record_append(&mut self, append: &AppendEntriesRequest<LogTypes>) {
         self.given_end = end(append);
     }
 
     /// Waits until the stream should be polled.
-    pub async fn until_due(&mut self, is_all_answered: bool) {
+    pub async fn wait_until_due(&mut self, is_all_answered: bool) {
         if !is_all_answered {
             let given_end = self.given_end;
             // If the log is closed, openraft is stopping, and polling the stream reports that.
@@ -72,18 +72,18 @@ mod tests {
     }
 
     async fn is_due(asking: &mut AppendPacer, is_all_answered: bool) -> bool {
-        asking.until_due(is_all_answered).now_or_never().is_some()
+        asking.wait_until_due(is_all_answered).now_or_never().is_some()
     }
 
     #[tokio::test]
-    async fn commit_only_appends_wait_until_all_are_answered() {
+    async fn commit_only_appends_wait_for_all_responses() {
         let log_end = watch::Sender::new(1);
         let mut asking = AppendPacer::new(log_end.subscribe());
         assert!(is_due(&mut asking, true).await);
-        asking.given(&append(0..1));
+        asking.record_append(&append(0..1));
         assert!(!is_due(&mut asking, false).await, "an answer is under way");
         assert!(is_due(&mut asking, true).await);
-        asking.given(&append(1..1));
+        asking.record_append(&append(1..1));
         log_end.send_replace(2);
         assert!(is_due(&mut asking, false).await, "there is an entry");
     }

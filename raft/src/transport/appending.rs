@@ -13,11 +13,11 @@
 use super::{
     Target, Transport,
     append_pacing::AppendPacer,
+    certificate_validity::CertificateValidity,
+    chunk_sizer::ChunkSizer,
     connection::{Connection, Writer, dial},
     greeting::Lane,
-    in_force::InForce,
-    messages::{Append, AppendAnswer, AppendFrame, AppendOutcome, unreachable},
-    portion::Portion,
+    messages::{Append, AppendFrame, AppendFrameResponse, AppendOutcome, unreachable},
 };
 use crate::{
     metric_definitions as metric,
@@ -46,9 +46,9 @@ const WINDOW_REQUESTS: usize = 64;
 /// The maximum bytes of unanswered appends. A larger single append is sent alone.
 const WINDOW_BYTES: usize = 16 * 1024 * 1024;
 /// The initial portion size. It fills the window, so a distant follower gets full throughput from the start.
-const FIRST_PORTION_BYTES: usize = WINDOW_BYTES / WINDOW_REQUESTS;
+const INITIAL_CHUNK_BYTES: usize = WINDOW_BYTES / WINDOW_REQUESTS;
 /// The connection is closed if no response arrives for this long while appends are pending.
-const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Outcome = Result<StreamAppendResult<LogTypes>, RPCError<LogTypes>>;
 
@@ -59,15 +59,15 @@ pub(crate) struct Appender {
     /// One past the last entry of this node's log.
     log_end: watch::Receiver<u64>,
     connected: Option<AppendConnection>,
-    portion: Portion,
+    portion: ChunkSizer,
 }
 
 struct AppendConnection {
     writer: Writer,
     /// Responses, with their arrival times.
-    answers: mpsc::Receiver<(AppendAnswer, Instant)>,
+    answers: mpsc::Receiver<(AppendFrameResponse, Instant)>,
     session: u64,
-    in_force: Arc<InForce>,
+    in_force: Arc<CertificateValidity>,
     _reading: AbortOnDropHandle<()>,
 }
 
@@ -93,7 +93,7 @@ impl Appender {
             target,
             log_end,
             connected: None,
-            portion: Portion::of(FIRST_PORTION_BYTES, WINDOW_BYTES),
+            portion: ChunkSizer::of(INITIAL_CHUNK_BYTES, WINDOW_BYTES),
         }
     }
 
@@ -153,7 +153,10 @@ impl Appender {
         let still_in_force = Arc::clone(&in_force);
         let (answered, answers) = mpsc::channel(WINDOW_REQUESTS * 2);
         let reading = Runtime::spawn(async move {
-            while let Ok((answer, _)) = reader.read_while::<AppendAnswer>(&still_in_force).await {
+            while let Ok((answer, _)) = reader
+                .read_while_valid::<AppendFrameResponse>(&still_in_force)
+                .await
+            {
                 if answered.send((answer, Instant::now())).await.is_err() {
                     break;
                 }
@@ -188,7 +191,7 @@ struct Session<'s, S: Stream> {
 }
 
 enum Step {
-    Answered(Option<(AppendAnswer, Instant)>),
+    Answered(Option<(AppendFrameResponse, Instant)>),
     Requested(Option<AppendEntriesRequest<LogTypes>>),
     LeftBehind,
     TimedOut,
@@ -214,16 +217,16 @@ where
                 if rest.is_some() {
                     return rest.take();
                 }
-                asking.until_due(is_all_answered).await;
+                asking.wait_until_due(is_all_answered).await;
                 let request = input.as_mut()?.next().await?;
-                asking.given(&request);
+                asking.record_append(&request);
                 Some(request)
             };
             let step = tokio::select! {
                 biased;
                 answer = connected.answers.recv() => Step::Answered(answer),
                 request = request, if open && has_input => Step::Requested(request),
-                () = left_behind(&mut self.purging, reached) => Step::LeftBehind,
+                () = wait_until_purged_past(&mut self.purging, reached) => Step::LeftBehind,
                 () = tokio::time::sleep_until(self.due), if !self.sent.is_empty() => Step::TimedOut,
             };
             match step {
@@ -237,7 +240,7 @@ where
                     // If the next append ends at the same entry, openraft would credit this response to it
                     // too, and use it to confirm reads that started in between.
                     let is_repeated = self.sent.get(1).is_some_and(|next| !next.has_entries);
-                    let outcome = self.answered(answer, at);
+                    let outcome = self.handle_response(answer, at);
                     if !(is_repeated && matches!(outcome, Ok(Ok(_)))) {
                         return Some(outcome);
                     }
@@ -250,11 +253,11 @@ where
                 Step::LeftBehind => {
                     // Close the connection, because appends in flight would only delay the snapshot.
                     self.connected = None;
-                    return Some(Err(unreachable(LEFT_BEHIND)));
+                    return Some(Err(unreachable(PURGED_MESSAGE)));
                 }
                 Step::TimedOut => {
                     self.connected = None;
-                    self.appender.portion.timed_out();
+                    self.appender.portion.on_timeout();
                     return Some(Err(unreachable(
                         "timed out waiting for the response to an append",
                     )));
@@ -265,7 +268,7 @@ where
 
     /// Sends one portion. If this is canceled midway, the connection is dropped instead of reused.
     async fn send(&mut self, mut request: AppendEntriesRequest<LogTypes>) -> io::Result<()> {
-        let rest = cut_off(&mut request, self.appender.portion.bytes());
+        let rest = split_off_excess(&mut request, self.appender.portion.bytes());
         self.rest = rest.filter(|_| !self.has_input_ended());
         let has_entries = !request.entries.is_empty();
         let (mut append, body) = Append::of(request);
@@ -293,14 +296,14 @@ where
             biased;
             written = writing => written.inspect_err(|error| {
                 if error.kind() == io::ErrorKind::TimedOut {
-                    self.appender.portion.timed_out();
+                    self.appender.portion.on_timeout();
                 }
             })?,
-            () = left_behind(&mut self.purging, self.reached) => return Err(io::Error::other(LEFT_BEHIND)),
+            () = wait_until_purged_past(&mut self.purging, self.reached) => return Err(io::Error::other(PURGED_MESSAGE)),
         }
         self.connected = Some(connected);
         if self.sent.is_empty() {
-            self.due = Instant::now() + ANSWER_DEADLINE;
+            self.due = Instant::now() + RESPONSE_TIMEOUT;
         }
         metric::append_sent_bytes(sent.bytes);
         self.sent_bytes += sent.bytes;
@@ -318,8 +321,8 @@ where
         more.is_some_and(|more| more.is_none())
     }
 
-    fn answered(&mut self, answer: AppendAnswer, at: Instant) -> Outcome {
-        self.due = Instant::now() + ANSWER_DEADLINE;
+    fn handle_response(&mut self, answer: AppendFrameResponse, at: Instant) -> Outcome {
+        self.due = Instant::now() + RESPONSE_TIMEOUT;
         let Some(sent) = self.sent.pop_front() else {
             self.connected = None;
             return Err(unreachable("received a response without a pending append"));
@@ -328,7 +331,7 @@ where
         // The link was busy with the previous append until that was answered.
         let began = sent.at.max(self.answered_at);
         let took = at.saturating_duration_since(began);
-        self.appender.portion.answered(sent.bytes, took);
+        self.appender.portion.on_response(sent.bytes, took);
         self.answered_at = at;
         let outcome = match answer.outcome {
             Ok(outcome) => outcome,
@@ -343,7 +346,7 @@ where
                 self.appender
                     .transport
                     .acknowledged
-                    .appended(peer, sent.term, matched, sent.committed);
+                    .record_append(peer, sent.term, matched, sent.committed);
             }
         } else {
             self.end();
@@ -360,7 +363,7 @@ where
 }
 
 /// Splits off and returns the entries beyond `portion_bytes`. The first entry always stays.
-fn cut_off(
+fn split_off_excess(
     request: &mut AppendEntriesRequest<LogTypes>,
     portion_bytes: usize,
 ) -> Option<AppendEntriesRequest<LogTypes>> {
@@ -384,10 +387,10 @@ fn cut_off(
     })
 }
 
-const LEFT_BEHIND: &str = "the follower lacks entries that are being purged, and will get a snapshot";
+const PURGED_MESSAGE: &str = "the follower lacks entries that are being purged, and will get a snapshot";
 
 /// Waits until the purge index passes the follower's position.
-async fn left_behind(purging: &mut watch::Receiver<u64>, reached: u64) {
+async fn wait_until_purged_past(purging: &mut watch::Receiver<u64>, reached: u64) {
     if purging.wait_for(|purging| *purging > reached).await.is_err() {
         std::future::pending().await
     }
@@ -429,22 +432,22 @@ mod tests {
     }
 
     #[test]
-    fn a_request_goes_in_portions_that_follow_each_other() {
+    fn a_request_is_split_into_consecutive_chunks() {
         let mut next = Some(request(&[10, 20, 30, 100, 5, 5]));
         let mut portions = Vec::new();
         while let Some(mut portion) = next {
-            next = cut_off(&mut portion, 50);
+            next = split_off_excess(&mut portion, 50);
             let previous = portion.prev_log_id.map(|log_id| log_id.index);
             portions.push((previous, portion.entries.len()));
         }
         assert_eq!(portions, [(Some(4), 2), (Some(6), 1), (Some(7), 1), (Some(8), 2)]);
-        assert!(cut_off(&mut request(&[]), 50).is_none());
+        assert!(split_off_excess(&mut request(&[]), 50).is_none());
     }
 
     /// openraft credits a response to every append that ends at the same entry, and reads rely on when those
     /// were created.
     #[tokio::test]
-    async fn a_late_answer_counts_for_no_append_that_was_made_after_its_own() {
+    async fn a_late_response_does_not_acknowledge_later_appends() {
         let node = LoneNode::start().await;
         let target = Target {
             name: "b".into(),
@@ -459,7 +462,7 @@ mod tests {
             writer: FrameWriter::new(split(Box::new(near) as Box<dyn ByteStream>).1),
             answers,
             session: 0,
-            in_force: Arc::new(InForce::always()),
+            in_force: Arc::new(CertificateValidity::always()),
             _reading: AbortOnDropHandle::new(Runtime::spawn(async {})),
         });
         let mut follower = FrameReader::new(far);
@@ -470,7 +473,7 @@ mod tests {
         let answer = || {
             let matched = LogPosition { term: 2, index: 5 };
             let outcome = Ok(AppendOutcome::Matched(Some(matched)));
-            let answer = AppendAnswer { session: 1, outcome };
+            let answer = AppendFrameResponse { session: 1, outcome };
             answering.try_send((answer, Instant::now())).expect("it is taken");
         };
 

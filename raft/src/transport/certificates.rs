@@ -22,7 +22,7 @@ pub struct Fingerprint(pub [u8; 32]);
 
 /// The first half of a [`Fingerprint`]. It still resists second preimages, and is all that remains of a
 /// revocation whose record was deleted.
-pub type FingerprintStart = [u8; 16];
+pub type FingerprintPrefix = [u8; 16];
 
 /// The SHA-256 hash of a public key (a DER-encoded `SubjectPublicKeyInfo`).
 pub type KeyHash = [u8; 32];
@@ -30,24 +30,24 @@ pub type KeyHash = [u8; 32];
 /// The error for a text that is not a fingerprint.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a SHA-256 fingerprint has 64 hexadecimal digits, with or without colons")]
-pub struct NoFingerprint;
+pub struct ParseFingerprintError;
 
 /// The revoked certificates, the recently presented ones, and the nodes' public keys.
 #[derive(Default)]
 pub struct Certificates {
-    revoked: watch::Sender<BTreeSet<FingerprintStart>>,
-    shown: Mutex<BTreeMap<Fingerprint, ShownCertificate>>,
+    revoked: watch::Sender<BTreeSet<FingerprintPrefix>>,
+    shown: Mutex<BTreeMap<Fingerprint, SeenCertificate>>,
     /// Hashes of the nodes' public keys. No certificate for one of these may be issued to anyone else.
     node_keys: watch::Sender<BTreeSet<KeyHash>>,
 }
 
 /// A certificate that was presented to this node, or that it presents itself.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ShownCertificate {
+pub struct SeenCertificate {
     /// The subject: a node's URI, or a client's principal.
     pub name: String,
     /// Who presented it last.
-    pub by: ShownBy,
+    pub by: CertificatePresenter,
     /// When it expires.
     pub expires: SystemTime,
     /// When it was last presented.
@@ -58,7 +58,7 @@ pub struct ShownCertificate {
 
 /// Who presented a certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ShownBy {
+pub enum CertificatePresenter {
     /// A client, from this address.
     Client(String),
     /// Another node, from this address.
@@ -68,21 +68,21 @@ pub enum ShownBy {
 }
 
 /// A guard that counts as one use of a certificate until it is dropped.
-pub struct InUse {
+pub struct CertificateUseGuard {
     certificates: Arc<Certificates>,
     fingerprint: Fingerprint,
 }
 
 /// The number of presented certificates that are remembered. The least recently presented one that is not in
 /// use is evicted first.
-const SHOWN_MAX: usize = 4096;
+const SEEN_MAX: usize = 4096;
 /// The number of node keys that are remembered. Only new certificates add any; the set is cleared when it is
 /// full.
 const NODE_KEYS_MAX: usize = 256;
 
 impl Certificates {
     /// Rejects these certificates from now on.
-    pub fn revoke(&self, revoked: impl IntoIterator<Item = FingerprintStart>) {
+    pub fn revoke(&self, revoked: impl IntoIterator<Item = FingerprintPrefix>) {
         self.revoked.send_if_modified(|known| {
             let before = known.len();
             known.extend(revoked);
@@ -105,12 +105,12 @@ impl Certificates {
         self: &Arc<Self>,
         fingerprint: Fingerprint,
         name: String,
-        by: ShownBy,
+        by: CertificatePresenter,
         expires: SystemTime,
-    ) -> InUse {
-        let mut shown = self.shown();
+    ) -> CertificateUseGuard {
+        let mut shown = self.lock_seen();
         let open = shown.get(&fingerprint).map_or(0, |before| before.open);
-        let now = ShownCertificate {
+        let now = SeenCertificate {
             name,
             by,
             expires,
@@ -118,27 +118,27 @@ impl Certificates {
             open: open + 1,
         };
         shown.insert(fingerprint, now);
-        if shown.len() > SHOWN_MAX {
+        if shown.len() > SEEN_MAX {
             let unused = shown.iter().filter(|(_, certificate)| certificate.open == 0);
             let oldest = unused.min_by_key(|(_, certificate)| certificate.last_shown);
             if let Some(oldest) = oldest.map(|(fingerprint, _)| *fingerprint) {
                 shown.remove(&oldest);
             }
         }
-        InUse {
+        CertificateUseGuard {
             certificates: self.clone(),
             fingerprint,
         }
     }
 
     /// The certificates that were presented since the node started.
-    pub fn all_shown(&self) -> BTreeMap<Fingerprint, ShownCertificate> {
-        self.shown().clone()
+    pub fn all_shown(&self) -> BTreeMap<Fingerprint, SeenCertificate> {
+        self.lock_seen().clone()
     }
 
     /// Looks up a presented certificate.
-    pub fn find_shown(&self, fingerprint: &Fingerprint) -> Option<ShownCertificate> {
-        self.shown().get(fingerprint).cloned()
+    pub fn find_shown(&self, fingerprint: &Fingerprint) -> Option<SeenCertificate> {
+        self.lock_seen().get(fingerprint).cloned()
     }
 
     /// Records the public key (a DER-encoded `SubjectPublicKeyInfo`) of this or another node.
@@ -164,7 +164,7 @@ impl Certificates {
         self.node_keys.subscribe()
     }
 
-    fn shown(&self) -> MutexGuard<'_, BTreeMap<Fingerprint, ShownCertificate>> {
+    fn lock_seen(&self) -> MutexGuard<'_, BTreeMap<Fingerprint, SeenCertificate>> {
         self.shown.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -174,7 +174,7 @@ pub fn key_hash(public_key: &[u8]) -> KeyHash {
     Sha256::digest(public_key).into()
 }
 
-impl InUse {
+impl CertificateUseGuard {
     /// Returns once the certificate is revoked.
     pub fn revoked(&self) -> impl Future<Output = ()> + Send + 'static {
         let (mut revoked, start) = (self.certificates.revoked.subscribe(), self.fingerprint.start());
@@ -191,9 +191,9 @@ impl InUse {
     }
 }
 
-impl Drop for InUse {
+impl Drop for CertificateUseGuard {
     fn drop(&mut self) {
-        if let Some(certificate) = self.certificates.shown().get_mut(&self.fingerprint) {
+        if let Some(certificate) = self.certificates.lock_seen().get_mut(&self.fingerprint) {
             certificate.open -= 1;
         }
     }
@@ -206,7 +206,7 @@ impl Fingerprint {
     }
 
     /// The first 16 bytes.
-    pub fn start(&self) -> FingerprintStart {
+    pub fn start(&self) -> FingerprintPrefix {
         let mut start = [0; 16];
         start.copy_from_slice(&self.0[..16]);
         start
@@ -221,9 +221,9 @@ impl fmt::Display for Fingerprint {
 
 /// Also accepts the forms that other tools print: upper case, colons, and the prefix `sha256 Fingerprint=`.
 impl FromStr for Fingerprint {
-    type Err = NoFingerprint;
+    type Err = ParseFingerprintError;
 
-    fn from_str(text: &str) -> Result<Self, NoFingerprint> {
+    fn from_str(text: &str) -> Result<Self, ParseFingerprintError> {
         let text = text.trim();
         let begins_as = |start: &&str| {
             text.get(..start.len())
@@ -238,17 +238,24 @@ impl FromStr for Fingerprint {
             .filter(|character| !matches!(character, ':' | ' '))
             .map(|character| character.to_digit(16).and_then(|digit| u8::try_from(digit).ok()))
             .collect::<Option<_>>()
-            .ok_or(NoFingerprint)?;
+            .ok_or(ParseFingerprintError)?;
         let bytes: Vec<u8> = digits
             .chunks(2)
             .map(|pair| pair.iter().fold(0, |byte, digit| byte << 4 | digit))
             .collect();
         if digits.len() != 64 {
-            return Err(NoFingerprint);
+            return Err(ParseFingerprintError);
         }
-        bytes.try_into().map(Self).map_err(|_| NoFingerprint)
+        bytes.try_into().map(Self).map_err(|_| ParseFingerprintError)
     }
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{
+    CertificatePresenter as ShownBy, CertificateUseGuard as InUse, FingerprintPrefix as FingerprintStart,
+    ParseFingerprintError as NoFingerprint, SeenCertificate as ShownCertificate,
+};
 
 #[cfg(test)]
 mod tests {
@@ -256,8 +263,8 @@ mod tests {
     use futures::FutureExt;
     use proptest::prelude::*;
 
-    fn use_of(certificates: &Arc<Certificates>, fingerprint: Fingerprint) -> InUse {
-        let by = ShownBy::Client("127.0.0.1:1".into());
+    fn use_of(certificates: &Arc<Certificates>, fingerprint: Fingerprint) -> CertificateUseGuard {
+        let by = CertificatePresenter::Client("127.0.0.1:1".into());
         certificates.in_use(fingerprint, "cn:a".into(), by, SystemTime::now())
     }
 
@@ -282,16 +289,16 @@ mod tests {
         let certificates = Arc::new(Certificates::default());
         let fingerprint = |number: usize| Fingerprint::of(&number.to_be_bytes());
         let held = use_of(&certificates, fingerprint(0));
-        for number in 1..=SHOWN_MAX + 10 {
+        for number in 1..=SEEN_MAX + 10 {
             drop(use_of(&certificates, fingerprint(number)));
         }
-        assert_eq!(certificates.all_shown().len(), SHOWN_MAX);
+        assert_eq!(certificates.all_shown().len(), SEEN_MAX);
         let open = |number| {
             certificates
                 .find_shown(&fingerprint(number))
                 .map(|shown| shown.open)
         };
-        assert_eq!((open(0), open(1), open(SHOWN_MAX)), (Some(1), None, Some(0)));
+        assert_eq!((open(0), open(1), open(SEEN_MAX)), (Some(1), None, Some(0)));
         drop(held);
         assert_eq!(open(0), Some(0));
     }
@@ -314,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn fingerprints_are_read_as_other_programs_write_them() {
+    fn fingerprints_are_parsed_in_common_formats() {
         let fingerprint = Fingerprint::of(b"x");
         let plain = fingerprint.to_string();
         let pairs: Vec<&str> = (0..32).map(|byte| &plain[2 * byte..2 * byte + 2]).collect();
@@ -334,14 +341,14 @@ mod tests {
             &format!("{plain}00"),
             &plain.replace('a', "g"),
         ] {
-            assert_eq!(text.parse::<Fingerprint>(), Err(NoFingerprint), "{text}");
+            assert_eq!(text.parse::<Fingerprint>(), Err(ParseFingerprintError), "{text}");
         }
     }
 
     proptest! {
         #[test]
-        fn garbage_is_no_fingerprint(text: String) {
-            prop_assert_eq!(text.parse::<Fingerprint>(), Err(NoFingerprint));
+        fn garbage_is_not_a_fingerprint(text: String) {
+            prop_assert_eq!(text.parse::<Fingerprint>(), Err(ParseFingerprintError));
         }
     }
 }

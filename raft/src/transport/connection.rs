@@ -2,11 +2,11 @@
 
 use super::{
     Target, Transport,
+    certificate_validity::CertificateValidity,
     frame::{FrameReader, FrameWriter},
     greeting::{Greeting, Lane, Rejection, Verdict},
-    in_force::InForce,
-    network::{ByteStream, Incoming, NetworkFault, Proven},
-    reports::Subject,
+    network::{AuthenticatedStream, ByteStream, Incoming, StreamOpenError},
+    peer_problems::Subject,
 };
 use crate::{members::Peer, metric_definitions as metric};
 use std::{io, sync::Arc, time::Duration};
@@ -16,7 +16,7 @@ use tokio::{
 };
 
 /// The timeout for connecting, authenticating and greeting together.
-pub(crate) const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A connection whose greeting has succeeded.
 pub(crate) struct Connection {
@@ -24,7 +24,7 @@ pub(crate) struct Connection {
     pub reader: Reader,
     pub writer: Writer,
     /// Tracks whether the connection's certificates are still valid.
-    pub in_force: InForce,
+    pub in_force: CertificateValidity,
 }
 
 pub(crate) type Reader = FrameReader<ReadHalf<Box<dyn ByteStream>>>;
@@ -33,14 +33,14 @@ pub(crate) type Writer = FrameWriter<WriteHalf<Box<dyn ByteStream>>>;
 /// Why a connection could not be established.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectError {
-    #[error("no connection within {} s", CONNECT_DEADLINE.as_secs())]
+    #[error("no connection within {} s", CONNECT_TIMEOUT.as_secs())]
     TimedOut,
     #[error("{0}")]
     Io(#[from] io::Error),
     #[error("the certificate belongs to node {certified:?}, not {wanted:?}")]
     OtherNode { certified: String, wanted: String },
     #[error("{0}")]
-    Certificate(#[from] super::tls::NameFault),
+    Certificate(#[from] super::tls::CertifiedNameError),
     #[error("this node rejected {peer}: {rejection}")]
     Refused { peer: String, rejection: Rejection },
     #[error("{peer} rejected this node: {rejection}")]
@@ -51,11 +51,11 @@ pub(crate) enum ConnectError {
     TooMany,
 }
 
-impl From<NetworkFault> for ConnectError {
-    fn from(fault: NetworkFault) -> Self {
+impl From<StreamOpenError> for ConnectError {
+    fn from(fault: StreamOpenError) -> Self {
         match fault {
-            NetworkFault::Io(error) => Self::Io(error),
-            NetworkFault::Certificate(fault) => Self::Certificate(fault),
+            StreamOpenError::Io(error) => Self::Io(error),
+            StreamOpenError::Certificate(fault) => Self::Certificate(fault),
         }
     }
 }
@@ -66,10 +66,10 @@ pub(crate) async fn dial(
     target: &Target,
     lane: Lane,
 ) -> Result<Connection, ConnectError> {
-    let dialled = timeout(CONNECT_DEADLINE, dial_and_greet(transport, target, lane)).await;
+    let dialled = timeout(CONNECT_TIMEOUT, dial_and_greet(transport, target, lane)).await;
     let dialled = dialled.unwrap_or(Err(ConnectError::TimedOut));
     match &dialled {
-        Ok(_) => metric::connected(transport.was_connected(target, lane)),
+        Ok(_) => metric::connected(transport.record_connection(target, lane)),
         Err(_) => metric::connection_failed(),
     }
     dialled
@@ -83,7 +83,7 @@ async fn dial_and_greet(
     let known = transport.acknowledged.snapshot();
     let configured = transport.host.configured_address(&target.name);
     let address = configured.unwrap_or(&target.address);
-    let Proven {
+    let AuthenticatedStream {
         node_name,
         stream,
         in_force,
@@ -100,7 +100,7 @@ async fn dial_and_greet(
     let mine = Greeting::of(&*transport.host, Some(lane), target.raft_id)?;
     writer.write(&mine, &[]).await?;
     let checked = theirs.check(&mine, &node_name, &known, &*transport.host);
-    let peer = conclude(transport, &mut reader, &mut writer, &theirs, checked).await?;
+    let peer = exchange_verdicts(transport, &mut reader, &mut writer, &theirs, checked).await?;
     if in_force.is_withdrawn() {
         return Err(in_force.withdrawn().await.into());
     }
@@ -117,8 +117,8 @@ pub(crate) async fn accept(
     transport: &Transport,
     incoming: Incoming,
 ) -> Result<(Lane, Connection), ConnectError> {
-    timeout(CONNECT_DEADLINE, async {
-        let Proven {
+    timeout(CONNECT_TIMEOUT, async {
+        let AuthenticatedStream {
             node_name,
             stream,
             in_force,
@@ -135,7 +135,7 @@ pub(crate) async fn accept(
             .and_then(|peer| Ok((peer, theirs.lane.ok_or(Rejection::NoLane)?)));
         let lane = checked.as_ref().ok().map(|(_, lane)| *lane);
         let checked = checked.map(|(peer, _)| peer);
-        let peer = conclude(transport, &mut reader, &mut writer, &theirs, checked).await?;
+        let peer = exchange_verdicts(transport, &mut reader, &mut writer, &theirs, checked).await?;
         let lane = lane.expect("a peer without a lane was rejected above");
         let connection = Connection {
             peer,
@@ -150,7 +150,7 @@ pub(crate) async fn accept(
 }
 
 /// Exchanges verdicts. A node that is told that its disk is reverted checks the claim against its disk first.
-async fn conclude(
+async fn exchange_verdicts(
     transport: &Transport,
     reader: &mut Reader,
     writer: &mut Writer,
@@ -172,11 +172,13 @@ async fn conclude(
         Verdict::Accepted => Ok(peer),
         Verdict::Refused(rejection) => {
             if let Rejection::Reverted(acknowledged) = &rejection
-                && acknowledged.forgotten_by(&transport.host.durable()?)
+                && acknowledged.is_lost_by(&transport.host.durable()?)
             {
                 let believed = Arc::clone(&transport.host).reverted(&peer, *acknowledged);
                 if let Err(reason) = believed
-                    && transport.reports.is_news(&peer.name, Subject::Reverted, &reason)
+                    && transport
+                        .reports
+                        .record_if_changed(&peer.name, Subject::Reverted, &reason)
                 {
                     tracing::warn!(
                         peer = %peer.name,

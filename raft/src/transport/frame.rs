@@ -7,7 +7,7 @@
 //! An oversized frame closes the connection before anything is allocated for it. Otherwise memory is
 //! allocated as bytes arrive. Once a frame has begun, reading or writing it must finish within a deadline.
 
-use super::in_force::InForce;
+use super::certificate_validity::CertificateValidity;
 use crate::codec;
 use bytes::{Bytes, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
@@ -23,12 +23,12 @@ pub const HEAD_LIMIT_BYTES: usize = 4 * 1024 * 1024;
 pub const BODY_LIMIT_BYTES: usize = 40 * 1024 * 1024;
 
 /// The timeout from a frame's first byte to its last. It is longer than the writer's.
-const READ_DEADLINE: Duration = Duration::from_secs(30);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for writing one frame, in case the peer does not read.
-const WRITE_DEADLINE: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 const BUFFER_BYTES: usize = 64 * 1024;
 /// The most memory that is allocated before the bytes have arrived.
-const FIRST_BYTES: usize = 1024 * 1024;
+const INITIAL_ALLOCATION_BYTES: usize = 1024 * 1024;
 
 /// Reads frames.
 pub struct FrameReader<R> {
@@ -40,7 +40,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     pub fn new(stream: R) -> Self {
         Self {
             stream: BufReader::with_capacity(BUFFER_BYTES, stream),
-            deadline: READ_DEADLINE,
+            deadline: READ_TIMEOUT,
         }
     }
 
@@ -54,7 +54,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         let deadline = self.deadline;
-        timeout(deadline, self.read_begun()).await.map_err(|_| {
+        timeout(deadline, self.read_started_frame()).await.map_err(|_| {
             io::Error::new(
                 io::ErrorKind::TimedOut,
                 format!("a frame was not completed within {} s", deadline.as_secs()),
@@ -66,7 +66,10 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     ///
     /// # Errors
     /// As [`Self::read`], and `ConnectionAborted`.
-    pub async fn read_while<H: DeserializeOwned>(&mut self, in_force: &InForce) -> io::Result<(H, Bytes)> {
+    pub async fn read_while_valid<H: DeserializeOwned>(
+        &mut self,
+        in_force: &CertificateValidity,
+    ) -> io::Result<(H, Bytes)> {
         tokio::select! {
             biased;
             withdrawn = in_force.withdrawn() => return Err(withdrawn),
@@ -75,7 +78,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.read().await
     }
 
-    async fn read_begun<H: DeserializeOwned>(&mut self) -> io::Result<(H, Bytes)> {
+    async fn read_started_frame<H: DeserializeOwned>(&mut self) -> io::Result<(H, Bytes)> {
         let head_bytes = self.stream.read_u32().await? as usize;
         let body_bytes = self.stream.read_u32().await? as usize;
         if head_bytes > HEAD_LIMIT_BYTES || body_bytes > BODY_LIMIT_BYTES {
@@ -91,7 +94,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     async fn read_bytes(&mut self, length: usize) -> io::Result<BytesMut> {
-        let mut bytes = BytesMut::with_capacity(length.min(FIRST_BYTES));
+        let mut bytes = BytesMut::with_capacity(length.min(INITIAL_ALLOCATION_BYTES));
         let mut rest = (&mut self.stream).take(length as u64);
         while bytes.len() < length {
             if bytes.len() == bytes.capacity() {
@@ -133,7 +136,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
                 ),
             ));
         }
-        timeout(WRITE_DEADLINE, async {
+        timeout(WRITE_TIMEOUT, async {
             // Both fit: the limits are far below 4 GiB.
             self.stream.write_u32(head.len() as u32).await?;
             self.stream.write_u32(body_bytes as u32).await?;
@@ -151,7 +154,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     /// # Errors
     /// `TimedOut`, or an I/O error.
     pub async fn flush(&mut self) -> io::Result<()> {
-        timeout(WRITE_DEADLINE, self.stream.flush()).await?
+        timeout(WRITE_TIMEOUT, self.stream.flush()).await?
     }
 }
 
@@ -183,16 +186,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_frame_over_its_limit_is_refused_before_it_is_read() {
+    async fn a_frame_over_its_limit_is_rejected_before_it_is_read() {
         let bytes = [0xff_u8; 8];
         let error = FrameReader::new(&bytes[..]).read::<u8>().await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::InvalidData);
     }
 
     #[tokio::test]
-    async fn large_frames_arrive_whole() {
+    async fn large_frames_arrive_intact() {
         let (near, far) = tokio::io::duplex(256 * 1024);
-        let body: Bytes = (0..5 * FIRST_BYTES).map(|at| (at / 1000) as u8).collect();
+        let body: Bytes = (0..5 * INITIAL_ALLOCATION_BYTES)
+            .map(|at| (at / 1000) as u8)
+            .collect();
         let (mut writer, mut reader) = (FrameWriter::new(near), FrameReader::new(far));
         let (wrote, read) = tokio::join!(
             async {
@@ -224,20 +229,20 @@ mod tests {
         let (mut writer, mut reader) = (FrameWriter::new(near), FrameReader::new(far));
         let replaced = tokio_util::sync::CancellationToken::new();
         let hour = Duration::from_secs(3600);
-        let in_force = InForce::begin(&replaced, std::time::SystemTime::now() + hour);
+        let in_force = CertificateValidity::begin(&replaced, std::time::SystemTime::now() + hour);
         writer.write(&1_u8, &[]).await.unwrap();
         writer.flush().await.unwrap();
-        assert_eq!(reader.read_while::<u8>(&in_force).await.unwrap().0, 1);
+        assert_eq!(reader.read_while_valid::<u8>(&in_force).await.unwrap().0, 1);
         // Even a frame that has already arrived is not read.
         writer.write(&2_u8, &[]).await.unwrap();
         writer.flush().await.unwrap();
         replaced.cancel();
-        let error = reader.read_while::<u8>(&in_force).await.unwrap_err();
+        let error = reader.read_while_valid::<u8>(&in_force).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::ConnectionAborted);
     }
 
     #[tokio::test]
-    async fn garbage_in_the_head_is_refused() {
+    async fn garbage_in_the_head_is_rejected() {
         let bytes = [0, 0, 0, 2, 0, 0, 0, 0, 9, 9];
         let error = FrameReader::new(&bytes[..]).read::<u8>().await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::InvalidData);

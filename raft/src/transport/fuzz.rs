@@ -4,7 +4,8 @@ use super::{
     frame::{FrameReader, FrameWriter},
     greeting::{Greeting, Verdict},
     messages::{
-        Answer, AppendAnswer, AppendFrame, EntryHead, EntryKind, Request, SnapshotAnswer, SnapshotFrame,
+        AppendFrame, AppendFrameResponse, EntryHead, EntryKind, LinkRequest, LinkResponse, SnapshotFrame,
+        SnapshotFrameResponse,
     },
 };
 use crate::{
@@ -13,7 +14,7 @@ use crate::{
     types::{LogTypes, Membership, encode_membership},
 };
 use bytes::Bytes;
-use conclave_fuzz::{explore, golden, in_bounded_memory, read_alike};
+use conclave_fuzz::{check_round_trip, explore, golden, in_bounded_memory};
 use openraft::{EntryPayload, raft::AppendEntriesRequest};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::runtime;
@@ -25,16 +26,16 @@ fn messages() {
         golden(include_str!("golden.txt")),
         |input: &[u8]| {
             fn read<T: Serialize + DeserializeOwned>(input: &[u8]) {
-                read_alike(input, codec::decode::<T>, codec::encode::<T>);
+                check_round_trip(input, codec::decode::<T>, codec::encode::<T>);
             }
             read::<Greeting>(input);
             read::<Verdict>(input);
-            read::<Request>(input);
-            read::<Answer>(input);
+            read::<LinkRequest>(input);
+            read::<LinkResponse>(input);
             read::<AppendFrame>(input);
-            read::<AppendAnswer>(input);
+            read::<AppendFrameResponse>(input);
             read::<SnapshotFrame>(input);
-            read::<SnapshotAnswer>(input);
+            read::<SnapshotFrameResponse>(input);
         }
     );
 }
@@ -44,7 +45,7 @@ fn messages() {
 fn append_streams() {
     explore!("append_streams", append_stream_seeds(), |input: &[u8]| {
         in_bounded_memory(input.len(), || {
-            waiting().block_on(async {
+            timer_runtime().block_on(async {
                 let mut reader = FrameReader::new(input);
                 while let Ok((frame, body)) = reader.read::<AppendFrame>().await {
                     let body_bytes = body.len();
@@ -71,7 +72,7 @@ fn check_request(request: &AppendEntriesRequest<LogTypes>, body_bytes: usize) {
     assert!(taken <= body_bytes);
 }
 
-fn waiting() -> runtime::Runtime {
+fn timer_runtime() -> runtime::Runtime {
     let runtime = runtime::Builder::new_current_thread().enable_time().build();
     runtime.expect("a runtime without threads can be made")
 }
@@ -115,7 +116,7 @@ fn append_stream_seeds() -> [Vec<u8>; 4] {
 }
 
 fn stream_of(frame: &AppendFrame, body: &[Bytes]) -> Vec<u8> {
-    waiting().block_on(async {
+    timer_runtime().block_on(async {
         let mut stream = Vec::new();
         let mut writer = FrameWriter::new(&mut stream);
         writer.write(frame, body).await.expect("memory can be written");

@@ -4,17 +4,17 @@
 //! `golden.txt` has one line per kind. Set `CONCLAVE_WRITE_GOLDEN` to regenerate it.
 
 use super::{
-    acknowledged::{Acknowledged, Durable},
+    acknowledged::{AcknowledgedState, DurableState},
     greeting::{Greeting, Lane, PROTOCOL_VERSION, Rejection, Verdict},
     messages::{
-        Answer, Append, AppendAnswer, AppendFrame, AppendOutcome, Ballot, BallotReply, EntryHead, EntryKind,
-        Question, Refusal, Reply, Request, SnapshotAnswer, SnapshotFrame, Transfer, TransferRejection,
-        VoteRecord,
+        Append, AppendFrame, AppendFrameResponse, AppendOutcome, Ballot, BallotReply, EntryHead, EntryKind,
+        LinkRequest, LinkResponse, RequestMessage, RequestRejection, ResponseMessage, SnapshotFrame,
+        SnapshotFrameResponse, Transfer, TransferRejection, VoteRecord,
     },
 };
 use crate::{
     codec,
-    formation::messages::{FormationAnswer, FormationRequest, JoinGrant, Proposal, Standing},
+    formation::messages::{FormationRequest, FormationResponse, FormationState, JoinGrant, Proposal},
     identity::{ClusterId, NodeRecord, RaftId},
     state_machine::LogPosition,
 };
@@ -40,52 +40,52 @@ fn the_wire_format_is_stable() {
 
     golden.record(
         "request",
-        &Request {
+        &LinkRequest {
             id: 300,
-            question: Question::Service,
+            question: RequestMessage::Service,
         },
     );
     golden.record(
         "answer",
-        &Answer {
+        &LinkResponse {
             id: 300,
-            reply: Reply::Service,
+            reply: ResponseMessage::Service,
         },
     );
     golden.kinds(
         "question",
         &[
-            Question::Vote(ballot()),
-            Question::PreVote(ballot()),
-            Question::Heartbeat(append()),
-            Question::TransferLeader(Transfer {
+            RequestMessage::Vote(ballot()),
+            RequestMessage::PreVote(ballot()),
+            RequestMessage::Heartbeat(append()),
+            RequestMessage::TransferLeader(Transfer {
                 from: vote(),
                 to: 2,
                 last_log: position(7),
             }),
-            Question::Service,
-            Question::Formation(FormationRequest::Inquire),
+            RequestMessage::Service,
+            RequestMessage::Formation(FormationRequest::Inquire),
         ],
     );
     golden.kinds(
         "reply",
         &[
-            Reply::Vote(BallotReply {
+            ResponseMessage::Vote(BallotReply {
                 vote: vote(),
                 granted: true,
                 last_log: position(6),
             }),
-            Reply::Heartbeat {
+            ResponseMessage::Heartbeat {
                 outcome: AppendOutcome::Matched(None),
                 out_of_space: true,
             },
-            Reply::TransferLeader(Ok(())),
-            Reply::Service,
-            Reply::Formation(FormationAnswer::Accepted),
-            Reply::Refused(Refusal::Unformed),
+            ResponseMessage::TransferLeader(Ok(())),
+            ResponseMessage::Service,
+            ResponseMessage::Formation(FormationResponse::Accepted),
+            ResponseMessage::Refused(RequestRejection::Unformed),
         ],
     );
-    golden.kinds("refusal", &refusals());
+    golden.kinds("refusal", &request_rejections());
     golden.kinds(
         "transfer_rejection",
         &[
@@ -109,9 +109,9 @@ fn the_wire_format_is_stable() {
     );
     golden.record(
         "append_answer",
-        &AppendAnswer {
+        &AppendFrameResponse {
             session: 3,
-            outcome: Err(Refusal::NoSpace),
+            outcome: Err(RequestRejection::NoSpace),
         },
     );
     golden.kinds(
@@ -149,10 +149,10 @@ fn the_wire_format_is_stable() {
     golden.kinds(
         "snapshot_answer",
         &[
-            SnapshotAnswer::Continue,
-            SnapshotAnswer::Working,
-            SnapshotAnswer::Done(vote()),
-            SnapshotAnswer::Refused(Refusal::Snapshot("why".to_owned())),
+            SnapshotFrameResponse::Continue,
+            SnapshotFrameResponse::Working,
+            SnapshotFrameResponse::Done(vote()),
+            SnapshotFrameResponse::Refused(RequestRejection::Snapshot("why".to_owned())),
         ],
     );
 
@@ -172,16 +172,16 @@ fn the_wire_format_is_stable() {
     golden.kinds(
         "formation_answer",
         &[
-            FormationAnswer::Standing(Standing::Empty),
-            FormationAnswer::Accepted,
-            FormationAnswer::Granted(JoinGrant {
+            FormationResponse::Standing(FormationState::Empty),
+            FormationResponse::Accepted,
+            FormationResponse::Granted(JoinGrant {
                 cluster_id: CLUSTER,
                 raft_id: RaftId(4),
                 members: members(),
                 dev: false,
             }),
-            FormationAnswer::Refused("why".to_owned()),
-            FormationAnswer::AskLeader(NodeRecord {
+            FormationResponse::Refused("why".to_owned()),
+            FormationResponse::AskLeader(NodeRecord {
                 name: "n1".to_owned(),
                 address: "a:1".to_owned(),
             }),
@@ -190,10 +190,10 @@ fn the_wire_format_is_stable() {
     golden.kinds(
         "standing",
         &[
-            Standing::Empty,
-            Standing::Accepted(CLUSTER),
-            Standing::Formed(CLUSTER),
-            Standing::SetAside(CLUSTER),
+            FormationState::Empty,
+            FormationState::Accepted(CLUSTER),
+            FormationState::Formed(CLUSTER),
+            FormationState::SetAside(CLUSTER),
         ],
     );
     golden.compare();
@@ -207,7 +207,7 @@ fn greeting() -> Greeting {
         address: "n1.example:8201".to_owned(),
         incarnation: Some((CLUSTER, RaftId(1))),
         wanted: Some(RaftId(2)),
-        durable: Durable {
+        durable: DurableState {
             log: position(7),
             term: 2,
         },
@@ -234,7 +234,7 @@ fn rejections() -> Vec<Rejection> {
             wanted: RaftId(1),
             found: None,
         },
-        Rejection::Reverted(Acknowledged {
+        Rejection::Reverted(AcknowledgedState {
             committed: position(5),
             log: position(7).map(|position| (position, 2)),
             term: 2,
@@ -243,17 +243,17 @@ fn rejections() -> Vec<Rejection> {
     ]
 }
 
-fn refusals() -> Vec<Refusal> {
+fn request_rejections() -> Vec<RequestRejection> {
     vec![
-        Refusal::Unformed,
-        Refusal::NotMember,
-        Refusal::NoSpace,
-        Refusal::Stopping,
-        Refusal::MayNotLead,
-        Refusal::Malformed,
-        Refusal::Snapshot("why".to_owned()),
-        Refusal::Removed,
-        Refusal::SnapshotDisproved("why".to_owned()),
+        RequestRejection::Unformed,
+        RequestRejection::NotMember,
+        RequestRejection::NoSpace,
+        RequestRejection::Stopping,
+        RequestRejection::MayNotLead,
+        RequestRejection::Malformed,
+        RequestRejection::Snapshot("why".to_owned()),
+        RequestRejection::Removed,
+        RequestRejection::SnapshotDisproved("why".to_owned()),
     ]
 }
 

@@ -5,7 +5,7 @@
 //! sends the reason before it closes. That is how a node learns that its disk was reverted.
 
 use super::{
-    acknowledged::{Acknowledged, Durable},
+    acknowledged::{AcknowledgedState, DurableState},
     host::Host,
 };
 use crate::{
@@ -43,7 +43,7 @@ pub(crate) struct Greeting {
     /// The Raft id that the connecting side wants to reach.
     pub wanted: Option<RaftId>,
     /// The log end and term on its disk.
-    pub durable: Durable,
+    pub durable: DurableState,
 }
 
 /// Whether one side accepts the other's greeting.
@@ -71,7 +71,7 @@ pub(crate) enum Rejection {
     #[error("expected Raft ID {wanted}, but the node's data directory has {}", found.map_or_else(|| "none".to_owned(), |found| found.to_string()))]
     OtherIncarnation { wanted: RaftId, found: Option<RaftId> },
     #[error("its disk has lost writes that it acknowledged ({0}); it must rejoin under a new Raft ID")]
-    Reverted(Acknowledged),
+    Reverted(AcknowledgedState),
     #[error("the greeting does not state the connection's purpose")]
     NoLane,
 }
@@ -95,7 +95,7 @@ impl Greeting {
         &self,
         mine: &Self,
         certified: &str,
-        known: &HashMap<RaftId, Acknowledged>,
+        known: &HashMap<RaftId, AcknowledgedState>,
         host: &dyn Host,
     ) -> Result<Peer, Rejection> {
         if self.protocol != mine.protocol {
@@ -135,7 +135,7 @@ impl Greeting {
                 });
             }
             if let Some(known) = known.get(&raft_id)
-                && known.forgotten_by(&self.durable)
+                && known.is_lost_by(&self.durable)
             {
                 return Err(Rejection::Reverted(*known));
             }

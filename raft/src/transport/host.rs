@@ -1,11 +1,11 @@
 //! The [`Host`] trait, through which the transport calls the local node.
 
 use super::{
-    acknowledged::{Acknowledged, Durable},
+    acknowledged::{AcknowledgedState, DurableState},
     endpoint::Endpoint,
 };
 use crate::{
-    formation::messages::{FormationAnswer, FormationRequest},
+    formation::messages::{FormationRequest, FormationResponse},
     identity::{ClusterId, RaftId},
     members::{Peer, PeerService},
     storage::snapshot_store::SnapshotData,
@@ -31,7 +31,7 @@ pub(crate) trait Host: Send + Sync + 'static {
     fn incarnation(&self) -> Option<(ClusterId, RaftId)>;
 
     /// The log end and term that are on its disk now.
-    fn durable(&self) -> io::Result<Durable>;
+    fn durable(&self) -> io::Result<DurableState>;
 
     /// The name of a member, according to the local membership.
     fn member_name(&self, raft_id: RaftId) -> Option<String>;
@@ -47,11 +47,11 @@ pub(crate) trait Host: Send + Sync + 'static {
     fn service(&self) -> io::Result<Arc<dyn PeerService>>;
 
     /// Handles a bootstrap or join request.
-    fn form(self: Arc<Self>, from: Peer, request: FormationRequest) -> BoxFuture<'static, FormationAnswer>;
+    fn form(self: Arc<Self>, from: Peer, request: FormationRequest) -> BoxFuture<'static, FormationResponse>;
 
     /// Handles a peer's claim that this disk lost acknowledged writes, which the disk does not contradict.
     /// Returns an error with the reason if the claim is not trusted.
-    fn reverted(self: Arc<Self>, by: &Peer, acknowledged: Acknowledged) -> Result<(), String>;
+    fn reverted(self: Arc<Self>, by: &Peer, acknowledged: AcknowledgedState) -> Result<(), String>;
 
     /// Records a peer's report of its disk space.
     fn peer_out_of_space(&self, peer: RaftId, out_of_space: bool);

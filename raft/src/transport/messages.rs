@@ -2,7 +2,7 @@
 //! openraft upgrade cannot change the wire format.
 
 use crate::{
-    formation::messages::{FormationAnswer, FormationRequest},
+    formation::messages::{FormationRequest, FormationResponse},
     state_machine::LogPosition,
     types::{self, Entry, LogId, LogTypes, Payload, Proposal, Vote},
 };
@@ -17,23 +17,23 @@ use std::{collections::BTreeMap, io};
 
 /// A request on a multiplexed connection.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Request {
+pub struct LinkRequest {
     /// Chosen by the requester, and repeated in the response.
     pub id: u64,
-    pub question: Question,
+    pub question: RequestMessage,
 }
 
 /// An answer on a multiplexed connection.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Answer {
+pub struct LinkResponse {
     /// The request's id.
     pub id: u64,
-    pub reply: Reply,
+    pub reply: ResponseMessage,
 }
 
 /// The content of a request. The variant order is part of the format: only append.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum Question {
+pub enum RequestMessage {
     /// RequestVote (Raft paper, section 5.2).
     Vote(Ballot),
     /// Pre-vote (Raft dissertation, section 9.6).
@@ -48,9 +48,9 @@ pub enum Question {
     Formation(FormationRequest),
 }
 
-/// The response to a [`Question`]. The variant order is part of the format: only append.
+/// The response to a [`RequestMessage`]. The variant order is part of the format: only append.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum Reply {
+pub enum ResponseMessage {
     /// To a vote or pre-vote.
     Vote(BallotReply),
     /// To a heartbeat.
@@ -65,14 +65,14 @@ pub enum Reply {
     /// The service's answer is in the body.
     Service,
     /// To a bootstrap or join request.
-    Formation(FormationAnswer),
+    Formation(FormationResponse),
     /// The request was rejected.
-    Refused(Refusal),
+    Refused(RequestRejection),
 }
 
 /// Why a node rejects a request. The variant order is part of the format: only append.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Refusal {
+pub enum RequestRejection {
     /// Its data directory has no Raft id yet.
     #[error("the node is not part of a cluster yet")]
     Unformed,
@@ -216,11 +216,11 @@ pub struct AppendFrame {
 
 /// The answer to one [`AppendFrame`], in order within its session.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct AppendAnswer {
+pub struct AppendFrameResponse {
     /// The session.
     pub session: u64,
     /// The result. Anything but a match ends the session.
-    pub outcome: Result<AppendOutcome, Refusal>,
+    pub outcome: Result<AppendOutcome, RequestRejection>,
 }
 
 /// A frame on a snapshot connection, from the sender.
@@ -251,7 +251,7 @@ pub enum SnapshotFrame {
 
 /// The answer to each [`SnapshotFrame`].
 #[derive(Debug, Serialize, Deserialize)]
-pub enum SnapshotAnswer {
+pub enum SnapshotFrameResponse {
     /// Send the next frame.
     Continue,
     /// Verification or installation is still running. This resets the sender's timeout.
@@ -259,7 +259,7 @@ pub enum SnapshotAnswer {
     /// The snapshot was passed to Raft. Contains the node's vote afterwards.
     Done(VoteRecord),
     /// The transfer is aborted.
-    Refused(Refusal),
+    Refused(RequestRejection),
 }
 
 impl From<Vote> for VoteRecord {
@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_that_do_not_fit_are_refused() {
+    fn mismatched_bodies_are_rejected() {
         let (append, body) = Append::of(request());
         assert!(append.clone().into_request(joined(&body).slice(1..)).is_err());
         let longer = [joined(&body), Bytes::from_static(b"x")].concat();
@@ -487,7 +487,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_follows_the_last_of_all_indexes() {
+    fn no_entry_can_follow_the_maximum_index() {
         let (mut append, _) = Append::of(request());
         append.entries.truncate(1);
         for (previous, refused) in [(u64::MAX - 1, false), (u64::MAX, true)] {

@@ -16,25 +16,25 @@
 pub(crate) mod acknowledged;
 mod append_pacing;
 pub(crate) mod appending;
+pub mod certificate_validity;
 pub mod certificates;
+pub(crate) mod chunk_sizer;
 pub(crate) mod connection;
 pub(crate) mod endpoint;
 pub(crate) mod frame;
 pub(crate) mod greeting;
 pub(crate) mod host;
-pub mod in_force;
+pub mod log_throttle;
 pub(crate) mod messages;
 pub(crate) mod multiplexed;
 pub mod network;
-pub(crate) mod portion;
+pub(crate) mod peer_problems;
 pub(crate) mod raft_network;
 pub(crate) mod receiving_snapshot;
-pub(crate) mod reports;
 pub mod revocation_lists;
 pub(crate) mod sending_snapshot;
 pub(crate) mod server;
-pub(crate) mod snapshots_sent;
-pub mod strangers;
+pub(crate) mod snapshot_transfers;
 pub mod tls;
 pub mod tls_network;
 
@@ -52,8 +52,8 @@ use greeting::Lane;
 use host::Host;
 use multiplexed::Link;
 use network::Network;
-use reports::PeerProblems;
-use snapshots_sent::SnapshotsSent;
+use peer_problems::PeerProblems;
+use snapshot_transfers::SnapshotTransfers;
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::Future,
@@ -82,7 +82,7 @@ pub(crate) struct Transport {
     /// What peers acknowledged.
     pub acknowledged: Acknowledgements,
     /// The progress of outgoing snapshots.
-    pub snapshots_sent: SnapshotsSent,
+    pub snapshots_sent: SnapshotTransfers,
     /// Deduplicates log lines about problems with peers.
     pub reports: PeerProblems,
     /// The index up to which the log is due to be purged. Append streams to followers behind it are ended.
@@ -103,7 +103,7 @@ impl Transport {
             network,
             host,
             acknowledged: Acknowledgements::default(),
-            snapshots_sent: SnapshotsSent::default(),
+            snapshots_sent: SnapshotTransfers::default(),
             reports: PeerProblems::default(),
             purging: watch::Sender::default(),
             links: Mutex::default(),
@@ -125,7 +125,7 @@ impl Transport {
 
     /// Records a new connection, and returns whether it is a reconnect. Snapshot connections never are,
     /// because each snapshot has its own.
-    fn was_connected(&self, target: &Target, lane: Lane) -> bool {
+    fn record_connection(&self, target: &Target, lane: Lane) -> bool {
         let mut connected = self.connected.lock().unwrap_or_else(PoisonError::into_inner);
         lane != Lane::Snapshot && !connected.insert((target.name.clone(), lane))
     }
@@ -157,7 +157,11 @@ impl Transport {
     }
 
     /// Closes every connection without waiting.
-    pub fn cut(&self) {
+    pub fn close_connections(&self) {
         self.stopping.cancel();
     }
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{certificate_validity as in_force, log_throttle as strangers};

@@ -8,7 +8,7 @@ use super::{
     Target, Transport,
     connection::{Connection, dial},
     greeting::Lane,
-    messages::{Answer, Question, Reply, Request},
+    messages::{LinkRequest, LinkResponse, RequestMessage, ResponseMessage},
 };
 use crate::runtime::Runtime;
 use bytes::Bytes;
@@ -26,10 +26,10 @@ use tokio::{
 };
 
 /// The maximum number of pending requests to one node.
-pub(crate) const QUESTIONS: usize = 1024;
+pub(crate) const PENDING_REQUESTS_MAX: usize = 1024;
 
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// A handle for sending requests to one node. Cheap to clone; dropping the last one closes the connection.
 #[derive(Clone)]
@@ -62,10 +62,10 @@ impl std::fmt::Display for LinkError {
 impl Link {
     /// Creates a link, which connects on the first request.
     pub fn start(transport: &Arc<Transport>, target: Target, lane: Lane) -> Self {
-        let (asked, questions) = mpsc::channel(QUESTIONS);
+        let (asked, questions) = mpsc::channel(PENDING_REQUESTS_MAX);
         let link = Self {
             asked,
-            in_flight: Arc::new(Semaphore::new(QUESTIONS)),
+            in_flight: Arc::new(Semaphore::new(PENDING_REQUESTS_MAX)),
         };
         let speaker = LinkTask {
             transport: Arc::downgrade(transport),
@@ -78,12 +78,12 @@ impl Link {
     }
 
     /// Sends a request, and waits for the response until the deadline.
-    pub async fn ask(
+    pub async fn request(
         &self,
-        question: Question,
+        question: RequestMessage,
         body: Bytes,
         deadline: Instant,
-    ) -> Result<(Reply, Bytes), LinkError> {
+    ) -> Result<(ResponseMessage, Bytes), LinkError> {
         let permit = Arc::clone(&self.in_flight)
             .try_acquire_owned()
             .map_err(|_| LinkError::Busy)?;
@@ -109,14 +109,14 @@ impl Link {
 }
 
 struct QueuedRequest {
-    question: Question,
+    question: RequestMessage,
     body: Bytes,
     waiting: Waiter,
 }
 
 /// A caller that is waiting for a response.
 struct Waiter {
-    answer: oneshot::Sender<Result<(Reply, Bytes), LinkError>>,
+    answer: oneshot::Sender<Result<(ResponseMessage, Bytes), LinkError>>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -137,10 +137,10 @@ struct LinkTask {
 
 impl LinkTask {
     async fn run(mut self) {
-        let mut pause = Pause::default();
+        let mut pause = ReconnectBackoff::default();
         let mut reason = String::new();
         while let Some(first) = self.questions.recv().await {
-            if pause.is_on() {
+            if pause.is_active() {
                 first.waiting.fail(&reason);
                 continue;
             }
@@ -156,9 +156,9 @@ impl LinkTask {
                     } else {
                         tracing::info!(peer = %self.target.name, lane = ?self.lane, "reconnected to node");
                     }
-                    pause = Pause::default();
+                    pause = ReconnectBackoff::default();
                     reason.clear();
-                    converse(connection, first, &mut self.questions).await
+                    run_connection(connection, first, &mut self.questions).await
                 }
                 Err(fault) => {
                     first.waiting.fail(&fault.to_string());
@@ -172,7 +172,7 @@ impl LinkTask {
                 tracing::warn!(peer = %self.target.name, lane = ?self.lane, reason = %ended, "no connection to node");
                 reason = ended;
             }
-            pause.lengthen();
+            pause.increase();
             while let Ok(asked) = self.questions.try_recv() {
                 asked.waiting.fail(&reason);
             }
@@ -181,7 +181,7 @@ impl LinkTask {
 }
 
 /// Sends requests and dispatches responses until the connection ends, and returns the reason.
-async fn converse(
+async fn run_connection(
     connection: Connection,
     first: QueuedRequest,
     questions: &mut mpsc::Receiver<QueuedRequest>,
@@ -212,7 +212,7 @@ async fn converse(
                     waiting.retain(|_, waiting| !waiting.answer.is_closed());
                     waiting.insert(next_id, asked.waiting);
                 }
-                let request = Request {
+                let request = LinkRequest {
                     id: next_id,
                     question: asked.question,
                 };
@@ -226,7 +226,7 @@ async fn converse(
     };
     let read = async {
         loop {
-            let (answer, body) = reader.read::<Answer>().await?;
+            let (answer, body) = reader.read::<LinkResponse>().await?;
             if let Some(waiting) = locked().remove(&answer.id) {
                 // The caller may have canceled.
                 let _ = waiting.answer.send(Ok((answer.reply, body)));
@@ -251,18 +251,18 @@ async fn converse(
 
 /// The backoff before reconnecting.
 #[derive(Default)]
-struct Pause {
+struct ReconnectBackoff {
     length: Duration,
     until: Option<Instant>,
 }
 
-impl Pause {
-    fn is_on(&self) -> bool {
+impl ReconnectBackoff {
+    fn is_active(&self) -> bool {
         self.until.is_some_and(|until| Instant::now() < until)
     }
 
-    fn lengthen(&mut self) {
-        self.length = (self.length * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE);
+    fn increase(&mut self) {
+        self.length = (self.length * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
         self.until = Some(Instant::now() + jittered(self.length));
     }
 }

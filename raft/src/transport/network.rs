@@ -3,7 +3,7 @@
 //! Invariant: the peer's name is authenticated before a stream is returned. Over TCP, certificates prove it
 //! ([`super::tls_network`]). A simulated network simply reports it.
 
-use super::{in_force::InForce, tls::NameFault};
+use super::{certificate_validity::CertificateValidity, tls::CertifiedNameError};
 use futures::future::BoxFuture;
 use std::{io, time::SystemTime};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 pub trait Network: Send + Sync + 'static {
     /// Connects to the node that listens at `address` (`host:port`). May be dropped at any time; the
     /// caller sets the deadline.
-    fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Proven, NetworkFault>>;
+    fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<AuthenticatedStream, StreamOpenError>>;
 
     /// Reloads this node's credentials. Connections that were opened with the old ones are closed.
     ///
@@ -43,12 +43,12 @@ pub trait ByteStream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> ByteStream for S {}
 
 /// A stream to an authenticated node.
-pub struct Proven {
+pub struct AuthenticatedStream {
     /// The configured name of the node at the other end.
     pub node_name: String,
     pub stream: Box<dyn ByteStream>,
     /// Tracks whether the authentication is still valid.
-    pub in_force: InForce,
+    pub in_force: CertificateValidity,
 }
 
 /// An incoming connection that is not authenticated yet, so that the handshake does not block further
@@ -57,16 +57,20 @@ pub struct Incoming {
     /// The remote address, for log messages.
     pub from: String,
     /// The handshake. The caller sets the deadline.
-    pub proving: BoxFuture<'static, Result<Proven, NetworkFault>>,
+    pub proving: BoxFuture<'static, Result<AuthenticatedStream, StreamOpenError>>,
 }
 
 /// Why a stream to a node could not be opened.
 #[derive(Debug, thiserror::Error)]
-pub enum NetworkFault {
+pub enum StreamOpenError {
     /// The connection failed or broke.
     #[error("{0}")]
     Io(#[from] io::Error),
     /// The certificate at the other end names no node of this cluster.
     #[error("{0}")]
-    Certificate(#[from] NameFault),
+    Certificate(#[from] CertifiedNameError),
 }
+
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{AuthenticatedStream as Proven, StreamOpenError as NetworkFault};

@@ -5,13 +5,15 @@ use super::{
     Target, Transport,
     appending::Appender,
     greeting::Lane,
-    messages::{Append, AppendOutcome, Question, Reply, Transfer, TransferRejection, unreachable},
+    messages::{
+        Append, AppendOutcome, RequestMessage, ResponseMessage, Transfer, TransferRejection, unreachable,
+    },
     multiplexed::{LinkError, jittered},
     sending_snapshot,
 };
 use crate::{
     identity::{NodeRecord, RaftId},
-    runtime::Pace,
+    runtime::ScaledClock,
     storage::snapshot_store::SnapshotData,
     types::{LogId, LogTypes, Vote},
 };
@@ -38,10 +40,10 @@ use tokio::{
 };
 
 /// The minimum time to wait for a heartbeat's response, even if openraft has given up on it.
-const HEARTBEAT_DEADLINE: Duration = Duration::from_secs(1);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
 
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// Creates openraft's clients.
 pub(crate) struct NetworkFactory {
@@ -54,11 +56,11 @@ pub(crate) struct NetworkFactory {
 pub(crate) struct Network {
     transport: Arc<Transport>,
     target: Target,
-    path: Path,
+    path: AppendRoute,
 }
 
 /// Which connection carries a client's appends.
-enum Path {
+enum AppendRoute {
     /// The append connection.
     Replication(Box<Appender>),
     /// The control connection, so that heartbeats never queue behind entries.
@@ -66,7 +68,7 @@ enum Path {
 }
 
 impl NetworkFactory {
-    fn network(&self, raft_id: u64, node: &NodeRecord, path: impl FnOnce(Target) -> Path) -> Network {
+    fn network(&self, raft_id: u64, node: &NodeRecord, path: impl FnOnce(Target) -> AppendRoute) -> Network {
         let target = Target {
             name: node.name.clone(),
             address: node.address.clone(),
@@ -86,24 +88,28 @@ impl RaftNetworkFactory<LogTypes> for NetworkFactory {
     async fn new_client(&mut self, target: u64, node: &NodeRecord) -> Network {
         self.network(target, node, |target| {
             let appender = Appender::new(Arc::clone(&self.transport), target, self.log_end.clone());
-            Path::Replication(Box::new(appender))
+            AppendRoute::Replication(Box::new(appender))
         })
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &NodeRecord) -> Network {
-        self.network(target, node, |_| Path::Heartbeat)
+        self.network(target, node, |_| AppendRoute::Heartbeat)
     }
 
     /// The path does not matter, because each snapshot opens its own connection.
     async fn new_snapshot_client(&mut self, target: u64, node: &NodeRecord) -> Network {
-        self.network(target, node, |_| Path::Heartbeat)
+        self.network(target, node, |_| AppendRoute::Heartbeat)
     }
 }
 
 impl Network {
-    async fn ask(&self, question: Question, option: &RPCOption) -> Result<Reply, RPCError<LogTypes>> {
-        let deadline = Instant::now() + Pace::here().stretch(option.hard_ttl());
-        ask(&self.transport, &self.target, question, deadline).await
+    async fn send_request(
+        &self,
+        question: RequestMessage,
+        option: &RPCOption,
+    ) -> Result<ResponseMessage, RPCError<LogTypes>> {
+        let deadline = Instant::now() + ScaledClock::here().stretch(option.hard_ttl());
+        send_request(&self.transport, &self.target, question, deadline).await
     }
 
     fn peer(&self) -> RaftId {
@@ -111,15 +117,15 @@ impl Network {
     }
 }
 
-async fn ask(
+async fn send_request(
     transport: &Arc<Transport>,
     target: &Target,
-    question: Question,
+    question: RequestMessage,
     deadline: Instant,
-) -> Result<Reply, RPCError<LogTypes>> {
+) -> Result<ResponseMessage, RPCError<LogTypes>> {
     let link = transport.link(target, Lane::Control);
-    match link.ask(question, Bytes::new(), deadline).await {
-        Ok((Reply::Refused(refusal), _)) => Err(unreachable(refusal)),
+    match link.request(question, Bytes::new(), deadline).await {
+        Ok((ResponseMessage::Refused(refusal), _)) => Err(unreachable(refusal)),
         Ok((reply, _)) => Ok(reply),
         Err(fault @ LinkError::Unreachable(_)) => Err(unreachable(fault)),
         Err(fault) => Err(RPCError::Network(NetworkError::from_string(fault))),
@@ -134,18 +140,21 @@ async fn heartbeat(
     request: AppendEntriesRequest<LogTypes>,
     option: &RPCOption,
 ) -> Result<StreamAppendResult<LogTypes>, RPCError<LogTypes>> {
-    let deadline = Instant::now() + Pace::here().stretch(option.hard_ttl()).max(HEARTBEAT_DEADLINE);
+    let deadline = Instant::now()
+        + ScaledClock::here()
+            .stretch(option.hard_ttl())
+            .max(HEARTBEAT_TIMEOUT);
     let (answer, answered) = oneshot::channel();
     let (asking, target) = (Arc::clone(transport), target.clone());
     transport.spawn(async move {
-        let _ = answer.send(ask_heartbeat(&asking, &target, request, deadline).await);
+        let _ = answer.send(send_heartbeat(&asking, &target, request, deadline).await);
     });
     answered
         .await
         .unwrap_or_else(|_| Err(unreachable("this node is stopping")))
 }
 
-async fn ask_heartbeat(
+async fn send_heartbeat(
     transport: &Arc<Transport>,
     target: &Target,
     request: AppendEntriesRequest<LogTypes>,
@@ -156,17 +165,19 @@ async fn ask_heartbeat(
         return Err(unreachable("a heartbeat must not carry entries"));
     }
     let (term, committed) = (append.vote.term, append.committed);
-    let Reply::Heartbeat {
+    let ResponseMessage::Heartbeat {
         outcome,
         out_of_space,
-    } = ask(transport, target, Question::Heartbeat(append), deadline).await?
+    } = send_request(transport, target, RequestMessage::Heartbeat(append), deadline).await?
     else {
         return Err(unreachable("unexpected response to a heartbeat"));
     };
     if let Some(peer) = target.raft_id {
         transport.host.peer_out_of_space(peer, out_of_space);
         if let AppendOutcome::Matched(matched) = outcome {
-            transport.acknowledged.appended(peer, term, matched, committed);
+            transport
+                .acknowledged
+                .record_append(peer, term, matched, committed);
         }
     }
     Ok(outcome.into())
@@ -191,8 +202,8 @@ impl NetStreamAppend<LogTypes> for Network {
                 path,
             } = self;
             match path {
-                Path::Replication(appender) => appender.stream(input).await,
-                Path::Heartbeat => {
+                AppendRoute::Replication(appender) => appender.stream(input).await,
+                AppendRoute::Heartbeat => {
                     let outcomes = stream::once(async move {
                         let request = input.next().await?;
                         Some(heartbeat(transport, target, request, &option).await)
@@ -211,10 +222,13 @@ impl NetVote<LogTypes> for Network {
         option: RPCOption,
     ) -> Result<VoteResponse<LogTypes>, RPCError<LogTypes>> {
         let term = rpc.vote.leader_id.term;
-        match self.ask(Question::Vote(rpc.into()), &option).await? {
-            Reply::Vote(reply) => {
+        match self
+            .send_request(RequestMessage::Vote(rpc.into()), &option)
+            .await?
+        {
+            ResponseMessage::Vote(reply) => {
                 if reply.granted {
-                    self.transport.acknowledged.voted(self.peer(), term);
+                    self.transport.acknowledged.record_vote(self.peer(), term);
                 }
                 Ok(reply.into())
             }
@@ -227,8 +241,11 @@ impl NetVote<LogTypes> for Network {
         rpc: VoteRequest<LogTypes>,
         option: RPCOption,
     ) -> Result<VoteResponse<LogTypes>, RPCError<LogTypes>> {
-        match self.ask(Question::PreVote(rpc.into()), &option).await? {
-            Reply::Vote(reply) => Ok(reply.into()),
+        match self
+            .send_request(RequestMessage::PreVote(rpc.into()), &option)
+            .await?
+        {
+            ResponseMessage::Vote(reply) => Ok(reply.into()),
             _ => Err(unreachable("unexpected response to a pre-vote request")),
         }
     }
@@ -245,8 +262,11 @@ impl NetTransferLeader<LogTypes> for Network {
             to: *req.to_node_id(),
             last_log: req.last_log_id().copied().map(Into::into),
         };
-        match self.ask(Question::TransferLeader(transfer), &option).await? {
-            Reply::TransferLeader(reply) => Ok(reply.map_err(Into::into)),
+        match self
+            .send_request(RequestMessage::TransferLeader(transfer), &option)
+            .await?
+        {
+            ResponseMessage::TransferLeader(reply) => Ok(reply.map_err(Into::into)),
             _ => Err(unreachable("unexpected response to a leadership transfer")),
         }
     }
@@ -274,9 +294,9 @@ impl NetSnapshot<LogTypes> for Network {
 
 impl NetBackoff<LogTypes> for Network {
     fn backoff(&self) -> Option<Backoff> {
-        let lengths = conclave_backoff::Backoff::new(FIRST_PAUSE, LONGEST_PAUSE).pauses();
+        let lengths = conclave_backoff::Backoff::new(BACKOFF_MIN, BACKOFF_MAX).pauses();
         // openraft measures the pause with its own clock, which may run slower.
-        let pace = Pace::here();
+        let pace = ScaledClock::here();
         Some(Backoff::new(
             lengths.map(move |length| pace.shrink(jittered(length))),
         ))

@@ -7,9 +7,9 @@
 use super::{
     Transport,
     connection::Connection,
-    messages::{Refusal, SnapshotAnswer, SnapshotFrame},
-    reports::Subject,
-    sending_snapshot::{CHUNK_BYTES, FILES_LIMIT, SnapshotDigest, off_thread},
+    messages::{RequestRejection, SnapshotFrame, SnapshotFrameResponse},
+    peer_problems::Subject,
+    sending_snapshot::{CHUNK_BYTES, FILES_LIMIT, SnapshotDigest, run_blocking},
 };
 use crate::{
     metric_definitions as metric,
@@ -28,29 +28,29 @@ use std::{
 use tokio::time::{interval, timeout};
 
 /// The timeout for one chunk.
-const CHUNK_DEADLINE: Duration = Duration::from_secs(30);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often the sender is told that the installation is still running.
-const WORKING_EVERY: Duration = Duration::from_secs(1);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Receives one snapshot. Returns why the connection ends.
 pub(crate) async fn receive(transport: &Arc<Transport>, mut connection: Connection) -> io::Result<()> {
     let peer = connection.peer.name.clone();
     let received = receive_files(transport, &mut connection).await;
     let answer = match received {
-        Ok(received) => conclude(transport, &mut connection, received).await?,
-        Err(refusal) => SnapshotAnswer::Refused(refusal),
+        Ok(received) => install_with_keepalive(transport, &mut connection, received).await?,
+        Err(refusal) => SnapshotFrameResponse::Refused(refusal),
     };
-    if let SnapshotAnswer::Refused(refusal) = &answer {
-        metric::snapshot_refused();
+    if let SnapshotFrameResponse::Refused(refusal) = &answer {
+        metric::snapshot_rejected();
         let reason = refusal.to_string();
         if transport
             .reports
-            .is_news(&peer, Subject::ReceivingSnapshot, &reason)
+            .record_if_changed(&peer, Subject::ReceivingSnapshot, &reason)
         {
             tracing::warn!(%peer, %reason, "rejected a snapshot; repeats with the same reason are not logged");
         }
     } else {
-        transport.reports.is_settled(&peer, Subject::ReceivingSnapshot);
+        transport.reports.resolve(&peer, Subject::ReceivingSnapshot);
     }
     connection.writer.write(&answer, &[]).await?;
     connection.writer.flush().await
@@ -62,7 +62,7 @@ struct ReceivedSnapshot {
     data: SnapshotData,
 }
 
-impl From<io::Error> for Refusal {
+impl From<io::Error> for RequestRejection {
     fn from(error: io::Error) -> Self {
         Self::Snapshot(error.to_string())
     }
@@ -71,8 +71,8 @@ impl From<io::Error> for Refusal {
 async fn receive_files(
     transport: &Arc<Transport>,
     connection: &mut Connection,
-) -> Result<ReceivedSnapshot, Refusal> {
-    let malformed = |what: &str| Refusal::Snapshot(what.to_owned());
+) -> Result<ReceivedSnapshot, RequestRejection> {
+    let malformed = |what: &str| RequestRejection::Snapshot(what.to_owned());
     let SnapshotFrame::Begin {
         vote,
         last_log,
@@ -93,28 +93,28 @@ async fn receive_files(
     let mut left_bytes = files
         .values()
         .try_fold(0_u64, |sum, size| sum.checked_add(*size))
-        .ok_or(Refusal::NoSpace)?;
+        .ok_or(RequestRejection::NoSpace)?;
     let membership = membership.map(|(position, bytes)| (position, Bytes::from(bytes)));
     let meta = SnapshotMeta {
         last_log_id: last_log.map(LogId::from),
         last_membership: types::stored_membership(membership.as_ref()).map_err(io::Error::other)?,
     };
     if !transport.host.has_room_for(left_bytes) {
-        return Err(Refusal::NoSpace);
+        return Err(RequestRejection::NoSpace);
     }
     let host = Arc::clone(&transport.host);
-    let data = off_thread(move || host.incoming()).await?;
+    let data = run_blocking(move || host.incoming()).await?;
     proceed(connection).await?;
     let mut digest = SnapshotDigest::default();
     for (name, &size) in &files {
         // Check again for each file, because other writes use space too.
         if !transport.host.has_room_for(left_bytes) {
-            return Err(Refusal::NoSpace);
+            return Err(RequestRejection::NoSpace);
         }
         left_bytes -= size;
         digest.begin_file(name, size);
         let path = data.directory().join(name);
-        let mut file = off_thread(move || File::create_new(path)).await?;
+        let mut file = run_blocking(move || File::create_new(path)).await?;
         let mut left = size;
         while left > 0 {
             let (frame, chunk) = next(connection).await?;
@@ -130,7 +130,7 @@ async fn receive_files(
             left -= chunk.len() as u64;
             metric::snapshot_received_bytes(chunk.len());
             digest.update(&chunk);
-            file = off_thread(move || file.write_all(&chunk).map(|()| file)).await?;
+            file = run_blocking(move || file.write_all(&chunk).map(|()| file)).await?;
             proceed(connection).await?;
         }
         sync(file, |reason| transport.host.disk_failed(reason)).await?;
@@ -142,7 +142,7 @@ async fn receive_files(
         return Err(malformed("the snapshot does not match its digest"));
     }
     let directory = data.directory().to_owned();
-    let directory = off_thread(move || File::open(directory)).await?;
+    let directory = run_blocking(move || File::open(directory)).await?;
     sync(directory, |reason| transport.host.disk_failed(reason)).await?;
     Ok(ReceivedSnapshot {
         vote: vote.into(),
@@ -152,54 +152,62 @@ async fn receive_files(
 }
 
 /// Verifies and installs the snapshot, and sends keep-alive responses while that runs.
-async fn conclude(
+async fn install_with_keepalive(
     transport: &Transport,
     connection: &mut Connection,
     received: ReceivedSnapshot,
-) -> io::Result<SnapshotAnswer> {
+) -> io::Result<SnapshotFrameResponse> {
     let concluding = verify_and_install(transport, received);
     tokio::pin!(concluding);
-    let mut working = interval(WORKING_EVERY);
+    let mut working = interval(KEEPALIVE_INTERVAL);
     loop {
         tokio::select! {
             biased;
             concluded = &mut concluding => return Ok(match concluded {
-                Ok(vote) => SnapshotAnswer::Done(vote.into()),
-                Err(refusal) => SnapshotAnswer::Refused(refusal),
+                Ok(vote) => SnapshotFrameResponse::Done(vote.into()),
+                Err(refusal) => SnapshotFrameResponse::Refused(refusal),
             }),
             _ = working.tick() => {
-                connection.writer.write(&SnapshotAnswer::Working, &[]).await?;
+                connection.writer.write(&SnapshotFrameResponse::Working, &[]).await?;
                 connection.writer.flush().await?;
             }
         }
     }
 }
 
-async fn verify_and_install(transport: &Transport, received: ReceivedSnapshot) -> Result<Vote, Refusal> {
+async fn verify_and_install(
+    transport: &Transport,
+    received: ReceivedSnapshot,
+) -> Result<Vote, RequestRejection> {
     let ReceivedSnapshot { vote, meta, data } = received;
     let verified = transport.host.verify_snapshot(meta.clone(), data.clone()).await;
     verified.map_err(|error| match error.kind() {
-        io::ErrorKind::InvalidData => Refusal::SnapshotDisproved(error.to_string()),
-        _ => Refusal::Snapshot(error.to_string()),
+        io::ErrorKind::InvalidData => RequestRejection::SnapshotDisproved(error.to_string()),
+        _ => RequestRejection::Snapshot(error.to_string()),
     })?;
-    let raft = transport.host.raft().ok_or(Refusal::Unformed)?;
-    raft.install(vote, meta, data).await.map_err(Refusal::Snapshot)
+    let raft = transport.host.raft().ok_or(RequestRejection::Unformed)?;
+    raft.install(vote, meta, data)
+        .await
+        .map_err(RequestRejection::Snapshot)
 }
 
 /// Syncs a file or directory. A failure is reported as a disk failure, because a failed sync must not be
 /// retried by receiving the snapshot again.
 async fn sync(file: File, failed: impl FnOnce(&str)) -> io::Result<()> {
-    let synced = off_thread(move || file.sync_all()).await;
+    let synced = run_blocking(move || file.sync_all()).await;
     synced.inspect_err(|error| failed(&format!("a received snapshot could not be synced: {error}")))
 }
 
 async fn next(connection: &mut Connection) -> io::Result<(SnapshotFrame, Bytes)> {
-    let next = connection.reader.read_while(&connection.in_force);
-    timeout(CHUNK_DEADLINE, next).await?
+    let next = connection.reader.read_while_valid(&connection.in_force);
+    timeout(CHUNK_TIMEOUT, next).await?
 }
 
 async fn proceed(connection: &mut Connection) -> io::Result<()> {
-    connection.writer.write(&SnapshotAnswer::Continue, &[]).await?;
+    connection
+        .writer
+        .write(&SnapshotFrameResponse::Continue, &[])
+        .await?;
     connection.writer.flush().await
 }
 
@@ -239,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn names_cannot_leave_the_directory() {
+    fn names_cannot_escape_the_directory() {
         let named = |name: &str| check_names(&BTreeMap::from([(name.to_owned(), 1)]));
         assert!(named("CURRENT").is_ok());
         assert!(named("000007.sst").is_ok());

@@ -45,7 +45,7 @@ struct List {
 
 /// A longer chain that contains a revoked issuer and serial number is rejected without verifying its
 /// signatures.
-const SHOWN_MAX: usize = 16;
+const CHAIN_LENGTH_MAX: usize = 16;
 
 impl RevocationLists {
     /// Reads one or more PEM lists, or one DER list. `authorities` are the trusted CAs.
@@ -105,7 +105,7 @@ impl RevocationLists {
             }
         }
         let next_updates = lists.iter().filter_map(|(list, ..)| list.next_update());
-        let expires = next_updates.min().map(moment);
+        let expires = next_updates.min().map(to_system_time);
         let lists = lists.into_iter().map(|(list, encoded, content)| List {
             encoded: encoded.clone(),
             issuer: list.issuer().as_raw().to_vec(),
@@ -132,24 +132,28 @@ impl RevocationLists {
     /// A list applies only to certificates that the same key signed. A CA that is renewed with a new key
     /// keeps its name, so the name alone does not identify a list's issuer. The chain-building library
     /// matches by name, and would reject every certificate of the other key.
-    pub fn revoke(&self, end_entity: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> bool {
+    pub fn is_revoked(&self, end_entity: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> bool {
         if self.lists.is_empty() {
             return false;
         }
         let shown = parsed(iter::once(end_entity).chain(intermediates));
         shown
             .iter()
-            .any(|certificate| self.revoke_one(certificate, &shown))
+            .any(|certificate| self.is_certificate_revoked(certificate, &shown))
     }
 
-    fn revoke_one(&self, certificate: &X509Certificate<'_>, shown: &[X509Certificate<'_>]) -> bool {
+    fn is_certificate_revoked(
+        &self,
+        certificate: &X509Certificate<'_>,
+        shown: &[X509Certificate<'_>],
+    ) -> bool {
         let issuer = certificate.issuer().as_raw();
         let of_its_issuer = || self.lists.iter().filter(|list| list.issuer == issuer);
         // Skip the signature checks unless a list has the serial number.
-        if !of_its_issuer().any(|list| list.names(certificate)) {
+        if !of_its_issuer().any(|list| list.contains_serial(certificate)) {
             return false;
         }
-        if shown.len() > SHOWN_MAX {
+        if shown.len() > CHAIN_LENGTH_MAX {
             return true;
         }
         let authorities = parsed(self.authorities.iter());
@@ -167,14 +171,22 @@ impl RevocationLists {
         of_its_issuer()
             .filter(|list| keys.is_empty() || keys.iter().any(|key| list.is_signed_by(key)))
             // Only the newest list of each scope applies.
-            .any(|list| scopes.insert(list.content.issuing_distribution_point()) && list.names(certificate))
+            .any(|list| {
+                scopes.insert(list.content.issuing_distribution_point()) && list.contains_serial(certificate)
+            })
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `is_revoked`")]
+    pub fn revoke(&self, end_entity: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> bool {
+        self.is_revoked(end_entity, intermediates)
     }
 }
 
 impl List {
     /// Whether the list has the certificate's serial number. An error, which cannot occur after loading,
     /// counts as revoked.
-    fn names(&self, certificate: &X509Certificate<'_>) -> bool {
+    fn contains_serial(&self, certificate: &X509Certificate<'_>) -> bool {
         !matches!(self.content.find_serial(certificate.raw_serial()), Ok(None))
     }
 
@@ -213,7 +225,7 @@ fn is_signed(
     }
 }
 
-fn moment(time: ASN1Time) -> SystemTime {
+fn to_system_time(time: ASN1Time) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_secs(u64::try_from(time.timestamp()).unwrap_or(0))
 }
 
@@ -227,7 +239,7 @@ mod tests {
     use rustls_pki_types::pem::PemObject;
     use std::fs;
 
-    fn authority(name: &str) -> CertifiedIssuer<'static, KeyPair> {
+    fn test_ca(name: &str) -> CertifiedIssuer<'static, KeyPair> {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -266,7 +278,7 @@ mod tests {
     fn lists_are_read_with_warnings() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("lists.pem");
-        let (ours, other, namesake) = (authority("ours"), authority("other"), authority("ours"));
+        let (ours, other, namesake) = (test_ca("ours"), test_ca("other"), test_ca("ours"));
         let read = |content: &[u8], authorities: &[&CertifiedIssuer<'static, KeyPair>]| {
             fs::write(&path, content).unwrap();
             let authorities: Vec<_> = authorities
@@ -325,7 +337,7 @@ mod tests {
     fn a_list_applies_only_to_certificates_signed_by_its_key() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("lists.pem");
-        let (old, new) = (authority("ours"), authority("ours"));
+        let (old, new) = (test_ca("ours"), test_ca("ours"));
         let authorities = [old.der().clone(), new.der().clone()];
         let key = KeyPair::generate().unwrap();
         let of = |issuer, serial| issued(issuer, "somebody", serial, &key);
@@ -347,7 +359,7 @@ mod tests {
             (&new, 1, false),
             (&new, 3, false),
         ] {
-            assert_eq!(lists.revoke(&of(issuer, serial), &[]), is_revoked, "{serial}");
+            assert_eq!(lists.is_revoked(&of(issuer, serial), &[]), is_revoked, "{serial}");
         }
         // The newest list of each key counts.
         let lists = read(&[
@@ -362,17 +374,17 @@ mod tests {
             (&old, 3, false),
             (&new, 3, true),
         ] {
-            assert_eq!(lists.revoke(&of(issuer, serial), &[]), is_revoked, "{serial}");
+            assert_eq!(lists.is_revoked(&of(issuer, serial), &[]), is_revoked, "{serial}");
         }
     }
 
     #[test]
-    fn an_intermediate_is_revoked_and_revokes_as_its_authority_does() {
+    fn an_intermediate_ca_can_be_revoked_and_can_revoke() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("lists.pem");
-        let root = authority("root");
+        let root = test_ca("root");
         // Two intermediates with one name, neither of which is a configured CA.
-        let (old, new) = (authority("between"), authority("between"));
+        let (old, new) = (test_ca("between"), test_ca("between"));
         let revoked = format!(
             "{}{}",
             list_of(&root, 2200, &[7]).pem().unwrap(),
@@ -390,7 +402,7 @@ mod tests {
             let intermediate = issued(&root, "between", between, issuer.key());
             let shown = issued(issuer, "somebody", serial, &key);
             assert_eq!(
-                lists.revoke(&shown, &[intermediate]),
+                lists.is_revoked(&shown, &[intermediate]),
                 is_revoked,
                 "{serial} {between}"
             );

@@ -5,12 +5,12 @@
 
 use super::{
     Target, Transport,
+    chunk_sizer::ChunkSizer,
     connection::{Connection, dial},
     greeting::Lane,
-    messages::{Refusal, SnapshotAnswer, SnapshotFrame, unreachable},
-    portion::Portion,
-    reports::Subject,
-    snapshots_sent::TransferGuard,
+    messages::{RequestRejection, SnapshotFrame, SnapshotFrameResponse, unreachable},
+    peer_problems::Subject,
+    snapshot_transfers::TransferGuard,
 };
 use crate::{
     metric_definitions as metric,
@@ -36,7 +36,7 @@ pub(crate) const CHUNK_BYTES: usize = 1024 * 1024;
 pub(crate) const FILES_LIMIT: usize = 50_000;
 /// The pause after a follower rejected a partly or fully transferred snapshot, because it may be unable to
 /// accept any.
-const REFUSED_PAUSE: Duration = Duration::from_secs(5);
+const REJECTION_BACKOFF: Duration = Duration::from_secs(5);
 
 /// Sends a snapshot and waits until the follower has handed it to its Raft.
 pub(crate) async fn send(
@@ -58,16 +58,13 @@ pub(crate) async fn send(
     let mut conversation = SnapshotSender {
         connection,
         step_deadline,
-        portion: Portion::least(CHUNK_BYTES),
+        portion: ChunkSizer::minimum(CHUNK_BYTES),
         sending: transport.snapshots_sent.begin(target.raft_id, total_bytes),
     };
     let (meta, data) = (snapshot.meta.clone(), snapshot.snapshot.clone());
     let error = match conversation.send(vote, snapshot).await {
         Ok(vote) => {
-            if transport
-                .reports
-                .is_settled(&target.name, Subject::SendingSnapshot)
-            {
+            if transport.reports.resolve(&target.name, Subject::SendingSnapshot) {
                 tracing::info!(peer = %target.name, "a snapshot was accepted after earlier failures");
             }
             return Ok(vote);
@@ -77,18 +74,18 @@ pub(crate) async fn send(
     let reason = error.to_string();
     if transport
         .reports
-        .is_news(&target.name, Subject::SendingSnapshot, &reason)
+        .record_if_changed(&target.name, Subject::SendingSnapshot, &reason)
     {
         tracing::warn!(peer = %target.name, %reason, "failed to send a snapshot; retrying");
     }
     drop(conversation);
     let refusal = error.get_ref().and_then(|source| source.downcast_ref());
-    if let Some(Refusal::SnapshotDisproved(_)) = refusal {
+    if let Some(RequestRejection::SnapshotDisproved(_)) = refusal {
         transport.host.snapshot_disproved();
         diagnose_rejected_snapshot(transport, meta, data).await;
     }
-    if let Some(Refusal::SnapshotDisproved(_) | Refusal::Snapshot(_)) = refusal {
-        tokio::time::sleep(REFUSED_PAUSE).await;
+    if let Some(RequestRejection::SnapshotDisproved(_) | RequestRejection::Snapshot(_)) = refusal {
+        tokio::time::sleep(REJECTION_BACKOFF).await;
     }
     Err(unreachable(error))
 }
@@ -115,7 +112,7 @@ async fn diagnose_rejected_snapshot(transport: &Transport, meta: SnapshotMeta, d
 struct SnapshotSender {
     connection: Connection,
     step_deadline: Duration,
-    portion: Portion,
+    portion: ChunkSizer,
     sending: TransferGuard,
 }
 
@@ -129,7 +126,7 @@ impl SnapshotSender {
         let begin = SnapshotFrame::Begin {
             vote: vote.into(),
             last_log: snapshot.meta.last_log_id.map(Into::into),
-            membership: types::known_membership(&snapshot.meta.last_membership)
+            membership: types::encode_stored_membership(&snapshot.meta.last_membership)
                 .map(|(position, bytes)| (position, bytes.to_vec())),
             files: files.collect(),
         };
@@ -152,7 +149,7 @@ impl SnapshotSender {
             digest: digest.finish(),
         };
         match self.step(&end, Bytes::new()).await? {
-            SnapshotAnswer::Done(vote) => Ok(vote.into()),
+            SnapshotFrameResponse::Done(vote) => Ok(vote.into()),
             _ => Err(io::Error::other(
                 "the follower did not confirm the snapshot's installation",
             )),
@@ -162,13 +159,13 @@ impl SnapshotSender {
     /// Sends one file; returns the checksum of what was read.
     async fn send_file(&mut self, path: &Path, size: u64, digest: &mut SnapshotDigest) -> io::Result<u32> {
         let path = path.to_owned();
-        let file = Arc::new(off_thread(move || File::open(path)).await?);
+        let file = Arc::new(run_blocking(move || File::open(path)).await?);
         let mut read = 0;
         let mut whole = 0;
         while read < size {
             let length = (size - read).min(self.portion.bytes() as u64) as usize;
             let reading = Arc::clone(&file);
-            let chunk = off_thread(move || {
+            let chunk = run_blocking(move || {
                 let mut chunk = vec![0; length];
                 (&*reading).read_exact(&mut chunk)?;
                 Ok(Bytes::from(chunk))
@@ -180,15 +177,15 @@ impl SnapshotSender {
             let checksum = crc32c::crc32c(&chunk);
             let began = Instant::now();
             self.step(&SnapshotFrame::Chunk { checksum }, chunk).await?;
-            self.portion.answered(length, began.elapsed());
-            self.sending.sent(length as u64);
+            self.portion.on_response(length, began.elapsed());
+            self.sending.add_sent_bytes(length as u64);
             metric::snapshot_sent_bytes(length);
         }
         Ok(whole)
     }
 
     /// Sends one frame and waits for its response. Each `Working` response resets the timeout.
-    async fn step(&mut self, frame: &SnapshotFrame, body: Bytes) -> io::Result<SnapshotAnswer> {
+    async fn step(&mut self, frame: &SnapshotFrame, body: Bytes) -> io::Result<SnapshotFrameResponse> {
         timeout(self.step_deadline, async {
             self.connection.writer.write(frame, &[body]).await?;
             self.connection.writer.flush().await
@@ -199,13 +196,13 @@ impl SnapshotSender {
                 self.step_deadline,
                 self.connection
                     .reader
-                    .read_while::<SnapshotAnswer>(&self.connection.in_force),
+                    .read_while_valid::<SnapshotFrameResponse>(&self.connection.in_force),
             )
             .await??
             .0
             {
-                SnapshotAnswer::Working => {}
-                SnapshotAnswer::Refused(refusal) => return Err(io::Error::other(refusal)),
+                SnapshotFrameResponse::Working => {}
+                SnapshotFrameResponse::Refused(refusal) => return Err(io::Error::other(refusal)),
                 answer => return Ok(answer),
             }
         }
@@ -235,7 +232,7 @@ impl SnapshotDigest {
 }
 
 /// Runs blocking work off the async threads.
-pub(crate) async fn off_thread<T: Send + 'static>(
+pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     Runtime::spawn_blocking(work).await?
@@ -247,10 +244,10 @@ mod tests {
     use crate::{
         members::Peer,
         transport::{
+            certificate_validity::CertificateValidity,
             frame::{FrameReader, FrameWriter},
-            in_force::InForce,
             network::ByteStream,
-            snapshots_sent::SnapshotsSent,
+            snapshot_transfers::SnapshotTransfers,
         },
     };
     use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, duplex, split};
@@ -258,7 +255,11 @@ mod tests {
     const PIECE_BYTES: usize = 1024;
 
     /// Copies at the given rate until either end closes.
-    async fn carry(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, bytes_per_s: u32) {
+    async fn copy_at_rate(
+        mut from: impl AsyncRead + Unpin,
+        mut to: impl AsyncWrite + Unpin,
+        bytes_per_s: u32,
+    ) {
         let mut piece = [0; PIECE_BYTES];
         while let Ok(length @ 1..) = from.read(&mut piece).await {
             tokio::time::sleep(Duration::from_secs(1) * length as u32 / bytes_per_s).await;
@@ -289,18 +290,18 @@ mod tests {
                 },
                 reader: FrameReader::new(read),
                 writer: FrameWriter::new(write),
-                in_force: InForce::always(),
+                in_force: CertificateValidity::always(),
             },
             step_deadline: Duration::from_secs(45),
-            portion: Portion::least(CHUNK_BYTES),
-            sending: SnapshotsSent::default().begin(None, 0),
+            portion: ChunkSizer::minimum(CHUNK_BYTES),
+            sending: SnapshotTransfers::default().begin(None, 0),
         };
         let mut taken = 0;
         let take = async {
             let (mut reader, mut writer) = (FrameReader::new(far_read), FrameWriter::new(far_write));
             loop {
                 taken += reader.read::<SnapshotFrame>().await?.1.len();
-                writer.write(&SnapshotAnswer::Continue, &[]).await?;
+                writer.write(&SnapshotFrameResponse::Continue, &[]).await?;
                 writer.flush().await?;
             }
         };
@@ -308,14 +309,14 @@ mod tests {
         let sent: io::Result<()> = tokio::select! {
             sent = conversation.send_file(&path, 3 * CHUNK_BYTES as u64, &mut digest) => sent.map(drop),
             broken = take => broken,
-            () = carry(link_read, end_write, bytes_per_s) => Err(io::ErrorKind::BrokenPipe.into()),
-            () = carry(end_read, link_write, u32::MAX) => Err(io::ErrorKind::BrokenPipe.into()),
+            () = copy_at_rate(link_read, end_write, bytes_per_s) => Err(io::ErrorKind::BrokenPipe.into()),
+            () = copy_at_rate(end_read, link_write, u32::MAX) => Err(io::ErrorKind::BrokenPipe.into()),
         };
         sent.map(|()| taken)
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_file_arrives_however_little_the_link_carries() {
+    async fn a_file_arrives_over_a_slow_link() {
         for bytes_per_s in [8_000, 100_000, 100_000_000] {
             let taken = send_over(bytes_per_s).await;
             assert_eq!(taken.ok(), Some(3 * CHUNK_BYTES), "{bytes_per_s} bytes a second");
@@ -323,7 +324,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_peer_that_is_stuck_is_given_up() {
+    async fn a_stuck_peer_times_out() {
         let began = Instant::now();
         let stuck = send_over(100).await;
         assert_eq!(stuck.unwrap_err().kind(), io::ErrorKind::TimedOut);

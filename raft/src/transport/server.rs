@@ -12,10 +12,13 @@ use super::{
     connection::{ConnectError, Connection, Writer, accept},
     endpoint::Endpoint,
     greeting::Lane,
-    messages::{Answer, Append, AppendAnswer, AppendFrame, Question, Refusal, Reply, Request, Transfer},
+    log_throttle::LogThrottleByKind,
+    messages::{
+        Append, AppendFrame, AppendFrameResponse, LinkRequest, LinkResponse, RequestMessage,
+        RequestRejection, ResponseMessage, Transfer,
+    },
     network::{Incoming, Listener},
     receiving_snapshot,
-    strangers::ReportsByKind,
 };
 use crate::{
     identity::RaftId,
@@ -32,19 +35,19 @@ use tokio::{
 };
 
 /// The maximum number of authenticated connections. Each peer needs four.
-const CONNECTIONS: usize = 256;
+const CONNECTIONS_MAX: usize = 256;
 /// The maximum number of connections that have not completed the greeting.
 const PENDING_HANDSHAKES_MAX: usize = 256;
 /// The maximum number of concurrent requests on one multiplexed connection.
-const REQUESTS: usize = 1024;
+const REQUESTS_MAX: usize = 1024;
 /// The maximum bytes of appends per connection that have been read but are not durable yet.
 const APPEND_BYTES: usize = 32 * 1024 * 1024;
 /// How long a request that was read may wait for capacity.
-const ROOM_DEADLINE: Duration = Duration::from_secs(30);
+const CAPACITY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Accepts connections until the transport stops.
 pub(crate) async fn serve(transport: Arc<Transport>, mut listener: Box<dyn Listener>) {
-    let connections = Arc::new(Semaphore::new(CONNECTIONS));
+    let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut strangers = PendingHandshakes::default();
     loop {
         match listener.accept().await {
@@ -55,7 +58,7 @@ pub(crate) async fn serve(transport: Arc<Transport>, mut listener: Box<dyn Liste
                     let from = incoming.from.clone();
                     let (lane, connection) = match greet(&serving, incoming, displaced).await {
                         Ok(greeted) => greeted,
-                        Err(fault) => return refused(&from, &fault),
+                        Err(fault) => return log_rejection(&from, &fault),
                     };
                     let peer = connection.peer.name.clone();
                     if let Err(fault) = serve_connection(&serving, lane, connection, connections).await {
@@ -64,7 +67,7 @@ pub(crate) async fn serve(transport: Arc<Transport>, mut listener: Box<dyn Liste
                 });
             }
             Err(error) => {
-                if let Some(times) = REPORTS.count("not accepted", Instant::now()) {
+                if let Some(times) = LOG_THROTTLE.count("not accepted", Instant::now()) {
                     tracing::warn!(%error, times, "a connection could not be accepted");
                 }
                 tokio::time::sleep(Duration::from_millis(100)).await;
@@ -73,10 +76,10 @@ pub(crate) async fn serve(transport: Arc<Transport>, mut listener: Box<dyn Liste
     }
 }
 
-static REPORTS: ReportsByKind = ReportsByKind::new();
+static LOG_THROTTLE: LogThrottleByKind = LogThrottleByKind::new();
 
 /// Logs why a connection was rejected. Unauthenticated ones get at most one line per minute and kind.
-fn refused(from: &str, fault: &ConnectError) {
+fn log_rejection(from: &str, fault: &ConnectError) {
     let kind = match fault {
         ConnectError::Refused { .. } | ConnectError::RefusedBy { .. } => {
             tracing::warn!(%from, reason = %fault, "a node's connection was refused");
@@ -87,7 +90,7 @@ fn refused(from: &str, fault: &ConnectError) {
         ConnectError::TooMany | ConnectError::Displaced => "too many",
         ConnectError::Io(_) | ConnectError::TimedOut => "interrupted",
     };
-    match REPORTS.count(kind, Instant::now()) {
+    match LOG_THROTTLE.count(kind, Instant::now()) {
         Some(times) if kind == "certificate" => {
             tracing::warn!(%from, reason = %fault, times, "a certificate was refused: it is not a valid node certificate of this cluster");
         }
@@ -143,7 +146,7 @@ async fn serve_connection(
         .map_err(|_| ConnectError::TooMany)?;
     tracing::debug!(peer = %connection.peer.name, ?lane, "a node connected");
     let served = match lane {
-        Lane::Control | Lane::Service => serve_questions(transport, connection).await,
+        Lane::Control | Lane::Service => serve_requests(transport, connection).await,
         Lane::Append => serve_appends(transport, connection).await,
         Lane::Snapshot => receiving_snapshot::receive(transport, connection).await,
     };
@@ -153,23 +156,23 @@ async fn serve_connection(
     }
 }
 
-async fn serve_questions(transport: &Arc<Transport>, connection: Connection) -> io::Result<()> {
+async fn serve_requests(transport: &Arc<Transport>, connection: Connection) -> io::Result<()> {
     let Connection {
         peer,
         mut reader,
         writer,
         in_force,
     } = connection;
-    let requests = Arc::new(Semaphore::new(REQUESTS));
-    let (answered, answers) = mpsc::channel(REQUESTS);
+    let requests = Arc::new(Semaphore::new(REQUESTS_MAX));
+    let (answered, answers) = mpsc::channel(REQUESTS_MAX);
     let read = async {
         loop {
-            let (request, body) = reader.read_while::<Request>(&in_force).await?;
-            let permit = room(Arc::clone(&requests).acquire_owned()).await?;
+            let (request, body) = reader.read_while_valid::<LinkRequest>(&in_force).await?;
+            let permit = wait_for_capacity(Arc::clone(&requests).acquire_owned()).await?;
             let (serving, peer, answered) = (Arc::clone(transport), peer.clone(), answered.clone());
             transport.spawn(async move {
-                let (reply, body) = reply(&serving, peer, request.question, body).await;
-                let answer = Answer {
+                let (reply, body) = handle_request(&serving, peer, request.question, body).await;
+                let answer = LinkResponse {
                     id: request.id,
                     reply,
                 };
@@ -180,14 +183,14 @@ async fn serve_questions(transport: &Arc<Transport>, connection: Connection) -> 
     };
     tokio::select! {
         biased;
-        ended = write_answers(writer, answers) => ended,
+        ended = write_responses(writer, answers) => ended,
         ended = read => ended,
     }
 }
 
-async fn write_answers(
+async fn write_responses(
     mut writer: Writer,
-    mut answers: mpsc::Receiver<(Answer, Bytes, OwnedSemaphorePermit)>,
+    mut answers: mpsc::Receiver<(LinkResponse, Bytes, OwnedSemaphorePermit)>,
 ) -> io::Result<()> {
     while let Some(first) = answers.recv().await {
         let mut next = Some(first);
@@ -200,40 +203,45 @@ async fn write_answers(
     Ok(())
 }
 
-async fn reply(transport: &Arc<Transport>, peer: Peer, question: Question, body: Bytes) -> (Reply, Bytes) {
+async fn handle_request(
+    transport: &Arc<Transport>,
+    peer: Peer,
+    question: RequestMessage,
+    body: Bytes,
+) -> (ResponseMessage, Bytes) {
     let host = &transport.host;
     match question {
-        Question::Service => {
+        RequestMessage::Service => {
             return match host.service() {
-                Ok(service) => (Reply::Service, service.handle(peer, body).await),
-                Err(_) => (Reply::Refused(Refusal::Stopping), Bytes::new()),
+                Ok(service) => (ResponseMessage::Service, service.handle(peer, body).await),
+                Err(_) => (ResponseMessage::Refused(RequestRejection::Stopping), Bytes::new()),
             };
         }
-        Question::Formation(request) => {
+        RequestMessage::Formation(request) => {
             let answer = Arc::clone(host).form(peer, request).await;
-            return (Reply::Formation(answer), Bytes::new());
+            return (ResponseMessage::Formation(answer), Bytes::new());
         }
         _ => {}
     }
     let reply = match (peer.raft_id, host.raft()) {
-        (None, _) => Err(Refusal::NotMember),
-        (_, None) => Err(Refusal::Unformed),
-        (Some(peer), Some(raft)) => raft_reply(transport, peer, &raft, question).await,
+        (None, _) => Err(RequestRejection::NotMember),
+        (_, None) => Err(RequestRejection::Unformed),
+        (Some(peer), Some(raft)) => handle_raft_request(transport, peer, &raft, question).await,
     };
-    (reply.unwrap_or_else(Reply::Refused), Bytes::new())
+    (reply.unwrap_or_else(ResponseMessage::Refused), Bytes::new())
 }
 
-async fn raft_reply(
+async fn handle_raft_request(
     transport: &Transport,
     peer: RaftId,
     raft: &Endpoint,
-    question: Question,
-) -> Result<Reply, Refusal> {
+    question: RequestMessage,
+) -> Result<ResponseMessage, RequestRejection> {
     let in_own_name = |node: u64| {
         if node == peer.0 {
             Ok(())
         } else {
-            Err(Refusal::Malformed)
+            Err(RequestRejection::Malformed)
         }
     };
     // A removed node may not stand for election. It may still send appends: a leader that removes itself must
@@ -241,51 +249,51 @@ async fn raft_reply(
     let stands = |node: u64| {
         in_own_name(node)?;
         if transport.host.was_removed(peer) {
-            return Err(Refusal::Removed);
+            return Err(RequestRejection::Removed);
         }
         Ok(())
     };
-    let stopping = |_| Refusal::Stopping;
+    let stopping = |_| RequestRejection::Stopping;
     Ok(match question {
-        Question::Vote(ballot) => {
+        RequestMessage::Vote(ballot) => {
             stands(ballot.vote.node)?;
             // A candidate has stored its vote before it asks for another's.
-            transport.acknowledged.voted(peer, ballot.vote.term);
-            Reply::Vote(raft.vote(ballot.into()).await.map_err(stopping)?.into())
+            transport.acknowledged.record_vote(peer, ballot.vote.term);
+            ResponseMessage::Vote(raft.vote(ballot.into()).await.map_err(stopping)?.into())
         }
-        Question::PreVote(ballot) => {
+        RequestMessage::PreVote(ballot) => {
             stands(ballot.vote.node)?;
-            Reply::Vote(raft.pre_vote(ballot.into()).await.map_err(stopping)?.into())
+            ResponseMessage::Vote(raft.pre_vote(ballot.into()).await.map_err(stopping)?.into())
         }
-        Question::Heartbeat(append) => {
+        RequestMessage::Heartbeat(append) => {
             in_own_name(append.vote.node)?;
             if !append.entries.is_empty() {
-                return Err(Refusal::Malformed);
+                return Err(RequestRejection::Malformed);
             }
             let request = append
                 .into_request(Bytes::new())
-                .map_err(|_| Refusal::Malformed)?;
+                .map_err(|_| RequestRejection::Malformed)?;
             let outcome = raft.heartbeat(request).await.map_err(stopping)?;
-            Reply::Heartbeat {
+            ResponseMessage::Heartbeat {
                 outcome,
                 out_of_space: transport.host.out_of_space(),
             }
         }
-        Question::TransferLeader(transfer) => {
+        RequestMessage::TransferLeader(transfer) => {
             in_own_name(transfer.from.node)?;
             let to_this = transport
                 .host
                 .incarnation()
                 .is_some_and(|(_, raft_id)| raft_id.0 == transfer.to);
             if to_this && !transport.host.may_lead() {
-                return Err(Refusal::MayNotLead);
+                return Err(RequestRejection::MayNotLead);
             }
             let Transfer { from, to, last_log } = transfer;
             let request = TransferLeaderRequest::new(from.into(), to, last_log.map(LogId::from));
             let response = raft.transfer(request).await.map_err(stopping)?;
-            Reply::TransferLeader(response.map_err(Into::into))
+            ResponseMessage::TransferLeader(response.map_err(Into::into))
         }
-        Question::Service | Question::Formation(_) => return Err(Refusal::Malformed),
+        RequestMessage::Service | RequestMessage::Formation(_) => return Err(RequestRejection::Malformed),
     })
 }
 
@@ -299,7 +307,7 @@ enum AppendResponse {
         sizes: mpsc::UnboundedReceiver<OwnedSemaphorePermit>,
     },
     /// A rejection that ends the session.
-    Refused { session: u64, refusal: Refusal },
+    Refused { session: u64, refusal: RequestRejection },
 }
 
 async fn serve_appends(transport: &Arc<Transport>, connection: Connection) -> io::Result<()> {
@@ -317,7 +325,8 @@ async fn serve_appends(transport: &Arc<Transport>, connection: Connection) -> io
     let read = async {
         let mut present = None::<AppendSession>;
         loop {
-            let (AppendFrame { session, append }, body) = reader.read_while::<AppendFrame>(&in_force).await?;
+            let (AppendFrame { session, append }, body) =
+                reader.read_while_valid::<AppendFrame>(&in_force).await?;
             if append.vote.node != peer.0 {
                 return Err(io::Error::other(
                     "an append names a different leader than its sender",
@@ -325,7 +334,7 @@ async fn serve_appends(transport: &Arc<Transport>, connection: Connection) -> io
             }
             if present.as_ref().is_none_or(|present| present.session != session) {
                 let Some(raft) = transport.host.raft() else {
-                    let refusal = Refusal::Unformed;
+                    let refusal = RequestRejection::Unformed;
                     send(&outgoing, AppendResponse::Refused { session, refusal }).await?;
                     continue;
                 };
@@ -347,17 +356,20 @@ async fn serve_appends(transport: &Arc<Transport>, connection: Connection) -> io
 }
 
 async fn send(outgoing: &mpsc::Sender<AppendResponse>, message: AppendResponse) -> io::Result<()> {
-    room(outgoing.send(message)).await
+    wait_for_capacity(outgoing.send(message)).await
 }
 
-/// Waits for a permit or a queue slot, up to [`ROOM_DEADLINE`].
-async fn room<T, E>(waiting: impl Future<Output = Result<T, E>>) -> io::Result<T> {
-    match timeout(ROOM_DEADLINE, waiting).await {
+/// Waits for a permit or a queue slot, up to [`CAPACITY_TIMEOUT`].
+async fn wait_for_capacity<T, E>(waiting: impl Future<Output = Result<T, E>>) -> io::Result<T> {
+    match timeout(CAPACITY_TIMEOUT, waiting).await {
         Ok(Ok(room)) => Ok(room),
         Ok(Err(_)) => Err(io::ErrorKind::BrokenPipe.into()),
         Err(_) => Err(io::Error::new(
             io::ErrorKind::TimedOut,
-            format!("no capacity for a request within {} s", ROOM_DEADLINE.as_secs()),
+            format!(
+                "no capacity for a request within {} s",
+                CAPACITY_TIMEOUT.as_secs()
+            ),
         )),
     }
 }
@@ -401,18 +413,18 @@ impl AppendSession {
         append: Append,
         body: Bytes,
         window: &Arc<Semaphore>,
-    ) -> io::Result<Option<Refusal>> {
+    ) -> io::Result<Option<RequestRejection>> {
         let Some(input) = &self.input else { return Ok(None) };
         let bytes = body.len().clamp(1, APPEND_BYTES) as u32;
         let draining = append.draining;
         let request = append.into_request(body)?;
         if !request.entries.is_empty() && !transport.host.admits(&request, draining) {
             self.input = None;
-            return Ok(Some(Refusal::NoSpace));
+            return Ok(Some(RequestRejection::NoSpace));
         }
-        let permit = room(Arc::clone(window).acquire_many_owned(bytes)).await?;
+        let permit = wait_for_capacity(Arc::clone(window).acquire_many_owned(bytes)).await?;
         let handed_on = input.sizes.send(permit).is_ok()
-            && match room(input.requests.send(request)).await {
+            && match wait_for_capacity(input.requests.send(request)).await {
                 Err(error) if error.kind() == io::ErrorKind::TimedOut => return Err(error),
                 handed_on => handed_on.is_ok(),
             };
@@ -435,20 +447,20 @@ async fn write_outcomes(mut writer: Writer, mut outgoing: mpsc::Receiver<AppendR
                 while let Some(outcome) = outcomes.next().await {
                     // Release this append's share of the window.
                     drop(sizes.try_recv());
-                    let outcome = outcome.map(Into::into).map_err(|_| Refusal::Stopping);
-                    write_outcome(&mut writer, AppendAnswer { session, outcome }).await?;
+                    let outcome = outcome.map(Into::into).map_err(|_| RequestRejection::Stopping);
+                    write_outcome(&mut writer, AppendFrameResponse { session, outcome }).await?;
                 }
             }
             AppendResponse::Refused { session, refusal } => {
                 let outcome = Err(refusal);
-                write_outcome(&mut writer, AppendAnswer { session, outcome }).await?;
+                write_outcome(&mut writer, AppendFrameResponse { session, outcome }).await?;
             }
         }
     }
     Ok(())
 }
 
-async fn write_outcome(writer: &mut Writer, answer: AppendAnswer) -> io::Result<()> {
+async fn write_outcome(writer: &mut Writer, answer: AppendFrameResponse) -> io::Result<()> {
     writer.write(&answer, &[]).await?;
     writer.flush().await
 }

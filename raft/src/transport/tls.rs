@@ -7,14 +7,14 @@
 //! would reject.
 
 use super::{
-    certificates::{Certificates, Fingerprint, InUse, ShownBy},
-    in_force::InForce,
+    certificate_validity::CertificateValidity,
+    certificates::{CertificatePresenter, CertificateUseGuard, Certificates, Fingerprint},
     revocation_lists::RevocationLists,
 };
 use crate::metric_definitions;
 use conclave_files::{
-    FileFault,
-    certificate_flaws::{CertificateFlaw, explained, tls_error_in_words},
+    FileError,
+    certificate_flaws::{CertificateFlaw, describe_tls_error, explain_error},
     pem,
 };
 use rustls::{
@@ -94,10 +94,10 @@ impl fmt::Display for CertifiedName {
 
 /// Why certificates cannot be used. Messages name the file.
 #[derive(Debug, thiserror::Error)]
-pub enum CertificateFault {
+pub enum CertificateLoadError {
     /// A file cannot be read, or does not hold what it should.
     #[error(transparent)]
-    File(#[from] FileFault),
+    File(#[from] FileError),
     /// The certificate does not match the key, the CA or this node.
     #[error("{certificate}: {reason}")]
     Unusable { certificate: PathBuf, reason: String },
@@ -108,7 +108,7 @@ pub enum CertificateFault {
 
 /// Why a certificate names no node of this cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum NameFault {
+pub enum CertifiedNameError {
     /// It cannot be parsed.
     #[error("the certificate cannot be parsed")]
     Malformed,
@@ -130,7 +130,7 @@ pub enum NameFault {
 pub struct NodeTls {
     files: TlsFiles,
     own: CertifiedName,
-    current: RwLock<Configurations>,
+    current: RwLock<TlsConfigs>,
 }
 
 impl NodeTls {
@@ -138,8 +138,8 @@ impl NodeTls {
     ///
     /// # Errors
     /// The error says which file is unusable, and why.
-    pub fn load(files: TlsFiles, own: CertifiedName) -> Result<Self, CertificateFault> {
-        let current = Configurations::load(&files, &own)?;
+    pub fn load(files: TlsFiles, own: CertifiedName) -> Result<Self, CertificateLoadError> {
+        let current = TlsConfigs::load(&files, &own)?;
         current.log_warnings();
         let current = RwLock::new(current);
         Ok(Self { files, own, current })
@@ -149,8 +149,8 @@ impl NodeTls {
     ///
     /// # Errors
     /// A file is unusable. The old certificates then stay in use.
-    pub fn reload(&self) -> Result<(), CertificateFault> {
-        let loaded = Configurations::load(&self.files, &self.own)?;
+    pub fn reload(&self) -> Result<(), CertificateLoadError> {
+        let loaded = TlsConfigs::load(&self.files, &self.own)?;
         loaded.log_warnings();
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
         std::mem::replace(&mut *current, loaded).replaced.cancel();
@@ -163,7 +163,7 @@ impl NodeTls {
     }
 
     /// The configuration for new connections.
-    pub(crate) fn current(&self) -> Configurations {
+    pub(crate) fn current(&self) -> TlsConfigs {
         self.current
             .read()
             .unwrap_or_else(PoisonError::into_inner)
@@ -173,16 +173,18 @@ impl NodeTls {
     /// The name that a verified certificate proves.
     ///
     /// # Errors
-    /// See [`NameFault`].
-    pub fn peer_name(&self, chain: Option<&[CertificateDer<'_>]>) -> Result<String, NameFault> {
-        let end_entity = chain.and_then(|chain| chain.first()).ok_or(NameFault::Missing)?;
+    /// See [`CertifiedNameError`].
+    pub fn peer_name(&self, chain: Option<&[CertificateDer<'_>]>) -> Result<String, CertifiedNameError> {
+        let end_entity = chain
+            .and_then(|chain| chain.first())
+            .ok_or(CertifiedNameError::Missing)?;
         Ok(certified_name_in(end_entity, &self.own.cluster)?.node)
     }
 }
 
 /// A placeholder for the server name that rustls requires. It is never sent or compared, because nodes are
 /// identified by URI.
-pub fn unnamed_server() -> ServerName<'static> {
+pub fn placeholder_server_name() -> ServerName<'static> {
     ServerName::try_from("node.invalid").expect("a constant that is a valid DNS name")
 }
 
@@ -190,19 +192,19 @@ pub fn unnamed_server() -> ServerName<'static> {
 ///
 /// # Errors
 /// Refuses a certificate without exactly one node's name, or whose name is malformed.
-pub fn certified_name(certificate: &CertificateDer<'_>) -> Result<CertifiedName, NameFault> {
-    let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| NameFault::Malformed)?;
+pub fn certified_name(certificate: &CertificateDer<'_>) -> Result<CertifiedName, CertifiedNameError> {
+    let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| CertifiedNameError::Malformed)?;
     let names = parsed
         .subject_alternative_name()
-        .map_err(|_| NameFault::Malformed)?
-        .ok_or(NameFault::Missing)?;
+        .map_err(|_| CertifiedNameError::Malformed)?
+        .ok_or(CertifiedNameError::Missing)?;
     let mut nodes = names.value.general_names.iter().filter_map(|name| match name {
         GeneralName::URI(uri) => uri.strip_prefix(NODE_URI_SCHEME),
         _ => None,
     });
-    let name = nodes.next().ok_or(NameFault::Missing)?;
+    let name = nodes.next().ok_or(CertifiedNameError::Missing)?;
     if nodes.next().is_some() {
-        return Err(NameFault::Multiple);
+        return Err(CertifiedNameError::Multiple);
     }
     match name.split_once('/') {
         Some((cluster, node))
@@ -216,34 +218,37 @@ pub fn certified_name(certificate: &CertificateDer<'_>) -> Result<CertifiedName,
                 node: node.to_owned(),
             })
         }
-        _ => Err(NameFault::Form(name.to_owned())),
+        _ => Err(CertifiedNameError::Form(name.to_owned())),
     }
 }
 
 /// The end of a certificate's validity period.
-fn expiry_time(certificate: &CertificateDer<'_>) -> Result<SystemTime, NameFault> {
-    let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| NameFault::Malformed)?;
+fn expiry_time(certificate: &CertificateDer<'_>) -> Result<SystemTime, CertifiedNameError> {
+    let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| CertifiedNameError::Malformed)?;
     let seconds = u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or(0);
     Ok(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds))
 }
 
-fn public_key(certificate: &CertificateDer<'_>) -> Result<Vec<u8>, NameFault> {
-    let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| NameFault::Malformed)?;
+fn public_key(certificate: &CertificateDer<'_>) -> Result<Vec<u8>, CertifiedNameError> {
+    let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| CertifiedNameError::Malformed)?;
     Ok(parsed.public_key().raw.to_vec())
 }
 
-fn certified_name_in(certificate: &CertificateDer<'_>, cluster: &str) -> Result<CertifiedName, NameFault> {
+fn certified_name_in(
+    certificate: &CertificateDer<'_>,
+    cluster: &str,
+) -> Result<CertifiedName, CertifiedNameError> {
     let name = certified_name(certificate)?;
     if name.cluster == cluster {
         Ok(name)
     } else {
-        Err(NameFault::OtherCluster(name.cluster))
+        Err(CertifiedNameError::OtherCluster(name.cluster))
     }
 }
 
 /// The TLS configuration from one load of the files.
 #[derive(Clone)]
-pub(crate) struct Configurations {
+pub(crate) struct TlsConfigs {
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
     expires: SystemTime,
@@ -253,10 +258,10 @@ pub(crate) struct Configurations {
     certificates: Arc<Certificates>,
     flaw: Option<CertificateFlaw>,
     /// Lists this node's own certificate as in use.
-    _own: Arc<InUse>,
+    _own: Arc<CertificateUseGuard>,
 }
 
-impl Configurations {
+impl TlsConfigs {
     /// Accepts connections of nodes.
     pub fn acceptor(&self) -> TlsAcceptor {
         TlsAcceptor::from(Arc::clone(&self.server))
@@ -276,17 +281,23 @@ impl Configurations {
     ///
     /// # Errors
     /// The peer's certificate names no node.
-    pub fn in_force(&self, chain: Option<&[CertificateDer<'_>]>, peer: &str) -> Result<InForce, NameFault> {
-        let end_entity = chain.and_then(|chain| chain.first()).ok_or(NameFault::Missing)?;
+    pub fn track_validity(
+        &self,
+        chain: Option<&[CertificateDer<'_>]>,
+        peer: &str,
+    ) -> Result<CertificateValidity, CertifiedNameError> {
+        let end_entity = chain
+            .and_then(|chain| chain.first())
+            .ok_or(CertifiedNameError::Missing)?;
         let ends = expiry_time(end_entity)?;
         self.certificates.note_node_key(&public_key(end_entity)?);
         let shown = self.certificates.in_use(
             Fingerprint::of(end_entity),
             certified_name(end_entity)?.to_string(),
-            ShownBy::Node(peer.to_owned()),
+            CertificatePresenter::Node(peer.to_owned()),
             ends,
         );
-        Ok(InForce::begin(&self.replaced, self.expires.min(ends)).unless_revoked(shown))
+        Ok(CertificateValidity::begin(&self.replaced, self.expires.min(ends)).unless_revoked(shown))
     }
 
     fn log_warnings(&self) {
@@ -296,24 +307,24 @@ impl Configurations {
         metric_definitions::revocation_lists_expire("nodes", self.lists.expires);
     }
 
-    fn load(files: &TlsFiles, own: &CertifiedName) -> Result<Self, CertificateFault> {
+    fn load(files: &TlsFiles, own: &CertifiedName) -> Result<Self, CertificateLoadError> {
         let chain = pem::certificates(&files.certificate)?;
         let key = pem::private_key(&files.private_key)?;
         let authorities = pem::certificates(&files.authority)?;
         let lists = files.revocations.lists.as_deref();
         let lists = lists.map_or_else(
             || Ok(RevocationLists::default()),
-            |path| RevocationLists::read(path, &authorities).map_err(CertificateFault::Lists),
+            |path| RevocationLists::read(path, &authorities).map_err(CertificateLoadError::Lists),
         )?;
         let mut roots = RootCertStore::empty();
         for authority in authorities {
-            roots.add(authority).map_err(|error| FileFault {
+            roots.add(authority).map_err(|error| FileError {
                 path: files.authority.clone(),
                 line: None,
                 reason: error.to_string(),
             })?;
         }
-        let unusable = |reason: String| CertificateFault::Unusable {
+        let unusable = |reason: String| CertificateLoadError::Unusable {
             certificate: files.certificate.clone(),
             reason,
         };
@@ -327,7 +338,7 @@ impl Configurations {
             certificates: Arc::clone(&files.revocations.certificates),
             cluster: own.cluster.clone(),
         };
-        Self::build(chain, key, trust, files.is_alone).map_err(|error| unusable(tls_error_in_words(&error)))
+        Self::build(chain, key, trust, files.is_alone).map_err(|error| unusable(describe_tls_error(&error)))
     }
 
     fn build(
@@ -348,8 +359,13 @@ impl Configurations {
                 )
             )
         };
-        let as_server =
-            nodes.verify_server_cert(&chain[0], &chain[1..], &unnamed_server(), &[], UnixTime::now());
+        let as_server = nodes.verify_server_cert(
+            &chain[0],
+            &chain[1..],
+            &placeholder_server_name(),
+            &[],
+            UnixTime::now(),
+        );
         let as_client = nodes.verify_client_cert(&chain[0], &chain[1..], UnixTime::now());
         let flaw = match (as_server.map(drop), as_client.map(drop)) {
             (Ok(()), Err(error)) if is_alone && is_for_one_use(&error) => Some(CertificateFlaw::OneUseAlone),
@@ -359,11 +375,16 @@ impl Configurations {
             (Err(error), _) | (_, Err(error)) => return Err(error),
             (Ok(()), Ok(())) => None,
         };
-        let unnamed = |fault: NameFault| TlsError::General(fault.to_string());
+        let unnamed = |fault: CertifiedNameError| TlsError::General(fault.to_string());
         let expires = expiry_time(&chain[0]).map_err(unnamed)?;
         let name = certified_name(&chain[0]).map_err(unnamed)?.to_string();
         certificates.note_node_key(&public_key(&chain[0]).map_err(unnamed)?);
-        let own = certificates.in_use(Fingerprint::of(&chain[0]), name, ShownBy::Itself, expires);
+        let own = certificates.in_use(
+            Fingerprint::of(&chain[0]),
+            name,
+            CertificatePresenter::Itself,
+            expires,
+        );
         let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(Arc::clone(&nodes) as Arc<dyn ClientCertVerifier>)
@@ -419,13 +440,13 @@ impl NodeVerifier {
     }
 
     /// The checks after the chain: revocation and the node name.
-    fn verify_shown(
+    fn verify_presented(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
     ) -> Result<(), TlsError> {
         if self.trust.certificates.is_revoked(&Fingerprint::of(end_entity))
-            || self.trust.lists.revoke(end_entity, intermediates)
+            || self.trust.lists.is_revoked(end_entity, intermediates)
         {
             return Err(CertificateError::Revoked.into());
         }
@@ -452,7 +473,7 @@ impl ServerCertVerifier for NodeVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, TlsError> {
-        let explained = |error| explained(end_entity, error);
+        let explained = |error| explain_error(end_entity, error);
         let parsed = ParsedCertificate::try_from(end_entity).map_err(explained)?;
         verify_server_cert_signed_by_trust_anchor(
             &parsed,
@@ -462,7 +483,7 @@ impl ServerCertVerifier for NodeVerifier {
             self.algorithms.all,
         )
         .map_err(explained)?;
-        self.verify_shown(end_entity, intermediates)?;
+        self.verify_presented(end_entity, intermediates)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -503,8 +524,8 @@ impl ClientCertVerifier for NodeVerifier {
         let verified = self
             .chain
             .verify_client_cert(end_entity, intermediates, now)
-            .map_err(|error| explained(end_entity, error))?;
-        self.verify_shown(end_entity, intermediates)?;
+            .map_err(|error| explain_error(end_entity, error))?;
+        self.verify_presented(end_entity, intermediates)?;
         Ok(verified)
     }
 
@@ -531,6 +552,13 @@ impl ClientCertVerifier for NodeVerifier {
     }
 }
 
+// The released names of renamed items.
+#[doc(hidden)]
+pub use self::{
+    CertificateLoadError as CertificateFault, CertifiedNameError as NameFault,
+    placeholder_server_name as unnamed_server,
+};
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -556,16 +584,16 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_exactly_one_name() {
+    fn a_certificate_must_name_exactly_one_node() {
         let name = certified_name(&certificate(&["https://other.example", "conclave://blue/n1"])).unwrap();
         assert_eq!((name.cluster.as_str(), name.node.as_str()), ("blue", "n1"));
         assert_eq!(
             certified_name(&certificate(&["https://x.example"])),
-            Err(NameFault::Missing)
+            Err(CertifiedNameError::Missing)
         );
         assert_eq!(
             certified_name(&certificate(&["conclave://blue/n1", "conclave://blue/n2"])),
-            Err(NameFault::Multiple)
+            Err(CertifiedNameError::Multiple)
         );
         for malformed in [
             "conclave://blue",
@@ -576,14 +604,14 @@ mod tests {
             assert!(
                 matches!(
                     certified_name(&certificate(&[malformed])),
-                    Err(NameFault::Form(_))
+                    Err(CertifiedNameError::Form(_))
                 ),
                 "{malformed}"
             );
         }
         assert_eq!(
             certified_name_in(&certificate(&["conclave://green/n1"]), "blue"),
-            Err(NameFault::OtherCluster("green".into()))
+            Err(CertifiedNameError::OtherCluster("green".into()))
         );
     }
 }

@@ -1,10 +1,10 @@
 //! The production [`Network`]: mutual TLS 1.3 over TCP.
 
 use super::{
-    network::{Incoming, Listener, Network, NetworkFault, Proven},
-    tls::{Configurations, NodeTls, unnamed_server},
+    network::{AuthenticatedStream, Incoming, Listener, Network, StreamOpenError},
+    tls::{NodeTls, TlsConfigs, placeholder_server_name},
 };
-use conclave_files::certificate_flaws::error_in_words;
+use conclave_files::certificate_flaws::describe_io_error;
 use futures::{FutureExt, future::BoxFuture};
 use rustls_pki_types::CertificateDer;
 use std::{
@@ -19,7 +19,7 @@ use tokio::{
 use tokio_rustls::TlsStream;
 
 /// The TCP user timeout: a connection is closed if sent data stays unacknowledged for this long.
-const TCP_UNACKNOWLEDGED: Duration = Duration::from_secs(5);
+const TCP_USER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The idle time before TCP keepalive probes start.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(5);
 
@@ -53,17 +53,20 @@ pub fn over_tcp(tls: NodeTls, listener: net::TcpListener) -> io::Result<(TlsNetw
 }
 
 impl Network for TlsNetwork {
-    fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Proven, NetworkFault>> {
+    fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<AuthenticatedStream, StreamOpenError>> {
         async move {
             let tcp = TcpStream::connect(address).await?;
-            tune(&tcp)?;
+            set_socket_options(&tcp)?;
             let certificates = self.tls.current();
             let stream = certificates
                 .connector()
-                .connect(unnamed_server(), BufReader::with_capacity(READ_BYTES, tcp))
+                .connect(
+                    placeholder_server_name(),
+                    BufReader::with_capacity(READ_BYTES, tcp),
+                )
                 .await
-                .map_err(told)?;
-            proven(&self.tls, &certificates, stream.into(), address)
+                .map_err(explain_handshake_error)?;
+            authenticated_stream(&self.tls, &certificates, stream.into(), address)
         }
         .boxed()
     }
@@ -83,11 +86,15 @@ impl Listener for TlsListener {
             let (tcp, from) = self.listener.accept().await?;
             let tls = Arc::clone(&self.tls);
             let proving = async move {
-                tune(&tcp)?;
+                set_socket_options(&tcp)?;
                 let certificates = tls.current();
                 let tcp = BufReader::with_capacity(READ_BYTES, tcp);
-                let stream = certificates.acceptor().accept(tcp).await.map_err(told)?;
-                proven(&tls, &certificates, stream.into(), &from.to_string())
+                let stream = certificates
+                    .acceptor()
+                    .accept(tcp)
+                    .await
+                    .map_err(explain_handshake_error)?;
+                authenticated_stream(&tls, &certificates, stream.into(), &from.to_string())
             };
             Ok(Incoming {
                 from: from.to_string(),
@@ -99,36 +106,36 @@ impl Listener for TlsListener {
 }
 
 /// Makes a handshake error readable. The kind is `PermissionDenied` if the peer's certificate was rejected.
-fn told(error: io::Error) -> io::Error {
+fn explain_handshake_error(error: io::Error) -> io::Error {
     let cause = error.get_ref().and_then(|inner| inner.downcast_ref());
     let kind = match cause {
         Some(rustls::Error::InvalidCertificate(_)) => io::ErrorKind::PermissionDenied,
         _ => error.kind(),
     };
-    io::Error::new(kind, error_in_words(&error))
+    io::Error::new(kind, describe_io_error(&error))
 }
 
-fn proven(
+fn authenticated_stream(
     tls: &NodeTls,
-    certificates: &Configurations,
+    certificates: &TlsConfigs,
     stream: TlsStream<BufReader<TcpStream>>,
     peer: &str,
-) -> Result<Proven, NetworkFault> {
+) -> Result<AuthenticatedStream, StreamOpenError> {
     let proof: Option<&[CertificateDer<'_>]> = stream.get_ref().1.peer_certificates();
-    Ok(Proven {
+    Ok(AuthenticatedStream {
         node_name: tls.peer_name(proof)?,
-        in_force: certificates.in_force(proof, peer)?,
+        in_force: certificates.track_validity(proof, peer)?,
         stream: Box::new(stream),
     })
 }
 
 /// Sets socket options so that small frames are sent immediately and a dead peer is detected.
-fn tune(tcp: &TcpStream) -> io::Result<()> {
+fn set_socket_options(tcp: &TcpStream) -> io::Result<()> {
     use rustix::net::sockopt;
     tcp.set_nodelay(true)?;
     sockopt::set_socket_keepalive(tcp, true)?;
     sockopt::set_tcp_keepidle(tcp, TCP_KEEPALIVE)?;
     sockopt::set_tcp_keepintvl(tcp, Duration::from_secs(1))?;
-    sockopt::set_tcp_user_timeout(tcp, TCP_UNACKNOWLEDGED.as_millis() as u32)?;
+    sockopt::set_tcp_user_timeout(tcp, TCP_USER_TIMEOUT.as_millis() as u32)?;
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Tests of node authentication: only this cluster's nodes can connect, and only under their own names.
 
-use crate::support::{Authority, TestCluster};
+use crate::support::{TestCa, TestCluster};
 use conclave_raft::{
     node::{RaftOptions, Role},
     transport::tls::{CertifiedName, NodeTls, TlsFiles},
@@ -8,18 +8,18 @@ use conclave_raft::{
 use std::{fs, time::Duration};
 
 /// Long enough for a node to be refused a few times.
-const A_WHILE: Duration = Duration::from_millis(1500);
+const REJECTION_WAIT: Duration = Duration::from_millis(1500);
 
 /// Restarts `n3` of a three-node cluster with changed options, and asserts that it is not admitted.
-async fn stays_out(change: impl FnOnce(&TestCluster, &mut RaftOptions)) {
-    let mut cluster = TestCluster::formed(3).await;
-    cluster.admit();
+async fn assert_not_admitted(change: impl FnOnce(&TestCluster, &mut RaftOptions)) {
+    let mut cluster = TestCluster::start_formed(3).await;
+    cluster.allow_joins();
     cluster.kill("n3").await;
     let mut options = cluster.options("n3");
     change(&cluster, &mut options);
     let node = cluster.try_start_with(options).await.unwrap();
     let applied = cluster.propose("without it").await;
-    let deadline = tokio::time::Instant::now() + A_WHILE;
+    let deadline = tokio::time::Instant::now() + REJECTION_WAIT;
     assert!(!node.raft.wait_applied(applied.position.index, deadline).await);
     assert_ne!(node.raft.status().borrow().role, Role::Leader);
     node.raft.shutdown(Duration::ZERO).await;
@@ -27,10 +27,9 @@ async fn stays_out(change: impl FnOnce(&TestCluster, &mut RaftOptions)) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_of_another_authority_stays_out() {
-    stays_out(|cluster, options| {
-        options.tls =
-            Authority::new().issue(&cluster.directory.path().join("alien"), &["conclave://test/n3"]);
+async fn a_node_from_another_ca_is_rejected() {
+    assert_not_admitted(|cluster, options| {
+        options.tls = TestCa::new().issue(&cluster.directory.path().join("alien"), &["conclave://test/n3"]);
     })
     .await;
 }
@@ -65,7 +64,7 @@ async fn a_certificate_must_prove_the_configured_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_are_reloaded_and_a_bad_file_keeps_the_old() {
-    let mut cluster = TestCluster::formed(3).await;
+    let mut cluster = TestCluster::start_formed(3).await;
     let files = cluster.options("n1").tls;
     cluster.node("n1").raft.reload_certificates().unwrap();
     fs::write(&files.certificate, "nonsense").unwrap();
@@ -75,7 +74,7 @@ async fn certificates_are_reloaded_and_a_bad_file_keeps_the_old() {
     cluster.kill("n2").await;
     cluster.start("n2").await;
     let applied = cluster.propose("a").await;
-    cluster.applied_everywhere(applied.position.index).await;
+    cluster.wait_applied_everywhere(applied.position.index).await;
     cluster.stop().await;
 }
 
@@ -83,9 +82,9 @@ async fn certificates_are_reloaded_and_a_bad_file_keeps_the_old() {
 /// that still has an old certificate is disconnected until it loads a new one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_ca_can_be_rotated_in_a_running_cluster() {
-    let cluster = TestCluster::formed(3).await;
+    let cluster = TestCluster::start_formed(3).await;
     let leader = cluster.leader().await;
-    let (old, new) = (&cluster.authority, Authority::new());
+    let (old, new) = (&cluster.authority, TestCa::new());
     let both = format!("{}{}", old.pem(), new.pem());
     let files = |name: &str| {
         let pki = cluster.directory.path().join("pki").join(name);
@@ -98,7 +97,7 @@ async fn the_ca_can_be_rotated_in_a_running_cluster() {
         reload(name);
     }
     let applied = cluster.propose("both are trusted").await;
-    cluster.applied_everywhere(applied.position.index).await;
+    cluster.wait_applied_everywhere(applied.position.index).await;
 
     let behind = names.iter().find(|name| **name != leader).unwrap();
     for name in names.iter().filter(|name| *name != behind) {
@@ -108,7 +107,7 @@ async fn the_ca_can_be_rotated_in_a_running_cluster() {
         reload(name);
     }
     let applied = cluster.propose("two have new certificates").await;
-    cluster.applied_everywhere(applied.position.index).await;
+    cluster.wait_applied_everywhere(applied.position.index).await;
 
     for name in names.iter().filter(|name| *name != behind) {
         fs::write(files(name).1, new.pem()).unwrap();
@@ -117,20 +116,20 @@ async fn the_ca_can_be_rotated_in_a_running_cluster() {
     let rest: Vec<&String> = names.iter().filter(|name| *name != behind).collect();
     let applied = propose_among(&cluster, &rest).await;
     for name in rest {
-        cluster.applied(name, applied).await;
+        cluster.wait_applied(name, applied).await;
     }
-    let deadline = tokio::time::Instant::now() + A_WHILE;
+    let deadline = tokio::time::Instant::now() + REJECTION_WAIT;
     assert!(!cluster.node(behind).raft.wait_applied(applied, deadline).await);
 
     new.issue(&files(behind).0, &[&format!("conclave://test/{behind}")]);
     reload(behind);
-    cluster.applied_everywhere(applied).await;
+    cluster.wait_applied_everywhere(applied).await;
     cluster.stop().await;
 }
 
 /// Proposes on whichever of these nodes is the leader, and returns the index.
 async fn propose_among(cluster: &TestCluster, names: &[&String]) -> u64 {
-    let deadline = crate::support::soon();
+    let deadline = crate::support::test_deadline();
     for name in names.iter().cycle() {
         let status = cluster.status(name);
         if status.role == Role::Leader
@@ -148,7 +147,7 @@ async fn propose_among(cluster: &TestCluster, names: &[&String]) -> u64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reload_rejects_a_certificate_that_peers_would_reject() {
     use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
-    let cluster = TestCluster::formed(1).await;
+    let cluster = TestCluster::start_formed(1).await;
     let files = cluster.options("n1").tls;
     let directory = files.certificate.parent().unwrap();
     let named: &[&str] = &["conclave://test/n1"];
@@ -168,7 +167,7 @@ async fn a_reload_rejects_a_certificate_that_peers_would_reject() {
     }
     // A certificate from an untrusted CA.
     let trusted = fs::read(&files.authority).unwrap();
-    Authority::new().issue(directory, named);
+    TestCa::new().issue(directory, named);
     fs::write(&files.authority, trusted).unwrap();
     let refused = reload().unwrap_err();
     assert!(refused.contains("node.pem: "), "{refused}");
@@ -182,8 +181,8 @@ async fn a_reload_rejects_a_certificate_that_peers_would_reject() {
 
 /// A single node is never a TLS client, with or without revocation lists.
 #[test]
-fn a_node_that_is_alone_needs_a_servers_certificate_only() {
-    let authority = Authority::new();
+fn a_single_node_needs_only_a_server_certificate() {
+    let authority = TestCa::new();
     let directory = tempfile::tempdir().unwrap();
     let lists = directory.path().join("revoked.pem");
     fs::write(&lists, authority.empty_revocation_list()).unwrap();
@@ -217,7 +216,7 @@ async fn foreign_certificates_are_rejected_in_the_handshake() {
     use std::sync::Arc;
     use tokio::{io::AsyncReadExt, net::TcpStream};
 
-    let cluster = TestCluster::formed(1).await;
+    let cluster = TestCluster::start_formed(1).await;
     let directory = cluster.directory.path().join("strangers");
     let named: &[&str] = &["conclave://test/n1"];
     type Case<'a> = (&'a str, &'a [&'a str], fn(&mut rcgen::CertificateParams));
@@ -233,7 +232,7 @@ async fn foreign_certificates_are_rejected_in_the_handshake() {
     for (what, uris, change) in cases {
         let files = cluster.authority.issue_with(&directory, uris, change);
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let verifier = crate::support::AnyServer::new(&provider);
+        let verifier = crate::support::AcceptAnyServer::new(&provider);
         let config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .unwrap()

@@ -1,6 +1,6 @@
 //! Tests with high latency and low bandwidth between nodes.
 
-use crate::support::{Quality, TEST_TIMEOUT, TestCluster, of_a_short_log, soon};
+use crate::support::{LinkQuality, TEST_TIMEOUT, TestCluster, short_log_policy, test_deadline};
 use conclave_raft::node::{MembershipChange, RaftStatus};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -12,7 +12,7 @@ const MANY_HEARTBEATS: Duration = Duration::from_secs(6);
 const ELECTIONS_MAX: u64 = 8;
 
 /// Bootstraps three nodes whose election timeout adapts to the round-trip time.
-async fn formed_at(distance: impl Fn(&TestCluster)) -> TestCluster {
+async fn form_with_latency(distance: impl Fn(&TestCluster)) -> TestCluster {
     let mut cluster = TestCluster::with_links(3).await;
     cluster.election_timeout = None;
     distance(&cluster);
@@ -45,8 +45,8 @@ async fn propose(cluster: &TestCluster, payload: &'static str) {
         .expect("it is applied in time");
 }
 
-fn round_trip(milliseconds: u64) -> Quality {
-    Quality {
+fn round_trip(milliseconds: u64) -> LinkQuality {
+    LinkQuality {
         delay: Duration::from_micros(milliseconds * 500),
         bytes_per_s: None,
     }
@@ -76,7 +76,7 @@ async fn assert_stable_leader(cluster: &TestCluster) {
 /// A failover lasts some election timeouts for each election. This bounds both factors, and not their product, which
 /// depends on the machine's load.
 async fn assert_quick_failover(cluster: &mut TestCluster, election_timeout_max: Duration) {
-    let deadline = soon();
+    let deadline = test_deadline();
     for node in cluster.nodes.values() {
         while node.raft.election_timeout() > election_timeout_max {
             assert!(Instant::now() < deadline, "{:?}", node.raft.round_trips());
@@ -92,8 +92,8 @@ async fn assert_quick_failover(cluster: &mut TestCluster, election_timeout_max: 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn near_nodes_replace_their_leader_within_a_moment() {
-    let mut cluster = formed_at(|_| {}).await;
+async fn nearby_nodes_fail_over_quickly() {
+    let mut cluster = form_with_latency(|_| {}).await;
     assert_stable_leader(&cluster).await;
     assert_quick_failover(&mut cluster, Duration::from_millis(150)).await;
     cluster.stop().await;
@@ -110,7 +110,7 @@ async fn nodes_150_ms_apart_keep_a_stable_leader() {
 }
 
 async fn distant_nodes_keep_a_stable_leader(milliseconds: u64) {
-    let mut cluster = formed_at(|cluster| cluster.change_links(round_trip(milliseconds))).await;
+    let mut cluster = form_with_latency(|cluster| cluster.change_links(round_trip(milliseconds))).await;
     assert_stable_leader(&cluster).await;
     // Six round trips, which the links make somewhat longer than they are set to.
     assert_quick_failover(&mut cluster, Duration::from_millis(milliseconds) * 10).await;
@@ -124,7 +124,7 @@ async fn one_distant_node_causes_no_elections() {
             cluster.change_link(near, "n3", round_trip(150));
         }
     };
-    let cluster = formed_at(far).await;
+    let cluster = form_with_latency(far).await;
     assert_stable_leader(&cluster).await;
     // The cluster also stays stable when the distant node is the leader.
     let leader = cluster.leader().await;
@@ -139,7 +139,7 @@ async fn one_distant_node_causes_no_elections() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_cluster_stabilizes_after_latency_rises() {
-    let cluster = formed_at(|_| {}).await;
+    let cluster = form_with_latency(|_| {}).await;
     cluster.change_links(round_trip(100));
     let deadline = Instant::now() + TEST_TIMEOUT;
     for name in cluster.nodes.keys() {
@@ -154,11 +154,11 @@ async fn the_cluster_stabilizes_after_latency_rises() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn far_nodes_whose_last_link_is_busy_go_on() {
-    let mut cluster = formed_at(|cluster| cluster.change_links(round_trip(150))).await;
+async fn distant_nodes_make_progress_over_a_busy_link() {
+    let mut cluster = form_with_latency(|cluster| cluster.change_links(round_trip(150))).await;
     // A node that has no membership yet cannot vote for a new leader.
     let formed = cluster.propose("a").await;
-    cluster.applied_everywhere(formed.position.index).await;
+    cluster.wait_applied_everywhere(formed.position.index).await;
     let leader = cluster.leader().await;
     cluster.kill(&leader).await;
     cluster.change_links(round_trip(500));
@@ -176,18 +176,18 @@ async fn far_nodes_whose_last_link_is_busy_go_on() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_distant_learner_does_not_slow_the_voters_and_can_be_promoted() {
-    let mut cluster = formed_at(|_| {}).await;
+    let mut cluster = form_with_latency(|_| {}).await;
     let former = cluster.raft_id("n3");
     cluster.wipe("n3").await;
     propose(&cluster, "a").await;
     let leader = cluster.leader().await;
     let removal = MembershipChange::Remove { raft_id: former };
     let node = cluster.node(&leader).raft.clone();
-    node.change_membership(removal, soon()).await.unwrap();
+    node.change_membership(removal, test_deadline()).await.unwrap();
     for near in ["n1", "n2"] {
         cluster.change_link(near, "n3", round_trip(150));
     }
-    cluster.admit();
+    cluster.allow_joins();
     cluster.start("n3").await;
     let is_let_in = |status: &RaftStatus| status.raft_id.is_some_and(|raft_id| raft_id != former);
     cluster.wait("n3", "an id", is_let_in).await;
@@ -202,7 +202,7 @@ async fn a_distant_learner_does_not_slow_the_voters_and_can_be_promoted() {
 
     // Nothing is written meanwhile, and openraft waits 50 ms for the answer to a heartbeat.
     let promotion = MembershipChange::Promote { raft_id };
-    while let Err(refused) = node.change_membership(promotion.clone(), soon()).await {
+    while let Err(refused) = node.change_membership(promotion.clone(), test_deadline()).await {
         assert!(Instant::now() < deadline, "{refused}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -213,7 +213,7 @@ async fn a_distant_learner_does_not_slow_the_voters_and_can_be_promoted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_catches_up_over_a_slow_link() {
-    let mut cluster = formed_at(|_| {}).await;
+    let mut cluster = form_with_latency(|_| {}).await;
     cluster.kill("n3").await;
     let payload = "x".repeat(10_000);
     let mut last = 0;
@@ -221,7 +221,7 @@ async fn a_follower_catches_up_over_a_slow_link() {
         last = cluster.propose(&payload).await.position.index;
     }
     // Sending everything in one append would take twice the response deadline.
-    let carries_little = Quality {
+    let carries_little = LinkQuality {
         delay: Duration::ZERO,
         bytes_per_s: Some(40_000),
     };
@@ -229,22 +229,22 @@ async fn a_follower_catches_up_over_a_slow_link() {
         cluster.change_link(near, "n3", carries_little);
     }
     cluster.start("n3").await;
-    cluster.applied("n3", last).await;
+    cluster.wait_applied("n3", last).await;
     cluster.stop().await;
 }
 
 /// openraft purges nothing that a replication stream may still send, and a stream never ends by itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_cannot_keep_up_does_not_hold_the_log() {
+async fn a_lagging_follower_does_not_block_log_purging() {
     const ENTRY_BYTES: u64 = 10_000;
     let mut cluster = TestCluster::with_links(3).await;
-    cluster.snapshots = of_a_short_log();
+    cluster.snapshots = short_log_policy();
     for name in ["n1", "n2", "n3"] {
         cluster.start(name).await;
     }
     let leader = cluster.leader().await;
     let slow = if leader == "n3" { "n2" } else { "n3" };
-    let carries_little = Quality {
+    let carries_little = LinkQuality {
         delay: Duration::ZERO,
         bytes_per_s: Some(20_000),
     };
@@ -266,7 +266,7 @@ async fn a_follower_that_cannot_keep_up_does_not_hold_the_log() {
     assert!(cluster.status(slow).applied_index < Some(last / 2));
 
     // The follower catches up from a snapshot and continues with the log.
-    cluster.change_links(Quality::default());
-    cluster.applied(slow, last).await;
+    cluster.change_links(LinkQuality::default());
+    cluster.wait_applied(slow, last).await;
     cluster.stop().await;
 }

@@ -1,6 +1,6 @@
 //! Tests of incarnations: a wiped, reverted or foreign disk never takes part under its old Raft ID.
 
-use crate::support::{TestCluster, copy_directory, soon};
+use crate::support::{TestCluster, copy_directory, test_deadline};
 use conclave_raft::{
     identity::{ClusterId, RaftId},
     node::{Evidence, MembershipChange, Role},
@@ -23,17 +23,17 @@ const ATTEMPTS: usize = 10;
 /// An entry is on nodes 1 and 2 only; 2 is wiped and 1 killed: 2 and 3 must not elect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wiped_node_never_helps_to_lose_what_it_acknowledged() {
-    let mut cluster = TestCluster::formed(3).await;
+    let mut cluster = TestCluster::start_formed(3).await;
     // Whoever leads is "node 1", some follower "node 2", the other "node 3".
     let first = cluster.leader().await;
     let mut followers = cluster.nodes.keys().filter(|name| **name != first).cloned();
     let (second, third) = (followers.next().unwrap(), followers.next().unwrap());
     drop(followers);
     let known = cluster.propose("known to all").await;
-    cluster.applied_everywhere(known.position.index).await;
+    cluster.wait_applied_everywhere(known.position.index).await;
     cluster.kill(&third).await;
     let only = cluster.propose("on two nodes only").await;
-    cluster.applied(&second, only.position.index).await;
+    cluster.wait_applied(&second, only.position.index).await;
     cluster.wipe(&second).await;
     cluster.kill(&first).await;
 
@@ -51,13 +51,13 @@ async fn a_wiped_node_never_helps_to_lose_what_it_acknowledged() {
     assert_eq!(cluster.status(&second).raft_id, None);
 
     // With node 1 nothing is lost, and node 2 comes back as another incarnation.
-    cluster.admit();
+    cluster.allow_joins();
     cluster.start(&first).await;
     let wiped = cluster
         .wait(&second, "a new id", |status| status.raft_id.is_some())
         .await;
     assert!(wiped.raft_id >= Some(RaftId(100)), "{wiped:?}");
-    cluster.applied_everywhere(only.position.index).await;
+    cluster.wait_applied_everywhere(only.position.index).await;
     for node in cluster.nodes.values() {
         assert_eq!(node.journal.proposals(), ["known to all", "on two nodes only"]);
     }
@@ -65,9 +65,9 @@ async fn a_wiped_node_never_helps_to_lose_what_it_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wiped_node_takes_its_predecessors_place() {
-    let mut cluster = TestCluster::formed(3).await;
-    cluster.admit();
+async fn a_wiped_node_replaces_its_predecessor() {
+    let mut cluster = TestCluster::start_formed(3).await;
+    cluster.allow_joins();
     cluster.propose("a").await;
     let leader = cluster.leader().await;
     let wiped = cluster
@@ -85,7 +85,7 @@ async fn a_wiped_node_takes_its_predecessors_place() {
         .raft_id
         .unwrap();
     let applied = cluster.propose("b").await;
-    cluster.applied(&wiped, applied.position.index).await;
+    cluster.wait_applied(&wiped, applied.position.index).await;
 
     let leader = cluster.leader().await;
     let replace = MembershipChange::Replace {
@@ -95,7 +95,7 @@ async fn a_wiped_node_takes_its_predecessors_place() {
     cluster
         .node(&leader)
         .raft
-        .change_membership(replace.clone(), soon())
+        .change_membership(replace.clone(), test_deadline())
         .await
         .unwrap();
     // The new incarnation votes as soon as joint consensus begins, while its predecessor is still a member.
@@ -109,7 +109,7 @@ async fn a_wiped_node_takes_its_predecessors_place() {
     cluster
         .node(&leader)
         .raft
-        .change_membership(replace, soon())
+        .change_membership(replace, test_deadline())
         .await
         .unwrap();
     // The cluster keeps its quorum with the new incarnation.
@@ -128,15 +128,15 @@ async fn a_wiped_node_takes_its_predecessors_place() {
 /// its redirect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wiped_node_tries_each_member_and_follows_redirects() {
-    let mut cluster = TestCluster::formed(3).await;
-    cluster.admit();
+    let mut cluster = TestCluster::start_formed(3).await;
+    cluster.allow_joins();
     let leader = cluster.leader().await;
     let mut followers = cluster.nodes.keys().filter(|name| **name != leader).cloned();
     let (wiped, other) = (followers.next().unwrap(), followers.next().unwrap());
     drop(followers);
     let first_asked = leader.min(other);
     for names_the_leader in [true, false] {
-        cluster.close(&first_asked, names_the_leader);
+        cluster.reject_joins(&first_asked, names_the_leader);
         cluster.wipe(&wiped).await;
         cluster.start(&wiped).await;
         cluster
@@ -149,10 +149,10 @@ async fn a_wiped_node_tries_each_member_and_follows_redirects() {
 /// The leader detects an old copy of a disk. The node marks it, and rejoins as a new incarnation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_copy_of_a_disk_is_treated_as_wiped() {
-    let mut cluster = TestCluster::formed(3).await;
-    cluster.admit();
+    let mut cluster = TestCluster::start_formed(3).await;
+    cluster.allow_joins();
     let first = cluster.propose("old").await;
-    cluster.applied_everywhere(first.position.index).await;
+    cluster.wait_applied_everywhere(first.position.index).await;
     let leader = cluster.leader().await;
     let victim = cluster
         .nodes
@@ -166,7 +166,7 @@ async fn an_old_copy_of_a_disk_is_treated_as_wiped() {
     copy_directory(&cluster.data_dir(&victim), &copy);
     cluster.start(&victim).await;
     let newer = cluster.propose("newer").await;
-    cluster.applied_everywhere(newer.position.index).await;
+    cluster.wait_applied_everywhere(newer.position.index).await;
     cluster
         .wait(&leader, "the acknowledgement", |status| {
             status.members[&old_id].matched_index >= Some(newer.position.index)
@@ -200,7 +200,7 @@ async fn an_old_copy_of_a_disk_is_treated_as_wiped() {
         .wait(&victim, "a new id", |status| status.raft_id.is_some())
         .await;
     assert_ne!(joined.raft_id, Some(old_id));
-    cluster.applied(&victim, newer.position.index).await;
+    cluster.wait_applied(&victim, newer.position.index).await;
     assert_eq!(cluster.node(&victim).journal.proposals(), ["old", "newer"]);
     cluster.stop().await;
 }
@@ -208,10 +208,10 @@ async fn an_old_copy_of_a_disk_is_treated_as_wiped() {
 /// A supervisor restarts a node that halted because its state diverged. It neither votes nor serves until its
 /// directory is emptied, and then joins as a new incarnation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_state_was_disproved_does_not_start_on_it_again() {
-    let mut cluster = TestCluster::formed(3).await;
+async fn a_node_does_not_restart_on_a_state_marked_corrupt() {
+    let mut cluster = TestCluster::start_formed(3).await;
     let applied = cluster.propose("a").await;
-    cluster.applied_everywhere(applied.position.index).await;
+    cluster.wait_applied_everywhere(applied.position.index).await;
     let leader = cluster.leader().await;
     let mut followers = cluster.nodes.keys().filter(|name| **name != leader).cloned();
     let victim = followers.next().unwrap();
@@ -220,7 +220,7 @@ async fn a_node_whose_state_was_disproved_does_not_start_on_it_again() {
     cluster
         .node(&victim)
         .raft
-        .halt_for_good("it differs".into(), Evidence::OwnLook)
+        .halt_and_mark("it differs".into(), Evidence::OwnLook)
         .await;
     assert_eq!(cluster.status(&victim).halted.as_deref(), Some("it differs"));
     cluster.kill(&victim).await;
@@ -236,22 +236,22 @@ async fn a_node_whose_state_was_disproved_does_not_start_on_it_again() {
     // The data is left in place for investigation.
     assert!(cluster.data_dir(&victim).join("log").is_dir());
     fs::remove_dir_all(cluster.data_dir(&victim)).unwrap();
-    cluster.admit();
+    cluster.allow_joins();
     cluster.start(&victim).await;
     let joined = cluster
         .wait(&victim, "a new id", |status| status.raft_id.is_some())
         .await;
     assert_ne!(joined.raft_id, Some(old_id));
-    cluster.applied(&victim, applied.position.index).await;
+    cluster.wait_applied(&victim, applied.position.index).await;
     cluster.stop().await;
 }
 
 /// As a power cut between installing a snapshot and purging the log leaves it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_that_ends_before_the_state_is_no_reverted_disk() {
-    let mut cluster = TestCluster::formed(3).await;
+async fn a_log_that_ends_before_the_state_is_not_a_reverted_disk() {
+    let mut cluster = TestCluster::start_formed(3).await;
     let first = cluster.propose("in the log").await;
-    cluster.applied_everywhere(first.position.index).await;
+    cluster.wait_applied_everywhere(first.position.index).await;
     let leader = cluster.leader().await;
     let victim = cluster
         .nodes
@@ -268,7 +268,7 @@ async fn a_log_that_ends_before_the_state_is_no_reverted_disk() {
     copy_directory(&log, &copy);
     cluster.start(&victim).await;
     let newer = cluster.propose("in the state").await;
-    cluster.applied_everywhere(newer.position.index).await;
+    cluster.wait_applied_everywhere(newer.position.index).await;
     cluster
         .wait(&leader, "the acknowledgement", |status| {
             status.members[&raft_id].matched_index >= Some(newer.position.index)
@@ -281,7 +281,7 @@ async fn a_log_that_ends_before_the_state_is_no_reverted_disk() {
 
     cluster.start(&victim).await;
     let last = cluster.propose("last").await;
-    cluster.applied(&victim, last.position.index).await;
+    cluster.wait_applied(&victim, last.position.index).await;
     let status = cluster.status(&victim);
     assert_eq!((status.raft_id, status.halted), (Some(raft_id), None));
     cluster.stop().await;
@@ -290,7 +290,7 @@ async fn a_log_that_ends_before_the_state_is_no_reverted_disk() {
 /// Even if every node sets its reverted disk aside, they must not bootstrap a new, empty cluster.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_whose_data_was_set_aside_form_no_new_cluster() {
-    let mut cluster = TestCluster::formed(3).await;
+    let mut cluster = TestCluster::start_formed(3).await;
     let names = ["n1", "n2", "n3"];
     for name in names {
         cluster.kill(name).await;
@@ -324,9 +324,9 @@ async fn nodes_whose_data_was_set_aside_form_no_new_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_clusters_disk_is_refused() {
-    let ours = TestCluster::formed(3).await;
-    let mut theirs = TestCluster::formed(1).await;
+async fn another_clusters_disk_is_rejected() {
+    let ours = TestCluster::start_formed(3).await;
+    let mut theirs = TestCluster::start_formed(1).await;
     theirs.propose("theirs").await;
     theirs.kill("n1").await;
 
@@ -337,8 +337,8 @@ async fn another_clusters_disk_is_refused() {
     copy_directory(&theirs.data_dir("n1"), &ours.data_dir("n1"));
     let foreign = ours.try_start("n1").await.unwrap();
     let before = ours.propose("ours").await;
-    ours.applied("n2", before.position.index).await;
-    ours.applied("n3", before.position.index).await;
+    ours.wait_applied("n2", before.position.index).await;
+    ours.wait_applied("n3", before.position.index).await;
     assert!(!foreign.journal.proposals().contains(&"ours".to_owned()));
     assert_ne!(
         foreign.raft.status().borrow().cluster_id,
@@ -349,8 +349,8 @@ async fn another_clusters_disk_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_nodes_disk_is_refused_at_start() {
-    let mut cluster = TestCluster::formed(1).await;
+async fn another_nodes_disk_is_rejected_at_startup() {
+    let mut cluster = TestCluster::start_formed(1).await;
     cluster.kill("n1").await;
     let mut options = cluster.options("n1");
     options.cluster_name = "other".into();
@@ -362,8 +362,8 @@ async fn another_nodes_disk_is_refused_at_start() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_state_without_its_log_is_refused_at_start() {
-    let mut cluster = TestCluster::formed(1).await;
+async fn a_state_without_its_log_is_rejected_at_startup() {
+    let mut cluster = TestCluster::start_formed(1).await;
     cluster.propose("a").await;
     cluster.node("n1").journal.flush().unwrap();
     cluster.kill("n1").await;
@@ -375,7 +375,7 @@ async fn a_state_without_its_log_is_refused_at_start() {
 /// Two nodes are killed before anything is proposed, and the first repeatedly once the cluster exists. The
 /// tests below cover crashes between the proposal and the end of the bootstrap.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn formation_goes_on_after_crashes_at_any_step() {
+async fn bootstrap_resumes_after_a_crash_at_any_step() {
     let mut cluster = TestCluster::configure(3);
     cluster.start("n1").await;
     cluster.start("n2").await;
@@ -418,7 +418,7 @@ async fn stalled_between_accepting_and_initialising() -> (TestCluster, ClusterId
 }
 
 /// Restarts the third node with the correct configuration.
-async fn correct_the_third(cluster: &mut TestCluster) {
+async fn fix_third_nodes_config(cluster: &mut TestCluster) {
     cluster.kill("n3").await;
     cluster.start("n3").await;
 }
@@ -430,7 +430,7 @@ fn cluster_ids(cluster: &TestCluster) -> Vec<Option<ClusterId>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_killed_between_accepting_and_initialising_go_on() {
+async fn nodes_killed_between_accepting_and_initialising_resume() {
     let (mut cluster, id) = stalled_between_accepting_and_initialising().await;
     cluster.kill("n2").await;
     cluster.start("n2").await;
@@ -442,7 +442,7 @@ async fn nodes_killed_between_accepting_and_initialising_go_on() {
     // The proposer restarts with the same proposal, and keeps sending it.
     cluster.kill("n1").await;
     cluster.start("n1").await;
-    correct_the_third(&mut cluster).await;
+    fix_third_nodes_config(&mut cluster).await;
     cluster.leader().await;
     cluster.propose("formed").await;
     assert_eq!(cluster_ids(&cluster), [Some(id); 3]);
@@ -456,7 +456,7 @@ async fn nodes_killed_between_accepting_and_initialising_go_on() {
 async fn a_node_wiped_between_accepting_and_initialising_joins() {
     for _ in 0..ATTEMPTS {
         let (mut cluster, id) = stalled_between_accepting_and_initialising().await;
-        cluster.admit();
+        cluster.allow_joins();
         cluster.kill("n3").await;
         cluster.wipe("n2").await;
         cluster.start("n2").await;
@@ -466,7 +466,7 @@ async fn a_node_wiped_between_accepting_and_initialising_joins() {
             .await;
         assert_eq!(joined.cluster_id, Some(id));
         let applied = cluster.propose("formed").await;
-        cluster.applied_everywhere(applied.position.index).await;
+        cluster.wait_applied_everywhere(applied.position.index).await;
         cluster.stop().await;
         // If the wipe overtook the response, the proposer asks again and the empty node rightly accepts.
         if joined.raft_id != Some(RaftId(2)) {
@@ -480,10 +480,10 @@ async fn a_node_wiped_between_accepting_and_initialising_joins() {
 /// The third node asks whether a cluster exists, accepts one while its inquiry is delayed, and then learns
 /// that this cluster is formed. Joining it would leave an orphaned member.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_hears_of_its_own_cluster_asks_for_no_other_id() {
+async fn a_node_that_discovers_its_own_cluster_requests_no_new_id() {
     for _ in 0..ATTEMPTS {
         let mut cluster = TestCluster::configure(3);
-        cluster.admit();
+        cluster.allow_joins();
         let gate = cluster.hold_dials("n3");
         cluster.start("n3").await;
         gate.wait_for_held(2).await;
@@ -498,7 +498,7 @@ async fn a_node_that_hears_of_its_own_cluster_asks_for_no_other_id() {
         let inquiry_was_pending = gate.open() == 0;
         // A node starts to replicate only after it has stopped looking for a cluster.
         let applied = cluster.propose("formed").await;
-        cluster.applied_everywhere(applied.position.index).await;
+        cluster.wait_applied_everywhere(applied.position.index).await;
         let members = cluster.status(&cluster.leader().await).members;
         let raft_ids: Vec<_> = members.into_keys().collect();
         assert_eq!(raft_ids, [RaftId(1), RaftId(2), RaftId(3)]);
@@ -516,7 +516,7 @@ async fn a_node_that_hears_of_its_own_cluster_asks_for_no_other_id() {
 async fn a_proposer_wiped_before_initialising_proposes_nothing_else() {
     let (mut cluster, id) = stalled_between_accepting_and_initialising().await;
     cluster.wipe("n1").await;
-    correct_the_third(&mut cluster).await;
+    fix_third_nodes_config(&mut cluster).await;
     cluster.start("n1").await;
     let mut status = cluster.node("n1").raft.status();
     let proposed = status.wait_for(|status| status.raft_id.is_some());

@@ -1,6 +1,6 @@
 //! Tests of membership changes, leadership transfer, snapshot transfer and full disks.
 
-use crate::support::{TEST_TIMEOUT, TestCluster, of_a_short_log, soon};
+use crate::support::{TEST_TIMEOUT, TestCluster, short_log_policy, test_deadline};
 use bytes::Bytes;
 use conclave_raft::{
     identity::{NodeRecord, RaftId},
@@ -10,36 +10,36 @@ use std::{sync::atomic::Ordering, time::Duration};
 use tokio::time::timeout;
 
 /// A formed cluster of three with a fourth configured node that waits with an empty directory.
-async fn three_and_a_waiting_one() -> TestCluster {
-    let mut cluster = TestCluster::formed(3).await;
+async fn three_nodes_and_one_waiting() -> TestCluster {
+    let mut cluster = TestCluster::start_formed(3).await;
     cluster.configure_another("n4");
     cluster
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_joins_learns_votes_and_leaves() {
-    let mut cluster = three_and_a_waiting_one().await;
+    let mut cluster = three_nodes_and_one_waiting().await;
     cluster.propose("a").await;
     cluster.start("n4").await;
-    cluster.admit();
+    cluster.allow_joins();
     let joined = cluster
         .wait("n4", "an id", |status| status.raft_id.is_some())
         .await;
     let raft_id = joined.raft_id.unwrap();
     let applied = cluster.propose("b").await;
-    cluster.applied("n4", applied.position.index).await;
+    cluster.wait_applied("n4", applied.position.index).await;
     assert_eq!(cluster.status("n4").role, Role::Learner);
     assert_eq!(cluster.node("n4").journal.proposals(), ["a", "b"]);
 
     let leader = cluster.leader().await;
     let node = &cluster.node(&leader).raft;
-    node.change_membership(MembershipChange::Promote { raft_id }, soon())
+    node.change_membership(MembershipChange::Promote { raft_id }, test_deadline())
         .await
         .unwrap();
     cluster
         .wait("n4", "a vote", |status| status.role == Role::Follower)
         .await;
-    node.change_membership(MembershipChange::Remove { raft_id }, soon())
+    node.change_membership(MembershipChange::Remove { raft_id }, test_deadline())
         .await
         .unwrap();
     let status = cluster
@@ -54,8 +54,8 @@ async fn a_node_joins_learns_votes_and_leaves() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_that_is_behind_does_not_vote() {
-    let mut cluster = three_and_a_waiting_one().await;
-    cluster.admit();
+    let mut cluster = three_nodes_and_one_waiting().await;
+    cluster.allow_joins();
     cluster.start("n4").await;
     let raft_id = cluster
         .wait("n4", "an id", |status| status.raft_id.is_some())
@@ -70,7 +70,7 @@ async fn a_learner_that_is_behind_does_not_vote() {
     let refused = cluster
         .node(&leader)
         .raft
-        .change_membership(MembershipChange::Promote { raft_id }, soon())
+        .change_membership(MembershipChange::Promote { raft_id }, test_deadline())
         .await;
     assert!(
         matches!(refused, Err(MembershipError::NotCaughtUp { .. })),
@@ -80,8 +80,8 @@ async fn a_learner_that_is_behind_does_not_vote() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removal_that_would_lose_the_quorum_is_refused() {
-    let mut cluster = TestCluster::formed(3).await;
+async fn a_removal_that_would_lose_the_quorum_is_rejected() {
+    let mut cluster = TestCluster::start_formed(3).await;
     let leader = cluster.leader().await;
     let mut followers = cluster.nodes.keys().filter(|name| **name != leader).cloned();
     let (gone, alive) = (followers.next().unwrap(), followers.next().unwrap());
@@ -104,13 +104,13 @@ async fn a_removal_that_would_lose_the_quorum_is_refused() {
         .await;
     let node = &cluster.node(&leader).raft;
     let refused = node
-        .change_membership(MembershipChange::Remove { raft_id: alive_id }, soon())
+        .change_membership(MembershipChange::Remove { raft_id: alive_id }, test_deadline())
         .await;
     assert!(
         matches!(refused, Err(MembershipError::WouldLoseQuorum(_))),
         "{refused:?}"
     );
-    node.change_membership(MembershipChange::Remove { raft_id: gone_id }, soon())
+    node.change_membership(MembershipChange::Remove { raft_id: gone_id }, test_deadline())
         .await
         .unwrap();
     cluster.propose("two are enough").await;
@@ -118,15 +118,17 @@ async fn a_removal_that_would_lose_the_quorum_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leadership_goes_where_it_is_sent() {
-    let cluster = TestCluster::formed(3).await;
+async fn leadership_transfers_to_the_requested_node() {
+    let cluster = TestCluster::start_formed(3).await;
     for _ in 0..4 {
         let leader = cluster.leader().await;
         let to = cluster.nodes.keys().find(|name| **name != leader).unwrap();
         let raft_id = cluster.raft_id(to);
         let node = &cluster.node(&leader).raft;
         assert_eq!(
-            node.transfer_leadership(Some(raft_id), soon()).await.unwrap(),
+            node.transfer_leadership(Some(raft_id), test_deadline())
+                .await
+                .unwrap(),
             raft_id
         );
         assert_eq!(cluster.leader().await, *to);
@@ -137,14 +139,14 @@ async fn leadership_goes_where_it_is_sent() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_may_not_lead_is_not_elected() {
-    let mut cluster = TestCluster::formed(3).await;
+    let mut cluster = TestCluster::start_formed(3).await;
     let leader = cluster.leader().await;
     let mut followers = cluster.nodes.keys().filter(|name| **name != leader).cloned();
     let (barred, free) = (followers.next().unwrap(), followers.next().unwrap());
     drop(followers);
     // Otherwise the barred node may be the only survivor with the last entry.
     let last = cluster.propose("before").await.position.index;
-    cluster.applied_everywhere(last).await;
+    cluster.wait_applied_everywhere(last).await;
     cluster.node(&barred).raft.set_may_lead(false);
     cluster.kill(&leader).await;
     cluster.propose("a").await;
@@ -156,7 +158,7 @@ async fn a_node_that_may_not_lead_is_not_elected() {
 /// node's name, the leader's name and the last index.
 async fn one_far_behind() -> (TestCluster, String, String, u64) {
     let mut cluster = TestCluster::configure(3);
-    cluster.snapshots = of_a_short_log();
+    cluster.snapshots = short_log_policy();
     for name in ["n1", "n2", "n3"] {
         cluster.start(name).await;
     }
@@ -186,26 +188,26 @@ async fn one_far_behind() -> (TestCluster, String, String, u64) {
 async fn a_node_far_behind_gets_a_snapshot() {
     let (mut cluster, behind, _, last) = one_far_behind().await;
     cluster.start(&behind).await;
-    cluster.applied(&behind, last).await;
+    cluster.wait_applied(&behind, last).await;
     // The applied index is published slightly before the status.
     let has_one = |status: &RaftStatus| status.snapshot_index.is_some();
     cluster.wait(&behind, "its snapshot", has_one).await;
     assert_eq!(cluster.node(&behind).journal.proposals().len(), 100);
     let after = cluster.propose("after").await;
-    cluster.applied(&behind, after.position.index).await;
+    cluster.wait_applied(&behind, after.position.index).await;
     cluster.stop().await;
 }
 
 /// An invalid snapshot is rejected. The receiver keeps running, and the sender is told.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_bad_snapshot_is_refused_and_another_taken() {
+async fn a_bad_snapshot_is_rejected_and_replaced() {
     for bad_at_its_sender in [true, false] {
-        refused_once(bad_at_its_sender).await;
+        reject_snapshot_once(bad_at_its_sender).await;
     }
 }
 
 /// A follower rejects a snapshot as invalid. A new one is taken only if the sender's verification fails too.
-async fn refused_once(bad_at_its_sender: bool) {
+async fn reject_snapshot_once(bad_at_its_sender: bool) {
     let (mut cluster, behind, leader, last) = one_far_behind().await;
     // Wait until the remaining log growth is too small to trigger another snapshot.
     let settled = |status: &RaftStatus| status.snapshot_index.is_some_and(|index| last - index < 20);
@@ -215,7 +217,7 @@ async fn refused_once(bad_at_its_sender: bool) {
     journal
         .disproves
         .store(u32::from(bad_at_its_sender), Ordering::SeqCst);
-    let mut doubts = cluster.node(&leader).raft.doubts();
+    let mut doubts = cluster.node(&leader).raft.snapshot_rejections();
     let node = cluster.try_start(&behind).await.unwrap();
     node.journal.disproves.store(1, Ordering::SeqCst);
     cluster.nodes.insert(behind.clone(), node);
@@ -225,7 +227,7 @@ async fn refused_once(bad_at_its_sender: bool) {
         .unwrap()
         .unwrap();
     assert_eq!(cluster.status(&behind).halted, None);
-    cluster.applied(&behind, last).await;
+    cluster.wait_applied(&behind, last).await;
     assert_eq!(cluster.node(&behind).journal.proposals().len(), 100);
     assert_eq!(cluster.status(&behind).halted, None);
     let taken_since = journal.checkpoints.load(Ordering::SeqCst) - taken;
@@ -234,7 +236,7 @@ async fn refused_once(bad_at_its_sender: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_without_room_is_refused_until_there_is_some() {
+async fn a_snapshot_is_rejected_until_there_is_disk_space() {
     let (mut cluster, behind, _, last) = one_far_behind().await;
     let mut options = cluster.options(&behind);
     // Enough for entries, and not for a snapshot of a hundred proposals.
@@ -250,13 +252,13 @@ async fn a_snapshot_without_room_is_refused_until_there_is_some() {
     );
     assert_eq!(cluster.status(&behind).halted, None);
     cluster.free_space(&behind, 1_000_000_000);
-    cluster.applied(&behind, last).await;
+    cluster.wait_applied(&behind, last).await;
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_hands_over_and_resumes_by_itself() {
-    let cluster = TestCluster::formed(3).await;
+async fn a_full_disk_transfers_leadership_and_resumes_automatically() {
+    let cluster = TestCluster::start_formed(3).await;
     cluster.propose("a").await;
     let full = cluster.leader().await;
     cluster.free_space(&full, 1500);
@@ -282,13 +284,13 @@ async fn a_full_disk_hands_over_and_resumes_by_itself() {
             .await
     );
     // The leader reports whose disk is full, and how far behind it is.
-    disk_is_known(&cluster, &full, |disk| {
+    wait_for_disk_report(&cluster, &full, |disk| {
         disk.below_reserve == Some(true) && disk.behind_bytes > Some(0)
     })
     .await;
     cluster.free_space(&full, 1_000_000);
-    cluster.applied(&full, applied.position.index).await;
-    disk_is_known(&cluster, &full, |disk| {
+    cluster.wait_applied(&full, applied.position.index).await;
+    wait_for_disk_report(&cluster, &full, |disk| {
         disk.below_reserve == Some(false) && disk.behind_bytes == Some(0)
     })
     .await;
@@ -296,7 +298,7 @@ async fn a_full_disk_hands_over_and_resumes_by_itself() {
 }
 
 /// Waits until the leader's view of a member's disk satisfies `is`.
-async fn disk_is_known(cluster: &TestCluster, name: &str, is: impl Fn(&MemberDisk) -> bool) {
+async fn wait_for_disk_report(cluster: &TestCluster, name: &str, is: impl Fn(&MemberDisk) -> bool) {
     let raft_id = cluster.status(name).raft_id.expect("a member has an id");
     let end = tokio::time::Instant::now() + TEST_TIMEOUT;
     loop {
@@ -312,7 +314,7 @@ async fn disk_is_known(cluster: &TestCluster, name: &str, is: impl Fn(&MemberDis
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn full_disks_accept_entries_that_free_space() {
-    let cluster = TestCluster::formed(3).await;
+    let cluster = TestCluster::start_formed(3).await;
     cluster.propose("a").await;
     for name in ["n1", "n2", "n3"] {
         cluster.free_space(name, 1500);
@@ -331,13 +333,13 @@ async fn full_disks_accept_entries_that_free_space() {
         .await;
     assert!(matches!(refused, Err(ProposeError::NoSpace)), "{refused:?}");
     let freed = cluster.propose("free everything").await;
-    cluster.applied_everywhere(freed.position.index).await;
+    cluster.wait_applied_everywhere(freed.position.index).await;
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn below_its_second_reserve_a_leader_appends_no_membership() {
-    let cluster = TestCluster::formed(1).await;
+    let cluster = TestCluster::start_formed(1).await;
     let applied = cluster.propose("a").await;
     let learner = || MembershipChange::AddLearner {
         raft_id: RaftId(7),
@@ -350,20 +352,20 @@ async fn below_its_second_reserve_a_leader_appends_no_membership() {
     let full = |full| move |status: &RaftStatus| status.out_of_space == full;
     cluster.free_space("n1", 999);
     cluster.wait("n1", "a full disk", full(true)).await;
-    let refused = node.change_membership(learner(), soon()).await;
+    let refused = node.change_membership(learner(), test_deadline()).await;
     assert!(matches!(refused, Err(MembershipError::NoSpace)), "{refused:?}");
     let status = cluster.status("n1");
     assert_eq!(status.last_log_index, Some(applied.position.index));
     assert_eq!(status.members.len(), 1);
     cluster.free_space("n1", 1_000_000);
     cluster.wait("n1", "some space", full(false)).await;
-    node.change_membership(learner(), soon()).await.unwrap();
+    node.change_membership(learner(), test_deadline()).await.unwrap();
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn below_its_second_reserve_a_node_votes() {
-    let mut cluster = TestCluster::formed(3).await;
+    let mut cluster = TestCluster::start_formed(3).await;
     let leader = cluster.leader().await;
     let mut followers = cluster.nodes.keys().filter(|name| **name != leader).cloned();
     let (full, next) = (followers.next().unwrap(), followers.next().unwrap());
@@ -389,16 +391,16 @@ async fn below_its_second_reserve_a_node_votes() {
 
 /// A leader dies during joint consensus, and the next one finishes the change automatically.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_that_was_left_between_its_steps_is_finished() {
-    let mut cluster = three_and_a_waiting_one().await;
-    cluster.admit();
+async fn a_change_left_in_joint_consensus_is_finished() {
+    let mut cluster = three_nodes_and_one_waiting().await;
+    cluster.allow_joins();
     cluster.start("n4").await;
     let joined = cluster
         .wait("n4", "an id", |status| status.raft_id.is_some())
         .await;
     let raft_id = joined.raft_id.unwrap();
     let applied = cluster.propose("a").await;
-    cluster.applied("n4", applied.position.index).await;
+    cluster.wait_applied("n4", applied.position.index).await;
 
     // Completely full disks keep the first step from being committed.
     let leader = cluster.leader().await;
@@ -413,7 +415,7 @@ async fn a_change_that_was_left_between_its_steps_is_finished() {
     }
     let node = cluster.node(&leader).raft.clone();
     let promoting = tokio::spawn(async move {
-        node.change_membership(MembershipChange::Promote { raft_id }, soon())
+        node.change_membership(MembershipChange::Promote { raft_id }, test_deadline())
             .await
     });
     cluster.wait(&leader, "the first step", RaftStatus::joint).await;
@@ -442,8 +444,8 @@ async fn a_change_that_was_left_between_its_steps_is_finished() {
 /// An ordinary entry is uncommitted when all disks fall below their reserve: it does not hold up what
 /// frees them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_ordinary_entry_does_not_hold_up_what_frees_full_disks() {
-    let mut cluster = TestCluster::formed(3).await;
+async fn an_ordinary_entry_does_not_block_entries_that_free_space() {
+    let mut cluster = TestCluster::start_formed(3).await;
     cluster.propose("a").await;
     let leader = cluster.leader().await;
     let mut others = ["n1", "n2", "n3"].to_vec();
@@ -483,7 +485,7 @@ async fn an_ordinary_entry_does_not_hold_up_what_frees_full_disks() {
         cluster.nodes.insert((*name).to_owned(), node);
     }
     let freed = cluster.propose("free everything").await;
-    cluster.applied_everywhere(freed.position.index).await;
+    cluster.wait_applied_everywhere(freed.position.index).await;
     for node in cluster.nodes.values() {
         let proposals = node.journal.proposals();
         assert_eq!(proposals, ["a", "ordinary", "free everything"]);
@@ -522,8 +524,8 @@ async fn an_ordinary_entry_does_not_hold_up_what_frees_full_disks() {
 
 /// A leader with space does not append what its full followers would refuse.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_with_space_looks_at_its_followers_disks() {
-    let cluster = TestCluster::formed(3).await;
+async fn a_leader_with_space_checks_its_followers_disks() {
+    let cluster = TestCluster::start_formed(3).await;
     cluster.propose("a").await;
     let leader = cluster.leader().await;
     for name in ["n1", "n2", "n3"].iter().filter(|name| **name != leader) {
@@ -542,6 +544,6 @@ async fn a_leader_with_space_looks_at_its_followers_disks() {
     let refused = node.propose(term, Bytes::from_static(b"x")).await;
     assert!(matches!(refused, Err(ProposeError::NoSpace)), "{refused:?}");
     let freed = cluster.propose("free everything").await;
-    cluster.applied_everywhere(freed.position.index).await;
+    cluster.wait_applied_everywhere(freed.position.index).await;
     cluster.stop().await;
 }

@@ -1,20 +1,20 @@
 //! Tests of bootstrap, replication and failover.
 
-use crate::support::{TEST_TIMEOUT, TestCluster, soon};
+use crate::support::{TEST_TIMEOUT, TestCluster, test_deadline};
 use bytes::Bytes;
 use conclave_raft::node::{ProposeError, Role};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_form_a_cluster_and_apply_the_same_entries() {
-    let cluster = TestCluster::formed(3).await;
+    let cluster = TestCluster::start_formed(3).await;
     let ids: Vec<_> = ["n1", "n2", "n3"].map(|name| cluster.raft_id(name).0).into();
     assert_eq!(ids, [1, 2, 3]);
     let first = cluster.propose("a").await;
     assert_eq!(first.response, "number 1");
     let second = cluster.propose("b").await;
     assert!(second.position.index > first.position.index);
-    cluster.applied_everywhere(second.position.index).await;
+    cluster.wait_applied_everywhere(second.position.index).await;
     for node in cluster.nodes.values() {
         assert_eq!(node.journal.proposals(), ["a", "b"]);
     }
@@ -30,16 +30,16 @@ async fn three_nodes_form_a_cluster_and_apply_the_same_entries() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_node_forms_a_cluster() {
-    let cluster = TestCluster::formed(1).await;
+    let cluster = TestCluster::start_formed(1).await;
     cluster.propose("alone").await;
     let leader = &cluster.node("n1").raft;
-    assert!(leader.read_index(soon()).await.unwrap() >= 1);
+    assert!(leader.read_index(test_deadline()).await.unwrap() >= 1);
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_leader_of_the_term_proposes() {
-    let cluster = TestCluster::formed(3).await;
+    let cluster = TestCluster::start_formed(3).await;
     let leader = cluster.leader().await;
     let term = cluster.status(&leader).term;
     let refused = cluster
@@ -62,14 +62,14 @@ async fn only_the_leader_of_the_term_proposes() {
         "{refused:?}"
     );
     let applied = cluster.propose("y").await;
-    cluster.applied_everywhere(applied.position.index).await;
+    cluster.wait_applied_everywhere(applied.position.index).await;
     assert_eq!(cluster.node(follower).journal.proposals(), ["y"]);
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_proposals_of_one_caller_keep_their_order() {
-    let cluster = TestCluster::formed(3).await;
+    let cluster = TestCluster::start_formed(3).await;
     // A leader takes proposals once a quorum has acknowledged it.
     cluster.propose("first").await;
     let leader = cluster.leader().await;
@@ -85,7 +85,7 @@ async fn concurrent_proposals_of_one_caller_keep_their_order() {
             .all(|pair| pair[0].position.index < pair[1].position.index)
     );
     cluster
-        .applied_everywhere(applied.last().unwrap().position.index)
+        .wait_applied_everywhere(applied.last().unwrap().position.index)
         .await;
     for node in cluster.nodes.values() {
         assert_eq!(node.journal.proposals()[1..], payloads);
@@ -95,13 +95,13 @@ async fn concurrent_proposals_of_one_caller_keep_their_order() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_entries_reach_every_node() {
-    let cluster = TestCluster::formed(3).await;
+    let cluster = TestCluster::start_formed(3).await;
     let large = "x".repeat(6 * 1024 * 1024);
     let mut last = 0;
     for _ in 0..4 {
         last = cluster.propose(&large).await.position.index;
     }
-    cluster.applied_everywhere(last).await;
+    cluster.wait_applied_everywhere(last).await;
     for node in cluster.nodes.values() {
         assert_eq!(node.journal.proposals().len(), 4);
         assert!(
@@ -116,21 +116,21 @@ async fn large_entries_reach_every_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_leader_is_replaced_and_returns_as_a_follower() {
-    let mut cluster = TestCluster::formed(3).await;
+    let mut cluster = TestCluster::start_formed(3).await;
     cluster.propose("before").await;
     let leader = cluster.leader().await;
     cluster.kill(&leader).await;
     let after = cluster.propose("after").await;
     cluster.start(&leader).await;
-    cluster.applied(&leader, after.position.index).await;
+    cluster.wait_applied(&leader, after.position.index).await;
     assert_eq!(cluster.node(&leader).journal.proposals(), ["before", "after"]);
     cluster.leader().await;
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_outlives_the_restart_of_all_its_nodes() {
-    let mut cluster = TestCluster::formed(3).await;
+async fn a_cluster_survives_a_restart_of_all_nodes() {
+    let mut cluster = TestCluster::start_formed(3).await;
     let formed = cluster.status("n1").cluster_id;
     for number in 0..20 {
         cluster.propose(&format!("p{number}")).await;
@@ -142,7 +142,7 @@ async fn a_cluster_outlives_the_restart_of_all_its_nodes() {
         cluster.start(name).await;
     }
     let last = cluster.propose("p20").await;
-    cluster.applied_everywhere(last.position.index).await;
+    cluster.wait_applied_everywhere(last.position.index).await;
     for (name, node) in &cluster.nodes {
         assert_eq!(node.journal.proposals().len(), 21, "{name}");
         assert_eq!(cluster.status(name).cluster_id, formed);
@@ -152,14 +152,19 @@ async fn a_cluster_outlives_the_restart_of_all_its_nodes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_index_needs_a_quorum() {
-    let mut cluster = TestCluster::formed(3).await;
+    let mut cluster = TestCluster::start_formed(3).await;
     let applied = cluster.propose("a").await;
     let leader = cluster.leader().await;
-    let index = cluster.node(&leader).raft.read_index(soon()).await.unwrap();
+    let index = cluster
+        .node(&leader)
+        .raft
+        .read_index(test_deadline())
+        .await
+        .unwrap();
     assert!(index >= applied.position.index);
     for name in ["n1", "n2", "n3"] {
         if name != leader {
-            let refused = cluster.node(name).raft.read_index(soon()).await;
+            let refused = cluster.node(name).raft.read_index(test_deadline()).await;
             assert!(matches!(refused, Err(ProposeError::NotLeader { .. })));
             cluster.kill(name).await;
         }
@@ -170,8 +175,8 @@ async fn a_read_index_needs_a_quorum() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_stops_hands_over_first() {
-    let mut cluster = TestCluster::formed(3).await;
+async fn a_stopping_leader_transfers_leadership_first() {
+    let mut cluster = TestCluster::start_formed(3).await;
     let leader = cluster.leader().await;
     let stopping = cluster.nodes.remove(&leader).unwrap();
     let mut own = stopping.raft.status();
@@ -184,12 +189,12 @@ async fn a_leader_that_stops_hands_over_first() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_answer_each_others_calls() {
-    let cluster = TestCluster::formed(3).await;
+async fn nodes_respond_to_each_others_calls() {
+    let cluster = TestCluster::start_formed(3).await;
     let to = cluster.raft_id("n2");
     let caller = &cluster.node("n1").raft;
     let answer = caller
-        .call(to, Bytes::from_static(b"hello"), soon())
+        .call(to, Bytes::from_static(b"hello"), test_deadline())
         .await
         .unwrap();
     assert_eq!(answer, "n1:hello");
@@ -197,21 +202,23 @@ async fn nodes_answer_each_others_calls() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_ordinary_stop_is_no_halt() {
-    let mut cluster = TestCluster::formed(1).await;
+async fn an_ordinary_stop_is_not_a_halt() {
+    let mut cluster = TestCluster::start_formed(1).await;
     let node = cluster.nodes.remove("n1").unwrap();
     let status = node.raft.status();
-    node.raft.shutdown(soon() - tokio::time::Instant::now()).await;
+    node.raft
+        .shutdown(test_deadline() - tokio::time::Instant::now())
+        .await;
     assert_eq!(status.borrow().halted, None);
     node.raft.halt("too late".into());
     assert_eq!(status.borrow().halted, None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_whom_nobody_answers_stops_without_waiting() {
-    let mut cluster = TestCluster::formed(3).await;
+async fn an_isolated_leader_stops_without_waiting() {
+    let mut cluster = TestCluster::start_formed(3).await;
     let applied = cluster.propose("a").await;
-    cluster.applied_everywhere(applied.position.index).await;
+    cluster.wait_applied_everywhere(applied.position.index).await;
     let leader = cluster.leader().await;
     for name in ["n1", "n2", "n3"].into_iter().filter(|name| *name != leader) {
         cluster.kill(name).await;

@@ -20,7 +20,7 @@ fn open(directory: &Path) -> io::Result<LogStore> {
 }
 
 /// A log of [`ENTRIES`] entries, each written by a sync of its own.
-async fn written(directory: &Path, entry_bytes: usize) {
+async fn write_log(directory: &Path, entry_bytes: usize) {
     let mut store = open(directory).unwrap();
     for index in 0..ENTRIES {
         let entry = proposal(1, index, vec![index as u8; entry_bytes]);
@@ -59,7 +59,7 @@ fn flip(path: &Path, at: usize) {
 }
 
 #[track_caller]
-fn assert_refused(directory: &Path, names: &Path) {
+fn assert_rejected(directory: &Path, names: &Path) {
     let error = open(directory).err().expect("damage is refused").to_string();
     assert!(error.contains(names.to_str().unwrap()), "{error}");
 }
@@ -74,9 +74,9 @@ fn copy(from: &Path) -> tempfile::TempDir {
 }
 
 #[tokio::test]
-async fn what_was_written_is_there_after_a_restart() {
+async fn written_entries_survive_a_restart() {
     let folder = tempfile::tempdir().unwrap();
-    written(folder.path(), 100).await;
+    write_log(folder.path(), 100).await;
     let mut store = open(folder.path()).unwrap();
     store.save_vote(&Vote::new(4, 2)).await.unwrap();
     store.purge(LogId::new_term_index(1, 49)).await.unwrap();
@@ -93,9 +93,9 @@ async fn what_was_written_is_there_after_a_restart() {
 }
 
 #[tokio::test]
-async fn a_torn_tail_is_cut_off_and_the_log_goes_on() {
+async fn a_torn_tail_is_truncated_and_appends_resume() {
     let folder = tempfile::tempdir().unwrap();
-    written(folder.path(), 1000).await;
+    write_log(folder.path(), 1000).await;
     for cut_bytes in [1, 3, 500, 1000, 1100, 5000] {
         let torn = copy(folder.path());
         let path = newest(torn.path());
@@ -129,7 +129,7 @@ async fn a_torn_tail_is_cut_off_and_the_log_goes_on() {
 #[tokio::test]
 async fn a_flipped_bit_in_the_last_write_is_a_torn_tail() {
     let folder = tempfile::tempdir().unwrap();
-    written(folder.path(), 1000).await;
+    write_log(folder.path(), 1000).await;
     let path = newest(folder.path());
     let length = fs::metadata(&path).unwrap().len();
     flip(&path, length as usize - 500);
@@ -140,10 +140,10 @@ async fn a_flipped_bit_in_the_last_write_is_a_torn_tail() {
 }
 
 #[tokio::test]
-async fn a_flipped_bit_before_the_tail_refuses_to_start_and_names_the_file() {
+async fn a_flipped_bit_before_the_tail_fails_startup_and_names_the_file() {
     for entry_bytes in [10, 1000] {
         let folder = tempfile::tempdir().unwrap();
-        written(folder.path(), entry_bytes).await;
+        write_log(folder.path(), entry_bytes).await;
         let length = fs::metadata(newest(folder.path())).unwrap().len();
         // Also where a length field is hit, and within the last block of the file.
         for at in [
@@ -159,48 +159,48 @@ async fn a_flipped_bit_before_the_tail_refuses_to_start_and_names_the_file() {
             let damaged = copy(folder.path());
             let path = newest(damaged.path());
             flip(&path, at as usize);
-            assert_refused(damaged.path(), &path);
+            assert_rejected(damaged.path(), &path);
         }
     }
 }
 
 /// Enough for several segments.
-async fn with_segments(directory: &Path) {
-    written(directory, 200_000).await;
+async fn write_several_segments(directory: &Path) {
+    write_log(directory, 200_000).await;
     assert!(segments(directory).len() > 3);
 }
 
 #[tokio::test]
-async fn a_damaged_or_missing_file_refuses_to_start_and_is_named() {
+async fn a_corrupt_or_missing_file_fails_startup_and_is_named() {
     let folder = tempfile::tempdir().unwrap();
-    with_segments(folder.path()).await;
+    write_several_segments(folder.path()).await;
     let count = segments(folder.path()).len();
     for number in [0, count / 2, count - 1] {
         if number < count - 1 {
             let flipped = copy(folder.path());
             let path = segments(flipped.path()).remove(number);
             flip(&path, 100_000);
-            assert_refused(flipped.path(), &path);
+            assert_rejected(flipped.path(), &path);
             // The file has the right length, but only zeros.
             let zeroed = copy(folder.path());
             let path = segments(zeroed.path()).remove(number);
             let length = fs::metadata(&path).unwrap().len() as usize;
             fs::write(&path, vec![0; length]).unwrap();
-            assert_refused(zeroed.path(), &path);
+            assert_rejected(zeroed.path(), &path);
         }
         let missing = copy(folder.path());
         let path = segments(missing.path()).remove(number);
         fs::remove_file(&path).unwrap();
-        assert_refused(missing.path(), &path);
+        assert_rejected(missing.path(), &path);
     }
     let mark = |directory: &Path| directory.join("CURRENT");
     let missing = copy(folder.path());
     fs::remove_file(mark(missing.path())).unwrap();
-    assert_refused(missing.path(), &mark(missing.path()));
+    assert_rejected(missing.path(), &mark(missing.path()));
     for at in [0, 13, 20] {
         let flipped = copy(folder.path());
         flip(&mark(flipped.path()), at);
-        assert_refused(flipped.path(), &mark(flipped.path()));
+        assert_rejected(flipped.path(), &mark(flipped.path()));
     }
 }
 
@@ -213,9 +213,9 @@ fn bytes_in(directory: &Path) -> u64 {
 }
 
 #[tokio::test]
-async fn purged_entries_give_their_space_back() {
+async fn purging_frees_disk_space() {
     let folder = tempfile::tempdir().unwrap();
-    with_segments(folder.path()).await;
+    write_several_segments(folder.path()).await;
     let before = segments(folder.path()).len();
     let mut store = open(folder.path()).unwrap();
     store.purge(LogId::new_term_index(1, 99)).await.unwrap();
@@ -234,7 +234,7 @@ async fn purged_entries_give_their_space_back() {
 #[tokio::test]
 async fn the_next_start_reclaims_space_left_at_shutdown() {
     let folder = tempfile::tempdir().unwrap();
-    with_segments(folder.path()).await;
+    write_several_segments(folder.path()).await;
     let engine = Arc::new(SegmentEngine::open(folder.path()).unwrap());
     let mut store = LogStore::open(engine.clone(), options()).unwrap();
     let before = bytes_in(folder.path());
@@ -250,7 +250,7 @@ async fn the_next_start_reclaims_space_left_at_shutdown() {
 }
 
 #[tokio::test]
-async fn a_directory_is_open_once() {
+async fn a_directory_cannot_be_opened_twice() {
     let folder = tempfile::tempdir().unwrap();
     let store = open(folder.path()).unwrap();
     assert!(open(folder.path()).is_err());

@@ -5,10 +5,10 @@ use crate::support::{Journal, append, open, options, proposal};
 use bytes::Bytes;
 use conclave_raft::{
     storage::{
-        abandoned_log::AbandonedLog,
-        engine::{Batch, Durability, LogEngine, Visit},
+        engine::{Batch, Durability, LogEngine, ScanVisitor},
         fatal::OnFatal,
         log_store::{LogStore, LogStoreOptions},
+        offline_log::OfflineLog,
         simulated_engine::SimulatedEngine,
     },
     types::{Entry, LogId, Vote},
@@ -59,7 +59,7 @@ impl LogEngine for GatedEngine {
         self.engine.get(key)
     }
 
-    fn scan(&self, keys: Range<Bytes>, visit: &mut Visit<'_>) -> io::Result<()> {
+    fn scan(&self, keys: Range<Bytes>, visit: &mut ScanVisitor<'_>) -> io::Result<()> {
         self.engine.scan(keys, visit)
     }
 
@@ -139,7 +139,7 @@ async fn the_commit_index_is_written_with_the_next_append_or_at_shutdown() {
 }
 
 #[tokio::test]
-async fn a_power_cut_forgets_what_was_not_synced_and_nothing_else() {
+async fn a_power_cut_loses_only_unsynced_writes() {
     let engine = GatedEngine::default();
     engine.open_gate();
     let mut store = open(&engine);
@@ -214,7 +214,7 @@ async fn a_failed_sync_is_fatal_and_never_retried() {
 }
 
 #[tokio::test]
-async fn a_failed_sync_is_fatal_where_only_space_is_given_back() {
+async fn a_failed_sync_is_fatal_while_reclaiming_space() {
     let gated = GatedEngine::default();
     gated.open_gate();
     let (said, heard) = mpsc::channel();
@@ -292,7 +292,7 @@ async fn one_entry_larger_than_every_limit_still_passes() {
 }
 
 #[tokio::test]
-async fn sizes_say_what_can_be_purged() {
+async fn sizes_determine_what_can_be_purged() {
     let mut store = open(&SimulatedEngine::default());
     let sized = (0..10).map(|index| proposal(1, index, vec![0; 100])).collect();
     append(&mut store, sized).await.await.unwrap().unwrap();
@@ -347,7 +347,7 @@ async fn the_log_position_after_a_snapshot_survives_a_power_cut() {
 }
 
 #[tokio::test]
-async fn a_hole_is_never_made() {
+async fn an_append_cannot_leave_a_gap() {
     let mut store = open(&SimulatedEngine::default());
     append(&mut store, vec![proposal(1, 0, "a")])
         .await
@@ -360,7 +360,7 @@ async fn a_hole_is_never_made() {
 }
 
 #[tokio::test]
-async fn a_damaged_or_missing_entry_refuses_to_start_and_is_named() {
+async fn a_corrupt_or_missing_entry_fails_startup_and_is_named() {
     let engine = SimulatedEngine::default();
     let mut store = open(&engine);
     let all = (0..5).map(|index| proposal(1, index, "x")).collect();
@@ -408,9 +408,9 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 /// The log's observable state: the first index, the terms of the entries, and the vote's term.
-type Found = (u64, Vec<u64>, Option<u64>);
+type ObservedLog = (u64, Vec<u64>, Option<u64>);
 
-async fn found(store: &mut LogStore) -> Found {
+async fn observe(store: &mut LogStore) -> ObservedLog {
     let purged = store.get_log_state().await.unwrap().last_purged_log_id;
     let terms = entries(store, 0..u64::MAX)
         .await
@@ -426,7 +426,7 @@ async fn found(store: &mut LogStore) -> Found {
 }
 
 #[tokio::test]
-async fn an_abandoned_log_brings_a_state_up_to_date() {
+async fn an_offline_log_brings_a_state_up_to_date() {
     let engine = SimulatedEngine::default();
     let mut store = open(&engine);
     // Enough for several apply batches, which are limited in bytes.
@@ -434,7 +434,7 @@ async fn an_abandoned_log_brings_a_state_up_to_date() {
     let appended = append(&mut store, entries.collect()).await;
     appended.await.unwrap().unwrap();
     let (log, journal) = (
-        AbandonedLog::read(Arc::new(engine.clone())).unwrap(),
+        OfflineLog::read(Arc::new(engine.clone())).unwrap(),
         Journal::default(),
     );
     for _ in 0..2 {
@@ -445,7 +445,7 @@ async fn an_abandoned_log_brings_a_state_up_to_date() {
     assert_eq!(journal.read(|state| state.batches.clone()), [4, 4, 1, 0]);
 
     store.purge(LogId::new_term_index(1, 3)).await.unwrap();
-    let purged = AbandonedLog::read(Arc::new(engine.clone())).unwrap();
+    let purged = OfflineLog::read(Arc::new(engine.clone())).unwrap();
     let refused = purged.apply_to(&Journal::default()).unwrap_err();
     assert!(refused.to_string().contains("was lost"), "{refused}");
 }
@@ -461,8 +461,8 @@ proptest! {
         runtime.block_on(async {
             let engine = SimulatedEngine::default();
             let mut store = open(&engine);
-            let (mut first, mut terms, mut vote): Found = (0, Vec::new(), None);
-            let mut possible: Vec<Found> = vec![(first, terms.clone(), vote)];
+            let (mut first, mut terms, mut vote): ObservedLog = (0, Vec::new(), None);
+            let mut possible: Vec<ObservedLog> = vec![(first, terms.clone(), vote)];
             for (term, step) in (1..).zip(steps) {
                 let end = first + terms.len() as u64;
                 match step {
@@ -499,8 +499,8 @@ proptest! {
                 }
                 possible.push((first, terms.clone(), vote));
             }
-            prop_assert_eq!(found(&mut store).await, (first, terms, vote));
-            let after = found(&mut open(&engine.crash())).await;
+            prop_assert_eq!(observe(&mut store).await, (first, terms, vote));
+            let after = observe(&mut open(&engine.crash())).await;
             prop_assert!(possible.contains(&after), "{:?} is none of {:?}", after, possible);
             Ok(())
         })?;

@@ -23,7 +23,7 @@ fn synced_appends() {
     let key = |index: u64| Bytes::from([&b"entry/"[..], &index.to_be_bytes()].concat());
     for round in 0..ROUNDS as u64 {
         let indexes = round * APPENDS..(round + 1) * APPENDS;
-        say("segments", indexes.clone(), |index| {
+        measure_and_print("segments", indexes.clone(), |index| {
             let mut batch = Batch::default();
             batch.put(key(index), vec![index as u8; ENTRY_BYTES]);
             segments.write(batch, Durability::Synced).unwrap();
@@ -32,7 +32,7 @@ fn synced_appends() {
             .write(purged(&key(0), &key(indexes.start)), Durability::Buffered)
             .unwrap();
         segments.reclaim(key(0)..key(1)).unwrap();
-        say("rocksdb", indexes, |index| {
+        measure_and_print("rocksdb", indexes, |index| {
             let value = vec![index as u8; ENTRY_BYTES];
             rocksdb.put_opt(key(index), value, &synced).unwrap();
         });
@@ -45,7 +45,7 @@ fn purged(from: &Bytes, to: &Bytes) -> Batch {
     batch
 }
 
-fn say(what: &str, indexes: std::ops::Range<u64>, mut append: impl FnMut(u64)) {
+fn measure_and_print(what: &str, indexes: std::ops::Range<u64>, mut append: impl FnMut(u64)) {
     let mut times: Vec<Duration> = indexes
         .map(|index| {
             let began = Instant::now();

@@ -62,7 +62,7 @@ async fn applies_are_bounded_in_bytes() {
 
 /// The kernel would report success the second time, without having written anything.
 #[tokio::test]
-async fn a_failed_flush_of_the_state_is_fatal_and_not_tried_again() {
+async fn a_failed_flush_of_the_state_is_fatal_and_never_retried() {
     let folder = tempfile::tempdir().unwrap();
     let journal = Arc::new(Journal::default());
     journal.failing_flushes.store(1, Ordering::SeqCst);
@@ -87,7 +87,7 @@ async fn a_failed_flush_of_the_state_is_fatal_and_not_tried_again() {
 }
 
 #[tokio::test]
-async fn a_snapshot_contains_exactly_what_it_names_although_writes_go_on() {
+async fn a_snapshot_matches_its_position_despite_concurrent_writes() {
     let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (_, _, _, mut leader) = adapter(from.path());
     apply(&mut leader, vec![proposal(1, 0, "a"), proposal(1, 1, "b")]).await;
@@ -137,7 +137,7 @@ async fn a_snapshot_that_fails_verification_leaves_everything_as_it_was() {
 }
 
 #[tokio::test]
-async fn apply_takes_no_snapshot_in_place_of_a_damaged_one() {
+async fn apply_takes_no_snapshot_to_replace_a_corrupt_one() {
     let folder = tempfile::tempdir().unwrap();
     let (_, _, _, mut adapter) = adapter(folder.path());
     apply(&mut adapter, vec![proposal(1, 0, "a")]).await;

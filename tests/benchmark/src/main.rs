@@ -16,7 +16,7 @@
 //! | `summary` | the summary at the top of the report |
 //! | `progress` | progress messages |
 
-mod machine;
+mod host;
 mod measure;
 mod options;
 mod parts;
@@ -35,7 +35,7 @@ use std::process::ExitCode;
 static ALLOCATOR: MiMalloc = MiMalloc;
 
 /// Why a measurement could not be taken.
-type Failure = Box<dyn std::error::Error + Send + Sync>;
+type BenchmarkError = Box<dyn std::error::Error + Send + Sync>;
 
 fn main() -> ExitCode {
     let command = Command::parse();
@@ -43,7 +43,7 @@ fn main() -> ExitCode {
     let done = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
-        .map_err(Failure::from)
+        .map_err(BenchmarkError::from)
         .and_then(|runtime| runtime.block_on(parts::run(command)));
     match done {
         Ok(()) => ExitCode::SUCCESS,

@@ -133,7 +133,7 @@ pub struct Setup {
 
 impl Options {
     /// Whether a benchmark is selected.
-    pub fn wants(&self, part: Part) -> bool {
+    pub fn is_selected(&self, part: Part) -> bool {
         self.only.is_empty() || self.only.contains(&part)
     }
 }

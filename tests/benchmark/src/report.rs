@@ -2,10 +2,10 @@
 //! preserved, as are the sections that this run does not measure.
 
 use crate::{
-    Failure,
-    machine::{self, Provenance},
+    BenchmarkError,
+    host::{self, Provenance},
     options::Setup,
-    summary::{self, Line},
+    summary::{self, SummaryLine},
 };
 use std::{fmt::Write, fs, ops::Range, path::Path};
 
@@ -24,7 +24,7 @@ pub struct Section {
     pub name: &'static str,
     pub tables: Vec<Table>,
     /// The section's lines in the summary.
-    pub lines: Vec<Line>,
+    pub lines: Vec<SummaryLine>,
 }
 
 /// A Markdown table with remarks.
@@ -106,15 +106,15 @@ impl<'s> Report<'s> {
     ///
     /// # Errors
     /// Fails if a program's version cannot be read, or as [`Self::write`] does.
-    pub fn begin(setup: &'s Setup) -> Result<Self, Failure> {
+    pub fn begin(setup: &'s Setup) -> Result<Self, BenchmarkError> {
         fs::create_dir_all(&setup.folder)?;
         let mut table = Table::new(&["what", "which"]);
-        for (name, fact) in machine::facts(setup)? {
+        for (name, fact) in host::facts(setup)? {
             table.row([name.to_owned(), fact]);
         }
         let report = Self {
             path: &setup.report,
-            provenance: machine::provenance()?,
+            provenance: host::provenance()?,
         };
         report.write(&Section::new("machine", vec![table]))?;
         Ok(report)
@@ -124,7 +124,7 @@ impl<'s> Report<'s> {
     ///
     /// # Errors
     /// Fails if the file cannot be read or written, or lacks the section's markers.
-    pub fn write(&self, section: &Section) -> Result<(), Failure> {
+    pub fn write(&self, section: &Section) -> Result<(), BenchmarkError> {
         let text = section.text(&self.provenance);
         println!("\n## {}\n{text}", section.name);
         let path = self.path;
@@ -141,22 +141,22 @@ impl<'s> Report<'s> {
 
 /// Returns the document with this section replaced, or the name of the missing markers.
 fn with_section(document: &str, section: &Section, text: &str, began: &str) -> Result<String, &'static str> {
-    let document = replaced(document, section.name, text).ok_or(section.name)?;
+    let document = replace_section(document, section.name, text).ok_or(section.name)?;
     if section.lines.is_empty() {
         return Ok(document);
     }
-    let summary = &document[between(&document, SUMMARY).ok_or(SUMMARY)?];
-    let summary = summary::renewed(summary, &section.lines, began);
-    replaced(&document, SUMMARY, &summary).ok_or(SUMMARY)
+    let summary = &document[section_range(&document, SUMMARY).ok_or(SUMMARY)?];
+    let summary = summary::update_summary(summary, &section.lines, began);
+    replace_section(&document, SUMMARY, &summary).ok_or(SUMMARY)
 }
 
-fn replaced(document: &str, name: &str, text: &str) -> Option<String> {
-    let Range { start, end } = between(document, name)?;
+fn replace_section(document: &str, name: &str, text: &str) -> Option<String> {
+    let Range { start, end } = section_range(document, name)?;
     Some(format!("{}{text}{}", &document[..start], &document[end..]))
 }
 
 /// Returns the byte range between a section's markers.
-fn between(document: &str, name: &str) -> Option<Range<usize>> {
+fn section_range(document: &str, name: &str) -> Option<Range<usize>> {
     let (begin, end) = (format!("<!-- begin {name} -->\n"), format!("<!-- end {name} -->"));
     let from = document.find(&begin)? + begin.len();
     Some(from..from + document[from..].find(&end)?)
@@ -170,15 +170,15 @@ mod tests {
     fn only_text_between_the_markers_is_replaced() {
         let document = "by hand\n<!-- begin put -->\nold\n<!-- end put -->\nby hand\n<!-- begin get -->\nold\n<!-- end get -->\n";
         let expected = document.replacen("old", "new", 1);
-        assert_eq!(replaced(document, "put", "new\n"), Some(expected));
-        assert_eq!(replaced(document, "poll", "new\n"), None);
+        assert_eq!(replace_section(document, "put", "new\n"), Some(expected));
+        assert_eq!(replace_section(document, "poll", "new\n"), None);
     }
 
     #[test]
     fn the_document_has_markers_for_every_part() {
         let document = include_str!("../../../docs/dev/benchmark-report.md");
         for name in crate::parts::SECTIONS {
-            assert!(replaced(document, name, "").is_some(), "{name}");
+            assert!(replace_section(document, name, "").is_some(), "{name}");
         }
     }
 }

@@ -4,8 +4,8 @@
 use crate::report::Table;
 
 /// One line of the summary.
-pub struct Line {
-    pub about: About,
+pub struct SummaryLine {
+    pub about: SummarySubject,
     /// The size of the data set.
     pub secrets: usize,
     pub found: String,
@@ -16,7 +16,7 @@ pub struct Line {
 
 /// The subject of a summary line, in the table's order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum About {
+pub enum SummarySubject {
     PutsAtLeader,
     PutsAtAll,
     GetsAtLeader,
@@ -29,35 +29,41 @@ pub enum About {
     Memory,
 }
 
-const LINES: [(About, &str); 10] = [
-    (About::PutsAtLeader, "[puts](#put) at the leader"),
-    (About::PutsAtAll, "[puts](#put) at all three nodes"),
+const LINES: [(SummarySubject, &str); 10] = [
+    (SummarySubject::PutsAtLeader, "[puts](#put) at the leader"),
+    (SummarySubject::PutsAtAll, "[puts](#put) at all three nodes"),
     (
-        About::GetsAtLeader,
+        SummarySubject::GetsAtLeader,
         "[gets](#get) at the leader, each audited by a quorum before the response",
     ),
-    (About::GetsAtAll, "[gets](#get) at all three nodes, also audited"),
     (
-        About::Polls,
+        SummarySubject::GetsAtAll,
+        "[gets](#get) at all three nodes, also audited",
+    ),
+    (
+        SummarySubject::Polls,
         "[polls](#poll) that find nothing new, at one follower",
     ),
     (
-        About::HalfOfHighest,
+        SummarySubject::HalfOfHighest,
         "p99 of puts at [half of the highest rate](#latency-at-half-of-the-highest-rate)",
     ),
     (
-        About::VaultPuts,
+        SummarySubject::VaultPuts,
         "[puts through Vault's API](#beside-openbao) at the leader",
     ),
     (
-        About::VaultGets,
+        SummarySubject::VaultGets,
         "[gets through Vault's API](#beside-openbao) at the leader",
     ),
     (
-        About::Many,
+        SummarySubject::Many,
         "puts and gets at the leader, polls at one follower, with [many secrets](#a-million-secrets)",
     ),
-    (About::Memory, "[memory](#a-million-secrets) of the largest node"),
+    (
+        SummarySubject::Memory,
+        "[memory](#a-million-secrets) of the largest node",
+    ),
 ];
 
 const HEADINGS: [&str; 6] = [
@@ -70,7 +76,7 @@ const HEADINGS: [&str; 6] = [
 ];
 
 /// Returns the summary with these lines replacing the old ones on the same subjects.
-pub fn renewed(summary: &str, lines: &[Line], began: &str) -> String {
+pub fn update_summary(summary: &str, lines: &[SummaryLine], began: &str) -> String {
     let mut table = Table::new(&HEADINGS);
     for (about, what) in LINES {
         let before = summary.lines().map(cells).find(|cells| cells[0] == what);
@@ -100,8 +106,8 @@ fn cells(line: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn line(about: About, found: &str) -> Line {
-        Line {
+    fn line(about: SummarySubject, found: &str) -> SummaryLine {
+        SummaryLine {
             about,
             secrets: 20_000,
             found: found.to_owned(),
@@ -111,10 +117,13 @@ mod tests {
     }
 
     #[test]
-    fn a_run_replaces_its_own_lines_and_each_says_when() {
-        let first = [line(About::Polls, "many"), line(About::PutsAtLeader, "few")];
-        let first = renewed("", &first, "monday");
-        let second = renewed(&first, &[line(About::PutsAtLeader, "more")], "tuesday");
+    fn a_run_replaces_only_its_own_lines_and_dates_them() {
+        let first = [
+            line(SummarySubject::Polls, "many"),
+            line(SummarySubject::PutsAtLeader, "few"),
+        ];
+        let first = update_summary("", &first, "monday");
+        let second = update_summary(&first, &[line(SummarySubject::PutsAtLeader, "more")], "tuesday");
         assert_eq!(
             second,
             first.replace("few |  |  | monday", "more |  |  | tuesday")

@@ -32,7 +32,7 @@ pub struct FaultLayer {
 
 /// A change that a simulated power cut undid. Paths are relative to the data directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Lost {
+pub enum LostChange {
     /// Unsynced bytes at the end of a file were lost.
     Bytes { file: PathBuf, bytes: u64 },
     /// Unsynced overwrites within a file were reverted.
@@ -46,11 +46,11 @@ pub enum Lost {
 impl FaultLayer {
     /// Sets up the layer in `folder`, the parent of the node's data directory.
     pub fn new(folder: &Path) -> Self {
-        Self::with_notes_in(folder, folder)
+        Self::with_journal_in(folder, folder)
     }
 
     /// Like [`Self::new`], but records syncs in `notes`. Use it if the node's file system can fill up.
-    pub fn with_notes_in(folder: &Path, notes: &Path) -> Self {
+    pub fn with_journal_in(folder: &Path, notes: &Path) -> Self {
         let layer = Self {
             library: folder.join("faults.so"),
             synced: notes.join("synced.records"),
@@ -99,7 +99,7 @@ impl FaultLayer {
         // List the files before reading the journal. A directory sync after a file's deletion cannot list
         // that file.
         let kept = files_below(&self.removed).expect("the directory is accessible");
-        let synced = Synced::read(&self.synced);
+        let synced = SyncJournal::read(&self.synced);
         let named: HashSet<FileIdentity> = synced
             .directories
             .values()
@@ -114,8 +114,8 @@ impl FaultLayer {
     /// Reduces a data directory to what is certain to survive a power cut: each directory's names at its last
     /// sync, and each file's synced bytes. The data directory itself counts as durable. The node must have
     /// been killed.
-    pub fn lose_what_was_not_synced(&self, data_dir: &Path) -> Vec<Lost> {
-        let synced = Synced::read(&self.synced);
+    pub fn discard_unsynced(&self, data_dir: &Path) -> Vec<LostChange> {
+        let synced = SyncJournal::read(&self.synced);
         assert!(
             !synced.files.is_empty(),
             "the library was not preloaded: nothing was ever synced"
@@ -135,22 +135,22 @@ impl FaultLayer {
         {
             contents.insert(identity(&file), file);
         }
-        let back = self.bring_back(&contents);
+        let back = self.revert_overwrites(&contents);
         synced.restore(identity(data_dir), data_dir, &contents);
         fs::remove_dir_all(&aside).expect("the path can be removed");
         fs::remove_dir_all(&self.removed).expect("the path can be removed");
         fs::create_dir(&self.removed).expect("the directory is accessible");
-        self.take_as_durable(data_dir);
+        self.mark_durable(data_dir);
         let mut lost = losses(&before, &tree(data_dir));
         lost.extend(before.into_iter().filter_map(|(file, entry)| {
             let bytes = *back.get(&entry.identity)?;
-            Some(Lost::Overwritten { file, bytes })
+            Some(LostChange::Overwritten { file, bytes })
         }));
         lost
     }
 
     /// Reverts each file's unsynced overwrites, newest first. Returns the reverted bytes per file.
-    fn bring_back(&self, contents: &HashMap<FileIdentity, PathBuf>) -> HashMap<FileIdentity, u64> {
+    fn revert_overwrites(&self, contents: &HashMap<FileIdentity, PathBuf>) -> HashMap<FileIdentity, u64> {
         let mut back = HashMap::new();
         for (identity, path) in contents {
             let (device, inode, birth) = identity;
@@ -189,7 +189,7 @@ impl FaultLayer {
 
     /// Resets the journal so that the directory's current contents count as synced. Call it after a power
     /// cut, or after a test replaced a stopped node's files.
-    pub fn take_as_durable(&self, data_dir: &Path) {
+    pub fn mark_durable(&self, data_dir: &Path) {
         let mut lines = String::new();
         for (path, entry) in tree(data_dir) {
             let (device, inode, birth) = entry.identity;
@@ -207,14 +207,14 @@ impl FaultLayer {
 
 /// The parsed sync journal of the preloaded library.
 #[derive(Default)]
-struct Synced {
+struct SyncJournal {
     /// Each file's synced length in bytes, reduced by later truncations.
     files: HashMap<FileIdentity, u64>,
     /// The names in each directory when it was last synced.
     directories: HashMap<FileIdentity, Vec<(String, FileIdentity)>>,
 }
 
-impl Synced {
+impl SyncJournal {
     fn read(records: &Path) -> Self {
         let mut synced = Self::default();
         let records = match fs::read_to_string(records) {
@@ -317,7 +317,7 @@ fn names_in(directory: &Path) -> String {
     names.collect()
 }
 
-fn losses(before: &BTreeMap<PathBuf, Entry>, after: &BTreeMap<PathBuf, Entry>) -> Vec<Lost> {
+fn losses(before: &BTreeMap<PathBuf, Entry>, after: &BTreeMap<PathBuf, Entry>) -> Vec<LostChange> {
     let mut lost = Vec::new();
     for (path, was) in before {
         match (was.bytes, after.get(path)) {
@@ -325,17 +325,17 @@ fn losses(before: &BTreeMap<PathBuf, Entry>, after: &BTreeMap<PathBuf, Entry>) -
                 let bytes = had - now.bytes.unwrap_or(0);
                 if bytes > 0 {
                     let file = path.clone();
-                    lost.push(Lost::Bytes { file, bytes });
+                    lost.push(LostChange::Bytes { file, bytes });
                 }
             }
             // Directories are recreated, so their identities differ.
             (None, Some(now)) if now.bytes.is_none() => {}
-            (_, Some(_)) => lost.push(Lost::Removal(path.clone())),
-            (_, None) => lost.push(Lost::Name(path.clone())),
+            (_, Some(_)) => lost.push(LostChange::Removal(path.clone())),
+            (_, None) => lost.push(LostChange::Name(path.clone())),
         }
     }
     let back = after.keys().filter(|path| !before.contains_key(*path));
-    lost.extend(back.cloned().map(Lost::Removal));
+    lost.extend(back.cloned().map(LostChange::Removal));
     lost
 }
 
@@ -389,7 +389,7 @@ mod tests {
         let records = folder.join("synced.records");
         let text = "\nF 1 2 3 4096;\nD 1 5 6 /a/1/2/3/b/1/\nF 1 7 8 10;\nF 1 2 3 80";
         fs::write(&records, text).expect("written");
-        let synced = Synced::read(&records);
+        let synced = SyncJournal::read(&records);
         fs::remove_dir_all(&folder).expect("the path can be removed");
         assert_eq!(synced.files, HashMap::from([((1, 2, 3), 4096), ((1, 7, 8), 10)]));
         assert!(synced.directories.is_empty());

@@ -2,7 +2,7 @@
 //! Its corpus is in `tests/fuzz/corpus/NAME`, and past failures are in `tests/fuzz/crashes/NAME`.
 //!
 //! As an ordinary test, a target replays both directories and a few random inputs. When `scripts/fuzz` builds
-//! it, libFuzzer runs it with coverage guidance. With [`PLANTING`] set, it only writes its seeds, which are
+//! it, libFuzzer runs it with coverage guidance. With [`WRITE_SEEDS_VARIABLE`] set, it only writes its seeds, which are
 //! valid examples, into its corpus.
 //!
 //! May depend on no other Conclave crate.
@@ -23,7 +23,7 @@ pub const DRAWN: usize = 256;
 pub const INPUT_LIMIT_BYTES: usize = 4096;
 
 /// The environment variable that makes targets write their seeds.
-pub const PLANTING: &str = "CONCLAVE_FUZZ_SEEDS";
+pub const WRITE_SEEDS_VARIABLE: &str = "CONCLAVE_FUZZ_SEEDS";
 
 /// The memory that parsing may use regardless of the input: fixed buffers, and what serde preallocates for a
 /// list of untrusted length (1 MiB, or twice that for nested lists).
@@ -51,7 +51,7 @@ macro_rules! explore {
 
 /// Whether targets should write their seeds instead of running.
 pub fn is_planting() -> bool {
-    env::var_os(PLANTING).is_some()
+    env::var_os(WRITE_SEEDS_VARIABLE).is_some()
 }
 
 /// Writes seeds into a target's corpus, as `seed-N`.
@@ -82,7 +82,7 @@ pub fn replay(name: &str, property: &mut dyn FnMut(&[u8])) {
         ["corpus", "crashes"].map(|kind| files_in(&inputs_directory().join(kind).join(name)));
     assert!(
         !corpus.is_empty(),
-        "tests/fuzz/corpus/{name} has no input: run this test once with {PLANTING}=1"
+        "tests/fuzz/corpus/{name} has no input: run this test once with {WRITE_SEEDS_VARIABLE}=1"
     );
     for path in crashes.iter().chain(&corpus) {
         let input = fs::read(path).expect("an input can be read");
@@ -139,7 +139,7 @@ pub fn in_bounded_memory<T>(input_bytes: usize, read: impl FnOnce() -> T) -> T {
 ///
 /// # Panics
 /// Panics if the round trip fails.
-pub fn read_alike<T, E>(
+pub fn check_round_trip<T, E>(
     input: &[u8],
     read: impl Fn(&[u8]) -> Result<T, E>,
     write: impl Fn(&T) -> Vec<u8>,

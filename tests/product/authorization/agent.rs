@@ -1,7 +1,7 @@
 //! HashiCorp's Vault Agent and Vault Proxy log in again after their tokens are revoked.
 
 use super::start;
-use conclave_testkit::{PATIENCE, TestCluster, eventually, programs::succeeded};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, programs::assert_succeeded};
 use serde_json::json;
 use std::{fs, path::Path};
 use tokio::{
@@ -16,9 +16,9 @@ async fn agent_and_proxy_log_in_again_after_revocation() {
     let installed =
         std::process::Command::new(conclave_testkit::repository().join("scripts/install-vault-server"))
             .output();
-    let program = succeeded("installing vault", &installed.expect("the script runs"));
+    let program = assert_succeeded("installing vault", &installed.expect("the script runs"));
     let (cluster, root) = start().await;
-    root.policy("app", r#"path "secret/data/app" { capabilities = ["read"] }"#)
+    root.write_policy("app", r#"path "secret/data/app" { capabilities = ["read"] }"#)
         .await;
     // With this TTL, no renewal during the test can reveal that a token is revoked.
     let role = json!({"role_id": "app-id", "token_policies": "app", "token_ttl": "1h"});
@@ -58,7 +58,7 @@ async fn agent_and_proxy_log_in_again_after_revocation() {
 
 /// Starts `vault agent` or `vault proxy` with AppRole auto-auth. The process is killed when the result is dropped.
 fn spawn(program: &str, subcommand: &str, settings: &str, cluster: &TestCluster, directory: &Path) -> Child {
-    let (address, ca) = (cluster.api(0), cluster.layout().authority());
+    let (address, ca) = (cluster.api(0), cluster.layout().ca_certificate());
     let (role_id, secret_id) = (directory.join("role-id"), directory.join("secret-id"));
     let config = format!(
         r#"vault {{ address = {address:?} ca_cert = {ca:?} }}
@@ -86,11 +86,11 @@ async fn wait_for_password(password: &str, rendered: &Path, socket: &Path) {
         Ok(text) if text.contains(password) => Ok(()),
         other => Err(format!("{other:?}")),
     };
-    eventually("the agent renders the password", PATIENCE, async || {
+    eventually("the agent renders the password", TIMEOUT, async || {
         expect(fs::read_to_string(rendered))
     })
     .await;
-    eventually("the proxy returns the password", PATIENCE, async || {
+    eventually("the proxy returns the password", TIMEOUT, async || {
         expect(read_through(socket).await)
     })
     .await;

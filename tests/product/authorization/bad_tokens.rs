@@ -1,13 +1,13 @@
 //! Unknown, revoked and misplaced credentials.
 
 use super::{assert_error, start};
-use conclave_testkit::{TestCluster, scaleway::Scaleway, setec::Answer, vault::Vault};
+use conclave_testkit::{TestCluster, scaleway::Scaleway, setec::TestResponse, vault::Vault};
 use serde_json::json;
 
 #[tokio::test]
 async fn only_a_token_that_does_not_exist_is_called_invalid() {
     let (_cluster, root) = start().await;
-    let (client, _) = root.create(json!({"policies": ["default"]})).await;
+    let (client, _) = root.create_token(json!({"policies": ["default"]})).await;
     let role = json!({"token_bound_cidrs": ["192.0.2.0/24"], "allowed_policies": "default"});
     root.post("auth/token/roles/remote", role).await.expect(204);
     let bound = root
@@ -42,7 +42,7 @@ async fn unknown_credentials_are_rate_limited_and_valid_ones_keep_working() {
 
     let unknown = root.with("s.000000000000000000000000");
     repeat_until_limited(403, async || unknown.get("secret/data/app").await).await;
-    let (client, _) = root.create(json!({"policies": ["default"]})).await;
+    let (client, _) = root.create_token(json!({"policies": ["default"]})).await;
     client.get("auth/token/lookup-self").await.expect(200);
 
     let unknown = scaleway.with("00000000-0000-4000-8000-000000000000");
@@ -56,7 +56,7 @@ async fn unknown_credentials_are_rate_limited_and_valid_ones_keep_working() {
 #[tokio::test]
 async fn a_token_in_a_path_does_not_reach_the_audit_log() {
     let (cluster, root) = start().await;
-    let (client, _) = root.create(json!({"policies": ["default"]})).await;
+    let (client, _) = root.create_token(json!({"policies": ["default"]})).await;
     for parent in ["auth/token/renew-self", "sys/capabilities"] {
         client
             .post(&format!("{parent}/{}", client.token()), json!({}))
@@ -68,7 +68,7 @@ async fn a_token_in_a_path_does_not_reach_the_audit_log() {
     assert!(log.contains("sys/capabilities/[redacted]"), "{log}");
 }
 
-async fn repeat_until_limited(status_before: u16, request: impl AsyncFn() -> Answer) {
+async fn repeat_until_limited(status_before: u16, request: impl AsyncFn() -> TestResponse) {
     for _ in 0..300 {
         let answer = request().await;
         if answer.status == 429 {

@@ -2,8 +2,8 @@
 
 use super::{assert_error, start};
 use conclave_testkit::{
-    PATIENCE, TestCluster, eventually, raw,
-    setec::{Answer, send},
+    TIMEOUT, TestCluster, eventually, raw,
+    setec::{TestResponse, send},
     vault::Vault,
 };
 use reqwest::header::CONTENT_TYPE;
@@ -113,9 +113,9 @@ async fn long_lists_are_rejected_as_parameters_and_stored_as_data() {
 
 #[tokio::test]
 async fn seal_requests_ignore_the_case_of_field_names() {
-    let cluster = TestCluster::builder().nodes(1).sealed_by_shares().launch();
-    let anonymous = Vault::holding(&cluster, "");
-    eventually("the node listens", PATIENCE, async || {
+    let cluster = TestCluster::builder().nodes(1).with_shamir_seal().launch();
+    let anonymous = Vault::with_token(&cluster, "");
+    eventually("the node listens", TIMEOUT, async || {
         let status = anonymous.without_token("GET", "sys/init").send().await;
         status.map(drop).map_err(|error| error.to_string())
     })
@@ -128,7 +128,7 @@ async fn seal_requests_ignore_the_case_of_field_names() {
         "pgp_keys: key 1",
     );
 
-    cluster.open_with_shares().await;
+    cluster.unseal().await;
     let root = Vault::root(&cluster);
     assert_error(
         &anonymous.post("sys/unseal", json!({"Migrate": true})).await,
@@ -171,7 +171,7 @@ async fn status_paths_have_what_monitoring_tools_read() {
     assert!(keys["data"]["encryptions"].is_u64(), "{keys}");
 }
 
-async fn post_form(client: &Vault, path: &str, form: &str) -> Answer {
+async fn post_form(client: &Vault, path: &str, form: &str) -> TestResponse {
     let request = client.request("POST", path).body(form.to_owned());
     send(request.header(CONTENT_TYPE, "application/x-www-form-urlencoded")).await
 }

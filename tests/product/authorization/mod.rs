@@ -14,7 +14,7 @@ mod bodies;
 mod policies;
 mod routes;
 
-use conclave_testkit::{TestCluster, setec::Answer, vault::Vault};
+use conclave_testkit::{TestCluster, setec::TestResponse, vault::Vault};
 use serde_json::json;
 
 /// Starts a node with every auth method and a KV version 1 mount, and returns a client with the root token.
@@ -33,13 +33,13 @@ async fn start() -> (TestCluster, Vault) {
 
 /// Writes a policy and returns a client whose token has only that policy.
 async fn with_policy(root: &Vault, name: &str, text: &str) -> Vault {
-    root.policy(name, text).await;
+    root.write_policy(name, text).await;
     let wanted = json!({"policies": [name], "no_default_policy": true});
-    root.create(wanted).await.0
+    root.create_token(wanted).await.0
 }
 
 #[track_caller]
-fn assert_error(answer: &Answer, status: u16, message: &str) {
+fn assert_error(answer: &TestResponse, status: u16, message: &str) {
     let text = answer.text();
     assert!(
         answer.status == status && text.contains(message),

@@ -92,7 +92,7 @@ async fn subscribe_and_recover_are_accepted_and_grant_nothing() {
 #[tokio::test]
 async fn the_default_policy_allows_hashing_unless_it_was_replaced() {
     let (_cluster, root) = start().await;
-    let (client, _) = root.create(json!({"policies": ["default"]})).await;
+    let (client, _) = root.create_token(json!({"policies": ["default"]})).await;
     let input = || json!({"input": "YQ=="});
     for path in ["sys/tools/hash", "sys/tools/hash/sha2-512"] {
         client.post(path, input()).await.expect(200);
@@ -100,7 +100,7 @@ async fn the_default_policy_allows_hashing_unless_it_was_replaced() {
     let renewed = client.post("sys/renew", json!({"lease_id": "unknown"})).await;
     assert_error(&renewed, 400, "lease not found");
 
-    root.policy("default", r#"path "cubbyhole/*" { capabilities = ["read"] }"#)
+    root.write_policy("default", r#"path "cubbyhole/*" { capabilities = ["read"] }"#)
         .await;
     client.post("sys/tools/hash", input()).await.expect(403);
 }

@@ -3,7 +3,7 @@
 
 use super::{start, with_policy};
 use conclave_testkit::{
-    setec::{Answer, send},
+    setec::{TestResponse, send},
     vault::Vault,
 };
 use futures::{StreamExt, stream};
@@ -66,7 +66,7 @@ async fn no_spelling_of_a_path_bypasses_a_deny() {
 #[tokio::test]
 async fn a_deny_on_a_name_covers_every_case_that_reaches_the_object() {
     let (cluster, root) = start().await;
-    let certificate = std::fs::read_to_string(cluster.layout().authority()).expect("the CA is readable");
+    let certificate = std::fs::read_to_string(cluster.layout().ca_certificate()).expect("the CA is readable");
     let bodies = [
         json!({"password": "a password"}),
         json!({"certificate": certificate}),
@@ -229,7 +229,7 @@ fn spellings(route: &Route) -> Vec<String> {
 }
 
 /// Whether the router rejected the request, so that no handler ran.
-fn is_rejected(answer: &Answer) -> bool {
+fn is_rejected(answer: &TestResponse) -> bool {
     let messages = [
         "cannot write to a path ending in '/'",
         "no handler for route",
@@ -239,7 +239,7 @@ fn is_rejected(answer: &Answer) -> bool {
     messages.iter().any(|message| answer.text().contains(message))
 }
 
-async fn call(client: &Vault, method: &str, path: &str, body: &'static str) -> Answer {
+async fn call(client: &Vault, method: &str, path: &str, body: &'static str) -> TestResponse {
     let request = client.request(method, path);
     send(match method {
         "POST" => request.body(body),

@@ -2,7 +2,7 @@
 //! client certificate. Other origins and other routes are blocked.
 
 use super::{kill, put, server::Port};
-use conclave_testkit::{Identity, PATIENCE, TestCluster, eventually, skip};
+use conclave_testkit::{Identity, TIMEOUT, TestCluster, eventually, skip};
 use http_body_util::Full;
 use hyper::{Method, Request, Response, body::Bytes};
 use serde_json::{Value, json};
@@ -45,7 +45,7 @@ fetch(`${node}/conclave/v1/audit/key`, {credentials: "include"})
 
 #[tokio::test]
 async fn a_page_of_a_listed_origin_follows_changes_with_its_users_certificate() {
-    let port = Port::take();
+    let port = Port::bind();
     let number = port.number();
     let (listed, other) = (
         format!("https://127.0.0.1:{number}"),
@@ -60,14 +60,14 @@ async fn a_page_of_a_listed_origin_follows_changes_with_its_users_certificate() 
         .await;
     let reader = cluster.identity("uri:reader");
     only_streams_are_readable(&cluster, &reader, &listed).await;
-    if !Browser::is_there() {
+    if !Browser::is_installed() {
         return skip("chromium, certutil, pk12util or openssl is missing (scripts/install-bridge-needs)");
     }
 
     let told = Arc::new(Mutex::new(Vec::new()));
     let page = told.clone();
     let _serving = port.serve(&cluster, move |request| {
-        let answer = answer(&page, &request);
+        let answer = handle_request(&page, &request);
         async move { Some(answer) }
     });
     let browser = Browser::new(&cluster, &reader);
@@ -134,7 +134,7 @@ async fn only_streams_are_readable(cluster: &TestCluster, reader: &Identity, ori
 }
 
 /// Serves the page and collects its reports.
-fn answer(told: &Mutex<Vec<Value>>, request: &Request<Bytes>) -> Response<Full<Bytes>> {
+fn handle_request(told: &Mutex<Vec<Value>>, request: &Request<Bytes>) -> Response<Full<Bytes>> {
     if request.method() == Method::GET {
         return Response::new(PAGE.into());
     }
@@ -144,7 +144,7 @@ fn answer(told: &Mutex<Vec<Value>>, request: &Request<Bytes>) -> Response<Full<B
 }
 
 async fn wait_for(told: &Mutex<Vec<Value>>, what: &Value) {
-    eventually("the page reports it", PATIENCE, async || {
+    eventually("the page reports it", TIMEOUT, async || {
         let told = told.lock().expect("no panic");
         told.contains(what)
             .then_some(())
@@ -159,7 +159,7 @@ struct Browser {
 }
 
 impl Browser {
-    fn is_there() -> bool {
+    fn is_installed() -> bool {
         ["chromium", "certutil", "pk12util", "openssl"]
             .iter()
             .all(|program| Path::new("/usr/bin").join(program).exists())
@@ -176,7 +176,7 @@ impl Browser {
         run(Command::new("certutil").args(["-N", "--empty-password", "-d", &database]));
         run(Command::new("certutil")
             .args(["-A", "-t", "C,,", "-n", "nodes", "-d", &database, "-i"])
-            .arg(cluster.layout().authority()));
+            .arg(cluster.layout().ca_certificate()));
         run(Command::new("openssl")
             .args(["pkcs12", "-export", "-name", "reader", "-passout", "pass:", "-in"])
             .arg(&identity.certificate)

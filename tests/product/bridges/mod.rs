@@ -5,7 +5,7 @@ pub mod server;
 mod syslog;
 mod webhook;
 
-use conclave_testkit::{PATIENCE, TestCluster};
+use conclave_testkit::{TIMEOUT, TestCluster};
 use std::process::Stdio;
 use tokio::{
     process::{Child, Command},
@@ -27,7 +27,7 @@ async fn kill(mut process: Child) {
 
 /// Waits for a process to exit, and returns its exit code.
 async fn exit_code(mut process: Child) -> Option<i32> {
-    let ended = timeout(PATIENCE, process.wait()).await.expect("it finishes");
+    let ended = timeout(TIMEOUT, process.wait()).await.expect("it finishes");
     ended.expect("the process can be awaited").code()
 }
 

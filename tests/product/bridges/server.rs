@@ -17,7 +17,7 @@ use tokio_rustls::TlsAcceptor;
 pub struct Port(BlockingListener);
 
 impl Port {
-    pub fn take() -> Self {
+    pub fn bind() -> Self {
         let listener = BlockingListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         listener.set_nonblocking(true).expect("a socket");
         Self(listener)

@@ -1,7 +1,7 @@
 //! Delivery to a real rsyslog, which reads every entry from the file that `conclave audit follow` appends to.
 
 use super::{kill, put, start};
-use conclave_testkit::{PATIENCE, TestCluster, eventually, skip};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, skip};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::{
@@ -44,8 +44,8 @@ async fn rsyslog_receives_every_entry_in_order() {
         let follower = start(&cluster, &arguments, appended.expect("a file"));
         let last = *versions.end();
         put(&cluster, "a", versions).await;
-        eventually("rsyslog has the last entry", PATIENCE, async || {
-            let records = records(&received);
+        eventually("rsyslog has the last entry", TIMEOUT, async || {
+            let records = received_entries(&received);
             let found = records.iter().any(|record| record["data"]["version"] == last);
             found.then_some(()).ok_or(format!("it has {}", records.len()))
         })
@@ -53,11 +53,11 @@ async fn rsyslog_receives_every_entry_in_order() {
         kill(follower).await;
         let pid = rsyslogd.id().and_then(|pid| Pid::from_raw(pid as i32));
         kill_process(pid.expect("it runs"), Signal::TERM).expect("the stop signal is sent");
-        let stopped = timeout(PATIENCE, rsyslogd.wait()).await;
+        let stopped = timeout(TIMEOUT, rsyslogd.wait()).await;
         assert!(stopped.expect("it stops").expect("it ran").success());
     }
 
-    let mut numbers: Vec<u64> = records(&received)
+    let mut numbers: Vec<u64> = received_entries(&received)
         .iter()
         .map(|record| {
             record["id"]
@@ -73,7 +73,7 @@ async fn rsyslog_receives_every_entry_in_order() {
 }
 
 /// The entries that rsyslog has written so far.
-fn records(received: &str) -> Vec<Value> {
+fn received_entries(received: &str) -> Vec<Value> {
     let text = fs::read_to_string(received).unwrap_or_default();
     let lines = text.lines();
     lines.filter_map(|line| serde_json::from_str(line).ok()).collect()

@@ -3,7 +3,7 @@
 
 use super::{exit_code, kill, put, server::Port, start};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use conclave_testkit::{PATIENCE, TestCluster, eventually};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually};
 use hmac::{Hmac, Mac};
 use http_body_util::Full;
 use hyper::{Request, Response, body::Bytes};
@@ -24,12 +24,12 @@ struct Post {
     at: Instant,
     id: String,
     version: u64,
-    answer: Answer,
+    answer: ReceiverBehaviour,
 }
 
 /// How the receiver handles a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Answer {
+enum ReceiverBehaviour {
     Accepted,
     /// Accepts the event, but sends no response.
     AcceptedInSilence,
@@ -44,7 +44,7 @@ enum Answer {
 #[tokio::test]
 async fn an_unreliable_receiver_gets_every_event_in_order() {
     let mut cluster = TestCluster::builder().nodes(1).start().await;
-    let port = Port::take();
+    let port = Port::bind();
     let address = format!("https://127.0.0.1:{}/events", port.number());
     let posts = Arc::new(Mutex::new(Vec::new()));
     let receiver = posts.clone();
@@ -53,7 +53,7 @@ async fn an_unreliable_receiver_gets_every_event_in_order() {
     let path = |name: &str| cluster.path().join(name).to_str().expect("UTF-8").to_owned();
     let (place, secret) = (path("place"), path("webhook.secret"));
     fs::write(&secret, format!("whsec_{}\n", STANDARD.encode(SECRET))).expect("the secret is written");
-    let authority = cluster.layout().authority();
+    let authority = cluster.layout().ca_certificate();
     let arguments = [
         "events",
         "follow",
@@ -71,15 +71,15 @@ async fn an_unreliable_receiver_gets_every_event_in_order() {
 
     let follower = start(&cluster, &arguments, Stdio::null());
     put(&cluster, "a", 1..=10).await;
-    accepted(&posts, 10).await;
+    wait_until_accepted(&posts, 10).await;
     kill(follower).await;
     let follower = start(&cluster, &arguments, Stdio::null());
     put(&cluster, "a", 11..=20).await;
-    accepted(&posts, 15).await;
+    wait_until_accepted(&posts, 15).await;
     cluster.kill(0).await;
     cluster.restart(0).await;
     put(&cluster, "a", 21..=LAST_ACCEPTED).await;
-    accepted(&posts, LAST_ACCEPTED.into()).await;
+    wait_until_accepted(&posts, LAST_ACCEPTED.into()).await;
 
     // The receiver rejects the next event permanently.
     put(&cluster, "a", LAST_ACCEPTED + 1..=LAST_ACCEPTED + 1).await;
@@ -105,7 +105,9 @@ async fn an_unreliable_receiver_gets_every_event_in_order() {
         "{accepted} {place} {refused}"
     );
 
-    let busy = posts.iter().position(|post| post.answer == Answer::Busy);
+    let busy = posts
+        .iter()
+        .position(|post| post.answer == ReceiverBehaviour::Busy);
     let busy = busy.expect("the receiver was busy once");
     assert!(posts[busy + 1].at - posts[busy].at >= Duration::from_secs(1));
 }
@@ -113,8 +115,8 @@ async fn an_unreliable_receiver_gets_every_event_in_order() {
 const LAST_ACCEPTED: u32 = 30;
 
 /// Waits until the receiver has accepted this version.
-async fn accepted(posts: &Mutex<Vec<Post>>, version: u64) {
-    eventually("the receiver has it", PATIENCE, async || {
+async fn wait_until_accepted(posts: &Mutex<Vec<Post>>, version: u64) {
+    eventually("the receiver has it", TIMEOUT, async || {
         let posts = posts.lock().expect("no panic");
         let last = posts.iter().rfind(|post| post.answer.is_acceptance());
         if last.is_some_and(|post| post.version >= version) {
@@ -135,12 +137,12 @@ async fn receive(posts: Arc<Mutex<Vec<Post>>>, request: Request<Bytes>) -> Optio
     };
     let response = Response::builder();
     let response = match answer {
-        Answer::Accepted => response.status(204),
-        Answer::AcceptedInSilence => return None,
-        Answer::Refused => response.status(500),
-        Answer::Busy => response.status(503).header("retry-after", "1"),
-        Answer::Hangs => std::future::pending().await,
-        Answer::Gone => response.status(410),
+        ReceiverBehaviour::Accepted => response.status(204),
+        ReceiverBehaviour::AcceptedInSilence => return None,
+        ReceiverBehaviour::Refused => response.status(500),
+        ReceiverBehaviour::Busy => response.status(503).header("retry-after", "1"),
+        ReceiverBehaviour::Hangs => std::future::pending().await,
+        ReceiverBehaviour::Gone => response.status(410),
     };
     Some(response.body(Full::default()).expect("a response"))
 }
@@ -166,18 +168,18 @@ impl Post {
             id,
             version,
             answer: match earlier {
-                _ if version > LAST_ACCEPTED.into() => Answer::Gone,
-                4 => Answer::Busy,
-                7 => Answer::Hangs,
-                _ if earlier % 5 == 1 => Answer::Refused,
-                _ if earlier % 5 == 3 => Answer::AcceptedInSilence,
-                _ => Answer::Accepted,
+                _ if version > LAST_ACCEPTED.into() => ReceiverBehaviour::Gone,
+                4 => ReceiverBehaviour::Busy,
+                7 => ReceiverBehaviour::Hangs,
+                _ if earlier % 5 == 1 => ReceiverBehaviour::Refused,
+                _ if earlier % 5 == 3 => ReceiverBehaviour::AcceptedInSilence,
+                _ => ReceiverBehaviour::Accepted,
             },
         }
     }
 }
 
-impl Answer {
+impl ReceiverBehaviour {
     fn is_acceptance(self) -> bool {
         matches!(self, Self::Accepted | Self::AcceptedInSilence)
     }

@@ -1,9 +1,9 @@
 //! Invalid CRUD API requests. Each gets an error that names the problem, and changes nothing.
 
-use super::caller::{Crud, refused};
+use super::caller::{Crud, assert_error};
 use conclave_testkit::{
     TestCluster,
-    setec::{Answer, send},
+    setec::{TestResponse, send},
 };
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -12,37 +12,37 @@ const URI: &str = "openbao+kv2://secret/there";
 
 #[tokio::test]
 async fn invalid_bodies_are_rejected() {
-    assert_changes_nothing(bodies).await;
+    assert_changes_nothing(check_bodies).await;
 }
 
 #[tokio::test]
 async fn invalid_fields_are_rejected() {
-    assert_changes_nothing(fields).await;
+    assert_changes_nothing(check_fields).await;
 }
 
 #[tokio::test]
 async fn invalid_queries_are_rejected() {
-    assert_changes_nothing(queries).await;
+    assert_changes_nothing(check_queries).await;
 }
 
 #[tokio::test]
 async fn invalid_uris_are_rejected() {
-    assert_changes_nothing(uris).await;
+    assert_changes_nothing(check_uris).await;
 }
 
 #[tokio::test]
 async fn invalid_versions_are_rejected() {
-    assert_changes_nothing(versions).await;
+    assert_changes_nothing(check_versions).await;
 }
 
 #[tokio::test]
 async fn invalid_bulk_requests_are_rejected() {
-    assert_changes_nothing(bulk).await;
+    assert_changes_nothing(check_bulk).await;
 }
 
 #[tokio::test]
 async fn invalid_addresses_are_rejected() {
-    assert_changes_nothing(addresses).await;
+    assert_changes_nothing(check_addresses).await;
 }
 
 /// Runs a scenario on a node with one secret, and checks that the secret is unchanged and still the only one.
@@ -53,7 +53,7 @@ async fn assert_changes_nothing(scenario: impl AsyncFnOnce(&Crud)) {
         .setting("limits.body_bytes", "131072")
         .start()
         .await;
-    let crud = Crud::nobody(&cluster);
+    let crud = Crud::anonymous(&cluster);
     crud.write(URI, json!({ "a": 1 })).await.expect(200);
 
     scenario(&crud).await;
@@ -66,13 +66,13 @@ async fn assert_changes_nothing(scenario: impl AsyncFnOnce(&Crud)) {
 
 /// Asserts an `INVALID_REQUEST` error that mentions `what`.
 #[track_caller]
-fn names(answer: &Answer, what: &str) {
-    refused(answer, 400, "INVALID_REQUEST");
+fn assert_invalid_request(answer: &TestResponse, what: &str) {
+    assert_error(answer, 400, "INVALID_REQUEST");
     let said = answer.text();
     assert!(said.contains(what) && !said.contains("hidden"), "{what}: {said}");
 }
 
-async fn bodies(crud: &Crud) {
+async fn check_bodies(crud: &Crud) {
     for (body, what) in [
         (&b""[..], "it is empty"),
         (b"{", "malformed JSON"),
@@ -84,17 +84,17 @@ async fn bodies(crud: &Crud) {
     ] {
         for path in ["", "/rotate", "/undelete", "/bulk", "/copy", "/metadata/owner"] {
             let request = crud.request(Method::POST, path, &[]).body(body.to_vec());
-            names(&send(request).await, what);
+            assert_invalid_request(&send(request).await, what);
         }
     }
     let large = json!({ "a": "x".repeat(70_000) });
-    refused(&crud.write(URI, large).await, 413, "SECRET_TOO_LARGE");
+    assert_error(&crud.write(URI, large).await, 413, "SECRET_TOO_LARGE");
     let large = json!({ "a": "x".repeat(200_000) });
     let answer = crud.write(URI, large).await;
     assert_eq!(answer.status, 413, "{}", answer.text());
 }
 
-async fn fields(crud: &Crud) {
+async fn check_fields(crud: &Crud) {
     let missing = json!({});
     for (path, body, what) in [
         ("", missing.clone(), "uri"),
@@ -127,11 +127,11 @@ async fn fields(crud: &Crud) {
             "source",
         ),
     ] {
-        names(&crud.post(path, body).await, what);
+        assert_invalid_request(&crud.post(path, body).await, what);
     }
 }
 
-async fn queries(crud: &Crud) {
+async fn check_queries(crud: &Crud) {
     for (path, query, what) in [
         ("/value", &[][..], "uri"),
         ("/value", &[("uri", URI), ("uri", URI)], "uri"),
@@ -146,25 +146,25 @@ async fn queries(crud: &Crud) {
         ("/metadata", &[("prefix", "openbao://secret/a#b")], "prefix"),
         ("/versions", &[("uri", "openbao://secret/there#a")], "uri"),
     ] {
-        names(&crud.get(path, query).await, what);
+        assert_invalid_request(&crud.get(path, query).await, what);
     }
-    names(
+    assert_invalid_request(
         &crud.delete(&[("uri", URI), ("destroy", "perhaps")]).await,
         "destroy",
     );
     let field = format!("{URI}#a");
-    names(
+    assert_invalid_request(
         &crud.delete(&[("uri", &field), ("destroy", "true")]).await,
         "destroy",
     );
     // Path traversal in a prefix is rejected.
     for climbing in ["../", "a/../..", "%2e%2e/", "a%2fb", "openbao://secret/../a"] {
         let answer = crud.get("/metadata", &[("prefix", climbing)]).await;
-        refused(&answer, 400, "ILLEGAL_SEGMENT");
+        assert_error(&answer, 400, "ILLEGAL_SEGMENT");
     }
 }
 
-async fn uris(crud: &Crud) {
+async fn check_uris(crud: &Crud) {
     for (uri, status, code) in [
         ("there", 400, "ILLEGAL_SEGMENT"),
         ("openbao+kv2://secret/a/../there", 400, "ILLEGAL_SEGMENT"),
@@ -184,23 +184,23 @@ async fn uris(crud: &Crud) {
         ("openbao+kv2://other/there", 400, "TENANT_MOUNT_MISMATCH"),
         ("db+cred://secret/there", 501, "NOT_IMPLEMENTED"),
     ] {
-        refused(&crud.write(uri, json!({ "a": 2 })).await, status, code);
-        refused(&crud.read(uri).await, status, code);
-        refused(&crud.delete(&[("uri", uri)]).await, status, code);
+        assert_error(&crud.write(uri, json!({ "a": 2 })).await, status, code);
+        assert_error(&crud.read(uri).await, status, code);
+        assert_error(&crud.delete(&[("uri", uri)]).await, status, code);
         let body = json!({ "source": URI, "destination": uri });
-        refused(&crud.post("/move", body).await, status, code);
+        assert_error(&crud.post("/move", body).await, status, code);
     }
-    refused(&crud.read(&format!("{URI}#none")).await, 404, "SECRET_NOT_FOUND");
+    assert_error(&crud.read(&format!("{URI}#none")).await, 404, "SECRET_NOT_FOUND");
     let none = format!("{URI}#none");
-    refused(&crud.delete(&[("uri", &none)]).await, 404, "SECRET_NOT_FOUND");
-    refused(
+    assert_error(&crud.delete(&[("uri", &none)]).await, 404, "SECRET_NOT_FOUND");
+    assert_error(
         &crud.delete(&[("uri", "openbao://secret/none")]).await,
         404,
         "SECRET_NOT_FOUND",
     );
 }
 
-async fn versions(crud: &Crud) {
+async fn check_versions(crud: &Crud) {
     for path in ["/undelete", "/destroy-versions"] {
         let named = async |uri: &str, versions: Value| {
             crud.post(path, json!({ "uri": uri, "versions": versions })).await
@@ -214,27 +214,27 @@ async fn versions(crud: &Crud) {
             json!(1),
             json!([4_294_967_296_u64]),
         ] {
-            names(&named(URI, wrong).await, "versions");
+            assert_invalid_request(&named(URI, wrong).await, "versions");
         }
-        names(&named(&format!("{URI}#a"), json!([1])).await, "uri");
-        refused(&named(URI, json!([7])).await, 404, "SECRET_VERSION_NOT_FOUND");
+        assert_invalid_request(&named(&format!("{URI}#a"), json!([1])).await, "uri");
+        assert_error(&named(URI, json!([7])).await, 404, "SECRET_VERSION_NOT_FOUND");
         // If one of the versions does not exist, none is changed.
-        refused(&named(URI, json!([1, 7])).await, 404, "SECRET_VERSION_NOT_FOUND");
-        refused(
+        assert_error(&named(URI, json!([1, 7])).await, 404, "SECRET_VERSION_NOT_FOUND");
+        assert_error(
             &named("openbao://secret/none", json!([1])).await,
             404,
             "SECRET_NOT_FOUND",
         );
     }
     let pinned = [("uri", URI), ("version", "7")];
-    refused(
+    assert_error(
         &crud.get("/value", &pinned).await,
         404,
         "SECRET_VERSION_NOT_FOUND",
     );
 }
 
-async fn bulk(crud: &Crud) {
+async fn check_bulk(crud: &Crud) {
     let set = json!({ "op": "set", "uri": "openbao://secret/bulk", "value": 1 });
     for wrong in [
         json!(null),
@@ -243,16 +243,16 @@ async fn bulk(crud: &Crud) {
         json!([1]),
         json!(vec![set; 101]),
     ] {
-        names(
+        assert_invalid_request(
             &crud.post("/bulk", json!({ "operations": wrong })).await,
             "operations",
         );
     }
 }
 
-async fn addresses(crud: &Crud) {
-    refused(&crud.get("/nowhere", &[]).await, 404, "NOT_FOUND");
+async fn check_addresses(crud: &Crud) {
+    assert_error(&crud.get("/nowhere", &[]).await, 404, "NOT_FOUND");
     let answer = send(crud.request(Method::PUT, "/value", &[])).await;
-    refused(&answer, 405, "METHOD_NOT_ALLOWED");
+    assert_error(&answer, 405, "METHOD_NOT_ALLOWED");
     assert_eq!(answer.header("allow"), "GET");
 }

@@ -2,9 +2,9 @@
 
 use conclave_testkit::{
     TestCluster,
-    setec::{Answer, Setec, send},
+    setec::{Setec, TestResponse, send},
     signer::Signer,
-    stand_in::{Question, Reply, StandIn},
+    stand_in::{MockProviderServer, ProviderRequest, Reply},
 };
 use reqwest::{Method, RequestBuilder, header::AUTHORIZATION};
 use serde_json::{Value, json};
@@ -24,14 +24,14 @@ pub struct Crud {
 
 /// A mock OIDC provider, which stops when dropped.
 pub struct Provider {
-    stand_in: StandIn,
+    stand_in: MockProviderServer,
     pub signer: Arc<Signer>,
     authority: tempfile::NamedTempFile,
 }
 
 impl Crud {
     /// A client with no token and no certificate.
-    pub fn nobody(cluster: &TestCluster) -> Self {
+    pub fn anonymous(cluster: &TestCluster) -> Self {
         Self {
             http: Setec::new(cluster, None),
             token: None,
@@ -62,39 +62,41 @@ impl Crud {
         if !query.is_empty() {
             query.insert(0, '?');
         }
-        let request = self.http.bare(method, &format!("/api/secrets{path}{query}"));
+        let request = self
+            .http
+            .bare_request(method, &format!("/api/secrets{path}{query}"));
         match &self.token {
             Some(token) => request.header(AUTHORIZATION, format!("Bearer {token}")),
             None => request,
         }
     }
 
-    pub async fn get(&self, path: &str, query: &[(&str, &str)]) -> Answer {
+    pub async fn get(&self, path: &str, query: &[(&str, &str)]) -> TestResponse {
         send(self.request(Method::GET, path, query)).await
     }
 
-    pub async fn delete(&self, query: &[(&str, &str)]) -> Answer {
+    pub async fn delete(&self, query: &[(&str, &str)]) -> TestResponse {
         send(self.request(Method::DELETE, "", query)).await
     }
 
-    pub async fn post(&self, path: &str, body: Value) -> Answer {
+    pub async fn post(&self, path: &str, body: Value) -> TestResponse {
         send(self.request(Method::POST, path, &[]).body(body.to_string())).await
     }
 
     /// Writes a value to a URI.
-    pub async fn write(&self, uri: &str, value: Value) -> Answer {
+    pub async fn write(&self, uri: &str, value: Value) -> TestResponse {
         self.post("", json!({ "uri": uri, "value": value })).await
     }
 
     /// Reads the value at a URI.
-    pub async fn read(&self, uri: &str) -> Answer {
+    pub async fn read(&self, uri: &str) -> TestResponse {
         self.get("/value", &[("uri", uri)]).await
     }
 }
 
 /// Asserts an error with this status and code, in the CRUD API's format.
 #[track_caller]
-pub fn refused(answer: &Answer, status: u16, code: &str) {
+pub fn assert_error(answer: &TestResponse, status: u16, code: &str) {
     assert_eq!(answer.status, status, "{}", answer.text());
     assert_eq!(answer.header("content-type"), "application/json");
     let error = &answer.json()["error"];
@@ -108,7 +110,7 @@ pub fn refused(answer: &Answer, status: u16, code: &str) {
 }
 
 /// The audit entries of successful writes that `audit list` shows with these options.
-pub fn writes(cluster: &TestCluster, options: &[&str]) -> Vec<Value> {
+pub fn audited_writes(cluster: &TestCluster, options: &[&str]) -> Vec<Value> {
     let listed = cluster.succeed(&[&["--json", "audit", "list"], options].concat());
     let records = listed
         .lines()
@@ -125,7 +127,7 @@ impl Provider {
             Arc::new(Mutex::new(String::new())),
         );
         let own = url.clone();
-        let stand_in = StandIn::start_with_tls(move |question: Question| {
+        let stand_in = MockProviderServer::start_with_tls(move |question: ProviderRequest| {
             let reply = match question.path.as_str() {
                 "/.well-known/openid-configuration" => {
                     let url = own.lock().expect("a lock");
@@ -155,7 +157,7 @@ impl Provider {
     }
 
     /// The file of the CA that signed its TLS certificate.
-    pub fn authority(&self) -> &Path {
+    pub fn ca_file(&self) -> &Path {
         self.authority.path()
     }
 

@@ -4,7 +4,7 @@
 use super::caller::Crud;
 use conclave_testkit::{
     TestCluster,
-    programs::{interop, succeeded},
+    programs::{assert_succeeded, interop},
     skip,
 };
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ const SECRET: &str = "openbao+kv2://secret/";
 #[tokio::test]
 async fn official_sdks_resolve_what_is_written() {
     let cluster = TestCluster::builder().nodes(3).start().await;
-    let crud = Crud::nobody(&cluster);
+    let crud = Crud::anonymous(&cluster);
     // SDK version 0.1.0 prefixes the path with the mount's name.
     for folder in ["", "secret/"] {
         let uri = format!("{SECRET}{folder}app/api");
@@ -29,7 +29,7 @@ async fn official_sdks_resolve_what_is_written() {
         crud.write(&fragment, json!("two")).await.expect(200);
     }
     let uris = ["app/api", "app/api#token", "app/api?version=1", "app/missing"];
-    let resolve = |node: usize, sdk: Python| resolved(&cluster, node, &sdk, &uris);
+    let resolve = |node: usize, sdk: Python| resolve_uris(&cluster, node, &sdk, &uris);
     let (now, before) = (json!({ "token": "two" }), json!({ "token": "one" }));
     let missing = json!({ "error": "VaultSecretNotFoundError" });
 
@@ -67,21 +67,21 @@ impl Python {
             .args(["-c", "import secrets_sdk, sys; print(sys.executable)"])
             .output();
         let found = found.ok().filter(|output| output.status.success())?;
-        Some(Self(succeeded("python3", &found).trim_end().to_owned()))
+        Some(Self(assert_succeeded("python3", &found).trim_end().to_owned()))
     }
 
     fn with_later_sdk() -> Option<Self> {
         let installed =
             Command::new(conclave_testkit::repository().join("scripts/install-empowernow-sdk")).output();
         let installed = installed.ok().filter(|output| output.status.success())?;
-        let folder = succeeded("the installation", &installed);
+        let folder = assert_succeeded("the installation", &installed);
         let python = Path::new(folder.trim_end()).join("bin/python");
         Some(Self(python.to_string_lossy().into_owned()))
     }
 }
 
 /// Resolves each URI with each of an SDK's clients.
-fn resolved(cluster: &TestCluster, node: usize, sdk: &Python, uris: &[&str]) -> Vec<Value> {
+fn resolve_uris(cluster: &TestCluster, node: usize, sdk: &Python, uris: &[&str]) -> Vec<Value> {
     let mut program = Command::new(&sdk.0);
     for (name, _) in env::vars_os() {
         let name = name.to_string_lossy();
@@ -96,8 +96,8 @@ fn resolved(cluster: &TestCluster, node: usize, sdk: &Python, uris: &[&str]) -> 
         .arg(interop("secrets-python/resolve.py"))
         .env("VAULT_URL", cluster.api(node))
         .env("VAULT_TOKEN", cluster.layout().root_token().expect("a token"))
-        .env("SSL_CERT_FILE", cluster.layout().authority())
-        .env("REQUESTS_CA_BUNDLE", cluster.layout().authority())
+        .env("SSL_CERT_FILE", cluster.layout().ca_certificate())
+        .env("REQUESTS_CA_BUNDLE", cluster.layout().ca_certificate())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -111,7 +111,7 @@ fn resolved(cluster: &TestCluster, node: usize, sdk: &Python, uris: &[&str]) -> 
     input.write_all(lines.as_bytes()).expect("it listens");
     drop(input);
     let output = program.wait_with_output().expect("it finishes");
-    let said = succeeded("the SDK", &output);
+    let said = assert_succeeded("the SDK", &output);
     let line = |line: &str| serde_json::from_str(line).expect("JSON");
     said.lines().map(line).collect()
 }

@@ -1,9 +1,9 @@
 //! The CRUD API with Cerbos, a real policy decision point.
 
-use super::caller::{Crud, Provider, refused, writes};
+use super::caller::{Crud, Provider, assert_error, audited_writes};
 use conclave_dev::{PortChoice, Ports};
 use conclave_testkit::{
-    PATIENCE, TestCluster, eventually,
+    TIMEOUT, TestCluster, eventually,
     programs::{interop, run},
 };
 use serde_json::json;
@@ -48,7 +48,7 @@ impl Cerbos {
             .spawn()
             .expect("it starts");
         let url = format!("http://127.0.0.1:{http}");
-        eventually("Cerbos is ready", PATIENCE, async || {
+        eventually("Cerbos is ready", TIMEOUT, async || {
             let connected = TcpStream::connect(("127.0.0.1", http)).await;
             connected.map(drop).map_err(|error| error.to_string())
         })
@@ -61,7 +61,7 @@ impl Cerbos {
         }
     }
 
-    fn end(&mut self) {
+    fn stop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -69,7 +69,7 @@ impl Cerbos {
 
 impl Drop for Cerbos {
     fn drop(&mut self) {
-        self.end();
+        self.stop();
     }
 }
 
@@ -94,11 +94,11 @@ async fn cerbos_decides_by_its_policies() {
         .nodes(3)
         .production()
         .setting("crud.issuer", provider.url())
-        .setting("crud.provider_authority", &provider.authority().to_string_lossy())
+        .setting("crud.provider_authority", &provider.ca_file().to_string_lossy())
         .setting("crud.decision_point", &cerbos.url)
         .start()
         .await;
-    let nobody = Crud::nobody(&cluster);
+    let nobody = Crud::anonymous(&cluster);
     let [ann, bob] = ["ann", "bob"].map(|name| nobody.with(&provider.token(name)));
     let (own, shared) = (
         "openbao+kv2://secret/app/api",
@@ -110,16 +110,16 @@ async fn cerbos_decides_by_its_policies() {
     }
     // The policies can use the secret's owner.
     bob.read(shared).await.expect(200);
-    refused(&bob.read(own).await, 403, "SECRET_AUTHZ_FAILED");
-    refused(
+    assert_error(&bob.read(own).await, 403, "SECRET_AUTHZ_FAILED");
+    assert_error(
         &bob.write(shared, json!({"token": "other"})).await,
         403,
         "SECRET_AUTHZ_FAILED",
     );
     let elsewhere = "openbao+kv2://secret/other/api";
-    refused(&ann.write(elsewhere, json!(1)).await, 403, "SECRET_AUTHZ_FAILED");
+    assert_error(&ann.write(elsewhere, json!(1)).await, 403, "SECRET_AUTHZ_FAILED");
     let destroying = ann.delete(&[("uri", own), ("destroy", "true")]).await;
-    refused(&destroying, 403, "SECRET_AUTHZ_FAILED");
+    assert_error(&destroying, 403, "SECRET_AUTHZ_FAILED");
     let operations = json!({"operations": [
         {"op": "set", "uri": own, "value": {"token": "new"}},
         {"op": "destroy", "uri": own, "versions": [1]},
@@ -128,12 +128,12 @@ async fn cerbos_decides_by_its_policies() {
     let done = ann.post("/bulk", operations).await.expect(200).json();
     let statuses: Vec<_> = (0..3).map(|at| done["results"][at]["status"].clone()).collect();
     assert_eq!(statuses, [200, 403, 200], "{done}");
-    let permitted = writes(&cluster, &["--subject", "ann", "--effect", "permit"]);
+    let permitted = audited_writes(&cluster, &["--subject", "ann", "--effect", "permit"]);
     assert!(
         permitted.iter().all(|record| record["decision_id"].is_string()),
         "{permitted:?}"
     );
 
-    cerbos.end();
-    refused(&ann.read(own).await, 503, "PDP_UNAVAILABLE");
+    cerbos.stop();
+    assert_error(&ann.read(own).await, 503, "PDP_UNAVAILABLE");
 }

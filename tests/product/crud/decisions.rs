@@ -1,11 +1,11 @@
 //! The CRUD API with a mock policy decision point (PDP). The PDP is consulted before each operation, only an
 //! unambiguous permit allows it, and the audit entry names the decision.
 
-use super::caller::{Crud, Provider, refused, writes};
+use super::caller::{Crud, Provider, assert_error, audited_writes};
 use conclave_testkit::{
     TestCluster,
     setec::Setec,
-    stand_in::{Question, Reply, StandIn},
+    stand_in::{MockProviderServer, ProviderRequest, Reply},
 };
 use serde_json::{Value, json};
 use std::{
@@ -29,17 +29,17 @@ enum PdpBehaviour {
 
 /// A mock PDP, which stops when dropped.
 struct MockPdp {
-    stand_in: StandIn,
+    stand_in: MockProviderServer,
     answers: Arc<Mutex<PdpBehaviour>>,
-    asked: Arc<Mutex<Vec<Question>>>,
+    asked: Arc<Mutex<Vec<ProviderRequest>>>,
 }
 
 impl MockPdp {
     async fn start() -> Self {
         let answers = Arc::new(Mutex::new(PdpBehaviour::With(true, json!({}))));
-        let asked: Arc<Mutex<Vec<Question>>> = Arc::default();
+        let asked: Arc<Mutex<Vec<ProviderRequest>>> = Arc::default();
         let (next, noted) = (answers.clone(), asked.clone());
-        let stand_in = StandIn::start(move |question: Question| {
+        let stand_in = MockProviderServer::start(move |question: ProviderRequest| {
             let answers = next.lock().expect("a lock").clone();
             let reply = reply(&answers, &question);
             noted.lock().expect("a lock").push(question);
@@ -58,17 +58,17 @@ impl MockPdp {
         }
     }
 
-    fn answer(&self, answers: PdpBehaviour) {
+    fn set_behaviour(&self, answers: PdpBehaviour) {
         *self.answers.lock().expect("a lock") = answers;
     }
 
     /// Returns and clears the requests received so far.
-    fn asked(&self) -> Vec<Question> {
+    fn take_requests(&self) -> Vec<ProviderRequest> {
         std::mem::take(&mut *self.asked.lock().expect("a lock"))
     }
 }
 
-fn reply(answers: &PdpBehaviour, question: &Question) -> Option<Reply> {
+fn reply(answers: &PdpBehaviour, question: &ProviderRequest) -> Option<Reply> {
     let asked: Value = serde_json::from_str(&question.body).expect("JSON");
     let decided = |decision: bool, context: &Value| json!({ "decision": decision, "context": context });
     Some(match answers {
@@ -104,7 +104,7 @@ async fn start(nodes: usize) -> Fixture {
         .nodes(nodes)
         .production()
         .setting("crud.issuer", provider.url())
-        .setting("crud.provider_authority", &provider.authority().to_string_lossy())
+        .setting("crud.provider_authority", &provider.ca_file().to_string_lossy())
         .setting("crud.decision_point", &format!("{}/pdp", point.stand_in.url))
         .setting(
             "crud.decision_point_token_file",
@@ -118,11 +118,11 @@ async fn start(nodes: usize) -> Fixture {
         .start()
         .await;
     let token = provider.token("ann");
-    let ann = Crud::nobody(&cluster).with(&token);
+    let ann = Crud::anonymous(&cluster).with(&token);
 
     // `ann` has no grant. The PDP's permit is sufficient.
     let context = json!({"decision_id": "d-1", "obligations": ["notify", {"id": "ttl", "value": 300}]});
-    point.answer(PdpBehaviour::With(true, context));
+    point.set_behaviour(PdpBehaviour::With(true, context));
     ann.write(URI, json!({"password": "s3cret"})).await.expect(200);
     Fixture {
         cluster,
@@ -144,7 +144,7 @@ async fn the_decision_point_gets_the_caller_and_action_but_no_value() {
         ann,
         ..
     } = &fixture;
-    let question = only(point.asked());
+    let question = single_request(point.take_requests());
     assert_eq!(question.path, "/pdp/access/v1/evaluation");
     assert_eq!(question.authorization, "Bearer for-the-point");
     assert!(
@@ -174,7 +174,7 @@ async fn the_decision_point_gets_the_caller_and_action_but_no_value() {
     assert!(context["request_id"].is_string(), "{context}");
     // The secret has an owner now.
     ann.read(&format!("{URI}#password")).await.expect(200);
-    let asked: Value = serde_json::from_str(&only(point.asked()).body).expect("JSON");
+    let asked: Value = serde_json::from_str(&single_request(point.take_requests()).body).expect("JSON");
     assert_eq!(asked["action"]["name"], "execute");
     assert_eq!(asked["resource"]["id"], URI, "fields have no rules of their own");
     let properties = &asked["resource"]["properties"];
@@ -192,7 +192,7 @@ async fn only_a_plain_permit_allows_a_request() {
         cluster, point, ann, ..
     } = &fixture;
     // Discard the request for the first write.
-    point.asked();
+    point.take_requests();
 
     for (answers, status, code, effect) in [
         (
@@ -249,12 +249,12 @@ async fn only_a_plain_permit_allows_a_request() {
             "indeterminate",
         ),
     ] {
-        point.answer(answers);
+        point.set_behaviour(answers);
         let answer = ann.write(URI, json!({"password": "other"})).await;
-        refused(&answer, status, code);
+        assert_error(&answer, status, code);
         assert!(!answer.text().contains("hidden"));
-        let asked: Value = serde_json::from_str(&point.asked()[0].body).expect("JSON");
-        let record = record_of(cluster, &asked["context"]["request_id"]);
+        let asked: Value = serde_json::from_str(&point.take_requests()[0].body).expect("JSON");
+        let record = audit_entry_of(cluster, &asked["context"]["request_id"]);
         assert_eq!(
             (&record["effect"], &record["subject"]),
             (&json!(effect), &json!("ann"))
@@ -265,7 +265,7 @@ async fn only_a_plain_permit_allows_a_request() {
         );
         assert!(record["decision_id"].is_string(), "{record}");
     }
-    point.answer(PdpBehaviour::With(true, json!({})));
+    point.set_behaviour(PdpBehaviour::With(true, json!({})));
     let versions = ann.get("/versions", &[("uri", URI)]).await.expect(200).json();
     assert_eq!(versions["current_version"], 1, "{versions}");
     let permitted = cluster.succeed(&[
@@ -294,7 +294,7 @@ async fn a_decision_point_that_hangs_does_not_block_other_apis() {
     let Fixture {
         cluster, point, ann, ..
     } = &fixture;
-    point.answer(PdpBehaviour::Nothing);
+    point.set_behaviour(PdpBehaviour::Nothing);
     let storm: Vec<_> = (0..100)
         .map(|_| {
             let ann = ann.clone();
@@ -318,15 +318,15 @@ async fn bulk_operations_are_decided_in_one_batch_and_audited_separately() {
         .nodes(1)
         .setting("crud.require_auth", "true")
         .setting("crud.issuer", provider.url())
-        .setting("crud.provider_authority", &provider.authority().to_string_lossy())
+        .setting("crud.provider_authority", &provider.ca_file().to_string_lossy())
         .setting("crud.decision_point", &point.stand_in.url)
         .start()
         .await;
-    let ann = Crud::nobody(&cluster).with(&provider.token("ann"));
-    point.answer(PdpBehaviour::Only("write"));
+    let ann = Crud::anonymous(&cluster).with(&provider.token("ann"));
+    point.set_behaviour(PdpBehaviour::Only("write"));
     // The secret must exist already, or each operation would be decided again separately.
     ann.write(URI, json!({"a": 0})).await.expect(200);
-    point.asked();
+    point.take_requests();
     let operations = json!({"operations": [
         {"op": "set", "uri": URI, "value": {"a": 1}},
         {"op": "rotate", "uri": URI, "value": {"a": 2}},
@@ -341,11 +341,11 @@ async fn bulk_operations_are_decided_in_one_batch_and_audited_separately() {
         .map(|result| result["status"].as_u64().expect("a status"))
         .collect();
     assert_eq!(statuses, [200, 403, 400, 200], "{done}");
-    let question = only(point.asked());
+    let question = single_request(point.take_requests());
     assert_eq!(question.path, "/access/v1/evaluations");
     let asked: Value = serde_json::from_str(&question.body).expect("JSON");
     assert_eq!(asked["evaluations"].as_array().map(Vec::len), Some(3));
-    let permitted = writes(
+    let permitted = audited_writes(
         &cluster,
         &["--subject", "ann", "--purpose", "write", "--effect", "permit"],
     );
@@ -369,14 +369,14 @@ async fn bulk_operations_are_decided_in_one_batch_and_audited_separately() {
     );
 
     // The PDP can grant access to secrets, but no cluster-wide permissions.
-    refused(&ann.get("/audit", &[]).await, 403, "SECRET_AUTHZ_FAILED");
+    assert_error(&ann.get("/audit", &[]).await, 403, "SECRET_AUTHZ_FAILED");
 
     // If the PDP has no batch endpoint, each operation is sent separately.
-    point.answer(PdpBehaviour::Text(404, "there is no such path".to_owned()));
+    point.set_behaviour(PdpBehaviour::Text(404, "there is no such path".to_owned()));
     let undecided = ann.post("/bulk", operations).await.expect(200).json();
     let first = &undecided["results"][0]["error"]["code"];
     assert_eq!(first, "PDP_UNAVAILABLE", "{undecided}");
-    assert_eq!(point.asked().len(), 4);
+    assert_eq!(point.take_requests().len(), 4);
 }
 
 fn text(status: u16, text: &str) -> PdpBehaviour {
@@ -384,14 +384,14 @@ fn text(status: u16, text: &str) -> PdpBehaviour {
 }
 
 #[track_caller]
-fn only(mut asked: Vec<Question>) -> Question {
+fn single_request(mut asked: Vec<ProviderRequest>) -> ProviderRequest {
     assert_eq!(asked.len(), 1, "the decision point is called once");
     asked.remove(0)
 }
 
 /// The only audit entry with this request ID.
 #[track_caller]
-fn record_of(cluster: &TestCluster, request_id: &Value) -> Value {
+fn audit_entry_of(cluster: &TestCluster, request_id: &Value) -> Value {
     let listed = cluster.succeed(&["--json", "audit", "list", "--limit", "20"]);
     let records = listed
         .lines()

@@ -6,7 +6,7 @@ use super::caller::{Crud, Provider};
 use conclave_testkit::{
     TestCluster,
     setec::Setec,
-    stand_in::{Reply, StandIn},
+    stand_in::{MockProviderServer, Reply},
 };
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -19,9 +19,9 @@ const ROUNDS: usize = 5;
 #[ignore = "a measurement, which needs an idle host"]
 async fn a_crud_read_is_not_much_slower_than_a_setec_read() {
     let provider = Provider::start().await;
-    let point = StandIn::start(|_| async { Reply::of(json!({ "decision": true })) }).await;
+    let point = MockProviderServer::start(|_| async { Reply::of(json!({ "decision": true })) }).await;
     for decision_point in [None, Some(&point.url)] {
-        let authority = provider.authority().to_string_lossy();
+        let authority = provider.ca_file().to_string_lossy();
         let mut cluster = TestCluster::builder()
             .nodes(3)
             .production()
@@ -34,7 +34,7 @@ async fn a_crud_read_is_not_much_slower_than_a_setec_read() {
         }
         let cluster = cluster.start().await;
         let leader = cluster.leader().await;
-        let ann = Crud::nobody(&cluster).with(&provider.token("ann")).at(leader);
+        let ann = Crud::anonymous(&cluster).with(&provider.token("ann")).at(leader);
         let setec = Setec::administrator(&cluster).at(leader);
         ann.write(URI, json!({ "token": "s3cret" })).await.expect(200);
         let (mut here, mut there) = (Vec::new(), Vec::new());

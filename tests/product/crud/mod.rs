@@ -3,9 +3,9 @@
 mod bad_input;
 pub mod caller;
 mod clients;
+mod conformance;
 mod decision_point;
 mod decisions;
-mod document;
 mod latency;
 mod mounts;
 mod provider;

@@ -1,7 +1,7 @@
 //! CRUD URIs and KV mounts: a URI resolves to a mount until that is disabled, and audit entries name secrets
 //! by URI.
 
-use super::caller::{Crud, writes};
+use super::caller::{Crud, audited_writes};
 use conclave_testkit::{TestCluster, vault::Vault};
 use futures::future::join_all;
 use serde_json::json;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 #[tokio::test]
 async fn no_node_writes_to_a_disabled_mount() {
     let cluster = TestCluster::builder().nodes(3).start().await;
-    let (root, dev) = (Vault::root(&cluster), Crud::nobody(&cluster));
+    let (root, dev) = (Vault::root(&cluster), Crud::anonymous(&cluster));
     let write_everywhere = async || {
         let write = |node| {
             let dev = dev.at(node);
@@ -42,7 +42,7 @@ async fn no_node_writes_to_a_disabled_mount() {
 #[tokio::test]
 async fn the_audit_log_names_secrets_by_uri_for_every_api() {
     let cluster = TestCluster::builder().nodes(1).start().await;
-    let (root, dev) = (Vault::root(&cluster), Crud::nobody(&cluster));
+    let (root, dev) = (Vault::root(&cluster), Crud::anonymous(&cluster));
     let store = json!({"type": "kv", "options": {"version": "2"}});
     root.post("sys/mounts/kv", store).await.expect(204);
     dev.write("hashicorp://kv/app#a", json!(1)).await.expect(200);
@@ -50,7 +50,7 @@ async fn the_audit_log_names_secrets_by_uri_for_every_api() {
     root.post("kv/data/app", fields).await.expect(200);
     cluster.client().put("app", b"value").await.expect("a put");
     let named = || {
-        let records = writes(&cluster, &[]).into_iter();
+        let records = audited_writes(&cluster, &[]).into_iter();
         let of_secret = records.filter(|record| record["secret"] == "app");
         let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
         let named = of_secret.map(|record| (text(&record["api"]), text(&record["resource_ref"])));

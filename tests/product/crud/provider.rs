@@ -1,7 +1,7 @@
 //! JWT authentication in the CRUD API: which tokens are accepted, with which scopes, and the errors for all
 //! others.
 
-use super::caller::{Crud, Provider, refused, writes};
+use super::caller::{Crud, Provider, assert_error, audited_writes};
 use conclave_testkit::{TestCluster, setec::Setec, signer::Signer};
 use futures::future::join_all;
 use reqwest::{Method, header::AUTHORIZATION};
@@ -17,7 +17,7 @@ async fn a_token_is_limited_by_its_scopes_and_grants() {
         .production()
         .setting("crud.issuer", provider.url())
         .setting("limits.unknown_keys_per_s_per_source", "1")
-        .setting("crud.provider_authority", &provider.authority().to_string_lossy())
+        .setting("crud.provider_authority", &provider.ca_file().to_string_lossy())
         .grant(
             "jwt:ann",
             &["get", "info", "put", "activate", "delete"],
@@ -25,7 +25,7 @@ async fn a_token_is_limited_by_its_scopes_and_grants() {
         )
         .start()
         .await;
-    let nobody = Crud::nobody(&cluster);
+    let nobody = Crud::anonymous(&cluster);
     let ann = nobody.with(&provider.token("ann"));
     let written = ann
         .write(&format!("{URI}#token"), json!("s3cret"))
@@ -67,7 +67,7 @@ async fn a_token_is_limited_by_its_scopes_and_grants() {
         json!(7),
     ] {
         let answer = with("scope", lacking).write(URI, json!({"a": 2})).await;
-        refused(&answer, 403, "INSUFFICIENT_SCOPE");
+        assert_error(&answer, 403, "INSUFFICIENT_SCOPE");
         assert!(
             answer
                 .header("www-authenticate")
@@ -78,16 +78,16 @@ async fn a_token_is_limited_by_its_scopes_and_grants() {
     for audience in [json!(["other", "crud.secrets"]), json!(null), json!([])] {
         with("aud", audience).read(URI).await.expect(200);
     }
-    refused(
+    assert_error(
         &ann.write("openbao://secret/other", json!("x")).await,
         403,
         "SECRET_AUTHZ_FAILED",
     );
     let bob = nobody.with(&provider.token("bob"));
-    refused(&bob.read(URI).await, 403, "SECRET_AUTHZ_FAILED");
-    refused(&nobody.with("").read(URI).await, 401, "UNAUTHENTICATED");
+    assert_error(&bob.read(URI).await, 403, "SECRET_AUTHZ_FAILED");
+    assert_error(&nobody.with("").read(URI).await, 401, "UNAUTHENTICATED");
     let missing = nobody.read(URI).await;
-    refused(&missing, 401, "UNAUTHENTICATED");
+    assert_error(&missing, 401, "UNAUTHENTICATED");
     assert_eq!(missing.header("www-authenticate"), "Bearer");
 
     invalid_tokens_are_rejected(&provider, &nobody).await;
@@ -110,7 +110,7 @@ async fn a_token_is_limited_by_its_scopes_and_grants() {
         (&json!("grants"), &json!(URI), &json!("jwt:bob"))
     );
     let permitted = ["--subject", "ann", "--purpose", "write", "--effect", "permit"];
-    assert_eq!(writes(&cluster, &permitted).len(), 5);
+    assert_eq!(audited_writes(&cluster, &permitted).len(), 5);
     let scopes = listed(&["ann", "--purpose", "write", "--effect", "deny"]);
     assert!(scopes.contains(r#""decided_by":"scope""#), "{scopes}");
     assert!(
@@ -138,7 +138,7 @@ async fn a_token_is_limited_by_its_scopes_and_grants() {
     let token = provider.token("ann");
     drop(provider);
     nobody.with(&token).read(URI).await.expect(200);
-    refused(&nobody.at(1).with(&later).read(URI).await, 503, "IDP_UNAVAILABLE");
+    assert_error(&nobody.at(1).with(&later).read(URI).await, 503, "IDP_UNAVAILABLE");
 }
 
 /// Checks that every node rejects each invalid token with the reason.
@@ -196,14 +196,14 @@ async fn invalid_tokens_are_rejected(provider: &Provider, nobody: &Crud) {
     .enumerate()
     {
         let answer = nobody.with(&token).at(number % 3).read(URI).await;
-        refused(&answer, 401, "INVALID_TOKEN");
+        assert_error(&answer, 401, "INVALID_TOKEN");
         assert!(answer.text().contains(words), "{words}: {}", answer.text());
         assert!(answer.header("www-authenticate").contains("invalid_token"));
     }
     // Other authentication schemes are not accepted.
     let basic = nobody.request(Method::GET, "/value", &[("uri", URI)]);
     let basic = basic.header(AUTHORIZATION, "Basic YW5uOmFubg==");
-    refused(
+    assert_error(
         &conclave_testkit::setec::send(basic).await,
         401,
         "UNAUTHENTICATED",

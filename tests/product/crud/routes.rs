@@ -1,7 +1,7 @@
 //! The CRUD API's routes: interoperation with the other APIs, listing, bulk operations, copy and move, events
 //! and the audit log.
 
-use super::caller::{Crud, refused};
+use super::caller::{Crud, assert_error};
 use conclave_testkit::{
     TestCluster,
     scaleway::{Scaleway, id},
@@ -21,7 +21,7 @@ async fn a_bulk_request_fails_fast_without_a_quorum() {
         .setting("limits.request_timeout_ms", "2000")
         .start()
         .await;
-    let crud = Crud::nobody(&cluster).at(0);
+    let crud = Crud::anonymous(&cluster).at(0);
     crud.write(&format!("{SECRET}late/0"), json!(0)).await.expect(200);
     for node in [1, 2] {
         cluster.kill(node).await;
@@ -47,7 +47,7 @@ async fn value(crud: &Crud, name: &str) -> Value {
 #[tokio::test]
 async fn the_other_apis_read_what_this_one_writes() {
     let cluster = TestCluster::builder().nodes(1).start().await;
-    let crud = &Crud::nobody(&cluster);
+    let crud = &Crud::anonymous(&cluster);
     let vault = Vault::root(&cluster);
     let (setec, scaleway) = (Setec::administrator(&cluster), Scaleway::full(&cluster).await);
 
@@ -83,7 +83,7 @@ async fn the_other_apis_read_what_this_one_writes() {
 #[tokio::test]
 async fn this_api_reads_what_the_others_write() {
     let cluster = TestCluster::builder().nodes(1).start().await;
-    let crud = &Crud::nobody(&cluster);
+    let crud = &Crud::anonymous(&cluster);
     let vault = Vault::root(&cluster);
     let (setec, scaleway) = (Setec::administrator(&cluster), Scaleway::full(&cluster).await);
 
@@ -116,7 +116,7 @@ async fn this_api_reads_what_the_others_write() {
 #[tokio::test]
 async fn only_kv_version_2_mounts_are_served() {
     let cluster = TestCluster::builder().nodes(1).start().await;
-    let crud = &Crud::nobody(&cluster);
+    let crud = &Crud::anonymous(&cluster);
     let vault = Vault::root(&cluster);
 
     for (path, version) in [("team", "2"), ("plain", "1")] {
@@ -137,14 +137,14 @@ async fn only_kv_version_2_mounts_are_served() {
         "openbao://nowhere/app",
         "openbao://sys/app",
     ] {
-        refused(&crud.read(foreign).await, 400, "TENANT_MOUNT_MISMATCH");
+        assert_error(&crud.read(foreign).await, 400, "TENANT_MOUNT_MISMATCH");
     }
 }
 
 #[tokio::test]
 async fn secrets_are_listed_and_searched_in_pages() {
     let cluster = TestCluster::builder().nodes(1).start().await;
-    let crud = &Crud::nobody(&cluster);
+    let crud = &Crud::anonymous(&cluster);
 
     for name in ["app/a", "app/b", "apple", "web/api", "web/app"] {
         crud.write(&format!("{SECRET}{name}"), json!({ "name": name }))
@@ -202,7 +202,7 @@ async fn secrets_are_listed_and_searched_in_pages() {
 #[tokio::test]
 async fn bulk_operations_run_in_order_and_fail_independently() {
     let cluster = TestCluster::builder().nodes(1).start().await;
-    let crud = &Crud::nobody(&cluster);
+    let crud = &Crud::anonymous(&cluster);
 
     let uri = |name: &str| format!("{SECRET}{name}");
     let operations = json!({ "operations": [
@@ -230,7 +230,7 @@ async fn bulk_operations_run_in_order_and_fail_independently() {
     );
     assert_eq!(results[3]["error"]["code"], "ILLEGAL_SEGMENT");
     assert_eq!(value(crud, "bulk/a").await, json!({ "n": 1, "m": 2 }));
-    refused(
+    assert_error(
         &crud
             .get("/value", &[("uri", &uri("bulk/a")), ("version", "1")])
             .await,
@@ -242,7 +242,7 @@ async fn bulk_operations_run_in_order_and_fail_independently() {
 #[tokio::test]
 async fn secrets_are_copied_and_moved() {
     let cluster = TestCluster::builder().nodes(1).start().await;
-    let crud = &Crud::nobody(&cluster);
+    let crud = &Crud::anonymous(&cluster);
 
     let uri = |name: &str| format!("{SECRET}{name}");
     let transfer = async |path: &str, source: &str, destination: &str| {
@@ -278,8 +278,8 @@ async fn secrets_are_copied_and_moved() {
     let deletions = cluster.succeed(&["--json", "audit", "list", "--purpose", "delete"]);
     let of_move = |line: &&str| line.contains(&format!(r#""resource_ref":"{}""#, uri("t/source")));
     assert_eq!(deletions.lines().filter(of_move).count(), 1, "{deletions}");
-    refused(&crud.read(&uri("t/source")).await, 404, "SECRET_VERSION_DELETED");
-    refused(
+    assert_error(&crud.read(&uri("t/source")).await, 404, "SECRET_VERSION_DELETED");
+    assert_error(
         &transfer("/copy", "t/source", "t/other").await,
         404,
         "SECRET_VERSION_DELETED",
@@ -288,23 +288,23 @@ async fn secrets_are_copied_and_moved() {
         .await
         .expect(200);
     assert_eq!(value(crud, "t/source").await, json!({ "a": 1 }));
-    refused(
+    assert_error(
         &transfer("/copy", "t/none", "t/other").await,
         404,
         "SECRET_NOT_FOUND",
     );
-    refused(
+    assert_error(
         &transfer("/move", "t/source", "t/source").await,
         400,
         "INVALID_REQUEST",
     );
-    refused(&crud.read(&uri("t/other")).await, 404, "SECRET_NOT_FOUND");
+    assert_error(&crud.read(&uri("t/other")).await, 404, "SECRET_NOT_FOUND");
 }
 
 #[tokio::test]
 async fn events_and_the_audit_log_are_served() {
     let cluster = TestCluster::builder().nodes(1).start().await;
-    let crud = &Crud::nobody(&cluster);
+    let crud = &Crud::anonymous(&cluster);
     for number in 0..20 {
         crud.write(&format!("{SECRET}earlier/{number}"), json!(number))
             .await

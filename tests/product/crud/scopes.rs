@@ -1,9 +1,9 @@
 //! The scope that each CRUD route requires, and the purpose that its audit entry records.
 
-use super::caller::{Crud, Provider, refused};
+use super::caller::{Crud, Provider, assert_error};
 use conclave_testkit::{
     TestCluster,
-    setec::{Answer, send},
+    setec::{TestResponse, send},
 };
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -26,7 +26,7 @@ async fn each_route_requires_its_scope_and_audits_its_purpose() {
         .nodes(1)
         .production()
         .setting("crud.issuer", provider.url())
-        .setting("crud.provider_authority", &provider.authority().to_string_lossy())
+        .setting("crud.provider_authority", &provider.ca_file().to_string_lossy())
         // Also enables the yaml:// routes.
         .setting("crud.environment", "test")
         // Keep denials from being aggregated in the audit log.
@@ -36,7 +36,7 @@ async fn each_route_requires_its_scope_and_audits_its_purpose() {
         .grant("jwt:cleo", &["info"], &["app/*"])
         .start()
         .await;
-    let nobody = Crud::nobody(&cluster);
+    let nobody = Crud::anonymous(&cluster);
     // A caller with every scope except one.
     let without = |lacking: &str| {
         let scopes = SCOPES.iter().filter(|scope| **scope != lacking);
@@ -80,22 +80,22 @@ async fn each_route_requires_its_scope_and_audits_its_purpose() {
         ("GET", "/search", &found, "read_metadata", "read_metadata"),
         ("GET", "/events", &nothing, "read_metadata", "read_metadata"),
     ] {
-        let answer = asked(&without(scope), method, path, said).await;
-        refused(&answer, 403, "INSUFFICIENT_SCOPE");
+        let answer = call_route(&without(scope), method, path, said).await;
+        assert_error(&answer, 403, "INSUFFICIENT_SCOPE");
         let wanted = format!("scope=\"secrets.{scope}\"");
         let told = answer.header("www-authenticate");
         assert!(told.contains(&wanted), "{method} {path}: {told}");
         purposes.push(purpose.to_owned());
     }
     purposes.sort_unstable();
-    assert_eq!(denied(&cluster, "ann"), purposes);
+    assert_eq!(denied_purposes(&cluster, "ann"), purposes);
 
     // Deleting a field writes the remaining fields, so it is denied without write permission. The denial is
     // audited as a delete.
     let bob = nobody.with(&provider.token("bob"));
     let field = format!("{URI}#a");
-    refused(&bob.delete(&[("uri", &field)]).await, 403, "SECRET_AUTHZ_FAILED");
-    assert_eq!(denied(&cluster, "bob"), ["delete"]);
+    assert_error(&bob.delete(&[("uri", &field)]).await, 403, "SECRET_AUTHZ_FAILED");
+    assert_eq!(denied_purposes(&cluster, "bob"), ["delete"]);
     an_event_stream_closes_when_its_token_expires(&provider, &nobody).await;
 }
 
@@ -104,14 +104,14 @@ async fn an_event_stream_closes_when_its_token_expires(provider: &Provider, nobo
     let mut claims = provider.claims("cleo", "secrets.read_metadata");
     claims["exp"] = json!(claims["iat"].as_u64().expect("a time") + 3);
     let cleo = nobody.with(&provider.signer.sign(&claims));
-    let told = asked(&cleo, "GET", "/events", &json!({}))
+    let told = call_route(&cleo, "GET", "/events", &json!({}))
         .await
         .expect(200)
         .text();
     assert!(told.contains(r#""reason":"finished""#), "{told}");
 }
 
-async fn asked(caller: &Crud, method: &str, path: &str, said: &Value) -> Answer {
+async fn call_route(caller: &Crud, method: &str, path: &str, said: &Value) -> TestResponse {
     if method == "POST" {
         return caller.post(path, said.clone()).await;
     }
@@ -124,7 +124,7 @@ async fn asked(caller: &Crud, method: &str, path: &str, said: &Value) -> Answer 
 }
 
 /// The purposes of a subject's denied requests, sorted.
-fn denied(cluster: &TestCluster, subject: &str) -> Vec<String> {
+fn denied_purposes(cluster: &TestCluster, subject: &str) -> Vec<String> {
     let list = ["--json", "audit", "list", "--limit", "100", "--effect", "deny"];
     let listed = cluster.succeed(&[&list[..], &["--subject", subject]].concat());
     let purpose = |line: &str| {

@@ -1,6 +1,6 @@
 //! The CRUD API's authentication settings. Only a development cluster may run without tokens.
 
-use super::caller::{Crud, Provider, refused};
+use super::caller::{Crud, Provider, assert_error};
 use conclave_testkit::TestCluster;
 use serde_json::json;
 
@@ -9,7 +9,7 @@ const YAML: &str = "yaml://app/api";
 #[tokio::test]
 async fn only_a_dev_cluster_allows_requests_without_tokens() {
     let mut cluster = TestCluster::builder().nodes(1).start().await;
-    let dev = Crud::nobody(&cluster);
+    let dev = Crud::anonymous(&cluster);
     dev.write(YAML, json!({"a": 1})).await.expect(200);
     // Without a provider, the token is ignored.
     let read = dev.with("opaque").get("", &[("uri", YAML)]).await.expect(200);
@@ -28,28 +28,28 @@ async fn only_a_dev_cluster_allows_requests_without_tokens() {
     ] {
         cluster.set_environment(0, name, value);
     }
-    cluster.set_environment(0, "CONCLAVE_CRUD__PROVIDER_AUTHORITY", provider.authority());
+    cluster.set_environment(0, "CONCLAVE_CRUD__PROVIDER_AUTHORITY", provider.ca_file());
     cluster.restart(0).await;
-    refused(&dev.get("/value", &[("uri", YAML)]).await, 401, "UNAUTHENTICATED");
+    assert_error(&dev.get("/value", &[("uri", YAML)]).await, 401, "UNAUTHENTICATED");
     let token = |audience: &str, scope: &str| {
         let mut claims = provider.claims("ann", scope);
         claims["aud"] = json!(audience);
         dev.with(&provider.signer.sign(&claims))
     };
     let write = token("here", "secrets.write").write(YAML, json!({"a": 2})).await;
-    refused(&write, 403, "READ_ONLY");
+    assert_error(&write, 403, "READ_ONLY");
     let delete = token("here", "secrets.delete").delete(&[("uri", YAML)]).await;
-    refused(&delete, 403, "READ_ONLY");
+    assert_error(&delete, 403, "READ_ONLY");
     for path in ["/audit", "/events"] {
         let answer = token("here", "secrets.read").get(path, &[]).await;
-        refused(&answer, 404, "NOT_FOUND");
+        assert_error(&answer, 404, "NOT_FOUND");
     }
-    refused(
+    assert_error(
         &token("crud.secrets", "secrets.read").read(YAML).await,
         401,
         "INVALID_TOKEN",
     );
-    refused(
+    assert_error(
         &token("here", "openid").read(YAML).await,
         403,
         "INSUFFICIENT_SCOPE",
@@ -80,6 +80,6 @@ async fn a_production_node_does_not_start_with_authentication_disabled() {
     }
     cluster.set_environment(0, "SECRETS_API_REQUIRE_AUTH", "false");
     cluster.spawn(0);
-    let ended = cluster.wait_for_end(0).await;
+    let ended = cluster.wait_for_exit(0).await;
     assert_eq!(ended.code(), Some(5), "{}", cluster.logs());
 }

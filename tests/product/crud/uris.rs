@@ -3,7 +3,7 @@
 use super::caller::Crud;
 use conclave_testkit::{
     TestCluster,
-    programs::{interop, succeeded},
+    programs::{assert_succeeded, interop},
     skip,
 };
 use proptest::{
@@ -28,9 +28,9 @@ async fn uri_parsing_matches_the_official_parser() {
         );
     }
     let uris = uris(3_000);
-    let official = official(&uris);
+    let official = parse_with_official_sdk(&uris);
     let cluster = TestCluster::builder().nodes(1).start().await;
-    let nobody = Crud::nobody(&cluster);
+    let nobody = Crud::anonymous(&cluster);
     let mut kinds = std::collections::BTreeMap::<String, usize>::new();
     for (uri, read) in uris.iter().zip(official) {
         let answer = nobody.read(uri).await;
@@ -38,7 +38,12 @@ async fn uri_parsing_matches_the_official_parser() {
             .as_str()
             .unwrap_or_default()
             .to_owned();
-        assert_eq!(error, expected(&read), "{uri}: {read}: {}", answer.text());
+        assert_eq!(
+            error,
+            expected_error_code(&read),
+            "{uri}: {read}: {}",
+            answer.text()
+        );
         *kinds.entry(error).or_default() += 1;
     }
     // Make sure that the generated URIs cover enough outcomes.
@@ -46,7 +51,7 @@ async fn uri_parsing_matches_the_official_parser() {
 }
 
 /// The error code for reading this URI in an empty cluster, given the official parser's result.
-fn expected(read: &Value) -> &str {
+fn expected_error_code(read: &Value) -> &str {
     if let Some(code) = read["refused"].as_str() {
         return code;
     }
@@ -133,7 +138,7 @@ fn uris(count: usize) -> Vec<String> {
     std::iter::repeat_with(new).take(count).collect()
 }
 
-fn official(uris: &[String]) -> Vec<Value> {
+fn parse_with_official_sdk(uris: &[String]) -> Vec<Value> {
     let mut python = Command::new("python3")
         .arg(interop("secrets-python/parse.py"))
         .stdin(Stdio::piped())
@@ -146,7 +151,7 @@ fn official(uris: &[String]) -> Vec<Value> {
         .map(|uri| Value::from(uri.as_str()).to_string())
         .collect();
     let writing = std::thread::spawn(move || input.write_all((lines.join("\n") + "\n").as_bytes()));
-    let said = succeeded(
+    let said = assert_succeeded(
         "the official parser",
         &python.wait_with_output().expect("it finishes"),
     );

@@ -11,7 +11,7 @@
 //! [`output_matches`] describes how output is compared.
 
 use super::{files_below, read};
-use conclave_testkit::{PATIENCE, PROGRAM, programs::succeeded, repository};
+use conclave_testkit::{BINARY, TIMEOUT, programs::assert_succeeded, repository};
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs,
@@ -37,7 +37,7 @@ fn console_examples_work() {
 #[ignore = "needs the Vault CLI: make references"]
 fn console_examples_work_with_the_vault_cli() {
     let installed = Command::new(repository().join("scripts/install-vault-server")).output();
-    let vault = succeeded("installing Vault", &installed.expect("the script runs"));
+    let vault = assert_succeeded("installing Vault", &installed.expect("the script runs"));
     for page in tested_pages() {
         if page.blocks.iter().any(|block| calls_vault(block)) {
             page.run(Path::new(vault.trim_end()).parent());
@@ -147,10 +147,10 @@ impl Page {
             script += &format!("{{ {command}\n}} 2>&1\nprintf '{SEPARATOR}%d{SEPARATOR}' $?\n");
         }
         let inherited = std::env::var_os("PATH").unwrap_or_default();
-        let own = Path::new(*PROGRAM).parent().into_iter().chain(vault_directory);
+        let own = Path::new(*BINARY).parent().into_iter().chain(vault_directory);
         let search_path = own.map(Path::to_owned).chain(std::env::split_paths(&inherited));
         let output = Command::new("timeout")
-            .args([&(2 * PATIENCE).as_secs().to_string(), "bash", "-c", &script])
+            .args([&(2 * TIMEOUT).as_secs().to_string(), "bash", "-c", &script])
             .env_clear()
             .env("PATH", std::env::join_paths(search_path).expect("a valid PATH"))
             .env("HOME", home)
@@ -256,7 +256,7 @@ struct DevCluster(Child);
 
 impl DevCluster {
     fn start(home: &Path, nodes: usize) -> Self {
-        let child = Command::new(*PROGRAM)
+        let child = Command::new(*BINARY)
             .args(["dev", "--json", "--port-base", "0", "--nodes", &nodes.to_string()])
             .env("HOME", home)
             .env_remove("XDG_DATA_HOME")

@@ -5,7 +5,7 @@
 
 use super::{files_below, read};
 use conclave_config::Config;
-use conclave_testkit::{PROGRAM, repository};
+use conclave_testkit::{BINARY, repository};
 use std::{collections::BTreeMap, fs, process::Command};
 
 const UPDATE_VARIABLE: &str = "CONCLAVE_UPDATE_DOCS";
@@ -85,7 +85,7 @@ fn check_page(name: &str, parts: &[(String, String)]) {
 
 /// The output of `COMMAND --help`. The environment is cleared because the help shows the values of variables.
 fn help_of(command: &str) -> String {
-    let output = Command::new(*PROGRAM)
+    let output = Command::new(*BINARY)
         .args(command.split(' ').skip(1))
         .arg("--help")
         .env_clear()

@@ -1,7 +1,7 @@
 //! The CLI's output describes what actually happened.
 
 use conclave_dev::{PortChoice, Ports};
-use conclave_testkit::{PATIENCE, TestCluster, eventually};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually};
 use std::fs;
 
 #[tokio::test]
@@ -80,14 +80,14 @@ async fn the_state_machine_version_of_each_member_is_shown() {
     let mut cluster = TestCluster::builder().nodes(3).start().await;
     assert!(cluster.succeed(&["status"]).contains("STATE-MACHINE"));
     let leader = cluster.leader().await;
-    let newest = cluster.newest_rules_version(leader).await;
+    let newest = cluster.newest_state_machine_version(leader).await;
     let down = (leader + 1) % 3;
     cluster.kill(down).await;
     let client = cluster.client_of(leader);
     let expected: Vec<_> = (0..3)
         .map(|node| (cluster.node(node).name.clone(), (node != down).then_some(newest)))
         .collect();
-    eventually("the members respond", PATIENCE, async || {
+    eventually("the members respond", TIMEOUT, async || {
         let versions = client
             .cluster_versions()
             .await

@@ -1,7 +1,7 @@
 //! Grants that name namespaces and mounts, and how mistakes in grants are reported.
 
 use super::{add_grants, mount_with_secret};
-use conclave_testkit::{PATIENCE, TestCluster, setec::send, tailscale::Tailnet, vault::Vault};
+use conclave_testkit::{TIMEOUT, TestCluster, setec::send, tailscale::Tailnet, vault::Vault};
 use serde_json::json;
 use std::fs;
 
@@ -37,7 +37,7 @@ async fn a_grant_applies_in_the_namespace_that_it_names() {
     );
     add_grants(&mut cluster, &rules).await;
     for (tag, allowed) in [("tag:store", "team/kv"), ("tag:default", "team/secret")] {
-        let holder = Vault::holding(&cluster, &key_with_tag(&cluster, tag).await);
+        let holder = Vault::with_token(&cluster, &key_with_tag(&cluster, tag).await);
         for mount in ["secret", "kv", "team/kv", "team/secret", "other/secret"] {
             let status = holder.get(&format!("{mount}/data/app")).await.status;
             assert_eq!(
@@ -57,7 +57,7 @@ async fn a_mount_grant_follows_the_path() {
         "uri:app" = [{ action = ["get"], secret = ["*"], mount = "secret/" }]"#;
     add_grants(&mut cluster, rules).await;
     let key = key_with_tag(&cluster, "tag:app").await;
-    let (root, holder) = (Vault::root(&cluster), Vault::holding(&cluster, &key));
+    let (root, holder) = (Vault::root(&cluster), Vault::with_token(&cluster, &key));
     let request = |path: &str| {
         let url = format!("{}{path}", cluster.api(0));
         cluster.http(None).get(url).bearer_auth(&key)
@@ -77,7 +77,7 @@ async fn a_mount_grant_follows_the_path() {
     // A stream that was opened before the mount existed shows its changes, and no others.
     let mut received = String::new();
     while !received.contains("\"app\"") {
-        let chunk = tokio::time::timeout(PATIENCE, events.chunk()).await;
+        let chunk = tokio::time::timeout(TIMEOUT, events.chunk()).await;
         let chunk = chunk.expect("an event in time").expect("a stream").expect("more");
         received.push_str(&String::from_utf8_lossy(&chunk));
     }

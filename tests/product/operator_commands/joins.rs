@@ -1,9 +1,9 @@
 //! Device joins are decided on confirmed state, whichever node receives them.
 
 use conclave_testkit::{
-    PATIENCE, TestCluster, eventually,
-    setec::Answer,
-    tailscale::{Machine, Tailnet, id, secret},
+    TIMEOUT, TestCluster, eventually,
+    setec::TestResponse,
+    tailscale::{Tailnet, TestDevice, id, secret},
 };
 use futures::future::join_all;
 use serde_json::json;
@@ -13,10 +13,10 @@ async fn join_while_behind(
     cluster: &TestCluster,
     (tailnet, node): (&Tailnet, usize),
     key: &str,
-    machine: &Machine,
-) -> Answer {
+    machine: &TestDevice,
+) -> TestResponse {
     let behind = tailnet.at(node);
-    let joining = eventually("the node responds", PATIENCE, async || {
+    let joining = eventually("the node responds", TIMEOUT, async || {
         let answer = behind.join(key, machine).await;
         if answer.status == 503 {
             Err(answer.text())
@@ -42,21 +42,21 @@ async fn a_node_that_is_behind_reports_no_conflict() {
     let key = tailnet.auth_key(json!({"reusable": true})).await;
     let leader = cluster.leader().await;
     let (follower, at_leader) = ((leader + 1) % 3, tailnet.at(leader));
-    let (first, second) = (Machine::new("first"), Machine::new("second"));
+    let (first, second) = (TestDevice::new("first"), TestDevice::new("second"));
     tailnet.at(follower).join(secret(&key), &first).await.expect(200);
 
-    cluster.network().cut_off(&[follower]);
+    cluster.network().partition(&[follower]);
     let joined = at_leader.join(secret(&key), &second).await.expect(200).json();
     let repeated = join_while_behind(&cluster, (&tailnet, follower), secret(&key), &second).await;
     assert_eq!(repeated.expect(200).json()["certificate"], joined["certificate"]);
 
     // With a deleted key, a name that is taken is not reported as a conflict either.
-    cluster.network().cut_off(&[follower]);
+    cluster.network().partition(&[follower]);
     at_leader
         .delete(&format!("tailnet/-/keys/{}", id(&key)))
         .await
         .expect(200);
-    let other = first.with_another_key();
+    let other = first.with_new_key_pair();
     join_while_behind(&cluster, (&tailnet, follower), secret(&key), &other)
         .await
         .expect(401);
@@ -68,7 +68,7 @@ async fn concurrent_copies_of_a_join_get_one_certificate() {
     let tailnet = Tailnet::full(&cluster).await;
     let key = tailnet.auth_key(json!({"reusable": true})).await;
     for round in 0..8 {
-        let machine = Machine::new(&format!("machine-{round}"));
+        let machine = TestDevice::new(&format!("machine-{round}"));
         let answers = join_all((0..6).map(|_| tailnet.join(secret(&key), &machine))).await;
         let answers: Vec<_> = answers
             .into_iter()
@@ -88,7 +88,7 @@ async fn a_key_of_another_type_is_named_as_such() {
         (secret(&client), "an OAuth client secret"),
         (tailnet.key(), "an API key"),
     ] {
-        let rejected = tailnet.join(key, &Machine::new("a")).await.expect(401).text();
+        let rejected = tailnet.join(key, &TestDevice::new("a")).await.expect(401).text();
         assert!(rejected.contains(kind), "{rejected}");
     }
 }

@@ -3,7 +3,7 @@
 use super::{add_grants, mount_with_secret};
 use conclave_testkit::{
     TestCluster,
-    setec::{Answer, Setec, send},
+    setec::{Setec, TestResponse, send},
     vault::Vault,
 };
 use reqwest::Method;
@@ -11,11 +11,11 @@ use serde_json::{Value, json};
 
 const TEAM_PROJECT: &str = "11111111-2222-4333-8444-555555555555";
 
-async fn create_key(cluster: &TestCluster, principal: &str, request: &Value) -> Answer {
+async fn create_key(cluster: &TestCluster, principal: &str, request: &Value) -> TestResponse {
     let creator = Setec::principal(cluster, principal);
     send(
         creator
-            .bare(Method::POST, "/conclave/v1/keys/create-scaleway")
+            .bare_request(Method::POST, "/conclave/v1/keys/create-scaleway")
             .body(request.to_string()),
     )
     .await
@@ -26,7 +26,7 @@ async fn read_status(cluster: &TestCluster, key: &Value, region: &str) -> u16 {
     let path = format!(
         "/secret-manager/v1beta1/regions/{region}/secrets-by-path/versions/latest/access?secret_name=app"
     );
-    let request = Setec::new(cluster, None).bare(Method::GET, &path);
+    let request = Setec::new(cluster, None).bare_request(Method::GET, &path);
     let secret_key = key["secret_key"].as_str().expect("a secret key");
     send(request.header("X-Auth-Token", secret_key)).await.status
 }

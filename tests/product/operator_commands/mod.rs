@@ -5,7 +5,7 @@ mod grants;
 mod joins;
 mod keys;
 
-use conclave_testkit::{PATIENCE, TestCluster, eventually, vault::Vault};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, vault::Vault};
 use rustix::process::Signal;
 use serde_json::json;
 use std::fs;
@@ -18,7 +18,7 @@ async fn add_grants(cluster: &mut TestCluster, lines: &str) {
     fs::write(&path, format!("{present}\n{lines}\n")).expect("the grants are written");
     cluster.signal(0, Signal::HUP);
     let cluster = &*cluster;
-    eventually("the grants are reloaded", PATIENCE, async || {
+    eventually("the grants are reloaded", TIMEOUT, async || {
         let status = cluster.status(0).await.ok_or("no status")?;
         assert_eq!(status.grants_error, None);
         if status.grants_digest == digest {

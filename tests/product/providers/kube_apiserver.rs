@@ -4,10 +4,10 @@
 
 use conclave_client::Settings;
 use conclave_testkit::{
-    PATIENCE, TestCluster, eventually,
-    loopback::own_address,
+    TIMEOUT, TestCluster, eventually,
+    loopback::unique_address,
     providers::{alias_metadata, assert_error, ca, enable, issue, login, params},
-    setec::{Answer, send},
+    setec::{TestResponse, send},
     skip,
     vault::Vault,
 };
@@ -126,7 +126,7 @@ struct ApiServer {
 impl ApiServer {
     async fn start(etcd: &Path, apiserver: &Path, directory: &Path) -> Self {
         fs::create_dir(directory).expect("a directory");
-        let address = own_address();
+        let address = unique_address();
         let (url, ca) = (format!("https://{address}"), ca("kubernetes"));
         let mut server_params = params("kube-apiserver");
         server_params.subject_alt_names = vec![rcgen::SanType::IpAddress(address.ip())];
@@ -155,7 +155,7 @@ impl ApiServer {
                 .kill_on_drop(true);
             command.env("NO_PROXY", "*").spawn().expect("it starts")
         };
-        let (clients, peers) = (own_address(), own_address());
+        let (clients, peers) = (unique_address(), unique_address());
         let etcd_arguments = format!(
             "--data-dir etcd --unsafe-no-fsync --listen-client-urls http://{clients} --advertise-client-urls \
              http://{clients} --listen-peer-urls http://{peers} --initial-advertise-peer-urls http://{peers} \
@@ -177,19 +177,19 @@ impl ApiServer {
             addresses: Vec::new(),
             authority: directory.join("ca.pem"),
             identity: None,
-            timeout: PATIENCE,
+            timeout: TIMEOUT,
         };
         let http = reqwest::Client::builder()
             .tls_backend_preconfigured(trust.tls().expect("the CA"))
             .no_proxy()
-            .timeout(PATIENCE);
+            .timeout(TIMEOUT);
         let server = Self {
             url,
             ca_pem: ca.pem(),
             http: http.build().expect("a client"),
             _processes: processes,
         };
-        eventually("kube-apiserver is ready", PATIENCE * 3, async || {
+        eventually("kube-apiserver is ready", TIMEOUT * 3, async || {
             let ready = server
                 .request(Method::GET, "/readyz")
                 .send()
@@ -208,7 +208,7 @@ impl ApiServer {
             .bearer_auth(ADMIN_TOKEN)
     }
 
-    async fn create(&self, path: &str, object: Value) -> Answer {
+    async fn create(&self, path: &str, object: Value) -> TestResponse {
         send(self.request(Method::POST, path).json(&object))
             .await
             .expect(201)
@@ -233,7 +233,7 @@ impl ApiServer {
         });
         self.create(&format!("/apis/{group}/v1/clusterrolebindings"), binding)
             .await;
-        eventually("the binding is in effect", PATIENCE, async || {
+        eventually("the binding is in effect", TIMEOUT, async || {
             let keys = self.http.get(format!("{}/openid/v1/jwks", self.url)).send().await;
             keys.and_then(reqwest::Response::error_for_status)
                 .map(drop)

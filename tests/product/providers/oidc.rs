@@ -1,11 +1,11 @@
 //! OIDC logins: their settings, and issuers that are strict about client authentication, or slow.
 
 use conclave_testkit::{
-    PATIENCE, TestCluster, eventually,
+    TIMEOUT, TestCluster, eventually,
     providers::{assert_error, claims, enable},
-    setec::{Answer, send},
+    setec::{TestResponse, send},
     signer::Signer,
-    stand_in::{Question, Reply, StandIn},
+    stand_in::{MockProviderServer, ProviderRequest, Reply},
     vault::Vault,
 };
 use serde_json::{Value, json};
@@ -32,7 +32,7 @@ enum Registration {
 
 /// An issuer that advertises both methods of client authentication. The authorization code is the login's nonce.
 struct Issuer {
-    server: StandIn,
+    server: MockProviderServer,
     token_requests: Arc<AtomicUsize>,
 }
 
@@ -40,7 +40,7 @@ impl Issuer {
     async fn start(registration: Registration, token_delay: Duration) -> Self {
         let token_requests = Arc::new(AtomicUsize::new(0));
         let (counter, signer) = (token_requests.clone(), Arc::new(Signer::rsa("one")));
-        let server = StandIn::start(move |request: Question| {
+        let server = MockProviderServer::start(move |request: ProviderRequest| {
             let (counter, signer) = (counter.clone(), signer.clone());
             async move {
                 let url = format!("http://{}", request.headers["host"].to_str().expect("a host"));
@@ -77,7 +77,7 @@ impl Issuer {
     }
 }
 
-fn token_reply(registration: Registration, url: &str, signer: &Signer, request: &Question) -> Reply {
+fn token_reply(registration: Registration, url: &str, signer: &Signer, request: &ProviderRequest) -> Reply {
     let form = parse_form(&request.body);
     let used = match (
         request.authorization.starts_with("Basic "),
@@ -115,7 +115,7 @@ async fn begin(vault: &Vault, redirect_uri: &str) -> BTreeMap<String, String> {
     parse_form(url.split_once('?').expect("a query").1)
 }
 
-async fn log_in(vault: &Vault) -> Answer {
+async fn log_in(vault: &Vault) -> TestResponse {
     let query = begin(vault, REDIRECT_URI).await;
     // Vault's CLI sends an empty `id_token`.
     let path = format!(
@@ -154,7 +154,7 @@ async fn the_client_authenticates_as_it_is_registered() {
     let rejected = log_in(&root).await;
     assert_error(&rejected, 400, "invalid_client");
     assert!(!rejected.text().contains("Client authentication failed"));
-    eventually("the issuer's reason is logged", PATIENCE, async || {
+    eventually("the issuer's reason is logged", TIMEOUT, async || {
         let logs = cluster.logs();
         if logs.contains("Client authentication failed for *") {
             Ok(())

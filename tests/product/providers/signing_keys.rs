@@ -5,7 +5,7 @@ use conclave_testkit::{
     TestCluster,
     providers::{MockProvider, alias_metadata, assert_error, claims, enable, login},
     signer::Signer,
-    stand_in::{Question, Reply, StandIn},
+    stand_in::{MockProviderServer, ProviderRequest, Reply},
     vault::Vault,
 };
 use serde_json::json;
@@ -73,7 +73,7 @@ async fn each_of_several_key_sets_verifies_logins() {
         "signature",
     );
 
-    let broken = StandIn::start(|_: Question| async { Reply::with(500, "") }).await;
+    let broken = MockProviderServer::start(|_: ProviderRequest| async { Reply::with(500, "") }).await;
     pairs.insert(0, json!({"jwks_url": broken.url}));
     assert_error(
         &root.post("auth/jwt/config", json!({"jwks_pairs": pairs})).await,
@@ -106,7 +106,7 @@ async fn the_crud_api_requires_an_expiry() {
         .await;
     let mut claims = claims();
     claims["sub"] = json!("ann");
-    let caller = Crud::nobody(&cluster);
+    let caller = Crud::anonymous(&cluster);
     // Authenticated, and without a grant.
     caller
         .with(&signer.sign(&claims))

@@ -65,7 +65,7 @@ async fn a_configured_server_certificate_is_trusted_while_it_is_valid_for_the_ho
                 fetched.as_ref().is_err_and(|error| error.contains(problem)),
                 "{fetched:?}"
             );
-            assert_eq!(provider.server.asked(), 0);
+            assert_eq!(provider.server.request_count(), 0);
         } else {
             written.expect(204);
             assert_eq!(fetched, Ok(200));
@@ -118,7 +118,7 @@ async fn system_cas_are_needed_only_for_https_without_a_configured_ca() {
         .env_remove("no_proxy");
     let output = import.output().await.expect("it runs");
     assert_eq!(
-        (plain.take_last_token().as_str(), proxy.server.asked()),
+        (plain.take_last_token().as_str(), proxy.server.request_count()),
         ("s.token", 0),
         "{output:?}"
     );

@@ -5,7 +5,7 @@ use conclave_testkit::{
     TestCluster,
     setec::send,
     signer::Signer,
-    stand_in::{Question, Reply, StandIn},
+    stand_in::{MockProviderServer, ProviderRequest, Reply},
     vault::Vault,
 };
 use serde_json::{Value, json};
@@ -27,11 +27,11 @@ struct Credentials {
 impl Credentials {
     async fn create(cluster: &TestCluster) -> Self {
         let root_token = cluster.succeed(&["vault", "root-token"]).trim().to_owned();
-        let root = Vault::holding(cluster, &root_token);
+        let root = Vault::with_token(cluster, &root_token);
         let mut tokens = vec![("root token", root_token)];
         for (name, uses) in [("expiring token", 0), ("counted token", 100)] {
             let wanted = json!({"policies": ["default"], "ttl": "700h", "num_uses": uses});
-            tokens.push((name, root.create(wanted).await.0.token().to_owned()));
+            tokens.push((name, root.create_token(wanted).await.0.token().to_owned()));
         }
         root.post("cubbyhole/note", json!({"a": "b"})).await.expect(204);
         let wrapping = root.request("POST", "sys/wrapping/wrap");
@@ -78,7 +78,9 @@ impl Credentials {
     async fn accepted(&self, cluster: &TestCluster) -> Vec<&'static str> {
         let mut accepted = Vec::new();
         for (name, token) in &self.tokens {
-            let answer = Vault::holding(cluster, token).get("auth/token/lookup-self").await;
+            let answer = Vault::with_token(cluster, token)
+                .get("auth/token/lookup-self")
+                .await;
             assert!([200, 403].contains(&answer.status), "{name}: {}", answer.text());
             accepted.extend((answer.status == 200).then_some(*name));
         }
@@ -101,7 +103,7 @@ impl Credentials {
 
     async fn log_in(&self, cluster: &TestCluster, secret_id: &Value) -> u16 {
         let body = json!({"role_id": self.role_id, "secret_id": secret_id});
-        let login = Vault::holding(cluster, "").without_token("POST", &format!("{APPROLE}/login"));
+        let login = Vault::with_token(cluster, "").without_token("POST", &format!("{APPROLE}/login"));
         send(login.body(body.to_string())).await.status
     }
 }
@@ -110,9 +112,9 @@ impl Credentials {
 async fn begin_oidc_login(root: &Vault) {
     let own_url = Arc::new(OnceLock::<String>::new());
     let jwk = Signer::new("one").jwk();
-    let provider = StandIn::start_with_tls({
+    let provider = MockProviderServer::start_with_tls({
         let own_url = Arc::clone(&own_url);
-        move |question: Question| {
+        move |question: ProviderRequest| {
             let url = own_url.get().expect("it was started");
             std::future::ready(Reply::of(match question.path.as_str() {
                 "/keys" => json!({"keys": [jwk]}),
@@ -205,7 +207,7 @@ async fn each_mode_keeps_and_revokes_what_it_reports() {
     }
 
     // The internal leases of the namespace, the mount and the role were spared, so they still issue credentials.
-    let root = Vault::holding(&cluster, cluster.succeed(&["vault", "root-token"]).trim());
+    let root = Vault::with_token(&cluster, cluster.succeed(&["vault", "root-token"]).trim());
     let made = root
         .post(&format!("{APPROLE}/role/web/secret-id"), json!({}))
         .await;
@@ -221,7 +223,7 @@ async fn the_leases_in_a_released_backup_are_identified() {
     let stored = fs::read(released.join("credentials.json")).expect("the fixture");
     let stored: Value = serde_json::from_slice(&stored).expect("JSON");
     let shares: Vec<String> = serde_json::from_value(stored["shares"].clone()).expect("shares");
-    let builder = TestCluster::builder().nodes(1).sealed_by_shares();
+    let builder = TestCluster::builder().nodes(1).with_shamir_seal();
     let cluster = builder.start_only(&[]).launch();
     let (backup, config) = (text(&released.join("backup")), text(&cluster.node(0).config));
     let keys = file(&cluster, "unseal-keys");

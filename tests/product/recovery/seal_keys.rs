@@ -65,11 +65,13 @@ async fn a_backup_from_before_a_rekey_needs_the_previous_key() {
 
 #[tokio::test]
 async fn a_shamir_seal_is_compared_and_its_unseal_keys_are_verified() {
-    let mut cluster = TestCluster::builder().nodes(1).sealed_by_shares().launch();
-    let shares = cluster.open_with_shares().await;
+    let mut cluster = TestCluster::builder().nodes(1).with_shamir_seal().launch();
+    let shares = cluster.unseal().await;
     let root_token = cluster.succeed(&["vault", "root-token"]);
-    let root = Vault::holding(&cluster, root_token.trim());
-    let (expiring, _) = root.create(json!({"policies": ["default"], "ttl": "700h"})).await;
+    let root = Vault::with_token(&cluster, root_token.trim());
+    let (expiring, _) = root
+        .create_token(json!({"policies": ["default"], "ttl": "700h"}))
+        .await;
     let (backup, config) = (file(&cluster, "backup"), text(&cluster.node(0).config));
     let taken = json_of(&cluster, &["backup", &backup]);
     let id = taken["seal_key_id"].as_str().expect("an ID");
@@ -107,8 +109,8 @@ async fn a_shamir_seal_is_compared_and_its_unseal_keys_are_verified() {
     assert_eq!(restored["seal_key_verified"], true);
     assert_eq!(restored["credentials"]["vault_token"]["kept"], 0);
     cluster.spawn(0);
-    cluster.open_with_shares().await;
-    let root = Vault::holding(&cluster, root_token.trim());
+    cluster.unseal().await;
+    let root = Vault::with_token(&cluster, root_token.trim());
     root.get("auth/token/lookup-self").await.expect(403);
 
     // Keeping credentials needs no keys.
@@ -122,7 +124,7 @@ async fn a_shamir_seal_is_compared_and_its_unseal_keys_are_verified() {
         json!({"kept": 1, "revoked": 0})
     );
     cluster.spawn(0);
-    cluster.open_with_shares().await;
-    let expiring = Vault::holding(&cluster, expiring.token());
+    cluster.unseal().await;
+    let expiring = Vault::with_token(&cluster, expiring.token());
     expiring.get("auth/token/lookup-self").await.expect(200);
 }

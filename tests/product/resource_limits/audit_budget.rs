@@ -3,9 +3,9 @@
 use super::{audit_entries, wait_for_newest_version};
 use conclave_testkit::{
     TestCluster,
-    setec::{Answer, Setec, send},
+    setec::{Setec, TestResponse, send},
     signer::Signer,
-    stand_in::{Question, Reply, StandIn},
+    stand_in::{MockProviderServer, ProviderRequest, Reply},
     vault::Vault,
 };
 use futures::{StreamExt, future::join_all, stream};
@@ -25,10 +25,10 @@ fn parameters(query: &str) -> BTreeMap<String, String> {
 
 /// An OIDC provider whose authorization code is the login's nonce. It accepts a code any number of times, so only
 /// Conclave can prevent a replay.
-async fn start_provider() -> StandIn {
+async fn start_provider() -> MockProviderServer {
     let (signer, url) = (Arc::new(Signer::rsa("one")), Arc::new(OnceLock::<String>::new()));
     let own_url = url.clone();
-    let provider = StandIn::start(move |question: Question| {
+    let provider = MockProviderServer::start(move |question: ProviderRequest| {
         let url = own_url.get().expect("the provider has started");
         let reply = Reply::of(match question.path.as_str() {
             "/keys" => json!({"keys": [signer.jwk()]}),
@@ -52,11 +52,11 @@ async fn start_provider() -> StandIn {
     provider
 }
 
-async fn post_anonymously(vault: &Vault, path: &str, body: Value) -> Answer {
+async fn post_anonymously(vault: &Vault, path: &str, body: Value) -> TestResponse {
     send(vault.without_token("POST", path).body(body.to_string())).await
 }
 
-async fn userpass_login(vault: &Vault, name: &str, password: &str) -> Answer {
+async fn userpass_login(vault: &Vault, name: &str, password: &str) -> TestResponse {
     post_anonymously(
         vault,
         &format!("auth/userpass/login/{name}"),
@@ -192,7 +192,7 @@ async fn many_addresses_share_one_budget_and_a_valid_login_keeps_its_entry() {
         let unwrap = |_| {
             send(
                 anonymous
-                    .bare(Method::POST, "/v1/sys/wrapping/unwrap")
+                    .bare_request(Method::POST, "/v1/sys/wrapping/unwrap")
                     .body(r#"{"token":"t"}"#),
             )
         };

@@ -1,6 +1,6 @@
 //! A request that a node has accepted gets its response.
 
-use conclave_testkit::{PATIENCE, TestCluster, raw};
+use conclave_testkit::{TIMEOUT, TestCluster, raw};
 use rustix::process::Signal;
 use rustls_pki_types::ServerName;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ async fn connect(cluster: &TestCluster) -> TlsStream<TcpStream> {
 async fn read_until_closed(stream: &mut TlsStream<TcpStream>) -> String {
     let mut received = Vec::new();
     // An error is a close, too.
-    let _ = timeout(PATIENCE, stream.read_to_end(&mut received))
+    let _ = timeout(TIMEOUT, stream.read_to_end(&mut received))
         .await
         .expect("the node closes the connection");
     String::from_utf8_lossy(&received).into_owned()

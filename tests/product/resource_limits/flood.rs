@@ -2,7 +2,7 @@
 
 use super::unauthenticated_routes::{AUTH_METHODS, ROUTES, wrong_credentials};
 use bytes::Bytes;
-use conclave_testkit::{PATIENCE, TestCluster, eventually, setec::Setec, vault::Vault};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, setec::Setec, vault::Vault};
 use futures::future::join_all;
 use reqwest::Method;
 use serde_json::json;
@@ -11,7 +11,7 @@ const CLIENTS: usize = 16;
 
 async fn term(cluster: &TestCluster, node: usize) -> u64 {
     let status = async || cluster.status(node).await.ok_or_else(|| "no response".to_owned());
-    eventually("a status", PATIENCE, status).await.term
+    eventually("a status", TIMEOUT, status).await.term
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -25,7 +25,7 @@ async fn a_flood_of_each_unauthenticated_route_causes_no_election() {
         .environment("TOKIO_WORKER_THREADS", "1")
         .start()
         .await;
-    let root = Vault::holding(&cluster, cluster.succeed(&["vault", "root-token"]).trim());
+    let root = Vault::with_token(&cluster, cluster.succeed(&["vault", "root-token"]).trim());
     for method in AUTH_METHODS {
         root.post(&format!("sys/auth/{method}"), json!({"type": method}))
             .await
@@ -43,7 +43,7 @@ async fn a_flood_of_each_unauthenticated_route_causes_no_election() {
         let client = async || {
             let mut responses = 0;
             for body in &bodies {
-                let mut request = anonymous.bare(method.clone(), path);
+                let mut request = anonymous.bare_request(method.clone(), path);
                 if method == Method::POST {
                     request = request
                         .header("Content-Type", "application/json")

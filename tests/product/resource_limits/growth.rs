@@ -17,16 +17,16 @@ async fn tokens_with_different_policy_sets_do_not_each_keep_a_copy_of_the_rules(
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     let rule = |number| format!("path \"kv/app-{number}/+/x\" {{ capabilities = [\"read\"] }}\n");
-    root.policy("large", &(0..10_000).map(rule).collect::<String>())
+    root.write_policy("large", &(0..10_000).map(rule).collect::<String>())
         .await;
     let before_mib = resident_mib(cluster.pid(0));
     for number in 0..100 {
         let own = format!("own-{number}");
-        root.policy(&own, &rule(number)).await;
+        root.write_policy(&own, &rule(number)).await;
     }
     for number in 0..100 {
         let (token, _) = root
-            .create(json!({"policies": ["large", format!("own-{number}")]}))
+            .create_token(json!({"policies": ["large", format!("own-{number}")]}))
             .await;
         token.get("auth/token/lookup-self").await.expect(200);
     }
@@ -72,13 +72,13 @@ async fn cached_permissions_follow_changes_to_policies_and_groups() {
     };
 
     assert_eq!(statuses().await, [403, 403]);
-    root.policy("team", &policy("read")).await;
+    root.write_policy("team", &policy("read")).await;
     assert_eq!(statuses().await, [200, 403]);
     change_group(json!({"metadata": {"app": "b"}})).await;
     assert_eq!(statuses().await, [403, 200]);
-    root.policy("team", &policy("list")).await;
+    root.write_policy("team", &policy("list")).await;
     assert_eq!(statuses().await, [403, 403]);
-    root.policy("team", &policy("read")).await;
+    root.write_policy("team", &policy("read")).await;
     assert_eq!(statuses().await, [403, 200]);
     change_group(json!({"member_entity_ids": []})).await;
     assert_eq!(statuses().await, [403, 403]);

@@ -7,7 +7,7 @@ mod growth;
 mod unauthenticated_routes;
 
 use conclave_proto::messages::AuditListRequest;
-use conclave_testkit::{PATIENCE, TestCluster, eventually};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually};
 use serde_json::Value;
 
 /// Waits until a new cluster has raised its state machine version as far as this build can.
@@ -16,8 +16,8 @@ async fn wait_for_newest_version(cluster: &TestCluster) {
     if std::env::var_os("CONCLAVE_TESTED_PROGRAM").is_some() {
         return;
     }
-    let newest = cluster.newest_rules_version(0).await;
-    eventually("the version is raised", PATIENCE, async || {
+    let newest = cluster.newest_state_machine_version(0).await;
+    eventually("the version is raised", TIMEOUT, async || {
         match cluster.status(0).await {
             Some(status) if status.rules_version == newest => Ok(()),
             other => Err(format!("{other:?}")),

@@ -1,47 +1,47 @@
 //! Invalid Scaleway API requests. Each error names the argument, the reason and the fix, and nothing changes.
 
-use super::document::says;
+use super::quickstart::assert_argument_error;
 use conclave_testkit::{
-    PATIENCE, TestCluster, eventually, raw,
+    TIMEOUT, TestCluster, eventually, raw,
     scaleway::{Scaleway, id},
-    setec::{Answer, send},
+    setec::{TestResponse, send},
 };
 use reqwest::header::CONTENT_TYPE;
 use serde_json::{Value, json};
 
 #[tokio::test]
 async fn fields_of_the_wrong_type_are_rejected() {
-    assert_changes_nothing(async |_, scaleway, secret| types(scaleway, secret).await).await;
+    assert_changes_nothing(async |_, scaleway, secret| check_types(scaleway, secret).await).await;
 }
 
 #[tokio::test]
 async fn invalid_names_are_rejected() {
-    assert_changes_nothing(async |_, scaleway, secret| names(scaleway, secret).await).await;
+    assert_changes_nothing(async |_, scaleway, secret| check_names(scaleway, secret).await).await;
 }
 
 #[tokio::test]
 async fn invalid_bodies_are_rejected() {
-    assert_changes_nothing(async |_, scaleway, secret| bodies(scaleway, secret).await).await;
+    assert_changes_nothing(async |_, scaleway, secret| check_bodies(scaleway, secret).await).await;
 }
 
 #[tokio::test]
 async fn an_incomplete_body_is_rejected() {
-    assert_changes_nothing(async |cluster, scaleway, _| half_sent(cluster, scaleway).await).await;
+    assert_changes_nothing(async |cluster, scaleway, _| check_incomplete_body(cluster, scaleway).await).await;
 }
 
 #[tokio::test]
 async fn invalid_addresses_are_rejected() {
-    assert_changes_nothing(async |_, scaleway, secret| addresses(scaleway, secret).await).await;
+    assert_changes_nothing(async |_, scaleway, secret| check_addresses(scaleway, secret).await).await;
 }
 
 #[tokio::test]
 async fn unknown_callers_are_rejected() {
-    assert_changes_nothing(async |_, scaleway, secret| callers(scaleway, secret).await).await;
+    assert_changes_nothing(async |_, scaleway, secret| check_callers(scaleway, secret).await).await;
 }
 
 #[tokio::test]
 async fn a_read_only_key_changes_nothing() {
-    assert_changes_nothing(async |cluster, _, secret| read_only(cluster, secret).await).await;
+    assert_changes_nothing(async |cluster, _, secret| check_read_only_key(cluster, secret).await).await;
 }
 
 /// Runs a scenario on a node with one secret, and checks that the secret is unchanged and still the only one.
@@ -75,7 +75,7 @@ async fn assert_changes_nothing(scenario: impl AsyncFnOnce(&TestCluster, &Scalew
     assert_eq!(all, json!({ "secrets": [secret], "total_count": 1 }));
 }
 
-async fn types(scaleway: &Scaleway, secret: &Value) {
+async fn check_types(scaleway: &Scaleway, secret: &Value) {
     let project = scaleway.project_id.as_str();
     let change = format!("secrets/{}", id(secret));
     for (field, wrong, reason) in [
@@ -94,8 +94,8 @@ async fn types(scaleway: &Scaleway, secret: &Value) {
     ] {
         let mut said = json!({ "name": "new", "project_id": project });
         said[field] = wrong.clone();
-        says(&scaleway.post("secrets", said).await, field, reason, "");
-        says(
+        assert_argument_error(&scaleway.post("secrets", said).await, field, reason, "");
+        assert_argument_error(
             &scaleway.patch(&change, json!({ field: wrong })).await,
             field,
             reason,
@@ -112,7 +112,7 @@ async fn types(scaleway: &Scaleway, secret: &Value) {
     ] {
         let mut said = json!({ "name": "new", "project_id": project });
         said[field] = wrong;
-        says(&scaleway.post("secrets", said).await, field, reason, words);
+        assert_argument_error(&scaleway.post("secrets", said).await, field, reason, words);
     }
     let many: Vec<String> = (0..1_000).map(|number| format!("{number:0100}")).collect();
     let said = json!({ "name": "new", "project_id": project, "tags": many });
@@ -120,7 +120,7 @@ async fn types(scaleway: &Scaleway, secret: &Value) {
         scaleway.post("secrets", said).await,
         scaleway.patch(&change, json!({ "tags": many })).await,
     ] {
-        says(&answer, "description", "constraint", "tags included");
+        assert_argument_error(&answer, "description", "constraint", "tags included");
     }
     let other = json!({ "name": "new", "project_id": "11111111-1111-4111-8111-111111111111" });
     let answer = scaleway.post("secrets", other).await.expect(403).json();
@@ -130,7 +130,7 @@ async fn types(scaleway: &Scaleway, secret: &Value) {
     );
 }
 
-async fn names(scaleway: &Scaleway, secret: &Value) {
+async fn check_names(scaleway: &Scaleway, secret: &Value) {
     let change = format!("secrets/{}", id(secret));
     let long = "n".repeat(1_025);
     for (field, wrong) in [
@@ -149,8 +149,8 @@ async fn names(scaleway: &Scaleway, secret: &Value) {
     ] {
         let mut said = json!({ "name": "new", "project_id": scaleway.project_id });
         said[field] = wrong.into();
-        says(&scaleway.post("secrets", said).await, field, "format", "");
-        says(
+        assert_argument_error(&scaleway.post("secrets", said).await, field, "format", "");
+        assert_argument_error(
             &scaleway.patch(&change, json!({ field: wrong })).await,
             field,
             "format",
@@ -159,7 +159,7 @@ async fn names(scaleway: &Scaleway, secret: &Value) {
     }
 }
 
-async fn bodies(scaleway: &Scaleway, secret: &Value) {
+async fn check_bodies(scaleway: &Scaleway, secret: &Value) {
     let change = format!("secrets/{}", id(secret));
     let large = format!("{{\"description\":\"{}\"}}", "x".repeat(200_000));
     for (body, reason, words) in [
@@ -178,14 +178,14 @@ async fn bodies(scaleway: &Scaleway, secret: &Value) {
     ] {
         for (method, path) in [("POST", "secrets"), ("PATCH", change.as_str())] {
             let answer = send(scaleway.request(method, path).body(body.to_vec())).await;
-            says(&answer, "body", reason, words);
+            assert_argument_error(&answer, "body", reason, words);
             assert!(!answer.text().contains("hidden"), "{}", answer.text());
         }
     }
 }
 
 /// Sends only part of a request body.
-async fn half_sent(cluster: &TestCluster, scaleway: &Scaleway) {
+async fn check_incomplete_body(cluster: &TestCluster, scaleway: &Scaleway) {
     let request = scaleway
         .request("POST", "secrets")
         .build()
@@ -201,10 +201,10 @@ async fn half_sent(cluster: &TestCluster, scaleway: &Scaleway) {
     assert!(answer.contains(r#""argument_name":"body""#), "{answer}");
 }
 
-async fn addresses(scaleway: &Scaleway, secret: &Value) {
+async fn check_addresses(scaleway: &Scaleway, secret: &Value) {
     let path = format!("secrets/{}", id(secret));
     for wrong in ["there", "%3CSECRET_ID%3E", "1", "%ff", "..%2F.."] {
-        says(
+        assert_argument_error(
             &scaleway.get(&format!("secrets/{wrong}")).await,
             "secret_id",
             "format",
@@ -212,11 +212,11 @@ async fn addresses(scaleway: &Scaleway, secret: &Value) {
         );
     }
     let elsewhere = scaleway.in_region("us-east");
-    says(&elsewhere.get(&path).await, "region", "unknown", "fr-par");
+    assert_argument_error(&elsewhere.get(&path).await, "region", "unknown", "fr-par");
     // A secret in one region does not exist in another.
     scaleway.in_region("nl-ams").get(&path).await.expect(404);
 
-    let is_typed = |answer: &Answer, status: u16, name: &str| {
+    let is_typed = |answer: &TestResponse, status: u16, name: &str| {
         assert_eq!(
             (answer.status, answer.header("content-type")),
             (status, "application/json"),
@@ -234,7 +234,11 @@ async fn addresses(scaleway: &Scaleway, secret: &Value) {
         "/secret-manager/",
         "/secret-manager/v1alpha1/regions/fr-par/secrets",
     ] {
-        is_typed(&send(scaleway.bare("GET", nowhere)).await, 404, "not_found");
+        is_typed(
+            &send(scaleway.bare_request("GET", nowhere)).await,
+            404,
+            "not_found",
+        );
     }
     for method in ["PUT", "DELETE", "OPTIONS"] {
         let answer = send(scaleway.request(method, "secrets")).await;
@@ -248,17 +252,17 @@ async fn addresses(scaleway: &Scaleway, secret: &Value) {
     // HEAD is rejected, because it would be audited as a read although no value is sent.
     assert_eq!(send(scaleway.request("HEAD", &path)).await.status, 405);
 
-    let metadata = send(scaleway.bare("GET", "/metadata")).await.expect(200);
+    let metadata = send(scaleway.bare_request("GET", "/metadata")).await.expect(200);
     assert_eq!(metadata.header("content-type"), "application/json");
     assert!(metadata.json()["domain"].is_string());
     is_typed(
-        &send(scaleway.bare("POST", "/metadata")).await,
+        &send(scaleway.bare_request("POST", "/metadata")).await,
         405,
         "method_not_allowed",
     );
 }
 
-async fn callers(scaleway: &Scaleway, secret: &Value) {
+async fn check_callers(scaleway: &Scaleway, secret: &Value) {
     let path = format!("/secret-manager/v1beta1/regions/fr-par/secrets/{}", id(secret));
     for (key, method, reason) in [
         (None, "api_key", "invalid_argument"),
@@ -271,7 +275,7 @@ async fn callers(scaleway: &Scaleway, secret: &Value) {
             "not_found",
         ),
     ] {
-        let mut request = scaleway.bare("GET", &path);
+        let mut request = scaleway.bare_request("GET", &path);
         if let Some(key) = key {
             request = request.header("X-Auth-Token", key);
         }
@@ -285,12 +289,12 @@ async fn callers(scaleway: &Scaleway, secret: &Value) {
     }
     // An unsupported method is rejected before authentication and before the body is parsed.
     let request = scaleway
-        .bare("POST", &path)
+        .bare_request("POST", &path)
         .header(CONTENT_TYPE, "application/json");
     assert_eq!(send(request.body("{")).await.status, 405);
 }
 
-async fn read_only(cluster: &TestCluster, secret: &Value) {
+async fn check_read_only_key(cluster: &TestCluster, secret: &Value) {
     let reader = Scaleway::read_only(cluster).await;
     let path = format!("secrets/{}", id(secret));
     reader.get(&path).await.expect(200);
@@ -331,7 +335,7 @@ async fn a_sealed_node_responds_503_to_every_key() {
     let nobody = scaleway.with("11111111-1111-4111-8111-111111111111");
     for caller in [scaleway, &nobody] {
         let path = format!("secrets?project_id={}", caller.project_id);
-        eventually("the node responds", PATIENCE, async || {
+        eventually("the node responds", TIMEOUT, async || {
             let request = caller.request("GET", &path);
             let response = request.send().await.map_err(|error| error.to_string())?;
             assert_eq!(response.status().as_u16(), 503);

@@ -1,11 +1,11 @@
 //! Scaleway's official SDKs, unmodified: on every node, after a failover, and without a quorum. Their
 //! environment is controlled, so that they can only reach the local nodes.
 
-use conclave_dev::ScalewayAccess;
+use conclave_dev::ScalewayCredentials;
 use conclave_testkit::{
     TestCluster,
     go::GoModule,
-    programs::{interop, run, succeeded},
+    programs::{assert_succeeded, interop, run},
     skip,
 };
 use futures::future::join_all;
@@ -13,7 +13,7 @@ use std::{env, fs, path::PathBuf, process::Command};
 
 #[tokio::test]
 async fn unmodified_sdks_work_at_every_node() {
-    let sdks = tokio::task::spawn_blocking(Sdk::all_here)
+    let sdks = tokio::task::spawn_blocking(Sdk::available)
         .await
         .expect("the task finishes");
     let mut cluster = TestCluster::builder().nodes(3).start().await;
@@ -29,7 +29,7 @@ async fn unmodified_sdks_work_at_every_node() {
 
     let leader = cluster.leader().await;
     cluster.kill(leader).await;
-    let next = cluster.wait_until_another_leads(leader).await;
+    let next = cluster.wait_for_new_leader(leader).await;
     let last = 3 - leader - next;
     check(&cluster, &[next, last], "on").await;
     cluster.kill(next).await;
@@ -70,7 +70,7 @@ struct Sdk {
 
 impl Sdk {
     /// The SDKs that can run on this host. The others are skipped.
-    fn all_here() -> Vec<Self> {
+    fn available() -> Vec<Self> {
         let mut sdks = Vec::new();
         if let Some(module) = GoModule::find("scaleway-go", "Scaleway's SDK for Go") {
             sdks.push(Self {
@@ -86,7 +86,7 @@ impl Sdk {
         match found {
             Ok(output) if output.status.success() => sdks.push(Self {
                 name: "python",
-                program: succeeded("python3", &output).trim_end().into(),
+                program: assert_succeeded("python3", &output).trim_end().into(),
                 script: Some(interop("scaleway-python/sdk.py")),
             }),
             _ => skip("Scaleway's SDK for Python: it needs python3 and scaleway (pip install scaleway)"),
@@ -105,7 +105,7 @@ impl Sdk {
 
     /// Runs the program against a node, with unique secret names. The stages `alone` and `crowded` only check
     /// the node's errors; the others run everything.
-    async fn check(&self, cluster: &TestCluster, node: usize, access: &ScalewayAccess, stage: &str) {
+    async fn check(&self, cluster: &TestCluster, node: usize, access: &ScalewayCredentials, stage: &str) {
         let home = cluster.path().join("home-of-sdks");
         fs::create_dir_all(&home).expect("a directory");
         let configuration = home.join("empty.yaml");
@@ -122,7 +122,7 @@ impl Sdk {
             }
         }
         for authority in ["SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "NODE_EXTRA_CA_CERTS"] {
-            program.env(authority, cluster.layout().authority());
+            program.env(authority, cluster.layout().ca_certificate());
         }
         program
             .env("HOME", &home)

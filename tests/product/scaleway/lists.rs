@@ -1,6 +1,6 @@
 //! Lists in the Scaleway API: filters, order and pagination.
 
-use super::document::says;
+use super::quickstart::assert_argument_error;
 use conclave_proto::{Permission, messages::CreateScalewayKey};
 use conclave_testkit::{
     TestCluster,
@@ -10,7 +10,7 @@ use conclave_testkit::{
 use serde_json::{Value, json};
 
 /// The test's secrets in creation order, with their attributes. Sorting by name ignores the folder.
-const MADE: [(&str, &str); 5] = [
+const TEST_SECRETS: [(&str, &str); 5] = [
     ("/app", "db"),
     ("/web/public", "api"),
     ("/", "top"),
@@ -18,12 +18,12 @@ const MADE: [(&str, &str); 5] = [
     ("/", "zone"),
 ];
 
-/// Starts a cluster with the secrets of [`MADE`], which it returns too, and two that setec wrote.
+/// Starts a cluster with the secrets of [`TEST_SECRETS`], which it returns too, and two that setec wrote.
 async fn start(nodes: usize) -> (TestCluster, Scaleway, Vec<Value>) {
     let cluster = TestCluster::builder().nodes(nodes).start().await;
     let scaleway = Scaleway::full(&cluster).await;
     let setec = Setec::administrator(&cluster);
-    let secrets = make(&scaleway).await;
+    let secrets = create_secrets(&scaleway).await;
     // A secret created through another API, and one whose name is not a valid path.
     setec.put("legacy/key", b"old").await;
     setec.put("odd//name", b"old").await;
@@ -31,7 +31,7 @@ async fn start(nodes: usize) -> (TestCluster, Scaleway, Vec<Value>) {
     (cluster, scaleway, secrets)
 }
 
-async fn make(scaleway: &Scaleway) -> Vec<Value> {
+async fn create_secrets(scaleway: &Scaleway) -> Vec<Value> {
     let policy = json!({ "time_to_live": null, "expires_once_accessed": true, "action": "delete" });
     let said = [
         json!({ "tags": ["prod", "db"], "type": "basic_credentials" }),
@@ -41,7 +41,7 @@ async fn make(scaleway: &Scaleway) -> Vec<Value> {
         json!({}),
     ];
     let mut made = Vec::new();
-    for ((path, name), mut said) in MADE.into_iter().zip(said) {
+    for ((path, name), mut said) in TEST_SECRETS.into_iter().zip(said) {
         said["path"] = path.into();
         made.push(scaleway.create(name, said).await);
     }
@@ -49,7 +49,7 @@ async fn make(scaleway: &Scaleway) -> Vec<Value> {
 }
 
 /// The paths in a list response, and its total count.
-async fn listed(scaleway: &Scaleway, query: &str) -> (Vec<String>, u64) {
+async fn list_paths(scaleway: &Scaleway, query: &str) -> (Vec<String>, u64) {
     let path = format!("secrets?project_id={}&{query}", scaleway.project_id);
     let answer = scaleway.get(&path).await.expect(200).json();
     let secrets = answer["secrets"].as_array().expect("a list").iter();
@@ -100,15 +100,15 @@ async fn every_node_returns_the_same_order_and_pages() {
         ("updated_at", by_updated),
     ] {
         let ascending = format!("order_by={order}_asc");
-        assert_eq!(listed(scaleway, &ascending).await.0, expected, "{order}");
+        assert_eq!(list_paths(scaleway, &ascending).await.0, expected, "{order}");
         let mut reversed = expected;
         reversed.reverse();
         let descending = format!("order_by={order}_desc");
-        assert_eq!(listed(scaleway, &descending).await.0, reversed, "{order}");
+        assert_eq!(list_paths(scaleway, &descending).await.0, reversed, "{order}");
         // The pages add up to the whole list, and are the same on every node.
         let mut together = Vec::new();
         for page in 1..=4 {
-            let (part, total) = listed(scaleway, &format!("{ascending}&page_size=2&page={page}")).await;
+            let (part, total) = list_paths(scaleway, &format!("{ascending}&page_size=2&page={page}")).await;
             assert_eq!(total, 6);
             together.extend(part);
         }
@@ -116,7 +116,7 @@ async fn every_node_returns_the_same_order_and_pages() {
     }
     // External Secrets validates a SecretStore with this request.
     assert_eq!(
-        listed(scaleway, "page=1&page_size=0").await,
+        list_paths(scaleway, "page=1&page_size=0").await,
         (by_name.map(str::to_owned).into(), 6)
     );
 }
@@ -143,7 +143,7 @@ async fn secrets_are_filtered_by_name_path_tag_and_type() {
         ("ephemeral=true", &["/web/public/api"]),
         ("ephemeral=False&name=api", &["/app/api"]),
     ] {
-        let (found, total) = listed(scaleway, query).await;
+        let (found, total) = list_paths(scaleway, query).await;
         assert_eq!(found, expected, "{query}");
         assert_eq!(total, expected.len() as u64, "{query}");
     }
@@ -161,15 +161,15 @@ async fn secrets_are_filtered_by_name_path_tag_and_type() {
     // A deleted secret is in a separate list until it is restored.
     let path = format!("secrets/{}", id(&secrets[1]));
     scaleway.delete(&path).await.expect(204);
-    assert_eq!(listed(scaleway, "name=api").await.0, ["/app/api"]);
-    let (deleted, total) = listed(scaleway, "scheduled_for_deletion=true").await;
+    assert_eq!(list_paths(scaleway, "name=api").await.0, ["/app/api"]);
+    let (deleted, total) = list_paths(scaleway, "scheduled_for_deletion=true").await;
     assert_eq!((deleted, total), (vec!["/web/public/api".to_owned()], 1));
     scaleway
         .post(&format!("{path}/restore"), json!({}))
         .await
         .expect(200);
-    assert_eq!(listed(scaleway, "scheduled_for_deletion=true").await.1, 0);
-    assert_eq!(listed(scaleway, "name=api").await.1, 2);
+    assert_eq!(list_paths(scaleway, "scheduled_for_deletion=true").await.1, 0);
+    assert_eq!(list_paths(scaleway, "name=api").await.1, 2);
 }
 
 #[tokio::test]
@@ -243,13 +243,13 @@ async fn a_key_for_one_folder_lists_only_that_folder() {
     };
     let made = cluster.client().create_scaleway_key(&request).await;
     let reader = scaleway.with(&made.expect("a key").secret_key);
-    let (found, total) = listed(&reader, "").await;
+    let (found, total) = list_paths(&reader, "").await;
     assert_eq!(
         (found, total),
         (vec!["/app/api".to_owned(), "/app/db".to_owned()], 2)
     );
-    assert_eq!(listed(&reader, "name=top").await.1, 0);
-    assert_eq!(listed(&reader, "name=api").await.0, ["/app/api"]);
+    assert_eq!(list_paths(&reader, "name=top").await.1, 0);
+    assert_eq!(list_paths(&reader, "name=api").await.0, ["/app/api"]);
     let path = format!("secrets/browse?project_id={}", reader.project_id);
     let level = reader.get(&path).await.expect(200).json();
     assert_eq!(
@@ -275,10 +275,10 @@ async fn invalid_queries_are_rejected() {
         let answer = scaleway
             .get(&format!("secrets?project_id={project}&{query}"))
             .await;
-        says(&answer, argument, reason, "");
+        assert_argument_error(&answer, argument, reason, "");
     }
     for path in ["secrets", "tags", "secret-types"] {
-        says(
+        assert_argument_error(
             &scaleway.get(path).await,
             "project_id",
             "required",
@@ -287,7 +287,7 @@ async fn invalid_queries_are_rejected() {
         let other = format!("{path}?project_id=11111111-1111-4111-8111-111111111111");
         scaleway.get(&other).await.expect(403);
     }
-    says(
+    assert_argument_error(
         &scaleway.get("secrets/browse?prefix=app").await,
         "prefix",
         "format",
@@ -301,7 +301,7 @@ async fn invalid_queries_are_rejected() {
 async fn a_metric_counts_the_secrets_whose_names_are_not_paths() {
     let (cluster, scaleway, _) = &start(1).await;
     // A listing updates the metric.
-    listed(scaleway, "").await;
+    list_paths(scaleway, "").await;
     let mut counts = Vec::new();
     for node in 0..cluster.len() {
         let url = format!("http://127.0.0.1:{}/metrics", cluster.node(node).ports.metrics);

@@ -2,7 +2,7 @@
 
 mod bad_input;
 mod clients;
-mod document;
 mod lists;
+mod quickstart;
 mod secrets;
 mod versions;

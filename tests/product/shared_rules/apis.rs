@@ -3,10 +3,10 @@
 use crate::crud::caller::Crud;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_testkit::{
-    PATIENCE, TestCluster, eventually,
+    TIMEOUT, TestCluster, eventually,
     scaleway::{Scaleway, id},
-    setec::{Answer, Setec, send},
-    stand_in::{Question, Reply, StandIn},
+    setec::{Setec, TestResponse, send},
+    stand_in::{MockProviderServer, ProviderRequest, Reply},
     vault::Vault,
 };
 use reqwest::{Method, header::CONTENT_TYPE};
@@ -110,8 +110,8 @@ impl Apis {
     }
 
     /// With a policy decision point that decides each request by `permits`. It runs until it is dropped.
-    pub async fn start_deciding(permits: fn(&Value) -> bool) -> (Self, StandIn) {
-        let point = StandIn::start(move |question: Question| {
+    pub async fn start_with_decision_point(permits: fn(&Value) -> bool) -> (Self, MockProviderServer) {
+        let point = MockProviderServer::start(move |question: ProviderRequest| {
             let request: Value = serde_json::from_str(&question.body).expect("JSON");
             let reply = Reply::of(json!({ "decision": permits(&request) }));
             async move { reply }
@@ -128,7 +128,7 @@ impl Apis {
             setec: Setec::administrator(&cluster),
             vault: Vault::root(&cluster),
             scaleway: Scaleway::full(&cluster).await,
-            crud: Crud::nobody(&cluster),
+            crud: Crud::anonymous(&cluster),
             _cluster: cluster,
         };
         apis.vault.put(COPY_SOURCE, json!({ "n": 0 })).await;
@@ -223,8 +223,10 @@ impl Apis {
     }
 
     /// Calls the native API as the administrator.
-    pub async fn native(&self, route: &str, body: Value) -> Answer {
-        let request = self.setec.bare(Method::POST, &format!("/conclave/v1/{route}"));
+    pub async fn native(&self, route: &str, body: Value) -> TestResponse {
+        let request = self
+            .setec
+            .bare_request(Method::POST, &format!("/conclave/v1/{route}"));
         send(
             request
                 .header(CONTENT_TYPE, "application/json")
@@ -262,7 +264,7 @@ impl Apis {
     }
 
     pub async fn wait_until_expired(&self, name: &str, version: u32) {
-        eventually("the version expires", PATIENCE, async || {
+        eventually("the version expires", TIMEOUT, async || {
             match self.is_readable(name, version).await {
                 true => Err("it is still readable".to_owned()),
                 false => Ok(()),
@@ -284,7 +286,7 @@ fn encoded(number: u32) -> String {
 }
 
 #[track_caller]
-fn succeeded(answer: &Answer) -> bool {
+fn succeeded(answer: &TestResponse) -> bool {
     assert!(answer.status < 500, "{}", answer.text());
     answer.status < 300
 }

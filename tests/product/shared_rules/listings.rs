@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 #[tokio::test]
 async fn a_crud_listing_shows_only_the_directory_that_was_authorized() {
     let outside_hr = |request: &Value| request["resource"]["id"] != uri("team/hr");
-    let (apis, _point) = Apis::start_deciding(outside_hr).await;
+    let (apis, _point) = Apis::start_with_decision_point(outside_hr).await;
     for name in ["team/handbook", "team/hr/salaries", "team/wiki"] {
         apis.create(name).await;
     }
@@ -85,7 +85,10 @@ async fn a_secret_without_a_version_produces_no_put_event() {
         .expect("a time after 1970");
     let until_ms = now.as_millis() + 500;
     let path = format!("/conclave/v1/events/stream?after=0&secret=app&until_ms={until_ms}");
-    let stream = send(apis.setec.bare(Method::GET, &path)).await.expect(200).text();
+    let stream = send(apis.setec.bare_request(Method::GET, &path))
+        .await
+        .expect(200)
+        .text();
     let events = stream.lines().filter_map(|line| line.strip_prefix("data: "));
     let events = events.map(|event| serde_json::from_str::<Value>(event).expect("JSON"));
     let puts = events.filter(|event| event["type"] == "dev.conclave.secret.put");

@@ -180,7 +180,7 @@ async fn what_any_api_reports_as_destroyed_is_not_restored() {
 
 #[tokio::test]
 async fn no_writer_takes_or_changes_ownership() {
-    let (apis, _point) = Apis::start_deciding(|_| true).await;
+    let (apis, _point) = Apis::start_with_decision_point(|_| true).await;
     for writer in Writer::ALL {
         let name = format!("unowned-{writer:?}");
         apis.create(&name).await;

@@ -103,7 +103,7 @@ async fn an_expiry_is_not_lifted_through_another_api() {
 #[tokio::test]
 async fn a_decision_point_can_tell_an_unowned_secret_from_a_new_one() {
     let creates_only = |request: &Value| request["resource"]["properties"]["exists"] != true;
-    let (apis, _point) = Apis::start_deciding(creates_only).await;
+    let (apis, _point) = Apis::start_with_decision_point(creates_only).await;
     apis.create("unowned").await;
     assert!(!apis.write(Writer::CrudField, "unowned", 2).await);
     assert!(apis.write(Writer::CrudField, "new", 1).await);

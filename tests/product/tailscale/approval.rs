@@ -2,14 +2,14 @@
 
 use conclave_testkit::{
     TestCluster,
-    tailscale::{Machine, Tailnet, refused, secret},
+    tailscale::{Tailnet, TestDevice, assert_error, secret},
 };
 use serde_json::{Value, json};
 
 /// Requires a cluster with `tailnet.device_approval` in which `tag:ci` may read `app/a`.
 pub async fn approval_is_granted_and_withdrawn(cluster: &TestCluster, tailnet: &Tailnet) {
     let key = tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await;
-    let machine = Machine::new("waits");
+    let machine = TestDevice::new("waits");
     let waiting = tailnet.join(secret(&key), &machine).await.expect(202).json();
     let device = format!("device/{}", waiting["device"].as_str().expect("an id"));
     let shown = tailnet.get(&device).await.expect(200).json();
@@ -18,10 +18,10 @@ pub async fn approval_is_granted_and_withdrawn(cluster: &TestCluster, tailnet: &
         (&shown["authorized"], &shown["expires"]),
         (&json!(false), &json!(""))
     );
-    assert_eq!(waiting_now(tailnet).await, [shown]);
+    assert_eq!(devices_awaiting_approval(tailnet).await, [shown]);
     // A pending device has already used up the key.
     tailnet
-        .join(secret(&key), &Machine::new("second"))
+        .join(secret(&key), &TestDevice::new("second"))
         .await
         .expect(409);
 
@@ -38,11 +38,11 @@ pub async fn approval_is_granted_and_withdrawn(cluster: &TestCluster, tailnet: &
     authorize(true).await.expect(200);
     client.get("app/a", None).await.expect("a value");
     tailnet.delete(&device).await.expect(200);
-    refused(&authorize(true).await, 404, "");
+    assert_error(&authorize(true).await, 404, "");
     assert!(client.get("app/a", None).await.is_err());
 }
 
-async fn waiting_now(tailnet: &Tailnet) -> Vec<Value> {
+async fn devices_awaiting_approval(tailnet: &Tailnet) -> Vec<Value> {
     let listed = tailnet.get("tailnet/-/devices?authorized=false").await;
     let listed = listed.expect(200).json();
     listed["devices"].as_array().expect("a list").clone()

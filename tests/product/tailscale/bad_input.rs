@@ -1,58 +1,58 @@
 //! Invalid Tailscale API requests. Each gets an error that names the problem, in the format that clients
 //! parse, and creates no key.
 
-use super::document::{client, listed};
+use super::conformance::{client, listed_ids};
 use conclave_testkit::{
     setec::send,
-    tailscale::{Machine, Tailnet, basic, id, refused, secret},
+    tailscale::{Tailnet, TestDevice, assert_error, basic, id, secret},
 };
 use serde_json::{Value, json};
 
 #[tokio::test]
 async fn invalid_requests_for_keys_create_none() {
-    super::run(1, async |_, tailnet| keys(tailnet).await).await;
+    super::run(1, async |_, tailnet| check_keys(tailnet).await).await;
 }
 
 #[tokio::test]
 async fn invalid_requests_for_devices_change_nothing() {
-    super::run(1, async |_, tailnet| devices(tailnet).await).await;
+    super::run(1, async |_, tailnet| check_devices(tailnet).await).await;
 }
 
 #[tokio::test]
 async fn all_unknown_callers_get_the_same_error() {
-    super::run(1, async |_, tailnet| callers(tailnet).await).await;
+    super::run(1, async |_, tailnet| check_callers(tailnet).await).await;
 }
 
 #[tokio::test]
 async fn invalid_token_requests_get_oauth_errors() {
     super::run(1, async |_, tailnet| {
         let client = client(tailnet, json!(["auth_keys"]), json!(["tag:ci"])).await;
-        oauth(tailnet, &client).await;
+        check_oauth(tailnet, &client).await;
     })
     .await;
 }
 
 #[tokio::test]
 async fn invalid_joins_do_not_use_up_the_key() {
-    super::run(1, async |_, tailnet| joiners(tailnet).await).await;
+    super::run(1, async |_, tailnet| check_joins(tailnet).await).await;
 }
 
-async fn keys(tailnet: &Tailnet) {
+async fn check_keys(tailnet: &Tailnet) {
     let all = async || {
-        let mut keys = listed(&tailnet.get("tailnet/-/keys?all=true").await);
+        let mut keys = listed_ids(&tailnet.get("tailnet/-/keys?all=true").await);
         keys.sort();
         keys
     };
     let client = client(tailnet, json!(["auth_keys"]), json!(["tag:ci"])).await;
     let before = all().await;
-    bodies(tailnet).await;
-    fields(tailnet).await;
-    clients(tailnet, &client).await;
-    paths(tailnet).await;
+    check_bodies(tailnet).await;
+    check_fields(tailnet).await;
+    check_clients(tailnet, &client).await;
+    check_paths(tailnet).await;
     assert_eq!(all().await, before);
 }
 
-async fn bodies(tailnet: &Tailnet) {
+async fn check_bodies(tailnet: &Tailnet) {
     let deep = format!("{}{}", "[".repeat(20_000), "]".repeat(20_000));
     let deep_within = format!(r#"{{"capabilities":{}}}"#, "{\"\":".repeat(10_000));
     for (body, words) in [
@@ -75,7 +75,7 @@ async fn bodies(tailnet: &Tailnet) {
         (b"{\"capabilities\":null}", "capabilities"),
         (b"{\"capabilities\":{}}", "devices"),
     ] {
-        refused(
+        assert_error(
             &tailnet.send_body("POST", "tailnet/-/keys", body).await,
             400,
             words,
@@ -85,10 +85,10 @@ async fn bodies(tailnet: &Tailnet) {
         r#"{{"capabilities":{{"devices":{{}}}},"x":"{}"}}"#,
         "x".repeat(64 << 10)
     );
-    refused(&tailnet.send_body("POST", "tailnet/-/keys", large).await, 413, "");
+    assert_error(&tailnet.send_body("POST", "tailnet/-/keys", large).await, 413, "");
 }
 
-async fn fields(tailnet: &Tailnet) {
+async fn check_fields(tailnet: &Tailnet) {
     let many: Vec<String> = (0..33).map(|number| format!("tag:t{number}")).collect();
     let long = format!("tag:{}", "a".repeat(64));
     for (field, value) in [
@@ -139,11 +139,11 @@ async fn fields(tailnet: &Tailnet) {
         }
         let answer = tailnet.post("tailnet/-/keys", body).await;
         assert_eq!(answer.status, 400, "{field} {value}: {}", answer.text());
-        refused(&answer, 400, field);
+        assert_error(&answer, 400, field);
     }
 }
 
-async fn clients(tailnet: &Tailnet, client: &Value) {
+async fn check_clients(tailnet: &Tailnet, client: &Value) {
     let client_path = format!("tailnet/-/keys/{}", id(client));
     let before = tailnet.get(&client_path).await.expect(200).json();
     for (field, scopes, tags) in [
@@ -157,20 +157,20 @@ async fn clients(tailnet: &Tailnet, client: &Value) {
         ("tags", json!(["all:read"]), json!(["ci"])),
     ] {
         let body = json!({ "keyType": "client", "scopes": scopes, "tags": tags });
-        refused(&tailnet.post("tailnet/-/keys", body.clone()).await, 400, field);
-        refused(&tailnet.put(&client_path, body).await, 400, field);
+        assert_error(&tailnet.post("tailnet/-/keys", body.clone()).await, 400, field);
+        assert_error(&tailnet.put(&client_path, body).await, 400, field);
     }
     // Only OAuth clients can be updated, and their key type cannot change.
     let rights = json!({ "scopes": ["all:read"] });
     let own = format!("tailnet/-/keys/{}", tailnet.key_id());
-    refused(&tailnet.put(&own, rights.clone()).await, 400, "keyType");
+    assert_error(&tailnet.put(&own, rights.clone()).await, 400, "keyType");
     let other = json!({ "keyType": "auth", "scopes": ["all:read"] });
-    refused(&tailnet.put(&client_path, other).await, 400, "keyType");
-    refused(&tailnet.put("tailnet/-/keys/k0", rights).await, 404, "");
+    assert_error(&tailnet.put(&client_path, other).await, 400, "keyType");
+    assert_error(&tailnet.put("tailnet/-/keys/k0", rights).await, 404, "");
     assert_eq!(tailnet.get(&client_path).await.expect(200).json(), before);
 }
 
-async fn paths(tailnet: &Tailnet) {
+async fn check_paths(tailnet: &Tailnet) {
     let long = "k".repeat(5_000);
     for wrong in [
         "k0000000000000",
@@ -186,7 +186,7 @@ async fn paths(tailnet: &Tailnet) {
             for path in [format!("tailnet/-/keys/{wrong}"), format!("device/{wrong}")] {
                 let answer = tailnet.send_body(method, &path, "").await;
                 let status = if answer.status == 400 { 400 } else { 404 };
-                refused(&answer, status, "");
+                assert_error(&answer, status, "");
             }
         }
     }
@@ -200,9 +200,9 @@ async fn paths(tailnet: &Tailnet) {
         "",
         "user/x",
     ] {
-        refused(&tailnet.get(path).await, 404, "");
+        assert_error(&tailnet.get(path).await, 404, "");
     }
-    refused(&tailnet.get("tailnet/-/keys?all=yes").await, 400, "all");
+    assert_error(&tailnet.get("tailnet/-/keys?all=yes").await, 400, "all");
     for (method, path) in [
         ("PATCH", "tailnet/-/keys"),
         ("DELETE", "tailnet/-/keys"),
@@ -211,14 +211,14 @@ async fn paths(tailnet: &Tailnet) {
         ("POST", "device/a"),
     ] {
         let answer = tailnet.send_body(method, path, "").await;
-        refused(&answer, 405, "");
+        assert_error(&answer, 405, "");
         assert!(!answer.header("allow").is_empty(), "{method} {path}");
     }
 }
 
-async fn devices(tailnet: &Tailnet) {
+async fn check_devices(tailnet: &Tailnet) {
     let key = tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await;
-    let machine = Machine::new("bad-input");
+    let machine = TestDevice::new("bad-input");
     let joined = tailnet.join(secret(&key), &machine).await.expect(200).json();
     let device = format!("device/{}", joined["device"].as_str().expect("an id"));
     for (path, body, field) in [
@@ -228,7 +228,7 @@ async fn devices(tailnet: &Tailnet) {
         ("tags", json!({ "tags": "tag:ci" }), "tags"),
         ("tags", json!({ "tags": ["ci"] }), "tags"),
     ] {
-        refused(&tailnet.post(&format!("{device}/{path}"), body).await, 400, field);
+        assert_error(&tailnet.post(&format!("{device}/{path}"), body).await, 400, field);
     }
     let shown = tailnet.get(&device).await.expect(200).json();
     assert_eq!(
@@ -239,7 +239,7 @@ async fn devices(tailnet: &Tailnet) {
 }
 
 /// Checks that all callers without a valid API key get the same error on every route.
-async fn callers(tailnet: &Tailnet) {
+async fn check_callers(tailnet: &Tailnet) {
     let auth = tailnet.auth_key(json!({})).await;
     let client = client(tailnet, json!(["all:read"]), json!([])).await;
     let gone = tailnet.auth_key(json!({})).await;
@@ -273,25 +273,29 @@ async fn callers(tailnet: &Tailnet) {
             "device/a",
         ] {
             let answer = stranger.get(path).await;
-            refused(&answer, 401, "");
+            assert_error(&answer, 401, "");
             heard.push(answer.text());
         }
-        let request = tailnet.bare("GET", "tailnet/-/keys").bearer_auth(wrong);
-        refused(&send(request).await, 401, "");
+        let request = tailnet.bare_request("GET", "tailnet/-/keys").bearer_auth(wrong);
+        assert_error(&send(request).await, 401, "");
     }
     heard.dedup();
     assert_eq!(heard.len(), 1, "{heard:?}");
     for header in ["Basic", "Basic !", "Basic Og==", "Bearer ", "Digest a", "tskey-a"] {
         let request = tailnet
-            .bare("GET", "tailnet/-/keys")
+            .bare_request("GET", "tailnet/-/keys")
             .header("Authorization", header);
-        refused(&send(request).await, 401, "");
+        assert_error(&send(request).await, 401, "");
     }
-    refused(&send(tailnet.bare("GET", "tailnet/-/keys")).await, 401, "");
+    assert_error(
+        &send(tailnet.bare_request("GET", "tailnet/-/keys")).await,
+        401,
+        "",
+    );
 }
 
 /// Checks that token requests fail with the error codes of RFC 6749.
-async fn oauth(tailnet: &Tailnet, client: &Value) {
+async fn check_oauth(tailnet: &Tailnet, client: &Value) {
     let (id, secret) = (id(client), secret(client));
     let right = format!("client_id={id}&client_secret={secret}");
     for (body, status, error) in [
@@ -310,7 +314,7 @@ async fn oauth(tailnet: &Tailnet, client: &Value) {
         (format!("{right}&scope=devices%3Acore"), 400, "invalid_scope"),
         (format!("{right}&scope=nothing"), 400, "invalid_scope"),
     ] {
-        let request = tailnet.bare("POST", "oauth/token");
+        let request = tailnet.bare_request("POST", "oauth/token");
         let request = request.header("Content-Type", "application/x-www-form-urlencoded");
         let answer = send(request.body(body.clone())).await;
         assert_eq!(answer.status, status, "{}", answer.text());
@@ -318,7 +322,7 @@ async fn oauth(tailnet: &Tailnet, client: &Value) {
         assert!(!answer.text().contains("tskey-"), "{}", answer.text());
     }
     let request = tailnet
-        .bare("POST", "oauth/token")
+        .bare_request("POST", "oauth/token")
         .header("Authorization", basic(id, secret));
     let answer = send(request.body("grant_type=client_credentials"))
         .await
@@ -329,14 +333,14 @@ async fn oauth(tailnet: &Tailnet, client: &Value) {
         (&json!(3600), "no-store")
     );
     tailnet
-        .minted()
+        .issued_secrets()
         .add(token["access_token"].as_str().expect("a token"));
 }
 
 /// Checks that joins with an invalid key or certificate request fail.
-async fn joiners(tailnet: &Tailnet) {
+async fn check_joins(tailnet: &Tailnet) {
     let key = tailnet.auth_key(json!({})).await;
-    let machine = Machine::new("never");
+    let machine = TestDevice::new("never");
     let (upper, longer) = (secret(&key).to_uppercase(), format!("{}a", secret(&key)));
     let cut = &secret(&key)[..secret(&key).len() - 1];
     for wrong in [tailnet.key(), cut, &upper, &longer, "", "x"] {
@@ -360,13 +364,13 @@ async fn joiners(tailnet: &Tailnet) {
             "key": secret(&key), "csr": machine.request(), "name": "never", "kind": "linux",
         });
         body[field] = wrong;
-        let answer = tailnet.ask_to_join(body).await;
+        let answer = tailnet.send_join(body).await;
         assert_eq!(answer.status, 400, "{field}: {}", answer.text());
         assert!(!answer.text().contains("tskey-"), "{}", answer.text());
     }
     // None of these requests used up the key.
     tailnet
-        .join(secret(&key), &Machine::new("first"))
+        .join(secret(&key), &TestDevice::new("first"))
         .await
         .expect(200);
     tailnet.join(secret(&key), &machine).await.expect(409);

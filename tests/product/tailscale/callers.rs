@@ -4,8 +4,8 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_proto::messages::AuditEntry;
 use conclave_testkit::{
-    PATIENCE, TestCluster, eventually, requests,
-    setec::{Answer, Setec, send},
+    TIMEOUT, TestCluster, eventually, requests,
+    setec::{Setec, TestResponse, send},
     tailscale::Tailnet,
 };
 use reqwest::{Method, RequestBuilder, header::CONTENT_TYPE};
@@ -38,7 +38,7 @@ const API_REQUESTS: [ApiRequest; 5] = [
     ApiRequest {
         api: "vault",
         ask: |http, key, name| {
-            let request = http.bare(Method::GET, &format!("/v1/secret/data/{name}"));
+            let request = http.bare_request(Method::GET, &format!("/v1/secret/data/{name}"));
             request.header("X-Vault-Token", key)
         },
         unknown: 403,
@@ -49,7 +49,7 @@ const API_REQUESTS: [ApiRequest; 5] = [
             let (folder, name) = name.split_once('/').expect("a directory");
             let path = "/secret-manager/v1beta1/regions/fr-par/secrets-by-path/versions/latest/access";
             let path = format!("{path}?secret_path=/{folder}&secret_name={name}");
-            http.bare(Method::GET, &path).header("X-Auth-Token", key)
+            http.bare_request(Method::GET, &path).header("X-Auth-Token", key)
         },
         unknown: 401,
     },
@@ -57,7 +57,7 @@ const API_REQUESTS: [ApiRequest; 5] = [
         api: "crud",
         ask: |http, key, name| {
             let path = format!("/api/secrets/value?uri=openbao%2Bkv2%3A%2F%2Fsecret%2F{name}");
-            http.bare(Method::GET, &path).bearer_auth(key)
+            http.bare_request(Method::GET, &path).bearer_auth(key)
         },
         unknown: 401,
     },
@@ -65,7 +65,7 @@ const API_REQUESTS: [ApiRequest; 5] = [
         api: "conclave",
         ask: |http, key, name| {
             let body = json!({ "name": name, "version": 900, "value": "eA==" }).to_string();
-            let request = http.bare(Method::POST, "/conclave/v1/secrets/create-version");
+            let request = http.bare_request(Method::POST, "/conclave/v1/secrets/create-version");
             request
                 .bearer_auth(key)
                 .header(CONTENT_TYPE, "application/json")
@@ -86,7 +86,7 @@ async fn a_key_calls_every_api(cluster: &TestCluster, tailnet: &Tailnet) {
         client.put(name, VALUE.as_bytes()).await.expect("a put");
     }
     let options = ["--scope", "secrets", "--tag", TAG];
-    let reader = tailnet.beside(cluster, &options).await;
+    let reader = tailnet.with_new_key(cluster, &options).await;
     let principal = format!("key:{}", reader.key_id());
     for way in API_REQUESTS.iter().filter(|way| way.api != "conclave") {
         let ask = async |name| send((way.ask)(&reader.http, reader.key(), name)).await;
@@ -96,7 +96,7 @@ async fn a_key_calls_every_api(cluster: &TestCluster, tailnet: &Tailnet) {
         assert_eq!(refused.status, 403, "{}: {}", way.api, refused.text());
     }
     assert_other_routes_denied(&reader).await;
-    recorded(cluster, &principal).await;
+    assert_audited(cluster, &principal).await;
 
     // The scope `all` covers only the Tailscale API.
     for way in &API_REQUESTS {
@@ -104,14 +104,14 @@ async fn a_key_calls_every_api(cluster: &TestCluster, tailnet: &Tailnet) {
         assert_eq!(answer.status, 403, "{}: {}", way.api, answer.text());
         assert!(!answer.text().contains("tskey-"), "{}", answer.text());
     }
-    deleted(cluster, tailnet, &reader).await;
+    check_deleted_key(cluster, tailnet, &reader).await;
 }
 
 /// Checks that the key cannot use routes that grants do not cover.
 async fn assert_other_routes_denied(reader: &Tailnet) {
     let vault = async |method: &str, path: &str, body: Value| {
         let method = Method::from_bytes(method.as_bytes()).expect("a method");
-        let request = reader.http.bare(method, &format!("/v1/{path}"));
+        let request = reader.http.bare_request(method, &format!("/v1/{path}"));
         send(
             request
                 .header("X-Vault-Token", reader.key())
@@ -144,7 +144,7 @@ async fn assert_other_routes_denied(reader: &Tailnet) {
         .expect(200)
         .json();
     assert_eq!(listed["data"]["keys"], json!(["app/"]));
-    let request = reader.http.bare(Method::GET, "/v1/secret/data/app/a");
+    let request = reader.http.bare_request(Method::GET, "/v1/secret/data/app/a");
     let wrapped = request
         .header("X-Vault-Token", reader.key())
         .header("X-Vault-Wrap-TTL", "60s");
@@ -152,12 +152,12 @@ async fn assert_other_routes_denied(reader: &Tailnet) {
     assert!(answer.text().contains("outlive"), "{}", answer.text());
     let status = reader
         .http
-        .bare(Method::GET, "/conclave/v1/status")
+        .bare_request(Method::GET, "/conclave/v1/status")
         .bearer_auth(reader.key());
     send(status).await.expect(403);
 }
 
-async fn recorded(cluster: &TestCluster, principal: &str) {
+async fn assert_audited(cluster: &TestCluster, principal: &str) {
     let records = requests::audit(cluster).await;
     for api in ["setec", "vault", "scaleway", "crud"] {
         let is_its = |record: &&AuditEntry| {
@@ -170,7 +170,7 @@ async fn recorded(cluster: &TestCluster, principal: &str) {
 
 /// Checks that a deleted key is rejected immediately by every node and API, and for polls after the staleness
 /// bound.
-async fn deleted(cluster: &TestCluster, tailnet: &Tailnet, reader: &Tailnet) {
+async fn check_deleted_key(cluster: &TestCluster, tailnet: &Tailnet, reader: &Tailnet) {
     let poll = |node: usize| {
         let body = json!({ "Name": "app/a", "Version": 1, "UpdateIfChanged": true }).to_string();
         send(
@@ -202,12 +202,14 @@ async fn deleted(cluster: &TestCluster, tailnet: &Tailnet, reader: &Tailnet) {
         }
     }
     for node in 0..cluster.len() {
-        eventually("a poll is rejected", PATIENCE, async || {
+        eventually("a poll is rejected", TIMEOUT, async || {
             // Use the time at which the poll is sent, so that a slow response cannot fail the test.
             let sent_after = deleted.elapsed();
             match poll(node).await.status {
                 403 => Ok(()),
-                304 if sent_after >= BOUND => panic!("a poll was served {sent_after:?} after the deletion"),
+                304 if sent_after >= STALENESS_BOUND => {
+                    panic!("a poll was served {sent_after:?} after the deletion")
+                }
                 status => Err(status.to_string()),
             }
         })
@@ -216,9 +218,9 @@ async fn deleted(cluster: &TestCluster, tailnet: &Tailnet, reader: &Tailnet) {
 }
 
 /// `cluster.staleness_bound_ms`'s default, with a margin.
-const BOUND: Duration = Duration::from_secs(4);
+const STALENESS_BOUND: Duration = Duration::from_secs(4);
 
-fn has_value(answer: &Answer) -> bool {
+fn has_value(answer: &TestResponse) -> bool {
     let text = answer.text();
     text.contains(VALUE) || text.contains(&STANDARD.encode(VALUE)) || text.contains(r#""a":"b""#)
 }

@@ -23,7 +23,7 @@ async fn the_unmodified_client_works_at_every_node() {
     check(&cluster, &[0, 1, 2], "all").await;
     let leader = cluster.leader().await;
     cluster.kill(leader).await;
-    let next = cluster.wait_until_another_leads(leader).await;
+    let next = cluster.wait_for_new_leader(leader).await;
     let last = 3 - leader - next;
     check(&cluster, &[next, last], "on").await;
     cluster.kill(next).await;
@@ -34,7 +34,7 @@ async fn client(program: &Path, cluster: &TestCluster, node: usize, key: &str, s
     let mut command = Command::new(program);
     command
         // The client's OAuth requests use Go's default transport, which reads this variable.
-        .env("SSL_CERT_FILE", cluster.layout().authority())
+        .env("SSL_CERT_FILE", cluster.layout().ca_certificate())
         .env("CONCLAVE_INTEROP_URL", cluster.api(node))
         .env("CONCLAVE_INTEROP_KEY", key)
         .env("CONCLAVE_INTEROP_PREFIX", format!("{stage}-{node}"))

@@ -4,7 +4,7 @@ use super::callers::TAG;
 use conclave_client::Client;
 use conclave_testkit::{
     TestCluster, requests,
-    tailscale::{Machine, Tailnet, id, refused, secret},
+    tailscale::{Tailnet, TestDevice, assert_error, id, secret},
 };
 use serde_json::{Value, json};
 
@@ -34,25 +34,25 @@ async fn check_deletion_with_key(cluster: &TestCluster, tailnet: &Tailnet) {
     let deleted = delete(cluster, &first, &[]);
     assert_eq!(deleted["devices"], 0, "{deleted}");
     for joined in [&one, &two, &other] {
-        assert_eq!(served(cluster, joined).await, cluster.len());
+        assert_eq!(serving_node_count(cluster, joined).await, cluster.len());
     }
     // This also works for a key that is already deleted.
     let deleted = delete(cluster, &first, &["--with-devices"]);
     assert_eq!(deleted["devices"], 2, "{deleted}");
     for joined in [&one, &two] {
-        assert_eq!(served(cluster, joined).await, 0);
-        refused(&tailnet.get(&format!("device/{}", joined.id)).await, 404, "");
+        assert_eq!(serving_node_count(cluster, joined).await, 0);
+        assert_error(&tailnet.get(&format!("device/{}", joined.id)).await, 404, "");
     }
-    assert_eq!(served(cluster, &other).await, cluster.len());
+    assert_eq!(serving_node_count(cluster, &other).await, cluster.len());
     // Delete a key and its device together. The key cannot be used to rejoin.
     let deleted = delete(cluster, &second, &["--with-devices"]);
     assert_eq!(deleted["devices"], 1, "{deleted}");
-    assert_eq!(served(cluster, &other).await, 0);
-    let again = tailnet.join(secret(&second), &Machine::new("goes-4")).await;
+    assert_eq!(serving_node_count(cluster, &other).await, 0);
+    let again = tailnet.join(secret(&second), &TestDevice::new("goes-4")).await;
     assert_eq!(again.status, 401, "{}", again.text());
     let unknown = cluster.run(&["keys", "delete", "k0", "--with-devices"]);
     assert_eq!(unknown.status.code(), Some(3), "{unknown:?}");
-    recorded(cluster, &second, &other).await;
+    assert_audited(cluster, &second, &other).await;
 }
 
 /// Checks the device's fields and the list filters that Tailscale's client uses.
@@ -89,11 +89,11 @@ async fn check_fields_and_filters(tailnet: &Tailnet, joined: &EnrolledDevice, ke
         assert_eq!(devices.any(|device| *device == shown), is_among, "{query}");
     }
     // An unknown filter is rejected, because ignoring it would return all devices.
-    refused(&tailnet.get("tailnet/-/devices?color=red").await, 400, "query");
+    assert_error(&tailnet.get("tailnet/-/devices?color=red").await, 400, "query");
 }
 
 /// Checks that the audit entries have the IDs of the key and the device.
-async fn recorded(cluster: &TestCluster, key: &Value, joined: &EnrolledDevice) {
+async fn assert_audited(cluster: &TestCluster, key: &Value, joined: &EnrolledDevice) {
     let records = requests::audit(cluster).await;
     let (key, device) = (id(key), joined.id.as_str());
     for (action, outcome, ids) in [
@@ -114,7 +114,7 @@ async fn recorded(cluster: &TestCluster, key: &Value, joined: &EnrolledDevice) {
 }
 
 async fn join(cluster: &TestCluster, tailnet: &Tailnet, key: &Value, name: &str) -> EnrolledDevice {
-    let machine = Machine::new(name);
+    let machine = TestDevice::new(name);
     let joined = tailnet.join(secret(key), &machine).await.expect(200);
     EnrolledDevice {
         client: cluster.client_as(Some(&machine.identity(cluster, &joined))),
@@ -123,7 +123,7 @@ async fn join(cluster: &TestCluster, tailnet: &Tailnet, key: &Value, name: &str)
 }
 
 /// The number of nodes that serve the device.
-async fn served(cluster: &TestCluster, joined: &EnrolledDevice) -> usize {
+async fn serving_node_count(cluster: &TestCluster, joined: &EnrolledDevice) -> usize {
     let mut serving = 0;
     for node in 0..cluster.len() {
         serving += usize::from(joined.client.at(node).get("app/a", None).await.is_ok());

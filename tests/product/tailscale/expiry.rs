@@ -3,12 +3,12 @@
 
 use super::{
     approval,
-    document::{client, listed},
+    conformance::{client, listed_ids},
 };
 use conclave_testkit::{
     TestCluster,
     setec::send,
-    tailscale::{Machine, Tailnet, id, refused, secret},
+    tailscale::{Tailnet, TestDevice, assert_error, id, secret},
 };
 use serde_json::{Value, json};
 
@@ -31,17 +31,17 @@ async fn keys_expire_and_free_their_slots() {
     let tailnet = Tailnet::full(&cluster).await;
     approval::approval_is_granted_and_withdrawn(&cluster, &tailnet).await;
     let used = a_used_key_is_shown_as_invalid(&tailnet).await;
-    let deleted = made(&tailnet).await;
+    let deleted = create_auth_key(&tailnet).await;
     tailnet.delete(&path(&deleted)).await.expect(200);
 
-    let brief = made(&tailnet).await;
-    let machine = Machine::new("stays");
+    let brief = create_auth_key(&tailnet).await;
+    let machine = TestDevice::new("stays");
     tailnet.join(secret(&brief), &machine).await.expect(200);
     let caller = ["--scope", "all:read", "--scope", "secrets", "--tag", "tag:ci"];
     let caller = tailnet
-        .beside(&cluster, &[&caller[..], &["--ttl", "1h"]].concat())
+        .with_new_key(&cluster, &[&caller[..], &["--ttl", "1h"]].concat())
         .await;
-    assert_eq!(value(&caller).await, 200);
+    assert_eq!(get_status(&caller).await, 200);
     let callers_key = tailnet.get(&own_path(&caller)).await.expect(200).json();
     let client = client(&tailnet, json!(["all:read"]), json!([])).await;
     let token = tailnet.token(&client).await;
@@ -51,10 +51,10 @@ async fn keys_expire_and_free_their_slots() {
     // Everything except the first key and the OAuth client has a TTL of one hour.
     restart_after(&mut cluster, HOUR_S).await;
     for holder in [&caller, &token] {
-        refused(&holder.get("tailnet/-/keys").await, 401, "");
+        assert_error(&holder.get("tailnet/-/keys").await, 401, "");
     }
-    assert_eq!(value(&caller).await, 403);
-    let joining = tailnet.join(secret(&brief), &Machine::new("late")).await;
+    assert_eq!(get_status(&caller).await, 403);
+    let joining = tailnet.join(secret(&brief), &TestDevice::new("late")).await;
     assert_eq!(joining.status, 401, "{}", joining.text());
     for key in [&brief, &callers_key] {
         let shown = tailnet.get(&path(key)).await.expect(200).json();
@@ -66,7 +66,7 @@ async fn keys_expire_and_free_their_slots() {
             assert_eq!(shown[field], key[field], "{field}");
         }
     }
-    let all = listed(&tailnet.get("tailnet/-/keys?all=true").await);
+    let all = listed_ids(&tailnet.get("tailnet/-/keys?all=true").await);
     let mut living = [tailnet.key_id(), id(&client)];
     living.sort_unstable();
     assert_eq!(sorted(&all), living);
@@ -83,7 +83,7 @@ async fn keys_expire_and_free_their_slots() {
 
     restart_after(&mut cluster, 31 * DAY_S).await;
     for gone in [&path(&brief), &path(&deleted), &own_path(&caller)] {
-        refused(&tailnet.get(gone).await, 404, "");
+        assert_error(&tailnet.get(gone).await, 404, "");
     }
     let shown = tailnet.get(&path(&used)).await.expect(200).json();
     assert_eq!(shown["invalid"], true, "the key is valid for 90 days");
@@ -95,8 +95,8 @@ async fn keys_expire_and_free_their_slots() {
 
     // No API key is valid for longer than 90 days.
     restart_after(&mut cluster, 90 * DAY_S).await;
-    refused(&tailnet.get("tailnet/-/keys").await, 401, "");
-    let next = tailnet.beside(&cluster, &["--scope", "all"]).await;
+    assert_error(&tailnet.get("tailnet/-/keys").await, 401, "");
+    let next = tailnet.with_new_key(&cluster, &["--scope", "all"]).await;
     let shown = next.get(&own_path(&tailnet)).await.expect(200).json();
     assert_eq!(shown["invalid"], true, "{shown}");
 }
@@ -105,7 +105,7 @@ async fn keys_expire_and_free_their_slots() {
 async fn a_used_key_is_shown_as_invalid(tailnet: &Tailnet) -> Value {
     let key = tailnet.auth_key(json!({ "preauthorized": true })).await;
     tailnet
-        .join(secret(&key), &Machine::new("only"))
+        .join(secret(&key), &TestDevice::new("only"))
         .await
         .expect(200);
     let shown = tailnet.get(&path(&key)).await.expect(200).json();
@@ -114,25 +114,25 @@ async fn a_used_key_is_shown_as_invalid(tailnet: &Tailnet) -> Value {
         (&json!(true), &Value::Null)
     );
     assert_eq!(shown["expires"], key["expires"]);
-    let listed = listed(&tailnet.get("tailnet/-/keys").await);
+    let listed = listed_ids(&tailnet.get("tailnet/-/keys").await);
     assert_eq!(listed, [tailnet.key_id()]);
     key
 }
 
 /// Checks the limits on the number of keys and on the tokens of one client.
 async fn check_key_and_token_limits(cluster: &TestCluster, tailnet: &Tailnet, client: &Value) {
-    let living = listed(&tailnet.get("tailnet/-/keys?all=true").await).len();
+    let living = listed_ids(&tailnet.get("tailnet/-/keys?all=true").await).len();
     for _ in living..KEYS_MAX {
-        made(tailnet).await;
+        create_auth_key(tailnet).await;
     }
     let body = json!({ "capabilities": { "devices": {} } });
-    refused(
+    assert_error(
         &tailnet.post("tailnet/-/keys", body).await,
         409,
         "limits.api_keys",
     );
     let body = json!({ "keyType": "client", "scopes": ["all:read"] });
-    refused(
+    assert_error(
         &tailnet.post("tailnet/-/keys", body).await,
         409,
         "limits.api_keys",
@@ -144,19 +144,19 @@ async fn check_key_and_token_limits(cluster: &TestCluster, tailnet: &Tailnet, cl
         "{said}"
     );
     let body = format!("client_id={}&client_secret={}", id(client), secret(client));
-    let answer = send(tailnet.bare("POST", "oauth/token").body(body)).await;
-    refused(&answer, 429, "");
+    let answer = send(tailnet.bare_request("POST", "oauth/token").body(body)).await;
+    assert_error(&answer, 429, "");
 }
 
 /// Creates an auth key that is valid for an hour.
-async fn made(tailnet: &Tailnet) -> Value {
+async fn create_auth_key(tailnet: &Tailnet) -> Value {
     let create = json!({ "reusable": true, "preauthorized": true, "tags": ["tag:ci"] });
     let body = json!({ "capabilities": { "devices": { "create": create } }, "expirySeconds": HOUR_S });
     tailnet.post("tailnet/-/keys", body).await.expect(200).json()
 }
 
 /// The status of a setec `get` with this key.
-async fn value(holder: &Tailnet) -> u16 {
+async fn get_status(holder: &Tailnet) -> u16 {
     let request = holder.http.request("get").bearer_auth(holder.key());
     send(request.body(r#"{"Name":"app/a"}"#)).await.status
 }

@@ -3,7 +3,7 @@
 
 use conclave_testkit::{
     TestCluster,
-    disk_search::{Search, copies_of_disks},
+    disk_search::{MarkerSearch, stop_and_copy_disks},
     requests,
     tailscale::Tailnet,
 };
@@ -11,34 +11,38 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Stops the cluster's nodes and runs the search.
 pub async fn assert_no_secret_leaked(cluster: &mut TestCluster, tailnet: &Tailnet) {
-    let minted = tailnet.minted().all();
+    let minted = tailnet.issued_secrets().all();
     // Search for the secret part alone, because a node may store the parts separately.
     let secrets: Vec<&str> = minted.iter().map(|secret| after_id(secret)).collect();
-    let search = Search::for_marks(&secrets);
+    let search = MarkerSearch::for_markers(&secrets);
     let planted = format!("before{}after", secrets[0]);
-    assert!(!search.look_at(planted.as_bytes()).is_empty());
+    assert!(!search.search_bytes(planted.as_bytes()).is_empty());
 
     for node in 0..cluster.len() {
         let log = requests::log(cluster, node);
         assert_eq!(
-            search.look_at(log.as_bytes()),
+            search.search_bytes(log.as_bytes()),
             BTreeSet::new(),
             "node {node}'s log"
         );
         let metrics = requests::metrics(cluster, node).await;
         assert_eq!(
-            search.look_at(metrics.as_bytes()),
+            search.search_bytes(metrics.as_bytes()),
             BTreeSet::new(),
             "node {node}'s metrics"
         );
     }
     let records = requests::audit(cluster).await;
     let records = serde_json::to_vec(&records).expect("JSON");
-    assert_eq!(search.look_at(&records), BTreeSet::new(), "the audit log");
+    assert_eq!(search.search_bytes(&records), BTreeSet::new(), "the audit log");
 
     let scratch = tempfile::tempdir().expect("a temporary directory");
-    for (node, copied) in copies_of_disks(cluster, scratch.path()).await.iter().enumerate() {
-        let found = search.through(copied);
+    for (node, copied) in stop_and_copy_disks(cluster, scratch.path())
+        .await
+        .iter()
+        .enumerate()
+    {
+        let found = search.search_directory(copied);
         assert_eq!(found.marks, BTreeMap::new(), "node {node} leaks");
         assert!(found.files > 8, "{} files", found.files);
     }

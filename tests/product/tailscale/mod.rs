@@ -4,8 +4,8 @@ mod approval;
 mod bad_input;
 mod callers;
 mod clients;
+mod conformance;
 mod devices;
-mod document;
 mod expiry;
 mod leak_search;
 mod model;
@@ -23,7 +23,7 @@ async fn run(nodes: usize, scenario: impl AsyncFnOnce(&TestCluster, &Tailnet)) {
     let mut cluster = TestCluster::builder()
         .nodes(nodes)
         .production()
-        .setting("tailnet.name", document::TAILNET)
+        .setting("tailnet.name", conformance::TAILNET)
         // The tests send many wrong keys from one address.
         .setting("limits.unknown_keys_per_s_per_source", "10000")
         .grant(callers::TAG, callers::GRANTED, &[callers::NAMES])

@@ -1,14 +1,14 @@
 //! A model-based test of random key, join and device operations across the nodes. A key never admits more
 //! devices than it may.
 
-use conclave_testkit::tailscale::{Machine, Tailnet, id, secret};
+use conclave_testkit::tailscale::{Tailnet, TestDevice, id, secret};
 use proptest::{collection::vec, prelude::*, strategy::ValueTree, test_runner::TestRunner};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 const STEPS: usize = 120;
 const NAMES: usize = 4;
-const MACHINES: usize = 6;
+const DEVICES: usize = 6;
 
 /// An operation. Its numbers select among the existing keys and devices.
 #[derive(Clone, Debug)]
@@ -50,13 +50,13 @@ async fn run_against_model(tailnet: &Tailnet) {
     let step = prop_oneof![
         2 => any::<bool>().prop_map(|reusable| Step::MakeKey { reusable }),
         1 => any::<usize>().prop_map(Step::DeleteKey),
-        8 => (any::<usize>(), 0..MACHINES, 0..NAMES)
+        8 => (any::<usize>(), 0..DEVICES, 0..NAMES)
             .prop_map(|(key, machine, name)| Step::Join { key, machine, name }),
         2 => any::<usize>().prop_map(Step::DeleteDevice),
     ];
     let steps = vec(step, STEPS).new_tree(&mut TestRunner::default());
     let steps = steps.expect("steps").current();
-    let machines: Vec<Machine> = (0..MACHINES).map(|_| Machine::new("")).collect();
+    let machines: Vec<TestDevice> = (0..DEVICES).map(|_| TestDevice::new("")).collect();
     let mut model = Model::default();
     for (position, step) in steps.iter().enumerate() {
         // A failure prints the steps that led to it.
@@ -72,7 +72,7 @@ async fn run_against_model(tailnet: &Tailnet) {
                 });
             }
             Step::DeleteKey(chosen) => {
-                let Some(key) = chosen_of(&mut model.keys, chosen) else {
+                let Some(key) = pick_mut(&mut model.keys, chosen) else {
                     continue;
                 };
                 let path = format!("tailnet/-/keys/{}", id(&key.shown));
@@ -94,11 +94,11 @@ async fn run_against_model(tailnet: &Tailnet) {
                 let body = json!({
                     "key": secret(&model.keys[key].shown), "csr": machines[machine].request(), "name": name,
                 });
-                let answer = tailnet.ask_to_join(body).await;
-                let expected = model.joins(key, machine, &name);
+                let answer = tailnet.send_join(body).await;
+                let expected = model.expected_join_status(key, machine, &name);
                 assert_eq!(answer.status, expected, "{}: {}", answer.text(), so_far());
                 if expected == 200 {
-                    model.note(key, machine, name, &answer.json(), so_far);
+                    model.record_join(key, machine, name, &answer.json(), so_far);
                 }
             }
             Step::DeleteDevice(chosen) => {
@@ -116,7 +116,7 @@ async fn run_against_model(tailnet: &Tailnet) {
 
 impl Model {
     /// The expected status of a join.
-    fn joins(&self, key: usize, machine: usize, name: &str) -> u16 {
+    fn expected_join_status(&self, key: usize, machine: usize, name: &str) -> u16 {
         let (devices, key_used) = (&self.devices, &self.keys[key]);
         if devices.values().any(|device| device.came_by == (key, machine)) {
             return 200;
@@ -129,7 +129,7 @@ impl Model {
         if is_spent || is_taken { 409 } else { 200 }
     }
 
-    fn note(
+    fn record_join(
         &mut self,
         key: usize,
         machine: usize,
@@ -178,7 +178,7 @@ impl Model {
     }
 }
 
-fn chosen_of<T>(all: &mut [T], chosen: usize) -> Option<&mut T> {
+fn pick_mut<T>(all: &mut [T], chosen: usize) -> Option<&mut T> {
     let count = all.len().max(1);
     all.get_mut(chosen % count)
 }

@@ -50,7 +50,7 @@ async fn check_api_key_creation(cluster: &TestCluster, tailnet: &Tailnet) {
 
     let output = run(OPERATOR, &["create-api", "--scope", "all:read"]);
     let made: Value = serde_json::from_slice(&output.stdout).expect("JSON");
-    tailnet.minted().add(secret(&made));
+    tailnet.issued_secrets().add(secret(&made));
     let reader = tailnet.with(secret(&made));
     assert_eq!(owner_of(&reader).await, OPERATOR);
     let owner = owner_of(tailnet).await;

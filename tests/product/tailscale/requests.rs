@@ -25,7 +25,7 @@ async fn check_certificate_requests(cluster: &TestCluster, tailnet: &Tailnet) {
     let key = tailnet.auth_key(json!({ "reusable": true })).await;
     let ask = async |name: &str, request: &str| {
         let body = json!({ "key": secret(&key), "csr": request, "name": name, "kind": "linux" });
-        tailnet.ask_to_join(body).await
+        tailnet.send_join(body).await
     };
 
     let key_pair = KeyPair::generate().expect("a key pair");
@@ -69,7 +69,7 @@ async fn check_certificate_requests(cluster: &TestCluster, tailnet: &Tailnet) {
         .encode(forged)
         .as_bytes()
         .chunks(64)
-        .map(written)
+        .map(line_text)
         .collect();
     let forged = format!("{BEGIN}\n{}\n{END}\n", lines.join("\n"));
     let own = cluster.node(0).config.with_file_name("node.key");
@@ -99,6 +99,6 @@ async fn check_certificate_requests(cluster: &TestCluster, tailnet: &Tailnet) {
     }
 }
 
-fn written(line: &[u8]) -> String {
+fn line_text(line: &[u8]) -> String {
     String::from_utf8_lossy(line).into_owned()
 }

@@ -1,10 +1,10 @@
 //! Scopes in the Tailscale API. Every request is tried with a key of each scope, and read-only scopes change
 //! nothing.
 
-use super::document::{client, listed};
+use super::conformance::{client, listed_ids};
 use conclave_testkit::{
     TestCluster, requests,
-    tailscale::{Machine, Tailnet, id, refused, secret},
+    tailscale::{Tailnet, TestDevice, assert_error, id, secret},
 };
 use serde_json::{Value, json};
 
@@ -38,7 +38,7 @@ async fn each_scope_allows_only_its_own_requests() {
     super::run(1, async |cluster, tailnet| {
         check_each_scope(cluster, tailnet).await;
         // The search for leaked secrets that follows covers every kind of key.
-        let minted = tailnet.minted().all();
+        let minted = tailnet.issued_secrets().all();
         assert!(minted.len() > 20, "{} secrets", minted.len());
         for kind in ["tskey-auth-", "tskey-api-", "tskey-client-"] {
             assert!(minted.iter().any(|secret| secret.starts_with(kind)), "{kind}");
@@ -50,7 +50,7 @@ async fn each_scope_allows_only_its_own_requests() {
 async fn check_each_scope(cluster: &TestCluster, tailnet: &Tailnet) {
     let mut holders = Vec::new();
     for scope in SCOPES {
-        holders.push((scope, tailnet.beside(cluster, &["--scope", scope]).await));
+        holders.push((scope, tailnet.with_new_key(cluster, &["--scope", scope]).await));
     }
     let auth = json!({ "capabilities": { "devices": {} } });
     let reader = json!({ "keyType": "client", "scopes": ["oauth_keys:read"] });
@@ -99,7 +99,7 @@ async fn check_each_scope(cluster: &TestCluster, tailnet: &Tailnet) {
             let answer = ask(holder, &path).await;
             let what = format!("{method} {target:?}{behind} with {held}: {}", answer.text());
             assert_eq!(answer.status, 403, "{what}");
-            refused(&answer, 403, opened_by[0]);
+            assert_error(&answer, 403, opened_by[0]);
         }
         let after = tailnet.get(&path).await.expect(200).json();
         assert_eq!(before, after, "{method} {target:?}{behind}");
@@ -130,7 +130,9 @@ async fn lists_show_only_what_the_scope_allows(holders: &[(&str, Tailnet)]) {
         ("api_access_tokens", &["api"]),
         ("all:read", &["api", "auth", "client"]),
     ] {
-        let answer = holder_of(holders, held).get("tailnet/-/keys?all=true").await;
+        let answer = client_with_scope(holders, held)
+            .get("tailnet/-/keys?all=true")
+            .await;
         let listed = answer.expect(200).json();
         let keys = listed["keys"].as_array().expect("a list").iter();
         let mut kinds: Vec<&str> = keys.map(|key| key["keyType"].as_str().expect("a kind")).collect();
@@ -142,18 +144,18 @@ async fn lists_show_only_what_the_scope_allows(holders: &[(&str, Tailnet)]) {
 
 /// Checks that a key without a read scope sees only itself, and cannot tell whether another key ID exists.
 async fn a_key_without_read_scopes_sees_only_itself(holders: &[(&str, Tailnet)]) {
-    let secrets = holder_of(holders, "secrets");
+    let secrets = client_with_scope(holders, "secrets");
     let own = format!("tailnet/-/keys/{}", secrets.key_id());
     let shown = secrets.get(&own).await.expect(200).json();
     assert_eq!(shown["scopes"], json!(["secrets"]));
-    refused(&secrets.delete(&own).await, 403, "scope");
-    refused(&secrets.get("tailnet/-/keys/k0").await, 403, "scope");
-    let all = holder_of(holders, "all");
-    refused(&all.get("tailnet/-/keys/k0").await, 404, "");
-    assert!(listed(&all.get("tailnet/-/keys").await).contains(&secrets.key_id().to_owned()));
+    assert_error(&secrets.delete(&own).await, 403, "scope");
+    assert_error(&secrets.get("tailnet/-/keys/k0").await, 403, "scope");
+    let all = client_with_scope(holders, "all");
+    assert_error(&all.get("tailnet/-/keys/k0").await, 404, "");
+    assert!(listed_ids(&all.get("tailnet/-/keys").await).contains(&secrets.key_id().to_owned()));
 }
 
-fn holder_of<'a>(holders: &'a [(&str, Tailnet)], scope: &str) -> &'a Tailnet {
+fn client_with_scope<'a>(holders: &'a [(&str, Tailnet)], scope: &str) -> &'a Tailnet {
     let mut holders = holders.iter();
     let found = holders.find(|(held, _)| *held == scope);
     &found.expect("one of each").1
@@ -168,10 +170,13 @@ impl Target {
             Self::Devices => "tailnet/-/devices".to_owned(),
             Self::AuthKey => key(id(&tailnet.auth_key(json!({})).await)),
             Self::Client => key(id(&client(tailnet, json!(["all:read"]), json!([])).await)),
-            Self::ApiKey => key(tailnet.beside(cluster, &["--scope", "all:read"]).await.key_id()),
+            Self::ApiKey => key(tailnet
+                .with_new_key(cluster, &["--scope", "all:read"])
+                .await
+                .key_id()),
             Self::Device => {
                 let made = tailnet.auth_key(json!({ "ephemeral": true })).await;
-                let joined = tailnet.join(secret(&made), &Machine::new("scopes")).await;
+                let joined = tailnet.join(secret(&made), &TestDevice::new("scopes")).await;
                 let joined = joined.expect(200).json();
                 format!("device/{}", joined["device"].as_str().expect("an id"))
             }

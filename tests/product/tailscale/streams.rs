@@ -1,11 +1,11 @@
 //! Streams close when their caller loses access. After a key expires or is deleted, or a device is deleted or
 //! retagged, no node sends it later changes.
 
-use super::{callers::TAG, document::client};
+use super::{callers::TAG, conformance::client};
 use conclave_testkit::{
-    PATIENCE, TestCluster, eventually,
+    TIMEOUT, TestCluster, eventually,
     setec::Setec,
-    tailscale::{Machine, Tailnet, id, secret},
+    tailscale::{Tailnet, TestDevice, id, secret},
 };
 use reqwest::{Method, RequestBuilder, Response};
 use serde_json::json;
@@ -32,32 +32,32 @@ async fn a_stream_ends_when_its_caller_loses_access() {
 
 async fn check_streams_close(cluster: &TestCluster, tailnet: &Tailnet) {
     let all = tailnet
-        .beside(cluster, &["--scope", "all", "--scope", "secrets"])
+        .with_new_key(cluster, &["--scope", "all", "--scope", "secrets"])
         .await;
     let administrator = cluster.client();
     // This key expires without being deleted.
-    let (key, mut expiring) = by_key(cluster, &all, &["--ttl", "10s"]).await;
+    let (key, mut expiring) = follow_with_key(cluster, &all, &["--ttl", "10s"]).await;
     administrator.put(SEEN, b"first").await.expect("a put");
     expiring.read_until(SEEN).await;
     let mut followers = [
-        by_key(cluster, &all, &[]).await.1,
-        by_token(cluster, &all, "DELETE", "").await,
-        by_token(
+        follow_with_key(cluster, &all, &[]).await.1,
+        follow_with_token(cluster, &all, "DELETE", "").await,
+        follow_with_token(
             cluster,
             &all,
             "PUT",
             r#"{"scopes":["secrets"],"tags":["tag:reader"]}"#,
         )
         .await,
-        by_machine(cluster, &all, "deleted", ("DELETE", "", "")).await,
-        by_machine(
+        follow_as_device(cluster, &all, "deleted", ("DELETE", "", "")).await,
+        follow_as_device(
             cluster,
             &all,
             "retagged",
             ("POST", "/tags", r#"{"tags":["tag:other"]}"#),
         )
         .await,
-        by_machine(
+        follow_as_device(
             cluster,
             &all,
             "withdrawn",
@@ -76,9 +76,9 @@ async fn check_streams_close(cluster: &TestCluster, tailnet: &Tailnet) {
     }
     administrator.put(UNSEEN, b"value").await.expect("a put");
     for follower in followers {
-        follower.ends_before(UNSEEN).await;
+        follower.assert_closes_before(UNSEEN).await;
     }
-    eventually("the key has expired", PATIENCE, async || {
+    eventually("the key has expired", TIMEOUT, async || {
         match key.get("tailnet/-/keys").await.status {
             401 => Ok(()),
             status => Err(status.to_string()),
@@ -86,20 +86,20 @@ async fn check_streams_close(cluster: &TestCluster, tailnet: &Tailnet) {
     })
     .await;
     administrator.put(TOO_LATE, b"value").await.expect("a put");
-    expiring.ends_before(TOO_LATE).await;
+    expiring.assert_closes_before(TOO_LATE).await;
 }
 
-async fn by_key(cluster: &TestCluster, all: &Tailnet, options: &[&str]) -> (Tailnet, Follower) {
+async fn follow_with_key(cluster: &TestCluster, all: &Tailnet, options: &[&str]) -> (Tailnet, Follower) {
     let options = [&["--scope", "secrets", "--tag", TAG], options].concat();
-    let key = all.beside(cluster, &options).await;
+    let key = all.with_new_key(cluster, &options).await;
     let end = ("DELETE", format!("tailnet/-/keys/{}", key.key_id()), "");
-    let stream = key.http.bare(Method::GET, EVENTS).bearer_auth(key.key());
+    let stream = key.http.bare_request(Method::GET, EVENTS).bearer_auth(key.key());
     let follower = Follower::of("a key", stream, end).await;
     (key, follower)
 }
 
 /// A follower with an OAuth token. Updating a client also revokes its tokens.
-async fn by_token(
+async fn follow_with_token(
     cluster: &TestCluster,
     all: &Tailnet,
     method: &'static str,
@@ -108,24 +108,27 @@ async fn by_token(
     let client = client(all, json!(["secrets"]), json!([TAG])).await;
     let token = all.token(&client).await.at(1 % cluster.len());
     let end = (method, format!("tailnet/-/keys/{}", id(&client)), body);
-    let stream = token.http.bare(Method::GET, EVENTS).bearer_auth(token.key());
+    let stream = token
+        .http
+        .bare_request(Method::GET, EVENTS)
+        .bearer_auth(token.key());
     Follower::of("a token", stream, end).await
 }
 
-async fn by_machine(
+async fn follow_as_device(
     cluster: &TestCluster,
     all: &Tailnet,
     name: &'static str,
     (method, behind, body): (&'static str, &str, &'static str),
 ) -> Follower {
     let key = all.auth_key(json!({ "tags": [TAG] })).await;
-    let machine = Machine::new(&format!("{name}-follower"));
+    let machine = TestDevice::new(&format!("{name}-follower"));
     let joined = all.join(secret(&key), &machine).await.expect(200);
     let http = Setec::new(cluster, Some(&machine.identity(cluster, &joined)));
     let joined = joined.json();
     let device = joined["device"].as_str().expect("an id");
     let end = (method, format!("device/{device}{behind}"), body);
-    Follower::of(name, http.bare(Method::GET, EVENTS), end).await
+    Follower::of(name, http.bare_request(Method::GET, EVENTS), end).await
 }
 
 impl Follower {
@@ -146,16 +149,16 @@ impl Follower {
     }
 
     /// Asserts that the stream closes as denied, without an event about this secret.
-    async fn ends_before(mut self, secret: &str) {
+    async fn assert_closes_before(mut self, secret: &str) {
         self.read_until(r#""reason":"denied""#).await;
-        let rest = timeout(PATIENCE, self.stream.text()).await;
+        let rest = timeout(TIMEOUT, self.stream.text()).await;
         let told = self.told + &rest.expect("it finishes").expect("a text");
         assert!(!told.contains(secret), "{}: {told}", self.who);
     }
 
     async fn read_until(&mut self, text: &str) {
         while !self.told.contains(text) {
-            let part = timeout(PATIENCE, self.stream.chunk()).await;
+            let part = timeout(TIMEOUT, self.stream.chunk()).await;
             let part = part.expect("an event is sent").expect("a part");
             let part = part.unwrap_or_else(|| panic!("{} closed without {text}: {}", self.who, self.told));
             self.told.push_str(&String::from_utf8_lossy(&part));

@@ -1,10 +1,10 @@
 //! OAuth clients and tokens. They never have more access than their creator, and tokens are revoked with
 //! their client.
 
-use super::document::client;
+use super::conformance::client;
 use conclave_testkit::{
     TestCluster,
-    tailscale::{Machine, Tailnet, id, refused, secret},
+    tailscale::{Tailnet, TestDevice, assert_error, id, secret},
 };
 use serde_json::{Value, json};
 
@@ -27,7 +27,7 @@ async fn check_tokens_do_not_escalate(cluster: &TestCluster, tailnet: &Tailnet) 
         let answer = token.post("tailnet/-/keys", body).await;
         assert_eq!(answer.status, status, "{tags}: {}", answer.text());
         if status == 403 {
-            refused(&answer, 403, "tag");
+            assert_error(&answer, 403, "tag");
         }
     }
     for (scopes, tags, status) in [
@@ -43,17 +43,17 @@ async fn check_tokens_do_not_escalate(cluster: &TestCluster, tailnet: &Tailnet) 
         assert_eq!(created.status, status, "{body}: {}", created.text());
         if status == 403 {
             // Updating an existing client cannot escalate either.
-            refused(&token.put(&path(&made), body).await, 403, "that the caller has");
+            assert_error(&token.put(&path(&made), body).await, 403, "that the caller has");
         }
     }
     // The token cannot give another device a tag that it lacks itself.
     let others = tailnet.auth_key(json!({ "tags": ["tag:other"] })).await;
-    let joined = tailnet.join(secret(&others), &Machine::new("tagged")).await;
+    let joined = tailnet.join(secret(&others), &TestDevice::new("tagged")).await;
     let joined = joined.expect(200).json();
     let device = format!("device/{}", joined["device"].as_str().expect("an id"));
     for tags in [json!([]), json!(["tag:ci", "tag:other"])] {
         let body = json!({ "tags": tags });
-        refused(&token.post(&format!("{device}/tags"), body).await, 403, "tag");
+        assert_error(&token.post(&format!("{device}/tags"), body).await, 403, "tag");
     }
     let shown = tailnet.get(&device).await.expect(200).json();
     assert_eq!(shown["tags"], json!(["tag:other"]));
@@ -65,7 +65,7 @@ async fn check_tokens_do_not_escalate(cluster: &TestCluster, tailnet: &Tailnet) 
         (&changed["scopes"], changed.get("key")),
         (&json!(["devices:core:read"]), None)
     );
-    ended(cluster, &token).await;
+    assert_revoked(cluster, &token).await;
     // No node issues a token from a stale version of the client.
     for _ in 0..10 {
         tailnet.put(&path(&made), less.clone()).await.expect(200);
@@ -76,20 +76,20 @@ async fn check_tokens_do_not_escalate(cluster: &TestCluster, tailnet: &Tailnet) 
     let reader = tailnet.token(&made).await;
     reader.get("tailnet/-/devices").await.expect(200);
     let body = json!({ "capabilities": { "devices": {} } });
-    refused(&reader.post("tailnet/-/keys", body).await, 403, "auth_keys");
+    assert_error(&reader.post("tailnet/-/keys", body).await, 403, "auth_keys");
     tailnet.delete(&path(&made)).await.expect(200);
-    ended(cluster, &reader).await;
+    assert_revoked(cluster, &reader).await;
     // A deleted client is still shown for a while, but cannot be updated.
     let again = json!({ "scopes": ["all:read"] });
-    refused(&tailnet.put(&path(&made), again).await, 404, "key");
+    assert_error(&tailnet.put(&path(&made), again).await, 404, "key");
     let shown = tailnet.get(&path(&made)).await.expect(200).json();
     assert_eq!(shown["scopes"], json!(["devices:core:read"]));
 }
 
 /// Asserts that every node rejects the token immediately.
-async fn ended(cluster: &TestCluster, token: &Tailnet) {
+async fn assert_revoked(cluster: &TestCluster, token: &Tailnet) {
     for node in 0..cluster.len() {
-        refused(&token.at(node).get("tailnet/-/devices").await, 401, "");
+        assert_error(&token.at(node).get("tailnet/-/devices").await, 401, "");
     }
 }
 

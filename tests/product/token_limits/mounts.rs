@@ -58,8 +58,8 @@ async fn a_trimmed_path_is_authorized_as_it_is_written() {
     let policy = r#"
         path "kv/*" { capabilities = ["create", "update"] }
         path "kv/denied" { capabilities = ["deny"] }"#;
-    root.policy("writer", policy).await;
-    let (writer, _) = root.create(json!({"policies": ["writer"]})).await;
+    root.write_policy("writer", policy).await;
+    let (writer, _) = root.create_token(json!({"policies": ["writer"]})).await;
     let value = json!({"a": "b"});
     writer.post("kv/allowed/", value.clone()).await.expect(400);
 

@@ -89,8 +89,8 @@ async fn prefixes_select_the_same_tokens_as_their_paths_do() {
 async fn the_body_cannot_redirect_a_revocation_to_another_lease() {
     let (_cluster, root) = start().await;
     let policy = r#"path "sys/leases/revoke/auth/approle/*" { capabilities = ["update"] }"#;
-    root.policy("revoker", policy).await;
-    let (revoker, _) = root.create(json!({"policies": ["revoker"]})).await;
+    root.write_policy("revoker", policy).await;
+    let (revoker, _) = root.create_token(json!({"policies": ["revoker"]})).await;
     let other = create(&root, "create-orphan").await;
     let names = keys(&root, "sys/leases/lookup/auth/token/create-orphan").await;
     let body = json!({"lease_id": format!("auth/token/create-orphan/{}", names[0])});

@@ -7,8 +7,8 @@ use serde_json::json;
 async fn globs_and_deny_lists_of_a_role_apply_in_full() {
     let (_cluster, root) = start().await;
     let policy = r#"path "auth/token/create/*" { capabilities = ["update"] }"#;
-    root.policy("creator", policy).await;
-    let (creator, _) = root.create(json!({"policies": ["creator"]})).await;
+    root.write_policy("creator", policy).await;
+    let (creator, _) = root.create_token(json!({"policies": ["creator"]})).await;
     let with_policy = |policy: &str| json!({ "policies": [policy] });
     let with_alias = |alias: &str| json!({ "entity_alias": alias });
     let cases = [

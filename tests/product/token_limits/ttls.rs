@@ -129,7 +129,9 @@ async fn a_lookup_shows_the_last_renewal() {
     for response in futures::future::join_all(renewals).await {
         response.expect(200);
     }
-    let (counted, _) = root.create(json!({"policies": ["default"], "num_uses": 5})).await;
+    let (counted, _) = root
+        .create_token(json!({"policies": ["default"], "num_uses": 5}))
+        .await;
     counted.post("auth/token/renew-self", json!({})).await.expect(200);
     let shown = root
         .get(&format!("auth/token/lookup?token={}", counted.token()))

@@ -1,10 +1,10 @@
 //! Administrators can find and revoke wrapped responses, and no caller can store unboundedly many.
 
 use super::{create, keys, start, text, wrap};
-use conclave_testkit::{PATIENCE, eventually, setec::send, vault::Vault};
+use conclave_testkit::{TIMEOUT, eventually, setec::send, vault::Vault};
 use serde_json::{Value, json};
 
-async fn is_waiting(vault: &Vault, wrapped: &Value) -> bool {
+async fn wrapping_token_exists(vault: &Vault, wrapped: &Value) -> bool {
     let path = format!("sys/wrapping/lookup?token={}", text(&wrapped["token"]));
     vault.get(&path).await.status == 200
 }
@@ -69,13 +69,13 @@ async fn wrapped_responses_are_listed_looked_up_and_revoked_in_their_namespace()
         (&of_secret, true),
         (&in_team, true),
     ] {
-        assert_eq!(is_waiting(&root, wrapped).await, expected, "{wrapped}");
+        assert_eq!(wrapping_token_exists(&root, wrapped).await, expected, "{wrapped}");
     }
     let names = keys(&root, "sys/leases/lookup/secret/data/a").await;
     let lease = json!({"lease_id": format!("secret/data/a/{}", names[0])});
     root.post("sys/leases/lookup", lease.clone()).await.expect(200);
     root.post("sys/leases/revoke", lease).await.expect(204);
-    assert!(!is_waiting(&root, &of_secret).await);
+    assert!(!wrapping_token_exists(&root, &of_secret).await);
 }
 
 #[tokio::test]
@@ -103,5 +103,5 @@ async fn a_caller_has_a_quota_of_wrapped_responses() {
         response if response.status == 200 => Ok(()),
         response => Err(response.text()),
     };
-    eventually("unwrapping frees quota", PATIENCE, is_accepted).await;
+    eventually("unwrapping frees quota", TIMEOUT, is_accepted).await;
 }

@@ -9,7 +9,7 @@ async fn role(root: &Vault, said: Value) -> String {
     root.post("sys/auth/approle", json!({"type": "approle"}))
         .await
         .expect(204);
-    root.policy("app", r#"path "secret/data/app" { capabilities = ["read"] }"#)
+    root.write_policy("app", r#"path "secret/data/app" { capabilities = ["read"] }"#)
         .await;
     root.put("app", json!({"a": "b"})).await;
     root.post("auth/approle/role/web", said).await.expect(204);

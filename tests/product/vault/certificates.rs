@@ -3,8 +3,8 @@
 
 use conclave_client::ClientError;
 use conclave_testkit::{
-    Identity, PATIENCE, TestCluster, eventually,
-    setec::{Answer, Setec, send},
+    Identity, TIMEOUT, TestCluster, eventually,
+    setec::{Setec, TestResponse, send},
     vault::Vault,
 };
 use futures::future::join_all;
@@ -24,20 +24,20 @@ use serde_json::{Value, json};
 use std::{fs, sync::Arc, time::Duration};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-type Authority = CertifiedIssuer<'static, KeyPair>;
+type Ca = CertifiedIssuer<'static, KeyPair>;
 
 /// Starts a cluster with the role `web`, and checks that every node accepts its certificate. Returns the cluster, a client
 /// with the root token, the CA of the role, and that certificate.
-async fn start(nodes: usize) -> (TestCluster, Vault, Authority, Identity) {
+async fn start(nodes: usize) -> (TestCluster, Vault, Ca, Identity) {
     let cluster = TestCluster::builder().nodes(nodes).start().await;
     let root = Vault::root(&cluster);
     root.put("app", json!({"a": "b"})).await;
     let policy = r#"path "secret/data/app" { capabilities = ["read"] }"#;
-    root.policy("app", policy).await;
+    root.write_policy("app", policy).await;
     let enabled = json!({"type": "cert"});
     root.post("sys/auth/cert", enabled).await.expect(204);
 
-    let ours = authority("workloads");
+    let ours = new_ca("workloads");
     let web = issue(&cluster, "web", &ours, |_| {});
     assert!(
         cannot_connect(&cluster, &web).await,
@@ -72,10 +72,10 @@ async fn a_certificate_logs_in_at_every_node_and_grants_nothing_else() {
         http.json("list", json!({})).await.expect(403);
         http.json("get", json!({"Name": "app"})).await.expect(403);
         for path in ["/conclave/v1/status", "/v1/secret/data/app"] {
-            send(http.bare(Method::GET, path)).await.expect(403);
+            send(http.bare_request(Method::GET, path)).await.expect(403);
         }
         // The token works on the same connection.
-        let read = http.bare(Method::GET, "/v1/secret/data/app");
+        let read = http.bare_request(Method::GET, "/v1/secret/data/app");
         send(read.header("X-Vault-Token", token)).await.expect(200);
     }
     for arguments in [&["list"][..], &["get", "app"], &["audit", "list"]] {
@@ -100,7 +100,7 @@ async fn a_certificate_without_a_role_cannot_log_in() {
     let without = log_in(&Setec::new(cluster, None), None).await.expect(400);
     assert!(without.text().contains("no client certificate found"));
 
-    let stranger = issue(cluster, "stranger", &authority("workloads"), |_| {});
+    let stranger = issue(cluster, "stranger", &new_ca("workloads"), |_| {});
     let expired = issue(cluster, "expired", ours, |params| {
         params.not_after = date_time_ymd(2020, 1, 1);
     });
@@ -129,7 +129,7 @@ async fn a_certificate_without_a_role_cannot_log_in() {
     assert_eq!(answer["auth"]["metadata"]["cert_name"], "clients");
 
     // A role may name a single certificate. It then does not match certificates that its key signs.
-    let single = authority_of("single", |_| {});
+    let single = new_ca_with("single", |_| {});
     role(root, "single", json!({"certificate": single.pem()})).await;
     let itself = identity(cluster, "single", &single.pem(), single.key());
     log_in(&Setec::new(cluster, Some(&itself)), None)
@@ -149,9 +149,9 @@ async fn a_certificate_without_a_role_cannot_log_in() {
 async fn roles_do_not_change_which_certificate_a_client_chooses() {
     let (cluster, _, _, web) = &start(1).await;
     let administrator = cluster.administrator();
-    let both = chooses_by_authority(cluster, &[web, &administrator]);
+    let both = client_selecting_by_ca(cluster, &[web, &administrator]);
     both.json("list", json!({})).await.expect(200);
-    let refused = log_in(&chooses_by_authority(cluster, &[web]), None).await;
+    let refused = log_in(&client_selecting_by_ca(cluster, &[web]), None).await;
     let said = refused.expect(400).text();
     assert!(said.contains("tls.api_asks_for_any_certificate"), "{said}");
 }
@@ -164,24 +164,27 @@ async fn roles_apply_only_in_their_namespace() {
     let enabled = json!({"type": "cert"});
     root.post("team/sys/auth/cert", enabled).await.expect(204);
     for number in 0..7 {
-        let authorities: String = (0..16).map(|_| authority("workloads").pem()).collect();
+        let authorities: String = (0..16).map(|_| new_ca("workloads").pem()).collect();
         let named = json!({ "certificate": authorities });
         let path = format!("team/auth/cert/certs/web-{number}");
         root.post(&path, named).await.expect(204);
         for node in 0..3 {
             let http = Setec::new(cluster, Some(web)).at(node);
             log_in(&http, Some("web")).await.expect(200);
-            let elsewhere = http.bare(Method::POST, "/v1/team/auth/cert/login");
+            let elsewhere = http.bare_request(Method::POST, "/v1/team/auth/cert/login");
             send(elsewhere.body("{}")).await.expect(400);
         }
     }
-    let theirs = authority("theirs");
+    let theirs = new_ca("theirs");
     let named = json!({"certificate": theirs.pem()});
     root.post("team/auth/cert/certs/own", named).await.expect(204);
     let own = Setec::new(cluster, Some(&issue(cluster, "web", &theirs, |_| {})));
-    send(own.bare(Method::POST, "/v1/team/auth/cert/login").body("{}"))
-        .await
-        .expect(200);
+    send(
+        own.bare_request(Method::POST, "/v1/team/auth/cert/login")
+            .body("{}"),
+    )
+    .await
+    .expect(200);
     for name in [None, Some("web")] {
         log_in(&own, name).await.expect(400);
     }
@@ -193,7 +196,7 @@ async fn a_changed_role_applies_immediately_at_every_node() {
     let (cluster, root, _, _) = &start(3).await;
     for turn in 0..10 {
         let [first, second, third] = [turn, turn + 1, turn + 2].map(|node| node % 3);
-        let (old, new) = (authority("turn"), authority("turn"));
+        let (old, new) = (new_ca("turn"), new_ca("turn"));
         let [by_old, by_new] =
             [&old, &new].map(|by| Setec::new(cluster, Some(&issue(cluster, "turn", by, |_| {}))));
         role(&root.at(first), "turn", json!({"certificate": old.pem()})).await;
@@ -218,7 +221,7 @@ async fn a_token_is_renewed_only_with_the_same_certificate() {
         .expect("a token")
         .to_owned();
     let renewed = async |http: &Setec| {
-        let request = http.bare(Method::POST, "/v1/auth/token/renew-self");
+        let request = http.bare_request(Method::POST, "/v1/auth/token/renew-self");
         send(request.header("X-Vault-Token", &token)).await.status
     };
     let nobody = Setec::new(cluster, None);
@@ -278,9 +281,11 @@ async fn a_revoked_certificate_cannot_log_in() {
     for node in 0..3 {
         eventually(
             "the certificate is rejected on an open connection",
-            PATIENCE,
+            TIMEOUT,
             async || {
-                let login = by_stolen.at(node).bare(Method::POST, "/v1/auth/cert/login");
+                let login = by_stolen
+                    .at(node)
+                    .bare_request(Method::POST, "/v1/auth/cert/login");
                 match login.send().await.map(|answer| answer.status().as_u16()) {
                     Ok(200) => Err("it still logs in".to_owned()),
                     _ => Ok(()),
@@ -350,8 +355,11 @@ async fn a_login_at_a_sealed_node_is_503() {
     replace(cluster, 2, "key_file", "");
     cluster.spawn(2);
     let login = Setec::new(cluster, Some(web)).at(2);
-    eventually("the node is up, and sealed", PATIENCE, async || {
-        let request = login.bare(Method::POST, "/v1/auth/cert/login").send().await;
+    eventually("the node is up, and sealed", TIMEOUT, async || {
+        let request = login
+            .bare_request(Method::POST, "/v1/auth/cert/login")
+            .send()
+            .await;
         let answer = request.map_err(|error| error.to_string())?;
         let (status, said) = (answer.status().as_u16(), answer.text().await.unwrap_or_default());
         if status == 503 && said.contains("Vault is sealed") {
@@ -376,8 +384,8 @@ async fn roles_decide_logins_without_a_client_ca() {
     let root = Vault::root(&cluster);
     let enabled = json!({"type": "cert"});
     root.post("sys/auth/cert", enabled).await.expect(204);
-    let (ours, others) = (authority("ours"), authority("others"));
-    let known = chooses_by_authority(&cluster, &[&issue(&cluster, "known", &ours, |_| {})]);
+    let (ours, others) = (new_ca("ours"), new_ca("others"));
+    let known = client_selecting_by_ca(&cluster, &[&issue(&cluster, "known", &ours, |_| {})]);
     let stranger = Setec::new(&cluster, Some(&issue(&cluster, "stranger", &others, |_| {})));
     let expired = issue(&cluster, "expired", &ours, |params| {
         params.not_after = date_time_ymd(2020, 1, 1);
@@ -401,9 +409,9 @@ async fn role(root: &Vault, name: &str, said: Value) {
     root.post(&path, role).await.expect(204);
 }
 
-async fn log_in(http: &Setec, name: Option<&str>) -> Answer {
+async fn log_in(http: &Setec, name: Option<&str>) -> TestResponse {
     let body = name.map_or(json!({}), |name| json!({ "name": name }));
-    let login = http.bare(Method::POST, "/v1/auth/cert/login");
+    let login = http.bare_request(Method::POST, "/v1/auth/cert/login");
     send(login.body(body.to_string())).await
 }
 
@@ -411,20 +419,25 @@ async fn log_in(http: &Setec, name: Option<&str>) -> Answer {
 async fn cannot_connect(cluster: &TestCluster, identity: &Identity) -> bool {
     for node in 0..cluster.len() {
         let http = Setec::new(cluster, Some(identity)).at(node);
-        if http.bare(Method::GET, "/v1/sys/health").send().await.is_ok() {
+        if http
+            .bare_request(Method::GET, "/v1/sys/health")
+            .send()
+            .await
+            .is_ok()
+        {
             return false;
         }
     }
     true
 }
 
-fn authority(name: &str) -> Authority {
-    authority_of(name, |params| {
+fn new_ca(name: &str) -> Ca {
+    new_ca_with(name, |params| {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     })
 }
 
-fn authority_of(name: &str, change: impl FnOnce(&mut CertificateParams)) -> Authority {
+fn new_ca_with(name: &str, change: impl FnOnce(&mut CertificateParams)) -> Ca {
     let key = KeyPair::generate().expect("a key");
     CertifiedIssuer::self_signed(params(name, change), key).expect("a certificate")
 }
@@ -441,7 +454,7 @@ fn params(name: &str, change: impl FnOnce(&mut CertificateParams)) -> Certificat
 fn issue(
     cluster: &TestCluster,
     name: &str,
-    by: &Authority,
+    by: &Ca,
     change: impl FnOnce(&mut CertificateParams),
 ) -> Identity {
     let mut params = params(name, change);
@@ -463,7 +476,7 @@ fn identity(cluster: &TestCluster, name: &str, certificate: &str, key: &KeyPair)
     identity
 }
 
-fn revocation_list(of: &Authority, revoked: u64) -> String {
+fn revocation_list(of: &Ca, revoked: u64) -> String {
     let params = CertificateRevocationListParams {
         this_update: date_time_ymd(2020, 1, 1),
         next_update: date_time_ymd(2200, 1, 1),
@@ -499,7 +512,7 @@ fn replace(cluster: &TestCluster, node: usize, key: &str, other: &str) {
 #[derive(Debug)]
 struct CertificateSelector(Vec<(Vec<u8>, SingleCertAndKey)>);
 
-fn chooses_by_authority(cluster: &TestCluster, identities: &[&Identity]) -> Setec {
+fn client_selecting_by_ca(cluster: &TestCluster, identities: &[&Identity]) -> Setec {
     let provider = rustls::crypto::ring::default_provider();
     let own = identities.iter().map(|identity| {
         let certificate = CertificateDer::from_pem_file(&identity.certificate).expect("a certificate");

@@ -3,7 +3,7 @@
 use conclave_testkit::{
     TestCluster,
     go::GoModule,
-    programs::{interop, run, succeeded},
+    programs::{assert_succeeded, interop, run},
     skip,
 };
 use std::{
@@ -14,7 +14,7 @@ use std::{
 
 #[tokio::test]
 async fn unmodified_clients_work_at_every_node() {
-    let clients = tokio::task::spawn_blocking(Client::all_here)
+    let clients = tokio::task::spawn_blocking(Client::available)
         .await
         .expect("the task finishes");
     let mut cluster = TestCluster::builder().nodes(3).start().await;
@@ -30,7 +30,7 @@ async fn unmodified_clients_work_at_every_node() {
     let others = (0..cluster.len()).filter(|node| *node != leader);
     for is_patient in [true, false] {
         if !is_patient {
-            cluster.wait_until_another_leads(leader).await;
+            cluster.wait_for_new_leader(leader).await;
         }
         for client in clients.iter().filter(|client| client.is_patient == is_patient) {
             for node in others.clone() {
@@ -48,8 +48,8 @@ async fn hvac_passes_its_own_tests() {
         _ => return skip("hvac's own tests: they could not be installed (scripts/install-hvac-tests)"),
     };
     let folder = Path::new(installed.trim_end());
-    let cluster = TestCluster::builder().nodes(3).sealed_by_shares().launch();
-    let shares = cluster.open_with_shares().await;
+    let cluster = TestCluster::builder().nodes(3).with_shamir_seal().launch();
+    let shares = cluster.unseal().await;
     let mut tests = Command::new(folder.join("bin/python"));
     tests
         .arg(interop("vault-hvac/own_tests.py"))
@@ -67,7 +67,7 @@ async fn the_vault_cli_works() {
         Ok(output) if output.status.success() => String::from_utf8(output.stdout).expect("a path"),
         _ => return skip("the Vault CLI could not be installed (scripts/install-vault-server)"),
     };
-    let cluster = TestCluster::builder().nodes(3).sealed_by_shares().launch();
+    let cluster = TestCluster::builder().nodes(3).with_shamir_seal().launch();
     for script in ["try_operator.py", "try_vault.py"] {
         let mut command = Command::new("python3");
         command
@@ -104,7 +104,7 @@ struct Client {
 
 impl Client {
     /// The clients that can run on this host. The others are skipped.
-    fn all_here() -> Vec<Self> {
+    fn available() -> Vec<Self> {
         let mut clients = Vec::new();
         if let Some(module) = GoModule::find("vault-go", "OpenBao's and HashiCorp's clients for Go") {
             for (name, arguments) in [
@@ -162,7 +162,7 @@ async fn run_at(name: &str, cluster: &TestCluster, node: usize, mut program: Com
     let token = cluster.layout().root_token().expect("a root token");
     program
         .env("VAULT_ADDR", cluster.api(node))
-        .env("VAULT_CACERT", cluster.layout().authority())
+        .env("VAULT_CACERT", cluster.layout().ca_certificate())
         .env("VAULT_TOKEN", token.as_str());
     run(&format!("{name} at node {node}"), program).await;
 }
@@ -176,6 +176,6 @@ fn compile_vault_rust() -> PathBuf {
         .arg("--target-dir")
         .arg(&target)
         .output();
-    succeeded("building vaultrs", &built.expect("cargo runs"));
+    assert_succeeded("building vaultrs", &built.expect("cargo runs"));
     target.join("debug/vault-rust")
 }

@@ -1,7 +1,7 @@
 //! Replays the requests of each `vault kv` command, so that they are tested where the Vault CLI is not
 //! installed.
 
-use conclave_testkit::{TestCluster, setec::Answer, vault::Vault};
+use conclave_testkit::{TestCluster, setec::TestResponse, vault::Vault};
 use reqwest::header::CONTENT_TYPE;
 use serde_json::{Value, json};
 
@@ -13,16 +13,16 @@ async fn the_requests_of_every_vault_kv_command_work() {
 
     // put, put -cas=1
     let fields = json!({"user": "a", "password": "b"});
-    written(
-        &asked(&vault, "PUT", data, json!({"data": fields, "options": {}})).await,
+    assert_written(
+        &call(&vault, "PUT", data, json!({"data": fields, "options": {}})).await,
         1,
     );
     let cas = json!({"data": fields, "options": {"cas": 1}});
-    written(&asked(&vault, "PUT", data, cas).await, 2);
+    assert_written(&call(&vault, "PUT", data, cas).await, 2);
 
     // patch, patch -remove-data=password
     let patch = json!({"data": {"more": "c", "password": null}, "options": {}});
-    written(&asked(&vault, "PATCH", data, patch).await, 3);
+    assert_written(&call(&vault, "PATCH", data, patch).await, 3);
     assert_eq!(
         vault.fields("app/api").await,
         (json!({"more": "c", "user": "a"}), 3)
@@ -37,7 +37,7 @@ async fn the_requests_of_every_vault_kv_command_work() {
         ("destroy", json!(["1"])),
     ] {
         let path = format!("secret/{route}/app/api");
-        asked(&vault, "PUT", &path, json!({ "versions": versions }))
+        call(&vault, "PUT", &path, json!({ "versions": versions }))
             .await
             .expect(204);
     }
@@ -46,22 +46,22 @@ async fn the_requests_of_every_vault_kv_command_work() {
     let old = vault.get(&format!("{data}?version=2")).await.expect(200).json();
     assert_eq!(old["data"]["metadata"]["deletion_time"], "");
     let back = json!({"data": old["data"]["data"], "options": {"cas": 3}});
-    written(&asked(&vault, "PUT", data, back).await, 4);
+    assert_written(&call(&vault, "PUT", data, back).await, 4);
 
-    metadata(&vault).await;
+    check_metadata(&vault).await;
 }
 
-async fn metadata(vault: &Vault) {
+async fn check_metadata(vault: &Vault) {
     let path = "secret/metadata/app/api";
     let said = async || vault.get(path).await.expect(200).json()["data"].clone();
     // metadata put -max-versions=9 -delete-version-after=1h -custom-metadata=a=1 -custom-metadata=b=2
     let put =
         json!({"max_versions": 9, "delete_version_after": "1h0m0s", "custom_metadata": {"a": "1", "b": "2"}});
-    asked(vault, "PUT", path, put).await.expect(204);
+    call(vault, "PUT", path, put).await.expect(204);
 
     // metadata patch -max-versions=5 also sends empty custom metadata.
     let patch = json!({"max_versions": 5, "custom_metadata": {}});
-    asked(vault, "PATCH", path, patch).await.expect(204);
+    call(vault, "PATCH", path, patch).await.expect(204);
     let after = said().await;
     assert_eq!(after["custom_metadata"], json!({"a": "1", "b": "2"}));
     assert_eq!(
@@ -70,20 +70,20 @@ async fn metadata(vault: &Vault) {
     );
     // metadata patch -remove-custom-metadata=a
     let patch = json!({"custom_metadata": {"a": null}});
-    asked(vault, "PATCH", path, patch).await.expect(204);
+    call(vault, "PATCH", path, patch).await.expect(204);
     assert_eq!(said().await["custom_metadata"], json!({"b": "2"}));
     // hvac sends null for unset fields.
     let nothing = json!({"delete_version_after": null, "max_versions": 6});
-    asked(vault, "POST", path, nothing).await.expect(204);
+    call(vault, "POST", path, nothing).await.expect(204);
     assert_eq!(said().await["delete_version_after"], "1h0m0s");
 
     // metadata put -cas-required, after which put and patch need check-and-set.
-    asked(vault, "PUT", path, json!({"cas_required": true}))
+    call(vault, "PUT", path, json!({"cas_required": true}))
         .await
         .expect(204);
     for method in ["PUT", "PATCH"] {
         let blind = json!({"data": {"x": "y"}, "options": {}});
-        let refused = asked(vault, method, "secret/data/app/api", blind)
+        let refused = call(vault, method, "secret/data/app/api", blind)
             .await
             .expect(400);
         assert!(
@@ -97,7 +97,7 @@ async fn metadata(vault: &Vault) {
     vault.get(path).await.expect(404);
 }
 
-async fn asked(vault: &Vault, method: &str, path: &str, body: Value) -> Answer {
+async fn call(vault: &Vault, method: &str, path: &str, body: Value) -> TestResponse {
     let request = vault.request(method, path).body(body.to_string());
     let content_type = match method {
         "PATCH" => "application/merge-patch+json",
@@ -107,7 +107,7 @@ async fn asked(vault: &Vault, method: &str, path: &str, body: Value) -> Answer {
 }
 
 #[track_caller]
-fn written(answer: &Answer, version: u64) {
+fn assert_written(answer: &TestResponse, version: u64) {
     assert_eq!(answer.status, 200, "{}", answer.text());
     assert_eq!(answer.json()["data"]["version"], version);
 }

@@ -12,7 +12,7 @@ const BY_NAME: &str = r#"
 "#;
 
 /// Creates userpass users, and returns the mount's accessor.
-async fn people(root: &Vault, names: &[&str]) -> String {
+async fn create_users(root: &Vault, names: &[&str]) -> String {
     root.post("sys/auth/userpass", json!({"type": "userpass"}))
         .await
         .expect(204);
@@ -48,8 +48,8 @@ async fn data(vault: &Vault, path: &str) -> Value {
 async fn a_user_is_one_entity_with_its_own_and_its_groups_policies() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
-    let accessor = people(&root, &["ada", "eve"]).await;
-    root.policy("own", BY_NAME).await;
+    let accessor = create_users(&root, &["ada", "eve"]).await;
+    root.write_policy("own", BY_NAME).await;
     for secret in ["ada/db", "eve/db", "shared", "team"] {
         root.put(secret, json!({"a": "b"})).await;
     }
@@ -86,7 +86,7 @@ async fn a_user_is_one_entity_with_its_own_and_its_groups_policies() {
     }
 
     // So do the policies of the entity and of its direct and inherited groups.
-    root.policy(
+    root.write_policy(
         "shared",
         r#"path "secret/data/shared" { capabilities = ["read"] }"#,
     )
@@ -119,7 +119,7 @@ async fn a_user_is_one_entity_with_its_own_and_its_groups_policies() {
     ada.at(0).get("secret/data/shared").await.expect(403);
 
     // A child token has the same entity. A disabled entity's tokens are denied until it is enabled again.
-    root.policy(
+    root.write_policy(
         "making",
         r#"path "auth/token/create" { capabilities = ["update"] }"#,
     )
@@ -128,7 +128,7 @@ async fn a_user_is_one_entity_with_its_own_and_its_groups_policies() {
     root.post(&entity, json!({"policies": ["making"]}))
         .await
         .expect(204);
-    let (child, _) = ada.create(json!({})).await;
+    let (child, _) = ada.create_token(json!({})).await;
     child.get("secret/data/ada/db").await.expect(200);
     root.post(&entity, json!({"disabled": true})).await.expect(204);
     for node in 0..cluster.len() {
@@ -179,7 +179,7 @@ struct Issuer {
 }
 
 impl Issuer {
-    async fn known_to(root: &Vault) -> Self {
+    async fn configure(root: &Vault) -> Self {
         root.post("sys/auth/jwt", json!({"type": "jwt"}))
             .await
             .expect(204);
@@ -208,7 +208,7 @@ impl Issuer {
 }
 
 /// Creates an external group with the policy `shared`, and returns its ID.
-async fn devs(root: &Vault, issuer: &Issuer) -> String {
+async fn create_external_group(root: &Vault, issuer: &Issuer) -> String {
     let group = json!({"name": "external", "type": "external", "policies": ["shared"]});
     let group = root.post("identity/group", group).await.expect(200).json();
     let group = text(&group["data"]["id"]);
@@ -222,13 +222,13 @@ async fn devs(root: &Vault, issuer: &Issuer) -> String {
 async fn logins_set_the_members_of_an_external_group() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = &Vault::root(&cluster);
-    root.policy(
+    root.write_policy(
         "shared",
         r#"path "secret/data/shared" { capabilities = ["read"] }"#,
     )
     .await;
     root.put("shared", json!({"a": "b"})).await;
-    let issuer = Issuer::known_to(root).await;
+    let issuer = Issuer::configure(root).await;
     let log_in = async |node: usize, groups: Value| {
         let (ann, id) = issuer.log_in(&root.at(node), "ann", groups).await;
         (root.with(ann.token()), id)
@@ -237,7 +237,7 @@ async fn logins_set_the_members_of_an_external_group() {
     ann.get("secret/data/shared").await.expect(403);
 
     // A login from before the group was created counts too.
-    let group = devs(root, &issuer).await;
+    let group = create_external_group(root, &issuer).await;
     for node in 0..cluster.len() {
         ann.at(node).get("secret/data/shared").await.expect(200);
     }
@@ -256,11 +256,11 @@ async fn logins_set_the_members_of_an_external_group() {
 #[tokio::test]
 #[ignore = "takes half a minute: ten thousand entities"]
 async fn ten_thousand_entities_slow_down_neither_logins_nor_group_reads() {
-    const AT_ONCE: usize = 96;
+    const CONCURRENCY: usize = 96;
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
-    let issuer = Issuer::known_to(&root).await;
-    let group = devs(&root, &issuer).await;
+    let issuer = Issuer::configure(&root).await;
+    let group = create_external_group(&root, &issuer).await;
     let median = |mut took: Vec<Duration>| {
         took.sort_unstable();
         took[took.len() / 2]
@@ -286,7 +286,7 @@ async fn ten_thousand_entities_slow_down_neither_logins_nor_group_reads() {
             root.post("identity/entity", entity).await.expect(200);
         }
     });
-    made.buffer_unordered(AT_ONCE).collect::<()>().await;
+    made.buffer_unordered(CONCURRENCY).collect::<()>().await;
     let after = measure().await;
     println!(
         "a login and a read of an external group: {before:?} with no other entities, {after:?} with 10,000"
@@ -299,7 +299,7 @@ async fn ten_thousand_entities_slow_down_neither_logins_nor_group_reads() {
 async fn entities_groups_and_aliases_are_created_read_listed_and_deleted() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
-    let accessor = people(&root, &["ada"]).await;
+    let accessor = create_users(&root, &["ada"]).await;
     let post = async |path: &str, body: Value| root.post(path, body).await;
     let made = async |path: &str, body: Value| text(&post(path, body).await.expect(200).json()["data"]["id"]);
 

@@ -3,9 +3,9 @@
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use conclave_testkit::{
     TestCluster,
-    setec::{Answer, send},
+    setec::{TestResponse, send},
     signer::Signer,
-    stand_in::{Question, Reply, StandIn},
+    stand_in::{MockProviderServer, ProviderRequest, Reply},
     vault::Vault,
 };
 use serde_json::{Value, json};
@@ -29,14 +29,14 @@ fn claims(subject: &str) -> Value {
     json!({"iss": "https://idp.example", "sub": subject, "aud": ["conclave"], "iat": now_s, "exp": now_s + 300})
 }
 
-async fn login(vault: &Vault, mount: &str, role: &str, jwt: &str) -> Answer {
+async fn login(vault: &Vault, mount: &str, role: &str, jwt: &str) -> TestResponse {
     let body = json!({"role": role, "jwt": jwt}).to_string();
     let path = format!("auth/{mount}/login");
     send(vault.without_token("POST", &path).body(body)).await
 }
 
 #[track_caller]
-fn refused(answer: &Answer, status: u16, words: &str) {
+fn assert_error(answer: &TestResponse, status: u16, words: &str) {
     assert_eq!(answer.status, status, "{}", answer.text());
     assert!(answer.text().contains(words), "{}", answer.text());
 }
@@ -45,14 +45,14 @@ fn refused(answer: &Answer, status: u16, words: &str) {
 async fn start(nodes: usize) -> (TestCluster, Vault, [Signer; 2]) {
     let cluster = TestCluster::builder().nodes(nodes).start().await;
     let root = Vault::root(&cluster);
-    root.policy("app", POLICY).await;
+    root.write_policy("app", POLICY).await;
     root.put("app", json!({"a": "b"})).await;
     root.post("sys/auth/jwt", json!({"type": "jwt"}))
         .await
         .expect(204);
     root.get("auth/jwt/config").await.expect(404);
     let (signer, other) = (Signer::rsa("one"), Signer::new("two"));
-    refused(
+    assert_error(
         &login(&root, "jwt", "app", "a").await,
         400,
         "could not load configuration",
@@ -126,7 +126,7 @@ async fn a_valid_jwt_logs_in_at_every_node_until_its_role_is_deleted() {
     root.delete("auth/jwt/role/app").await.expect(204);
     for node in 0..3 {
         let answer = login(&root.at(node), "jwt", "app", &signer.sign(&good)).await;
-        refused(&answer, 400, "could not be found");
+        assert_error(&answer, 400, "could not be found");
         assert!(
             holder
                 .at(node)
@@ -171,15 +171,15 @@ async fn an_invalid_jwt_is_rejected_with_the_reason() {
         ("no.jwt".to_owned(), "malformed"),
         (String::new(), "missing token"),
     ] {
-        refused(&login(&root, "jwt", "app", &jwt).await, 400, words);
+        assert_error(&login(&root, "jwt", "app", &jwt).await, 400, words);
     }
     let large = with("more", "a".repeat(64 << 10).into());
-    refused(
+    assert_error(
         &login(&root, "jwt", "app", &large).await,
         400,
         "more than 65536 bytes",
     );
-    refused(
+    assert_error(
         &login(&root, "jwt", "nobody", "a").await,
         400,
         "could not be found",
@@ -192,8 +192,8 @@ async fn an_invalid_jwt_is_rejected_with_the_reason() {
 async fn the_create_capability_does_not_change_a_role() {
     let (_cluster, root, _) = start(1).await;
     let making = r#"path "auth/jwt/role/*" { capabilities = ["create"] }"#;
-    root.policy("making", making).await;
-    let (maker, _) = root.create(json!({"policies": ["making"]})).await;
+    root.write_policy("making", making).await;
+    let (maker, _) = root.create_token(json!({"policies": ["making"]})).await;
     for (name, status) in [("other", 204), ("other", 403), ("App", 403)] {
         let role = json!({"role_type": "jwt", "user_claim": "sub", "bound_subject": "a"});
         let path = format!("auth/jwt/role/{name}");
@@ -208,13 +208,14 @@ async fn a_hanging_or_faulty_provider_does_not_affect_other_requests() {
     root.put("app", json!({"a": "b"})).await;
     let signer = Signer::new("one");
     let set = json!({"keys": [signer.jwk()]}).to_string();
-    let good = StandIn::start_with_tls(move |_: Question| {
+    let good = MockProviderServer::start_with_tls(move |_: ProviderRequest| {
         let set = set.clone();
         async move { Reply::of(set) }
     })
     .await;
-    let hanging = StandIn::start(|_: Question| std::future::pending::<Reply>()).await;
-    let lying = StandIn::start(|_: Question| async { Reply::of("<html>hidden</html>") }).await;
+    let hanging = MockProviderServer::start(|_: ProviderRequest| std::future::pending::<Reply>()).await;
+    let lying =
+        MockProviderServer::start(|_: ProviderRequest| async { Reply::of("<html>hidden</html>") }).await;
     let role = json!({"role_type": "jwt", "user_claim": "sub", "bound_audiences": "conclave"});
     for (mount, provider) in [("good", &good), ("hanging", &hanging), ("lying", &lying)] {
         let path = format!("sys/auth/{mount}");
@@ -224,7 +225,7 @@ async fn a_hanging_or_faulty_provider_does_not_affect_other_requests() {
         let path = format!("auth/{mount}/config");
         if mount != "good" {
             let answer = root.post(&path, config.clone()).await;
-            refused(&answer, 400, "error checking jwks URL");
+            assert_error(&answer, 400, "error checking jwks URL");
             assert!(!answer.text().contains("hidden"));
             config["skip_jwks_validation"] = json!(true);
             let warned = root.post(&path, config).await.expect(200).json();
@@ -238,7 +239,7 @@ async fn a_hanging_or_faulty_provider_does_not_affect_other_requests() {
     }
     let jwt = signer.sign(&claims("ann"));
     login(&root, "good", "app", &jwt).await.expect(200);
-    refused(
+    assert_error(
         &login(&root, "lying", "app", &jwt).await,
         502,
         "identity provider",
@@ -264,7 +265,7 @@ async fn a_hanging_or_faulty_provider_does_not_affect_other_requests() {
 
 /// A mock OIDC issuer. It authenticates every user as Ann, and remembers each code's PKCE challenge.
 struct Issuer {
-    provider: StandIn,
+    provider: MockProviderServer,
     /// The query of each authorization request, by the code that it was given.
     asked: Arc<Mutex<BTreeMap<String, BTreeMap<String, String>>>>,
     /// Whether the user has approved the device flow.
@@ -283,7 +284,7 @@ impl Issuer {
         let signer = Arc::new(Signer::rsa("one"));
         let url = Arc::new(Mutex::new(String::new()));
         let own = url.clone();
-        let provider = StandIn::start_with_tls(move |question: Question| {
+        let provider = MockProviderServer::start_with_tls(move |question: ProviderRequest| {
             let url = own.lock().expect("a lock").clone();
             let reply = Self::reply(&url, &signer, &codes, &agreed, &question);
             async move { reply }
@@ -302,7 +303,7 @@ impl Issuer {
         signer: &Signer,
         codes: &Mutex<BTreeMap<String, BTreeMap<String, String>>>,
         has_agreed: &Mutex<bool>,
-        question: &Question,
+        question: &ProviderRequest,
     ) -> Reply {
         let tokens = |nonce: Option<&String>| {
             let mut claims = claims("ann");
@@ -419,7 +420,7 @@ async fn an_oidc_login_completes_once_at_any_node() {
     assert_eq!(answer["auth"]["policies"], json!(["app", "default"]));
     assert_eq!(answer["auth"]["metadata"], json!({"role": "dev"}));
     for node in 0..3 {
-        refused(&finish(node, &query).await, 400, "Expired or missing OAuth state");
+        assert_error(&finish(node, &query).await, 400, "Expired or missing OAuth state");
     }
 
     // Of many identical callbacks, one gets a token. With another nonce, none does.
@@ -439,15 +440,15 @@ async fn an_oidc_login_completes_once_at_any_node() {
         .to_owned();
     let state = issuer.log_in(&address, "code-3");
     let other = finish(1, &format!("state={state}&code=code-3&client_nonce=m")).await;
-    refused(&other, 400, "invalid client_nonce");
+    assert_error(&other, 400, "invalid client_nonce");
     let address = begin(0, wanted).await["auth_url"]
         .as_str()
         .expect("an address")
         .to_owned();
     let state = issuer.log_in(&address, "code-4");
     let other = finish(1, &format!("state={state}&code=unknown&client_nonce=n")).await;
-    refused(&other, 400, "invalid_grant");
-    refused(
+    assert_error(&other, 400, "invalid_grant");
+    assert_error(
         &finish(0, "state=st_unknown&code=a").await,
         400,
         "Expired or missing OAuth state",
@@ -469,11 +470,11 @@ async fn an_oidc_login_completes_once_at_any_node() {
         let request = root.at(node).without_token("POST", "auth/oidc/oidc/poll");
         send(request.body(body)).await
     };
-    refused(&poll(1).await, 400, "authorization_pending");
+    assert_error(&poll(1).await, 400, "authorization_pending");
     *issuer.has_agreed.lock().expect("a lock") = true;
     let answer = poll(2).await.expect(200).json();
     assert_eq!(answer["auth"]["metadata"], json!({"role": "device"}));
-    refused(&poll(0).await, 400, "Expired or missing OAuth state");
+    assert_error(&poll(0).await, 400, "Expired or missing OAuth state");
 
     // The role's interval replaces the issuer's.
     device["poll_interval"] = json!(7);

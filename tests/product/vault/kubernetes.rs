@@ -2,9 +2,9 @@
 
 use conclave_testkit::{
     TestCluster,
-    setec::{Answer, send},
+    setec::{TestResponse, send},
     signer::Signer,
-    stand_in::{Question, Reply, StandIn},
+    stand_in::{MockProviderServer, ProviderRequest, Reply},
     vault::Vault,
 };
 use serde_json::{Value, json};
@@ -24,7 +24,7 @@ fn claims(namespace: &str, name: &str) -> Value {
 }
 
 /// The mock API server's response. It requires the reviewer's token.
-fn api(question: &Question, deleted: &Mutex<Vec<String>>) -> Reply {
+fn api(question: &ProviderRequest, deleted: &Mutex<Vec<String>>) -> Reply {
     if question.authorization != "Bearer reviewer" {
         return Reply::with(401, json!({"kind": "Status", "status": "Failure", "code": 401}));
     }
@@ -63,7 +63,7 @@ async fn service_accounts_log_in_after_a_token_review() {
     let root = Vault::root(&cluster);
     let deleted = Arc::new(Mutex::new(Vec::new()));
     let known = deleted.clone();
-    let kubernetes = StandIn::start_with_tls(move |question: Question| {
+    let kubernetes = MockProviderServer::start_with_tls(move |question: ProviderRequest| {
         let reply = api(&question, &known);
         async move { reply }
     })
@@ -71,12 +71,12 @@ async fn service_accounts_log_in_after_a_token_review() {
     root.post("sys/auth/kubernetes", json!({"type": "kubernetes"}))
         .await
         .expect(204);
-    let login = async |node: usize, role: &str, jwt: &str| -> Answer {
+    let login = async |node: usize, role: &str, jwt: &str| -> TestResponse {
         let body = json!({"role": role, "jwt": jwt}).to_string();
         let request = root.at(node).without_token("POST", "auth/kubernetes/login");
         send(request.body(body)).await
     };
-    let refused = |answer: &Answer, status: u16, words: &str| {
+    let refused = |answer: &TestResponse, status: u16, words: &str| {
         assert_eq!(answer.status, status, "{}", answer.text());
         assert!(answer.text().contains(words), "{}", answer.text());
     };
@@ -150,12 +150,12 @@ async fn service_accounts_log_in_after_a_token_review() {
     root.post("auth/kubernetes/config", with_keys).await.expect(204);
     let fresh = signer.sign(&claims("test-8", "web"));
     refused(&login(2, "web", &fresh).await, 403, "permission denied");
-    let asked = kubernetes.asked();
+    let asked = kubernetes.request_count();
     root.post("auth/kubernetes/config", json!({"pem_keys": [signer.pem()]}))
         .await
         .expect(204);
     login(2, "web", &fresh).await.expect(200);
-    assert_eq!(kubernetes.asked(), asked);
+    assert_eq!(kubernetes.request_count(), asked);
 
     // An unreachable API server is reported as an upstream failure.
     let gone = json!({"kubernetes_host": kubernetes.url, "kubernetes_ca_cert": kubernetes.authority});

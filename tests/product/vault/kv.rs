@@ -2,7 +2,7 @@
 
 use conclave_testkit::{
     TestCluster,
-    setec::{Answer, Setec, send},
+    setec::{Setec, TestResponse, send},
     vault::Vault,
 };
 use serde_json::{Value, json};
@@ -19,8 +19,8 @@ async fn start(nodes: usize) -> (TestCluster, Vault) {
 #[tokio::test]
 async fn a_version_1_mount_is_upgraded_to_version_2() {
     let (mut cluster, vault) = start(3).await;
-    lists(&vault, "team/kv").await;
-    rights(&vault).await;
+    check_lists(&vault, "team/kv").await;
+    check_permissions(&vault).await;
 
     // The mount is separate from the default mount, so other APIs do not see its secrets.
     vault.put("app/db", json!({"in": "setec's store"})).await;
@@ -39,15 +39,15 @@ async fn a_version_1_mount_is_upgraded_to_version_2() {
     };
     assert!(found(&["--store", store]) > 0 && found(&[]) < found(&["--store", store]));
 
-    versioned(&vault).await;
-    lists(&vault, "team/kv/metadata").await;
-    details(&vault).await;
+    check_upgrade(&vault).await;
+    check_lists(&vault, "team/kv/metadata").await;
+    check_metadata_cas_and_detailed_lists(&vault).await;
 
     // Its secrets survive a key rotation and a failover.
     cluster.succeed(&["seal", "rotate", "--after-leak", "--wait"]);
     let leader = cluster.leader().await;
     cluster.kill(leader).await;
-    cluster.wait_until_another_leads(leader).await;
+    cluster.wait_for_new_leader(leader).await;
     let others = vault.at((leader + 1) % 3);
     let api = data(others.get("team/kv/data/app/api").await);
     assert_eq!(api["data"], json!({"n": 2}));
@@ -156,7 +156,7 @@ async fn invalid_version_1_writes_change_nothing() {
 }
 
 /// Tests list, scan and pagination below `path`. Leaves three secrets.
-async fn lists(vault: &Vault, path: &str) {
+async fn check_lists(vault: &Vault, path: &str) {
     if path == "team/kv" {
         for name in ["app/api", "app/db/one", "zone"] {
             vault
@@ -192,13 +192,13 @@ async fn lists(vault: &Vault, path: &str) {
 }
 
 /// Checks that `create` does not imply `update`, and `list` does not imply `scan`.
-async fn rights(vault: &Vault) {
+async fn check_permissions(vault: &Vault) {
     let text = r#"
         path "team/kv/new/*" { capabilities = ["create", "list"] }
         path "team/kv/app/*" { capabilities = ["update", "scan"] }
     "#;
-    vault.policy("some", text).await;
-    let (some, _) = vault.create(json!({"policies": ["some"]})).await;
+    vault.write_policy("some", text).await;
+    let (some, _) = vault.create_token(json!({"policies": ["some"]})).await;
     let one = || json!({"n": 1});
     some.post("team/kv/new/a", one()).await.expect(204);
     some.post("team/kv/new/a", one()).await.expect(403);
@@ -213,7 +213,7 @@ async fn rights(vault: &Vault) {
 }
 
 /// Upgrades the mount. The current value becomes a version, and overwritten values are gone.
-async fn versioned(vault: &Vault) {
+async fn check_upgrade(vault: &Vault) {
     vault.post("team/kv/app/api", json!({"n": 0})).await.expect(204);
     vault.post("team/kv/app/api", json!({"n": 1})).await.expect(204);
     let options = |version: &str| json!({"options": {"version": version}});
@@ -246,7 +246,7 @@ async fn versioned(vault: &Vault) {
 }
 
 /// Tests check-and-set on metadata, and detailed lists.
-async fn details(vault: &Vault) {
+async fn check_metadata_cas_and_detailed_lists(vault: &Vault) {
     let path = "team/kv/metadata/zone";
     let said = |cas: i64| json!({"metadata_cas": cas, "custom_metadata": {"owner": "a"}});
     vault.post(path, said(1)).await.expect(400);
@@ -284,6 +284,6 @@ async fn details(vault: &Vault) {
     assert_eq!(scanned["key_info"]["db/one"]["current_version"], 1);
 }
 
-fn data(answer: Answer) -> Value {
+fn data(answer: TestResponse) -> Value {
     answer.expect(200).json()["data"].clone()
 }

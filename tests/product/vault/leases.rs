@@ -18,7 +18,7 @@ async fn leases_are_listed_shown_and_revoked_at_every_node() {
     let chief = r#"
         path "auth/token/create" { capabilities = ["update"] }
         path "sys/leases/revoke-prefix/*" { capabilities = ["update", "sudo"] }"#;
-    root.policy("chief", chief).await;
+    root.write_policy("chief", chief).await;
     let ada = json!({"password": "right", "token_policies": "chief"});
     root.post("auth/people/users/ada", ada).await.expect(204);
     let log_in = async |node: usize| {
@@ -28,8 +28,10 @@ async fn leases_are_listed_shown_and_revoked_at_every_node() {
         root.with(auth["client_token"].as_str().expect("a token"))
     };
     let (first, second) = (log_in(0).await, log_in(1).await);
-    let (made, _) = root.create(json!({"ttl": "1h", "policies": ["default"]})).await;
-    let (below, _) = root.create(json!({"ttl": "1h"})).await;
+    let (made, _) = root
+        .create_token(json!({"ttl": "1h", "policies": ["default"]}))
+        .await;
+    let (below, _) = root.create_token(json!({"ttl": "1h"})).await;
 
     assert_eq!(keys(&root, "sys/leases/lookup").await, json!(["auth/"]));
     assert_eq!(
@@ -93,7 +95,7 @@ async fn leases_are_listed_shown_and_revoked_at_every_node() {
         assert!(lives(&first, node).await != lives(&second, node).await);
     }
     let third = log_in(2).await;
-    let (below_third, _) = third.create(json!({"ttl": "1h"})).await;
+    let (below_third, _) = third.create_token(json!({"ttl": "1h"})).await;
     root.post("sys/leases/revoke-prefix/auth/people", json!({}))
         .await
         .expect(204);
@@ -111,7 +113,7 @@ async fn leases_are_listed_shown_and_revoked_at_every_node() {
         }
     }
     // If the caller's own token is below the prefix, it is revoked last.
-    let (child, _) = below.create(json!({"ttl": "1h"})).await;
+    let (child, _) = below.create_token(json!({"ttl": "1h"})).await;
     child
         .post("sys/revoke-force/auth/token", json!({}))
         .await

@@ -2,17 +2,23 @@
 
 use conclave_testkit::{
     TestCluster,
-    setec::{Answer, send},
+    setec::{TestResponse, send},
     vault::Vault,
 };
 use serde_json::{Value, json};
 
 /// The error messages in a response.
-fn errors(answer: &Answer) -> String {
+fn errors(answer: &TestResponse) -> String {
     answer.json()["errors"].to_string()
 }
 
-async fn within(vault: &Vault, namespace: &str, method: &str, path: &str, body: Value) -> Answer {
+async fn call_in_namespace(
+    vault: &Vault,
+    namespace: &str,
+    method: &str,
+    path: &str,
+    body: Value,
+) -> TestResponse {
     let request = vault.request(method, path).header("X-Vault-Namespace", namespace);
     send(request.body(body.to_string())).await
 }
@@ -167,7 +173,7 @@ async fn a_namespace_has_mounts_and_secrets_of_its_own() {
         .expect(200)
         .json();
     assert_eq!(team["data"]["path"], "team/");
-    within(&two, "team", "POST", "sys/namespaces/app", nothing())
+    call_in_namespace(&two, "team", "POST", "sys/namespaces/app", nothing())
         .await
         .expect(200);
     let below = three.get("team/sys/namespaces/app").await.expect(200).json();
@@ -189,25 +195,25 @@ async fn a_namespace_has_mounts_and_secrets_of_its_own() {
 
     // The namespace may be in the header, in the path, or split between both.
     let wanted = json!({"type": "kv-v2"});
-    within(&one, "team/app", "POST", "sys/mounts/kv", wanted)
+    call_in_namespace(&one, "team/app", "POST", "sys/mounts/kv", wanted)
         .await
         .expect(204);
     let fields = json!({"data": {"a": "b"}});
-    within(&two, "/team/app/", "POST", "kv/data/db", fields)
+    call_in_namespace(&two, "/team/app/", "POST", "kv/data/db", fields)
         .await
         .expect(200);
     for node in [&one, &two, &three] {
         let read = node.get("team/app/kv/data/db").await.expect(200).json();
         assert_eq!(read["data"]["data"]["a"], "b");
-        within(node, "team", "GET", "app/kv/data/db", nothing())
+        call_in_namespace(node, "team", "GET", "app/kv/data/db", nothing())
             .await
             .expect(200);
-        within(node, "team/app", "GET", "kv/data/db", nothing())
+        call_in_namespace(node, "team/app", "GET", "kv/data/db", nothing())
             .await
             .expect(200);
         // An unknown namespace, or one that is named twice.
         for wrong in ["nowhere", "team/nowhere", "app"] {
-            let refused = within(node, wrong, "GET", "kv/data/db", nothing())
+            let refused = call_in_namespace(node, wrong, "GET", "kv/data/db", nothing())
                 .await
                 .expect(404);
             assert!(
@@ -216,12 +222,12 @@ async fn a_namespace_has_mounts_and_secrets_of_its_own() {
                 refused.text()
             );
         }
-        within(node, "team", "GET", "team/app/kv/data/db", nothing())
+        call_in_namespace(node, "team", "GET", "team/app/kv/data/db", nothing())
             .await
             .expect(404);
         node.get("kv/data/db").await.expect(404);
         // Only the root namespace has `secret/`.
-        within(node, "team", "GET", "secret/data/db", nothing())
+        call_in_namespace(node, "team", "GET", "secret/data/db", nothing())
             .await
             .expect(404);
     }

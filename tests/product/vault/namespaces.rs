@@ -101,7 +101,7 @@ async fn a_token_works_in_its_namespace_and_below_it() {
     let lease = json!({"lease_id": format!("auth/token/create/{lease}")});
     let shown = root.post("sys/leases/lookup", lease).await.expect(200).json();
     assert_eq!(shown["data"]["namespace_path"], "team/");
-    let (another, _) = root.create(json!({"ttl": "1h"})).await;
+    let (another, _) = root.create_token(json!({"ttl": "1h"})).await;
     let made = root
         .post("team/auth/token/create", json!({"ttl": "1h"}))
         .await

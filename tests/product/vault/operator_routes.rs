@@ -1,6 +1,6 @@
 //! The operator routes of the Vault API: Raft members, snapshots and leadership.
 
-use conclave_testkit::{PATIENCE, TestCluster, eventually, setec::send, vault::Vault};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, setec::send, vault::Vault};
 use serde_json::{Value, json};
 use std::fs;
 
@@ -47,7 +47,7 @@ async fn the_operator_routes_manage_a_cluster() {
     let snapshot = root.get("sys/storage/raft/snapshot").await.expect(200);
     assert_eq!(snapshot.headers["content-type"], "application/gzip");
     a_member_is_removed(&mut cluster, &root).await;
-    restored(&mut cluster, &snapshot.body).await;
+    check_snapshot_restore(&mut cluster, &snapshot.body).await;
     assert_eq!(root.at(0).fields("kept").await.0, json!({"a": "b"}));
 }
 
@@ -56,9 +56,9 @@ async fn operator_routes_require_permission(root: &Vault) {
         let can = r#""create", "read", "update", "delete", "list""#;
         format!(r#"path "sys/*" {{ capabilities = [{can}{sudo}] }}"#)
     };
-    root.policy("no-sudo", &everything("")).await;
-    let (nobody, _) = root.create(json!({"policies": ["default"]})).await;
-    let (no_sudo, _) = root.create(json!({"policies": ["no-sudo"]})).await;
+    root.write_policy("no-sudo", &everything("")).await;
+    let (nobody, _) = root.create_token(json!({"policies": ["default"]})).await;
+    let (no_sudo, _) = root.create_token(json!({"policies": ["no-sudo"]})).await;
     root.post("sys/namespaces/team", json!({})).await.expect(200);
     let policy = json!({"policy": everything(r#", "sudo""#)});
     root.post("team/sys/policies/acl/all", policy).await.expect(204);
@@ -86,14 +86,14 @@ async fn operator_routes_require_permission(root: &Vault) {
 /// Steps down with a single-use token, which must be enough for that and nothing more.
 async fn leadership_moves(cluster: &TestCluster, root: &Vault) {
     let text = r#"path "sys/step-down" { capabilities = ["update", "sudo"] }"#;
-    root.policy("steps-down", text).await;
+    root.write_policy("steps-down", text).await;
     let leader = cluster.leader().await;
     for asked in [leader, (leader + 1) % 3] {
         let wanted = json!({"policies": ["steps-down"], "num_uses": 1});
-        let (once, _) = root.create(wanted).await;
+        let (once, _) = root.create_token(wanted).await;
         let leader = cluster.leader().await;
         once.at(asked).post("sys/step-down", json!({})).await.expect(204);
-        cluster.wait_until_another_leads(leader).await;
+        cluster.wait_for_new_leader(leader).await;
         once.at(asked).post("sys/step-down", json!({})).await.expect(403);
     }
     let recorded = cluster.succeed(&["audit", "list", "--action", "operate", "--limit", "0"]);
@@ -105,7 +105,7 @@ async fn every_node_reports_the_same(cluster: &TestCluster, root: &Vault) {
     let leads = format!("node-{}", leader + 1);
     for node in 0..cluster.len() {
         let at = root.at(node);
-        let told = eventually("all members are known to be healthy", PATIENCE, async || {
+        let told = eventually("all members are known to be healthy", TIMEOUT, async || {
             let told = at
                 .get("sys/storage/raft/autopilot/state")
                 .await
@@ -189,7 +189,7 @@ async fn a_node_reports_its_own_state(root: &Vault) {
     let requests = root.get("sys/internal/counters/requests").await;
     assert!(requests.expect(404).text().contains("sys/metrics"));
     let before = count("tokens", "service_tokens").await.expect("a number");
-    root.create(json!({"policies": ["default"]})).await;
+    root.create_token(json!({"policies": ["default"]})).await;
     let of_team = json!({"policies": ["all"]});
     root.post("team/auth/token/create", of_team).await.expect(200);
     assert_eq!(count("tokens", "service_tokens").await, Some(before + 2));
@@ -250,16 +250,16 @@ async fn a_member_is_removed(cluster: &mut TestCluster, root: &Vault) {
 }
 
 /// A restore over HTTP is rejected with instructions. Checks that those commands restore the snapshot.
-async fn restored(cluster: &mut TestCluster, snapshot: &[u8]) {
+async fn check_snapshot_restore(cluster: &mut TestCluster, snapshot: &[u8]) {
     let root = Vault::root(cluster).at(cluster.leader().await);
-    let (clerk, _) = root.create(json!({"policies": ["no-sudo"]})).await;
+    let (clerk, _) = root.create_token(json!({"policies": ["no-sudo"]})).await;
     for caller in [&root, &clerk] {
         let path = "sys/storage/raft/snapshot";
         let refused = send(caller.request("POST", path).body(snapshot.to_vec())).await;
         assert!(refused.expect(400).text().contains("conclave restore"));
     }
     for node in 0..cluster.len() {
-        if cluster.runs(node) {
+        if cluster.is_running(node) {
             cluster.kill(node).await;
         }
         fs::remove_dir_all(&cluster.node(node).data_dir).expect("the disk is wiped");

@@ -45,7 +45,7 @@ impl PgpHolder {
             .expect("a kind of key");
         let key = wanted.generate(OsRng).expect("a key");
         Self {
-            exported: in_lines(&key.to_public_key().to_bytes().expect("bytes")),
+            exported: base64_lines(&key.to_public_key().to_bytes().expect("bytes")),
             fingerprint: key.fingerprint().to_string(),
             private: PrivateKey::Here(Box::new(key)),
         }
@@ -61,14 +61,14 @@ impl PgpHolder {
         let fingerprint = listed.lines().find(|line| line.starts_with("fpr:"));
         let fingerprint = fingerprint.and_then(|line| line.split(':').nth(9));
         Some(Self {
-            exported: in_lines(&gpg(&home, &["--export"]).stdout),
+            exported: base64_lines(&gpg(&home, &["--export"]).stdout),
             fingerprint: fingerprint.expect("a fingerprint").to_lowercase(),
             private: PrivateKey::GnuPg(home),
         })
     }
 
     /// Decrypts a base64 message from a node.
-    pub fn read(&self, encrypted: &str) -> String {
+    pub fn decrypt(&self, encrypted: &str) -> String {
         let encrypted = STANDARD.decode(encrypted).expect("base64");
         let text = match &self.private {
             PrivateKey::Here(key) => {
@@ -117,7 +117,7 @@ fn gpg(home: &TempDir, arguments: &[&str]) -> Output {
     output
 }
 
-fn in_lines(bytes: &[u8]) -> String {
+fn base64_lines(bytes: &[u8]) -> String {
     let text = STANDARD.encode(bytes);
     let lines = text.as_bytes().chunks(76);
     let lines = lines.map(|line| str::from_utf8(line).expect("base64 is ASCII"));

@@ -2,7 +2,7 @@
 
 use conclave_testkit::{
     TestCluster,
-    setec::{Answer, send},
+    setec::{TestResponse, send},
     vault::Vault,
 };
 use serde_json::{Value, json};
@@ -14,13 +14,13 @@ const TEXT: &str = "# Team A\r\npath \"secret/data/app\" {\n  capabilities = [\"
 async fn policies_are_written_read_listed_and_deleted() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
-    let data = |answer: Answer| answer.expect(200).json()["data"].clone();
+    let data = |answer: TestResponse| answer.expect(200).json()["data"].clone();
     let listed = async |path: &str| data(send(root.request("LIST", path)).await)["keys"].clone();
 
     assert_eq!(listed("sys/policies/acl").await, json!(["default", "root"]));
     root.get("sys/policies/acl/app").await.expect(404);
-    root.policy("app", TEXT).await;
-    root.policy("team/b", TEXT).await;
+    root.write_policy("app", TEXT).await;
+    root.write_policy("team/b", TEXT).await;
     let app = data(root.get("sys/policies/acl/app").await);
     assert_eq!((&app["name"], &app["version"]), (&json!("app"), &json!(1)));
     assert_eq!(app["policy"], TEXT, "it reads back byte for byte");
@@ -44,27 +44,27 @@ async fn policies_are_written_read_listed_and_deleted() {
 async fn an_invalid_policy_request_changes_nothing() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
-    let data = |answer: Answer| answer.expect(200).json()["data"].clone();
-    root.policy("app", TEXT).await;
+    let data = |answer: TestResponse| answer.expect(200).json()["data"].clone();
+    root.write_policy("app", TEXT).await;
     let app = data(root.get("sys/policies/acl/app").await);
 
     // A syntax error is reported with its position, and changes nothing.
     let faulty = json!({"policy": "path \"a\" {\n  capabilities = [\"fly\"]\n}"});
     let refused = root.post("sys/policies/acl/app", faulty).await;
-    says(&refused, "line 2, column ");
-    says(
+    assert_error(&refused, "line 2, column ");
+    assert_error(
         &root.post("sys/policies/acl/app", json!({})).await,
         "'policy' parameter not supplied or empty",
     );
     for name in ["root", "response-wrapping"] {
         let path = format!("sys/policies/acl/{name}");
-        says(
+        assert_error(
             &root.post(&path, json!({ "policy": TEXT })).await,
             "cannot update",
         );
-        says(&root.delete(&path).await, "cannot delete");
+        assert_error(&root.delete(&path).await, "cannot delete");
     }
-    says(
+    assert_error(
         &root.delete("sys/policies/acl/default").await,
         "cannot delete default policy",
     );
@@ -75,18 +75,18 @@ async fn an_invalid_policy_request_changes_nothing() {
 async fn policies_support_check_and_set_and_patches() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
-    let data = |answer: Answer| answer.expect(200).json()["data"].clone();
-    root.policy("app", TEXT).await;
+    let data = |answer: TestResponse| answer.expect(200).json()["data"].clone();
+    root.write_policy("app", TEXT).await;
 
     let strict = json!({"policy": TEXT, "cas": 1, "cas_required": true});
     root.post("sys/policies/acl/app", strict.clone())
         .await
         .expect(204);
-    says(
+    assert_error(
         &root.post("sys/policies/acl/app", strict).await,
         "did not match the current version",
     );
-    says(
+    assert_error(
         &root.post("sys/policies/acl/app", json!({ "policy": TEXT })).await,
         "check-and-set parameter required",
     );
@@ -127,13 +127,13 @@ async fn policy_names_are_lowercased_and_the_old_path_works() {
 async fn a_deny_covers_every_spelling_of_a_policy_name() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
-    root.policy("team/b", TEXT).await;
+    root.write_policy("team/b", TEXT).await;
     let all_but_one = r#"
         path "sys/policies/acl/*" { capabilities = ["read", "update", "delete"] }
         path "sys/policies/acl/team/b" { capabilities = ["deny"] }"#;
-    root.policy("most", all_but_one).await;
-    let (most, _) = root.create(json!({"policies": ["most"]})).await;
-    most.policy("some", TEXT).await;
+    root.write_policy("most", all_but_one).await;
+    let (most, _) = root.create_token(json!({"policies": ["most"]})).await;
+    most.write_policy("some", TEXT).await;
     for path in [
         "sys/policies/acl/team/b",
         "sys/policies/acl/Team/B",
@@ -149,8 +149,8 @@ async fn a_deny_covers_every_spelling_of_a_policy_name() {
 async fn capabilities_are_those_of_the_token_that_is_asked_about() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
-    root.policy("app", TEXT).await;
-    let (app, accessor) = root.create(json!({"policies": ["app"]})).await;
+    root.write_policy("app", TEXT).await;
+    let (app, accessor) = root.create_token(json!({"policies": ["app"]})).await;
     let asked = async |vault: &Vault, path: &str, body: Value| {
         let answer = vault.post(&format!("sys/{path}"), body).await;
         answer.expect(200).json()["data"].clone()
@@ -168,19 +168,19 @@ async fn capabilities_are_those_of_the_token_that_is_asked_about() {
         json!(["root"])
     );
 
-    says(
+    assert_error(
         &app.post("sys/capabilities-self", json!({})).await,
         "paths must be supplied",
     );
     let unknown = json!({"token": "s.unknown", "paths": ["a"]});
-    says(&root.post("sys/capabilities", unknown).await, "invalid token");
+    assert_error(&root.post("sys/capabilities", unknown).await, "invalid token");
     app.post("sys/capabilities", path).await.expect(403);
 }
 
 #[tokio::test]
 async fn a_restored_cluster_has_its_policies() {
     let mut cluster = TestCluster::builder().nodes(1).start().await;
-    Vault::root(&cluster).policy("app", TEXT).await;
+    Vault::root(&cluster).write_policy("app", TEXT).await;
     let backup = cluster.path().join("backup");
     let backup = backup.to_str().expect("a path in UTF-8");
     cluster.succeed(&["backup", backup]);
@@ -200,11 +200,11 @@ async fn a_restored_cluster_has_its_policies() {
     let app = root.get("sys/policies/acl/app").await.expect(200).json();
     assert_eq!(app["data"]["policy"], TEXT);
     // The policy's encryption is bound to its revision, which must continue after the restore.
-    root.policy("app", "path \"a\" {}").await;
+    root.write_policy("app", "path \"a\" {}").await;
 }
 
 #[track_caller]
-fn says(answer: &Answer, words: &str) {
+fn assert_error(answer: &TestResponse, words: &str) {
     assert_eq!(answer.status, 400, "{}", answer.text());
     assert!(answer.text().contains(words), "{}", answer.text());
 }

@@ -3,7 +3,7 @@
 
 use conclave_testkit::{
     TestCluster, raw,
-    setec::{Answer, send},
+    setec::{TestResponse, send},
     vault::Vault,
 };
 use futures::future::join_all;
@@ -12,62 +12,62 @@ use serde_json::{Value, json};
 
 #[tokio::test]
 async fn invalid_bodies_are_rejected() {
-    assert_changes_nothing(async |_, vault| bodies(vault).await).await;
+    assert_changes_nothing(async |_, vault| check_bodies(vault).await).await;
 }
 
 #[tokio::test]
 async fn oversized_values_and_bodies_are_413() {
-    assert_changes_nothing(async |_, vault| sizes(vault).await).await;
+    assert_changes_nothing(async |_, vault| check_sizes(vault).await).await;
 }
 
 #[tokio::test]
 async fn invalid_versions_are_rejected() {
-    assert_changes_nothing(async |_, vault| versions(vault).await).await;
+    assert_changes_nothing(async |_, vault| check_versions(vault).await).await;
 }
 
 #[tokio::test]
 async fn invalid_paths_are_rejected() {
-    assert_changes_nothing(async |_, vault| paths(vault).await).await;
+    assert_changes_nothing(async |_, vault| check_paths(vault).await).await;
 }
 
 #[tokio::test]
 async fn paths_with_dot_segments_are_redirected() {
-    assert_changes_nothing(untidy_paths).await;
+    assert_changes_nothing(check_dot_segments).await;
 }
 
 #[tokio::test]
 async fn head_does_not_read_a_secret() {
-    assert_changes_nothing(async |_, vault| heads(vault).await).await;
+    assert_changes_nothing(async |_, vault| check_head_requests(vault).await).await;
 }
 
 #[tokio::test]
 async fn invalid_patches_are_rejected() {
-    assert_changes_nothing(async |_, vault| patches(vault).await).await;
+    assert_changes_nothing(async |_, vault| check_patches(vault).await).await;
 }
 
 #[tokio::test]
 async fn a_patch_of_a_deleted_version_checks_the_version_first() {
-    assert_changes_nothing(async |_, vault| patches_of_deleted(vault).await).await;
+    assert_changes_nothing(async |_, vault| check_patches_of_deleted_versions(vault).await).await;
 }
 
 #[tokio::test]
 async fn requests_without_a_valid_token_are_denied() {
-    assert_changes_nothing(async |_, vault| tokens(vault).await).await;
+    assert_changes_nothing(async |_, vault| check_tokens(vault).await).await;
 }
 
 #[tokio::test]
 async fn optional_vault_headers_change_nothing() {
-    assert_changes_nothing(async |_, vault| headers(vault).await).await;
+    assert_changes_nothing(async |_, vault| check_headers(vault).await).await;
 }
 
 #[tokio::test]
 async fn help_describes_the_paths_that_a_token_may_use() {
-    assert_changes_nothing(async |_, vault| help(vault).await).await;
+    assert_changes_nothing(async |_, vault| check_help(vault).await).await;
 }
 
 #[tokio::test]
 async fn every_response_body_is_json() {
-    assert_changes_nothing(async |_, vault| types_of_answers(vault).await).await;
+    assert_changes_nothing(async |_, vault| check_content_types(vault).await).await;
 }
 
 /// Runs a scenario on a node with one secret, and checks that the secret is unchanged and still the only one.
@@ -99,9 +99,9 @@ async fn temporary_errors_have_retry_after() {
     let vault = Vault::root(&cluster).at(0);
     vault.put("there", json!({"a": "b"})).await;
     let is_told =
-        |answer: &Answer| answer.header("retry-after") == "1" && answer.json()["errors"][0].is_string();
+        |answer: &TestResponse| answer.header("retry-after") == "1" && answer.json()["errors"][0].is_string();
 
-    let (greedy, _) = vault.create(json!({"ttl": "1h"})).await;
+    let (greedy, _) = vault.create_token(json!({"ttl": "1h"})).await;
     let answers = join_all((0..60).map(|_| greedy.get("secret/data/there"))).await;
     let (served, refused): (Vec<_>, Vec<_>) = answers.iter().partition(|answer| answer.status == 200);
     assert!(served.len() >= 20 && !refused.is_empty());
@@ -120,20 +120,20 @@ async fn temporary_errors_have_retry_after() {
 
 #[tokio::test]
 async fn the_body_size_limit_matches_vault() {
-    const MOST_BYTES: usize = 32 << 20;
+    const MAX_BYTES: usize = 32 << 20;
     let cluster = TestCluster::builder()
         .nodes(1)
-        .setting("limits.body_bytes", &MOST_BYTES.to_string())
+        .setting("limits.body_bytes", &MAX_BYTES.to_string())
         .start()
         .await;
     let vault = Vault::root(&cluster);
     let mut body = r#"{"data":{"a":"large"}}"#.to_owned();
-    body.extend(std::iter::repeat_n(' ', MOST_BYTES - body.len()));
+    body.extend(std::iter::repeat_n(' ', MAX_BYTES - body.len()));
     let write = vault.request("POST", "secret/data/large").body(body);
     send(write).await.expect(200);
     assert_eq!(vault.fields("large").await, (json!({"a": "large"}), 1));
     // With `Expect: 100-continue`, the client is rejected before it sends the body.
-    let (token, bytes) = (vault.token(), MOST_BYTES + 1);
+    let (token, bytes) = (vault.token(), MAX_BYTES + 1);
     let request = format!(
         "POST /v1/secret/data/large HTTP/1.1\r\nHost: localhost\r\nX-Vault-Token: {token}\r\n\
          Content-Length: {bytes}\r\nExpect: 100-continue\r\nConnection: close\r\n\r\n"
@@ -145,7 +145,7 @@ async fn the_body_size_limit_matches_vault() {
     );
 }
 
-async fn bodies(vault: &Vault) {
+async fn check_bodies(vault: &Vault) {
     let nested = format!(
         "{{\"data\":{}{}}}",
         "{\"a\":".repeat(1_000),
@@ -179,25 +179,25 @@ async fn bodies(vault: &Vault) {
     ] {
         let answer = send(vault.request("POST", "secret/data/there").body(body.to_owned())).await;
         assert!(!answer.text().contains("hidden"));
-        says(&answer, 400, named);
+        assert_error(&answer, 400, named);
     }
 }
 
-async fn sizes(vault: &Vault) {
+async fn check_sizes(vault: &Vault) {
     let of = |bytes: usize| json!({"data": {"a": "x".repeat(bytes)}});
-    says(
+    assert_error(
         &vault.post("secret/data/there", of(70_000)).await,
         413,
         "data: the value has",
     );
-    says(
+    assert_error(
         &vault.post("secret/data/there", of(200_000)).await,
         413,
         "131072 bytes; a secret's value must also fit limits.value_bytes",
     );
 }
 
-async fn versions(vault: &Vault) {
+async fn check_versions(vault: &Vault) {
     for current in ["0", "-1", ""] {
         let answer = vault.get(&format!("secret/data/there?version={current}")).await;
         assert_eq!(answer.expect(200).json()["data"]["metadata"]["version"], 1);
@@ -206,19 +206,19 @@ async fn versions(vault: &Vault) {
         let answer = vault.get(&format!("secret/data/there?version={never}")).await;
         assert_eq!(answer.expect(404).text(), r#"{"errors":[]}"#);
     }
-    says(
+    assert_error(
         &vault.get("secret/data/there?version=one").await,
         400,
         "version: ",
     );
     for route in ["delete", "undelete", "destroy"] {
         let path = format!("secret/{route}/there");
-        says(
+        assert_error(
             &vault.post(&path, json!({})).await,
             400,
             "No version number provided",
         );
-        says(
+        assert_error(
             &vault.post(&path, json!({"versions": ["one"]})).await,
             400,
             "versions: ",
@@ -233,16 +233,16 @@ async fn versions(vault: &Vault) {
     }
 }
 
-async fn paths(vault: &Vault) {
+async fn check_paths(vault: &Vault) {
     let data = || json!({"data": {"a": "b"}});
-    says(&vault.post("secret/data/a%01b", data()).await, 400, "path: ");
-    says(&vault.post("secret/data/a%ffb", data()).await, 400, "path: ");
-    says(
+    assert_error(&vault.post("secret/data/a%01b", data()).await, 400, "path: ");
+    assert_error(&vault.post("secret/data/a%ffb", data()).await, 400, "path: ");
+    assert_error(
         &vault.post("secret/data/folder/", data()).await,
         400,
         "cannot write to a path ending in '/'",
     );
-    says(
+    assert_error(
         &vault.post("elsewhere/data/a", data()).await,
         404,
         "no handler for route",
@@ -253,7 +253,7 @@ async fn paths(vault: &Vault) {
         assert_eq!(vault.fields(path).await.0, json!({"c": "d"}), "{path}");
     }
     vault.delete("secret/metadata/deep/er").await.expect(204);
-    says(
+    assert_error(
         &vault.get("secret/metadata/a%01b?list=true").await,
         400,
         "control character",
@@ -269,7 +269,7 @@ async fn paths(vault: &Vault) {
     vault.get("secret/metadata/there?list=true").await.expect(404);
     let listed = send(vault.request("LIST", "secret/metadata/there")).await;
     assert_eq!(listed.expect(404).text(), r#"{"errors":[]}"#);
-    says(
+    assert_error(
         &send(vault.request("LIST", "secret/data/there")).await,
         405,
         "unsupported operation",
@@ -277,7 +277,7 @@ async fn paths(vault: &Vault) {
 }
 
 /// Sends paths with dot segments as raw bytes, because HTTP clients would normalize them.
-async fn untidy_paths(cluster: &TestCluster, vault: &Vault) {
+async fn check_dot_segments(cluster: &TestCluster, vault: &Vault) {
     for (path, tidy) in [
         ("secret/data/deep/../there", "secret/data/there"),
         (
@@ -299,14 +299,14 @@ async fn untidy_paths(cluster: &TestCluster, vault: &Vault) {
 }
 
 /// HEAD is rejected, because it would be audited as a read although no value is sent.
-async fn heads(vault: &Vault) {
+async fn check_head_requests(vault: &Vault) {
     for path in ["secret/data/there", "secret/subkeys/there"] {
         send(vault.request("HEAD", path)).await.expect(405);
     }
     send(vault.request("HEAD", "sys/health")).await.expect(200);
 }
 
-async fn patches(vault: &Vault) {
+async fn check_patches(vault: &Vault) {
     let patch = json!({"data": {"a": "c"}});
     assert_eq!(
         vault
@@ -322,7 +322,7 @@ async fn patches(vault: &Vault) {
             .body(patch.to_string());
         send(request.header(CONTENT_TYPE, content_type))
     };
-    says(
+    assert_error(
         &with("application/json").await,
         415,
         "application/merge-patch+json",
@@ -330,8 +330,8 @@ async fn patches(vault: &Vault) {
     let untyped = vault
         .request("PATCH", "secret/data/there")
         .body(patch.to_string());
-    says(&send(untyped).await, 400, "Content-Type: ");
-    says(
+    assert_error(&send(untyped).await, 400, "Content-Type: ");
+    assert_error(
         &vault
             .patch("secret/metadata/nowhere", json!({"max_versions": 1}))
             .await,
@@ -341,7 +341,7 @@ async fn patches(vault: &Vault) {
 }
 
 /// A check-and-set mismatch is reported before the deletion.
-async fn patches_of_deleted(vault: &Vault) {
+async fn check_patches_of_deleted_versions(vault: &Vault) {
     vault.put("gone", json!({"a": "b"})).await;
     vault.delete("secret/data/gone").await.expect(204);
     let patch = async |options: Value| {
@@ -350,7 +350,7 @@ async fn patches_of_deleted(vault: &Vault) {
     };
     for wrong in [0, 2] {
         let answer = patch(json!({"cas": wrong})).await;
-        says(&answer, 400, "check-and-set parameter did not match");
+        assert_error(&answer, 400, "check-and-set parameter did not match");
     }
     for right in [json!({}), json!({"cas": 1})] {
         let answer = patch(right).await.expect(404).json();
@@ -358,11 +358,11 @@ async fn patches_of_deleted(vault: &Vault) {
     }
     let required = json!({"cas_required": true});
     vault.post("secret/metadata/gone", required).await.expect(204);
-    says(&patch(json!({})).await, 400, "check-and-set parameter required");
+    assert_error(&patch(json!({})).await, 400, "check-and-set parameter required");
     vault.delete("secret/metadata/gone").await.expect(204);
 }
 
-async fn tokens(vault: &Vault) {
+async fn check_tokens(vault: &Vault) {
     for path in [
         "secret/data/there",
         "secret/metadata/there",
@@ -371,42 +371,42 @@ async fn tokens(vault: &Vault) {
     ] {
         // In a dev cluster callers without a certificate have all permissions, but the Vault API still
         // requires a token.
-        says(
+        assert_error(
             &send(vault.without_token("GET", path)).await,
             403,
             "permission denied",
         );
         for token in ["", "s.wrong"] {
             let request = vault.without_token("GET", path).header("X-Vault-Token", token);
-            says(&send(request).await, 403, "permission denied");
+            assert_error(&send(request).await, 403, "permission denied");
         }
     }
     let write = vault
         .without_token("POST", "secret/data/there")
         .body(r#"{"data":{}}"#);
-    says(&send(write).await, 403, "permission denied");
+    assert_error(&send(write).await, 403, "permission denied");
     let elsewhere = vault
         .request("GET", "secret/data/there")
         .header("X-Vault-Namespace", "team");
-    says(&send(elsewhere).await, 404, "namespace not found");
+    assert_error(&send(elsewhere).await, 404, "namespace not found");
     let wrapped = vault
         .request("GET", "secret/data/there")
         .header("X-Vault-Wrap-TTL", "soon");
-    says(&send(wrapped).await, 400, "X-Vault-Wrap-TTL");
+    assert_error(&send(wrapped).await, 400, "X-Vault-Wrap-TTL");
     let mounts = |token: &str| {
         let asked = vault.without_token("GET", "sys/internal/ui/mounts");
         send(asked.header("X-Vault-Token", token))
     };
     let shown = mounts("").await.expect(200).json();
     assert_eq!(shown["data"], json!({"auth": {}, "secret": {}}));
-    says(&mounts("s.wrong").await, 403, "permission denied");
+    assert_error(&mounts("s.wrong").await, 403, "permission denied");
     for open in ["sys/health", "sys/seal-status", "sys/leader", "sys/init"] {
         send(vault.without_token("GET", open)).await.expect(200);
     }
 }
 
 /// Checks that optional client headers have no effect.
-async fn headers(vault: &Vault) {
+async fn check_headers(vault: &Vault) {
     let asked = [
         ("X-Vault-Request", "true"),
         ("X-Vault-Index", "djE6a2V5"),
@@ -438,7 +438,7 @@ async fn headers(vault: &Vault) {
 }
 
 /// Checks that every non-empty response body is JSON, with that content type.
-async fn types_of_answers(vault: &Vault) {
+async fn check_content_types(vault: &Vault) {
     for (method, path, status) in [
         ("GET", "secret/data/there", 200),
         ("GET", "sys/health", 200),
@@ -462,7 +462,7 @@ async fn types_of_answers(vault: &Vault) {
 }
 
 /// Checks that any capability on a path allows reading its help.
-async fn help(vault: &Vault) {
+async fn check_help(vault: &Vault) {
     let said = async |path: &str| {
         let help = vault.get(path).await.expect(200).json();
         help["help"].as_str().expect("a text").to_owned()
@@ -485,11 +485,11 @@ async fn help(vault: &Vault) {
             .await
             .contains("Whether the node serves")
     );
-    says(&vault.get("elsewhere?help=1").await, 404, "no handler for route");
+    assert_error(&vault.get("elsewhere?help=1").await, 404, "no handler for route");
 
-    let (other, _) = vault.create(json!({"policies": ["default"]})).await;
+    let (other, _) = vault.create_token(json!({"policies": ["default"]})).await;
     other.get("auth/token/lookup-self?help=1").await.expect(200);
-    says(
+    assert_error(
         &other.get("secret/data/there?help=1").await,
         403,
         "permission denied",
@@ -514,7 +514,7 @@ async fn help(vault: &Vault) {
 
 /// Asserts the status, the error format and the message.
 #[track_caller]
-fn says(answer: &Answer, status: u16, words: &str) {
+fn assert_error(answer: &TestResponse, status: u16, words: &str) {
     assert_eq!(answer.status, status, "{}", answer.text());
     let errors = answer.json()["errors"]
         .as_array()

@@ -1,6 +1,6 @@
 //! Version retention in KV version 2: `max_versions` and `delete_version_after`.
 
-use conclave_testkit::{PATIENCE, TestCluster, eventually, setec::Setec, vault::Vault};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, setec::Setec, vault::Vault};
 use serde_json::{Value, json};
 
 #[tokio::test]
@@ -63,7 +63,7 @@ async fn delete_version_after_hides_a_version_until_it_is_undeleted() {
         .await
         .expect(204);
     vault.put("brief", json!({"a": "b"})).await;
-    let gone: Value = eventually("the version has expired", PATIENCE, async || {
+    let gone: Value = eventually("the version has expired", TIMEOUT, async || {
         let answer = vault.get("secret/data/brief").await;
         if answer.status == 404 {
             Ok(answer.json())

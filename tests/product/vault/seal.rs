@@ -7,8 +7,8 @@ use base64::{
     engine::general_purpose::{STANDARD, STANDARD_NO_PAD},
 };
 use conclave_testkit::{
-    PATIENCE, TestCluster, eventually,
-    setec::{Answer, send},
+    TIMEOUT, TestCluster, eventually,
+    setec::{TestResponse, send},
     skip,
     vault::Vault,
 };
@@ -18,19 +18,19 @@ use serde_json::{Value, json};
 async fn a_shamir_seal_is_initialized_unsealed_and_rekeyed() {
     let cluster = TestCluster::builder()
         .nodes(3)
-        .sealed_by_shares()
+        .with_shamir_seal()
         // Limit only the node on which unseal keys are guessed. The others get an expired token many times,
         // which also counts.
         .environment_of(0, "CONCLAVE_LIMITS__UNKNOWN_KEYS_PER_S_PER_SOURCE", "1")
         .launch();
     // No token exists yet.
-    let stranger = Vault::holding(&cluster, "");
+    let stranger = Vault::with_token(&cluster, "");
     assert_uninitialized(&cluster, &stranger).await;
-    let (keys, root) = initialised_once(&cluster, &stranger).await;
+    let (keys, root) = initialize_concurrently(&cluster, &stranger).await;
     let root = stranger.with(&root);
     a_node_unseals_with_three_keys(&stranger.at(0), &keys).await;
     for node in [1, 2] {
-        open(&stranger.at(node), &keys[2..]).await;
+        unseal(&stranger.at(node), &keys[2..]).await;
     }
     cluster.wait_until_serving().await;
     root.put("app", json!({"a": "b"})).await;
@@ -38,13 +38,13 @@ async fn a_shamir_seal_is_initialized_unsealed_and_rekeyed() {
     guessing_does_not_block_valid_unseal_keys(&root.at(0), &keys).await;
     sealing_requires_sudo_and_affects_one_node(&cluster, &root, &keys).await;
     generate_root_with_unseal_keys(&root.at(1), &keys).await;
-    let keys = replaced(&root.at(1), &keys).await;
+    let keys = rekey_unseal_keys(&root.at(1), &keys).await;
     let keys = rekey_with_verification(&root.at(2), &keys).await;
-    data_keys(&root).await;
+    check_data_keys(&root).await;
 
     // A change made through one node applies to all.
     root.at(0).post("sys/seal", json!({})).await.expect(204);
-    open(&stranger.at(0), &keys).await;
+    unseal(&stranger.at(0), &keys).await;
     assert_eq!(root.at(0).fields("app").await.0, json!({"a": "b"}));
 }
 
@@ -52,7 +52,7 @@ async fn a_shamir_seal_is_initialized_unsealed_and_rekeyed() {
 async fn assert_uninitialized(cluster: &TestCluster, stranger: &Vault) {
     for node in 0..cluster.len() {
         let node = stranger.at(node);
-        eventually("the node listens", PATIENCE, async || {
+        eventually("the node listens", TIMEOUT, async || {
             let asked = node.without_token("GET", "sys/init").send().await;
             asked.map(drop).map_err(|error| error.to_string())
         })
@@ -99,13 +99,13 @@ async fn assert_uninitialized(cluster: &TestCluster, stranger: &Vault) {
             "recovery_shares not applicable",
         ),
     ] {
-        says(&ask(stranger, "sys/init", wrong).await, 400, named);
+        assert_error(&put_without_token(stranger, "sys/init", wrong).await, 400, named);
     }
 }
 
 /// Initializes through two nodes concurrently: one returns the unseal keys, and the other reports that it is
 /// already done. Each key and the root token are encrypted to a PGP key.
-async fn initialised_once(cluster: &TestCluster, stranger: &Vault) -> (Vec<String>, String) {
+async fn initialize_concurrently(cluster: &TestCluster, stranger: &Vault) -> (Vec<String>, String) {
     let mut people = ["ann", "ben", "cem", "dag", "eve"].map(PgpHolder::new);
     match PgpHolder::with_gpg("ann") {
         Some(ann) => people[0] = ann,
@@ -120,16 +120,16 @@ async fn initialised_once(cluster: &TestCluster, stranger: &Vault) -> (Vec<Strin
     });
     let nodes = [stranger.at(0), stranger.at(1)];
     let mut given_out = Vec::new();
-    eventually("both nodes have responded", PATIENCE, async || {
+    eventually("both nodes have responded", TIMEOUT, async || {
         let [first, second] = &nodes;
         let asked = (
-            ask(first, "sys/init", wanted.clone()),
-            ask(second, "sys/init", wanted.clone()),
+            put_without_token(first, "sys/init", wanted.clone()),
+            put_without_token(second, "sys/init", wanted.clone()),
         );
-        let answers: [Answer; 2] = futures::future::join(asked.0, asked.1).await.into();
+        let answers: [TestResponse; 2] = futures::future::join(asked.0, asked.1).await.into();
         let are_refused = answers.iter().filter(|answer| answer.status == 400);
         for refused in are_refused.clone() {
-            says(refused, 400, "already initialized");
+            assert_error(refused, 400, "already initialized");
         }
         let (refused, said) = (are_refused.count(), answers[0].text());
         given_out.extend(answers.into_iter().filter(|answer| answer.status == 200));
@@ -142,10 +142,10 @@ async fn initialised_once(cluster: &TestCluster, stranger: &Vault) -> (Vec<Strin
     .await;
     assert_eq!(given_out.len(), 1);
     let made = given_out[0].json();
-    let keys = read_by(&people, &made);
+    let keys = decrypt_unseal_keys(&people, &made);
     for node in 0..cluster.len() {
         let node = stranger.at(node);
-        eventually("every node knows", PATIENCE, async || {
+        eventually("every node knows", TIMEOUT, async || {
             let status = read(&node, "sys/seal-status").await;
             let told = (
                 &status["initialized"],
@@ -158,30 +158,34 @@ async fn initialised_once(cluster: &TestCluster, stranger: &Vault) -> (Vec<Strin
         })
         .await;
         send(node.without_token("GET", "sys/health")).await.expect(503);
-        says(
+        assert_error(
             &node.with("s.any").get("secret/data/app").await,
             503,
             "Vault is sealed",
         );
     }
-    let token = people[0].read(made["root_token"].as_str().expect("a text"));
+    let token = people[0].decrypt(made["root_token"].as_str().expect("a text"));
     (keys, token)
 }
 
 /// Decrypts each holder's unseal key in a response.
-fn read_by(people: &[PgpHolder], made: &Value) -> Vec<String> {
+fn decrypt_unseal_keys(people: &[PgpHolder], made: &Value) -> Vec<String> {
     let (digits, base64) = (texts(&made["keys"]), texts(&made["keys_base64"]));
     assert_eq!((digits.len(), base64.len()), (people.len(), people.len()));
     for (digits, base64) in digits.iter().zip(&base64) {
-        assert_eq!(STANDARD.decode(base64).expect("base64"), bytes_of(digits));
+        assert_eq!(STANDARD.decode(base64).expect("base64"), decode_hex(digits));
     }
     let each = people.iter().zip(&base64);
-    each.map(|(holder, encrypted)| holder.read(encrypted)).collect()
+    each.map(|(holder, encrypted)| holder.decrypt(encrypted))
+        .collect()
 }
 
 async fn a_node_unseals_with_three_keys(node: &Vault, keys: &[String]) {
     let progress = async |body: Value| {
-        let status = ask(node, "sys/unseal", body).await.expect(200).json();
+        let status = put_without_token(node, "sys/unseal", body)
+            .await
+            .expect(200)
+            .json();
         let nonce = status["nonce"].as_str().expect("a text").to_owned();
         assert_eq!(status["sealed"], true);
         (status["progress"].as_u64().expect("a number"), nonce)
@@ -204,17 +208,17 @@ async fn a_node_unseals_with_three_keys(node: &Vault, keys: &[String]) {
         (json!({"key": keys[1], "migrate": true}), "seal migration"),
         (json!({"key": keys[1], "reset": "perhaps"}), "reset: "),
     ] {
-        says(&ask(node, "sys/unseal", wrong).await, 400, reason);
+        assert_error(&put_without_token(node, "sys/unseal", wrong).await, 400, reason);
     }
     // None of these changed the progress.
-    let base64 = STANDARD.encode(bytes_of(&keys[4]));
+    let base64 = STANDARD.encode(decode_hex(&keys[4]));
     assert_eq!(progress(json!({ "key": base64 })).await, (2, nonce));
     assert_eq!(progress(json!({"reset": true})).await, (0, String::new()));
-    open(node, keys).await;
+    unseal(node, keys).await;
     // A key that arrives after the unseal just gets the status.
-    open(node, &keys[4..]).await;
-    says(
-        &ask(node, "sys/unseal", json!({"reset": true})).await,
+    unseal(node, &keys[4..]).await;
+    assert_error(
+        &put_without_token(node, "sys/unseal", json!({"reset": true})).await,
         400,
         "vault is unsealed",
     );
@@ -224,29 +228,29 @@ async fn a_node_unseals_with_three_keys(node: &Vault, keys: &[String]) {
 async fn guessing_does_not_block_valid_unseal_keys(root: &Vault, keys: &[String]) {
     root.post("sys/seal", json!({})).await.expect(204);
     let guess = json!({"key": "07".repeat(33)});
-    eventually("the guesser is rate-limited", PATIENCE, async || {
-        let answer = ask(root, "sys/unseal", guess.clone()).await;
+    eventually("the guesser is rate-limited", TIMEOUT, async || {
+        let answer = put_without_token(root, "sys/unseal", guess.clone()).await;
         match (answer.status, answer.header("retry-after")) {
             (429, after) if !after.is_empty() => Ok(()),
             _ => Err(answer.text()),
         }
     })
     .await;
-    open(root, keys).await;
+    unseal(root, keys).await;
 }
 
 async fn sealing_requires_sudo_and_affects_one_node(cluster: &TestCluster, root: &Vault, keys: &[String]) {
-    root.policy("closes", r#"path "sys/seal" { capabilities = ["update"] }"#)
+    root.write_policy("closes", r#"path "sys/seal" { capabilities = ["update"] }"#)
         .await;
-    let (without_sudo, _) = root.create(json!({"policies": ["closes"]})).await;
-    says(
+    let (without_sudo, _) = root.create_token(json!({"policies": ["closes"]})).await;
+    assert_error(
         &without_sudo.post("sys/seal", json!({})).await,
         403,
         "permission denied",
     );
     let closed = cluster.leader().await;
     root.at(closed).post("sys/seal", json!({})).await.expect(204);
-    says(
+    assert_error(
         &root.at(closed).get("secret/data/app").await,
         503,
         "Vault is sealed",
@@ -254,7 +258,7 @@ async fn sealing_requires_sudo_and_affects_one_node(cluster: &TestCluster, root:
     // The sealed node is still the leader, and the others keep serving.
     let other = root.at((closed + 1) % cluster.len());
     assert_eq!(other.fields("app").await.0, json!({"a": "b"}));
-    open(&root.at(closed), keys).await;
+    unseal(&root.at(closed), keys).await;
     assert_eq!(root.at(closed).fields("app").await.0, json!({"a": "b"}));
 }
 
@@ -267,7 +271,7 @@ async fn generate_root_with_unseal_keys(root: &Vault, keys: &[String]) {
     let path = "sys/generate-root/attempt";
     // Clients send their token with every request. An expired or unprivileged token must not block an unseal
     // key.
-    let (clerk, _) = root.create(json!({"policies": ["default"]})).await;
+    let (clerk, _) = root.create_token(json!({"policies": ["default"]})).await;
     let share_holders = [root.with("s.ended"), clerk, root.with("")];
     for holder in &share_holders {
         holder.get(path).await.expect(200);
@@ -275,24 +279,24 @@ async fn generate_root_with_unseal_keys(root: &Vault, keys: &[String]) {
     }
     for nobody in [&share_holders[0], &share_holders[2]] {
         for begun in [path, "sys/rekey/init"] {
-            says(
+            assert_error(
                 &nobody.post(begun, json!({})).await,
                 403,
                 "conclave vault root-token",
             );
-            says(&nobody.delete(begun).await, 403, "conclave vault root-token");
+            assert_error(&nobody.delete(begun).await, 403, "conclave vault root-token");
         }
     }
-    says(
+    assert_error(
         &share_holders[1].post(path, json!({})).await,
         403,
         "permission denied",
     );
-    says(&root.post(path, json!({"otp": "short"})).await, 400, "otp: ");
-    says(&root.post(path, json!({"pgp_key": "a"})).await, 400, "pgp_key: ");
+    assert_error(&root.post(path, json!({"otp": "short"})).await, 400, "otp: ");
+    assert_error(&root.post(path, json!({"pgp_key": "a"})).await, 400, "pgp_key: ");
     let ann = PgpHolder::new("ann");
     let both = json!({"pgp_key": ann.exported, "otp": "BMjzW3wAsEzINXCM05Wbas3u9zSl"});
-    says(&root.post(path, both).await, 400, "not both");
+    assert_error(&root.post(path, both).await, 400, "not both");
 
     // The second uses OpenBao's newer path and a client-supplied OTP, as hvac does.
     for (path, otp) in [
@@ -307,16 +311,16 @@ async fn generate_root_with_unseal_keys(root: &Vault, keys: &[String]) {
             .json();
         let otp = otp.unwrap_or_else(|| begun["otp"].as_str().expect("a text"));
         let nonce = &begun["nonce"];
-        says(&root.post(&attempt, json!({})).await, 400, "already in progress");
+        assert_error(&root.post(&attempt, json!({})).await, 400, "already in progress");
         let enter = async |holder: usize, key: &str, nonce: &Value| {
             let share = json!({"key": key, "nonce": nonce});
             share_holders[holder].post(&update, share).await
         };
-        says(&enter(0, &keys[0], &json!("another")).await, 400, "nonce");
+        assert_error(&enter(0, &keys[0], &json!("another")).await, 400, "nonce");
         for (holder, key) in keys[..2].iter().enumerate() {
             enter(holder, key, nonce).await.expect(200);
         }
-        says(&enter(2, &keys[0], nonce).await, 400, "already entered");
+        assert_error(&enter(2, &keys[0], nonce).await, 400, "already entered");
         assert_eq!(read(root, &attempt).await["progress"], 2);
         let made = enter(2, &keys[3], nonce).await.expect(200).json();
         assert_eq!(made["complete"], true);
@@ -352,13 +356,13 @@ async fn generate_root_with_unseal_keys(root: &Vault, keys: &[String]) {
     let mut made = Value::Null;
     for key in &keys[..3] {
         let entered = json!({"key": key, "nonce": begun["nonce"]});
-        made = ask(root, "sys/generate-root/update", entered)
+        made = put_without_token(root, "sys/generate-root/update", entered)
             .await
             .expect(200)
             .json();
     }
     assert_eq!(made["pgp_fingerprint"], ann.fingerprint);
-    let token = ann.read(made["encoded_token"].as_str().expect("a text"));
+    let token = ann.decrypt(made["encoded_token"].as_str().expect("a text"));
     root.with(&token).get("auth/token/lookup-self").await.expect(200);
 
     root.post(path, json!({})).await.expect(200);
@@ -367,10 +371,14 @@ async fn generate_root_with_unseal_keys(root: &Vault, keys: &[String]) {
 }
 
 /// Rekeys and returns the new unseal keys. They work immediately, and the old ones stop working.
-async fn replaced(root: &Vault, keys: &[String]) -> Vec<String> {
+async fn rekey_unseal_keys(root: &Vault, keys: &[String]) -> Vec<String> {
     let (init, update) = ("sys/rekey/init", "sys/rekey/update");
     let wanted = json!({"secret_shares": 3, "secret_threshold": 2});
-    says(&ask(root, init, wanted.clone()).await, 403, "permission denied");
+    assert_error(
+        &put_without_token(root, init, wanted.clone()).await,
+        403,
+        "permission denied",
+    );
     for (wrong, named) in [
         (
             json!({"secret_shares": 2, "secret_threshold": 3}),
@@ -389,12 +397,13 @@ async fn replaced(root: &Vault, keys: &[String]) -> Vec<String> {
             "after_leak: it requires `require_verification`",
         ),
     ] {
-        says(&root.post(init, wrong).await, 400, named);
+        assert_error(&root.post(init, wrong).await, 400, named);
     }
     let begun = root.post(init, wanted).await.expect(200).json();
     let progress = ["started", "t", "n", "progress", "required"].map(|field| begun[field].clone());
     assert_eq!(progress, [json!(true), json!(2), json!(3), json!(0), json!(3)]);
-    let enter = async |key: &str| ask(root, update, json!({"key": key, "nonce": begun["nonce"]})).await;
+    let enter =
+        async |key: &str| put_without_token(root, update, json!({"key": key, "nonce": begun["nonce"]})).await;
     for key in &keys[..2] {
         enter(key).await.expect(200);
     }
@@ -408,19 +417,19 @@ async fn replaced(root: &Vault, keys: &[String]) -> Vec<String> {
     assert_eq!(new.len(), 3);
 
     root.post("sys/seal", json!({})).await.expect(204);
-    says(
-        &ask(root, "sys/unseal", json!({"key": keys[0]})).await,
+    assert_error(
+        &put_without_token(root, "sys/unseal", json!({"key": keys[0]})).await,
         400,
         "does not belong to the current",
     );
-    open(root, &new).await;
-    says(
+    unseal(root, &new).await;
+    assert_error(
         &root.get("sys/rekey/backup").await,
         400,
         "no backed-up keys found",
     );
     root.delete("sys/rekey/backup").await.expect(204);
-    says(
+    assert_error(
         &root.get("sys/rekey-recovery-key/init").await,
         400,
         "recovery keys",
@@ -450,7 +459,7 @@ async fn rekey_with_verification(root: &Vault, keys: &[String]) -> Vec<String> {
     };
     begin().await;
     root.delete("sys/rotate/root/init").await.expect(204);
-    says(
+    assert_error(
         &root.get("sys/rotate/root/verify").await,
         400,
         "no rekey configuration",
@@ -459,7 +468,7 @@ async fn rekey_with_verification(root: &Vault, keys: &[String]) -> Vec<String> {
     let mut made = Value::Null;
     for key in &keys[..2] {
         let entered = json!({"key": key, "nonce": nonce});
-        made = ask(root, "sys/rotate/root/update", entered)
+        made = put_without_token(root, "sys/rotate/root/update", entered)
             .await
             .expect(200)
             .json()["data"]
@@ -467,16 +476,16 @@ async fn rekey_with_verification(root: &Vault, keys: &[String]) -> Vec<String> {
     }
     assert_eq!(made["verification_required"], true);
     assert_eq!(made["pgp_fingerprints"], fingerprints);
-    let new = read_by(&people, &made);
+    let new = decrypt_unseal_keys(&people, &made);
 
     // Nothing has changed yet, and verification can be restarted.
     let restarted = root.delete("sys/rotate/root/verify").await.expect(200).json();
     assert_ne!(restarted["nonce"], made["verification_nonce"]);
     let verify = async |key: &str| {
         let entered = json!({"key": key, "nonce": restarted["nonce"]});
-        ask(root, "sys/rotate/root/verify", entered).await
+        put_without_token(root, "sys/rotate/root/verify", entered).await
     };
-    says(&verify(&keys[0]).await, 400, "does not belong to the current");
+    assert_error(&verify(&keys[0]).await, 400, "does not belong to the current");
     for key in &new[..2] {
         verify(key).await.expect(200);
     }
@@ -490,7 +499,7 @@ async fn rekey_with_verification(root: &Vault, keys: &[String]) -> Vec<String> {
     new
 }
 
-async fn data_keys(root: &Vault) {
+async fn check_data_keys(root: &Vault) {
     let status = async || root.get("sys/key-status").await.expect(200).json()["data"].clone();
     let before = status().await;
     assert!(
@@ -503,7 +512,7 @@ async fn data_keys(root: &Vault) {
     assert_eq!(term(&status().await), term(&before) + 1);
     let config = root.get("sys/rotate/config").await.expect(200).json();
     assert_eq!(config["data"]["enabled"], false);
-    says(
+    assert_error(
         &root.post("sys/rotate/config", json!({"enabled": true})).await,
         400,
         "enabled: ",
@@ -521,23 +530,23 @@ async fn a_cluster_with_a_key_file_reports_its_seal_type() {
     );
     assert_eq!(read(&root, "sys/init").await, json!({"initialized": true}));
     let shares = json!({"secret_shares": 5, "secret_threshold": 3});
-    says(
-        &ask(&root, "sys/init", shares.clone()).await,
+    assert_error(
+        &put_without_token(&root, "sys/init", shares.clone()).await,
         400,
         "already initialized",
     );
-    says(
-        &ask(&root, "sys/unseal", json!({"key": "a"})).await,
+    assert_error(
+        &put_without_token(&root, "sys/unseal", json!({"key": "a"})).await,
         400,
         "this node is unsealed by a key file",
     );
     for path in ["sys/rekey/init", "sys/generate-root/attempt"] {
-        says(
+        assert_error(
             &root.post(path, shares.clone()).await,
             400,
             "this cluster is unsealed by a key file",
         );
-        says(
+        assert_error(
             &root.get(path).await,
             400,
             "this cluster is unsealed by a key file",
@@ -565,10 +574,10 @@ async fn a_cluster_with_a_key_file_reports_its_seal_type() {
 }
 
 /// Enters unseal keys until the node is unsealed.
-async fn open(node: &Vault, keys: &[String]) {
+async fn unseal(node: &Vault, keys: &[String]) {
     let mut status = Value::Null;
     for key in keys {
-        status = ask(node, "sys/unseal", json!({ "key": key }))
+        status = put_without_token(node, "sys/unseal", json!({ "key": key }))
             .await
             .expect(200)
             .json();
@@ -581,7 +590,7 @@ async fn open(node: &Vault, keys: &[String]) {
 }
 
 /// Sends a PUT without a token, as a holder of only an unseal key would.
-async fn ask(vault: &Vault, path: &str, body: Value) -> Answer {
+async fn put_without_token(vault: &Vault, path: &str, body: Value) -> TestResponse {
     send(vault.without_token("PUT", path).body(body.to_string())).await
 }
 
@@ -596,13 +605,13 @@ fn texts(list: &Value) -> Vec<String> {
         .collect()
 }
 
-fn bytes_of(digits: &str) -> Vec<u8> {
+fn decode_hex(digits: &str) -> Vec<u8> {
     let digit = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).expect("two digits");
     (0..digits.len()).step_by(2).map(digit).collect()
 }
 
 #[track_caller]
-fn says(answer: &Answer, status: u16, words: &str) {
+fn assert_error(answer: &TestResponse, status: u16, words: &str) {
     let said = answer.text();
     assert!(
         answer.status == status && said.contains(words),

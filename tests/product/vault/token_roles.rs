@@ -7,12 +7,12 @@ use serde_json::json;
 async fn a_role_sets_the_properties_of_its_tokens() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
-    root.policy(
+    root.write_policy(
         "maker",
         r#"path "auth/token/create/ci" { capabilities = ["create", "update"] }"#,
     )
     .await;
-    let (maker, _) = root.create(json!({"policies": ["maker"]})).await;
+    let (maker, _) = root.create_token(json!({"policies": ["maker"]})).await;
     let role = json!({"allowed_policies": ["a", "b"], "disallowed_policies_glob": "b*", "orphan": true,
         "token_period": "1h", "token_num_uses": 3, "path_suffix": "v1"});
     root.post("auth/token/roles/ci", role).await.expect(204);

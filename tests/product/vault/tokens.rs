@@ -1,7 +1,7 @@
 //! Tokens. On every node a token can do what its policies allow, and nothing once its revocation is
 //! acknowledged.
 
-use conclave_testkit::{PATIENCE, TestCluster, eventually, setec::send, vault::Vault};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, setec::send, vault::Vault};
 use futures::{
     StreamExt,
     future::{join, join_all},
@@ -23,14 +23,14 @@ const APP: &str = r#"
 async fn a_token_has_its_policies_until_it_is_revoked() {
     let mut cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
-    root.policy("app", APP).await;
+    root.write_policy("app", APP).await;
     for name in ["app/db", "other", "old/there"] {
         root.put(name, json!({"a": "b"})).await;
     }
 
     // The requests of `vault token create -policy=app` and `vault kv get`.
     let (app, accessor) = root
-        .create(json!({"policies": ["app"], "display_name": "ci", "ttl": "1h"}))
+        .create_token(json!({"policies": ["app"], "display_name": "ci", "ttl": "1h"}))
         .await;
     for node in 0..cluster.len() {
         let app = app.at(node);
@@ -64,13 +64,13 @@ async fn a_token_has_its_policies_until_it_is_revoked() {
     // A policy applies on every node as soon as it is written.
     for node in 0..cluster.len() {
         root.at(node)
-            .policy("app", r#"path "secret/data/other" { capabilities = ["read"] }"#)
+            .write_policy("app", r#"path "secret/data/other" { capabilities = ["read"] }"#)
             .await;
         for other in 0..cluster.len() {
             app.at(other).get("secret/data/other").await.expect(200);
             app.at(other).get("secret/data/app/db").await.expect(403);
         }
-        root.at(node).policy("app", APP).await;
+        root.at(node).write_policy("app", APP).await;
         for other in 0..cluster.len() {
             app.at(other).get("secret/data/app/db").await.expect(200);
             app.at(other).get("secret/data/other").await.expect(403);
@@ -80,10 +80,13 @@ async fn a_token_has_its_policies_until_it_is_revoked() {
     // The token survives a failover, and a later revocation applies on every node.
     let leader = cluster.leader().await;
     cluster.kill(leader).await;
-    cluster.wait_until_another_leads(leader).await;
+    cluster.wait_for_new_leader(leader).await;
     let left: Vec<usize> = (0..cluster.len()).filter(|node| *node != leader).collect();
     for revoking in &left {
-        let (short, _) = root.at(*revoking).create(json!({"policies": ["app"]})).await;
+        let (short, _) = root
+            .at(*revoking)
+            .create_token(json!({"policies": ["app"]}))
+            .await;
         let short = root.with(short.token());
         for node in &left {
             short.at(*node).get("secret/data/app/db").await.expect(200);
@@ -120,10 +123,10 @@ async fn revocation_stops_concurrent_readers_at_every_node() {
     const READERS: usize = 9;
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
-    root.policy("app", APP).await;
+    root.write_policy("app", APP).await;
     root.put("app/db", json!({"a": "b"})).await;
     for revoking in 0..cluster.len() {
-        let (app, _) = root.create(json!({"policies": ["app"]})).await;
+        let (app, _) = root.create_token(json!({"policies": ["app"]})).await;
         let revoked = AtomicBool::new(false);
         let reading = AtomicUsize::new(0);
         let read = async |node: usize| {
@@ -145,7 +148,7 @@ async fn revocation_stops_concurrent_readers_at_every_node() {
             }
         };
         let revoke = async {
-            eventually("every reader has read once", PATIENCE, async || {
+            eventually("every reader has read once", TIMEOUT, async || {
                 match reading.load(Ordering::SeqCst) {
                     READERS => Ok(()),
                     readers => Err(format!("{readers} have")),
@@ -178,7 +181,7 @@ async fn an_administrator_creates_the_first_token_of_a_production_cluster() {
     let refused = command.args(["vault", "root-token"]).output().expect("it runs");
     assert_eq!(refused.status.code(), Some(4), "{refused:?}");
     let made = cluster.succeed(&["vault", "root-token"]);
-    let root = Vault::holding(&cluster, made.trim());
+    let root = Vault::with_token(&cluster, made.trim());
     root.put("a", json!({"b": "c"})).await;
     let shown = root.get("auth/token/lookup-self").await.expect(200).json();
     assert_eq!(shown["data"]["policies"], json!(["root"]));
@@ -187,8 +190,8 @@ async fn an_administrator_creates_the_first_token_of_a_production_cluster() {
         (&json!(0), &json!(null))
     );
     // Its children are revoked with it, even those without an expiry.
-    let (child, _) = root.create(json!({})).await;
-    let (orphan, _) = root.create(json!({"no_parent": true, "ttl": "1h"})).await;
+    let (child, _) = root.create_token(json!({})).await;
+    let (orphan, _) = root.create_token(json!({"no_parent": true, "ttl": "1h"})).await;
     assert_eq!(child.fields("a").await.1, 1);
     root.post("auth/token/revoke-self", json!({})).await.expect(204);
     for (token, status) in [(&root, 403), (&child, 403), (&orphan, 200)] {
@@ -205,14 +208,14 @@ async fn revoking_a_token_revokes_its_children() {
     let maker = r#"
         path "auth/token/*" { capabilities = ["create", "update", "sudo"] }
         path "secret/data/*" { capabilities = ["read"] }"#;
-    root.policy("maker", maker).await;
+    root.write_policy("maker", maker).await;
     root.put("a", json!({"b": "c"})).await;
     let reads = async |token: &Vault| token.get("secret/data/a").await.status;
 
-    let (parent, _) = root.create(json!({"policies": ["maker"]})).await;
-    let (child, _) = parent.create(json!({})).await;
-    let (grandchild, _) = child.create(json!({"ttl": "2h", "num_uses": 9})).await;
-    let (orphan, _) = child.create(json!({"no_parent": true})).await;
+    let (parent, _) = root.create_token(json!({"policies": ["maker"]})).await;
+    let (child, _) = parent.create_token(json!({})).await;
+    let (grandchild, _) = child.create_token(json!({"ttl": "2h", "num_uses": 9})).await;
+    let (orphan, _) = child.create_token(json!({"no_parent": true})).await;
     let alone = child.post("auth/token/create-orphan", json!({})).await;
     let alone = alone.expect(200).json()["auth"].clone();
     assert_eq!(alone["orphan"], true);
@@ -226,8 +229,8 @@ async fn revoking_a_token_revokes_its_children() {
         .expect(204);
     assert_eq!((reads(&child).await, reads(&grandchild).await), (403, 200));
 
-    let (below, _) = parent.create(json!({})).await;
-    let (deeper, _) = below.create(json!({})).await;
+    let (below, _) = parent.create_token(json!({})).await;
+    let (deeper, _) = below.create_token(json!({})).await;
     parent.post("auth/token/revoke-self", json!({})).await.expect(204);
     for (token, status) in [
         (&parent, 403),
@@ -245,9 +248,11 @@ async fn revoking_a_token_revokes_its_children() {
 async fn num_uses_is_exact_under_concurrent_requests() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
-    root.policy("app", APP).await;
+    root.write_policy("app", APP).await;
     root.put("app/db", json!({"a": "b"})).await;
-    let (counted, _) = root.create(json!({"policies": ["app"], "num_uses": 5})).await;
+    let (counted, _) = root
+        .create_token(json!({"policies": ["app"], "num_uses": 5}))
+        .await;
     // A denied request does not consume a use.
     counted.get("secret/data/other").await.expect(403);
     let reads = (0..100).map(|_| counted.get("secret/data/app/db"));
@@ -259,7 +264,9 @@ async fn num_uses_is_exact_under_concurrent_requests() {
         "{statuses:?}"
     );
 
-    let (twice, _) = root.create(json!({"policies": ["app"], "num_uses": 2})).await;
+    let (twice, _) = root
+        .create_token(json!({"policies": ["app"], "num_uses": 2}))
+        .await;
     let shown = twice.get("auth/token/lookup-self").await.expect(200).json();
     assert_eq!(shown["data"]["num_uses"], 1);
     // The last use is enough for the whole request.
@@ -351,7 +358,7 @@ async fn tokens_are_shown_and_renewed_as_openbao_does_it() {
 async fn invalid_token_requests_are_rejected_with_the_reason() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
-    root.policy("app", APP).await;
+    root.write_policy("app", APP).await;
     for (body, named) in [
         (json!({"ttl": "-1"}), "ttl"),
         (json!({"ttl": "9999999h"}), "ttl"),
@@ -400,11 +407,11 @@ async fn invalid_token_requests_are_rejected_with_the_reason() {
     }
 
     // A token cannot grant policies that it lacks, unless it has `sudo`.
-    let (app, _) = root.create(json!({"policies": ["app"]})).await;
+    let (app, _) = root.create_token(json!({"policies": ["app"]})).await;
     app.post("auth/token/create", json!({})).await.expect(403);
     let maker = r#"path "auth/token/create" { capabilities = ["update"] }"#;
-    root.policy("maker", maker).await;
-    let (maker, _) = root.create(json!({"policies": ["maker"]})).await;
+    root.write_policy("maker", maker).await;
+    let (maker, _) = root.create_token(json!({"policies": ["maker"]})).await;
     for (body, said) in [
         (
             json!({"policies": ["app"]}),
@@ -426,7 +433,9 @@ async fn invalid_token_requests_are_rejected_with_the_reason() {
         let refused = maker.post("auth/token/create", body).await.expect(400);
         assert!(refused.text().contains(said), "{}", refused.text());
     }
-    let (counted, _) = root.create(json!({"policies": ["maker"], "num_uses": 9})).await;
+    let (counted, _) = root
+        .create_token(json!({"policies": ["maker"], "num_uses": 9}))
+        .await;
     let refused = counted.post("auth/token/create", json!({})).await.expect(400);
     assert!(
         refused
@@ -439,12 +448,12 @@ async fn invalid_token_requests_are_rejected_with_the_reason() {
 #[tokio::test]
 #[ignore = "takes a minute or more: a hundred thousand tokens"]
 async fn a_hundred_thousand_child_tokens_are_revoked_within_ten_milliseconds() {
-    const AT_ONCE: usize = 96;
+    const CONCURRENCY: usize = 96;
     let cluster = TestCluster::builder().nodes(3).start().await;
-    let (top, _) = Vault::root(&cluster).create(json!({"ttl": "1h"})).await;
-    let made = stream::iter(0..100_000).map(|_| async { top.create(json!({"ttl": "1h"})).await.0 });
+    let (top, _) = Vault::root(&cluster).create_token(json!({"ttl": "1h"})).await;
+    let made = stream::iter(0..100_000).map(|_| async { top.create_token(json!({"ttl": "1h"})).await.0 });
     let some: Vec<Vault> = made
-        .buffer_unordered(AT_ONCE)
+        .buffer_unordered(CONCURRENCY)
         .enumerate()
         .filter_map(async |(number, token)| number.is_multiple_of(1_000).then_some(token))
         .collect()

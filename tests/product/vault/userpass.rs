@@ -2,7 +2,7 @@
 
 use conclave_testkit::{
     TestCluster,
-    setec::{Answer, send},
+    setec::{TestResponse, send},
     vault::Vault,
 };
 use futures::{
@@ -13,12 +13,12 @@ use futures::{
 use serde_json::{Value, json};
 use std::time::Instant;
 
-async fn log_in(vault: &Vault, name: &str, password: &str) -> Answer {
+async fn log_in(vault: &Vault, name: &str, password: &str) -> TestResponse {
     let request = vault.without_token("POST", &format!("auth/userpass/login/{name}"));
     send(request.body(json!({ "password": password }).to_string())).await
 }
 
-fn token(answer: &Answer) -> String {
+fn token(answer: &TestResponse) -> String {
     let answer: Value = answer.json();
     answer["auth"]["client_token"]
         .as_str()
@@ -33,7 +33,7 @@ async fn users_log_in_with_passwords() {
     root.post("sys/auth/userpass", json!({"type": "userpass"}))
         .await
         .expect(204);
-    root.policy("app", r#"path "secret/data/app" { capabilities = ["read"] }"#)
+    root.write_policy("app", r#"path "secret/data/app" { capabilities = ["read"] }"#)
         .await;
     root.put("app", json!({"a": "b"})).await;
     let alice = json!({"password": "correct horse", "token_policies": ["app"], "ttl": "1h"});
@@ -68,8 +68,8 @@ async fn users_log_in_with_passwords() {
     let rules = r#"
         path "auth/userpass/users/*" { capabilities = ["update"] }
         path "auth/userpass/users/alice" { capabilities = ["deny"] }"#;
-    root.policy("helper", rules).await;
-    let (helper, _) = root.create(json!({"policies": ["helper"]})).await;
+    root.write_policy("helper", rules).await;
+    let (helper, _) = root.create_token(json!({"policies": ["helper"]})).await;
     for name in ["alice", "Alice", "dave"] {
         let body = json!({"password": "taken over"});
         let refused = helper.post(&format!("auth/userpass/users/{name}"), body).await;

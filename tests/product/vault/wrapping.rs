@@ -2,7 +2,7 @@
 
 use conclave_testkit::{
     TestCluster,
-    setec::{Answer, send},
+    setec::{TestResponse, send},
     vault::Vault,
 };
 use futures::future::join_all;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 const WRAP: &str = "X-Vault-Wrap-TTL";
 
 /// Requests a wrapped response, and returns its `wrap_info`.
-async fn wrapped(holder: &Vault, method: &str, path: &str, body: Value) -> Value {
+async fn request_wrapped(holder: &Vault, method: &str, path: &str, body: Value) -> Value {
     let request = holder.request(method, path).header(WRAP, "5m");
     let answer = send(request.body(body.to_string())).await.expect(200).json();
     assert!(answer["data"].is_null() && answer["auth"].is_null(), "{answer}");
@@ -19,7 +19,7 @@ async fn wrapped(holder: &Vault, method: &str, path: &str, body: Value) -> Value
 }
 
 /// Unwraps with only the wrapping token.
-async fn unwrap(anybody: &Vault, token: &str) -> Answer {
+async fn unwrap(anybody: &Vault, token: &str) -> TestResponse {
     let request = anybody.without_token("POST", "sys/wrapping/unwrap");
     send(request.header("X-Vault-Token", token)).await
 }
@@ -34,7 +34,7 @@ async fn a_wrapped_response_is_unwrapped_once() {
     let root = Vault::root(&cluster);
     root.put("app/db", json!({"password": "geheim-4711"})).await;
 
-    let info = wrapped(&root, "GET", "secret/data/app/db", json!({})).await;
+    let info = request_wrapped(&root, "GET", "secret/data/app/db", json!({})).await;
     assert_eq!(
         (&info["ttl"], &info["creation_path"]),
         (&json!(300), &json!("secret/data/app/db"))
@@ -74,14 +74,14 @@ async fn a_wrapped_response_is_unwrapped_once() {
     send(lookup).await.expect(400);
 
     // A caller with its own token sends the wrapping token in the body.
-    let made = wrapped(
+    let made = request_wrapped(
         &root,
         "POST",
         "auth/token/create",
         json!({"policies": ["default"]}),
     )
     .await;
-    let (holder, _) = root.create(json!({"policies": ["default"]})).await;
+    let (holder, _) = root.create_token(json!({"policies": ["default"]})).await;
     let unwrapped = holder
         .post("sys/wrapping/unwrap", json!({"token": made["token"]}))
         .await
@@ -92,7 +92,7 @@ async fn a_wrapped_response_is_unwrapped_once() {
     root.with(token).get("auth/token/lookup-self").await.expect(200);
 
     // Rewrapping invalidates the old token.
-    let given = wrapped(&root, "POST", "sys/wrapping/wrap", json!({"a": {"b": 1.50}})).await;
+    let given = request_wrapped(&root, "POST", "sys/wrapping/wrap", json!({"a": {"b": 1.50}})).await;
     let again = root
         .post("sys/wrapping/rewrap", json!({"token": given["token"]}))
         .await
@@ -107,7 +107,7 @@ async fn a_wrapped_response_is_unwrapped_once() {
 
     // The creator can revoke the wrapped response, even without the token.
     for path in ["revoke", "revoke-accessor"] {
-        let given = wrapped(&root, "POST", "sys/wrapping/wrap", json!({"a": 1})).await;
+        let given = request_wrapped(&root, "POST", "sys/wrapping/wrap", json!({"a": 1})).await;
         root.post(&format!("auth/token/{path}"), given.clone())
             .await
             .expect(204);
@@ -117,7 +117,7 @@ async fn a_wrapped_response_is_unwrapped_once() {
     // When the leader is killed mid-request, each response is either unwrapped once or still available.
     let mut waiting = vec![text(&again["token"]).to_owned()];
     for number in 0..11 {
-        let given = wrapped(&root, "POST", "sys/wrapping/wrap", json!({ "number": number })).await;
+        let given = request_wrapped(&root, "POST", "sys/wrapping/wrap", json!({ "number": number })).await;
         waiting.push(text(&given["token"]).to_owned());
     }
     let leader = cluster.leader().await;
@@ -127,7 +127,7 @@ async fn a_wrapped_response_is_unwrapped_once() {
         .enumerate()
         .map(|(number, token)| unwrap_at(&root, left[number % 2], token));
     let (taken, ()) = futures::future::join(join_all(taking), cluster.kill(leader)).await;
-    cluster.wait_until_another_leads(leader).await;
+    cluster.wait_for_new_leader(leader).await;
     for (first, token) in taken.iter().zip(&waiting) {
         let second = unwrap_at(&root, left[0], token).await;
         match first.status {
@@ -148,7 +148,7 @@ async fn a_wrapped_response_is_unwrapped_once() {
     }
 }
 
-async fn unwrap_at(anybody: &Vault, node: usize, token: &str) -> Answer {
+async fn unwrap_at(anybody: &Vault, node: usize, token: &str) -> TestResponse {
     unwrap(&anybody.at(node), token).await
 }
 
@@ -165,7 +165,7 @@ async fn secret_ids_and_logins_can_be_wrapped() {
         .expect(204);
     let role_id = root.get(&format!("{role}/role-id")).await.expect(200).json()["data"]["role_id"].clone();
 
-    let info = wrapped(&root, "POST", &format!("{role}/secret-id"), json!({})).await;
+    let info = request_wrapped(&root, "POST", &format!("{role}/secret-id"), json!({})).await;
     assert_eq!(info["creation_path"], format!("{role}/secret-id"));
     let secret_id = unwrap(&root, text(&info["token"])).await.expect(200).json()["data"].clone();
     assert_eq!(secret_id["secret_id_accessor"], info["wrapped_accessor"]);
@@ -193,7 +193,7 @@ async fn secret_ids_and_logins_can_be_wrapped() {
 
     // A response wrapped in a namespace can be unwrapped from any namespace, until its own is deleted.
     root.post("sys/namespaces/team", json!({})).await.expect(200);
-    let given = async || wrapped(&root, "POST", "team/sys/wrapping/wrap", json!({"a": 1})).await;
+    let given = async || request_wrapped(&root, "POST", "team/sys/wrapping/wrap", json!({"a": 1})).await;
     let (first, second) = (given().await, given().await);
     assert_eq!(first["creation_path"], "sys/wrapping/wrap");
     let taken = unwrap(&root, text(&first["token"])).await.expect(200);
@@ -210,8 +210,8 @@ async fn wrapping_limits_and_exceptions_apply() {
     root.put("a", json!({"b": "c"})).await;
     let rules = r#"
         path "secret/data/a" { capabilities = ["read"] min_wrapping_ttl = "1m" max_wrapping_ttl = "1h" }"#;
-    root.policy("handing-over", rules).await;
-    let (holder, _) = root.create(json!({"policies": ["handing-over"]})).await;
+    root.write_policy("handing-over", rules).await;
+    let (holder, _) = root.create_token(json!({"policies": ["handing-over"]})).await;
     for (ttl, status) in [("", 403), ("30s", 403), ("60", 200), ("1h", 200), ("2h", 403)] {
         let request = holder.request("GET", "secret/data/a").header(WRAP, ttl);
         assert_eq!(send(request).await.status, status, "{ttl:?}");
@@ -272,7 +272,9 @@ async fn wrapping_limits_and_exceptions_apply() {
         assert!(refused.text().contains(said), "{path}: {}", refused.text());
     }
     // Trying to unwrap an ordinary token does not consume one of its uses.
-    let (counted, _) = root.create(json!({"policies": ["default"], "num_uses": 1})).await;
+    let (counted, _) = root
+        .create_token(json!({"policies": ["default"], "num_uses": 1}))
+        .await;
     let mistaken = json!({"token": counted.token()});
     root.post("sys/wrapping/unwrap", mistaken).await.expect(400);
     counted.get("auth/token/lookup-self").await.expect(200);
@@ -282,8 +284,8 @@ async fn wrapping_limits_and_exceptions_apply() {
 async fn a_cubbyhole_is_private_to_its_token() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
-    let (one, _) = root.create(json!({})).await;
-    let (other, _) = root.create(json!({"policies": ["default"]})).await;
+    let (one, _) = root.create_token(json!({})).await;
+    let (other, _) = root.create_token(json!({"policies": ["default"]})).await;
     let names = async |holder: &Vault, method: &str, path: &str| {
         send(holder.request(method, path)).await.expect(200).json()["data"]["keys"].clone()
     };
@@ -329,7 +331,9 @@ async fn a_cubbyhole_is_private_to_its_token() {
     one.post("cubbyhole/b/", json!({"v": 1})).await.expect(400);
 
     // One use writes the entry, and the last one reads it.
-    let (twice, _) = root.create(json!({"policies": ["default"], "num_uses": 2})).await;
+    let (twice, _) = root
+        .create_token(json!({"policies": ["default"], "num_uses": 2}))
+        .await;
     twice
         .post("cubbyhole/for-you", json!({"key": "k"}))
         .await
@@ -337,7 +341,9 @@ async fn a_cubbyhole_is_private_to_its_token() {
     let taken = twice.at(1).get("cubbyhole/for-you").await.expect(200);
     assert_eq!(taken.json()["data"], json!({"key": "k"}));
     twice.get("cubbyhole/for-you").await.expect(403);
-    let (twice, _) = root.create(json!({"policies": ["default"], "num_uses": 2})).await;
+    let (twice, _) = root
+        .create_token(json!({"policies": ["default"], "num_uses": 2}))
+        .await;
     twice.post("cubbyhole/a", json!({"v": 1})).await.expect(204);
     assert_eq!(names(&twice.at(2), "LIST", "cubbyhole/").await, json!(["a"]));
     twice.get("cubbyhole/a").await.expect(403);
@@ -353,7 +359,7 @@ async fn a_cubbyhole_is_private_to_its_token() {
 async fn a_full_cubbyhole_accepts_only_overwrites() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
-    let (full, _) = root.create(json!({"policies": ["default"]})).await;
+    let (full, _) = root.create_token(json!({"policies": ["default"]})).await;
     let large = json!({"v": "x".repeat((1 << 20) - 8)});
     for number in 0..16 {
         full.post(&format!("cubbyhole/{number}"), large.clone())

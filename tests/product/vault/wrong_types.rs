@@ -3,7 +3,7 @@
 
 use conclave_testkit::{
     TestCluster,
-    setec::{Answer, send},
+    setec::{TestResponse, send},
     vault::Vault,
 };
 use reqwest::header::CONTENT_TYPE;
@@ -35,7 +35,7 @@ async fn wrong_types_are_rejected_in_every_field_and_change_nothing() {
     }
     let document = vault.get("sys/internal/specs/openapi").await.expect(200).json();
     let paths = document["paths"].as_object().expect("paths");
-    let before = seen(&vault, paths).await;
+    let before = list_everything(&vault, paths).await;
 
     let (mut tried, mut wrong) = (0, Vec::new());
     for (path, item) in paths {
@@ -46,9 +46,9 @@ async fn wrong_types_are_rejected_in_every_field_and_change_nothing() {
             };
             let at = (name, path_of(path));
             for (field, kind) in fields {
-                for value in no_values_of(kind) {
+                for value in invalid_values(kind) {
                     tried += 1;
-                    wrong.extend(accepted(&vault, &at, fields, field, &value).await);
+                    wrong.extend(check_wrong_value(&vault, &at, fields, field, &value).await);
                 }
             }
         }
@@ -56,7 +56,7 @@ async fn wrong_types_are_rejected_in_every_field_and_change_nothing() {
     assert!(tried > 100, "only {tried} were tried");
     assert!(wrong.is_empty(), "of {tried}: {wrong:#?}");
     assert_eq!(
-        seen(&vault, paths).await,
+        list_everything(&vault, paths).await,
         before,
         "a rejected request changed something"
     );
@@ -78,7 +78,7 @@ fn path_of(documented: &str) -> String {
 
 /// Sends this value in a field, and describes what is wrong with the response, if anything. Most fields are
 /// validated before missing ones are reported.
-async fn accepted(
+async fn check_wrong_value(
     vault: &Vault,
     at: &(&str, String),
     fields: &Map<String, Value>,
@@ -88,11 +88,11 @@ async fn accepted(
     let alone = json!({ field: value });
     let mut among_others: Map<String, Value> = fields
         .iter()
-        .filter_map(|(name, kind)| Some((name.clone(), a_value_of(kind)?)))
+        .filter_map(|(name, kind)| Some((name.clone(), valid_value(kind)?)))
         .collect();
     among_others.insert(field.to_owned(), value.clone());
     for body in [alone, among_others.into()] {
-        let answer = sent(vault, at, &body).await;
+        let answer = send_body(vault, at, &body).await;
         let (status, said) = (answer.status, answer.text());
         if status != 400 || answer.json()["errors"][0].as_str().is_none() {
             return Some(format!("{at:?} {body}: {status} {said}"));
@@ -104,7 +104,7 @@ async fn accepted(
     Some(format!("{at:?} {field}: {value}: it is not named"))
 }
 
-async fn sent(vault: &Vault, (method, path): &(&str, String), body: &Value) -> Answer {
+async fn send_body(vault: &Vault, (method, path): &(&str, String), body: &Value) -> TestResponse {
     let request = vault.request(method, path).body(body.to_string());
     let kind = match *method {
         "PATCH" => "application/merge-patch+json",
@@ -114,7 +114,7 @@ async fn sent(vault: &Vault, (method, path): &(&str, String), body: &Value) -> A
 }
 
 /// Values that are invalid for a field with this schema.
-fn no_values_of(kind: &Value) -> Vec<Value> {
+fn invalid_values(kind: &Value) -> Vec<Value> {
     match (kind["type"].as_str(), kind["format"].as_str()) {
         (Some("string"), Some("duration")) => vec![json!("soon"), json!([]), json!({}), json!(true)],
         (Some("string"), _) => vec![json!({}), json!([1])],
@@ -127,7 +127,7 @@ fn no_values_of(kind: &Value) -> Vec<Value> {
 }
 
 /// A valid value for a field with this schema.
-fn a_value_of(kind: &Value) -> Option<Value> {
+fn valid_value(kind: &Value) -> Option<Value> {
     match kind["type"].as_str()? {
         "string" if kind["format"] == "duration" => Some(json!("1h")),
         "string" => Some(json!("a")),
@@ -139,7 +139,7 @@ fn a_value_of(kind: &Value) -> Option<Value> {
 }
 
 /// The responses of all list routes.
-async fn seen(vault: &Vault, paths: &Map<String, Value>) -> Vec<(String, u16, Value)> {
+async fn list_everything(vault: &Vault, paths: &Map<String, Value>) -> Vec<(String, u16, Value)> {
     let mut seen = Vec::new();
     for (path, item) in paths {
         let parameters = item["get"]["parameters"].as_array();

@@ -31,9 +31,9 @@ pub const CLASS: &str = "x-conclave-class";
 async fn every_field_of_vault_has_a_class() {
     let real = RealServer::start().await;
     for (path, kind) in MOUNTS {
-        real.ask("POST", path, json!({ "type": kind })).await;
+        real.call("POST", path, json!({ "type": kind })).await;
     }
-    let theirs = real.ask("GET", DOCUMENT, Value::Null).await;
+    let theirs = real.call("GET", DOCUMENT, Value::Null).await;
     let cluster = TestCluster::builder().nodes(1).start().await;
     let ours = document(&Vault::root(&cluster)).await;
     let served: BTreeMap<String, &Value> = paths(&ours).map(|(path, item)| (pattern(path), item)).collect();

@@ -1,6 +1,8 @@
 //! A real Vault server in development mode, on loopback.
 
-use conclave_testkit::{PATIENCE, eventually, loopback::own_address, programs::succeeded, setec::send};
+use conclave_testkit::{
+    TIMEOUT, eventually, loopback::unique_address, programs::assert_succeeded, setec::send,
+};
 use reqwest::{Method, RequestBuilder};
 use serde_json::Value;
 use std::process::{Command, Stdio};
@@ -21,8 +23,8 @@ impl RealServer {
     pub async fn start() -> Self {
         let installed =
             Command::new(conclave_testkit::repository().join("scripts/install-vault-server")).output();
-        let program = succeeded("installing Vault", &installed.expect("the script runs"));
-        let address = own_address();
+        let program = assert_succeeded("installing Vault", &installed.expect("the script runs"));
+        let address = unique_address();
         let process = tokio::process::Command::new(program.trim_end())
             .args(["server", "-dev", "-dev-no-store-token"])
             .arg(format!("-dev-root-token-id={ROOT_TOKEN}"))
@@ -39,7 +41,7 @@ impl RealServer {
             http: http.expect("an HTTP client"),
             _process: process,
         };
-        eventually("Vault serves its KV mount", PATIENCE, async || {
+        eventually("Vault serves its KV mount", TIMEOUT, async || {
             let request = server.without_token("GET", "secret/config");
             let response = request.header("X-Vault-Token", ROOT_TOKEN).send().await;
             let response = response.and_then(reqwest::Response::error_for_status);
@@ -56,7 +58,7 @@ impl RealServer {
     }
 
     /// Sends a request with the root token, which must succeed. A `null` body is not sent.
-    pub async fn ask(&self, method: &str, path: &str, body: Value) -> Value {
+    pub async fn call(&self, method: &str, path: &str, body: Value) -> Value {
         let mut request = self
             .without_token(method, path)
             .header("X-Vault-Token", ROOT_TOKEN);

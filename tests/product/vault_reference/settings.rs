@@ -1,8 +1,8 @@
 //! The effect of the settings of AppRole roles, users, entities and quotas.
 
 use conclave_testkit::{
-    PATIENCE, TestCluster, eventually,
-    setec::{Answer, send},
+    TIMEOUT, TestCluster, eventually,
+    setec::{TestResponse, send},
     vault::Vault,
 };
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ async fn start() -> (TestCluster, Vault) {
 }
 
 /// Replaces the role with one that has these settings and the role ID `web`.
-async fn replace_role(root: &Vault, mut settings: Value) -> Answer {
+async fn replace_role(root: &Vault, mut settings: Value) -> TestResponse {
     root.delete(ROLE).await.expect(204);
     settings["role_id"] = "web".into();
     root.post(ROLE, settings).await
@@ -37,7 +37,7 @@ async fn new_secret_id(root: &Vault, settings: Value) -> Value {
         .clone()
 }
 
-async fn log_in(root: &Vault, secret_id: &Value) -> Answer {
+async fn log_in(root: &Vault, secret_id: &Value) -> TestResponse {
     let body = json!({"role_id": "web", "secret_id": secret_id["secret_id"]});
     send(
         root.without_token("POST", "auth/approle/login")
@@ -46,7 +46,7 @@ async fn log_in(root: &Vault, secret_id: &Value) -> Answer {
     .await
 }
 
-async fn log_in_as_user(root: &Vault) -> Answer {
+async fn log_in_as_user(root: &Vault) -> TestResponse {
     let request = root.without_token("POST", "auth/userpass/login/ada");
     send(request.body(json!({"password": "p"}).to_string())).await
 }
@@ -58,13 +58,13 @@ async fn auth_of_role(root: &Vault, settings: Value) -> Value {
     log_in(root, &secret_id).await.expect(200).json()["auth"].clone()
 }
 
-fn holder(root: &Vault, auth: &Value) -> Vault {
+fn client_with_issued_token(root: &Vault, auth: &Value) -> Vault {
     root.with(auth["client_token"].as_str().expect("a token"))
 }
 
 /// The TTL that a token gets when it asks for ten hours.
 async fn renewed_ttl_s(root: &Vault, auth: &Value) -> u64 {
-    let holder = holder(root, auth);
+    let holder = client_with_issued_token(root, auth);
     let renewed = holder
         .post("auth/token/renew-self", json!({"increment": "10h"}))
         .await;
@@ -76,7 +76,11 @@ async fn renewed_ttl_s(root: &Vault, auth: &Value) -> u64 {
 #[tokio::test]
 async fn token_settings_limit_the_token() {
     let (_cluster, root) = start().await;
-    let lookup = async |auth: &Value| holder(&root, auth).get("auth/token/lookup-self").await;
+    let lookup = async |auth: &Value| {
+        client_with_issued_token(&root, auth)
+            .get("auth/token/lookup-self")
+            .await
+    };
 
     for name in ["token_max_ttl", "token_explicit_max_ttl"] {
         let auth = auth_of_role(&root, json!({"token_ttl": 600, name: 3_600})).await;
@@ -143,7 +147,7 @@ async fn secret_id_settings_limit_logins() {
     log_in(&root, &secret_id).await.expect(400);
     let secret_id = new_secret_id(&root, json!({"token_bound_cidrs": "10.0.0.0/8"})).await;
     let auth = log_in(&root, &secret_id).await.expect(200).json()["auth"].clone();
-    holder(&root, &auth)
+    client_with_issued_token(&root, &auth)
         .get("auth/token/lookup-self")
         .await
         .expect(403);
@@ -159,7 +163,7 @@ async fn secret_id_settings_limit_logins() {
     expiring.push(new_secret_id(&root, json!({})).await);
     for secret_id in &expiring {
         assert_eq!(secret_id["secret_id_ttl"], 1);
-        eventually("the secret ID expires", PATIENCE, async || {
+        eventually("the secret ID expires", TIMEOUT, async || {
             match log_in(&root, secret_id).await.status {
                 400 => Ok(()),
                 status => Err(status.to_string()),
@@ -178,12 +182,12 @@ async fn alias_metadata_feeds_policy_templates() {
         let team = format!("{{{{identity.entity.aliases.{accessor}.custom_metadata.team}}}}");
         format!(r#"path "secret/data/{team}" {{ capabilities = ["read"] }}"#)
     });
-    root.policy("team", &rules.join("\n")).await;
+    root.write_policy("team", &rules.join("\n")).await;
     for team in ["blue", "red"] {
         root.put(team, json!({"a": "b"})).await;
     }
     let reads = async |auth: &Value| {
-        let holder = holder(&root, auth);
+        let holder = client_with_issued_token(&root, auth);
         [
             holder.get("secret/data/blue").await.status,
             holder.get("secret/data/red").await.status,
@@ -223,7 +227,7 @@ async fn alias_metadata_feeds_policy_templates() {
 async fn templates_take_slashes_and_wildcards_only_if_the_policy_allows_them() {
     let (_cluster, root) = start().await;
     let auth = auth_of_role(&root, json!({"token_policies": "team"})).await;
-    let holder = holder(&root, &auth);
+    let holder = client_with_issued_token(&root, &auth);
     let rule = r#"path "secret/data/{{identity.entity.metadata.team}}" { capabilities = ["read"] }"#;
     for (setting, team, path) in [
         ("allow_slashes_in_identity_templates", "a/b", "secret/data/a/b"),
@@ -243,7 +247,7 @@ async fn templates_take_slashes_and_wildcards_only_if_the_policy_allows_them() {
 #[tokio::test]
 async fn warnings_name_only_what_has_no_effect() {
     let (_cluster, root) = start().await;
-    let warnings = |response: Answer| response.expect(200).json()["warnings"].to_string();
+    let warnings = |response: TestResponse| response.expect(200).json()["warnings"].to_string();
 
     // Terraform and Nomad repeat the path's parameter in the body.
     replace_role(&root, json!({"role_name": "web"})).await.expect(204);

@@ -1,6 +1,6 @@
 //! Searches data directories for plaintext, in the encodings in which it could leak.
 
-use crate::{TestCluster, folders};
+use crate::{TestCluster, node_files};
 use base64::{
     Engine,
     engine::general_purpose::{STANDARD, URL_SAFE},
@@ -14,21 +14,21 @@ use std::{
 };
 
 /// Stops the cluster and copies all data directories. The first node is killed, and the others stop cleanly.
-pub async fn copies_of_disks(cluster: &mut TestCluster, scratch: &Path) -> Vec<PathBuf> {
+pub async fn stop_and_copy_disks(cluster: &mut TestCluster, scratch: &Path) -> Vec<PathBuf> {
     cluster.kill(0).await;
     for node in 1..cluster.len() {
         cluster.stop(node).await;
     }
     let copy = |node: usize| {
         let copied = scratch.join(format!("copy-{node}"));
-        folders::copy(&cluster.node(node).data_dir, &copied);
+        node_files::copy(&cluster.node(node).data_dir, &copied);
         copied
     };
     (0..cluster.len()).map(copy).collect()
 }
 
 /// A search for marker strings in many encodings.
-pub struct Search {
+pub struct MarkerSearch {
     needles: Vec<Needle>,
     /// Needle indexes by their first two bytes.
     by_start: BTreeMap<[u8; 2], Vec<usize>>,
@@ -42,15 +42,15 @@ pub struct Needle {
 }
 
 #[derive(Default)]
-pub struct Found {
+pub struct SearchResult {
     /// The markers found, by location.
     pub marks: BTreeMap<String, BTreeSet<String>>,
     pub files: usize,
     pub bytes: u64,
 }
 
-impl Search {
-    pub fn for_marks(marks: &[&str]) -> Self {
+impl MarkerSearch {
+    pub fn for_markers(marks: &[&str]) -> Self {
         let needles: Vec<Needle> = marks.iter().flat_map(|mark| encodings_of(mark)).collect();
         let mut by_start: BTreeMap<[u8; 2], Vec<usize>> = BTreeMap::new();
         let mut starts = vec![false; 1 << 16];
@@ -66,7 +66,7 @@ impl Search {
         }
     }
 
-    pub fn look_at(&self, bytes: &[u8]) -> BTreeSet<String> {
+    pub fn search_bytes(&self, bytes: &[u8]) -> BTreeSet<String> {
         let mut found = BTreeSet::new();
         for (position, pair) in bytes.windows(2).enumerate() {
             let start = [pair[0], pair[1]];
@@ -83,9 +83,9 @@ impl Search {
 
     /// Searches the name and content of every file below a directory, and every row of every RocksDB database
     /// in it.
-    pub fn through(&self, folder: &Path) -> Found {
-        let mut found = Found::default();
-        let note = |found: &mut Found, place: String, marks: BTreeSet<String>| {
+    pub fn search_directory(&self, folder: &Path) -> SearchResult {
+        let mut found = SearchResult::default();
+        let note = |found: &mut SearchResult, place: String, marks: BTreeSet<String>| {
             if !marks.is_empty() {
                 found.marks.entry(place).or_default().extend(marks);
             }
@@ -99,12 +99,12 @@ impl Search {
             note(
                 &mut found,
                 format!("name of {name}"),
-                self.look_at(name.as_bytes()),
+                self.search_bytes(name.as_bytes()),
             );
-            note(&mut found, format!("file {name}"), self.look_at(&bytes));
+            note(&mut found, format!("file {name}"), self.search_bytes(&bytes));
         }
         for database in databases(folder) {
-            let (options, families) = (Options::default(), families(&database));
+            let (options, families) = (Options::default(), column_families(&database));
             let open = DB::open_cf_for_read_only(&options, &database, &families, false).expect("a database");
             for family in &families {
                 let handle = open.cf_handle(family).expect("a column family");
@@ -112,7 +112,7 @@ impl Search {
                     let (key, value) = record.expect("a record");
                     for part in [key, value] {
                         let place = format!("record of {} in {family}", database.display());
-                        note(&mut found, place, self.look_at(&part));
+                        note(&mut found, place, self.search_bytes(&part));
                     }
                 }
             }
@@ -197,13 +197,13 @@ pub fn databases(folder: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-fn families(database: &Path) -> Vec<String> {
+fn column_families(database: &Path) -> Vec<String> {
     DB::list_cf(&Options::default(), database).expect("column families")
 }
 
 /// Plants the needles in a database, spread over its column families, alternately in a key and in a value.
 pub fn plant(database: &Path, needles: &[Needle]) {
-    let families = families(database);
+    let families = column_families(database);
     let open = DB::open_cf(&Options::default(), database, &families).expect("a database");
     for (position, needle) in needles.iter().enumerate() {
         let family = &families[position % families.len()];

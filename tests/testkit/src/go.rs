@@ -27,12 +27,12 @@ impl GoModule {
                 .unwrap_or_default(),
         );
         let wanted = wanted.expect("go.mod names a version of Go");
-        let needs = format!("{what}: it needs Go {}", written(wanted));
+        let needs = format!("{what}: it needs Go {}", format_version(wanted));
         match installed_version() {
             Some(version) if version >= wanted => return Some(Self(folder)),
             Some(version) => skip(&format!(
                 "{needs} or later, but {} is installed",
-                written(version)
+                format_version(version)
             )),
             None => skip(&format!("{needs} or later, but Go is not installed")),
         }
@@ -87,6 +87,6 @@ pub fn version_in(text: &str) -> Option<GoVersion> {
     ])
 }
 
-fn written([major, minor, patch]: GoVersion) -> String {
+fn format_version([major, minor, patch]: GoVersion) -> String {
     format!("{major}.{minor}.{patch}")
 }

@@ -15,10 +15,10 @@
 //! May depend on the client, `conclave-dev` and their dependencies, but on no server crate.
 
 pub mod disk_search;
-pub mod folders;
 pub mod go;
 pub mod load;
 mod locations;
+pub mod node_files;
 // The tests of `conclave-raft` and `conclave-cluster`, which cannot depend on this crate, use this file too.
 #[path = "../../support/loopback.rs"]
 pub mod loopback;
@@ -37,15 +37,15 @@ pub mod stand_in;
 pub mod tailscale;
 pub mod vault;
 
-pub use locations::{PROGRAM, build_cache, repository};
+pub use locations::{BINARY, build_cache, repository};
 
 use conclave_client::{Client, Settings};
 use conclave_dev::{
-    Folder, Layout, LayoutOptions, NodeLayout, NodeProcess, PortChoice, Ports, ScalewayAccess, Seal,
-    open_with_shares, wait_until_serving,
+    ClusterDirectory, Layout, LayoutOptions, NodeLayout, NodeProcess, PortChoice, Ports, ScalewayCredentials,
+    Seal, unseal_with_shares, wait_until_ready,
 };
-use conclave_fault_layer::{FaultLayer, Lost};
-use conclave_pki::{Authority, AuthorityKind, ClientName, Validity};
+use conclave_fault_layer::{FaultLayer, LostChange};
+use conclave_pki::{CaKind, CertificateAuthority, ClientName, Validity};
 use conclave_proto::messages::Status;
 use network::Network;
 use rustix::process::Signal;
@@ -61,7 +61,7 @@ use std::{
 
 /// The default timeout for conditions such as a cluster forming. It is generous, so that a busy host fails no
 /// test.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running cluster.
 pub struct TestCluster {
@@ -69,7 +69,7 @@ pub struct TestCluster {
     layout: Layout,
     network: Option<Network>,
     _ports: Ports,
-    folder: Option<Folder>,
+    folder: Option<ClusterDirectory>,
     directory: Option<tempfile::TempDir>,
 }
 
@@ -118,7 +118,7 @@ impl Builder {
 
     /// Uses a Shamir seal. Start the cluster with [`launch`](Self::launch), because it is not ready until it
     /// is initialized and unsealed.
-    pub fn sealed_by_shares(mut self) -> Self {
+    pub fn with_shamir_seal(mut self) -> Self {
         self.options.seal = Seal::Shamir;
         self
     }
@@ -189,7 +189,7 @@ impl Builder {
             .prefix("conclave-test-")
             .tempdir()
             .expect("a temporary directory");
-        let folder = Folder::open(directory.path()).expect("a new directory");
+        let folder = ClusterDirectory::open(directory.path()).expect("a new directory");
         let ports = Ports::choose(PortChoice::Free, self.options.nodes).expect("free ports");
         let layout = Layout::make(&folder, &ports, &self.options).expect("the files of a cluster");
         let mut file = OpenOptions::new()
@@ -266,7 +266,7 @@ impl TestCluster {
 
     /// Simulates a simultaneous power cut of these nodes: kills them and discards their unsynced data.
     /// Returns what was lost. Needs [`Builder::with_faults`].
-    pub async fn cut_power(&mut self, nodes: &[usize]) -> Vec<Lost> {
+    pub async fn cut_power(&mut self, nodes: &[usize]) -> Vec<LostChange> {
         for node in nodes {
             self.signal(*node, Signal::KILL);
         }
@@ -274,7 +274,7 @@ impl TestCluster {
         for node in nodes {
             self.kill(*node).await;
             let data_dir = &self.nodes[*node].layout.data_dir;
-            lost.extend(self.faults(*node).lose_what_was_not_synced(data_dir));
+            lost.extend(self.faults(*node).discard_unsynced(data_dir));
         }
         lost
     }
@@ -303,18 +303,18 @@ impl TestCluster {
     /// If the exit code is not 0, or the process does not exit in time.
     pub async fn stop(&mut self, node: usize) {
         let mut process = self.nodes[node].process.take().expect("the node runs");
-        let stopped = process.stop(PATIENCE).await;
+        let stopped = process.stop(TIMEOUT).await;
         assert!(
             stopped.0.success(),
             "node {node} {stopped}:\n{}",
-            process.last_words()
+            process.log_tail()
         );
     }
 
     /// Waits for the process to exit on its own, and returns its exit status.
-    pub async fn wait_for_end(&mut self, node: usize) -> std::process::ExitStatus {
+    pub async fn wait_for_exit(&mut self, node: usize) -> std::process::ExitStatus {
         let mut process = self.nodes[node].process.take().expect("the node runs");
-        tokio::time::timeout(PATIENCE, process.wait())
+        tokio::time::timeout(TIMEOUT, process.wait())
             .await
             .expect("the node exits")
             .0
@@ -333,7 +333,7 @@ impl TestCluster {
     pub fn spawn(&mut self, node: usize) {
         let node = &mut self.nodes[node];
         assert!(node.process.is_none(), "{} is already running", node.layout.name);
-        let process = NodeProcess::start(Path::new(*PROGRAM), &node.layout, node.environment.clone());
+        let process = NodeProcess::start(Path::new(*BINARY), &node.layout, node.environment.clone());
         node.process = Some(process.expect("the node starts"));
     }
 
@@ -341,7 +341,7 @@ impl TestCluster {
     pub async fn restart(&mut self, node: usize) {
         self.spawn(node);
         let client = self.client_of(node);
-        eventually("the node is ready again", PATIENCE, async || {
+        eventually("the node is ready again", TIMEOUT, async || {
             let status = client.status().await.map_err(|error| error.to_string())?;
             if status.leader_id.is_some() && !status.sealed && status.waits_for.is_none() {
                 Ok(())
@@ -372,11 +372,11 @@ impl TestCluster {
     }
 
     /// Whether a node's process runs.
-    pub fn runs(&mut self, node: usize) -> bool {
+    pub fn is_running(&mut self, node: usize) -> bool {
         self.nodes[node]
             .process
             .as_mut()
-            .is_some_and(|process| process.ended().is_none())
+            .is_some_and(|process| process.exit_status().is_none())
     }
 
     /// A node's files and ports.
@@ -411,7 +411,8 @@ impl TestCluster {
     /// A new client certificate for a principal such as `uri:app`.
     pub fn identity(&self, principal: &str) -> Identity {
         let (certificate, key) = self.layout.client_authority();
-        let authority = Authority::load(AuthorityKind::Clients, &certificate, &key).expect("the client CA");
+        let authority =
+            CertificateAuthority::load(CaKind::Clients, &certificate, &key).expect("the client CA");
         let name = ClientName::parse(principal).expect("a principal such as uri:app");
         let issued = authority
             .issue_client(&name, Validity::days(1))
@@ -437,8 +438,8 @@ impl TestCluster {
 
     /// A full-access and a read-only key for the Scaleway API. The cluster must be ready. Every call returns
     /// the same keys.
-    pub async fn scaleway(&self) -> ScalewayAccess {
-        ScalewayAccess::of(&self.layout)
+    pub async fn scaleway(&self) -> ScalewayCredentials {
+        ScalewayCredentials::of(&self.layout)
             .await
             .expect("the keys are created")
     }
@@ -479,11 +480,11 @@ impl TestCluster {
 
     /// The CLI, configured through environment variables to use this certificate (or none).
     pub fn command_as(&self, identity: Option<&Identity>) -> Command {
-        let mut command = Command::new(*PROGRAM);
+        let mut command = Command::new(*BINARY);
         let addresses: Vec<String> = (0..self.len()).map(|node| self.api(node)).collect();
         command
             .env("CONCLAVE_ADDRESSES", addresses.join(","))
-            .env("CONCLAVE_CA", self.layout.authority());
+            .env("CONCLAVE_CA", self.layout.ca_certificate());
         command
             .env_remove("CONCLAVE_CLIENT_CERT")
             .env_remove("CONCLAVE_CLIENT_KEY");
@@ -517,8 +518,8 @@ impl TestCluster {
     }
 
     /// The newest state machine version that any member supports, as this node reports it.
-    pub async fn newest_rules_version(&self, node: usize) -> u32 {
-        eventually("a member reports its version", PATIENCE, async || {
+    pub async fn newest_state_machine_version(&self, node: usize) -> u32 {
+        eventually("a member reports its version", TIMEOUT, async || {
             let versions = self.client_of(node).cluster_versions().await;
             let members = versions.map_err(|error| error.to_string())?.members;
             let supported = members.iter().filter_map(|member| member.supported_rules_version);
@@ -529,11 +530,11 @@ impl TestCluster {
 
     /// Waits until every node reports this audit log size limit. The configured limit takes effect shortly
     /// after the first start.
-    pub async fn keeps_audit_bytes(&self, limit_bytes: u64) {
+    pub async fn wait_for_audit_limit(&self, limit_bytes: u64) {
         for node in 0..self.len() {
             eventually(
                 "the audit log's limit takes effect",
-                PATIENCE,
+                TIMEOUT,
                 async || match self.status(node).await {
                     Some(status) if status.audit_limit_bytes == limit_bytes => Ok(()),
                     other => Err(format!("{other:?}")),
@@ -547,15 +548,15 @@ impl TestCluster {
     /// responding nodes follow it. A partitioned former leader is ignored.
     ///
     /// A node's status lags slightly, so right after a leadership transfer this may return the old leader.
-    /// Use [`Self::wait_until_leads`] or [`Self::wait_until_another_leads`] then.
+    /// Use [`Self::wait_until_leader`] or [`Self::wait_for_new_leader`] then.
     pub async fn leader(&self) -> usize {
-        eventually("a leader is known", PATIENCE, async || self.leader_now().await).await
+        eventually("a leader is known", TIMEOUT, async || self.current_leader().await).await
     }
 
     /// Waits until this node is the leader.
-    pub async fn wait_until_leads(&self, node: usize) {
-        eventually("the node leads", PATIENCE, async || {
-            match self.leader_now().await? {
+    pub async fn wait_until_leader(&self, node: usize) {
+        eventually("the node leads", TIMEOUT, async || {
+            match self.current_leader().await? {
                 leader if leader == node => Ok(()),
                 other => Err(format!("{other} leads, not {node}")),
             }
@@ -564,9 +565,9 @@ impl TestCluster {
     }
 
     /// Waits until a different node is the leader, and returns its index.
-    pub async fn wait_until_another_leads(&self, node: usize) -> usize {
-        eventually("another node leads", PATIENCE, async || {
-            match self.leader_now().await? {
+    pub async fn wait_for_new_leader(&self, node: usize) -> usize {
+        eventually("another node leads", TIMEOUT, async || {
+            match self.current_leader().await? {
                 leader if leader == node => Err(format!("{node} still leads")),
                 other => Ok(other),
             }
@@ -574,7 +575,7 @@ impl TestCluster {
         .await
     }
 
-    async fn leader_now(&self) -> Result<usize, String> {
+    async fn current_leader(&self) -> Result<usize, String> {
         let mut said = Vec::new();
         for node in (0..self.len()).filter(|node| self.nodes[*node].process.is_some()) {
             if let Some(status) = self.status(node).await {
@@ -594,23 +595,23 @@ impl TestCluster {
 
     /// Waits until all nodes are ready.
     pub async fn wait_until_serving(&self) {
-        if let Err(error) = wait_until_serving(&self.layout, PATIENCE).await {
+        if let Err(error) = wait_until_ready(&self.layout, TIMEOUT).await {
             panic!("{error}");
         }
     }
 
     /// Unseals a cluster with a [Shamir seal](Builder::sealed_by_shares), initializing it first if necessary.
     /// All nodes must be running. Returns the unseal keys, with a threshold of three.
-    pub async fn open_with_shares(&self) -> Vec<String> {
-        let opened = open_with_shares(&self.layout, PATIENCE).await;
+    pub async fn unseal(&self) -> Vec<String> {
+        let opened = unseal_with_shares(&self.layout, TIMEOUT).await;
         let shares = opened.unwrap_or_else(|error| panic!("{error}"));
         self.wait_until_serving().await;
         shares
     }
 
     /// Waits until all running nodes have the same applied index and state digest.
-    pub async fn wait_until_equal(&self) {
-        eventually("all nodes have the same state", PATIENCE, async || {
+    pub async fn wait_until_converged(&self) {
+        eventually("all nodes have the same state", TIMEOUT, async || {
             let mut seen = Vec::new();
             for node in (0..self.len()).filter(|node| self.nodes[*node].process.is_some()) {
                 let status = self.status(node).await.ok_or("a node does not respond")?;
@@ -636,7 +637,7 @@ impl TestCluster {
         let running: Vec<usize> = (0..self.len())
             .filter(|node| self.nodes[*node].process.is_some())
             .collect();
-        let from = eventually("all running nodes respond", PATIENCE, async || {
+        let from = eventually("all running nodes respond", TIMEOUT, async || {
             let mut from = 0;
             for node in &running {
                 let status = self.status(*node).await.ok_or("a node does not respond")?;
@@ -646,34 +647,30 @@ impl TestCluster {
         })
         .await;
         let mut puts = 0;
-        eventually(
-            "all nodes have a digest at the same index",
-            PATIENCE,
-            async || {
-                let mut seen = Vec::new();
-                for node in &running {
-                    let status = self.status(*node).await.ok_or("a node does not respond")?;
-                    seen.push((status.state_digest_index, status.state_digest));
-                }
-                if seen
-                    .iter()
-                    .all(|(index, _)| *index >= Some(from) && *index == seen[0].0)
-                {
-                    assert!(
-                        seen.windows(2).all(|pair| pair[0] == pair[1]),
-                        "digests differ: {seen:?}"
-                    );
-                    return Ok(());
-                }
-                for _ in 0..32 {
-                    puts += 1;
-                    let value = format!("digest {puts}");
-                    let put = client.put("support/digest", value.as_bytes()).await;
-                    put.map_err(|error| error.to_string())?;
-                }
-                Err(format!("from {from}: {seen:?}"))
-            },
-        )
+        eventually("all nodes have a digest at the same index", TIMEOUT, async || {
+            let mut seen = Vec::new();
+            for node in &running {
+                let status = self.status(*node).await.ok_or("a node does not respond")?;
+                seen.push((status.state_digest_index, status.state_digest));
+            }
+            if seen
+                .iter()
+                .all(|(index, _)| *index >= Some(from) && *index == seen[0].0)
+            {
+                assert!(
+                    seen.windows(2).all(|pair| pair[0] == pair[1]),
+                    "digests differ: {seen:?}"
+                );
+                return Ok(());
+            }
+            for _ in 0..32 {
+                puts += 1;
+                let value = format!("digest {puts}");
+                let put = client.put("support/digest", value.as_bytes()).await;
+                put.map_err(|error| error.to_string())?;
+            }
+            Err(format!("from {from}: {seen:?}"))
+        })
         .await;
     }
 
@@ -694,7 +691,7 @@ impl TestCluster {
     pub fn settings(&self, identity: Option<&Identity>) -> Settings {
         Settings {
             addresses: (0..self.len()).map(|node| self.api(node)).collect(),
-            authority: self.layout.authority(),
+            authority: self.layout.ca_certificate(),
             identity: identity.map(|identity| (identity.certificate.clone(), identity.key.clone())),
             timeout: Duration::from_secs(30),
         }
@@ -746,7 +743,7 @@ pub async fn eventually<T>(
 
 /// The duration of a stress test: `CONCLAVE_HAMMER_SECONDS` (60 in `.ci/run`), or by default `otherwise_s`
 /// seconds.
-pub fn hammering_time(otherwise_s: u64) -> Duration {
+pub fn stress_duration(otherwise_s: u64) -> Duration {
     let seconds = std::env::var("CONCLAVE_HAMMER_SECONDS").ok();
     let seconds = seconds.and_then(|seconds| seconds.parse().ok());
     Duration::from_secs(seconds.unwrap_or(otherwise_s))

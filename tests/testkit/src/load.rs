@@ -1,6 +1,6 @@
 //! A write load for tests, and a ledger of the acknowledged writes.
 
-use crate::{PATIENCE, TestCluster, eventually};
+use crate::{TIMEOUT, TestCluster, eventually};
 use conclave_client::{Client, ClientError};
 use std::{
     collections::BTreeMap,
@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 /// A put that was acknowledged.
 #[derive(Clone, Debug)]
-pub struct Acknowledged {
+pub struct AcknowledgedPut {
     pub name: String,
     pub version: u32,
     pub value: String,
@@ -24,7 +24,7 @@ pub struct Acknowledged {
 /// The outcomes of all puts.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
-    pub acknowledged: Vec<Acknowledged>,
+    pub acknowledged: Vec<AcknowledgedPut>,
     /// Puts whose client gave up.
     pub failed: Vec<String>,
 }
@@ -58,7 +58,7 @@ impl Load {
     /// Waits until `puts` more puts are acknowledged.
     pub async fn wait_for_more(&self, puts: usize) {
         let wanted = self.ledger().acknowledged.len() + puts;
-        eventually("more puts are acknowledged", PATIENCE, async || {
+        eventually("more puts are acknowledged", TIMEOUT, async || {
             let ledger = self.ledger();
             let acknowledged = ledger.acknowledged.len();
             if acknowledged >= wanted {
@@ -118,7 +118,7 @@ impl Ledger {
     }
 
     /// Reads back every acknowledged put, and describes those that are missing or different.
-    pub async fn lost(&self, client: &Client) -> Vec<String> {
+    pub async fn lost_puts(&self, client: &Client) -> Vec<String> {
         let puts = Arc::new(Mutex::new(self.acknowledged.clone()));
         let mut readers = JoinSet::new();
         for _ in 0..READERS {
@@ -141,14 +141,14 @@ impl Ledger {
     }
 
     /// Asserts that no acknowledged put is lost and that no version number has two values.
-    pub async fn assert_kept(&self, client: &Client) {
+    pub async fn assert_nothing_lost(&self, client: &Client) {
         assert!(!self.acknowledged.is_empty(), "nothing was acknowledged");
         assert_eq!(self.versions_used_twice(), Vec::<String>::new());
-        assert_eq!(self.lost(client).await, Vec::<String>::new());
+        assert_eq!(self.lost_puts(client).await, Vec::<String>::new());
     }
 }
 
-/// The number of concurrent readers in [`Ledger::lost`].
+/// The number of concurrent readers in [`Ledger::lost_puts`].
 const READERS: usize = 16;
 
 async fn write(writer: usize, client: Client, ledger: Arc<Mutex<Ledger>>, stop: Arc<AtomicBool>) {
@@ -165,7 +165,7 @@ async fn write(writer: usize, client: Client, ledger: Arc<Mutex<Ledger>>, stop: 
         let put = client.put(&name, value.as_bytes()).await;
         let mut ledger = ledger.lock().unwrap_or_else(PoisonError::into_inner);
         match put {
-            Ok(version) => ledger.acknowledged.push(Acknowledged {
+            Ok(version) => ledger.acknowledged.push(AcknowledgedPut {
                 name,
                 version,
                 value,

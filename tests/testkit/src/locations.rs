@@ -9,7 +9,7 @@ use std::{
 
 /// The `conclave` binary under test: the one that `CONCLAVE_TESTED_PROGRAM` names, or the one that Cargo built with the
 /// same profile as the test program.
-pub static PROGRAM: LazyLock<&str> = LazyLock::new(|| {
+pub static BINARY: LazyLock<&str> = LazyLock::new(|| {
     let program = env::var_os("CONCLAVE_TESTED_PROGRAM").map_or_else(
         || profile_directory().join("conclave"),
         |named| repository().join(named),

@@ -44,7 +44,7 @@ impl Network {
                 proxies.spawn(serve(listener, real, gates[to].subscribe()));
             }
             open.push(gates);
-            name_in_configuration(&node.config, &addresses);
+            write_peer_addresses(&node.config, &addresses);
         }
         Self {
             open,
@@ -53,7 +53,7 @@ impl Network {
     }
 
     /// Partitions these nodes from all others. They can still reach each other.
-    pub fn cut_off(&self, nodes: &[usize]) {
+    pub fn partition(&self, nodes: &[usize]) {
         for (from, gates) in self.open.iter().enumerate() {
             for (to, gate) in gates.iter().enumerate() {
                 if nodes.contains(&from) != nodes.contains(&to) {
@@ -71,7 +71,7 @@ impl Network {
     }
 }
 
-fn name_in_configuration(config: &std::path::Path, addresses: &[SocketAddr]) {
+fn write_peer_addresses(config: &std::path::Path, addresses: &[SocketAddr]) {
     let text = fs::read_to_string(config).expect("the configuration");
     let mut table: toml::Table = text.parse().expect("TOML");
     let nodes = table["cluster"]["nodes"].as_array_mut().expect("cluster.nodes");

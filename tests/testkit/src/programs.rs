@@ -15,25 +15,25 @@ pub fn interop(path: &str) -> PathBuf {
 /// Runs a program and asserts that it succeeds.
 pub async fn run(what: &str, mut program: Command) {
     let output = tokio::task::spawn_blocking(move || program.output()).await;
-    succeeded(what, &output.expect("the task finishes").expect("it runs"));
+    assert_succeeded(what, &output.expect("the task finishes").expect("it runs"));
 }
 
 /// Asserts that a program succeeded, and returns its standard output.
-pub fn succeeded(what: &str, output: &Output) -> String {
+pub fn assert_succeeded(what: &str, output: &Output) -> String {
     let [said, errors] = [&output.stdout, &output.stderr].map(|said| String::from_utf8_lossy(said));
     assert!(output.status.success(), "{what}:\n{said}{errors}");
     said.into_owned()
 }
 
 /// A command's standard output as text.
-pub fn printed(output: &Output) -> String {
+pub fn stdout_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 /// Parses a command's standard output as one JSON value per line.
 #[track_caller]
 pub fn json_lines(output: &Output) -> Vec<Value> {
-    let lines = printed(output);
+    let lines = stdout_text(output);
     let values = lines.lines().map(serde_json::from_str);
     values.collect::<Result<_, _>>().expect("JSON")
 }

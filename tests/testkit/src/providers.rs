@@ -2,9 +2,9 @@
 
 use crate::{
     Identity, TestCluster,
-    setec::{Answer, Setec, send},
+    setec::{Setec, TestResponse, send},
     signer::Signer,
-    stand_in::{Question, Reply, StandIn},
+    stand_in::{MockProviderServer, ProviderRequest, Reply},
     vault::Vault,
 };
 use jiff::Timestamp;
@@ -52,9 +52,14 @@ pub fn client_identity(cluster: &TestCluster, ca: &Ca, params: &CertificateParam
 }
 
 /// Logs in on a new connection, so that the handshake is tested too.
-pub async fn cert_login(cluster: &TestCluster, identity: &Identity) -> Answer {
+pub async fn cert_login(cluster: &TestCluster, identity: &Identity) -> TestResponse {
     let client = Setec::new(cluster, Some(identity));
-    send(client.bare(Method::POST, "/v1/auth/cert/login").body("{}")).await
+    send(
+        client
+            .bare_request(Method::POST, "/v1/auth/cert/login")
+            .body("{}"),
+    )
+    .await
 }
 
 /// The claims of a service account's token, which also suit a JWT role.
@@ -83,13 +88,13 @@ pub async fn enable(root: &Vault, method: &str) {
         .expect(204);
 }
 
-pub async fn login(vault: &Vault, mount: &str, jwt: &str) -> Answer {
+pub async fn login(vault: &Vault, mount: &str, jwt: &str) -> TestResponse {
     let request = vault.without_token("POST", &format!("auth/{mount}/login"));
     send(request.body(json!({"role": "web", "jwt": jwt}).to_string())).await
 }
 
 /// The metadata of the alias that a successful login used.
-pub async fn alias_metadata(root: &Vault, login: Answer) -> Value {
+pub async fn alias_metadata(root: &Vault, login: TestResponse) -> Value {
     let auth = login.expect(200).json()["auth"].clone();
     let path = format!(
         "identity/entity/id/{}",
@@ -99,7 +104,7 @@ pub async fn alias_metadata(root: &Vault, login: Answer) -> Value {
 }
 
 #[track_caller]
-pub fn assert_error(answer: &Answer, status: u16, message: &str) {
+pub fn assert_error(answer: &TestResponse, status: u16, message: &str) {
     assert_eq!(answer.status, status, "{}", answer.text());
     assert!(answer.text().contains(message), "{}", answer.text());
 }
@@ -123,7 +128,7 @@ pub async fn import_from(
 
 /// A mock that is a JWKS server, an OIDC issuer, a Kubernetes API server, and a Vault that denies everything.
 pub struct MockProvider {
-    pub server: StandIn,
+    pub server: MockProviderServer,
     pub state: Arc<Mutex<ProviderState>>,
 }
 
@@ -145,12 +150,14 @@ impl MockProvider {
         }));
         let shared = state.clone();
         let scheme = if tls.is_some() { "https" } else { "http" };
-        let handler = move |request: Question| {
+        let handler = move |request: ProviderRequest| {
             std::future::ready(shared.lock().expect("a lock").reply(scheme, &request))
         };
         let server = match tls {
-            Some((certificate, key)) => StandIn::start_with_certificate(certificate, key, handler).await,
-            None => StandIn::start(handler).await,
+            Some((certificate, key)) => {
+                MockProviderServer::start_with_certificate(certificate, key, handler).await
+            }
+            None => MockProviderServer::start(handler).await,
         };
         Self { server, state }
     }
@@ -169,7 +176,7 @@ impl MockProvider {
 }
 
 impl ProviderState {
-    fn reply(&mut self, scheme: &str, request: &Question) -> Reply {
+    fn reply(&mut self, scheme: &str, request: &ProviderRequest) -> Reply {
         let header = |name: &str| request.headers.get(name).and_then(|value| value.to_str().ok());
         if let Some(token) = header("x-vault-token").or(request.authorization.strip_prefix("Bearer ")) {
             token.clone_into(&mut self.last_token);

@@ -1,6 +1,6 @@
 //! Sends hand-written HTTP requests that a normal client would not produce.
 
-use crate::{PATIENCE, TestCluster};
+use crate::{TIMEOUT, TestCluster};
 use rustls_pki_types::ServerName;
 use std::{io, sync::Arc};
 use tokio::{
@@ -27,6 +27,6 @@ pub async fn send(cluster: &TestCluster, node: usize, request: &str) -> String {
         stream.read_to_end(&mut answer).await?;
         Ok::<_, io::Error>(String::from_utf8_lossy(&answer).into_owned())
     };
-    let answer = timeout(PATIENCE, exchange).await.expect("a response in time");
+    let answer = timeout(TIMEOUT, exchange).await.expect("a response in time");
     answer.expect("a response")
 }

@@ -1,6 +1,6 @@
 //! Low-level HTTP requests, and helpers to read a node's metrics, log and audit log.
 
-use crate::{Identity, PATIENCE, TestCluster, eventually};
+use crate::{Identity, TIMEOUT, TestCluster, eventually};
 use conclave_client::Settings;
 use conclave_proto::messages::{AuditEntry, AuditListRequest};
 use reqwest::{Response, StatusCode};
@@ -24,7 +24,7 @@ pub async fn setec(
 }
 
 /// A response's status and body.
-pub async fn answer(response: reqwest::Result<Response>) -> (StatusCode, String) {
+pub async fn status_and_body(response: reqwest::Result<Response>) -> (StatusCode, String) {
     let response = response.expect("a response");
     (response.status(), response.text().await.expect("a body"))
 }
@@ -33,7 +33,7 @@ pub async fn answer(response: reqwest::Result<Response>) -> (StatusCode, String)
 pub fn http_from(cluster: &TestCluster, identity: &Identity, address: IpAddr) -> reqwest::Client {
     let settings = Settings {
         addresses: vec![cluster.api(0)],
-        authority: cluster.layout().authority(),
+        authority: cluster.layout().ca_certificate(),
         identity: Some((identity.certificate.clone(), identity.key.clone())),
         timeout: Duration::from_secs(30),
     };
@@ -97,8 +97,8 @@ pub async fn audit(cluster: &TestCluster) -> Vec<AuditEntry> {
 }
 
 /// Waits until a node has logged this text. Logging is asynchronous, so it may follow the response.
-pub async fn logs(cluster: &TestCluster, node: usize, text: &str) {
-    eventually("the log has the message", PATIENCE, async || {
+pub async fn wait_for_log(cluster: &TestCluster, node: usize, text: &str) {
+    eventually("the log has the message", TIMEOUT, async || {
         let log = log(cluster, node);
         if log.contains(text) {
             Ok(())

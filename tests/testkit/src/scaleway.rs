@@ -2,7 +2,7 @@
 
 use crate::{
     TestCluster,
-    setec::{Answer, Setec, send},
+    setec::{Setec, TestResponse, send},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use reqwest::{Method, RequestBuilder};
@@ -63,28 +63,29 @@ impl Scaleway {
     /// Builds a request below the region's path, with the key.
     pub fn request(&self, method: &str, path: &str) -> RequestBuilder {
         let path = format!("/secret-manager/v1beta1/regions/{}/{path}", self.region);
-        self.bare(method, &path).header("X-Auth-Token", &self.secret_key)
+        self.bare_request(method, &path)
+            .header("X-Auth-Token", &self.secret_key)
     }
 
     /// Builds a request without any headers.
-    pub fn bare(&self, method: &str, path: &str) -> RequestBuilder {
+    pub fn bare_request(&self, method: &str, path: &str) -> RequestBuilder {
         let method = Method::from_bytes(method.as_bytes()).expect("a method");
-        self.http.bare(method, path)
+        self.http.bare_request(method, path)
     }
 
-    pub async fn get(&self, path: &str) -> Answer {
+    pub async fn get(&self, path: &str) -> TestResponse {
         send(self.request("GET", path)).await
     }
 
-    pub async fn delete(&self, path: &str) -> Answer {
+    pub async fn delete(&self, path: &str) -> TestResponse {
         send(self.request("DELETE", path)).await
     }
 
-    pub async fn post(&self, path: &str, body: Value) -> Answer {
+    pub async fn post(&self, path: &str, body: Value) -> TestResponse {
         send(self.request("POST", path).body(body.to_string())).await
     }
 
-    pub async fn patch(&self, path: &str, body: Value) -> Answer {
+    pub async fn patch(&self, path: &str, body: Value) -> TestResponse {
         send(self.request("PATCH", path).body(body.to_string())).await
     }
 

@@ -22,7 +22,7 @@ pub struct Setec {
 
 /// A complete HTTP response.
 #[derive(Debug)]
-pub struct Answer {
+pub struct TestResponse {
     pub status: u16,
     pub headers: HeaderMap,
     pub body: Vec<u8>,
@@ -62,12 +62,12 @@ impl Setec {
     }
 
     /// Calls a method as the official client does.
-    pub async fn call(&self, method: &str, body: impl Into<reqwest::Body>) -> Answer {
+    pub async fn call(&self, method: &str, body: impl Into<reqwest::Body>) -> TestResponse {
         send(self.request(method).body(body)).await
     }
 
     /// Calls a method with a JSON body.
-    pub async fn json(&self, method: &str, body: Value) -> Answer {
+    pub async fn json(&self, method: &str, body: Value) -> TestResponse {
         self.call(method, body.to_string()).await
     }
 
@@ -84,20 +84,20 @@ impl Setec {
 
     /// Builds a request with setec's required headers and no body.
     pub fn request(&self, method: &str) -> RequestBuilder {
-        self.bare(reqwest::Method::POST, &format!("/api/{method}"))
+        self.bare_request(reqwest::Method::POST, &format!("/api/{method}"))
             .header(CONTENT_TYPE, "application/json")
             .header("Sec-X-Tailscale-No-Browsers", "setec")
     }
 
     /// Builds a request without any headers.
-    pub fn bare(&self, method: reqwest::Method, path: &str) -> RequestBuilder {
+    pub fn bare_request(&self, method: reqwest::Method, path: &str) -> RequestBuilder {
         let call = self.calls.fetch_add(1, Ordering::Relaxed);
         let node = &self.nodes[call % self.nodes.len()];
         self.http.request(method, format!("{node}{path}"))
     }
 }
 
-impl Answer {
+impl TestResponse {
     /// Asserts the status and returns the response.
     ///
     /// # Panics
@@ -139,11 +139,11 @@ impl Answer {
 }
 
 /// Sends a request and reads the whole response.
-pub async fn send(request: RequestBuilder) -> Answer {
+pub async fn send(request: RequestBuilder) -> TestResponse {
     let response = request.send().await.expect("the node responds");
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
     let body = response.bytes().await.expect("a complete response").to_vec();
-    Answer {
+    TestResponse {
         status,
         headers,
         body,

@@ -4,7 +4,7 @@
 
 use crate::{
     Identity, TestCluster,
-    setec::{Answer, Setec, send},
+    setec::{Setec, TestResponse, send},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use rcgen::{CertificateParams, KeyPair};
@@ -21,15 +21,15 @@ pub struct Tailnet {
     /// Has no client certificate, so that only the key authenticates.
     pub http: Setec,
     key: String,
-    minted: Minted,
+    minted: IssuedSecrets,
 }
 
 /// The distinct keys and tokens that the API has issued to a group of clients.
 #[derive(Clone, Default)]
-pub struct Minted(Arc<Mutex<Vec<String>>>);
+pub struct IssuedSecrets(Arc<Mutex<Vec<String>>>);
 
 /// A device that can enrol, with its private key.
-pub struct Machine {
+pub struct TestDevice {
     pub name: String,
     key_pair: KeyPair,
 }
@@ -42,7 +42,7 @@ impl Tailnet {
 
     /// A client whose key is created with these options of `conclave keys create-api`.
     pub async fn with_scopes(cluster: &TestCluster, options: &[&str]) -> Self {
-        let minted = Minted::default();
+        let minted = IssuedSecrets::default();
         Self {
             http: Setec::new(cluster, None),
             key: api_key(cluster, &minted, options).await,
@@ -50,8 +50,8 @@ impl Tailnet {
         }
     }
 
-    /// Like [`Self::with_scopes`], but shares this client's [`Minted`] list.
-    pub async fn beside(&self, cluster: &TestCluster, options: &[&str]) -> Self {
+    /// Like [`Self::with_scopes`], but shares this client's [`IssuedSecrets`] list.
+    pub async fn with_new_key(&self, cluster: &TestCluster, options: &[&str]) -> Self {
         self.with(&api_key(cluster, &self.minted, options).await)
     }
 
@@ -82,43 +82,43 @@ impl Tailnet {
     }
 
     /// The keys and tokens issued to this client and its copies.
-    pub fn minted(&self) -> &Minted {
+    pub fn issued_secrets(&self) -> &IssuedSecrets {
         &self.minted
     }
 
     /// Builds a request with the key as the basic auth user name, as Tailscale documents it.
     pub fn request(&self, method: &str, path: &str) -> RequestBuilder {
-        self.bare(method, path).basic_auth(&self.key, Some(""))
+        self.bare_request(method, path).basic_auth(&self.key, Some(""))
     }
 
     /// Builds a request without any headers.
-    pub fn bare(&self, method: &str, path: &str) -> RequestBuilder {
+    pub fn bare_request(&self, method: &str, path: &str) -> RequestBuilder {
         let method = Method::from_bytes(method.as_bytes()).expect("a method");
-        self.http.bare(method, &format!("/api/v2/{path}"))
+        self.http.bare_request(method, &format!("/api/v2/{path}"))
     }
 
-    pub async fn get(&self, path: &str) -> Answer {
+    pub async fn get(&self, path: &str) -> TestResponse {
         send(self.request("GET", path)).await
     }
 
-    pub async fn delete(&self, path: &str) -> Answer {
+    pub async fn delete(&self, path: &str) -> TestResponse {
         send(self.request("DELETE", path)).await
     }
 
-    pub async fn post(&self, path: &str, body: Value) -> Answer {
+    pub async fn post(&self, path: &str, body: Value) -> TestResponse {
         self.send_body("POST", path, body.to_string()).await
     }
 
-    pub async fn put(&self, path: &str, body: Value) -> Answer {
+    pub async fn put(&self, path: &str, body: Value) -> TestResponse {
         self.send_body("PUT", path, body.to_string()).await
     }
 
-    pub async fn send_body(&self, method: &str, path: &str, body: impl Into<Vec<u8>>) -> Answer {
+    pub async fn send_body(&self, method: &str, path: &str, body: impl Into<Vec<u8>>) -> TestResponse {
         let request = self
             .request(method, path)
             .header(CONTENT_TYPE, "application/json");
         let answer = send(request.body(body.into())).await;
-        self.minted.note(&answer);
+        self.minted.collect_from(&answer);
         answer
     }
 
@@ -131,36 +131,36 @@ impl Tailnet {
     /// A client with an access token that has all of this OAuth client's scopes.
     pub async fn token(&self, client: &Value) -> Self {
         let body = format!("client_id={}&client_secret={}", id(client), secret(client));
-        let request = self.bare("POST", "oauth/token");
+        let request = self.bare_request("POST", "oauth/token");
         let request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         let answer = send(request.body(body)).await.expect(200);
-        self.minted.note(&answer);
+        self.minted.collect_from(&answer);
         self.with(answer.json()["access_token"].as_str().expect("a token"))
     }
 
     /// Requests enrolment of a device with this auth key.
-    pub async fn join(&self, key: &str, machine: &Machine) -> Answer {
-        self.ask_to_join(json!({
+    pub async fn join(&self, key: &str, machine: &TestDevice) -> TestResponse {
+        self.send_join(json!({
             "key": key, "csr": machine.request(), "name": machine.name, "kind": "linux",
         }))
         .await
     }
 
-    pub async fn ask_to_join(&self, body: Value) -> Answer {
-        let request = self.http.bare(Method::POST, "/conclave/v1/join");
+    pub async fn send_join(&self, body: Value) -> TestResponse {
+        let request = self.http.bare_request(Method::POST, "/conclave/v1/join");
         send(request.body(body.to_string())).await
     }
 
     /// Sends a join request. Returns `None` if the node is down or dies.
-    pub async fn try_to_join(&self, body: Value) -> Option<Answer> {
+    pub async fn try_to_join(&self, body: Value) -> Option<TestResponse> {
         let request = self
             .http
-            .bare(Method::POST, "/conclave/v1/join")
+            .bare_request(Method::POST, "/conclave/v1/join")
             .body(body.to_string());
         let response = request.send().await.ok()?;
         let (status, headers) = (response.status().as_u16(), response.headers().clone());
         let body = response.bytes().await.ok()?.to_vec();
-        Some(Answer {
+        Some(TestResponse {
             status,
             headers,
             body,
@@ -174,13 +174,13 @@ impl Tailnet {
     }
 }
 
-impl Minted {
+impl IssuedSecrets {
     /// All keys and tokens collected so far.
     pub fn all(&self) -> Vec<String> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn note(&self, answer: &Answer) {
+    fn collect_from(&self, answer: &TestResponse) {
         let Ok(said) = serde_json::from_slice::<Value>(&answer.body) else {
             return;
         };
@@ -199,7 +199,7 @@ impl Minted {
     }
 }
 
-impl Machine {
+impl TestDevice {
     /// A device with a new key pair.
     pub fn new(name: &str) -> Self {
         Self {
@@ -209,7 +209,7 @@ impl Machine {
     }
 
     /// A device with the same name and a new key pair.
-    pub fn with_another_key(&self) -> Self {
+    pub fn with_new_key_pair(&self) -> Self {
         Self::new(&self.name)
     }
 
@@ -220,7 +220,7 @@ impl Machine {
     }
 
     /// Writes the certificate from a join response and the device's key to files.
-    pub fn identity(&self, cluster: &TestCluster, joined: &Answer) -> Identity {
+    pub fn identity(&self, cluster: &TestCluster, joined: &TestResponse) -> Identity {
         let joined = joined.json();
         let file = |ending: &str| {
             let id = joined["device"].as_str().expect("an id");
@@ -251,7 +251,7 @@ pub fn secret(shown: &Value) -> &str {
 
 /// Asserts an error in Tailscale's format that contains `words` and no key.
 #[track_caller]
-pub fn refused(answer: &Answer, status: u16, words: &str) {
+pub fn assert_error(answer: &TestResponse, status: u16, words: &str) {
     let text = answer.text();
     assert_eq!(answer.status, status, "{text}");
     assert_eq!(answer.header("content-type"), "application/json", "{text}");
@@ -268,7 +268,7 @@ pub fn basic(user: &str, password: &str) -> String {
     format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
 }
 
-async fn api_key(cluster: &TestCluster, minted: &Minted, options: &[&str]) -> String {
+async fn api_key(cluster: &TestCluster, minted: &IssuedSecrets, options: &[&str]) -> String {
     let arguments = [&["--json", "keys", "create-api"], options].concat();
     let made: Value = serde_json::from_str(&cluster.succeed(&arguments)).expect("JSON");
     minted.add(secret(&made));

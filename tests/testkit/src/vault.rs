@@ -2,7 +2,7 @@
 
 use crate::{
     TestCluster,
-    setec::{Answer, Setec, send},
+    setec::{Setec, TestResponse, send},
 };
 use reqwest::{Method, RequestBuilder, header::CONTENT_TYPE};
 use serde_json::{Value, json};
@@ -18,11 +18,11 @@ impl Vault {
     /// A client with the root token.
     pub fn root(cluster: &TestCluster) -> Self {
         let token = cluster.layout().root_token().expect("a root token");
-        Self::holding(cluster, &token)
+        Self::with_token(cluster, &token)
     }
 
     /// A client with this token.
-    pub fn holding(cluster: &TestCluster, token: &str) -> Self {
+    pub fn with_token(cluster: &TestCluster, token: &str) -> Self {
         Self {
             // No client certificate, so that only the token authenticates.
             http: Setec::new(cluster, None),
@@ -52,14 +52,14 @@ impl Vault {
     }
 
     /// Creates a token with these parameters. Returns a client that uses it, and its accessor.
-    pub async fn create(&self, wanted: Value) -> (Self, String) {
+    pub async fn create_token(&self, wanted: Value) -> (Self, String) {
         let answer = self.post("auth/token/create", wanted).await.expect(200).json();
         let said = |field: &str| answer["auth"][field].as_str().expect("a text").to_owned();
         (self.with(&said("client_token")), said("accessor"))
     }
 
     /// Writes a policy.
-    pub async fn policy(&self, name: &str, text: &str) {
+    pub async fn write_policy(&self, name: &str, text: &str) {
         let path = format!("sys/policies/acl/{name}");
         self.post(&path, json!({ "policy": text })).await.expect(204);
     }
@@ -73,22 +73,22 @@ impl Vault {
     /// Builds a request below `/v1/` without a token.
     pub fn without_token(&self, method: &str, path: &str) -> RequestBuilder {
         let method = Method::from_bytes(method.as_bytes()).expect("a method");
-        self.http.bare(method, &format!("/v1/{path}"))
+        self.http.bare_request(method, &format!("/v1/{path}"))
     }
 
-    pub async fn get(&self, path: &str) -> Answer {
+    pub async fn get(&self, path: &str) -> TestResponse {
         send(self.request("GET", path)).await
     }
 
-    pub async fn delete(&self, path: &str) -> Answer {
+    pub async fn delete(&self, path: &str) -> TestResponse {
         send(self.request("DELETE", path)).await
     }
 
-    pub async fn post(&self, path: &str, body: Value) -> Answer {
+    pub async fn post(&self, path: &str, body: Value) -> TestResponse {
         send(self.request("POST", path).body(body.to_string())).await
     }
 
-    pub async fn patch(&self, path: &str, body: Value) -> Answer {
+    pub async fn patch(&self, path: &str, body: Value) -> TestResponse {
         let request = self.request("PATCH", path).body(body.to_string());
         send(request.header(CONTENT_TYPE, "application/merge-patch+json")).await
     }

@@ -17,9 +17,9 @@ const REMARK: &str = "qzx-marked-remark";
 /// A secret type. It occurs in the product, but must not be stored in plaintext.
 const KIND: &str = "database_credentials";
 /// An expiry time, in the format of the Python SDK.
-const END: &str = "2097-02-03T04:05:06.789012";
+const EXPIRY: &str = "2097-02-03T04:05:06.789012";
 
-pub const MARKS: [&str; 9] = [
+pub const MARKERS: [&str; 9] = [
     PROJECT,
     FOLDER,
     TITLE,
@@ -28,7 +28,7 @@ pub const MARKS: [&str; 9] = [
     TAG,
     REMARK,
     KIND,
-    END,
+    EXPIRY,
 ];
 
 /// Creates, reads, updates and deletes secrets. Returns the API keys that were issued.
@@ -49,7 +49,7 @@ pub async fn workload(cluster: &TestCluster, http: &reqwest::Client) -> Vec<Stri
         let request = http
             .request(method.clone(), address)
             .header("x-auth-token", &*key.secret_key);
-        let (status, text) = requests::answer(request.body(body.to_string()).send().await).await;
+        let (status, text) = requests::status_and_body(request.body(body.to_string()).send().await).await;
         assert!(status.is_success(), "{method} {path}: {text}");
         serde_json::from_str::<Value>(&text).unwrap_or_default()
     };
@@ -71,7 +71,7 @@ pub async fn workload(cluster: &TestCluster, http: &reqwest::Client) -> Vec<Stri
     let version = json!({"data": STANDARD.encode(login.to_string()), "description": REMARK});
     let versions = format!("{secret}/versions");
     ask(post, &versions, version).await;
-    let ends = json!({"ephemeral_properties": {"expires_at": END, "action": "disable"}});
+    let ends = json!({"ephemeral_properties": {"expires_at": EXPIRY, "action": "disable"}});
     ask(patch.clone(), &format!("{versions}/1"), ends).await;
     let renamed = json!({"name": RENAMED, "description": format!("{DESCRIPTION} too")});
     ask(patch, &secret, renamed).await;

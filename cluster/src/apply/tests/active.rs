@@ -5,8 +5,8 @@ use super::fixtures::*;
 use crate::{
     apply::FETCH,
     command::{
-        Activation, Command, Done, Operation, Outcome, Precondition, Put, Refusal, Refusing, SameValue,
-        VersionChange, Which,
+        Activation, AuditedDenial, Command, Operation, Outcome, Precondition, Put, SameValue, StepRejection,
+        StepResult, VersionChange, VersionRef,
     },
     model::{Action, OutcomeKind, SecretSettings},
 };
@@ -21,13 +21,13 @@ fn change(numbers: &[u32], change: VersionChange) -> Operation {
 
 /// Puts as setec does. Returns the version, whether it was stored and whether it is active.
 #[track_caller]
-fn put_as_setec(bench: &mut Bench, value: u8) -> (u32, bool, bool) {
+fn put_as_setec(bench: &mut TestStateMachine, value: u8) -> (u32, bool, bool) {
     let put = Put {
         same_value: SameValue::KeepActiveOrLatest,
         ..put(1, value)
     };
     match bench.run(Operation::Put(put)) {
-        Done::Version {
+        StepResult::Version {
             version,
             stored,
             active,
@@ -43,13 +43,13 @@ fn a_put_activates_after_the_active_version_is_deleted_or_expired() {
     let (expire, destroy) = (
         Operation::SetExpiry {
             at: at(1),
-            which: Which::Active,
+            which: VersionRef::Active,
             expires_ms: 1,
         },
         change(&[1], VersionChange::Destroy),
     );
     for end in [change(&[1], delete), expire, destroy] {
-        let mut bench = Bench::with_newest_rules();
+        let mut bench = TestStateMachine::with_newest_version();
         assert_eq!(put_as_setec(&mut bench, 10), (1, true, true));
         bench.run(end.clone());
         assert_eq!(put_as_setec(&mut bench, 11), (2, true, true), "{end:?}");
@@ -57,11 +57,11 @@ fn a_put_activates_after_the_active_version_is_deleted_or_expired() {
         // An existing version with the same value is activated like a new one.
         bench.run(change(&[2], delete));
         assert_eq!(put_as_setec(&mut bench, 12), (3, false, true));
-        assert_eq!(bench.disclose(at(1), Which::Active).value, sealed(12));
+        assert_eq!(bench.read_secret(at(1), VersionRef::Active).value, ciphertext(12));
         bench.scanned_digest();
     }
     // A version that was disabled on purpose stays the active one.
-    let mut bench = Bench::with_newest_rules();
+    let mut bench = TestStateMachine::with_newest_version();
     put_as_setec(&mut bench, 10);
     bench.run(change(&[1], VersionChange::Disable));
     assert_eq!(put_as_setec(&mut bench, 11), (2, true, false));
@@ -69,7 +69,7 @@ fn a_put_activates_after_the_active_version_is_deleted_or_expired() {
 
 #[test]
 fn unknown_version_numbers_are_skipped() {
-    let mut bench = Bench::with_newest_rules();
+    let mut bench = TestStateMachine::with_newest_version();
     for value in 1..=4 {
         bench.put(put(1, value));
     }
@@ -77,7 +77,7 @@ fn unknown_version_numbers_are_skipped() {
     let undelete = VersionChange::UndeleteFor { lifetime_ms: None };
     let delete = VersionChange::Delete { recoverable_ms: None };
     // The request succeeds, and the audit entry reports no deletion.
-    let recorded = |bench: &Bench| {
+    let recorded = |bench: &TestStateMachine| {
         let page = bench.store.view().audit(&Default::default(), None, 1, true);
         page.unwrap().records[0].1.outcome
     };
@@ -92,7 +92,7 @@ fn unknown_version_numbers_are_skipped() {
     bench.run(change(&[1, 2, 3, 9], undelete));
     let left: Vec<bool> = (1..=4)
         .map(|number| {
-            let disclose = steps(vec![disclose(at(1), Which::Number(version(number)))]);
+            let disclose = steps(vec![read_secret(at(1), VersionRef::Number(version(number)))]);
             matches!(bench.command(&disclose), Outcome::Done(_))
         })
         .collect();
@@ -102,7 +102,7 @@ fn unknown_version_numbers_are_skipped() {
 /// A check-and-set names the version that readers see.
 #[test]
 fn a_put_follows_the_active_version() {
-    let mut bench = Bench::with_newest_rules();
+    let mut bench = TestStateMachine::with_newest_version();
     let after = |active: Option<u32>| -> Command {
         let put = Put {
             create: Some(create(SecretSettings {
@@ -114,7 +114,7 @@ fn a_put_follows_the_active_version() {
         };
         let mut command = steps(vec![Operation::Put(put)]);
         command.steps[0].preconditions = vec![Precondition::ActiveIs {
-            place: place(1),
+            place: name_key(1),
             version: active.map(version),
         }];
         command
@@ -139,12 +139,12 @@ fn a_put_follows_the_active_version() {
     assert!(!is_done(bench.command(&after(None))));
     assert!(is_done(bench.command(&after(Some(4)))));
     // A put without any check-and-set is still rejected.
-    let unchecked = bench.refused(Operation::Put(put(1, 12)));
-    assert_eq!(unchecked, Refusal::CheckAndSetRequired);
+    let unchecked = bench.run_rejected(Operation::Put(put(1, 12)));
+    assert_eq!(unchecked, StepRejection::CheckAndSetRequired);
     // A precondition on another name key is not a check-and-set.
     let mut elsewhere = after(None);
     elsewhere.steps[0].preconditions = vec![Precondition::ActiveIs {
-        place: place(2),
+        place: name_key(2),
         version: None,
     }];
     assert!(!is_done(bench.command(&elsewhere)));
@@ -155,20 +155,20 @@ fn a_put_follows_the_active_version() {
 fn new_features_are_rejected_before_their_version() {
     let mut precondition = steps(vec![Operation::Put(put(1, 10))]);
     precondition.steps[0].preconditions = vec![Precondition::ActiveIs {
-        place: place(1),
+        place: name_key(1),
         version: None,
     }];
     // A denial's audit entry may name any action.
-    let mut refused = steps(vec![Operation::Refuse(Refusing {
-        place: Some(place(1)),
+    let mut refused = steps(vec![Operation::Refuse(AuditedDenial {
+        place: Some(name_key(1)),
         version: None,
         attempts: 1,
     })]);
     let stub = refused.steps[0].audit.as_mut();
     stub.expect("refusals are recorded").action = Action::Revoke;
     for command in [precondition, refused] {
-        let mut bench = Bench::new();
-        bench.raise_rules_to(FETCH - 1);
+        let mut bench = TestStateMachine::new();
+        bench.raise_version_to(FETCH - 1);
         let garbage = crate::command::Proposal {
             command: b"garbage".as_slice().into(),
             ..bench.proposal(&command)
@@ -176,7 +176,7 @@ fn new_features_are_rejected_before_their_version() {
         let known = bench.proposal(&command);
         let outcomes = bench.apply(vec![garbage, known]);
         assert_eq!(outcomes[0], outcomes[1]);
-        bench.raise_rules();
+        bench.raise_to_newest_version();
         let outcome = bench.command(&command);
         assert!(matches!(outcome, Outcome::Done(_)), "{outcome:?}");
     }

@@ -2,10 +2,10 @@
 
 use super::fixtures::*;
 use crate::{
-    apply::{COMMAND_ANSWER_BYTES_MAX, DESCRIPTION_BYTES_MAX, VERSIONS_MAX},
+    apply::{COMMAND_RESPONSE_BYTES_MAX, DESCRIPTION_BYTES_MAX, VERSIONS_MAX},
     command::{
-        Activation, Done, Entry, EntryResponse, Look, Operation, Outcome, Proposal, Put, Refusal, Stamp,
-        VersionChange, Which,
+        Activation, Entry, EntryResponse, MetadataRead, Operation, Outcome, Proposal, Put, Stamp,
+        StepRejection, StepResult, VersionChange, VersionRef,
     },
     state::Table,
 };
@@ -17,14 +17,14 @@ use conclave_raft::{
 const MIB: usize = 1024 * 1024;
 
 /// A secret with a value of 1 MiB.
-fn large(bench: &mut Bench) {
+fn put_large_secret(bench: &mut TestStateMachine) {
     let mut large = put(1, 10);
     large.value.ciphertext = vec![10; MIB].into();
     bench.put(large);
 }
 
 /// Applies an entry and returns its encoded response.
-fn apply(bench: &mut Bench, proposals: Vec<Proposal>, answered: bool) -> Vec<u8> {
+fn apply(bench: &mut TestStateMachine, proposals: Vec<Proposal>, answered: bool) -> Vec<u8> {
     let stamp = Stamp {
         term: TERM,
         time_ms: bench.time_ms,
@@ -43,14 +43,18 @@ fn apply(bench: &mut Bench, proposals: Vec<Proposal>, answered: bool) -> Vec<u8>
 
 #[test]
 fn reads_beyond_the_response_limit_are_served_on_retry() {
-    let (mut leader, mut follower) = (Bench::new(), Bench::new());
-    large(&mut leader);
-    large(&mut follower);
+    let (mut leader, mut follower) = (TestStateMachine::new(), TestStateMachine::new());
+    put_large_secret(&mut leader);
+    put_large_secret(&mut follower);
     let proposals: Vec<Proposal> = (0..40)
-        .map(|_| leader.proposal(&steps(vec![disclose(at(1), Which::Active)])))
+        .map(|_| leader.proposal(&steps(vec![read_secret(at(1), VersionRef::Active)])))
         .collect();
     let answer = apply(&mut leader, proposals.clone(), true);
-    assert!(answer.len() < COMMAND_ANSWER_BYTES_MAX + MIB, "{}", answer.len());
+    assert!(
+        answer.len() < COMMAND_RESPONSE_BYTES_MAX + MIB,
+        "{}",
+        answer.len()
+    );
     let response: EntryResponse = codec::decode(&answer).unwrap();
     assert_eq!(response.outcomes.len(), 40);
     assert_eq!(response.outcomes.iter().flatten().count(), 15);
@@ -62,7 +66,7 @@ fn reads_beyond_the_response_limit_are_served_on_retry() {
     let Outcome::Done(answers) = again else {
         panic!("{again:?}")
     };
-    let Done::Disclosed(disclosed) = &answers[0] else {
+    let StepResult::Disclosed(disclosed) = &answers[0] else {
         panic!("{answers:?}")
     };
     assert_eq!(disclosed.value.ciphertext.len(), MIB);
@@ -71,16 +75,16 @@ fn reads_beyond_the_response_limit_are_served_on_retry() {
 
 #[test]
 fn an_oversized_response_is_rejected_on_every_node() {
-    let (mut leader, mut follower) = (Bench::new(), Bench::new());
-    large(&mut leader);
-    large(&mut follower);
-    let command = steps(vec![disclose(at(1), Which::Active); 20]);
+    let (mut leader, mut follower) = (TestStateMachine::new(), TestStateMachine::new());
+    put_large_secret(&mut leader);
+    put_large_secret(&mut follower);
+    let command = steps(vec![read_secret(at(1), VersionRef::Active); 20]);
     let proposal = leader.proposal(&command);
     let response: EntryResponse = codec::decode(&apply(&mut leader, vec![proposal.clone()], true)).unwrap();
     assert!(matches!(
         response.outcomes[0],
         Some(Outcome::Refused {
-            refusal: Refusal::AnswerTooLarge,
+            refusal: StepRejection::AnswerTooLarge,
             ..
         })
     ));
@@ -90,9 +94,9 @@ fn an_oversized_response_is_rejected_on_every_node() {
 
 #[test]
 fn names_and_metadata_are_bounded() {
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     bench.put(put(1, 10));
-    let mut long = sealed(1);
+    let mut long = ciphertext(1);
     long.ciphertext = vec![1; DESCRIPTION_BYTES_MAX + 1].into();
     let mut with_metadata = put(1, 11);
     with_metadata.metadata = Some(long.clone());
@@ -100,7 +104,7 @@ fn names_and_metadata_are_bounded() {
         Operation::Put(with_metadata),
         Operation::Move {
             at: at(1),
-            to: place(2),
+            to: name_key(2),
             name: long.clone(),
         },
         Operation::Configure {
@@ -109,16 +113,19 @@ fn names_and_metadata_are_bounded() {
             settings: None,
         },
     ] {
-        assert!(matches!(bench.refused(operation), Refusal::Malformed(_)));
+        assert!(matches!(
+            bench.run_rejected(operation),
+            StepRejection::Malformed(_)
+        ));
     }
 }
 
 /// Destroying versions frees a full disk, so it must write little.
 #[test]
 fn rows_of_destroyed_versions_are_small() {
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     for value in 0..20 {
-        let mut metadata = sealed(1);
+        let mut metadata = ciphertext(1);
         metadata.ciphertext = vec![1; DESCRIPTION_BYTES_MAX].into();
         let mut with_metadata = put(1, value);
         with_metadata.metadata = Some(metadata);
@@ -138,11 +145,11 @@ fn rows_of_destroyed_versions_are_small() {
 
 #[test]
 fn a_repeated_metadata_read_reloads_its_versions() {
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     for value in 0..200 {
         bench.put(put(1, value));
     }
-    let proposal = bench.proposal(&steps(vec![Operation::Look(Look::Secret(at(1)))]));
+    let proposal = bench.proposal(&steps(vec![Operation::Look(MetadataRead::Secret(at(1)))]));
     let first = bench.apply(vec![proposal.clone()]).remove(0);
     assert!(first.large_bytes() > 200 * 100);
     let rows = pairs_of(&bench.store, &[Table::Window]);
@@ -156,8 +163,8 @@ fn a_repeated_metadata_read_reloads_its_versions() {
 
 #[test]
 fn a_repeated_fetch_reloads_its_metadata() {
-    let mut bench = Bench::with_newest_rules();
-    let mut metadata = sealed(1);
+    let mut bench = TestStateMachine::with_newest_version();
+    let mut metadata = ciphertext(1);
     metadata.ciphertext = vec![1; DESCRIPTION_BYTES_MAX].into();
     bench.put(Put {
         metadata: Some(metadata.clone()),
@@ -170,7 +177,7 @@ fn a_repeated_fetch_reloads_its_metadata() {
     });
     let fetch = Operation::Fetch {
         at: at(1),
-        which: Which::Active,
+        which: VersionRef::Active,
     };
     let proposal = bench.proposal(&steps(vec![fetch]));
     let first = bench.apply(vec![proposal.clone()]);
@@ -186,9 +193,9 @@ fn a_repeated_fetch_reloads_its_metadata() {
 #[test]
 fn a_repeated_metadata_read_does_not_mix_old_and_new_state() {
     for recoverable_ms in [None, Some(60_000)] {
-        let mut bench = Bench::new();
+        let mut bench = TestStateMachine::new();
         bench.put(put(1, 1));
-        let proposal = bench.proposal(&steps(vec![Operation::Look(Look::Secret(at(1)))]));
+        let proposal = bench.proposal(&steps(vec![Operation::Look(MetadataRead::Secret(at(1)))]));
         bench.apply(vec![proposal.clone()]);
         bench.run(Operation::Delete {
             at: at(1),
@@ -197,7 +204,7 @@ fn a_repeated_metadata_read_does_not_mix_old_and_new_state() {
         let Outcome::Done(answers) = bench.apply(vec![proposal]).remove(0) else {
             panic!("refused")
         };
-        let Done::Secret(seen) = &answers[0] else {
+        let StepResult::Secret(seen) = &answers[0] else {
             panic!("no secret")
         };
         assert_eq!((seen.secret, seen.place, seen.active), (id(1), None, None));
@@ -208,12 +215,12 @@ fn a_repeated_metadata_read_does_not_mix_old_and_new_state() {
 #[test]
 fn a_secret_has_a_bounded_number_of_versions() {
     // Cover both recounting and the stored count.
-    for bench in [Bench::new(), Bench::with_newest_rules()] {
+    for bench in [TestStateMachine::new(), TestStateMachine::with_newest_version()] {
         bound_versions(bench);
     }
 }
 
-fn bound_versions(mut bench: Bench) {
+fn bound_versions(mut bench: TestStateMachine) {
     let mut made = 0;
     while made < VERSIONS_MAX {
         let batch = (VERSIONS_MAX - made).min(2048);
@@ -224,8 +231,8 @@ fn bound_versions(mut bench: Bench) {
         made += batch;
     }
     assert_eq!(bench.secret(1).versions.len(), VERSIONS_MAX as usize);
-    let too_many = Refusal::TooManyVersions { limit: VERSIONS_MAX };
-    assert_eq!(bench.refused(Operation::Put(put(1, 11))), too_many);
+    let too_many = StepRejection::TooManyVersions { limit: VERSIONS_MAX };
+    assert_eq!(bench.run_rejected(Operation::Put(put(1, 11))), too_many);
     // Destroying versions frees capacity.
     bench.run(Operation::ChangeVersions {
         at: at(1),
@@ -236,7 +243,7 @@ fn bound_versions(mut bench: Bench) {
     });
     assert_eq!(bench.put(put(1, 11)), VERSIONS_MAX + 1);
     assert_eq!(bench.put(put(1, 11)), VERSIONS_MAX + 2);
-    assert_eq!(bench.refused(Operation::Put(put(1, 11))), too_many);
+    assert_eq!(bench.run_rejected(Operation::Put(put(1, 11))), too_many);
     // So does a version limit.
     let settings = crate::model::SecretSettings {
         keep_versions: Some(1),
@@ -258,7 +265,7 @@ fn bound_versions(mut bench: Bench) {
 
 #[test]
 fn excess_rows_of_destroyed_versions_are_deleted() {
-    let rows = |mut bench: Bench| {
+    let rows = |mut bench: TestStateMachine| {
         let puts = (0..1030).map(|_| bench.proposal(&steps(vec![Operation::Put(put(1, 10))])));
         let puts = puts.collect();
         bench.apply(puts);
@@ -273,5 +280,11 @@ fn excess_rows_of_destroyed_versions_are_deleted() {
         bench.scanned_digest();
         bench.secret(1).versions.len()
     };
-    assert_eq!((rows(Bench::new()), rows(Bench::with_newest_rules())), (1031, 6));
+    assert_eq!(
+        (
+            rows(TestStateMachine::new()),
+            rows(TestStateMachine::with_newest_version())
+        ),
+        (1031, 6)
+    );
 }

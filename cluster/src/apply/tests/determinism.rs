@@ -15,14 +15,16 @@ fn entries() -> impl Strategy<Value = Vec<(u64, Vec<Command>)>> {
     prop::collection::vec(entry, 1..40)
 }
 
-fn fill(bench: &mut Bench, entries: &[(u64, Vec<Command>)]) {
+fn fill(bench: &mut TestStateMachine, entries: &[(u64, Vec<Command>)]) {
     for (pause_ms, commands) in entries {
         bench.time_ms += pause_ms;
         if commands.is_empty() {
             bench.apply_payload(CommittedPayload::Blank);
         } else {
             let sealed_at_index = bench.index - 1;
-            let commands = commands.iter().map(|command| sealed_at(sealed_at_index, command));
+            let commands = commands
+                .iter()
+                .map(|command| encrypted_at(sealed_at_index, command));
             let proposals = commands.map(|command| bench.proposal(&command)).collect();
             bench.apply(proposals);
         }
@@ -34,12 +36,12 @@ proptest! {
 
     #[test]
     fn the_same_entries_give_the_same_pairs(entries in entries(), cuts in prop::collection::vec(1_usize..9, 1..5), install_at in 0_usize..40) {
-        let mut one_by_one = Bench::with_newest_rules();
+        let mut one_by_one = TestStateMachine::with_newest_version();
         fill(&mut one_by_one, &entries);
         one_by_one.scanned_digest();
 
         // The same log in runs of other lengths, with a snapshot installed midway.
-        let mut other = Bench::new();
+        let mut other = TestStateMachine::new();
         let mut log = one_by_one.log.clone().into_iter();
         let mut applied = 0;
         let mut cuts = cuts.into_iter().cycle();
@@ -54,7 +56,7 @@ proptest! {
             applied += run.len();
             other.store.apply(run).unwrap();
             if (before..applied).contains(&install_at) {
-                let successor = Bench::new();
+                let successor = TestStateMachine::new();
                 let checkpoint = other.store.checkpoint(other.directory.path().join("checkpoint")).unwrap();
                 successor.store.install(checkpoint).unwrap();
                 other = successor;
@@ -68,7 +70,7 @@ proptest! {
 /// A replica that applies in a different order diverges, and the digest shows it.
 #[test]
 fn the_digest_catches_random_apply_order() {
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     for _ in 0..20 {
         let proposals = (0..8)
             .map(|value| bench.proposal(&steps(vec![crate::command::Operation::Put(put(1, value))])))
@@ -91,7 +93,7 @@ fn the_digest_catches_random_apply_order() {
 
 #[test]
 fn a_digest_tells_two_states_apart() {
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     bench.put(put(1, 10));
     let directory = tempfile::tempdir().unwrap();
     let replica = Store::open(directory.path()).unwrap();

@@ -2,10 +2,10 @@
 //! an upgrade, and must reach the same state as the others.
 
 use super::{
-    fixtures::{Bench, sealed_at, steps},
+    fixtures::{TestStateMachine, encrypted_at, steps},
     model::commands,
 };
-use crate::{apply::NEWEST_RULES, command::Operation};
+use crate::{apply::NEWEST_STATE_MACHINE_VERSION, command::Operation};
 use conclave_raft::{codec, state_machine::CommittedPayload};
 use proptest::{prelude::*, strategy::ValueTree, test_runner::TestRunner};
 use std::{env, fs, iter};
@@ -24,7 +24,7 @@ const LOGS: [(u32, &[u8]); 2] = [
 fn a_log_of_older_versions_gives_the_same_state() {
     for (rules, log) in LOGS {
         let log: Vec<(Vec<u8>, [u8; 32])> = codec::decode(log).unwrap();
-        let mut bench = Bench::new();
+        let mut bench = TestStateMachine::new();
         for (position, (payload, digest)) in log.into_iter().enumerate() {
             bench.apply_payload(CommittedPayload::Proposal(payload.into()));
             let now = bench.store.view().running_digest().unwrap();
@@ -37,20 +37,20 @@ fn a_log_of_older_versions_gives_the_same_state() {
 /// Generates such a log. Run it before adding a version; `CONCLAVE_WRITE_LOG` names the file.
 #[test]
 #[ignore = "generates a fixture; needs CONCLAVE_WRITE_LOG"]
-fn a_log_is_written_where_that_is_asked_for() {
+fn write_log_fixture_on_request() {
     let path = env::var_os("CONCLAVE_WRITE_LOG").expect("CONCLAVE_WRITE_LOG names the file to write");
     let mut runner = TestRunner::deterministic();
     let pauses = prop_oneof![4 => 0_u64..50, 1 => Just(61_000)];
     let entries = (pauses, prop::collection::vec(commands(), 1..6));
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     let mut log: Vec<(Vec<u8>, [u8; 32])> = Vec::new();
-    for version in 1..=NEWEST_RULES {
+    for version in 1..=NEWEST_STATE_MACHINE_VERSION {
         let raised = (0, vec![steps(vec![Operation::RaiseRules { version }])]);
         let random = (0..ENTRIES).map(|_| entries.new_tree(&mut runner).unwrap().current());
         for (pause_ms, commands) in iter::once(raised).chain(random) {
             bench.time_ms += pause_ms;
             let made_at = bench.index - 1;
-            let commands = commands.iter().map(|command| sealed_at(made_at, command));
+            let commands = commands.iter().map(|command| encrypted_at(made_at, command));
             let proposals = commands.map(|command| bench.proposal(&command)).collect();
             let payload = bench.payload(proposals);
             bench.apply_payload(payload.clone());

@@ -1,16 +1,17 @@
 //! Test fixtures: a state machine in a temporary directory, and builders for its commands.
 
 use crate::{
-    apply::{NEWEST_RULES, action},
+    apply::{NEWEST_STATE_MACHINE_VERSION, action},
     command::{
-        Activation, Command, Create, Disclosed, Done, Entry, EntryResponse, Expected, Grant, NumberChoice,
-        Operation, Outcome, Proposal, Put, Refusal, SameValue, SecretView, Stamp, Step, VersionView, Which,
+        Activation, Command, Create, Entry, EntryResponse, Grant, NumberChoice, Operation, Outcome, Proposal,
+        Put, SameValue, SecretRead, SecretRef, SecretView, Stamp, Step, StepRejection, StepResult,
+        VersionRef, VersionView,
     },
     model::{
-        Action, AuditStub, LeaseId, NumberRanges, Place, ProposalId, Sealed, SecretId, SecretRecord,
-        SecretSettings, Token, ValueDigest, ValueId, Version, VersionRecord, VersionState,
+        Action, AuditStub, Ciphertext, LeaseId, NameHmac, NameKey, NumberRanges, ProposalId, SecretId,
+        SecretRecord, SecretSettings, ValueDigest, ValueId, Version, VersionRecord, VersionState,
     },
-    state::{InlineSecret, PlaceRow, Rows, Store, Table, VersionCount, keys},
+    state::{InlineSecret, NameKeyRow, Rows, Store, Table, VersionCount, keys},
 };
 use bytes::Bytes;
 use conclave_raft::{
@@ -24,7 +25,7 @@ use tempfile::TempDir;
 pub(crate) const TERM: u64 = 3;
 
 /// One node's state machine, which the test feeds directly.
-pub(crate) struct Bench {
+pub(crate) struct TestStateMachine {
     pub(crate) directory: TempDir,
     pub(crate) store: Store,
     /// The index of the next entry.
@@ -36,7 +37,7 @@ pub(crate) struct Bench {
     proposals: u128,
 }
 
-impl Bench {
+impl TestStateMachine {
     pub(crate) fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let store = Store::open(&directory.path().join("state")).unwrap();
@@ -51,19 +52,19 @@ impl Bench {
     }
 
     /// A state machine at the newest version.
-    pub(crate) fn with_newest_rules() -> Self {
+    pub(crate) fn with_newest_version() -> Self {
         let mut bench = Self::new();
-        bench.raise_rules();
+        bench.raise_to_newest_version();
         bench
     }
 
     /// Raises the state machine version to the newest.
-    pub(crate) fn raise_rules(&mut self) {
-        self.raise_rules_to(NEWEST_RULES);
+    pub(crate) fn raise_to_newest_version(&mut self) {
+        self.raise_version_to(NEWEST_STATE_MACHINE_VERSION);
     }
 
     /// Raises the state machine version to `rules`.
-    pub(crate) fn raise_rules_to(&mut self, rules: u32) {
+    pub(crate) fn raise_version_to(&mut self, rules: u32) {
         for version in self.store.view().meta().rules_version + 1..=rules {
             self.run(Operation::RaiseRules { version });
         }
@@ -128,8 +129,11 @@ impl Bench {
     /// Checks that poll results, cached or not, match the rows.
     fn check_active_versions(&self) {
         let view = self.store.view();
-        for place in (0..10).map(place) {
-            let secret = view.place(&place).unwrap().and_then(|place| place.secret);
+        for place in (0..10).map(name_key) {
+            let secret = view
+                .name_key_record(&place)
+                .unwrap()
+                .and_then(|place| place.secret);
             let active = secret.and_then(|secret| {
                 let number = view.secret(&secret).unwrap()?.active?;
                 let version = view.version(&secret, number).unwrap()?;
@@ -149,7 +153,7 @@ impl Bench {
 
     /// Applies a single operation, which must succeed.
     #[track_caller]
-    pub(crate) fn run(&mut self, operation: Operation) -> Done {
+    pub(crate) fn run(&mut self, operation: Operation) -> StepResult {
         match self.command(&steps(vec![operation])) {
             Outcome::Done(mut answers) => answers.remove(0),
             Outcome::Refused { refusal, .. } => panic!("refused: {refusal}"),
@@ -158,7 +162,7 @@ impl Bench {
 
     /// Applies a single operation, which must be rejected.
     #[track_caller]
-    pub(crate) fn refused(&mut self, operation: Operation) -> Refusal {
+    pub(crate) fn run_rejected(&mut self, operation: Operation) -> StepRejection {
         let before = self.secret_pairs();
         match self.command(&steps(vec![operation])) {
             Outcome::Done(answers) => panic!("done: {answers:?}"),
@@ -170,13 +174,13 @@ impl Bench {
     }
 
     #[track_caller]
-    pub(crate) fn disclose(&mut self, at: Expected, which: Which) -> Disclosed {
+    pub(crate) fn read_secret(&mut self, at: SecretRef, which: VersionRef) -> SecretRead {
         match self.run(Operation::Disclose {
             at,
             which,
             unless_active_is: None,
         }) {
-            Done::Disclosed(disclosed) => *disclosed,
+            StepResult::Disclosed(disclosed) => *disclosed,
             other => panic!("{other:?}"),
         }
     }
@@ -184,7 +188,7 @@ impl Bench {
     #[track_caller]
     pub(crate) fn put(&mut self, put: Put) -> u32 {
         match self.run(Operation::Put(put)) {
-            Done::Version { version, .. } => version.get(),
+            StepResult::Version { version, .. } => version.get(),
             other => panic!("{other:?}"),
         }
     }
@@ -213,19 +217,19 @@ impl Bench {
     }
 
     /// Checks that the inline fields in name key rows match the other rows.
-    fn check_residents(&self) {
+    fn check_inline_secrets(&self) {
         let view = self.store.view();
         for (_, key, _) in pairs_of(&self.store, &[Table::Place]) {
-            let place = Place::from_key(key[..].try_into().unwrap());
-            let row = PlaceRow::of(&*view, place).unwrap();
-            let Some(resident) = row.resident(&*view).unwrap() else {
+            let place = NameKey::from_key(key[..].try_into().unwrap());
+            let row = NameKeyRow::load(&*view, place).unwrap();
+            let Some(resident) = row.inline_secret(&*view).unwrap() else {
                 continue;
             };
             let id = row.record.secret.expect("it goes with the secret");
             let record = view.secret(&id).unwrap().unwrap();
             assert_eq!((record.place, record.active), (Some(place), resident.active));
             let stored: SecretRecord = view.get(Table::Secret, &id.0).unwrap().unwrap();
-            assert!(InlineSecret::completes(&stored, &record));
+            assert!(InlineSecret::other_fields_match(&stored, &record));
             for (number, copy) in &resident.versions {
                 assert_eq!(view.version(&id, *number).unwrap().as_ref(), Some(copy));
             }
@@ -259,22 +263,22 @@ impl Bench {
             let secret = self.store.view().secret(&SecretId(id[..].try_into().unwrap()));
             let secret = secret.unwrap().expect("it goes with the secret");
             let keep = secret.settings.keep_versions.expect("the version limit holds");
-            let highest_gone = secret.used.from_highest(keep + 1);
+            let highest_gone = secret.used.nth_highest(keep + 1);
             for (_, key, _) in versions.iter().filter(|(_, key, _)| key.starts_with(&id)) {
                 let number = keys::version_of_key(key);
                 assert!(number > highest_gone || number == secret.active);
             }
         }
-        self.check_residents();
+        self.check_inline_secrets();
         let digest = self.store.view().scan_digest(None, || true).unwrap().unwrap();
         assert_eq!(digest.scanned, digest.running);
         digest.scanned
     }
 }
 
-/// Reads any bytes as a record: see [`conclave_fuzz::read_alike`].
+/// Reads any bytes as a record: see [`conclave_fuzz::check_round_trip`].
 pub(crate) fn read<T: Serialize + DeserializeOwned>(input: &[u8]) -> Option<T> {
-    conclave_fuzz::read_alike(input, codec::decode::<T>, codec::encode::<T>)
+    conclave_fuzz::check_round_trip(input, codec::decode::<T>, codec::encode::<T>)
 }
 
 pub(crate) fn pairs_of(store: &Store, tables: &[Table]) -> Vec<(Table, Vec<u8>, Vec<u8>)> {
@@ -293,16 +297,16 @@ pub(crate) fn id(byte: u8) -> SecretId {
     SecretId([byte; 16])
 }
 
-pub(crate) fn place(byte: u8) -> Place {
-    Place {
-        namespace: Token([1; 16]),
-        store: Token([2; 16]),
-        name: Token([byte; 16]),
+pub(crate) fn name_key(byte: u8) -> NameKey {
+    NameKey {
+        namespace: NameHmac([1; 16]),
+        store: NameHmac([2; 16]),
+        name: NameHmac([byte; 16]),
     }
 }
 
-pub(crate) fn at(byte: u8) -> Expected {
-    Expected::At(place(byte))
+pub(crate) fn at(byte: u8) -> SecretRef {
+    SecretRef::At(name_key(byte))
 }
 
 pub(crate) fn version(number: u32) -> Version {
@@ -310,8 +314,8 @@ pub(crate) fn version(number: u32) -> Version {
 }
 
 /// A ciphertext identified by one byte.
-pub(crate) fn sealed(byte: u8) -> Sealed {
-    Sealed {
+pub(crate) fn ciphertext(byte: u8) -> Ciphertext {
+    Ciphertext {
         key_term: 1,
         value_id: ValueId([byte; 16]),
         nonce: [byte; 24],
@@ -328,7 +332,7 @@ pub(crate) fn digest(byte: u8) -> ValueDigest {
 
 pub(crate) fn create(settings: SecretSettings) -> Create {
     Create {
-        name: sealed(200),
+        name: ciphertext(200),
         metadata: None,
         settings,
     }
@@ -337,14 +341,14 @@ pub(crate) fn create(settings: SecretSettings) -> Create {
 /// A put of `value` for the secret and name key identified by `secret`. It creates the secret if needed.
 pub(crate) fn put(secret: u8, value: u8) -> Put {
     Put {
-        place: place(secret),
+        place: name_key(secret),
         secret: id(secret),
         create: Some(create(SecretSettings::default())),
         number: NumberChoice::Next,
         activation: Activation::WhenNoneActive,
         same_value: SameValue::Store,
         check_and_set: None,
-        value: sealed(value),
+        value: ciphertext(value),
         digest: digest(value),
         metadata: None,
         lifetime_ms: None,
@@ -358,25 +362,25 @@ pub(crate) fn lease(byte: u8) -> LeaseId {
 }
 
 /// The store of every lease here.
-pub(crate) const LEASES: Token = Token([6; 16]);
+pub(crate) const LEASES: NameHmac = NameHmac([6; 16]);
 
 /// A lease without an expiry, encrypted at the start of the log.
 pub(crate) fn grant(byte: u8) -> Grant {
     Grant {
         lease: lease(byte),
         store: LEASES,
-        handle: Token([byte; 16]),
+        handle: NameHmac([byte; 16]),
         parent: None,
         lifetime_ms: None,
         last_ms: None,
         uses: None,
-        content: sealed(byte),
+        content: ciphertext(byte),
         sealed_at_index: 0,
     }
 }
 
 /// The command with its grants' `sealed_at_index` set to `index`.
-pub(crate) fn sealed_at(index: u64, command: &Command) -> Command {
+pub(crate) fn encrypted_at(index: u64, command: &Command) -> Command {
     let mut command = command.clone();
     for step in command.guards.iter_mut().chain(&mut command.steps) {
         if let Operation::Grant(grant) = &mut step.operation {
@@ -389,9 +393,9 @@ pub(crate) fn sealed_at(index: u64, command: &Command) -> Command {
 pub(crate) fn stub(action: Action) -> AuditStub {
     AuditStub {
         action,
-        principal: Token([9; 16]),
+        principal: NameHmac([9; 16]),
         commitment: [8; 32],
-        sealed: sealed(7),
+        sealed: ciphertext(7),
     }
 }
 
@@ -403,7 +407,7 @@ pub(crate) fn step(operation: Operation) -> Step {
             | Operation::KeepRoots
             | Operation::MapPlaces
     );
-    let action = action::fitting(&operation)[0];
+    let action = action::allowed_actions(&operation)[0];
     Step {
         preconditions: Vec::new(),
         operation,
@@ -418,7 +422,7 @@ pub(crate) fn steps(operations: Vec<Operation>) -> Command {
     }
 }
 
-pub(crate) fn disclose(at: Expected, which: Which) -> Operation {
+pub(crate) fn read_secret(at: SecretRef, which: VersionRef) -> Operation {
     Operation::Disclose {
         at,
         which,
@@ -450,7 +454,7 @@ pub(crate) fn secret_using(numbers: &[u32]) -> SecretRecord {
     numbers.iter().for_each(|&number| used.insert(version(number)));
     SecretRecord {
         place: None,
-        name: sealed(0),
+        name: ciphertext(0),
         metadata: None,
         settings: SecretSettings::default(),
         made_ms: 0,

@@ -3,15 +3,15 @@
 
 use super::{fixtures::*, model::commands};
 use crate::{
-    apply::NEWEST_RULES,
+    apply::NEWEST_STATE_MACHINE_VERSION,
     command::{
-        AtAuditLimit, AuditRetention, Command, Entry, EntryResponse, Expected, Grant, Look, Operation,
-        Outcome, Proposal, Refusing, SealedPart, Stamp, VersionChange, Which,
+        AuditLimitAction, AuditRetention, AuditedDenial, CiphertextPart, Command, Entry, EntryResponse,
+        Grant, MetadataRead, Operation, Outcome, Proposal, SecretRef, Stamp, VersionChange, VersionRef,
     },
     model::{
-        AuditKey, AuditRecord, LeaseRecord, PlaceRecord, ProposalId, SecretRecord, Version, VersionRecord,
+        AuditKey, AuditRecord, LeaseRecord, NameKeyRecord, ProposalId, SecretRecord, Version, VersionRecord,
     },
-    state::{InlineSecret, JoinTimes, LeaseMeta, Meta, PlaceRow, StoredValue, WindowRow, keys},
+    state::{InlineSecret, JoinTimes, LeaseMeta, Meta, NameKeyRow, StoredValue, WindowRow, keys},
 };
 use conclave_fuzz::{explore, golden, in_bounded_memory};
 use conclave_raft::{codec, identity::RaftId, state_machine::CommittedPayload};
@@ -24,12 +24,12 @@ fn rows() {
     explore!("rows", golden(include_str!("golden.txt")), |input: &[u8]| {
         read::<Meta>(input);
         read::<JoinTimes>(input);
-        read::<PlaceRecord>(input);
+        read::<NameKeyRecord>(input);
         read::<InlineSecret>(input);
-        if let Ok(place) = PlaceRow::decode(input) {
+        if let Ok(place) = NameKeyRow::decode(input) {
             let mut again = Vec::new();
             place.encode_into(&mut again);
-            assert!(PlaceRow::decode(&again).unwrap() == place);
+            assert!(NameKeyRow::decode(&again).unwrap() == place);
         }
         read::<SecretRecord>(input);
         read::<VersionRecord>(input);
@@ -53,7 +53,7 @@ fn rows() {
 /// Any command, applied to a state with every kind of record.
 #[test]
 fn any_command() {
-    let bench = AssertUnwindSafe(furnished());
+    let bench = AssertUnwindSafe(populated_state());
     explore!("any_command", command_seeds(), move |input: &[u8]| {
         read::<Command>(input);
         let bench = &*bench;
@@ -69,7 +69,7 @@ fn any_command() {
                 command: input.to_vec().into(),
             }],
         };
-        let response = answered(bench, codec::encode(&entry), input.len());
+        let response = dry_run_twice(bench, codec::encode(&entry), input.len());
         assert_eq!(response.outcomes.len(), 1);
     });
 }
@@ -77,7 +77,7 @@ fn any_command() {
 /// Any entry, including its stamp and proposal IDs.
 #[test]
 fn any_entry() {
-    let bench = AssertUnwindSafe(furnished());
+    let bench = AssertUnwindSafe(populated_state());
     let seeds = command_seeds().into_iter().map(|command| {
         let proposal = Proposal {
             id: ProposalId([200; 16]),
@@ -96,14 +96,14 @@ fn any_entry() {
     });
     explore!("any_entry", seeds, move |input: &[u8]| {
         let proposals = read::<Entry>(input).map(|entry| entry.proposals.len());
-        let response = answered(&bench, input.to_vec(), input.len());
+        let response = dry_run_twice(&bench, input.to_vec(), input.len());
         // An undecodable entry has a single rejection.
         assert_eq!(response.outcomes.len(), proposals.unwrap_or(1));
     });
 }
 
 /// Applies an entry twice as a dry run, and checks that both results are equal.
-fn answered(bench: &Bench, payload: Vec<u8>, input_bytes: usize) -> EntryResponse {
+fn dry_run_twice(bench: &TestStateMachine, payload: Vec<u8>, input_bytes: usize) -> EntryResponse {
     let entry = bench.committed(CommittedPayload::Proposal(payload.into()));
     let state = || {
         let state = bench.store.apply_without_writing();
@@ -120,8 +120,8 @@ fn answered(bench: &Bench, payload: Vec<u8>, input_bytes: usize) -> EntryRespons
 }
 
 /// A state with live, soft-deleted and destroyed secrets, versions in every state, and stored outcomes.
-fn furnished() -> Bench {
-    let mut bench = Bench::with_newest_rules();
+fn populated_state() -> TestStateMachine {
+    let mut bench = TestStateMachine::with_newest_version();
     for (secret, value) in [(1, 1), (1, 2), (1, 3), (1, 4), (2, 1), (3, 1), (4, 1)] {
         bench.put(put(secret, value));
     }
@@ -130,10 +130,10 @@ fn furnished() -> Bench {
         (3, VersionChange::Delete { recoverable_ms: None }),
         (4, VersionChange::Destroy),
     ] {
-        bench.run(changed(number, change));
+        bench.run(change_version(number, change));
     }
-    bench.run(deleted(3, Some(3_600_000)));
-    bench.run(deleted(4, None));
+    bench.run(delete_secret(3, Some(3_600_000)));
+    bench.run(delete_secret(4, None));
     // Leases that are valid, children, nearly used up, revoked or released.
     for (byte, parent, uses) in [
         (1, None, None),
@@ -156,7 +156,7 @@ fn furnished() -> Bench {
     bench
 }
 
-fn changed(number: u32, change: VersionChange) -> Operation {
+fn change_version(number: u32, change: VersionChange) -> Operation {
     Operation::ChangeVersions {
         at: at(1),
         versions: vec![version(number)],
@@ -166,7 +166,7 @@ fn changed(number: u32, change: VersionChange) -> Operation {
     }
 }
 
-fn deleted(secret: u8, recoverable_ms: Option<u64>) -> Operation {
+fn delete_secret(secret: u8, recoverable_ms: Option<u64>) -> Operation {
     Operation::Delete {
         at: at(secret),
         recoverable_ms,
@@ -177,7 +177,7 @@ fn deleted(secret: u8, recoverable_ms: Option<u64>) -> Operation {
 fn command_seeds() -> Vec<Vec<u8>> {
     let kinds = [
         Operation::Create {
-            place: place(9),
+            place: name_key(9),
             secret: id(9),
             create: create(Default::default()),
         },
@@ -187,20 +187,20 @@ fn command_seeds() -> Vec<Vec<u8>> {
             at: at(1),
             version: version(1),
         },
-        changed(1, VersionChange::Undelete),
-        deleted(1, Some(1)),
+        change_version(1, VersionChange::Undelete),
+        delete_secret(1, Some(1)),
         Operation::Restore {
             secret: id(3),
-            place: place(3),
+            place: name_key(3),
         },
         Operation::Move {
-            at: Expected::Id(id(2)),
-            to: place(8),
-            name: sealed(1),
+            at: SecretRef::Id(id(2)),
+            to: name_key(8),
+            name: ciphertext(1),
         },
         Operation::Configure {
             at: at(1),
-            metadata: Some(sealed(2)),
+            metadata: Some(ciphertext(2)),
             settings: Some(Default::default()),
         },
         Operation::ConfigureVersion {
@@ -211,32 +211,32 @@ fn command_seeds() -> Vec<Vec<u8>> {
             disclosures_left: Some(Some(1)),
             on_end: None,
         },
-        disclose(at(1), Which::Latest),
-        Operation::Look(Look::Secret(at(1))),
-        Operation::Look(Look::Several { looks: 3 }),
-        Operation::Refuse(Refusing {
-            place: Some(place(1)),
+        read_secret(at(1), VersionRef::Latest),
+        Operation::Look(MetadataRead::Secret(at(1))),
+        Operation::Look(MetadataRead::Several { looks: 3 }),
+        Operation::Refuse(AuditedDenial {
+            place: Some(name_key(1)),
             version: None,
             attempts: 2,
         }),
         Operation::Reseal {
             secret: id(1),
-            part: SealedPart::Value(Version::FIRST),
-            replacement: sealed(3),
+            part: CiphertextPart::Value(Version::FIRST),
+            replacement: ciphertext(3),
         },
         Operation::ResealValue {
             secret: id(1),
             version: Version::FIRST,
-            replacement: sealed(3),
+            replacement: ciphertext(3),
             digest: digest(3),
         },
         Operation::Fetch {
             at: at(1),
-            which: Which::Highest,
+            which: VersionRef::Highest,
         },
         Operation::SetExpiry {
             at: at(1),
-            which: Which::Active,
+            which: VersionRef::Active,
             expires_ms: u64::MAX,
         },
         Operation::ChangeKnownVersions {
@@ -263,7 +263,7 @@ fn command_seeds() -> Vec<Vec<u8>> {
         },
         Operation::Refill {
             lease: lease(1),
-            content: sealed(3),
+            content: ciphertext(3),
             at_revision: 1,
         },
         Operation::Revoke {
@@ -273,11 +273,11 @@ fn command_seeds() -> Vec<Vec<u8>> {
         Operation::MapPlaces,
         Operation::AllocateRaftId,
         Operation::RaiseRules {
-            version: NEWEST_RULES + 1,
+            version: NEWEST_STATE_MACHINE_VERSION + 1,
         },
         Operation::SetAuditRetention(AuditRetention {
             limit_bytes: 64 * 1024,
-            at_limit: AtAuditLimit::RefuseDisclosures,
+            at_limit: AuditLimitAction::RefuseDisclosures,
         }),
     ];
     let alone = kinds.into_iter().map(|operation| steps(vec![operation]));

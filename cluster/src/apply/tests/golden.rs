@@ -3,19 +3,19 @@
 use super::fixtures::*;
 use crate::{
     apply::version_count::UNCOUNTED_VERSIONS_MAX,
-    audit::{KeptRoots, PREIMAGE_BYTES, PrunedRecord},
+    audit::{PREIMAGE_BYTES, PrunedPreimage, SavedRoots},
     command::{
-        Command, Done, Fetched, FetchedValue, Grant, Operation, Outcome, Precondition, Refusal,
-        VersionChange, VersionView, Which,
+        Command, FetchResult, FetchedValue, Grant, Operation, Outcome, Precondition, StepRejection,
+        StepResult, VersionChange, VersionRef, VersionView,
     },
     model::{
-        Action, AuditKey, AuditRecord, Deletion, EndAction, LeaseRecord, LeaseState, OutcomeKind,
-        PlaceRecord, SecretRecord, SecretSettings, Tombstone, VersionRecord, VersionState,
+        Action, AuditKey, AuditRecord, Deletion, EndAction, LeaseRecord, LeaseState, NameKeyRecord,
+        OutcomeKind, SecretRecord, SecretSettings, Tombstone, VersionRecord, VersionState,
     },
     state::{
-        AUDIT_KEYS_PER_ROW, AuditKeeping, AuditTreeMeta, DeferredDelete, DigestTerm, FoundedOn,
-        INLINE_SECRET_BYTES_MAX, InlineSecret, LeaseMeta, Meta, PlaceRow, RenamedLog, StoredValue, Table,
-        VersionCount, WindowOutcome, WindowRow,
+        AUDIT_KEYS_PER_ROW, AuditRetentionState, AuditTreeMeta, DeferredDelete, DigestTerm,
+        INLINE_SECRET_BYTES_MAX, InlineSecret, LeaseMeta, LogRename, Meta, NameKeyRow, RestorePoint,
+        StoredValue, Table, VersionCount, WindowOutcome, WindowRow,
     },
 };
 use conclave_raft::{
@@ -42,7 +42,7 @@ fn golden_records() {
     golden.record("meta", &Meta::default());
     golden.record(
         "place",
-        &PlaceRecord {
+        &NameKeyRecord {
             secret: Some(id(1)),
             tombstones: vec![Tombstone {
                 secret: None,
@@ -56,7 +56,7 @@ fn golden_records() {
         "secret",
         &SecretRecord {
             place: None,
-            metadata: Some(sealed(2)),
+            metadata: Some(ciphertext(2)),
             settings: SecretSettings {
                 keep_versions: Some(7),
                 protected: true,
@@ -64,7 +64,7 @@ fn golden_records() {
             },
             active: Some(version(5)),
             deleted: Some(Deletion {
-                place: place(1),
+                place: name_key(1),
                 deleted_ms: 1_000,
                 until_ms: 2_000,
             }),
@@ -90,7 +90,7 @@ fn golden_records() {
     golden.record(
         "value",
         &StoredValue {
-            sealed: sealed(1),
+            sealed: ciphertext(1),
             sealed_revision: 2,
         },
     );
@@ -108,12 +108,12 @@ fn golden_records() {
         "outcome",
         &Outcome::Refused {
             step: 1,
-            refusal: Refusal::NumberUsed { version: version(2) },
+            refusal: StepRejection::NumberUsed { version: version(2) },
         },
     );
     golden.record(
         "outcome_done",
-        &Outcome::Done(vec![Done::Recorded, Done::RaftId(4)]),
+        &Outcome::Done(vec![StepResult::Recorded, StepResult::RaftId(4)]),
     );
     golden.record(
         "audit",
@@ -121,16 +121,16 @@ fn golden_records() {
             time_ms: 1_700_000_000_000,
             action: Action::Get,
             outcome: OutcomeKind::NotFound,
-            place: Some(place(1)),
+            place: Some(name_key(1)),
             secret: None,
             version: Some(version(3)),
             node: RaftId(2),
-            principal: crate::model::Token([5; 16]),
+            principal: crate::model::NameHmac([5; 16]),
             attempts: 1,
             place_count: 4,
             previous_leaf: [6; 32],
             commitment: [7; 32],
-            sealed: sealed(8),
+            sealed: ciphertext(8),
         },
     );
     golden.record(
@@ -146,7 +146,7 @@ fn golden_records() {
     );
     golden.record(
         "audit_roots",
-        &KeptRoots {
+        &SavedRoots {
             time_ms: 1_700_000_000_000,
             size: 70_000,
             first: 300,
@@ -158,11 +158,11 @@ fn golden_records() {
     golden.record::<Command>("command_put", &steps(vec![Operation::Put(put(1, 2))]));
     golden.record::<Command>(
         "command_disclose",
-        &steps(vec![disclose(at(1), Which::LatestEnabled)]),
+        &steps(vec![read_secret(at(1), VersionRef::LatestEnabled)]),
     );
     golden.record(
         "audit_keeping",
-        &AuditKeeping {
+        &AuditRetentionState {
             keep_ms: Some(86_400_000),
             look_ms: 1_700_000_000_000,
             archived: 70_000,
@@ -171,19 +171,19 @@ fn golden_records() {
     );
     golden.record(
         "foundings",
-        &vec![FoundedOn {
+        &vec![RestorePoint {
             records: 70_000,
             time_us: 1_700_000_000_000_000,
         }],
     );
     golden.record(
         "renamed_logs",
-        &vec![RenamedLog {
+        &vec![LogRename {
             records: 70_000,
             cluster: ClusterId([9; 16]),
         }],
     );
-    golden.record("last_pruned", &PrunedRecord([9; PREIMAGE_BYTES]));
+    golden.record("last_pruned", &PrunedPreimage([9; PREIMAGE_BYTES]));
     golden.record(
         "version_count",
         &VersionCount {
@@ -217,16 +217,16 @@ fn golden_records() {
             digest: Some(digest(6)),
         },
     );
-    golden.record("outcome_fetched", &Outcome::Done(vec![fetched()]));
+    golden.record("outcome_fetched", &Outcome::Done(vec![fetch_result()]));
     let versions = vec![version(1), version(300)];
     let mut fetch = steps(vec![
         Operation::Fetch {
             at: at(1),
-            which: Which::Highest,
+            which: VersionRef::Highest,
         },
         Operation::SetExpiry {
             at: at(1),
-            which: Which::Active,
+            which: VersionRef::Active,
             expires_ms: 1_700_000_000_000,
         },
         Operation::ChangeKnownVersions {
@@ -239,26 +239,26 @@ fn golden_records() {
         Operation::ResealValue {
             secret: id(1),
             version: version(2),
-            replacement: sealed(3),
+            replacement: ciphertext(3),
             digest: digest(4),
         },
         Operation::MapPlaces,
     ]);
     fetch.steps.iter_mut().for_each(|step| step.audit = None);
     fetch.steps[0].preconditions = vec![Precondition::ActiveIs {
-        place: place(1),
+        place: name_key(1),
         version: Some(version(300)),
     }];
     golden.record::<Command>("command_fetch", &fetch);
     golden_leases(&mut golden);
-    golden_residents(&mut golden);
+    golden_inline_secrets(&mut golden);
     golden.compare();
 }
 
 fn golden_leases(golden: &mut Golden) {
     let record = LeaseRecord {
         store: LEASES,
-        handle: crate::model::Token([5; 16]),
+        handle: crate::model::NameHmac([5; 16]),
         parent: Some(lease(4)),
         depth: 1,
         made_ms: 1_700_000_000_000,
@@ -281,14 +281,17 @@ fn golden_leases(golden: &mut Golden) {
     golden.record(
         "outcome_lease",
         &Outcome::Done(vec![
-            Done::Until { ends_ms: Some(300) },
-            Done::Redeemed { uses_left: Some(2) },
-            Done::Lease(Box::new(record.view(lease(1), sealed(2), true))),
+            StepResult::Until { ends_ms: Some(300) },
+            StepResult::Redeemed { uses_left: Some(2) },
+            StepResult::Lease(Box::new(record.view(lease(1), ciphertext(2), true))),
         ]),
     );
     for (name, refusal) in [
-        ("outcome_lease_ended", Refusal::LeaseEnded { lease: lease(1) }),
-        ("outcome_changed", Refusal::Changed),
+        (
+            "outcome_lease_ended",
+            StepRejection::LeaseEnded { lease: lease(1) },
+        ),
+        ("outcome_changed", StepRejection::Changed),
     ] {
         golden.record(name, &Outcome::Refused { step: 1, refusal });
     }
@@ -312,7 +315,7 @@ fn golden_leases(golden: &mut Golden) {
         },
         Operation::Refill {
             lease: first,
-            content: sealed(3),
+            content: ciphertext(3),
             at_revision: 300,
         },
         Operation::Revoke {
@@ -328,14 +331,14 @@ fn golden_leases(golden: &mut Golden) {
             revision: 300,
         },
         Precondition::StillThere {
-            place: place(1),
+            place: name_key(1),
             secret: Some(id(1)),
         },
     ];
     golden.record::<Command>("command_leases", &leases);
 }
 
-fn golden_residents(golden: &mut Golden) {
+fn golden_inline_secrets(golden: &mut Golden) {
     let secret = SecretRecord {
         active: Some(version(1)),
         revision: 300,
@@ -364,11 +367,11 @@ fn golden_residents(golden: &mut Golden) {
         versions: vec![(version(1), active)],
     };
     golden.record("resident", &resident);
-    let mut place = PlaceRow::default();
+    let mut place = NameKeyRow::default();
     place.record.secret = Some(id(1));
     let (index, position, step) = (300, 1, 2);
     assert_eq!(
-        place.add_record(AuditKey {
+        place.add_audit_key(AuditKey {
             index,
             position,
             step
@@ -381,7 +384,7 @@ fn golden_residents(golden: &mut Golden) {
     golden.bytes("place_of_resident", &row);
 }
 
-fn fetched() -> Done {
+fn fetch_result() -> StepResult {
     let secret = secret_using(&[1, 300]);
     let version_view = VersionView {
         version: version(300),
@@ -393,10 +396,10 @@ fn fetched() -> Done {
         on_end: EndAction::Disable,
         metadata: None,
     };
-    Done::Fetched(Box::new(Fetched {
+    StepResult::Fetched(Box::new(FetchResult {
         secret: id(1),
         name: secret.name,
-        metadata: Some(sealed(2)),
+        metadata: Some(ciphertext(2)),
         settings: secret.settings,
         made_ms: 5,
         changed_ms: 6,
@@ -406,7 +409,7 @@ fn fetched() -> Done {
         sealed_revision: 8,
         version: version_view,
         value: Some(FetchedValue {
-            sealed: sealed(9),
+            sealed: ciphertext(9),
             digest: digest(10),
             sealed_revision: 11,
         }),

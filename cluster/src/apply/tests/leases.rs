@@ -4,13 +4,16 @@ use super::fixtures::*;
 use crate::{
     apply::WINDOW_MS,
     audit::AuditFilter,
-    command::{Command, Done, Grant, LeaseView, Operation, Outcome, Precondition, Refusal, Step, Which},
-    model::{Action, AuditRecord, LeaseRecord, OutcomeKind, Token},
+    command::{
+        Command, Grant, LeaseView, Operation, Outcome, Precondition, Step, StepRejection, StepResult,
+        VersionRef,
+    },
+    model::{Action, AuditRecord, LeaseRecord, NameHmac, OutcomeKind},
     state::Table,
 };
 
 /// A lease with this TTL.
-fn mortal(byte: u8, lifetime_ms: u64) -> Grant {
+fn grant_with_ttl(byte: u8, lifetime_ms: u64) -> Grant {
     Grant {
         lifetime_ms: Some(lifetime_ms),
         ..grant(byte)
@@ -18,10 +21,10 @@ fn mortal(byte: u8, lifetime_ms: u64) -> Grant {
 }
 
 /// A child lease with a TTL of one hour.
-fn below(byte: u8, parent: u8) -> Grant {
+fn child_grant(byte: u8, parent: u8) -> Grant {
     Grant {
         parent: Some(lease(parent)),
-        ..mortal(byte, 3_600_000)
+        ..grant_with_ttl(byte, 3_600_000)
     }
 }
 
@@ -39,25 +42,25 @@ fn redeem(byte: u8) -> Operation {
     }
 }
 
-fn ended(byte: u8) -> Refusal {
-    Refusal::LeaseEnded { lease: lease(byte) }
+fn lease_ended(byte: u8) -> StepRejection {
+    StepRejection::LeaseEnded { lease: lease(byte) }
 }
 
 /// A state machine at the newest version, whose grants are encrypted at the current index.
-struct Edge(Bench);
+struct LeaseFixture(TestStateMachine);
 
-impl Edge {
+impl LeaseFixture {
     fn new() -> Self {
-        Self(Bench::with_newest_rules())
+        Self(TestStateMachine::with_newest_version())
     }
 
     fn command(&mut self, command: &Command) -> Outcome {
-        let command = sealed_at(self.0.index - 1, command);
+        let command = encrypted_at(self.0.index - 1, command);
         self.0.command(&command)
     }
 
     #[track_caller]
-    fn run(&mut self, operation: Operation) -> Done {
+    fn run(&mut self, operation: Operation) -> StepResult {
         match self.command(&steps(vec![operation])) {
             Outcome::Done(mut answers) => answers.remove(0),
             refused => panic!("{refused:?}"),
@@ -70,19 +73,19 @@ impl Edge {
     }
 
     #[track_caller]
-    fn refused(&mut self, operation: Operation) -> Refusal {
+    fn run_rejected(&mut self, operation: Operation) -> StepRejection {
         match self.command(&steps(vec![operation])) {
             Outcome::Refused { refusal, .. } => refusal,
             done => panic!("{done:?}"),
         }
     }
 
-    fn seen(&self, byte: u8) -> Option<LeaseView> {
+    fn lookup(&self, byte: u8) -> Option<LeaseView> {
         self.0.store.view().lease(lease(byte), self.0.time_ms).unwrap()
     }
 
-    fn lives(&self, byte: u8) -> bool {
-        self.seen(byte).is_some_and(|lease| lease.is_living)
+    fn is_valid(&self, byte: u8) -> bool {
+        self.lookup(byte).is_some_and(|lease| lease.is_living)
     }
 
     /// Advances time, then ticks like an idle leader until nothing is due.
@@ -108,14 +111,14 @@ impl Edge {
         rows(&self.0)
     }
 
-    fn records(&self, filter: &AuditFilter) -> Vec<AuditRecord> {
+    fn audit_entries(&self, filter: &AuditFilter) -> Vec<AuditRecord> {
         let page = self.0.store.view().audit(filter, None, 10_000, false).unwrap();
         page.records.into_iter().map(|(_, record)| record).collect()
     }
 }
 
 /// Number of rows in the lease tables.
-fn rows(bench: &Bench) -> usize {
+fn rows(bench: &TestStateMachine) -> usize {
     let tables = [
         Table::Lease,
         Table::LeaseContent,
@@ -129,15 +132,15 @@ fn rows(bench: &Bench) -> usize {
 
 #[test]
 fn only_a_lease_with_an_unaudited_id_changes_without_audit_entries() {
-    let mut edge = Edge::new();
+    let mut edge = LeaseFixture::new();
     let unaudited = crate::model::LeaseId::unaudited([7; 8]);
-    edge.grant(mortal(1, 60_000));
-    let entries = edge.records(&AuditFilter::default()).len();
+    edge.grant(grant_with_ttl(1, 60_000));
+    let entries = edge.audit_entries(&AuditFilter::default()).len();
     for (new, existing, is_allowed) in [(unaudited, unaudited, true), (lease(2), lease(1), false)] {
         let operations = [
             Operation::Grant(Grant {
                 lease: new,
-                ..mortal(2, 60_000)
+                ..grant_with_ttl(2, 60_000)
             }),
             Operation::Renew {
                 lease: existing,
@@ -158,21 +161,21 @@ fn only_a_lease_with_an_unaudited_id_changes_without_audit_entries() {
             );
         }
         if is_allowed {
-            assert_eq!(edge.records(&AuditFilter::default()).len(), entries);
+            assert_eq!(edge.audit_entries(&AuditFilter::default()).len(), entries);
         }
     }
-    assert!(edge.lives(1) && !edge.lives(2));
+    assert!(edge.is_valid(1) && !edge.is_valid(2));
 }
 
 #[test]
 fn a_lease_expires_and_renews_up_to_its_maximum_ttl() {
-    let mut edge = Edge::new();
+    let mut edge = LeaseFixture::new();
     edge.grant(Grant {
         last_ms: Some(1_500),
-        ..mortal(1, 1_000)
+        ..grant_with_ttl(1, 1_000)
     });
     edge.0.time_ms += 999;
-    assert!(edge.lives(1));
+    assert!(edge.is_valid(1));
     let renewed = edge.run(Operation::Renew {
         lease: lease(1),
         lifetime_ms: 1_000,
@@ -180,7 +183,7 @@ fn a_lease_expires_and_renews_up_to_its_maximum_ttl() {
     let ends_ms = edge.0.time_ms + 501;
     assert_eq!(
         renewed,
-        Done::Until {
+        StepResult::Until {
             ends_ms: Some(ends_ms)
         }
     );
@@ -188,19 +191,19 @@ fn a_lease_expires_and_renews_up_to_its_maximum_ttl() {
     edge.run(redeem(1));
     // Validity is decided by time even without a new entry, because an idle cluster's state time stalls.
     edge.0.time_ms = ends_ms;
-    assert!(!edge.lives(1));
-    assert_eq!(edge.refused(redeem(1)), ended(1));
-    assert_eq!(edge.refused(revoke(1, false)), Refusal::NotFound);
+    assert!(!edge.is_valid(1));
+    assert_eq!(edge.run_rejected(redeem(1)), lease_ended(1));
+    assert_eq!(edge.run_rejected(revoke(1, false)), StepRejection::NotFound);
 }
 
 #[test]
 fn the_last_use_ends_a_lease_and_can_be_retried() {
-    let mut edge = Edge::new();
+    let mut edge = LeaseFixture::new();
     edge.grant(Grant {
         uses: Some(2),
         ..grant(1)
     });
-    assert_eq!(edge.run(redeem(1)), Done::Redeemed { uses_left: Some(1) });
+    assert_eq!(edge.run(redeem(1)), StepResult::Redeemed { uses_left: Some(1) });
     let take = steps(vec![Operation::Redeem {
         lease: lease(1),
         disclose: true,
@@ -210,14 +213,14 @@ fn the_last_use_ends_a_lease_and_can_be_retried() {
     let Outcome::Done(answers) = &first[0] else {
         panic!("{first:?}")
     };
-    let Done::Lease(view) = &answers[0] else {
+    let StepResult::Lease(view) = &answers[0] else {
         panic!("{answers:?}")
     };
     assert_eq!(
         (view.uses_left, view.is_living, &view.content),
-        (Some(0), false, &sealed(1))
+        (Some(0), false, &ciphertext(1))
     );
-    assert_eq!(edge.refused(redeem(1)), ended(1));
+    assert_eq!(edge.run_rejected(redeem(1)), lease_ended(1));
     edge.0.time_ms += WINDOW_MS - 1;
     assert_eq!(edge.0.apply(vec![proposal]), first);
     edge.idle(2 * WINDOW_MS);
@@ -227,33 +230,36 @@ fn the_last_use_ends_a_lease_and_can_be_retried() {
 
 #[test]
 fn revoking_a_lease_ends_its_descendants() {
-    let mut edge = Edge::new();
+    let mut edge = LeaseFixture::new();
     edge.grant(grant(1));
     for byte in 2..6 {
-        edge.grant(below(byte, byte - 1));
+        edge.grant(child_grant(byte, byte - 1));
     }
     let before = pairs_of(&edge.0.store, &[Table::Lease]);
     edge.run(revoke(2, false));
-    let lives: Vec<bool> = (1..6).map(|byte| edge.lives(byte)).collect();
+    let lives: Vec<bool> = (1..6).map(|byte| edge.is_valid(byte)).collect();
     assert_eq!(lives, [true, false, false, false, false]);
     // Only one row is written, however many descendants there are.
     let after = pairs_of(&edge.0.store, &[Table::Lease]);
     assert_eq!(before.iter().filter(|row| !after.contains(row)).count(), 1);
-    assert_eq!(edge.refused(Operation::Grant(below(9, 5))), ended(5));
+    assert_eq!(
+        edge.run_rejected(Operation::Grant(child_grant(9, 5))),
+        lease_ended(5)
+    );
     // The descendants are deleted without waiting for their own expiry.
     edge.idle(WINDOW_MS);
-    assert!((2..6).all(|byte| edge.seen(byte).is_none()));
+    assert!((2..6).all(|byte| edge.lookup(byte).is_none()));
     assert_eq!(edge.rows(), 3);
 }
 
 #[test]
 fn a_child_without_an_expiry_ends_with_its_parent() {
-    let mut edge = Edge::new();
+    let mut edge = LeaseFixture::new();
     let endless = |byte, parent| Grant {
         lifetime_ms: None,
-        ..below(byte, parent)
+        ..child_grant(byte, parent)
     };
-    edge.grant(mortal(1, 1_000));
+    edge.grant(grant_with_ttl(1, 1_000));
     for grant in [endless(2, 1), endless(3, 2), endless(4, 2)] {
         edge.grant(grant);
     }
@@ -261,10 +267,10 @@ fn a_child_without_an_expiry_ends_with_its_parent() {
     assert_eq!(edge.idle(900), 0);
     edge.idle(100);
     edge.idle(WINDOW_MS);
-    assert!(edge.lives(3) && edge.lives(4), "they are orphans");
+    assert!(edge.is_valid(3) && edge.is_valid(4), "they are orphans");
     edge.run(revoke(4, false));
     edge.idle(WINDOW_MS);
-    assert!(edge.lives(3));
+    assert!(edge.is_valid(3));
     edge.run(revoke(3, false));
     edge.idle(WINDOW_MS);
     assert_eq!(edge.rows(), 0);
@@ -273,14 +279,14 @@ fn a_child_without_an_expiry_ends_with_its_parent() {
 
 #[test]
 fn a_handle_is_free_once_its_lease_ended() {
-    let mut edge = Edge::new();
-    let by_handle = |edge: &Edge| {
-        let found = edge.0.store.view().lease_by_handle(LEASES, Token([1; 16]), 0);
+    let mut edge = LeaseFixture::new();
+    let by_handle = |edge: &LeaseFixture| {
+        let found = edge.0.store.view().lease_by_handle(LEASES, NameHmac([1; 16]), 0);
         found.unwrap().map(|found| found.lease)
     };
     for (byte, release) in [(1, false), (2, true), (3, false)] {
         edge.grant(Grant {
-            handle: Token([1; 16]),
+            handle: NameHmac([1; 16]),
             ..grant(byte)
         });
         assert_eq!(by_handle(&edge), Some(lease(byte)));
@@ -294,17 +300,17 @@ fn a_handle_is_free_once_its_lease_ended() {
 
 #[test]
 fn children_of_a_released_lease_stay_valid_until_they_expire() {
-    let mut edge = Edge::new();
+    let mut edge = LeaseFixture::new();
     edge.grant(grant(1));
-    edge.grant(below(2, 1));
-    edge.grant(below(3, 2));
+    edge.grant(child_grant(2, 1));
+    edge.grant(child_grant(3, 2));
     edge.run(revoke(2, true));
-    assert!(!edge.lives(2) && edge.lives(3));
-    assert_eq!(edge.refused(revoke(2, false)), Refusal::NotFound);
+    assert!(!edge.is_valid(2) && edge.is_valid(3));
+    assert_eq!(edge.run_rejected(revoke(2, false)), StepRejection::NotFound);
     edge.run(revoke(1, false));
-    assert!(edge.lives(3), "it is an orphan");
+    assert!(edge.is_valid(3), "it is an orphan");
     edge.idle(WINDOW_MS);
-    assert!(edge.seen(2).is_none());
+    assert!(edge.lookup(2).is_none());
     // The orphan can be renewed beyond the TTL of any of the released lease's descendants.
     edge.0.time_ms += 3_000_000;
     edge.run(Operation::Renew {
@@ -312,7 +318,7 @@ fn children_of_a_released_lease_stay_valid_until_they_expire() {
         lifetime_ms: 3_600_000,
     });
     edge.idle(3_599_999);
-    assert!(edge.lives(3));
+    assert!(edge.is_valid(3));
     edge.idle(1 + WINDOW_MS);
     assert_eq!(edge.rows(), 0);
     edge.0.scanned_digest();
@@ -320,18 +326,18 @@ fn children_of_a_released_lease_stay_valid_until_they_expire() {
 
 #[test]
 fn a_late_duplicate_does_not_recreate_a_revoked_lease() {
-    let mut edge = Edge::new();
-    let granted = sealed_at(edge.0.index - 1, &steps(vec![Operation::Grant(grant(1))]));
+    let mut edge = LeaseFixture::new();
+    let granted = encrypted_at(edge.0.index - 1, &steps(vec![Operation::Grant(grant(1))]));
     edge.0.command(&granted);
     edge.run(revoke(1, false));
-    let again = |edge: &mut Edge| match edge.0.command(&granted) {
+    let again = |edge: &mut LeaseFixture| match edge.0.command(&granted) {
         Outcome::Refused { refusal, .. } => refusal,
         done => panic!("{done:?}"),
     };
-    assert_eq!(again(&mut edge), Refusal::AlreadyExists);
+    assert_eq!(again(&mut edge), StepRejection::AlreadyExists);
     edge.idle(WINDOW_MS);
     assert_eq!(edge.rows(), 0);
-    assert_eq!(again(&mut edge), Refusal::Changed);
+    assert_eq!(again(&mut edge), StepRejection::Changed);
     // The guard does not spend a use for the late grant.
     edge.grant(Grant {
         uses: Some(1),
@@ -341,27 +347,27 @@ fn a_late_duplicate_does_not_recreate_a_revoked_lease() {
     paid.guards = steps(vec![redeem(2)]).steps;
     let refused = Outcome::Refused {
         step: 0,
-        refusal: Refusal::Changed,
+        refusal: StepRejection::Changed,
     };
     assert_eq!(edge.0.command(&paid), refused);
-    assert!(edge.lives(2));
+    assert!(edge.is_valid(2));
 }
 
 /// An attacker with a node certificate can grant a lease, though not with content that decrypts.
 #[test]
 fn recreating_a_parent_does_not_revive_its_children() {
-    let mut edge = Edge::new();
+    let mut edge = LeaseFixture::new();
     edge.grant(grant(1));
-    edge.grant(below(2, 1));
+    edge.grant(child_grant(2, 1));
     edge.run(revoke(1, false));
     edge.idle(WINDOW_MS);
     edge.grant(grant(1));
-    assert!(edge.lives(1) && !edge.lives(2));
+    assert!(edge.is_valid(1) && !edge.is_valid(2));
 }
 
 #[test]
 fn a_rejected_step_spends_no_use() {
-    let mut edge = Edge::new();
+    let mut edge = LeaseFixture::new();
     edge.0.put(put(1, 10));
     edge.grant(Grant {
         uses: Some(2),
@@ -375,7 +381,7 @@ fn a_rejected_step_spends_no_use() {
         revision,
     };
     let there = |secret| Precondition::StillThere {
-        place: place(1),
+        place: name_key(1),
         secret,
     };
     let read = |precondition| Command {
@@ -383,21 +389,21 @@ fn a_rejected_step_spends_no_use() {
             preconditions: vec![precondition],
             ..step(redeem(1))
         }],
-        ..steps(vec![disclose(at(1), Which::Active)])
+        ..steps(vec![read_secret(at(1), VersionRef::Active)])
     };
-    let records = edge.records(&AuditFilter::default()).len();
+    let records = edge.audit_entries(&AuditFilter::default()).len();
     for (precondition, refusal) in [
-        (Precondition::Living { lease: lease(2) }, ended(2)),
-        (judged_by(revision + 1), Refusal::Changed),
-        (there(None), Refusal::Changed),
-        (there(Some(id(2))), Refusal::Changed),
+        (Precondition::Living { lease: lease(2) }, lease_ended(2)),
+        (judged_by(revision + 1), StepRejection::Changed),
+        (there(None), StepRejection::Changed),
+        (there(Some(id(2))), StepRejection::Changed),
     ] {
         let refused = Outcome::Refused { step: 0, refusal };
         assert_eq!(edge.command(&read(precondition)), refused);
     }
-    assert_eq!(edge.seen(1).unwrap().uses_left, Some(2));
+    assert_eq!(edge.lookup(1).unwrap().uses_left, Some(2));
     // Not audited: the API layer authorizes again and audits its own denial.
-    assert_eq!(edge.records(&AuditFilter::default()).len(), records);
+    assert_eq!(edge.audit_entries(&AuditFilter::default()).len(), records);
     for precondition in [judged_by(revision), there(Some(id(1)))] {
         let outcome = edge.command(&read(precondition));
         assert!(matches!(outcome, Outcome::Done(_)), "{outcome:?}");
@@ -407,16 +413,16 @@ fn a_rejected_step_spends_no_use() {
         refused,
         Outcome::Refused {
             step: 0,
-            refusal: ended(1)
+            refusal: lease_ended(1)
         }
     );
 }
 
 #[test]
 fn every_lease_operation_is_audited_and_indexed() {
-    let mut edge = Edge::new();
+    let mut edge = LeaseFixture::new();
     for byte in [1, 2] {
-        edge.grant(mortal(byte, 1_000));
+        edge.grant(grant_with_ttl(byte, 1_000));
         edge.run(redeem(byte));
     }
     edge.run(Operation::Renew {
@@ -425,16 +431,16 @@ fn every_lease_operation_is_audited_and_indexed() {
     });
     edge.run(Operation::Refill {
         lease: lease(1),
-        content: sealed(2),
+        content: ciphertext(2),
         at_revision: 1,
     });
     edge.run(revoke(1, false));
-    edge.refused(revoke(1, false));
+    edge.run_rejected(revoke(1, false));
     let filter = AuditFilter {
         lease: Some(lease(1)),
         ..AuditFilter::default()
     };
-    let found = edge.records(&filter);
+    let found = edge.audit_entries(&filter);
     let of = |action| (action, OutcomeKind::Done);
     let told: Vec<_> = found
         .iter()
@@ -458,7 +464,7 @@ fn every_lease_operation_is_audited_and_indexed() {
         actions: vec![Action::Revoke],
         ..filter
     };
-    assert_eq!(edge.records(&revocations).len(), 2);
+    assert_eq!(edge.audit_entries(&revocations).len(), 2);
     // Every lease operation needs an audit stub.
     for operation in [Operation::Grant(grant(3)), redeem(2), revoke(2, false)] {
         let mut unrecorded = steps(vec![operation]);
@@ -468,7 +474,7 @@ fn every_lease_operation_is_audited_and_indexed() {
             matches!(
                 outcome,
                 Outcome::Refused {
-                    refusal: Refusal::Malformed(_),
+                    refusal: StepRejection::Malformed(_),
                     ..
                 }
             ),
@@ -479,24 +485,27 @@ fn every_lease_operation_is_audited_and_indexed() {
 
 #[test]
 fn invalid_grants_are_rejected() {
-    let mut edge = Edge::new();
+    let mut edge = LeaseFixture::new();
     edge.grant(grant(0));
     let deepest = LeaseRecord::DEPTH_MAX;
     for byte in 1..=deepest {
-        edge.grant(below(byte, byte - 1));
+        edge.grant(child_grant(byte, byte - 1));
     }
-    assert_eq!(edge.seen(deepest).unwrap().depth, deepest);
+    assert_eq!(edge.lookup(deepest).unwrap().depth, deepest);
     let same_handle = Grant {
-        handle: Token([1; 16]),
+        handle: NameHmac([1; 16]),
         ..grant(100)
     };
     assert_eq!(
-        edge.refused(Operation::Grant(same_handle)),
-        Refusal::AlreadyExists
+        edge.run_rejected(Operation::Grant(same_handle)),
+        StepRejection::AlreadyExists
     );
-    assert_eq!(edge.refused(Operation::Grant(grant(1))), Refusal::AlreadyExists);
+    assert_eq!(
+        edge.run_rejected(Operation::Grant(grant(1))),
+        StepRejection::AlreadyExists
+    );
     for malformed in [
-        below(100, deepest),
+        child_grant(100, deepest),
         Grant {
             last_ms: Some(1),
             ..grant(100)
@@ -506,30 +515,33 @@ fn invalid_grants_are_rejected() {
             ..grant(100)
         },
     ] {
-        let refusal = edge.refused(Operation::Grant(malformed));
-        assert!(matches!(refusal, Refusal::Malformed(_)), "{refusal:?}");
+        let refusal = edge.run_rejected(Operation::Grant(malformed));
+        assert!(matches!(refusal, StepRejection::Malformed(_)), "{refusal:?}");
     }
     let mut from_the_future = grant(100);
     from_the_future.sealed_at_index = edge.0.index;
-    let refusal = edge.0.refused(Operation::Grant(from_the_future));
-    assert!(matches!(refusal, Refusal::Malformed(_)), "{refusal:?}");
+    let refusal = edge.0.run_rejected(Operation::Grant(from_the_future));
+    assert!(matches!(refusal, StepRejection::Malformed(_)), "{refusal:?}");
 }
 
 #[test]
 fn leases_are_found_by_handle_and_listed_in_pages() {
-    let mut edge = Edge::new();
+    let mut edge = LeaseFixture::new();
     for byte in 1..6 {
         edge.grant(grant(byte));
     }
     edge.grant(Grant {
-        store: Token([7; 16]),
+        store: NameHmac([7; 16]),
         ..grant(9)
     });
     let view = edge.0.store.view();
-    let found = view.lease_by_handle(LEASES, Token([3; 16]), 0).unwrap().unwrap();
-    assert_eq!((found.lease, &found.content), (lease(3), &sealed(3)));
+    let found = view
+        .lease_by_handle(LEASES, NameHmac([3; 16]), 0)
+        .unwrap()
+        .unwrap();
+    assert_eq!((found.lease, &found.content), (lease(3), &ciphertext(3)));
     assert!(
-        view.lease_by_handle(Token([7; 16]), Token([3; 16]), 0)
+        view.lease_by_handle(NameHmac([7; 16]), NameHmac([3; 16]), 0)
             .unwrap()
             .is_none()
     );
@@ -538,8 +550,8 @@ fn leases_are_found_by_handle_and_listed_in_pages() {
         page.iter().map(|lease| lease.handle.0[0]).collect()
     };
     assert_eq!(page(None), [1, 2, 3]);
-    assert_eq!(page(Some(Token([3; 16]))), [4, 5]);
-    assert_eq!(page(Some(Token([5; 16]))), [0_u8; 0]);
+    assert_eq!(page(Some(NameHmac([3; 16]))), [4, 5]);
+    assert_eq!(page(Some(NameHmac([5; 16]))), [0_u8; 0]);
     let all = view.leases(Some(lease(3)), 10).unwrap();
     assert_eq!(
         all.iter().map(|seen| seen.lease).collect::<Vec<_>>(),
@@ -549,10 +561,10 @@ fn leases_are_found_by_handle_and_listed_in_pages() {
 
 #[test]
 fn an_expiry_wakes_an_idle_cluster() {
-    let mut edge = Edge::new();
-    edge.grant(mortal(1, 10 * WINDOW_MS));
+    let mut edge = LeaseFixture::new();
+    edge.grant(grant_with_ttl(1, 10 * WINDOW_MS));
     edge.idle(WINDOW_MS);
-    let end_ms = edge.seen(1).unwrap().ends_ms;
+    let end_ms = edge.lookup(1).unwrap().ends_ms;
     assert_eq!(edge.0.store.view().upkeep_due_ms().unwrap(), end_ms);
     assert_eq!(edge.idle(8 * WINDOW_MS), 0, "nothing to do");
     assert_eq!(edge.idle(WINDOW_MS), 1);
@@ -563,15 +575,15 @@ fn an_expiry_wakes_an_idle_cluster() {
 /// Logins can be as frequent as reads. However leases end, no row remains and each entry's work is bounded.
 #[test]
 fn thousands_of_ended_leases_leave_no_row() {
-    let took = all_end(20_000);
+    let took = grant_and_end_leases(20_000);
     println!("{took}");
 }
 
-/// cargo test --release -p conclave-cluster --lib a_million_that_ended -- --ignored --nocapture
+/// cargo test --release -p conclave-cluster --lib a_million_ended -- --ignored --nocapture
 #[test]
 #[ignore = "a minute or more: a million leases"]
-fn a_million_that_ended_leave_no_row() {
-    let took = all_end(1_000_000);
+fn a_million_ended_leases_leave_no_row() {
+    let took = grant_and_end_leases(1_000_000);
     println!("{took}");
 }
 
@@ -582,10 +594,10 @@ fn thousands_of_children_end_with_their_parent() {
     println!("{told}");
 }
 
-/// cargo test --release -p conclave-cluster --lib a_hundred_thousand_that_hang -- --ignored --nocapture
+/// cargo test --release -p conclave-cluster --lib a_hundred_thousand_children -- --ignored --nocapture
 #[test]
 #[ignore = "some seconds: a hundred thousand leases"]
-fn a_hundred_thousand_that_hang_on_one_end_with_it_within_ten_milliseconds() {
+fn a_hundred_thousand_children_end_with_their_parent_within_ten_milliseconds() {
     let (revoked_in, told) = revoke_parent_of(100_000);
     println!("{told}");
     assert!(
@@ -597,7 +609,7 @@ fn a_hundred_thousand_that_hang_on_one_end_with_it_within_ten_milliseconds() {
 /// Grants this many children of one lease, half without an expiry, and revokes the parent. Returns how long
 /// the revocation took.
 fn revoke_parent_of(leases: u32) -> (std::time::Duration, String) {
-    let mut edge = Edge::new();
+    let mut edge = LeaseFixture::new();
     edge.grant(grant(1));
     let id = |number: u32| {
         let mut bytes = [2; 16];
@@ -610,10 +622,10 @@ fn revoke_parent_of(leases: u32) -> (std::time::Duration, String) {
         for number in first..(first + 1_000).min(leases) {
             let grant = Grant {
                 lease: crate::model::LeaseId(id(number)),
-                handle: Token(id(number)),
+                handle: NameHmac(id(number)),
                 lifetime_ms: number.is_multiple_of(2).then_some(3_600_000),
                 sealed_at_index,
-                ..below(1, 1)
+                ..child_grant(1, 1)
             };
             proposals.push(edge.0.proposal(&steps(vec![Operation::Grant(grant)])));
         }
@@ -639,8 +651,8 @@ fn revoke_parent_of(leases: u32) -> (std::time::Duration, String) {
 
 /// Grants this many leases, a thousand per entry, while others end by revocation, last use, expiry or their
 /// parent's end. Then lets the cluster idle.
-fn all_end(leases: u32) -> String {
-    let mut edge = Edge::new();
+fn grant_and_end_leases(leases: u32) -> String {
+    let mut edge = LeaseFixture::new();
     let token = |number: u32| {
         let mut bytes = [1; 16];
         bytes[..4].copy_from_slice(&number.to_be_bytes());
@@ -655,11 +667,11 @@ fn all_end(leases: u32) -> String {
             let id = crate::model::LeaseId(token(number));
             let grant = Grant {
                 lease: id,
-                handle: Token(token(number)),
+                handle: NameHmac(token(number)),
                 parent: (number % 1_000 == 3).then(|| crate::model::LeaseId(token(number - 1))),
                 uses: (number % 4 == 1).then_some(1),
                 sealed_at_index,
-                ..mortal(1, 1_000 + u64::from(number % 7) * 20_000)
+                ..grant_with_ttl(1, 1_000 + u64::from(number % 7) * 20_000)
             };
             let mut operations = vec![Operation::Grant(grant)];
             match number % 4 {

@@ -5,7 +5,7 @@
 //! | `model` | compares random commands with a reference model |
 //! | `determinism` | the same entries give the same state, however they are grouped |
 //! | `earlier_rules` | logs of old state machine versions give the same state |
-//! | `refusals` | invalid commands are rejected and change nothing |
+//! | `rejections` | invalid commands are rejected and change nothing |
 //! | `secrets` | name keys, version numbers, expiry and reads |
 //! | `active` | the active version, and check-and-set on it |
 //! | `ends` | expiry is permanent, and an undelete restores the former state |
@@ -13,10 +13,10 @@
 //! | `leases` | lease validity, revocation and cleanup |
 //! | `bounds` | size limits on responses and stored outcomes |
 //! | `unrecorded` | which steps need no audit entry |
-//! | `once` | each proposal applies once, and retries get the same response |
-//! | `portions` | one entry does little maintenance, and maintenance keeps up |
+//! | `idempotency` | each proposal applies once, and retries get the same response |
+//! | `maintenance_limits` | one entry does little maintenance, and maintenance keeps up |
 //! | `records` | writing, chaining, pruning and querying audit entries |
-//! | `residents` | inline fields in name key rows |
+//! | `inline_secrets` | inline fields in name key rows |
 //! | `retention` | pruning by age, and only after archiving |
 //! | `tree` | the Merkle tree and map, and their proofs |
 //! | `storage` | snapshots, restarts and corruption |
@@ -24,23 +24,23 @@
 //! | `golden` | the stored format |
 
 mod active;
+mod audit_entries;
 mod bounds;
 mod determinism;
 mod earlier_rules;
-mod ends;
+mod expiry;
 mod fetch;
 pub(crate) mod fixtures;
 mod fuzz;
 mod golden;
+mod idempotency;
+mod inline_secrets;
 mod leases;
+mod maintenance_limits;
 mod model;
-mod once;
-mod portions;
-mod records;
-mod refusals;
-mod residents;
+mod rejections;
 mod retention;
 mod secrets;
 mod storage;
 mod tree;
-mod unrecorded;
+mod unaudited;

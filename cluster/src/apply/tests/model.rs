@@ -3,12 +3,12 @@
 
 use super::fixtures::*;
 use crate::{
-    apply::{CHECKED_RETENTION, FETCH, NEWEST_RULES},
+    apply::{CHECKED_RETENTION, FETCH, NEWEST_STATE_MACHINE_VERSION},
     command::{
-        Activation, Command, Done, Expected, Grant, Look, NumberChoice, Operation, Outcome, Precondition,
-        Put, Refusal, SameValue, Step, VersionChange, Which,
+        Activation, Command, Grant, MetadataRead, NumberChoice, Operation, Outcome, Precondition, Put,
+        SameValue, SecretRef, Step, StepRejection, StepResult, VersionChange, VersionRef,
     },
-    model::{EndAction, LeaseId, Place, SecretId, SecretSettings, Version, VersionState},
+    model::{EndAction, LeaseId, NameKey, SecretId, SecretSettings, Version, VersionState},
 };
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ struct Model {
     /// The state machine version that the model follows.
     rules: u32,
     now_ms: u64,
-    places: BTreeMap<Place, ModelPlace>,
+    places: BTreeMap<NameKey, ModelNameKey>,
     secrets: BTreeMap<SecretId, ModelSecret>,
     spent: BTreeSet<SecretId>,
     /// Every lease ever granted, because the retry window outlasts a test case.
@@ -38,7 +38,7 @@ struct ModelLease {
 }
 
 #[derive(Clone, Default)]
-struct ModelPlace {
+struct ModelNameKey {
     secret: Option<SecretId>,
     /// Every number that a former secret used here, with that secret.
     used: BTreeSet<(SecretId, u32)>,
@@ -46,8 +46,8 @@ struct ModelPlace {
 
 #[derive(Clone, Default)]
 struct ModelSecret {
-    place: Option<Place>,
-    deleted: Option<(Place, u64)>,
+    place: Option<NameKey>,
+    deleted: Option<(NameKey, u64)>,
     versions: BTreeMap<u32, ModelVersion>,
     used: BTreeSet<u32>,
     active: Option<u32>,
@@ -67,7 +67,7 @@ struct ModelVersion {
 
 /// The part of a step's result that the model predicts.
 #[derive(Debug, PartialEq)]
-enum Answer {
+enum ModelResult {
     Done,
     Put {
         version: u32,
@@ -105,7 +105,7 @@ impl ModelVersion {
         self.left == Some(0) || self.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms)
     }
 
-    fn shown(&self, now_ms: u64) -> VersionState {
+    fn visible_state(&self, now_ms: u64) -> VersionState {
         match (self.state, self.is_available(now_ms), self.on_end) {
             (VersionState::Enabled, false, EndAction::Disable) => VersionState::Disabled,
             (VersionState::Enabled, false, EndAction::DeleteFor { recoverable_ms }) => {
@@ -127,12 +127,12 @@ impl ModelVersion {
 }
 
 impl Model {
-    fn command(&mut self, command: &Command) -> Result<Vec<Answer>, (u16, Refusal)> {
+    fn command(&mut self, command: &Command) -> Result<Vec<ModelResult>, (u16, StepRejection)> {
         // An older build cannot decode a command with a newer feature anywhere in it.
         let written = format!("{command:?}");
         if self.rules < FETCH && SINCE_FETCH.iter().any(|name| written.contains(name)) {
             let undecodable = "the command cannot be decoded".to_owned();
-            return Err((0, Refusal::Malformed(undecodable)));
+            return Err((0, StepRejection::Malformed(undecodable)));
         }
         let mut answers = Vec::new();
         for (number, guard) in (0..).zip(&command.guards) {
@@ -148,9 +148,13 @@ impl Model {
         Ok(answers)
     }
 
-    fn step(&mut self, step: &Step) -> Result<Answer, Refusal> {
+    fn step(&mut self, step: &Step) -> Result<ModelResult, StepRejection> {
         for (number, precondition) in (0..).zip(&step.preconditions) {
-            let at = |place| self.places.get(place).and_then(|place: &ModelPlace| place.secret);
+            let at = |place| {
+                self.places
+                    .get(place)
+                    .and_then(|place: &ModelNameKey| place.secret)
+            };
             let holds = match precondition {
                 Precondition::Absent { place } => at(place).is_none(),
                 Precondition::Present { place, secret } => {
@@ -170,20 +174,20 @@ impl Model {
                 Precondition::Unchanged { secret, revision } => {
                     let present = self.secrets.get(secret).map(|secret| secret.revision);
                     if present != Some(*revision) {
-                        return Err(Refusal::Changed);
+                        return Err(StepRejection::Changed);
                     }
                     true
                 }
                 Precondition::StillThere { place, secret } => {
                     if at(place) != *secret {
-                        return Err(Refusal::Changed);
+                        return Err(StepRejection::Changed);
                     }
                     true
                 }
                 other => unreachable!("{other:?} is not generated"),
             };
             if !holds {
-                return Err(Refusal::Precondition { number });
+                return Err(StepRejection::Precondition { number });
             }
         }
         match &step.operation {
@@ -192,25 +196,25 @@ impl Model {
                 secret,
                 create,
             } => {
-                if self.at(*place).is_some() || self.is_known(*secret) {
-                    return Err(Refusal::AlreadyExists);
+                if self.secret_at(*place).is_some() || self.is_known(*secret) {
+                    return Err(StepRejection::AlreadyExists);
                 }
-                self.make(*place, *secret, &create.settings);
+                self.create_secret(*place, *secret, &create.settings);
                 self.touch(*secret);
-                Ok(Answer::Done)
+                Ok(ModelResult::Done)
             }
             Operation::Put(put) => {
                 let names_active = |other: &Precondition| matches!(other, Precondition::ActiveIs { place, .. } if *place == put.place);
                 self.put(put, step.preconditions.iter().any(names_active))
             }
             Operation::Activate { at, version } => {
-                let id = self.living(*at)?;
-                self.available(id, Which::Number(*version))?;
+                let id = self.resolve_undeleted(*at)?;
+                self.available_version(id, VersionRef::Number(*version))?;
                 if self.secrets[&id].active != Some(version.get()) {
                     self.get(id).active = Some(version.get());
                     self.touch(id);
                 }
-                Ok(Answer::Done)
+                Ok(ModelResult::Done)
             }
             Operation::ChangeVersions {
                 at,
@@ -221,11 +225,11 @@ impl Model {
             } => {
                 let id = self.changeable(*at, *change)?;
                 if *spare_active
-                    && let Some(active) = self.standing(id)
+                    && let Some(active) = self.effective_active_version(id)
                     && versions.contains(&version(active))
                 {
                     let version = version(active);
-                    return Err(Refusal::ActiveVersion { version });
+                    return Err(StepRejection::ActiveVersion { version });
                 }
                 self.change(id, versions, *change, |model, version| {
                     model.change_one(id, version, *change, *refuse_destroyed)
@@ -242,45 +246,45 @@ impl Model {
                 which,
                 expires_ms,
             } => {
-                let id = self.living(*at)?;
-                let number = self.wanted(id, *which)?;
-                let row = self.valued(id, version(number))?;
+                let id = self.resolve_undeleted(*at)?;
+                let number = self.requested_version(id, *which)?;
+                let row = self.version_with_value(id, version(number))?;
                 row.expires_ms = Some(*expires_ms);
                 self.touch(id);
-                Ok(Answer::Done)
+                Ok(ModelResult::Done)
             }
             Operation::Fetch { at, which } => {
-                let id = self.living(*at)?;
+                let id = self.resolve_undeleted(*at)?;
                 self.fetch(id, *which)
             }
             Operation::Delete { at, recoverable_ms } => {
-                let id = self.any(*at)?;
+                let id = self.resolve(*at)?;
                 self.delete(id, *recoverable_ms)
             }
             Operation::Restore { secret, place } => self.restore(*secret, *place),
             Operation::Move { at, to, .. } => {
-                let id = self.living(*at)?;
+                let id = self.resolve_undeleted(*at)?;
                 let from = self.secrets[&id].place.unwrap();
                 if from != *to {
-                    if self.at(*to).is_some() {
-                        return Err(Refusal::AlreadyExists);
+                    if self.secret_at(*to).is_some() {
+                        return Err(StepRejection::AlreadyExists);
                     }
-                    if !self.may_arrive(id, *to) {
-                        return Err(Refusal::NumbersOverlap);
+                    if !self.may_attach(id, *to) {
+                        return Err(StepRejection::NumbersOverlap);
                     }
-                    self.leave(id, from);
-                    self.arrive(id, *to);
+                    self.detach(id, from);
+                    self.attach(id, *to);
                 }
                 self.touch(id);
-                Ok(Answer::Done)
+                Ok(ModelResult::Done)
             }
             Operation::Configure { at, settings, .. } => {
-                let id = self.living(*at)?;
+                let id = self.resolve_undeleted(*at)?;
                 if let Some(settings) = settings {
                     self.get(id).settings = settings.clone();
                 }
                 self.touch(id);
-                Ok(Answer::Done)
+                Ok(ModelResult::Done)
             }
             Operation::ConfigureVersion {
                 at,
@@ -290,9 +294,9 @@ impl Model {
                 on_end,
                 ..
             } => {
-                let id = self.living(*at)?;
+                let id = self.resolve_undeleted(*at)?;
                 let now_ms = self.now_ms;
-                let row = self.valued(id, *version)?;
+                let row = self.version_with_value(id, *version)?;
                 if let Some(lifetime_ms) = lifetime_ms {
                     row.expires_ms = lifetime_ms.map(|lifetime_ms| now_ms + lifetime_ms);
                 }
@@ -303,22 +307,22 @@ impl Model {
                     row.on_end = *on_end;
                 }
                 self.touch(id);
-                Ok(Answer::Done)
+                Ok(ModelResult::Done)
             }
             Operation::Disclose {
                 at,
                 which,
                 unless_active_is,
             } => {
-                let id = self.living(*at)?;
-                self.disclose(id, *which, *unless_active_is)
+                let id = self.resolve_undeleted(*at)?;
+                self.read_secret(id, *which, *unless_active_is)
             }
-            Operation::Look(Look::Secret(at)) => self.any(*at).map(|_| Answer::Done),
+            Operation::Look(MetadataRead::Secret(at)) => self.resolve(*at).map(|_| ModelResult::Done),
             Operation::Grant(grant) => self.grant(grant),
             Operation::Redeem { lease, disclose } => {
                 let held = self.lease(*lease)?;
                 held.left = held.left.map(|left| left - 1);
-                Ok(Answer::Redeemed {
+                Ok(ModelResult::Redeemed {
                     left: held.left,
                     content: disclose.then_some(held.content),
                 })
@@ -330,7 +334,7 @@ impl Model {
                     let last_ms = held.last_ms.unwrap_or(u64::MAX);
                     held.ends_ms = Some(last_ms.min(now_ms + lifetime_ms));
                 }
-                Ok(Answer::Until(held.ends_ms))
+                Ok(ModelResult::Until(held.ends_ms))
             }
             Operation::Refill {
                 lease,
@@ -339,31 +343,31 @@ impl Model {
             } => {
                 let held = self.lease(*lease)?;
                 if held.revision != *at_revision {
-                    return Err(Refusal::Changed);
+                    return Err(StepRejection::Changed);
                 }
                 held.revision += 1;
                 held.content = content.ciphertext[0];
-                Ok(Answer::Done)
+                Ok(ModelResult::Done)
             }
             Operation::Revoke { lease, release } => {
-                let held = self.lease(*lease).map_err(|_| Refusal::NotFound)?;
+                let held = self.lease(*lease).map_err(|_| StepRejection::NotFound)?;
                 if *release {
                     held.is_released = true;
                 } else {
                     held.is_revoked = true;
                 }
-                Ok(Answer::Done)
+                Ok(ModelResult::Done)
             }
             other => unreachable!("{other:?} is not generated"),
         }
     }
 
-    fn grant(&mut self, grant: &Grant) -> Result<Answer, Refusal> {
+    fn grant(&mut self, grant: &Grant) -> Result<ModelResult, StepRejection> {
         if let Some(parent) = grant.parent {
             self.lease(parent)?;
         }
         if self.leases.contains_key(&grant.lease) {
-            return Err(Refusal::AlreadyExists);
+            return Err(StepRejection::AlreadyExists);
         }
         let last_ms = grant.last_ms.map(|ms| self.now_ms + ms);
         let ends_ms = grant.lifetime_ms.map(|ms| self.now_ms + ms);
@@ -381,29 +385,29 @@ impl Model {
                 is_released: false,
             },
         );
-        Ok(Answer::Until(ends_ms))
+        Ok(ModelResult::Until(ends_ms))
     }
 
     /// A valid lease.
-    fn lease(&mut self, lease: LeaseId) -> Result<&mut ModelLease, Refusal> {
-        if self.lives(lease) {
+    fn lease(&mut self, lease: LeaseId) -> Result<&mut ModelLease, StepRejection> {
+        if self.is_lease_valid(lease) {
             Ok(self.leases.get_mut(&lease).unwrap())
         } else {
-            Err(Refusal::LeaseEnded { lease })
+            Err(StepRejection::LeaseEnded { lease })
         }
     }
 
-    fn lives(&self, lease: LeaseId) -> bool {
+    fn is_lease_valid(&self, lease: LeaseId) -> bool {
         let Some(held) = self.leases.get(&lease) else {
             return false;
         };
         let has_ended = held.ends_ms.is_some_and(|ends_ms| ends_ms <= self.now_ms) || held.left == Some(0);
-        let above = |parent| self.leases[&parent].is_released || self.lives(parent);
+        let above = |parent| self.leases[&parent].is_released || self.is_lease_valid(parent);
         !held.is_revoked && !held.is_released && !has_ended && held.parent.is_none_or(above)
     }
 
     /// The active version, unless it is deleted or has ended.
-    fn standing(&self, id: SecretId) -> Option<u32> {
+    fn effective_active_version(&self, id: SecretId) -> Option<u32> {
         let secret = &self.secrets[&id];
         let active = secret.active?;
         let stands = |row: &ModelVersion| {
@@ -414,31 +418,35 @@ impl Model {
     }
 
     /// A version that has a value, prepared for a change.
-    fn valued(&mut self, id: SecretId, version: Version) -> Result<&mut ModelVersion, Refusal> {
+    fn version_with_value(
+        &mut self,
+        id: SecretId,
+        version: Version,
+    ) -> Result<&mut ModelVersion, StepRejection> {
         self.version(id, version)?;
         let (now_ms, rules) = (self.now_ms, self.rules);
         let row = self.get(id).versions.get_mut(&version.get()).unwrap();
         if row.value.is_none() {
             let state = row.state;
-            return Err(Refusal::NotAvailable { version, state });
+            return Err(StepRejection::NotAvailable { version, state });
         }
         if rules >= FETCH {
             // An expiry is permanent.
-            row.state = row.shown(now_ms);
+            row.state = row.visible_state(now_ms);
         }
         row.changed_ms = now_ms;
         Ok(row)
     }
 
-    fn put(&mut self, put: &Put, names_active: bool) -> Result<Answer, Refusal> {
-        let exists = match self.at(put.place) {
-            Some(secret) if secret != put.secret => return Err(Refusal::OtherSecret { secret }),
+    fn put(&mut self, put: &Put, names_active: bool) -> Result<ModelResult, StepRejection> {
+        let exists = match self.secret_at(put.place) {
+            Some(secret) if secret != put.secret => return Err(StepRejection::OtherSecret { secret }),
             there => there.is_some(),
         };
         let settings = match (exists, &put.create) {
             (true, _) => self.secrets[&put.secret].settings.clone(),
             (false, Some(create)) => create.settings.clone(),
-            (false, None) => return Err(Refusal::NotFound),
+            (false, None) => return Err(StepRejection::NotFound),
         };
         let used = if exists {
             self.secrets[&put.secret].used.clone()
@@ -448,9 +456,9 @@ impl Model {
         let latest = used.last().copied().unwrap_or(0);
         match put.check_and_set {
             None if settings.check_and_set_required && !names_active => {
-                return Err(Refusal::CheckAndSetRequired);
+                return Err(StepRejection::CheckAndSetRequired);
             }
-            Some(expected) if expected != latest => return Err(Refusal::CheckAndSet { latest }),
+            Some(expected) if expected != latest => return Err(StepRejection::CheckAndSet { latest }),
             _ => {}
         }
         let value = put.digest.mac[0];
@@ -471,7 +479,7 @@ impl Model {
                         self.get(put.secret).active = Some(candidate);
                         self.touch(put.secret);
                     }
-                    return Ok(Answer::Put {
+                    return Ok(ModelResult::Put {
                         version: candidate,
                         stored: false,
                         active: is_active || activates,
@@ -485,15 +493,15 @@ impl Model {
         let number = match put.number {
             NumberChoice::Next => all.last().map_or(1, |last| last + 1),
             NumberChoice::Exactly(version) if all.contains(&version.get()) => {
-                return Err(Refusal::NumberUsed { version });
+                return Err(StepRejection::NumberUsed { version });
             }
             NumberChoice::Exactly(version) => version.get(),
         };
         if !exists {
             if self.is_known(put.secret) {
-                return Err(Refusal::NotFound);
+                return Err(StepRejection::NotFound);
             }
-            self.make(put.place, put.secret, &settings);
+            self.create_secret(put.place, put.secret, &settings);
         }
         let (now_ms, rules, active) = (self.now_ms, self.rules, self.activates(put));
         let secret = self.get(put.secret);
@@ -532,7 +540,7 @@ impl Model {
             }
         }
         self.touch(put.secret);
-        Ok(Answer::Put {
+        Ok(ModelResult::Put {
             version: number,
             stored: true,
             active,
@@ -543,7 +551,7 @@ impl Model {
         match put.activation {
             Activation::Always => true,
             Activation::Never => false,
-            Activation::WhenNoneActive => self.standing(put.secret).is_none(),
+            Activation::WhenNoneActive => self.effective_active_version(put.secret).is_none(),
         }
     }
 
@@ -552,8 +560,8 @@ impl Model {
         id: SecretId,
         versions: &[Version],
         change: VersionChange,
-        mut one: impl FnMut(&mut Self, Version) -> Result<bool, Refusal>,
-    ) -> Result<Answer, Refusal> {
+        mut one: impl FnMut(&mut Self, Version) -> Result<bool, StepRejection>,
+    ) -> Result<ModelResult, StepRejection> {
         let deletes_or_destroys = matches!(change, VersionChange::Delete { .. } | VersionChange::Destroy);
         let is_protected = self.rules >= FETCH && self.secrets[&id].settings.protected;
         let best_before = self.best_version_rank(id);
@@ -565,23 +573,23 @@ impl Model {
             self.touch(id);
         }
         if is_protected && deletes_or_destroys && self.best_version_rank(id) < best_before {
-            return Err(Refusal::Protected);
+            return Err(StepRejection::Protected);
         }
-        Ok(Answer::Done)
+        Ok(ModelResult::Done)
     }
 
     /// The secret whose versions are changed. Those of a deleted secret can only be destroyed.
-    fn changeable(&self, at: Expected, change: VersionChange) -> Result<SecretId, Refusal> {
+    fn changeable(&self, at: SecretRef, change: VersionChange) -> Result<SecretId, StepRejection> {
         match change {
-            VersionChange::Destroy if self.rules >= CHECKED_RETENTION => self.any(at),
-            _ => self.living(at),
+            VersionChange::Destroy if self.rules >= CHECKED_RETENTION => self.resolve(at),
+            _ => self.resolve_undeleted(at),
         }
     }
 
     /// 3: a version is not deleted; 2: one can always be recovered; 1: one can be recovered for now; 0: none.
     fn best_version_rank(&self, id: SecretId) -> u8 {
         use VersionState::{Deleted, DeletedDisabled, Destroyed, Disabled, Enabled};
-        let rank = |row: &ModelVersion| match row.shown(self.now_ms) {
+        let rank = |row: &ModelVersion| match row.visible_state(self.now_ms) {
             Enabled | Disabled => 3,
             Destroyed => 0,
             _ if self.rules < CHECKED_RETENTION => 0,
@@ -598,13 +606,13 @@ impl Model {
         version: Version,
         change: VersionChange,
         refuse_destroyed: bool,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, StepRejection> {
         use VersionState::{Deleted, DeletedDisabled, Destroyed, Disabled, Enabled};
         let (now_ms, rules) = (self.now_ms, self.rules);
         let destroyed_is_fine =
             !refuse_destroyed && matches!(change, VersionChange::Destroy | VersionChange::Delete { .. });
         match self.version(id, version) {
-            Err(Refusal::NotAvailable { .. }) if destroyed_is_fine => return Ok(false),
+            Err(StepRejection::NotAvailable { .. }) if destroyed_is_fine => return Ok(false),
             known => known?,
         }
         let secret = self.get(id);
@@ -617,11 +625,11 @@ impl Model {
             change => change,
         };
         let before = if rules >= FETCH {
-            row.shown(now_ms)
+            row.visible_state(now_ms)
         } else {
             row.state
         };
-        let refused = Err(Refusal::NotAvailable {
+        let refused = Err(StepRejection::NotAvailable {
             version,
             state: before,
         });
@@ -686,16 +694,16 @@ impl Model {
         Ok(true)
     }
 
-    fn fetch(&mut self, id: SecretId, which: Which) -> Result<Answer, Refusal> {
+    fn fetch(&mut self, id: SecretId, which: VersionRef) -> Result<ModelResult, StepRejection> {
         let now_ms = self.now_ms;
-        let number = self.wanted(id, which)?;
+        let number = self.requested_version(id, which)?;
         let secret = &self.secrets[&id];
         let (active, highest) = (secret.active, secret.used.last().copied());
         let row = &secret.versions[&number];
-        let (state, mut left, mut value) = (row.shown(now_ms), row.left, None);
+        let (state, mut left, mut value) = (row.visible_state(now_ms), row.left, None);
         if row.is_available(now_ms) {
-            match self.disclose(id, Which::Number(version(number)), None)? {
-                Answer::Value {
+            match self.read_secret(id, VersionRef::Number(version(number)), None)? {
+                ModelResult::Value {
                     value: disclosed,
                     left: after,
                     ..
@@ -703,7 +711,7 @@ impl Model {
                 other => unreachable!("{other:?}"),
             }
         }
-        Ok(Answer::Fetched {
+        Ok(ModelResult::Fetched {
             version: number,
             state,
             value,
@@ -713,15 +721,15 @@ impl Model {
         })
     }
 
-    fn delete(&mut self, id: SecretId, recoverable_ms: Option<u64>) -> Result<Answer, Refusal> {
+    fn delete(&mut self, id: SecretId, recoverable_ms: Option<u64>) -> Result<ModelResult, StepRejection> {
         let secret = self.secrets[&id].clone();
         if secret.settings.protected {
-            return Err(Refusal::Protected);
+            return Err(StepRejection::Protected);
         }
         match recoverable_ms {
             Some(recoverable_ms) => {
-                let place = secret.place.ok_or(Refusal::NotFound)?;
-                self.leave(id, place);
+                let place = secret.place.ok_or(StepRejection::NotFound)?;
+                self.detach(id, place);
                 let until_ms = self.now_ms + recoverable_ms;
                 let secret = self.get(id);
                 secret.place = None;
@@ -730,34 +738,39 @@ impl Model {
             }
             None => {
                 if let Some(place) = secret.place {
-                    self.leave(id, place);
+                    self.detach(id, place);
                 }
                 self.secrets.remove(&id);
                 self.spent.insert(id);
             }
         }
-        Ok(Answer::Done)
+        Ok(ModelResult::Done)
     }
 
-    fn restore(&mut self, id: SecretId, place: Place) -> Result<Answer, Refusal> {
-        let secret = self.secrets.get(&id).ok_or(Refusal::NotFound)?;
-        let (from, until_ms) = secret.deleted.ok_or(Refusal::AlreadyExists)?;
+    fn restore(&mut self, id: SecretId, place: NameKey) -> Result<ModelResult, StepRejection> {
+        let secret = self.secrets.get(&id).ok_or(StepRejection::NotFound)?;
+        let (from, until_ms) = secret.deleted.ok_or(StepRejection::AlreadyExists)?;
         if from != place || until_ms <= self.now_ms {
-            return Err(Refusal::NotRestorable);
+            return Err(StepRejection::NotRestorable);
         }
-        if self.at(place).is_some() {
-            return Err(Refusal::AlreadyExists);
+        if self.secret_at(place).is_some() {
+            return Err(StepRejection::AlreadyExists);
         }
-        if !self.may_arrive(id, place) {
-            return Err(Refusal::NumbersOverlap);
+        if !self.may_attach(id, place) {
+            return Err(StepRejection::NumbersOverlap);
         }
         self.get(id).deleted = None;
-        self.arrive(id, place);
+        self.attach(id, place);
         self.touch(id);
-        Ok(Answer::Done)
+        Ok(ModelResult::Done)
     }
 
-    fn disclose(&mut self, id: SecretId, which: Which, unless: Option<Version>) -> Result<Answer, Refusal> {
+    fn read_secret(
+        &mut self,
+        id: SecretId,
+        which: VersionRef,
+        unless: Option<Version>,
+    ) -> Result<ModelResult, StepRejection> {
         let (now_ms, rules) = (self.now_ms, self.rules);
         let active = self.secrets[&id].active;
         if let Some(known) = unless.map(Version::get).filter(|known| active == Some(*known))
@@ -766,9 +779,9 @@ impl Model {
                 .get(&known)
                 .is_some_and(|row| row.is_available(now_ms))
         {
-            return Ok(Answer::NotModified(known));
+            return Ok(ModelResult::NotModified(known));
         }
-        let version = self.available(id, which)?;
+        let version = self.available_version(id, which)?;
         let secret = self.get(id);
         let row = secret.versions.get_mut(&version).unwrap();
         let value = row.value.unwrap();
@@ -796,7 +809,7 @@ impl Model {
         if ended {
             self.touch(id);
         }
-        Ok(Answer::Value {
+        Ok(ModelResult::Value {
             version,
             value,
             active: active == Some(version),
@@ -804,72 +817,72 @@ impl Model {
         })
     }
 
-    fn available(&self, id: SecretId, which: Which) -> Result<u32, Refusal> {
-        let number = self.wanted(id, which)?;
+    fn available_version(&self, id: SecretId, which: VersionRef) -> Result<u32, StepRejection> {
+        let number = self.requested_version(id, which)?;
         let row = &self.secrets[&id].versions[&number];
         if row.is_available(self.now_ms) {
             Ok(number)
         } else {
-            Err(Refusal::NotAvailable {
+            Err(StepRejection::NotAvailable {
                 version: version(number),
-                state: row.shown(self.now_ms),
+                state: row.visible_state(self.now_ms),
             })
         }
     }
 
     /// The number of a version that has a row.
-    fn wanted(&self, id: SecretId, which: Which) -> Result<u32, Refusal> {
+    fn requested_version(&self, id: SecretId, which: VersionRef) -> Result<u32, StepRejection> {
         let secret = &self.secrets[&id];
         let mut downwards = secret.versions.iter().rev();
         let number = match which {
-            Which::Number(version) => Some(version.get()),
-            Which::Active => secret.active,
-            Which::Highest => secret.used.last().copied(),
-            Which::Latest => downwards
+            VersionRef::Number(version) => Some(version.get()),
+            VersionRef::Active => secret.active,
+            VersionRef::Highest => secret.used.last().copied(),
+            VersionRef::Latest => downwards
                 .find(|(_, row)| row.value.is_some())
                 .map(|(number, _)| *number),
-            Which::LatestEnabled => downwards
+            VersionRef::LatestEnabled => downwards
                 .find(|(_, row)| row.is_available(self.now_ms))
                 .map(|(number, _)| *number),
         };
-        let number = number.ok_or(Refusal::VersionNotFound)?;
+        let number = number.ok_or(StepRejection::VersionNotFound)?;
         self.version(id, version(number))?;
         Ok(number)
     }
 
-    fn version(&self, id: SecretId, version: Version) -> Result<(), Refusal> {
+    fn version(&self, id: SecretId, version: Version) -> Result<(), StepRejection> {
         let secret = &self.secrets[&id];
         if secret.versions.contains_key(&version.get()) {
             Ok(())
         } else if secret.used.contains(&version.get()) {
-            Err(Refusal::NotAvailable {
+            Err(StepRejection::NotAvailable {
                 version,
                 state: VersionState::Destroyed,
             })
         } else {
-            Err(Refusal::VersionNotFound)
+            Err(StepRejection::VersionNotFound)
         }
     }
 
-    fn any(&self, at: Expected) -> Result<SecretId, Refusal> {
+    fn resolve(&self, at: SecretRef) -> Result<SecretId, StepRejection> {
         let id = match at {
-            Expected::At(place) => self.at(place),
-            Expected::Id(id) => Some(id).filter(|id| self.secrets.contains_key(id)),
+            SecretRef::At(place) => self.secret_at(place),
+            SecretRef::Id(id) => Some(id).filter(|id| self.secrets.contains_key(id)),
         };
-        id.ok_or(Refusal::NotFound)
+        id.ok_or(StepRejection::NotFound)
     }
 
-    fn living(&self, at: Expected) -> Result<SecretId, Refusal> {
-        self.any(at).and_then(|id| {
+    fn resolve_undeleted(&self, at: SecretRef) -> Result<SecretId, StepRejection> {
+        self.resolve(at).and_then(|id| {
             if self.secrets[&id].deleted.is_none() {
                 Ok(id)
             } else {
-                Err(Refusal::NotFound)
+                Err(StepRejection::NotFound)
             }
         })
     }
 
-    fn at(&self, place: Place) -> Option<SecretId> {
+    fn secret_at(&self, place: NameKey) -> Option<SecretId> {
         self.places.get(&place).and_then(|place| place.secret)
     }
 
@@ -885,7 +898,7 @@ impl Model {
         self.get(id).revision += 1;
     }
 
-    fn make(&mut self, place: Place, id: SecretId, settings: &SecretSettings) {
+    fn create_secret(&mut self, place: NameKey, id: SecretId, settings: &SecretSettings) {
         self.secrets.insert(
             id,
             ModelSecret {
@@ -893,22 +906,22 @@ impl Model {
                 ..ModelSecret::default()
             },
         );
-        self.arrive(id, place);
+        self.attach(id, place);
     }
 
-    fn arrive(&mut self, id: SecretId, place: Place) {
+    fn attach(&mut self, id: SecretId, place: NameKey) {
         self.places.entry(place).or_default().secret = Some(id);
         self.get(id).place = Some(place);
     }
 
-    fn leave(&mut self, id: SecretId, place: Place) {
+    fn detach(&mut self, id: SecretId, place: NameKey) {
         let used = self.secrets[&id].used.clone();
         let place = self.places.get_mut(&place).unwrap();
         place.secret = None;
         place.used.extend(used.into_iter().map(|number| (id, number)));
     }
 
-    fn may_arrive(&self, id: SecretId, place: Place) -> bool {
+    fn may_attach(&self, id: SecretId, place: NameKey) -> bool {
         let used = &self.secrets[&id].used;
         let there = self.places.get(&place).cloned().unwrap_or_default();
         there
@@ -922,26 +935,26 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
 
     #[test]
-    fn does_what_the_model_does(
-        rules in prop::sample::select(vec![1, FETCH - 1, FETCH, NEWEST_RULES]),
+    fn apply_matches_the_model(
+        rules in prop::sample::select(vec![1, FETCH - 1, FETCH, NEWEST_STATE_MACHINE_VERSION]),
         entries in prop::collection::vec((0_u64..40, commands()), 1..60),
         raised_at in 0_usize..80,
     ) {
-        let mut bench = Bench::new();
-        bench.raise_rules_to(rules);
+        let mut bench = TestStateMachine::new();
+        bench.raise_version_to(rules);
         let mut model = Model { rules, ..Model::default() };
         for (position, (pause_ms, command)) in entries.into_iter().enumerate() {
             // The state up to here was written under older versions.
             if rules == FETCH && position == raised_at {
-                bench.raise_rules();
-                model.rules = NEWEST_RULES;
+                bench.raise_to_newest_version();
+                model.rules = NEWEST_STATE_MACHINE_VERSION;
             }
             bench.time_ms += pause_ms;
             model.now_ms = bench.time_ms;
             let outcome = bench.command(&command);
             let expected = model.command(&command);
             let answered = match outcome {
-                Outcome::Done(answers) => Ok(answers.into_iter().map(simplified).collect()),
+                Outcome::Done(answers) => Ok(answers.into_iter().map(to_model_result).collect()),
                 Outcome::Refused { step, refusal } => Err((step, refusal)),
             };
             prop_assert_eq!(answered, expected, "{:?}", command);
@@ -951,26 +964,26 @@ proptest! {
     }
 }
 
-fn simplified(done: Done) -> Answer {
+fn to_model_result(done: StepResult) -> ModelResult {
     match done {
-        Done::Version {
+        StepResult::Version {
             version,
             stored,
             active,
             ..
-        } => Answer::Put {
+        } => ModelResult::Put {
             version: version.get(),
             stored,
             active,
         },
-        Done::Disclosed(disclosed) => Answer::Value {
+        StepResult::Disclosed(disclosed) => ModelResult::Value {
             version: disclosed.version.get(),
             value: disclosed.value.ciphertext[0],
             active: disclosed.active,
             left: disclosed.disclosures_left,
         },
-        Done::NotModified { version } => Answer::NotModified(version.get()),
-        Done::Fetched(fetched) => Answer::Fetched {
+        StepResult::NotModified { version } => ModelResult::NotModified(version.get()),
+        StepResult::Fetched(fetched) => ModelResult::Fetched {
             version: fetched.version.version.get(),
             state: fetched.version.state,
             value: fetched.value.map(|value| value.sealed.ciphertext[0]),
@@ -978,25 +991,28 @@ fn simplified(done: Done) -> Answer {
             highest: fetched.highest.map(Version::get),
             left: fetched.version.disclosures_left,
         },
-        Done::Until { ends_ms } => Answer::Until(ends_ms),
-        Done::Redeemed { uses_left } => Answer::Redeemed {
+        StepResult::Until { ends_ms } => ModelResult::Until(ends_ms),
+        StepResult::Redeemed { uses_left } => ModelResult::Redeemed {
             left: uses_left,
             content: None,
         },
-        Done::Lease(view) => Answer::Redeemed {
+        StepResult::Lease(view) => ModelResult::Redeemed {
             left: view.uses_left,
             content: Some(view.content.ciphertext[0]),
         },
-        Done::Done | Done::Secret(_) => Answer::Done,
+        StepResult::Done | StepResult::Secret(_) => ModelResult::Done,
         other => unreachable!("{other:?} is not generated"),
     }
 }
 
-fn compare(bench: &Bench, model: &Model) -> Result<(), TestCaseError> {
+fn compare(bench: &TestStateMachine, model: &Model) -> Result<(), TestCaseError> {
     let view = bench.store.view();
-    for byte in 1..=PLACES {
-        let there = view.place(&place(byte)).unwrap().and_then(|place| place.secret);
-        prop_assert_eq!(there, model.at(place(byte)));
+    for byte in 1..=NAME_KEYS {
+        let there = view
+            .name_key_record(&name_key(byte))
+            .unwrap()
+            .and_then(|place| place.secret);
+        prop_assert_eq!(there, model.secret_at(name_key(byte)));
     }
     for byte in 1..=SECRETS {
         let seen = view.secret_view(&id(byte)).unwrap();
@@ -1021,23 +1037,23 @@ fn compare(bench: &Bench, model: &Model) -> Result<(), TestCaseError> {
         let numbers: Vec<u32> = seen.versions.iter().map(|row| row.version.get()).collect();
         prop_assert_eq!(numbers, expected.versions.keys().copied().collect::<Vec<_>>());
         for (row, expected) in seen.versions.iter().zip(expected.versions.values()) {
-            prop_assert_eq!(row.state, expected.shown(view.time_ms()));
+            prop_assert_eq!(row.state, expected.visible_state(view.time_ms()));
             prop_assert_eq!(row.expires_ms, expected.expires_ms);
             prop_assert_eq!(row.disclosures_left, expected.left);
             let value = view
-                .sealed_value(&id(byte), row.version)
+                .encrypted_value(&id(byte), row.version)
                 .unwrap()
                 .map(|value| value.ciphertext[0]);
             prop_assert_eq!(value, expected.value);
         }
     }
-    for byte in 1..=HELD {
+    for byte in 1..=LEASES_MAX {
         let seen = view.lease(lease(byte), 0).unwrap();
         prop_assert_eq!(seen.is_some(), model.leases.contains_key(&lease(byte)));
         let (Some(seen), Some(expected)) = (seen, model.leases.get(&lease(byte))) else {
             continue;
         };
-        prop_assert_eq!(seen.is_living, model.lives(lease(byte)));
+        prop_assert_eq!(seen.is_living, model.is_lease_valid(lease(byte)));
         prop_assert_eq!(seen.parent, expected.parent);
         prop_assert_eq!((seen.ends_ms, seen.last_ms), (expected.ends_ms, expected.last_ms));
         prop_assert_eq!(
@@ -1049,7 +1065,7 @@ fn compare(bench: &Bench, model: &Model) -> Result<(), TestCaseError> {
     Ok(())
 }
 
-const PLACES: u8 = 3;
+const NAME_KEYS: u8 = 3;
 const SECRETS: u8 = 4;
 /// The names of features that were added in version [`FETCH`].
 const SINCE_FETCH: [&str; 17] = [
@@ -1072,7 +1088,7 @@ const SINCE_FETCH: [&str; 17] = [
     "Revoke",
 ];
 /// Maximum number of leases.
-const HELD: u8 = 5;
+const LEASES_MAX: u8 = 5;
 
 /// Commands over few name keys, secrets, values and numbers, so that they collide.
 pub(super) fn commands() -> impl Strategy<Value = Command> {
@@ -1101,40 +1117,42 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
 
 fn preconditions() -> impl Strategy<Value = Precondition> {
     prop_oneof![
-        (1..=PLACES).prop_map(|byte| Precondition::Absent { place: place(byte) }),
-        (1..=PLACES, prop::option::of(1..=SECRETS)).prop_map(|(byte, secret)| Precondition::Present {
-            place: place(byte),
+        (1..=NAME_KEYS).prop_map(|byte| Precondition::Absent {
+            place: name_key(byte)
+        }),
+        (1..=NAME_KEYS, prop::option::of(1..=SECRETS)).prop_map(|(byte, secret)| Precondition::Present {
+            place: name_key(byte),
             secret: secret.map(id)
         }),
         (1..=SECRETS, 0_u64..4).prop_map(|(byte, revision)| Precondition::AtRevision {
             secret: id(byte),
             revision
         }),
-        (1..=PLACES, prop::option::of(numbers())).prop_map(|(byte, version)| Precondition::ActiveIs {
-            place: place(byte),
+        (1..=NAME_KEYS, prop::option::of(numbers())).prop_map(|(byte, version)| Precondition::ActiveIs {
+            place: name_key(byte),
             version
         }),
-        held().prop_map(|lease| Precondition::Living { lease }),
+        lease_ids().prop_map(|lease| Precondition::Living { lease }),
         (1..=SECRETS, 0_u64..4).prop_map(|(byte, revision)| Precondition::Unchanged {
             secret: id(byte),
             revision
         }),
-        (1..=PLACES, prop::option::of(1..=SECRETS)).prop_map(|(byte, secret)| Precondition::StillThere {
-            place: place(byte),
+        (1..=NAME_KEYS, prop::option::of(1..=SECRETS)).prop_map(|(byte, secret)| Precondition::StillThere {
+            place: name_key(byte),
             secret: secret.map(id)
         }),
     ]
 }
 
-fn held() -> impl Strategy<Value = LeaseId> {
-    (1..=HELD).prop_map(lease)
+fn lease_ids() -> impl Strategy<Value = LeaseId> {
+    (1..=LEASES_MAX).prop_map(lease)
 }
 
 fn grants() -> impl Strategy<Value = Grant> {
     let lifetime = (1_u64..600, prop::option::of(1_u64..900));
     (
-        1..=HELD,
-        prop::option::of(held()),
+        1..=LEASES_MAX,
+        prop::option::of(lease_ids()),
         prop::option::weighted(0.8, lifetime),
         prop::option::weighted(0.3, 1_u32..4),
     )
@@ -1154,27 +1172,27 @@ fn grants() -> impl Strategy<Value = Grant> {
 }
 
 /// Lease operations.
-fn holdings() -> impl Strategy<Value = Operation> {
+fn lease_operations() -> impl Strategy<Value = Operation> {
     prop_oneof![
         4 => grants().prop_map(Operation::Grant),
-        4 => (held(), any::<bool>()).prop_map(|(lease, disclose)| Operation::Redeem { lease, disclose }),
-        2 => (held(), 0_u64..600).prop_map(|(lease, lifetime_ms)| Operation::Renew { lease, lifetime_ms }),
-        1 => (held(), 1_u8..4, 1_u64..3).prop_map(|(lease, content, at_revision)| Operation::Refill {
-            lease, content: sealed(content), at_revision,
+        4 => (lease_ids(), any::<bool>()).prop_map(|(lease, disclose)| Operation::Redeem { lease, disclose }),
+        2 => (lease_ids(), 0_u64..600).prop_map(|(lease, lifetime_ms)| Operation::Renew { lease, lifetime_ms }),
+        1 => (lease_ids(), 1_u8..4, 1_u64..3).prop_map(|(lease, content, at_revision)| Operation::Refill {
+            lease, content: ciphertext(content), at_revision,
         }),
-        2 => (held(), any::<bool>()).prop_map(|(lease, release)| Operation::Revoke { lease, release }),
+        2 => (lease_ids(), any::<bool>()).prop_map(|(lease, release)| Operation::Revoke { lease, release }),
     ]
 }
 
-fn targets() -> impl Strategy<Value = Expected> {
-    prop_oneof![3 => (1..=PLACES).prop_map(at), 1 => (1..=SECRETS).prop_map(|byte| Expected::Id(id(byte)))]
+fn targets() -> impl Strategy<Value = SecretRef> {
+    prop_oneof![3 => (1..=NAME_KEYS).prop_map(at), 1 => (1..=SECRETS).prop_map(|byte| SecretRef::Id(id(byte)))]
 }
 
 fn numbers() -> impl Strategy<Value = Version> {
     (1_u32..7).prop_map(version)
 }
 
-fn ends() -> impl Strategy<Value = EndAction> {
+fn end_actions() -> impl Strategy<Value = EndAction> {
     prop_oneof![
         Just(EndAction::Disable),
         Just(EndAction::Delete),
@@ -1193,7 +1211,7 @@ fn settings() -> impl Strategy<Value = SecretSettings> {
         limits,
         prop::bool::weighted(0.1),
         prop::bool::weighted(0.1),
-        ends(),
+        end_actions(),
     )
         .prop_map(
             |(
@@ -1216,7 +1234,7 @@ fn settings() -> impl Strategy<Value = SecretSettings> {
 
 fn puts() -> impl Strategy<Value = Put> {
     let whom = (
-        1..=PLACES,
+        1..=NAME_KEYS,
         1..=SECRETS,
         1_u8..4,
         prop::option::weighted(0.9, settings()),
@@ -1234,10 +1252,10 @@ fn puts() -> impl Strategy<Value = Put> {
     let limits = (
         prop::option::weighted(0.3, 1_u64..90),
         prop::option::weighted(0.3, 1_u32..3),
-        prop::option::of(ends()),
+        prop::option::of(end_actions()),
     );
     (whom, number, how, limits).prop_map(|((at, secret, value, settings), number, how, limits)| Put {
-        place: place(at),
+        place: name_key(at),
         create: settings.map(create),
         number,
         activation: how.0,
@@ -1261,20 +1279,20 @@ fn changes() -> impl Strategy<Value = VersionChange> {
     ]
 }
 
-fn which() -> impl Strategy<Value = Which> {
+fn version_refs() -> impl Strategy<Value = VersionRef> {
     prop_oneof![
-        numbers().prop_map(Which::Number),
-        Just(Which::Active),
-        Just(Which::Latest),
-        Just(Which::LatestEnabled),
-        Just(Which::Highest),
+        numbers().prop_map(VersionRef::Number),
+        Just(VersionRef::Active),
+        Just(VersionRef::Latest),
+        Just(VersionRef::LatestEnabled),
+        Just(VersionRef::Highest),
     ]
 }
 
 fn operations() -> impl Strategy<Value = Operation> {
     prop_oneof![
-        1 => (1..=PLACES, 1..=SECRETS, settings()).prop_map(|(at, secret, settings)| Operation::Create {
-            place: place(at), secret: id(secret), create: create(settings),
+        1 => (1..=NAME_KEYS, 1..=SECRETS, settings()).prop_map(|(at, secret, settings)| Operation::Create {
+            place: name_key(at), secret: id(secret), create: create(settings),
         }),
         8 => puts().prop_map(Operation::Put),
         2 => (targets(), numbers()).prop_map(|(at, version)| Operation::Activate { at, version }),
@@ -1284,24 +1302,24 @@ fn operations() -> impl Strategy<Value = Operation> {
             }),
         2 => (targets(), prop::option::weighted(0.7, 0_u64..90))
             .prop_map(|(at, recoverable_ms)| Operation::Delete { at, recoverable_ms }),
-        2 => (1..=SECRETS, 1..=PLACES).prop_map(|(secret, at)| Operation::Restore { secret: id(secret), place: place(at) }),
-        2 => (targets(), 1..=PLACES).prop_map(|(at, to)| Operation::Move { at, to: place(to), name: sealed(5) }),
+        2 => (1..=SECRETS, 1..=NAME_KEYS).prop_map(|(secret, at)| Operation::Restore { secret: id(secret), place: name_key(at) }),
+        2 => (targets(), 1..=NAME_KEYS).prop_map(|(at, to)| Operation::Move { at, to: name_key(to), name: ciphertext(5) }),
         1 => (targets(), prop::option::of(settings())).prop_map(|(at, settings)| Operation::Configure {
             at, metadata: None, settings,
         }),
-        1 => (targets(), numbers(), prop::option::of(prop::option::of(0_u64..90)), prop::option::of(prop::option::of(0_u32..3)), prop::option::of(ends()))
+        1 => (targets(), numbers(), prop::option::of(prop::option::of(0_u64..90)), prop::option::of(prop::option::of(0_u32..3)), prop::option::of(end_actions()))
             .prop_map(|(at, version, lifetime_ms, disclosures_left, on_end)| Operation::ConfigureVersion {
                 at, version, metadata: None, lifetime_ms, disclosures_left, on_end,
             }),
-        6 => (targets(), which(), prop::option::weighted(0.2, numbers()))
+        6 => (targets(), version_refs(), prop::option::weighted(0.2, numbers()))
             .prop_map(|(at, which, unless_active_is)| Operation::Disclose { at, which, unless_active_is }),
-        1 => targets().prop_map(|at| Operation::Look(Look::Secret(at))),
-        4 => (targets(), which()).prop_map(|(at, which)| Operation::Fetch { at, which }),
-        2 => (targets(), which(), 1_000_u64..3_000).prop_map(|(at, which, expires_ms)| Operation::SetExpiry {
+        1 => targets().prop_map(|at| Operation::Look(MetadataRead::Secret(at))),
+        4 => (targets(), version_refs()).prop_map(|(at, which)| Operation::Fetch { at, which }),
+        2 => (targets(), version_refs(), 1_000_u64..3_000).prop_map(|(at, which, expires_ms)| Operation::SetExpiry {
             at, which, expires_ms,
         }),
         4 => (targets(), prop::collection::vec(numbers(), 0..4), changes())
             .prop_map(|(at, versions, change)| Operation::ChangeKnownVersions { at, versions, change }),
-        16 => holdings(),
+        16 => lease_operations(),
     ]
 }

@@ -2,12 +2,12 @@
 
 use super::{
     fixtures::*,
-    tree::{check_proofs, records, tree_hash},
+    tree::{audit_entries, check_proofs, tree_hash},
 };
 use crate::{
     apply::AUDIT_LIMIT_BYTES_MIN,
-    audit::{PrunedRecord, leaf_hash, preimage},
-    command::{AtAuditLimit, AuditRetention, Operation, Outcome, Refusal, Which},
+    audit::{PrunedPreimage, leaf_hash, preimage},
+    command::{AuditLimitAction, AuditRetention, Operation, Outcome, StepRejection, VersionRef},
     model::{Action, AuditKey},
     state::Store,
 };
@@ -25,14 +25,14 @@ proptest! {
         entries in prop::collection::vec((prop_oneof![3 => 0..HOUR_MS, 1 => 0..3 * DAY_MS], 0_usize..20), 1..60),
         keep_days in 1_u64..4,
     ) {
-        let mut bench = Bench::with_newest_rules();
+        let mut bench = TestStateMachine::with_newest_version();
         bench.put(put(1, 1));
         let keep_ms = keep_days * DAY_MS;
         bench.run(Operation::SetAuditAge { keep_ms: Some(keep_ms) });
-        let mut written = records(&bench);
+        let mut written = audit_entries(&bench);
         for (pause_ms, looks) in entries {
             bench.time_ms += pause_ms;
-            let look = steps(vec![disclose(at(1), Which::Active)]);
+            let look = steps(vec![read_secret(at(1), VersionRef::Active)]);
             let proposals = (0..looks).map(|_| bench.proposal(&look)).collect();
             let index = bench.index;
             bench.apply(proposals);
@@ -41,7 +41,7 @@ proptest! {
                 prop_assert!(bench.index < index + 100, "ticks make no progress");
                 bench.command(&tick());
             }
-            let left = records(&bench);
+            let left = audit_entries(&bench);
             written.extend(left.iter().filter(|(key, _)| key.index >= index).cloned());
             let now_ms = bench.time_ms;
             let oldest = left.iter().find(|(_, record)| record.action != Action::Prune);
@@ -59,16 +59,16 @@ proptest! {
         let tree = view.audit_tree().unwrap();
         let size = leaves.len() as u64;
         prop_assert_eq!(tree.root(size).unwrap(), Some(tree_hash(&leaves)));
-        let left = records(&bench);
+        let left = audit_entries(&bench);
         for (key, _) in [&left[0], &left[left.len() - 1]] {
             let leaf = tree.leaf_of(*key).unwrap().unwrap();
             check_proofs(&tree, &leaves, (leaf, size, size));
         }
         // The last pruned entry is stored, and the next entry refers to it.
-        let about = written.iter().filter(|(_, record)| record.place == Some(place(1)));
+        let about = written.iter().filter(|(_, record)| record.place == Some(name_key(1)));
         let gone = about.take_while(|(key, _)| *key < left[0].0).last();
-        let gone = gone.map(|(key, record)| PrunedRecord(preimage(*key, record)));
-        prop_assert_eq!(view.last_pruned(&place(1)).unwrap(), gone);
+        let gone = gone.map(|(key, record)| PrunedPreimage(preimage(*key, record)));
+        prop_assert_eq!(view.last_pruned(&name_key(1)).unwrap(), gone);
         let directory = tempfile::tempdir().unwrap();
         let replica = Store::open(directory.path()).unwrap();
         replica.apply(bench.log.clone()).unwrap();
@@ -78,25 +78,25 @@ proptest! {
 
 #[test]
 fn an_idle_cluster_prunes_by_age() {
-    let mut bench = Bench::with_newest_rules();
+    let mut bench = TestStateMachine::with_newest_version();
     bench.put(put(1, 1));
     let keep_ms = Some(DAY_MS);
     bench.run(Operation::SetAuditAge { keep_ms });
     bench.time_ms += DAY_MS + HOUR_MS;
-    let due_ms = |bench: &Bench| bench.store.view().upkeep_due_ms().unwrap();
+    let due_ms = |bench: &TestStateMachine| bench.store.view().upkeep_due_ms().unwrap();
     assert!(due_ms(&bench).is_some_and(|due_ms| due_ms < bench.time_ms));
     bench.command(&tick());
-    let left: Vec<_> = records(&bench)
+    let left: Vec<_> = audit_entries(&bench)
         .iter()
         .map(|(_, record)| (record.action, record.attempts))
         .collect();
     assert_eq!(left, [(Action::Prune, 2)]);
     // A lone gap entry never expires, so the cluster becomes idle.
     assert_eq!(due_ms(&bench), None);
-    let gap = records(&bench);
+    let gap = audit_entries(&bench);
     bench.time_ms += 9 * DAY_MS;
     bench.command(&tick());
-    assert_eq!(records(&bench), gap);
+    assert_eq!(audit_entries(&bench), gap);
 
     bench.run(Operation::SetAuditAge { keep_ms });
     let set_ms = bench.time_ms;
@@ -106,24 +106,24 @@ fn an_idle_cluster_prunes_by_age() {
     bench.run(Operation::SetAuditAge { keep_ms: None });
     bench.time_ms += 9 * DAY_MS;
     bench.command(&tick());
-    assert_eq!(records(&bench).len(), 3);
+    assert_eq!(audit_entries(&bench).len(), 3);
     assert_eq!(due_ms(&bench), None);
 }
 
 #[test]
 fn prune_archived_prunes_only_archived_entries() {
-    let mut bench = Bench::with_newest_rules();
+    let mut bench = TestStateMachine::with_newest_version();
     bench.put(put(1, 1));
     let limit_bytes = 64 * 1024;
     bench.run(Operation::SetAuditRetention(AuditRetention {
         limit_bytes,
-        at_limit: AtAuditLimit::PruneArchived,
+        at_limit: AuditLimitAction::PruneArchived,
     }));
     let keep_ms = Some(DAY_MS);
     bench.run(Operation::SetAuditAge { keep_ms });
-    let size = |bench: &Bench| bench.store.view().audit_tree().unwrap().size();
-    let first_left = |bench: &Bench| {
-        let first = records(bench)[0].0;
+    let size = |bench: &TestStateMachine| bench.store.view().audit_tree().unwrap().size();
+    let first_left = |bench: &TestStateMachine| {
+        let first = audit_entries(bench)[0].0;
         bench
             .store
             .view()
@@ -133,10 +133,10 @@ fn prune_archived_prunes_only_archived_entries() {
             .unwrap()
             .unwrap()
     };
-    let get = steps(vec![disclose(at(1), Which::Active)]);
+    let get = steps(vec![read_secret(at(1), VersionRef::Active)]);
     let full = Outcome::Refused {
         step: 0,
-        refusal: Refusal::AuditFull,
+        refusal: StepRejection::AuditFull,
     };
     // Nothing is archived yet, so nothing is pruned, not even by age.
     bench.time_ms += 2 * DAY_MS;
@@ -157,15 +157,15 @@ fn prune_archived_prunes_only_archived_entries() {
     // The archived count neither decreases nor exceeds the log's size.
     bench.run(Operation::NoteArchived { records: 1 });
     let records = size(&bench) + 2;
-    let refusal = bench.refused(Operation::NoteArchived { records });
-    assert!(matches!(refusal, Refusal::Malformed(_)), "{refusal:?}");
-    let keeping = bench.store.view().audit_keeping().unwrap().unwrap();
+    let refusal = bench.run_rejected(Operation::NoteArchived { records });
+    assert!(matches!(refusal, StepRejection::Malformed(_)), "{refusal:?}");
+    let keeping = bench.store.view().audit_retention_state().unwrap().unwrap();
     assert_eq!(keeping.archived, archived);
 
     // When everything else is rejected, the audit log can still be read for archiving.
     let change = steps(vec![Operation::Put(put(1, 2))]);
     while bench.command(&change) != full {}
-    let mut read = steps(vec![Operation::Look(crate::command::Look::Other)]);
+    let mut read = steps(vec![Operation::Look(crate::command::MetadataRead::Other)]);
     read.steps[0].audit = Some(stub(Action::AuditRead));
     assert!(matches!(bench.command(&read), Outcome::Done(_)));
     let records = size(&bench);
@@ -177,16 +177,16 @@ fn prune_archived_prunes_only_archived_entries() {
 /// One entry prunes only a portion. Reads succeed while a backlog remains, and an idle cluster keeps pruning.
 #[test]
 fn a_lower_limit_rejects_nothing_while_archived_entries_are_pruned() {
-    let mut bench = Bench::with_newest_rules();
+    let mut bench = TestStateMachine::with_newest_version();
     bench.put(put(1, 1));
     let keep = |limit_bytes| {
         Operation::SetAuditRetention(AuditRetention {
             limit_bytes,
-            at_limit: AtAuditLimit::PruneArchived,
+            at_limit: AuditLimitAction::PruneArchived,
         })
     };
     bench.run(keep(1024 * 1024 * 1024));
-    let get = steps(vec![disclose(at(1), Which::Active)]);
+    let get = steps(vec![read_secret(at(1), VersionRef::Active)]);
     for _ in 0..12 {
         let proposals = (0..500).map(|_| bench.proposal(&get)).collect();
         bench.apply(proposals);
@@ -194,7 +194,7 @@ fn a_lower_limit_rejects_nothing_while_archived_entries_are_pruned() {
     let records = bench.store.view().audit_tree().unwrap().size();
     bench.run(Operation::NoteArchived { records });
     bench.run(keep(AUDIT_LIMIT_BYTES_MIN));
-    let audit_bytes = |bench: &Bench| bench.store.view().meta().audit.bytes;
+    let audit_bytes = |bench: &TestStateMachine| bench.store.view().meta().audit.bytes;
     assert!(audit_bytes(&bench) > 2 * AUDIT_LIMIT_BYTES_MIN);
     assert!(matches!(bench.command(&get), Outcome::Done(_)));
     while bench.store.view().upkeep_due_ms().unwrap() == Some(0) {

@@ -3,8 +3,8 @@
 use super::fixtures::*;
 use crate::{
     command::{
-        Activation, Done, Expected, Look, NumberChoice, Operation, Put, Refusal, SameValue, SealedPart,
-        VersionChange, Which,
+        Activation, CiphertextPart, MetadataRead, NumberChoice, Operation, Put, SameValue, SecretRef,
+        StepRejection, StepResult, VersionChange, VersionRef,
     },
     model::{EndAction, SecretSettings, ValueDigest, VersionState},
     node::Change,
@@ -12,11 +12,11 @@ use crate::{
 
 #[test]
 fn the_first_put_activates_and_later_ones_do_not() {
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     let answer = bench.run(Operation::Put(put(1, 10)));
     assert_eq!(
         answer,
-        Done::Version {
+        StepResult::Version {
             secret: id(1),
             version: version(1),
             stored: true,
@@ -26,30 +26,30 @@ fn the_first_put_activates_and_later_ones_do_not() {
     let answer = bench.run(Operation::Put(put(1, 11)));
     assert_eq!(
         answer,
-        Done::Version {
+        StepResult::Version {
             secret: id(1),
             version: version(2),
             stored: true,
             active: false
         }
     );
-    let disclosed = bench.disclose(at(1), Which::Active);
+    let disclosed = bench.read_secret(at(1), VersionRef::Active);
     assert_eq!(
         (disclosed.version, disclosed.value, disclosed.active),
-        (version(1), sealed(10), true)
+        (version(1), ciphertext(10), true)
     );
-    assert_eq!(bench.disclose(at(1), Which::Latest).value, sealed(11));
+    assert_eq!(bench.read_secret(at(1), VersionRef::Latest).value, ciphertext(11));
     bench.run(Operation::Activate {
         at: at(1),
         version: version(2),
     });
-    assert_eq!(bench.disclose(at(1), Which::Active).value, sealed(11));
+    assert_eq!(bench.read_secret(at(1), VersionRef::Active).value, ciphertext(11));
     bench.scanned_digest();
 }
 
 #[test]
-fn the_same_value_is_kept_once() {
-    let mut bench = Bench::new();
+fn an_identical_value_is_stored_once() {
+    let mut bench = TestStateMachine::new();
     let same = |value| {
         let mut put = put(1, value);
         put.same_value = SameValue::KeepActiveOrLatest;
@@ -89,7 +89,7 @@ fn the_same_value_is_kept_once() {
 
 #[test]
 fn version_numbers_are_never_reused_under_a_name_key() {
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     bench.put(put(1, 10));
     bench.put(put(1, 11));
     bench.run(Operation::Delete {
@@ -98,11 +98,11 @@ fn version_numbers_are_never_reused_under_a_name_key() {
     });
     // A new secret under the same name key continues the numbering, and its version is active.
     let mut second = put(2, 12);
-    second.place = place(1);
+    second.place = name_key(1);
     let answer = bench.run(Operation::Put(second.clone()));
     assert_eq!(
         answer,
-        Done::Version {
+        StepResult::Version {
             secret: id(2),
             version: version(3),
             stored: true,
@@ -111,78 +111,87 @@ fn version_numbers_are_never_reused_under_a_name_key() {
     );
     second.number = NumberChoice::Exactly(version(2));
     assert_eq!(
-        bench.refused(Operation::Put(second.clone())),
-        Refusal::NumberUsed { version: version(2) }
+        bench.run_rejected(Operation::Put(second.clone())),
+        StepRejection::NumberUsed { version: version(2) }
     );
     second.number = NumberChoice::Exactly(version(u32::MAX));
     assert_eq!(bench.put(second.clone()), u32::MAX);
     second.number = NumberChoice::Next;
-    assert_eq!(bench.refused(Operation::Put(second)), Refusal::NumbersExhausted);
     assert_eq!(
-        bench.refused(Operation::Put(put(1, 10))),
-        Refusal::OtherSecret { secret: id(2) }
+        bench.run_rejected(Operation::Put(second)),
+        StepRejection::NumbersExhausted
+    );
+    assert_eq!(
+        bench.run_rejected(Operation::Put(put(1, 10))),
+        StepRejection::OtherSecret { secret: id(2) }
     );
 }
 
 #[test]
 fn an_id_is_never_used_twice() {
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     bench.put(put(1, 10));
     bench.run(Operation::Delete {
         at: at(1),
         recoverable_ms: None,
     });
-    assert_eq!(bench.refused(Operation::Put(put(1, 10))), Refusal::NotFound);
+    assert_eq!(
+        bench.run_rejected(Operation::Put(put(1, 10))),
+        StepRejection::NotFound
+    );
     let operation = Operation::Create {
-        place: place(1),
+        place: name_key(1),
         secret: id(1),
         create: create(SecretSettings::default()),
     };
-    assert_eq!(bench.refused(operation), Refusal::AlreadyExists);
+    assert_eq!(bench.run_rejected(operation), StepRejection::AlreadyExists);
 }
 
 #[test]
 fn a_deleted_secret_is_restorable_within_its_recovery_period() {
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     bench.put(put(1, 10));
     bench.run(Operation::Delete {
         at: at(1),
         recoverable_ms: Some(1_000),
     });
-    assert_eq!(bench.refused(disclose(at(1), Which::Active)), Refusal::NotFound);
     assert_eq!(
-        bench.refused(disclose(Expected::Id(id(1)), Which::Active)),
-        Refusal::NotFound
+        bench.run_rejected(read_secret(at(1), VersionRef::Active)),
+        StepRejection::NotFound
+    );
+    assert_eq!(
+        bench.run_rejected(read_secret(SecretRef::Id(id(1)), VersionRef::Active)),
+        StepRejection::NotFound
     );
     assert_eq!(bench.secret(1).restorable_until_ms, Some(bench.time_ms + 1_000));
     assert!(matches!(
-        bench.run(Operation::Look(Look::Secret(Expected::Id(id(1))))),
-        Done::Secret(_)
+        bench.run(Operation::Look(MetadataRead::Secret(SecretRef::Id(id(1))))),
+        StepResult::Secret(_)
     ));
     let restore = Operation::Restore {
         secret: id(1),
-        place: place(1),
+        place: name_key(1),
     };
     let elsewhere = Operation::Restore {
         secret: id(1),
-        place: place(2),
+        place: name_key(2),
     };
-    assert_eq!(bench.refused(elsewhere), Refusal::NotRestorable);
+    assert_eq!(bench.run_rejected(elsewhere), StepRejection::NotRestorable);
 
     let mut other = put(2, 11);
-    other.place = place(1);
+    other.place = name_key(1);
     assert_eq!(
         bench.put(other),
         2,
         "numbering continues after the moved secret's versions"
     );
-    assert_eq!(bench.refused(restore.clone()), Refusal::AlreadyExists);
+    assert_eq!(bench.run_rejected(restore.clone()), StepRejection::AlreadyExists);
     bench.run(Operation::Delete {
         at: at(1),
         recoverable_ms: None,
     });
     bench.run(restore.clone());
-    assert_eq!(bench.disclose(at(1), Which::Active).value, sealed(10));
+    assert_eq!(bench.read_secret(at(1), VersionRef::Active).value, ciphertext(10));
     assert_eq!(bench.put(put(1, 12)), 3, "2 was used by the other one");
 
     bench.run(Operation::Delete {
@@ -190,25 +199,25 @@ fn a_deleted_secret_is_restorable_within_its_recovery_period() {
         recoverable_ms: Some(1_000),
     });
     bench.time_ms += 1_000;
-    assert_eq!(bench.refused(restore), Refusal::NotRestorable);
+    assert_eq!(bench.run_rejected(restore), StepRejection::NotRestorable);
     // The end of the recovery period hides it; only a command destroys it.
     assert!(
         bench
             .store
             .view()
-            .sealed_value(&id(1), version(1))
+            .encrypted_value(&id(1), version(1))
             .unwrap()
             .is_some()
     );
     bench.run(Operation::Delete {
-        at: Expected::Id(id(1)),
+        at: SecretRef::Id(id(1)),
         recoverable_ms: None,
     });
     assert!(
         bench
             .store
             .view()
-            .sealed_value(&id(1), version(1))
+            .encrypted_value(&id(1), version(1))
             .unwrap()
             .is_none()
     );
@@ -217,66 +226,69 @@ fn a_deleted_secret_is_restorable_within_its_recovery_period() {
 
 #[test]
 fn a_move_changes_only_the_name_key() {
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     bench.put(put(1, 10));
     let moved = |to| Operation::Move {
-        at: Expected::Id(id(1)),
-        to: place(to),
-        name: sealed(99),
+        at: SecretRef::Id(id(1)),
+        to: name_key(to),
+        name: ciphertext(99),
     };
     bench.run(moved(2));
-    assert_eq!(bench.refused(disclose(at(1), Which::Active)), Refusal::NotFound);
+    assert_eq!(
+        bench.run_rejected(read_secret(at(1), VersionRef::Active)),
+        StepRejection::NotFound
+    );
     let view = bench.secret(1);
     assert_eq!(
         (view.place, view.name, view.active),
-        (Some(place(2)), sealed(99), Some(version(1)))
+        (Some(name_key(2)), ciphertext(99), Some(version(1)))
     );
-    assert_eq!(bench.disclose(at(2), Which::Active).value, sealed(10));
+    assert_eq!(bench.read_secret(at(2), VersionRef::Active).value, ciphertext(10));
     bench.run(moved(1));
     bench.run(moved(2));
     // A new secret under the old name key uses 2, and then so does the moved one under its new name key.
     let mut other = put(3, 11);
-    other.place = place(1);
+    other.place = name_key(1);
     assert_eq!(bench.put(other), 2);
     let mut at_new_place = put(1, 12);
-    at_new_place.place = place(2);
+    at_new_place.place = name_key(2);
     assert_eq!(bench.put(at_new_place), 2);
-    assert_eq!(bench.refused(moved(1)), Refusal::AlreadyExists);
+    assert_eq!(bench.run_rejected(moved(1)), StepRejection::AlreadyExists);
     bench.run(Operation::Delete {
         at: at(1),
         recoverable_ms: None,
     });
-    assert_eq!(bench.refused(moved(1)), Refusal::NumbersOverlap);
+    assert_eq!(bench.run_rejected(moved(1)), StepRejection::NumbersOverlap);
 }
 
 #[test]
 fn expiry_hides_and_never_destroys() {
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     let mut expiring = put(1, 10);
     expiring.lifetime_ms = Some(500);
     expiring.on_end = Some(EndAction::Destroy);
     bench.put(expiring);
     assert_eq!(
-        bench.disclose(at(1), Which::Active).expires_ms,
+        bench.read_secret(at(1), VersionRef::Active).expires_ms,
         Some(bench.time_ms + 500)
     );
     bench.time_ms += 499;
-    bench.disclose(at(1), Which::Active);
+    bench.read_secret(at(1), VersionRef::Active);
     bench.time_ms += 1;
-    let hidden = Refusal::NotAvailable {
+    let hidden = StepRejection::NotAvailable {
         version: version(1),
         state: VersionState::Deleted { until_ms: None },
     };
-    assert_eq!(bench.refused(disclose(at(1), Which::Active)), hidden);
+    assert_eq!(bench.run_rejected(read_secret(at(1), VersionRef::Active)), hidden);
     assert_eq!(
-        bench.refused(disclose(at(1), Which::LatestEnabled)),
-        Refusal::VersionNotFound
+        bench.run_rejected(read_secret(at(1), VersionRef::LatestEnabled)),
+        StepRejection::VersionNotFound
     );
     assert!(
         bench
             .store
             .view()
-            .sealed_value(&id(1), version(1))
+            .encrypted_value(&id(1), version(1))
             .unwrap()
             .is_some()
     );
@@ -288,7 +300,7 @@ fn expiry_hides_and_never_destroys() {
         disclosures_left: None,
         on_end: None,
     });
-    assert_eq!(bench.disclose(at(1), Which::Active).value, sealed(10));
+    assert_eq!(bench.read_secret(at(1), VersionRef::Active).value, ciphertext(10));
 }
 
 #[test]
@@ -298,22 +310,28 @@ fn the_last_read_triggers_the_end_action() {
         (EndAction::Delete, VersionState::Deleted { until_ms: None }),
         (EndAction::Destroy, VersionState::Destroyed),
     ] {
-        let mut bench = Bench::new();
+        let mut bench = TestStateMachine::new();
         let mut limited = put(1, 10);
         limited.disclosures = Some(2);
         limited.on_end = Some(on_end);
         bench.put(limited);
-        assert_eq!(bench.disclose(at(1), Which::Active).disclosures_left, Some(1));
+        assert_eq!(
+            bench.read_secret(at(1), VersionRef::Active).disclosures_left,
+            Some(1)
+        );
         let revision = bench.secret(1).revision;
         assert_eq!(revision, 1, "a read is not a change");
-        assert_eq!(bench.disclose(at(1), Which::Active).disclosures_left, Some(0));
+        assert_eq!(
+            bench.read_secret(at(1), VersionRef::Active).disclosures_left,
+            Some(0)
+        );
         assert_eq!(bench.secret(1).revision, 2, "the end action is a change");
         assert_eq!(bench.secret(1).sealed_revision, 1);
         assert_eq!(bench.secret(1).versions[0].state, state);
-        let refusal = bench.refused(disclose(at(1), Which::Number(version(1))));
+        let refusal = bench.run_rejected(read_secret(at(1), VersionRef::Number(version(1))));
         assert_eq!(
             refusal,
-            Refusal::NotAvailable {
+            StepRejection::NotAvailable {
                 version: version(1),
                 state
             }
@@ -326,7 +344,7 @@ fn the_last_read_triggers_the_end_action() {
 
 #[test]
 fn a_destroyed_active_version_leaves_none_active() {
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     bench.put(put(1, 10));
     let change = VersionChange::Destroy;
     let destroy = |spare_active| Operation::ChangeVersions {
@@ -337,8 +355,8 @@ fn a_destroyed_active_version_leaves_none_active() {
         refuse_destroyed: false,
     };
     assert_eq!(
-        bench.refused(destroy(true)),
-        Refusal::ActiveVersion { version: version(1) }
+        bench.run_rejected(destroy(true)),
+        StepRejection::ActiveVersion { version: version(1) }
     );
     bench.run(destroy(false));
     bench.run(destroy(false));
@@ -351,20 +369,20 @@ fn a_destroyed_active_version_leaves_none_active() {
         refuse_destroyed: true,
     };
     assert_eq!(
-        bench.refused(again),
-        Refusal::NotAvailable {
+        bench.run_rejected(again),
+        StepRejection::NotAvailable {
             version: version(1),
             state: VersionState::Destroyed
         }
     );
     assert_eq!(
-        bench.refused(disclose(at(1), Which::Active)),
-        Refusal::VersionNotFound
+        bench.run_rejected(read_secret(at(1), VersionRef::Active)),
+        StepRejection::VersionNotFound
     );
     let answer = bench.run(Operation::Put(put(1, 11)));
     assert_eq!(
         answer,
-        Done::Version {
+        StepResult::Version {
             secret: id(1),
             version: version(2),
             stored: true,
@@ -377,36 +395,36 @@ fn a_destroyed_active_version_leaves_none_active() {
 fn the_version_limit_is_enforced() {
     // From version 7, the active version is retained in addition to the limit.
     for (mut bench, with_old_active) in [
-        (Bench::new(), &[1, 5, 6][..]),
-        (Bench::with_newest_rules(), &[1, 4, 5, 6]),
+        (TestStateMachine::new(), &[1, 5, 6][..]),
+        (TestStateMachine::with_newest_version(), &[1, 4, 5, 6]),
     ] {
         keep_three(&mut bench, with_old_active);
     }
 }
 
-fn keep_three(bench: &mut Bench, with_old_active: &[u32]) {
+fn keep_three(bench: &mut TestStateMachine, with_old_active: &[u32]) {
     let mut kept = put(1, 1);
     kept.create = Some(create(SecretSettings {
         keep_versions: Some(3),
         ..Default::default()
     }));
     for value in 1..=6 {
-        kept.value = sealed(value);
+        kept.value = ciphertext(value);
         kept.digest = digest(value);
         bench.put(kept.clone());
     }
-    let numbers = |bench: &Bench| -> Vec<u32> {
+    let numbers = |bench: &TestStateMachine| -> Vec<u32> {
         let versions = bench.secret(1).versions;
         versions.iter().map(|version| version.version.get()).collect()
     };
     // The active one stays, however old.
     assert_eq!(numbers(bench), with_old_active);
-    let destroyed = Refusal::NotAvailable {
+    let destroyed = StepRejection::NotAvailable {
         version: version(3),
         state: VersionState::Destroyed,
     };
     assert_eq!(
-        bench.refused(disclose(at(1), Which::Number(version(3)))),
+        bench.run_rejected(read_secret(at(1), VersionRef::Number(version(3)))),
         destroyed
     );
     kept.activation = Activation::Always;
@@ -441,18 +459,21 @@ fn keep_three(bench: &mut Bench, with_old_active: &[u32]) {
 }
 
 #[test]
-fn a_poll_of_the_active_version_leaves_no_record() {
-    let mut bench = Bench::new();
+fn a_poll_of_the_active_version_is_not_audited() {
+    let mut bench = TestStateMachine::new();
     bench.put(put(1, 10));
     let poll = |known| Operation::Disclose {
         at: at(1),
-        which: Which::Active,
+        which: VersionRef::Active,
         unless_active_is: Some(version(known)),
     };
     let records = bench.store.view().meta().audit.records;
-    assert_eq!(bench.run(poll(1)), Done::NotModified { version: version(1) });
+    assert_eq!(
+        bench.run(poll(1)),
+        StepResult::NotModified { version: version(1) }
+    );
     assert_eq!(bench.store.view().meta().audit.records, records);
-    assert!(matches!(bench.run(poll(2)), Done::Disclosed(_)));
+    assert!(matches!(bench.run(poll(2)), StepResult::Disclosed(_)));
     assert_eq!(bench.store.view().meta().audit.records, records + 1);
     let change = VersionChange::Disable;
     bench.run(Operation::ChangeVersions {
@@ -462,76 +483,79 @@ fn a_poll_of_the_active_version_leaves_no_record() {
         spare_active: false,
         refuse_destroyed: false,
     });
-    let refusal = Refusal::NotAvailable {
+    let refusal = StepRejection::NotAvailable {
         version: version(1),
         state: VersionState::Disabled,
     };
-    assert_eq!(bench.refused(poll(1)), refusal);
+    assert_eq!(bench.run_rejected(poll(1)), refusal);
 }
 
 #[test]
 fn reencryption_replaces_only_the_ciphertext() {
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     bench.put(put(1, 10));
     let before = bench.secret(1);
     let reseal = |part| Operation::Reseal {
         secret: id(1),
         part,
-        replacement: sealed(77),
+        replacement: ciphertext(77),
     };
     bench.time_ms += 5;
-    bench.run(reseal(SealedPart::Value(version(1))));
-    bench.run(reseal(SealedPart::Name));
-    assert_eq!(bench.refused(reseal(SealedPart::Metadata)), Refusal::NotFound);
+    bench.run(reseal(CiphertextPart::Value(version(1))));
+    bench.run(reseal(CiphertextPart::Name));
     assert_eq!(
-        bench.refused(reseal(SealedPart::VersionMetadata(version(1)))),
-        Refusal::NotFound
+        bench.run_rejected(reseal(CiphertextPart::Metadata)),
+        StepRejection::NotFound
     );
     assert_eq!(
-        bench.refused(reseal(SealedPart::Value(version(9)))),
-        Refusal::VersionNotFound
+        bench.run_rejected(reseal(CiphertextPart::VersionMetadata(version(1)))),
+        StepRejection::NotFound
+    );
+    assert_eq!(
+        bench.run_rejected(reseal(CiphertextPart::Value(version(9)))),
+        StepRejection::VersionNotFound
     );
     let after = bench.secret(1);
     assert_eq!(after.changed_ms, before.changed_ms);
-    assert_eq!((after.sealed_revision, after.name), (3, sealed(77)));
-    let disclosed = bench.disclose(at(1), Which::Active);
-    assert_eq!((disclosed.value, disclosed.sealed_revision), (sealed(77), 2));
+    assert_eq!((after.sealed_revision, after.name), (3, ciphertext(77)));
+    let disclosed = bench.read_secret(at(1), VersionRef::Active);
+    assert_eq!((disclosed.value, disclosed.sealed_revision), (ciphertext(77), 2));
     assert_eq!(disclosed.digest, digest(10));
 }
 
 /// This is needed after the digest key has leaked.
 #[test]
 fn a_value_and_its_digest_are_replaced_together() {
-    let mut bench = Bench::with_newest_rules();
+    let mut bench = TestStateMachine::with_newest_version();
     bench.put(put(1, 10));
     let before = bench.secret(1);
     let new = ValueDigest { key: 2, ..digest(10) };
     let reseal = |number| Operation::ResealValue {
         secret: id(1),
         version: version(number),
-        replacement: sealed(77),
+        replacement: ciphertext(77),
         digest: new,
     };
     bench.time_ms += 5;
     bench.run(reseal(1));
-    assert_eq!(bench.refused(reseal(2)), Refusal::VersionNotFound);
+    assert_eq!(bench.run_rejected(reseal(2)), StepRejection::VersionNotFound);
     // An attacker without keys cannot substitute another version's value.
     bench.put(put(3, 30));
     bench.put(put(3, 31));
-    let swapped = bench.refused(Operation::ResealValue {
+    let swapped = bench.run_rejected(Operation::ResealValue {
         secret: id(3),
         version: version(2),
-        replacement: sealed(30),
+        replacement: ciphertext(30),
         digest: digest(30),
     });
-    assert!(matches!(swapped, Refusal::Malformed(_)), "{swapped:?}");
+    assert!(matches!(swapped, StepRejection::Malformed(_)), "{swapped:?}");
     let after = bench.secret(1);
     assert_eq!(
         (after.changed_ms, after.revision, after.sealed_revision),
         (before.changed_ms, before.revision + 1, before.sealed_revision + 1)
     );
-    let disclosed = bench.disclose(at(1), Which::Active);
-    assert_eq!((disclosed.value, disclosed.digest), (sealed(77), new));
+    let disclosed = bench.read_secret(at(1), VersionRef::Active);
+    assert_eq!((disclosed.value, disclosed.digest), (ciphertext(77), new));
     // An equal value is recognized under the new key.
     let same = Put {
         same_value: SameValue::KeepActiveOrLatest,
@@ -543,17 +567,17 @@ fn a_value_and_its_digest_are_replaced_together() {
 
 #[test]
 fn changes_to_cached_fields_are_notified() {
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     let mut changes = bench.store.changes();
     bench.put(put(1, 10));
-    bench.disclose(at(1), Which::Active);
+    bench.read_secret(at(1), VersionRef::Active);
     bench.put(put(1, 11));
     let configure = |metadata, settings| Operation::Configure {
         at: at(1),
         metadata,
         settings,
     };
-    bench.run(configure(Some(sealed(1)), None));
+    bench.run(configure(Some(ciphertext(1)), None));
     let settings = SecretSettings {
         keep_versions: Some(3),
         ..SecretSettings::default()

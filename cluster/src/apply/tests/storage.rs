@@ -2,17 +2,17 @@
 
 use super::fixtures::*;
 use crate::{
-    command::{Operation, Which},
+    command::{Operation, VersionRef},
     model::SecretSettings,
     node::Change,
-    state::{DIGEST_INTERVAL, DIGESTS_KEPT, Store, Table},
+    state::{DIGEST_INTERVAL, SAVED_DIGESTS_MAX, Store, Table},
 };
 use bytes::Bytes;
 use conclave_raft::state_machine::{CommittedPayload, LogPosition, StateMachine};
 use std::{fs, io, path::Path, thread, time::Duration};
 
-fn filled() -> Bench {
-    let mut bench = Bench::new();
+fn populated_state() -> TestStateMachine {
+    let mut bench = TestStateMachine::new();
     bench.apply_payload(CommittedPayload::Blank);
     bench.apply_payload(CommittedPayload::Membership(Bytes::from_static(b"members")));
     for value in 1..20 {
@@ -23,7 +23,7 @@ fn filled() -> Bench {
 
 #[test]
 fn a_restart_finds_what_was_flushed() {
-    let mut bench = filled();
+    let mut bench = populated_state();
     let applied = bench.store.applied().unwrap();
     assert_eq!(
         applied.position,
@@ -38,7 +38,7 @@ fn a_restart_finds_what_was_flushed() {
     let pairs = bench.pairs();
     bench.store = {
         let directory = bench.directory.path().join("state");
-        drop(std::mem::replace(&mut bench.store, Bench::new().store));
+        drop(std::mem::replace(&mut bench.store, TestStateMachine::new().store));
         Store::open(&directory).unwrap()
     };
     assert_eq!(bench.store.applied().unwrap(), applied);
@@ -49,7 +49,7 @@ fn a_restart_finds_what_was_flushed() {
 
 #[test]
 fn a_checkpoints_flush_can_be_done_in_advance() {
-    let bench = filled();
+    let bench = populated_state();
     assert!(bench.store.rows_in_memory_for_test() > 0);
     bench.store.flush().unwrap();
     assert_eq!(bench.store.rows_in_memory_for_test(), 0);
@@ -60,7 +60,7 @@ fn a_checkpoints_flush_can_be_done_in_advance() {
 /// leadership.
 #[test]
 fn readers_do_not_wait_for_a_stalled_write() {
-    let mut bench = filled();
+    let mut bench = populated_state();
     let command = steps(vec![Operation::Put(put(1, 99))]);
     let proposal = bench.proposal(&command);
     let entry = bench.committed(bench.payload(vec![proposal]));
@@ -90,8 +90,8 @@ fn readers_do_not_wait_for_a_stalled_write() {
 }
 
 #[test]
-fn a_checkpoint_names_its_index_and_is_installed_whole() {
-    let mut source = filled();
+fn a_checkpoint_names_its_index_and_is_installed_atomically() {
+    let mut source = populated_state();
     let directory = source.directory.path().join("checkpoint");
     let checkpoint = source.store.checkpoint(directory).unwrap();
     assert_eq!(checkpoint.position.index, source.index - 1);
@@ -103,7 +103,7 @@ fn a_checkpoint_names_its_index_and_is_installed_whole() {
     let pairs = source.pairs();
     source.put(put(1, 99));
 
-    let mut target = Bench::new();
+    let mut target = TestStateMachine::new();
     target.put(put(7, 7));
     let old_view = target.store.view();
     let mut changes = target.store.changes();
@@ -130,10 +130,10 @@ fn a_checkpoint_names_its_index_and_is_installed_whole() {
 
 #[test]
 fn a_corrupt_checkpoint_is_rejected_and_the_state_stays() {
-    let source = filled();
+    let source = populated_state();
     let directory = source.directory.path().join("checkpoint");
     let mut checkpoint = source.store.checkpoint(directory.clone()).unwrap();
-    let target = Bench::new();
+    let target = TestStateMachine::new();
     checkpoint.position.index += 1;
     assert!(target.store.verify(&checkpoint, &|| true).is_err());
     checkpoint.position.index -= 1;
@@ -146,19 +146,22 @@ fn a_corrupt_checkpoint_is_rejected_and_the_state_stays() {
 
 /// RocksDB's checksums pass here; only the snapshot's state digest shows the change.
 #[test]
-fn a_checkpoint_with_a_changed_pair_is_refused() {
-    let source = filled();
+fn a_checkpoint_with_a_changed_pair_is_rejected() {
+    let source = populated_state();
     source.store.overwrite_for_test(Table::Value, b"cold", b"changed");
     let directory = source.directory.path().join("checkpoint");
     let checkpoint = source.store.checkpoint(directory).unwrap();
-    let error = Bench::new().store.verify(&checkpoint, &|| true).unwrap_err();
+    let error = TestStateMachine::new()
+        .store
+        .verify(&checkpoint, &|| true)
+        .unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");
     assert!(error.to_string().contains("does not match its digest"), "{error}");
 }
 
 #[test]
 fn one_changed_pair_is_found_by_a_scan() {
-    let bench = filled();
+    let bench = populated_state();
     bench.scanned_digest();
     bench.store.overwrite_for_test(Table::Value, b"cold", b"changed");
     let digest = bench.store.view().scan_digest(None, || true).unwrap().unwrap();
@@ -167,7 +170,7 @@ fn one_changed_pair_is_found_by_a_scan() {
 
 #[test]
 fn a_scan_can_be_paced_and_stopped() {
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     let mut large = put(1, 1);
     large.value.ciphertext = vec![1; 256 * 1024].into();
     bench.put(large);
@@ -186,14 +189,14 @@ fn a_scan_can_be_paced_and_stopped() {
 
 #[test]
 fn a_scan_reports_progress() {
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     assert!(bench.store.view().approximate_bytes() < 256 * 1024);
     let mut large = put(1, 1);
     large.value.ciphertext = vec![1; 256 * 1024].into();
     bench.put(large);
     let told = std::cell::Cell::new(0);
     let view = bench.store.view();
-    view.scan_digest_telling(None, |bytes| {
+    view.scan_digest_with_progress(None, |bytes| {
         told.set(bytes);
         true
     })
@@ -203,14 +206,14 @@ fn a_scan_reports_progress() {
 }
 
 #[test]
-fn digests_are_kept_at_intervals() {
-    let mut bench = Bench::new();
-    for _ in 0..DIGEST_INTERVAL * (DIGESTS_KEPT + 3) + 5 {
+fn digests_are_saved_at_intervals() {
+    let mut bench = TestStateMachine::new();
+    for _ in 0..DIGEST_INTERVAL * (SAVED_DIGESTS_MAX + 3) + 5 {
         bench.apply_payload(CommittedPayload::Blank);
     }
     let kept = bench.store.view().kept_digests().unwrap();
-    assert_eq!(kept.len() as u64, DIGESTS_KEPT);
-    assert_eq!(kept.last().unwrap().0, DIGEST_INTERVAL * (DIGESTS_KEPT + 3));
+    assert_eq!(kept.len() as u64, SAVED_DIGESTS_MAX);
+    assert_eq!(kept.last().unwrap().0, DIGEST_INTERVAL * (SAVED_DIGESTS_MAX + 3));
     assert_eq!(kept[0].0, DIGEST_INTERVAL * 4);
     let view = bench.store.view();
     assert_eq!(view.kept_digest(kept[7].0).unwrap(), Some(kept[7].1));
@@ -219,13 +222,13 @@ fn digests_are_kept_at_intervals() {
 
 #[test]
 fn an_undecodable_row_names_its_column_family() {
-    let mut bench = filled();
+    let mut bench = populated_state();
     bench.store.overwrite_for_test(Table::Secret, &id(1).0, b"\xff");
     let error = bench.store.view().secret(&id(1)).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::InvalidData);
     assert!(error.to_string().contains("column family secret"), "{error}");
     // Apply fails too: this is corruption, not a rejection.
-    let proposal = bench.proposal(&steps(vec![disclose(at(1), Which::Active)]));
+    let proposal = bench.proposal(&steps(vec![read_secret(at(1), VersionRef::Active)]));
     let entry = bench.committed(bench.payload(vec![proposal]));
     assert!(
         bench
@@ -245,7 +248,7 @@ fn an_undecodable_row_names_its_column_family() {
 /// The Raft log is the only write-ahead log.
 #[test]
 fn a_crash_leaves_the_last_flushed_state() {
-    let mut bench = filled();
+    let mut bench = populated_state();
     let written_out = bench.store.flush().unwrap();
     let pairs = bench.pairs();
     for value in 1..20 {
@@ -254,7 +257,7 @@ fn a_crash_leaves_the_last_flushed_state() {
     let newest = bench.pairs();
     // Dropping the store without a flush is equivalent to a crash.
     let state = bench.directory.path().join("state");
-    drop(std::mem::replace(&mut bench.store, Bench::new().store));
+    drop(std::mem::replace(&mut bench.store, TestStateMachine::new().store));
     bench.store = Store::open(&state).unwrap();
     assert_eq!(bench.store.applied().unwrap().position, written_out);
     assert_eq!(bench.pairs(), pairs);
@@ -270,14 +273,14 @@ fn a_crash_leaves_the_last_flushed_state() {
 
 #[test]
 fn an_entry_out_of_order_is_not_applied() {
-    let bench = filled();
+    let bench = populated_state();
     let entry = bench.log[3].clone();
     assert!(bench.store.apply(vec![entry]).is_err());
 }
 
 #[test]
 fn an_empty_state_has_no_checkpoint() {
-    let bench = Bench::new();
+    let bench = TestStateMachine::new();
     assert!(
         bench
             .store
@@ -290,14 +293,14 @@ fn an_empty_state_has_no_checkpoint() {
 
 #[test]
 fn settings_and_listing() {
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     for secret in 1..6 {
         let settings = SecretSettings {
             keep_versions: Some(u32::from(secret)),
             ..Default::default()
         };
         bench.run(Operation::Create {
-            place: place(secret),
+            place: name_key(secret),
             secret: id(secret),
             create: create(settings),
         });

@@ -2,29 +2,31 @@
 
 use super::fixtures::*;
 use crate::{
-    apply::{FETCH, first_rules, rules::AUDIT_TREE},
-    audit::{AuditFilter, AuditTree, KeptRoots, PlaceLeaf, PlacePath, TILE_HASHES, leaf_hash, preimage},
-    command::{AtAuditLimit, AuditRetention, Look, Operation, Outcome, Refusal, Which},
-    model::{AuditKey, AuditRecord, Place, PlaceRecord},
+    apply::{FETCH, min_version_of_operation, state_machine_versions::AUDIT_TREE},
+    audit::{AuditFilter, AuditTree, NameKeyLeaf, NameKeyPath, SavedRoots, TILE_HASHES, leaf_hash, preimage},
+    command::{
+        AuditLimitAction, AuditRetention, MetadataRead, Operation, Outcome, StepRejection, VersionRef,
+    },
+    model::{AuditKey, AuditRecord, NameKey, NameKeyRecord},
     state::{StateView, Table},
 };
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 use tlog_tiles::Hash;
 
-pub(super) fn records(bench: &Bench) -> Vec<(AuditKey, AuditRecord)> {
+pub(super) fn audit_entries(bench: &TestStateMachine) -> Vec<(AuditKey, AuditRecord)> {
     let view = bench.store.view();
     let page = view.audit(&AuditFilter::default(), None, usize::MAX, false);
     page.unwrap().records
 }
 
-fn leaves(bench: &Bench) -> Vec<[u8; 32]> {
+fn leaves(bench: &TestStateMachine) -> Vec<[u8; 32]> {
     let of_record = |(key, record): &(AuditKey, AuditRecord)| leaf_hash(&preimage(*key, record));
-    records(bench).iter().map(of_record).collect()
+    audit_entries(bench).iter().map(of_record).collect()
 }
 
 /// Saves and returns the current roots.
-fn keep_roots(bench: &mut Bench) -> KeptRoots {
+fn save_roots(bench: &mut TestStateMachine) -> SavedRoots {
     let index = bench.index;
     bench.run(Operation::KeepRoots);
     bench
@@ -48,16 +50,16 @@ pub(super) fn tree_hash(leaves: &[[u8; 32]]) -> [u8; 32] {
 }
 
 /// The map's root by its definition.
-fn places_hash(places: &[PlaceLeaf], bit: usize) -> [u8; 32] {
+fn map_hash(places: &[NameKeyLeaf], bit: usize) -> [u8; 32] {
     match places {
         [] => [0; 32],
         [place] => place.hash,
         _ => {
-            let is_left = |place: &&PlaceLeaf| place.path.0[bit / 8] << (bit % 8) & 0x80 == 0;
-            let (left, right): (Vec<&PlaceLeaf>, Vec<&PlaceLeaf>) = places.iter().partition(is_left);
-            let half = |half: Vec<&PlaceLeaf>| {
-                let half: Vec<PlaceLeaf> = half.into_iter().copied().collect();
-                places_hash(&half, bit + 1)
+            let is_left = |place: &&NameKeyLeaf| place.path.0[bit / 8] << (bit % 8) & 0x80 == 0;
+            let (left, right): (Vec<&NameKeyLeaf>, Vec<&NameKeyLeaf>) = places.iter().partition(is_left);
+            let half = |half: Vec<&NameKeyLeaf>| {
+                let half: Vec<NameKeyLeaf> = half.into_iter().copied().collect();
+                map_hash(&half, bit + 1)
             };
             node(half(left), half(right))
         }
@@ -91,18 +93,18 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 16, ..ProptestConfig::default() })]
 
     #[test]
-    fn roots_and_proofs_are_those_of_the_records(
+    fn roots_and_proofs_match_the_audit_entries(
         entries in prop::collection::vec(prop_oneof![9 => 0_usize..40, 1 => 200_usize..600], 1..60),
         picks in prop::collection::vec((any::<prop::sample::Index>(), any::<prop::sample::Index>(), any::<prop::sample::Index>()), 8),
     ) {
-        let mut bench = Bench::with_newest_rules();
+        let mut bench = TestStateMachine::with_newest_version();
         bench.put(put(1, 1));
         for records in entries {
-            let look = steps(vec![disclose(at(1), Which::Active)]);
+            let look = steps(vec![read_secret(at(1), VersionRef::Active)]);
             let proposals = (0..records).map(|_| bench.proposal(&look)).collect();
             bench.apply(proposals);
         }
-        let (view, records, leaves) = (bench.store.view(), records(&bench), leaves(&bench));
+        let (view, records, leaves) = (bench.store.view(), audit_entries(&bench), leaves(&bench));
         let tree = view.audit_tree().unwrap();
         let all = leaves.len() as u64;
         prop_assert_eq!(tree.size(), all);
@@ -128,26 +130,26 @@ proptest! {
         entries in prop::collection::vec(prop::collection::vec(0_u16..3_000, 0..300), 1..20),
         asked in prop::collection::vec(0_u16..6_000, 8),
     ) {
-        let mut bench = Bench::new();
-        bench.raise_rules_to(rules);
+        let mut bench = TestStateMachine::new();
+        bench.raise_version_to(rules);
         let mut known = BTreeSet::new();
         for names in entries {
             known.extend(names.iter().copied());
-            let proposals = names.iter().map(|&name| bench.proposal(&look_at(name))).collect();
+            let proposals = names.iter().map(|&name| bench.proposal(&metadata_read(name))).collect();
             bench.apply(proposals);
-            prop_assert!(rules >= FETCH || changed_places(&bench) <= 1024);
+            prop_assert!(rules >= FETCH || outdated_name_keys(&bench) <= 1024);
         }
-        let roots = keep_roots(&mut bench);
+        let roots = save_roots(&mut bench);
         let view = bench.store.view();
         let leaf = |name: u16| {
-            let record: PlaceRecord = view.place(&named(name)).unwrap().unwrap();
-            PlaceLeaf::new(PlacePath::of(named(name)), record.audit_count, &record.last_leaf)
+            let record: NameKeyRecord = view.name_key_record(&numbered_name_key(name)).unwrap().unwrap();
+            NameKeyLeaf::new(NameKeyPath::of(numbered_name_key(name)), record.audit_count, &record.last_leaf)
         };
-        let all: Vec<PlaceLeaf> = known.iter().map(|&name| leaf(name)).collect();
-        prop_assert_eq!(roots.places, places_hash(&all, 0));
+        let all: Vec<NameKeyLeaf> = known.iter().map(|&name| leaf(name)).collect();
+        prop_assert_eq!(roots.places, map_hash(&all, 0));
         for name in asked {
-            let proof = view.prove_place(&named(name)).unwrap();
-            let path = PlacePath::of(named(name));
+            let proof = view.prove_name_key(&numbered_name_key(name)).unwrap();
+            let path = NameKeyPath::of(numbered_name_key(name));
             prop_assert_eq!(proof.root(path), Some(roots.places));
             let found = proof.found.filter(|found| found.path == path);
             prop_assert_eq!(found, known.contains(&name).then(|| leaf(name)));
@@ -156,58 +158,60 @@ proptest! {
     }
 }
 
-fn changed_places(bench: &Bench) -> usize {
+fn outdated_name_keys(bench: &TestStateMachine) -> usize {
     let rows = pairs_of(&bench.store, &[Table::ChangedPlace]).len();
-    assert_eq!(bench.store.view().changed_places().unwrap(), rows as u64);
+    assert_eq!(bench.store.view().outdated_name_keys().unwrap(), rows as u64);
     rows
 }
 
 /// Hot name keys are not updated in the map for each of their audit entries.
 #[test]
 fn outdated_name_keys_are_mapped_in_portions() {
-    let mut bench = Bench::with_newest_rules();
+    let mut bench = TestStateMachine::with_newest_version();
     for first in (0..36_000).step_by(2_000) {
-        let proposals = (first..first + 2_000).map(|name| bench.proposal(&look_at(name)));
+        let proposals = (first..first + 2_000).map(|name| bench.proposal(&metadata_read(name)));
         let proposals = proposals.collect();
         bench.apply(proposals);
     }
-    let waiting = changed_places(&bench);
+    let waiting = outdated_name_keys(&bench);
     assert_eq!(waiting, 24 * 1024);
     bench.run(Operation::MapPlaces);
-    assert_eq!(changed_places(&bench), waiting - 64);
-    keep_roots(&mut bench);
-    assert_eq!(changed_places(&bench), 0);
+    assert_eq!(outdated_name_keys(&bench), waiting - 64);
+    save_roots(&mut bench);
+    assert_eq!(outdated_name_keys(&bench), 0);
     bench.run(Operation::MapPlaces);
     bench.scanned_digest();
 }
 
-fn named(name: u16) -> Place {
-    let mut place = place(0);
+fn numbered_name_key(name: u16) -> NameKey {
+    let mut place = name_key(0);
     place.name.0[..2].copy_from_slice(&name.to_be_bytes());
     place
 }
 
-fn look_at(name: u16) -> crate::command::Command {
-    steps(vec![Operation::Look(Look::Store(named(name)))])
+fn metadata_read(name: u16) -> crate::command::Command {
+    steps(vec![Operation::Look(MetadataRead::Store(numbered_name_key(
+        name,
+    )))])
 }
 
 #[test]
 fn a_small_audit_log_is_added_to_the_new_tree() {
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     for value in 0..4 {
         bench.put(put(1, value));
-        bench.disclose(at(1), Which::Latest);
+        bench.read_secret(at(1), VersionRef::Latest);
     }
     assert_eq!(bench.store.view().audit_tree().unwrap().size(), 0);
     // The state machine version rises in the middle of an entry.
     let raise = |version| steps(vec![Operation::RaiseRules { version }]);
     bench.command(&raise(AUDIT_TREE - 1));
-    let look = steps(vec![disclose(at(1), Which::Active)]);
+    let look = steps(vec![read_secret(at(1), VersionRef::Active)]);
     let entry = [look.clone(), raise(AUDIT_TREE), look.clone(), look];
     let proposals = entry.iter().map(|command| bench.proposal(command)).collect();
     bench.apply(proposals);
     bench.put(put(2, 1));
-    let (records, leaves) = (records(&bench), leaves(&bench));
+    let (records, leaves) = (audit_entries(&bench), leaves(&bench));
     let view = bench.store.view();
     let tree = view.audit_tree().unwrap();
     assert_eq!((tree.size(), records.len()), (12, 12));
@@ -217,9 +221,9 @@ fn a_small_audit_log_is_added_to_the_new_tree() {
         assert_eq!(tree.record_of(leaf).unwrap(), Some(*key));
     }
     check_chains(&records);
-    keep_roots(&mut bench);
-    let found = bench.store.view().prove_place(&place(1)).unwrap().found;
-    let last = PlaceLeaf::new(PlacePath::of(place(1)), 11, &leaves[10]);
+    save_roots(&mut bench);
+    let found = bench.store.view().prove_name_key(&name_key(1)).unwrap().found;
+    let last = NameKeyLeaf::new(NameKeyPath::of(name_key(1)), 11, &leaves[10]);
     assert_eq!(found, Some(last));
     bench.scanned_digest();
 }
@@ -237,18 +241,18 @@ fn check_chains(records: &[(AuditKey, AuditRecord)]) {
 
 #[test]
 fn an_older_audit_log_stays_outside_the_new_tree() {
-    let mut bench = Bench::new();
+    let mut bench = TestStateMachine::new();
     bench.run(Operation::SetAuditRetention(AuditRetention {
         limit_bytes: 16 * 1024,
-        at_limit: AtAuditLimit::PruneOldest,
+        at_limit: AuditLimitAction::PruneOldest,
     }));
     for value in 0..100 {
         bench.put(put(1, value));
     }
     assert!(bench.store.view().meta().audit.pruned_through.is_some());
-    let before = records(&bench);
-    bench.raise_rules();
-    assert_eq!(records(&bench), before);
+    let before = audit_entries(&bench);
+    bench.raise_to_newest_version();
+    assert_eq!(audit_entries(&bench), before);
     assert_eq!(
         bench
             .store
@@ -262,30 +266,32 @@ fn an_older_audit_log_stays_outside_the_new_tree() {
     let last = before.last().unwrap().1.clone();
     bench.put(put(1, 1));
     let view = bench.store.view();
-    let (key, record) = records(&bench).pop().unwrap();
+    let (key, record) = audit_entries(&bench).pop().unwrap();
     assert_eq!(record.place_count, last.place_count + 1);
     assert_eq!(view.audit_tree().unwrap().leaf_of(key).unwrap(), Some(0));
 }
 
 #[test]
 fn entries_that_remain_after_pruning_are_provable() {
-    let mut bench = Bench::with_newest_rules();
+    let mut bench = TestStateMachine::with_newest_version();
     bench.put(put(1, 1));
     bench.run(Operation::SetAuditRetention(AuditRetention {
         limit_bytes: 256 * 1024,
-        at_limit: AtAuditLimit::PruneOldest,
+        at_limit: AuditLimitAction::PruneOldest,
     }));
     let mut leaves = leaves(&bench);
     let mut kept = Vec::new();
     for entry in 0..600_u64 {
-        let look = steps(vec![disclose(at(1), Which::Active)]);
+        let look = steps(vec![read_secret(at(1), VersionRef::Active)]);
         let proposals = (0..20).map(|_| bench.proposal(&look)).collect();
         let index = bench.index;
         bench.apply(proposals);
-        let new = records(&bench).into_iter().filter(|(key, _)| key.index == index);
+        let new = audit_entries(&bench)
+            .into_iter()
+            .filter(|(key, _)| key.index == index);
         leaves.extend(new.map(|(key, record)| leaf_hash(&preimage(key, &record))));
         if entry % 50 == 0 {
-            kept.push(keep_roots(&mut bench));
+            kept.push(save_roots(&mut bench));
         }
     }
     let view = bench.store.view();
@@ -301,7 +307,7 @@ fn entries_that_remain_after_pruning_are_provable() {
     );
     assert_eq!(tree.size(), leaves.len() as u64);
     assert!(tree.size() > 12_000);
-    let first = tree.leaf_of(records(&bench)[0].0).unwrap().unwrap();
+    let first = tree.leaf_of(audit_entries(&bench)[0].0).unwrap().unwrap();
     assert!(first > 20 * TILE_HASHES);
     for leaf in [first, first + 1, tree.size() - 1] {
         for roots in &kept {
@@ -316,7 +322,7 @@ fn entries_that_remain_after_pruning_are_provable() {
 
 #[test]
 fn the_number_of_saved_roots_is_limited() {
-    let mut bench = Bench::with_newest_rules();
+    let mut bench = TestStateMachine::with_newest_version();
     let mut first = None;
     for _ in 0..1_030 {
         first = first.or(Some(bench.index));
@@ -338,13 +344,13 @@ fn operations_are_rejected_before_their_version() {
         Operation::NoteArchived { records: 0 },
         Operation::SetAuditRetention(AuditRetention {
             limit_bytes: 1 << 20,
-            at_limit: AtAuditLimit::PruneArchived,
+            at_limit: AuditLimitAction::PruneArchived,
         }),
         Operation::MapPlaces,
     ];
     for operation in new {
-        let mut bench = Bench::new();
-        for rules in 2..first_rules(&operation) {
+        let mut bench = TestStateMachine::new();
+        for rules in 2..min_version_of_operation(&operation) {
             bench.run(Operation::RaiseRules { version: rules });
         }
         let command = steps(vec![operation.clone()]);
@@ -358,11 +364,11 @@ fn operations_are_rejected_before_their_version() {
         assert!(matches!(
             &outcomes[1],
             Outcome::Refused {
-                refusal: Refusal::Malformed(_),
+                refusal: StepRejection::Malformed(_),
                 ..
             }
         ));
-        bench.raise_rules();
+        bench.raise_to_newest_version();
         bench.run(operation);
     }
 }

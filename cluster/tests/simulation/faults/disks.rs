@@ -6,9 +6,9 @@
 //! unsurvivable. The leader then remembers what the node acknowledged. While it stays the leader, the node
 //! must be detected before it writes a vote or an entry.
 
-use super::{Down, Faults, microseconds, milliseconds};
+use super::{DownReason, Faults, microseconds, milliseconds};
 use crate::{
-    disk::MUCH_SPACE_BYTES,
+    disk::AMPLE_SPACE_BYTES,
     history::Event,
     machine::{Machine, OldDisk, RESERVES},
     network::name,
@@ -17,10 +17,10 @@ use crate::{
 use turmoil::Sim;
 
 /// The deadline for detecting a rolled-back disk.
-const FOUND_OUT_WITHIN_MS: u64 = 10_000;
+const DETECTION_TIMEOUT_MS: u64 = 10_000;
 
 /// How long a planned rollback waits for a quiet period.
-const PLANNED_FOR_MS: u64 = 12_000;
+const PLAN_TIMEOUT_MS: u64 = 12_000;
 
 /// A planned rollback of a disk to its state at planning time.
 pub(super) struct PlannedRevert {
@@ -30,7 +30,7 @@ pub(super) struct PlannedRevert {
 }
 
 /// A rolled-back disk that the current leader must detect.
-pub(super) struct Watch {
+pub(super) struct PendingDetection {
     node: usize,
     /// That leader's term.
     term: u64,
@@ -42,41 +42,41 @@ impl Faults {
     ///
     /// # Errors
     /// A rolled-back disk was not detected.
-    pub fn tend(&mut self, sim: &mut Sim<'_>) -> Result<(), String> {
+    pub fn handle_disk_faults(&mut self, sim: &mut Sim<'_>) -> Result<(), String> {
         let now_ms = milliseconds(sim);
         for node in 0..self.machines.len() {
             if !self.down.contains_key(&node) {
-                self.tend_one(sim, now_ms, node);
+                self.handle_disk_fault(sim, now_ms, node);
             }
         }
-        self.look_at_the_watched(now_ms)
+        self.check_pending_detection(now_ms)
     }
 
-    fn tend_one(&mut self, sim: &mut Sim<'_>, now_ms: u64, node: usize) {
+    fn handle_disk_fault(&mut self, sim: &mut Sim<'_>, now_ms: u64, node: usize) {
         let machine = self.machines[node].clone();
         let disk = &machine.disk;
         let halted = machine
             .running()
             .is_some_and(|running| running.status.borrow().raft.halted.is_some());
         if disk.has_failed() {
-            note(sim, &machine, Event::EndedFull { node });
-            self.crash_node(sim, now_ms, Down::EndedFull, node);
-        } else if disk.is_damaged() && (halted || machine.refused()) {
-            note(sim, &machine, Event::MetDamage { node });
-            self.crash_node(sim, now_ms, Down::Wiped, node);
+            record_event(sim, &machine, Event::EndedFull { node });
+            self.crash_node(sim, now_ms, DownReason::EndedFull, node);
+        } else if disk.is_corrupt() && (halted || machine.failed_to_start()) {
+            record_event(sim, &machine, Event::MetDamage { node });
+            self.crash_node(sim, now_ms, DownReason::Wiped, node);
         } else if disk.is_reverted() && halted {
-            note(sim, &machine, Event::FoundReverted { node });
+            record_event(sim, &machine, Event::FoundReverted { node });
             self.watch = None;
-            self.crash_node(sim, now_ms, Down::FoundReverted, node);
+            self.crash_node(sim, now_ms, DownReason::FoundReverted, node);
         }
     }
 
     /// Kills nodes that have not found their disk's corruption yet, so that they find it at startup.
-    pub fn expose_damage(&mut self, sim: &mut Sim<'_>) {
+    pub fn expose_corruption(&mut self, sim: &mut Sim<'_>) {
         let now_ms = milliseconds(sim);
         for node in 0..self.machines.len() {
-            if self.machines[node].disk.is_damaged() {
-                self.crash_node(sim, now_ms, Down::Killed, node);
+            if self.machines[node].disk.is_corrupt() {
+                self.crash_node(sim, now_ms, DownReason::Killed, node);
             }
         }
     }
@@ -95,10 +95,10 @@ impl Faults {
     /// Whether a node sees itself as a voter and its disk is healthy.
     fn is_replaced(&self, node: usize) -> bool {
         let disk = &self.machines[node].disk;
-        !disk.is_damaged() && !disk.is_reverted() && self.votes(node)
+        !disk.is_corrupt() && !disk.is_reverted() && self.is_voter(node)
     }
 
-    fn votes(&self, node: usize) -> bool {
+    fn is_voter(&self, node: usize) -> bool {
         self.machines[node].running().is_some_and(|running| {
             let status = running.status.borrow();
             let own = status.raft.raft_id.and_then(|own| status.raft.members.get(&own));
@@ -108,7 +108,7 @@ impl Faults {
         })
     }
 
-    fn loses_its_disk(&mut self, node: usize) {
+    fn record_disk_loss(&mut self, node: usize) {
         self.lost = Some(node);
         self.lost_before.push(node);
     }
@@ -118,36 +118,36 @@ impl Faults {
         if !self.may_lose_its_disk(node) || self.down.contains_key(&node) {
             return;
         }
-        self.loses_its_disk(node);
-        self.crash_node(sim, now_ms, Down::Wiped, node);
+        self.record_disk_loss(node);
+        self.crash_node(sim, now_ms, DownReason::Wiped, node);
     }
 
     /// Corrupts a log record, while the node is running or stopped.
-    pub(super) fn damage_one(&mut self, sim: &mut Sim<'_>, now_ms: u64) {
+    pub(super) fn corrupt_one(&mut self, sim: &mut Sim<'_>, now_ms: u64) {
         let node = self.dice.index(self.machines.len());
         let is_down = self.down.contains_key(&node);
-        let stops = matches!(self.down.get(&node), Some((Down::Stopping, _)));
+        let stops = matches!(self.down.get(&node), Some((DownReason::Stopping, _)));
         if stops || !self.may_lose_its_disk(node) {
             return;
         }
         self.count("record damaged");
-        self.loses_its_disk(node);
+        self.record_disk_loss(node);
         if !is_down && self.dice.percent(60) {
-            self.crash_node(sim, now_ms, Down::Killed, node);
+            self.crash_node(sim, now_ms, DownReason::Killed, node);
         }
-        self.machines[node].disk.damage(&mut self.dice);
+        self.machines[node].disk.corrupt(&mut self.dice);
     }
 
     /// Disks become full, or nearly so.
-    pub(super) fn fill_some(&mut self, sim: &mut Sim<'_>, now_ms: u64) {
+    pub(super) fn fill_some_disks(&mut self, sim: &mut Sim<'_>, now_ms: u64) {
         let all = self.machines.len();
         let chosen = match self.dice.between(1, 10) {
-            1..=4 => self.dice.some_of(all, 1),
+            1..=4 => self.dice.sample_distinct(all, 1),
             5..=7 => self.leader().into_iter().collect(),
-            8..=9 => self.dice.some_of(all, all / 2 + 1),
-            _ => self.dice.some_of(all, all),
+            8..=9 => self.dice.sample_distinct(all, all / 2 + 1),
+            _ => self.dice.sample_distinct(all, all),
         };
-        let until = self.until(now_ms, 9_000);
+        let until = self.random_end_ms(now_ms, 9_000);
         for node in chosen {
             if self.full.contains_key(&node) {
                 continue;
@@ -169,17 +169,17 @@ impl Faults {
             let keeps_what_failed = self.dice.percent(50);
             let machine = &self.machines[node];
             machine.disk.set_free_bytes(free_bytes, keeps_what_failed);
-            note(sim, machine, Event::Space { node, free_bytes });
+            record_event(sim, machine, Event::Space { node, free_bytes });
         }
     }
 
     /// Frees a full disk.
-    pub(super) fn empty(&mut self, sim: &Sim<'_>, node: usize) {
+    pub(super) fn free_disk(&mut self, sim: &Sim<'_>, node: usize) {
         self.full.remove(&node);
-        let free_bytes = MUCH_SPACE_BYTES;
+        let free_bytes = AMPLE_SPACE_BYTES;
         let machine = &self.machines[node];
         machine.disk.set_free_bytes(free_bytes, false);
-        note(sim, machine, Event::Space { node, free_bytes });
+        record_event(sim, machine, Event::Space { node, free_bytes });
     }
 
     /// Copies a follower's disk for a later rollback.
@@ -191,7 +191,7 @@ impl Faults {
         self.planned = self.machines[node].copy_disk().map(|old| PlannedRevert {
             node,
             old,
-            until_ms: now_ms + PLANNED_FOR_MS,
+            until_ms: now_ms + PLAN_TIMEOUT_MS,
         });
     }
 
@@ -209,9 +209,9 @@ impl Faults {
         let leader = self.leader().filter(|leader| {
             *leader != node
                 && all_is_well
-                && self.votes(node)
-                && self.all_have_what_is_on(node)
-                && self.knows_of_more(*leader, node, old_last)
+                && self.is_voter(node)
+                && self.is_fully_replicated(node)
+                && self.leader_saw_ack_above(*leader, node, old_last)
         });
         let Some(leader) = leader else {
             if now_ms <= planned.until_ms {
@@ -219,27 +219,27 @@ impl Faults {
             }
             return;
         };
-        if !self.may_lose_its_disk(node) || !self.machines[node].disk.is_of(&planned.old.log) {
+        if !self.may_lose_its_disk(node) || !self.machines[node].disk.is_source_of(&planned.old.log) {
             return;
         }
-        self.loses_its_disk(node);
-        self.crash_node(sim, now_ms, Down::Reverted, node);
+        self.record_disk_loss(node);
+        self.crash_node(sim, now_ms, DownReason::Reverted, node);
         self.machines[node].after_a_revert(&planned.old);
-        self.watch = Some(Watch {
+        self.watch = Some(PendingDetection {
             node,
-            term: self.machines[leader].disk.look(|log| log.term),
+            term: self.machines[leader].disk.inspect(|log| log.term),
             runs_since_ms: None,
         });
         if self.plant == PlantedBug::RevertUnseen {
             for other in 0..self.machines.len() {
-                self.crash_node(sim, now_ms, Down::Killed, other);
+                self.crash_node(sim, now_ms, DownReason::Killed, other);
             }
         }
     }
 
     /// Whether every log has all of this node's entries, at the same term.
-    fn all_have_what_is_on(&self, node: usize) -> bool {
-        let of = |node: usize| self.machines[node].disk.look(|log| (log.term, log.last()));
+    fn is_fully_replicated(&self, node: usize) -> bool {
+        let of = |node: usize| self.machines[node].disk.inspect(|log| (log.term, log.last()));
         let (term, last) = of(node);
         last.is_some_and(|(last_term, index)| {
             (0..self.machines.len()).map(of).all(|(other_term, other_last)| {
@@ -251,7 +251,7 @@ impl Faults {
     }
 
     /// Whether the leader knows that a node acknowledged an index above `than`.
-    fn knows_of_more(&self, leader: usize, node: usize, than: Option<u64>) -> bool {
+    fn leader_saw_ack_above(&self, leader: usize, node: usize, than: Option<u64>) -> bool {
         let running = |node: usize| self.machines[node].running();
         let (Some(leader), Some(node)) = (running(leader), running(node)) else {
             return false;
@@ -264,7 +264,7 @@ impl Faults {
 
     /// Checks that the rolled-back node writes no vote or entry and is detected, as long as the leader is
     /// unchanged.
-    fn look_at_the_watched(&mut self, now_ms: u64) -> Result<(), String> {
+    fn check_pending_detection(&mut self, now_ms: u64) -> Result<(), String> {
         let Some(watch) = &mut self.watch else {
             return Ok(());
         };
@@ -272,7 +272,7 @@ impl Faults {
         let disk = &self.machines[node].disk;
         let mut machines = self.machines.iter();
         if self.plant != PlantedBug::RevertUnseen
-            && machines.any(|machine| machine.disk.look(|log| log.term > watch.term))
+            && machines.any(|machine| machine.disk.inspect(|log| log.term > watch.term))
         {
             // A new leader need not know what the node acknowledged.
             self.watch = None;
@@ -289,7 +289,7 @@ impl Faults {
             return Ok(());
         }
         let since_ms = *watch.runs_since_ms.get_or_insert(now_ms);
-        if now_ms > since_ms + FOUND_OUT_WITHIN_MS {
+        if now_ms > since_ms + DETECTION_TIMEOUT_MS {
             return Err(format!(
                 "node {node}'s disk was rolled back, and that was not detected"
             ));
@@ -298,6 +298,6 @@ impl Faults {
     }
 }
 
-fn note(sim: &Sim<'_>, machine: &Machine, event: Event) {
-    machine.world.history.note_at(microseconds(sim), event);
+fn record_event(sim: &Sim<'_>, machine: &Machine, event: Event) {
+    machine.world.history.record_at(microseconds(sim), event);
 }

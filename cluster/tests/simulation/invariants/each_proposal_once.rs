@@ -2,7 +2,7 @@
 //! docs/architecture.md). Each application writes an audit entry that identifies the proposal.
 
 use super::Invariant;
-use crate::history::{Event, Moment, Operation};
+use crate::history::{Event, Operation, SimTimeUs};
 use conclave_cluster::model::AuditKey;
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ pub struct EachProposalOnce {
 }
 
 impl Invariant for EachProposalOnce {
-    fn see(&mut self, _at: Moment, event: &Event) -> Result<(), String> {
+    fn see(&mut self, _at: SimTimeUs, event: &Event) -> Result<(), String> {
         match event {
             Event::Recorded { key, operation, .. } => {
                 if let Some(before) = self.recorded.insert(*operation, *key) {
@@ -23,7 +23,7 @@ impl Invariant for EachProposalOnce {
                     ));
                 }
             }
-            Event::Answered { operation, answer } if answer.is_done() => {
+            Event::Answered { operation, answer } if answer.is_success() => {
                 self.acknowledged.push(*operation);
             }
             _ => {}
@@ -47,10 +47,10 @@ mod tests {
         super::made_up::{holds, holds_in_one_step},
         *,
     };
-    use crate::history::Answer;
+    use crate::history::ClientResponse;
     use conclave_cluster::model::Action;
 
-    fn recorded(index: u64) -> (Moment, Event) {
+    fn audit_event(index: u64) -> (SimTimeUs, Event) {
         let event = Event::Recorded {
             key: AuditKey {
                 index,
@@ -66,20 +66,20 @@ mod tests {
         (0, event)
     }
 
-    fn answered() -> (Moment, Event) {
-        let answer = Answer::Done { index: 5 };
+    fn response_event() -> (SimTimeUs, Event) {
+        let answer = ClientResponse::Done { index: 5 };
         (0, Event::Answered { operation: 1, answer })
     }
 
     #[test]
-    fn once_and_not_twice() {
-        assert!(holds(EachProposalOnce::default(), &[recorded(5), answered()]).is_ok());
-        assert!(holds(EachProposalOnce::default(), &[recorded(5), recorded(6)]).is_err());
+    fn a_proposal_is_applied_at_most_once() {
+        assert!(holds(EachProposalOnce::default(), &[audit_event(5), response_event()]).is_ok());
+        assert!(holds(EachProposalOnce::default(), &[audit_event(5), audit_event(6)]).is_err());
     }
 
     #[test]
-    fn what_was_acknowledged_was_applied() {
-        assert!(holds_in_one_step(EachProposalOnce::default(), &[answered(), recorded(5)]).is_ok());
-        assert!(holds(EachProposalOnce::default(), &[answered(), recorded(5)]).is_err());
+    fn an_acknowledged_proposal_was_applied() {
+        assert!(holds_in_one_step(EachProposalOnce::default(), &[response_event(), audit_event(5)]).is_ok());
+        assert!(holds(EachProposalOnce::default(), &[response_event(), audit_event(5)]).is_err());
     }
 }

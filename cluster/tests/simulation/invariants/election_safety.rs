@@ -2,7 +2,7 @@
 //! directory votes for one node per term, and its term never decreases, even across a crash.
 
 use super::Invariant;
-use crate::history::{Directory, Event, Moment};
+use crate::history::{Directory, Event, SimTimeUs};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -12,7 +12,7 @@ pub struct ElectionSafety {
 }
 
 impl Invariant for ElectionSafety {
-    fn see(&mut self, _at: Moment, event: &Event) -> Result<(), String> {
+    fn see(&mut self, _at: SimTimeUs, event: &Event) -> Result<(), String> {
         let Event::Voted {
             directory,
             term,
@@ -46,7 +46,7 @@ impl Invariant for ElectionSafety {
 mod tests {
     use super::{super::made_up::holds, *};
 
-    fn vote(node: usize, term: u64, voted_for: u64, leads: bool) -> (Moment, Event) {
+    fn vote(node: usize, term: u64, voted_for: u64, leads: bool) -> (SimTimeUs, Event) {
         let directory = Directory { node, wiped: 0 };
         let event = Event::Voted {
             directory,
@@ -58,14 +58,14 @@ mod tests {
     }
 
     #[test]
-    fn one_leader_a_term() {
+    fn at_most_one_leader_per_term() {
         let history = |second| [vote(0, 3, 1, true), vote(1, 3, second, true), vote(1, 4, 2, true)];
         assert!(holds(ElectionSafety::default(), &history(1)).is_ok());
         assert!(holds(ElectionSafety::default(), &history(2)).is_err());
     }
 
     #[test]
-    fn one_vote_a_term_and_none_goes_back() {
+    fn one_vote_per_term_and_terms_never_decrease() {
         let twice = [vote(0, 3, 1, false), vote(0, 3, 2, false)];
         assert!(holds(ElectionSafety::default(), &twice).is_err());
         let back = [vote(0, 3, 1, false), vote(0, 2, 1, false)];

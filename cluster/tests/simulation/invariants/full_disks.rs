@@ -4,7 +4,7 @@
 
 use super::Invariant;
 use crate::{
-    history::{Event, Moment, Weight},
+    history::{Event, SimTimeUs, SpaceClass},
     machine::RESERVES,
 };
 use std::collections::BTreeMap;
@@ -15,11 +15,11 @@ const MEASURED_WITHIN_US: u64 = 1_000_000;
 #[derive(Default)]
 pub struct FullDisks {
     /// Each machine's free disk space, and since when.
-    free: BTreeMap<usize, (u64, Moment)>,
+    free: BTreeMap<usize, (u64, SimTimeUs)>,
 }
 
 impl Invariant for FullDisks {
-    fn see(&mut self, at: Moment, event: &Event) -> Result<(), String> {
+    fn see(&mut self, at: SimTimeUs, event: &Event) -> Result<(), String> {
         match event {
             Event::Space { node, free_bytes } => {
                 self.free.insert(*node, (*free_bytes, at));
@@ -34,9 +34,9 @@ impl Invariant for FullDisks {
                     return Ok(());
                 };
                 let too_full = match weight {
-                    Weight::Nothing => false,
-                    Weight::Small => *free_bytes < RESERVES.relieving_bytes,
-                    Weight::Ordinary => *free_bytes < RESERVES.draining_bytes(),
+                    SpaceClass::Nothing => false,
+                    SpaceClass::Small => *free_bytes < RESERVES.relieving_bytes,
+                    SpaceClass::Ordinary => *free_bytes < RESERVES.draining_bytes(),
                 };
                 if too_full && at > since + MEASURED_WITHIN_US {
                     return Err(format!(
@@ -56,7 +56,7 @@ mod tests {
     use crate::history::Directory;
 
     #[test]
-    fn a_full_disk_takes_what_its_reserves_allow() {
+    fn a_full_disk_accepts_only_what_its_reserves_allow() {
         let space = |free_bytes| (0, Event::Space { node: 0, free_bytes });
         let append = |at, weight| {
             let event = Event::Appended {
@@ -79,10 +79,10 @@ mod tests {
             holds(FullDisks::default(), &later).is_ok()
         };
         let last = RESERVES.relieving_bytes;
-        assert!(holds(RESERVES.ordinary_bytes, Weight::Ordinary));
-        assert!(!holds(last, Weight::Ordinary));
-        assert!(holds(last, Weight::Small));
-        assert!(!holds(last - 1, Weight::Small));
-        assert!(holds(0, Weight::Nothing));
+        assert!(holds(RESERVES.ordinary_bytes, SpaceClass::Ordinary));
+        assert!(!holds(last, SpaceClass::Ordinary));
+        assert!(holds(last, SpaceClass::Small));
+        assert!(!holds(last - 1, SpaceClass::Small));
+        assert!(holds(0, SpaceClass::Nothing));
     }
 }

@@ -1,7 +1,7 @@
 //! Invariant: Raft IDs and data directories correspond one to one (rule 4 of docs/architecture.md).
 
 use super::Invariant;
-use crate::history::{Directory, Event, Moment};
+use crate::history::{Directory, Event, SimTimeUs};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -11,7 +11,7 @@ pub struct IncarnationsNeverReused {
 }
 
 impl Invariant for IncarnationsNeverReused {
-    fn see(&mut self, _at: Moment, event: &Event) -> Result<(), String> {
+    fn see(&mut self, _at: SimTimeUs, event: &Event) -> Result<(), String> {
         let Event::Identified { directory, raft_id } = event else {
             return Ok(());
         };
@@ -32,7 +32,7 @@ mod tests {
     use super::{super::made_up::holds, *};
 
     #[test]
-    fn one_id_a_directory() {
+    fn one_raft_id_per_directory() {
         let identified = |node, wiped, raft_id| {
             let directory = Directory { node, wiped };
             (0, Event::Identified { directory, raft_id })

@@ -2,7 +2,7 @@
 //! An applied entry was committed no later than the term that its node knew at the time.
 
 use super::Invariant;
-use crate::history::{Event, Moment};
+use crate::history::{Event, SimTimeUs};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -12,7 +12,7 @@ pub struct LeaderCompleteness {
 }
 
 impl Invariant for LeaderCompleteness {
-    fn see(&mut self, _at: Moment, event: &Event) -> Result<(), String> {
+    fn see(&mut self, _at: SimTimeUs, event: &Event) -> Result<(), String> {
         match event {
             Event::Applied {
                 index, term, in_term, ..
@@ -46,7 +46,7 @@ impl Invariant for LeaderCompleteness {
 mod tests {
     use super::{super::made_up::holds, *};
 
-    fn history(in_term: u64, log: &[(u64, u64)]) -> [(Moment, Event); 2] {
+    fn history(in_term: u64, log: &[(u64, u64)]) -> [(SimTimeUs, Event); 2] {
         let applied = Event::Applied {
             node: 0,
             index: 6,
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_has_what_was_committed_before() {
+    fn a_leader_has_all_previously_committed_entries() {
         let holds = |in_term, log: &[_]| holds(LeaderCompleteness::default(), &history(in_term, log)).is_ok();
         assert!(holds(3, &[(5, 1), (6, 2)]));
         assert!(!holds(3, &[(5, 1)]));

@@ -1,17 +1,17 @@
 //! Invariant: a linearizable read, on any node, sees every write acknowledged before it started (rule 6 of
 //! docs/architecture.md; read indexes: Ongaro's thesis, section 6.4).
 
-use super::{Acknowledged, Invariant, UNORDERED_US};
-use crate::history::{Event, Moment};
+use super::{AcknowledgedIndexes, Invariant, UNORDERED_US};
+use crate::history::{Event, SimTimeUs};
 
 #[derive(Default)]
 pub struct LinearizableReads {
-    acknowledged: Acknowledged,
+    acknowledged: AcknowledgedIndexes,
 }
 
 impl Invariant for LinearizableReads {
-    fn see(&mut self, at: Moment, event: &Event) -> Result<(), String> {
-        self.acknowledged.see(at, event);
+    fn see(&mut self, at: SimTimeUs, event: &Event) -> Result<(), String> {
+        self.acknowledged.observe(at, event);
         match event {
             Event::Read { node, asked, applied } => {
                 let due = self.acknowledged.at(asked.saturating_sub(UNORDERED_US));
@@ -30,11 +30,11 @@ impl Invariant for LinearizableReads {
 #[cfg(test)]
 mod tests {
     use super::{super::made_up::holds, *};
-    use crate::history::Answer;
+    use crate::history::ClientResponse;
 
     #[test]
-    fn a_read_sees_what_was_acknowledged_before_it_was_asked() {
-        let answer = Answer::Done { index: 5 };
+    fn a_read_sees_previously_acknowledged_writes() {
+        let answer = ClientResponse::Done { index: 5 };
         let answered = (10_000, Event::Answered { operation: 1, answer });
         let read = |asked, applied| {
             let event = Event::Read {

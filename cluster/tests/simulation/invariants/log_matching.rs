@@ -2,7 +2,7 @@
 //! 5.3). Checked inductively: index and term determine an entry's content and the previous entry's term.
 
 use super::Invariant;
-use crate::history::{Event, Moment};
+use crate::history::{Event, SimTimeUs};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -12,7 +12,7 @@ pub struct LogMatching {
 }
 
 impl Invariant for LogMatching {
-    fn see(&mut self, _at: Moment, event: &Event) -> Result<(), String> {
+    fn see(&mut self, _at: SimTimeUs, event: &Event) -> Result<(), String> {
         let Event::Appended {
             directory,
             index,
@@ -46,16 +46,16 @@ impl Invariant for LogMatching {
 #[cfg(test)]
 mod tests {
     use super::{super::made_up::holds, *};
-    use crate::history::{Directory, Weight};
+    use crate::history::{Directory, SpaceClass};
 
-    fn append(node: usize, previous_term: Option<u64>, content: u64) -> (Moment, Event) {
+    fn append(node: usize, previous_term: Option<u64>, content: u64) -> (SimTimeUs, Event) {
         let event = Event::Appended {
             directory: Directory { node, wiped: 0 },
             index: 7,
             term: 3,
             previous_term,
             content,
-            weight: Weight::Small,
+            weight: SpaceClass::Small,
         };
         (0, event)
     }

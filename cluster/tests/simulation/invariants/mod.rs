@@ -8,37 +8,37 @@
 //! | `leader_completeness` | Raft paper, section 5.4 |
 //! | `state_machine_safety` | Raft paper, section 5.4.3; rules 2 and 9 |
 //! | `each_proposal_once` | rule 5 |
-//! | `disclosures_recorded` | rule 2 |
+//! | `secret_reads_audited` | rule 2 |
 //! | `versions_never_reused` | rule 10 |
 //! | `incarnations_never_reused` | rule 4 |
 //! | `full_disks` | rule 7 |
 //! | `staleness_bound` | rule 6 |
 //! | `linearizable_reads` | rule 6; Ongaro 2014 (thesis), section 6.4 |
-//! | `revocations_hold` | rule 16 |
+//! | `revocations_enforced` | rule 16 |
 //! | `uses_spent_once` | rule 16 |
 //! | `never_granted_twice` | rule 16 |
-//! | `ended_leave_no_row` | rule 16 |
+//! | `no_leftover_lease_rows` | rule 16 |
 //!
 //! The Raft paper is Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", USENIX
 //! ATC 2014. The rules are those of docs/architecture.md.
 
-mod disclosures_recorded;
 mod each_proposal_once;
 mod election_safety;
-mod ended_leave_no_row;
 mod full_disks;
 mod incarnations_never_reused;
 mod leader_completeness;
 mod linearizable_reads;
 mod log_matching;
 mod never_granted_twice;
-mod revocations_hold;
+mod no_leftover_lease_rows;
+mod revocations_enforced;
+mod secret_reads_audited;
 mod staleness_bound;
 mod state_machine_safety;
 mod uses_spent_once;
 mod versions_never_reused;
 
-use super::history::{Event, Moment};
+use super::history::{Event, SimTimeUs};
 use std::time::Duration;
 
 /// A property of histories.
@@ -47,7 +47,7 @@ pub trait Invariant {
     ///
     /// # Errors
     /// A description of the violation.
-    fn see(&mut self, at: Moment, event: &Event) -> Result<(), String>;
+    fn see(&mut self, at: SimTimeUs, event: &Event) -> Result<(), String>;
 
     /// Checks the invariant at the end of a step.
     ///
@@ -83,7 +83,7 @@ impl Invariants {
             ),
             (
                 "each disclosure recorded before it is answered",
-                Box::new(disclosures_recorded::DisclosuresRecorded::default()),
+                Box::new(secret_reads_audited::SecretReadsAudited::default()),
             ),
             (
                 "versions never reused",
@@ -104,7 +104,7 @@ impl Invariants {
             ),
             (
                 "revocations hold",
-                Box::new(revocations_hold::RevocationsHold::new(staleness_bound)),
+                Box::new(revocations_enforced::RevocationsEnforced::new(staleness_bound)),
             ),
             (
                 "uses spent once",
@@ -116,7 +116,7 @@ impl Invariants {
             ),
             (
                 "ended leases leave no row",
-                Box::new(ended_leave_no_row::EndedLeaveNoRow),
+                Box::new(no_leftover_lease_rows::NoLeftoverLeaseRows),
             ),
         ])
     }
@@ -125,7 +125,7 @@ impl Invariants {
     ///
     /// # Errors
     /// The violated invariant, the time and a description.
-    pub fn step(&mut self, events: &[(Moment, Event)]) -> Result<(), String> {
+    pub fn step(&mut self, events: &[(SimTimeUs, Event)]) -> Result<(), String> {
         for (name, invariant) in &mut self.0 {
             for (at, event) in events {
                 let held = invariant.see(*at, event);
@@ -143,20 +143,20 @@ pub const UNORDERED_US: u64 = 2_000;
 
 /// The highest index that had been acknowledged at each moment.
 #[derive(Default)]
-pub struct Acknowledged {
-    highest: Vec<(Moment, u64)>,
+pub struct AcknowledgedIndexes {
+    highest: Vec<(SimTimeUs, u64)>,
 }
 
-impl Acknowledged {
-    pub fn see(&mut self, at: Moment, event: &Event) {
+impl AcknowledgedIndexes {
+    pub fn observe(&mut self, at: SimTimeUs, event: &Event) {
         if let Event::Answered { answer, .. } = event
             && let Some(index) = answer.index()
         {
-            self.note(at, index);
+            self.record(at, index);
         }
     }
 
-    fn note(&mut self, at: Moment, index: u64) {
+    fn record(&mut self, at: SimTimeUs, index: u64) {
         let place = self.highest.partition_point(|(moment, _)| *moment <= at);
         let before = place.checked_sub(1).map_or(0, |before| self.highest[before].1);
         if index > before {
@@ -169,7 +169,7 @@ impl Acknowledged {
     }
 
     /// The highest index acknowledged by a moment.
-    pub fn at(&self, moment: Moment) -> u64 {
+    pub fn at(&self, moment: SimTimeUs) -> u64 {
         let place = self.highest.partition_point(|(at, _)| *at <= moment);
         place.checked_sub(1).map_or(0, |before| self.highest[before].1)
     }
@@ -180,10 +180,10 @@ pub mod made_up {
     //! Helpers for tests with constructed histories.
 
     use super::Invariant;
-    use crate::history::{Event, Moment};
+    use crate::history::{Event, SimTimeUs};
 
     /// Whether an invariant holds of a history in which each event is a step.
-    pub fn holds(mut invariant: impl Invariant, events: &[(Moment, Event)]) -> Result<(), String> {
+    pub fn holds(mut invariant: impl Invariant, events: &[(SimTimeUs, Event)]) -> Result<(), String> {
         for (at, event) in events {
             invariant.see(*at, event)?;
             invariant.settle()?;
@@ -194,7 +194,7 @@ pub mod made_up {
     /// Like [`holds`], with all events in one step.
     pub fn holds_in_one_step(
         mut invariant: impl Invariant,
-        events: &[(Moment, Event)],
+        events: &[(SimTimeUs, Event)],
     ) -> Result<(), String> {
         for (at, event) in events {
             invariant.see(*at, event)?;
@@ -203,10 +203,10 @@ pub mod made_up {
     }
 
     #[test]
-    fn what_was_acknowledged_at_a_moment() {
-        let mut acknowledged = super::Acknowledged::default();
+    fn acknowledged_indexes_are_tracked_over_time() {
+        let mut acknowledged = super::AcknowledgedIndexes::default();
         for (at, index) in [(10, 5), (30, 9), (20, 7), (25, 6), (40, 8)] {
-            acknowledged.note(at, index);
+            acknowledged.record(at, index);
         }
         let seen = [9, 10, 19, 20, 29, 30, 100].map(|moment| acknowledged.at(moment));
         assert_eq!(seen, [0, 5, 5, 7, 7, 9, 9]);

@@ -2,7 +2,7 @@
 //! (rule 16 of docs/architecture.md).
 
 use super::Invariant;
-use crate::history::{Event, LeaseAction, Moment, Operation};
+use crate::history::{Event, LeaseAction, Operation, SimTimeUs};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -11,7 +11,7 @@ pub struct NeverGrantedTwice {
 }
 
 impl Invariant for NeverGrantedTwice {
-    fn see(&mut self, _at: Moment, event: &Event) -> Result<(), String> {
+    fn see(&mut self, _at: SimTimeUs, event: &Event) -> Result<(), String> {
         let Event::Lease {
             lease,
             operation,
@@ -36,7 +36,7 @@ mod tests {
     use super::{super::made_up::holds, *};
 
     #[test]
-    fn once_and_not_twice() {
+    fn a_lease_is_granted_at_most_once() {
         let granted = |operation| {
             let deed = LeaseAction::Granted {
                 parent: None,

@@ -1,27 +1,27 @@
 //! Invariant: a poll, on any node, sees every write acknowledged longer ago than the staleness bound (rule 6
 //! of docs/architecture.md).
 
-use super::{Acknowledged, Invariant, UNORDERED_US};
-use crate::history::{Event, Moment};
+use super::{AcknowledgedIndexes, Invariant, UNORDERED_US};
+use crate::history::{Event, SimTimeUs};
 use std::time::Duration;
 
 pub struct StalenessBound {
     bound_us: u64,
-    acknowledged: Acknowledged,
+    acknowledged: AcknowledgedIndexes,
 }
 
 impl StalenessBound {
     pub fn new(bound: Duration) -> Self {
         Self {
             bound_us: u64::try_from(bound.as_micros()).expect("a bound of seconds"),
-            acknowledged: Acknowledged::default(),
+            acknowledged: AcknowledgedIndexes::default(),
         }
     }
 }
 
 impl Invariant for StalenessBound {
-    fn see(&mut self, at: Moment, event: &Event) -> Result<(), String> {
-        self.acknowledged.see(at, event);
+    fn see(&mut self, at: SimTimeUs, event: &Event) -> Result<(), String> {
+        self.acknowledged.observe(at, event);
         match event {
             Event::Polled { node, applied } => {
                 let due = self
@@ -42,12 +42,12 @@ impl Invariant for StalenessBound {
 #[cfg(test)]
 mod tests {
     use super::{super::made_up::holds, *};
-    use crate::history::Answer;
+    use crate::history::ClientResponse;
 
     #[test]
     fn a_poll_may_be_stale_within_the_bound() {
         let answered = |at, index| {
-            let answer = Answer::Done { index };
+            let answer = ClientResponse::Done { index };
             (at, Event::Answered { operation: 1, answer })
         };
         let polled = |at, applied| (at, Event::Polled { node: 1, applied });

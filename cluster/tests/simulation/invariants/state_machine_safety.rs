@@ -2,7 +2,7 @@
 //! equal state digests (rules 2 and 9 of docs/architecture.md).
 
 use super::Invariant;
-use crate::history::{Event, Moment};
+use crate::history::{Event, SimTimeUs};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -12,7 +12,7 @@ pub struct StateMachineSafety {
 }
 
 impl Invariant for StateMachineSafety {
-    fn see(&mut self, _at: Moment, event: &Event) -> Result<(), String> {
+    fn see(&mut self, _at: SimTimeUs, event: &Event) -> Result<(), String> {
         let (what, known, node, index, seen) = match event {
             Event::Applied {
                 node, index, term, ..

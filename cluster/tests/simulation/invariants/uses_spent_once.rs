@@ -2,7 +2,7 @@
 //! docs/architecture.md).
 
 use super::Invariant;
-use crate::history::{Event, LeaseAction, Moment, Operation};
+use crate::history::{Event, LeaseAction, Operation, SimTimeUs};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
@@ -22,7 +22,7 @@ struct UseCounts {
 }
 
 impl Invariant for UsesSpentOnce {
-    fn see(&mut self, _at: Moment, event: &Event) -> Result<(), String> {
+    fn see(&mut self, _at: SimTimeUs, event: &Event) -> Result<(), String> {
         let Event::Lease {
             lease,
             operation,
@@ -78,7 +78,7 @@ impl Invariant for UsesSpentOnce {
 mod tests {
     use super::{super::made_up::holds, *};
 
-    fn did(operation: Operation, deed: LeaseAction) -> (Moment, Event) {
+    fn lease_event(operation: Operation, deed: LeaseAction) -> (SimTimeUs, Event) {
         let event = Event::Lease {
             lease: 1,
             operation,
@@ -87,21 +87,21 @@ mod tests {
         (0, event)
     }
 
-    fn used(operation: Operation, left: u32) -> (Moment, Event) {
+    fn used(operation: Operation, left: u32) -> (SimTimeUs, Event) {
         let uses_left = Some(left);
-        did(operation, LeaseAction::Used { uses_left })
+        lease_event(operation, LeaseAction::Used { uses_left })
     }
 
     #[test]
     fn each_use_is_spent_once_and_none_on_a_rejection() {
-        let granted = did(
+        let granted = lease_event(
             1,
             LeaseAction::Granted {
                 parent: None,
                 uses: Some(3),
             },
         );
-        let asked = |operation| did(operation, LeaseAction::UseAsked);
+        let asked = |operation| lease_event(operation, LeaseAction::UseAsked);
         let right = [
             granted.clone(),
             asked(2),
@@ -113,7 +113,7 @@ mod tests {
         assert!(holds(UsesSpentOnce::default(), &right).is_ok());
         let same = [granted.clone(), asked(2), used(2, 2), asked(3), used(3, 2)];
         assert!(holds(UsesSpentOnce::default(), &same).is_err());
-        let refused = did(2, LeaseAction::UseRefused);
+        let refused = lease_event(2, LeaseAction::UseRefused);
         let in_vain = [granted, asked(2), refused, asked(3), used(3, 1)];
         assert!(holds(UsesSpentOnce::default(), &in_vain).is_err());
     }

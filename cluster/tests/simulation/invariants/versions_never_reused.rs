@@ -3,7 +3,7 @@
 //! put it.
 
 use super::Invariant;
-use crate::history::{Answer, Event, Moment, Operation};
+use crate::history::{ClientResponse, Event, Operation, SimTimeUs};
 use conclave_cluster::model::Action;
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ pub struct VersionsNeverReused {
 }
 
 impl Invariant for VersionsNeverReused {
-    fn see(&mut self, _at: Moment, event: &Event) -> Result<(), String> {
+    fn see(&mut self, _at: SimTimeUs, event: &Event) -> Result<(), String> {
         let (place, version, value) = match event {
             Event::Recorded {
                 operation,
@@ -24,8 +24,8 @@ impl Invariant for VersionsNeverReused {
                 ..
             } => (*place, *version, *operation),
             Event::Answered { operation, answer } => match answer {
-                Answer::Stored { place, version, .. } => (*place, *version, *operation),
-                Answer::Disclosed {
+                ClientResponse::Stored { place, version, .. } => (*place, *version, *operation),
+                ClientResponse::Disclosed {
                     place,
                     version,
                     value,
@@ -50,9 +50,9 @@ mod tests {
     use super::{super::made_up::holds, *};
 
     #[test]
-    fn one_value_a_number() {
+    fn one_value_per_version() {
         let stored = |operation, version| {
-            let answer = Answer::Stored {
+            let answer = ClientResponse::Stored {
                 index: operation,
                 place: 3,
                 version,
@@ -60,7 +60,7 @@ mod tests {
             (0, Event::Answered { operation, answer })
         };
         let disclosed = |value| {
-            let answer = Answer::Disclosed {
+            let answer = ClientResponse::Disclosed {
                 index: 7,
                 place: 3,
                 version: 1,

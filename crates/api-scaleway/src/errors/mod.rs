@@ -1,22 +1,22 @@
-//! The Scaleway API's errors. `answer` maps them to responses, and `forms` has the bodies that Scaleway's
+//! The Scaleway API's errors. `mapping` maps them to responses, and `bodies` has the bodies that Scaleway's
 //! SDKs parse.
 
-mod answer;
-mod forms;
+mod bodies;
+mod mapping;
 
 use super::{
     argument::{ArgumentError, Reason},
-    subject::Subject,
+    error_subject::ErrorSubject,
 };
 use axum::response::{IntoResponse, Response};
 use conclave_api::{
-    Answer,
-    admission::NotAdmitted,
-    routes::{About, Refuse, tell_later},
+    ApiResponse,
+    admission::CallerAdmissionError,
+    routes::{RequestInfo, RouteError, defer_error},
 };
 use conclave_server::BodyError;
-use conclave_service::operations::{Dialect, OperationError};
-use conclave_types::{name::Unsayable, object::ObjectError};
+use conclave_service::operations::{ApiKind, OperationError};
+use conclave_types::{name::SecretPathError, object::ObjectError};
 use hyper::StatusCode;
 
 /// Why a Scaleway API request failed.
@@ -51,15 +51,15 @@ pub(super) enum ScalewayError {
 
 impl IntoResponse for ScalewayError {
     fn into_response(self) -> Response {
-        tell_later(self)
+        defer_error(self)
     }
 }
 
-impl Refuse for ScalewayError {
-    const API: Dialect = Dialect::Scaleway;
+impl RouteError for ScalewayError {
+    const API: ApiKind = ApiKind::Scaleway;
 
-    fn at_entrance(status: StatusCode, message: &str) -> Answer {
-        answer::at_entrance(status, message)
+    fn at_entrance(status: StatusCode, message: &str) -> ApiResponse {
+        mapping::rejection_response(status, message)
     }
 
     fn no_such_path() -> Self {
@@ -71,8 +71,8 @@ impl Refuse for ScalewayError {
         Self::NoSuchMethod { allowed }
     }
 
-    fn answer(&self, about: &About) -> Answer {
-        answer::of(self, &Subject(about))
+    fn answer(&self, about: &RequestInfo) -> ApiResponse {
+        mapping::error_response(self, &ErrorSubject(about))
     }
 }
 
@@ -87,7 +87,7 @@ pub(super) enum AdmissionError {
     UnknownRegion,
     /// The caller or the node is over a limit.
     #[error(transparent)]
-    NotAdmitted(#[from] NotAdmitted),
+    NotAdmitted(#[from] CallerAdmissionError),
     /// This node cannot authenticate callers now, because it is sealed or has no quorum.
     #[error(transparent)]
     Operation(#[from] OperationError),
@@ -126,13 +126,13 @@ impl From<OperationError> for ScalewayError {
     }
 }
 
-impl From<Unsayable> for ScalewayError {
-    fn from(unsayable: Unsayable) -> Self {
+impl From<SecretPathError> for ScalewayError {
+    fn from(unsayable: SecretPathError) -> Self {
         let (argument, help) = match unsayable {
-            Unsayable::Path(help) => ("path", help),
-            Unsayable::Name(help) => ("name", help),
+            SecretPathError::Path(help) => ("path", help),
+            SecretPathError::Name(help) => ("name", help),
         };
-        Self::Argument(Reason::Format.of(argument, help))
+        Self::Argument(Reason::Format.error(argument, help))
     }
 }
 
@@ -142,14 +142,14 @@ impl From<BodyError> for ScalewayError {
             BodyError::TooLarge { .. } => Reason::Constraint,
             BodyError::TooSlow { .. } | BodyError::Broken => Reason::Format,
         };
-        Self::Argument(reason.of(BODY, error.to_string()))
+        Self::Argument(reason.error(BODY, error.to_string()))
     }
 }
 
 impl From<ObjectError> for ScalewayError {
     fn from(error: ObjectError) -> Self {
         let help = format!("the body must be a JSON object: {error}");
-        Self::Argument(Reason::Format.of(BODY, help))
+        Self::Argument(Reason::Format.error(BODY, help))
     }
 }
 

@@ -3,14 +3,14 @@
 //! Run it with `cargo test --release --workspace --lib index::benchmark -- --ignored --nocapture`.
 
 use super::{
-    OrderBy, Part, Selection,
+    OrderBy, Pagination, Selection,
     entry::{Entry, ListingMetadata},
     names::Names,
     selection::Visibility,
 };
 use conclave_cluster::model::SecretId;
 use conclave_types::{
-    grants::Reach,
+    grants::SecretCoverage,
     name::{SecretName, StorePath},
 };
 use std::{
@@ -61,7 +61,7 @@ fn print_the_memory_per_secret_and_the_time_per_page() {
             .map(|_| {
                 let begun = Instant::now();
                 let mut sight = Visibility {
-                    reach: Reach::All,
+                    reach: SecretCoverage::All,
                     is_shown: &mut |_| true,
                 };
                 assert!(!paths.select(&selection, &mut sight).0.is_empty());
@@ -74,7 +74,7 @@ fn print_the_memory_per_secret_and_the_time_per_page() {
     for order in [OrderBy::Name, OrderBy::Made, OrderBy::Updated] {
         for is_descending in [false, true] {
             for skip in [0, SECRETS as usize - 100] {
-                let part = Part {
+                let part = Pagination {
                     order,
                     is_descending,
                     skip,
@@ -87,7 +87,7 @@ fn print_the_memory_per_secret_and_the_time_per_page() {
                 take(&format!("{part:?}"), all.clone());
                 let tagged = Selection {
                     tags: vec!["odd".to_owned()],
-                    part: Part {
+                    part: Pagination {
                         skip: skip / 3,
                         ..part
                     },
@@ -99,9 +99,9 @@ fn print_the_memory_per_secret_and_the_time_per_page() {
     }
     let one = Selection {
         name: Some("secret-54321".to_owned()),
-        part: Part {
+        part: Pagination {
             limit: 20,
-            ..Part::default()
+            ..Pagination::default()
         },
         ..Selection::default()
     };

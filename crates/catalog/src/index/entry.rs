@@ -1,7 +1,7 @@
 //! One secret's entry in the name index. It is compact, because there can be millions.
 
-use super::HeldVersions;
-use crate::metadata::Removal;
+use super::VersionRanges;
+use crate::metadata::SoftDelete;
 use conclave_cluster::model::{SecretId, SecretSettings};
 use conclave_types::name::{SecretName, StorePath};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -38,14 +38,14 @@ pub struct ListingMetadata {
     /// Only the protection flag and the default expiry of versions are set.
     pub settings: SecretSettings,
     /// Set while the secret is soft-deleted.
-    pub deletion: Option<Removal>,
+    pub deletion: Option<SoftDelete>,
 }
 
 /// A cached summary of a secret's versions.
 #[derive(Clone, Default)]
 pub struct CachedVersions {
     /// The existing versions.
-    pub versions: HeldVersions,
+    pub versions: VersionRanges,
     /// The number of versions that are not destroyed.
     pub count: u32,
     /// When this summary becomes stale even without a write, in state time milliseconds.
@@ -89,20 +89,20 @@ impl Entry {
     }
 
     /// Returns the metadata, or `None` if it is empty.
-    pub fn said(&self) -> Option<&ListingMetadata> {
+    pub fn metadata(&self) -> Option<&ListingMetadata> {
         #[cfg(test)]
         ACCESSES.set(ACCESSES.get() + 1);
         self.said.as_deref()
     }
 
     /// Returns the soft delete, if the secret is soft-deleted.
-    pub fn deletion(&self) -> Option<Removal> {
-        self.said()?.deletion
+    pub fn deletion(&self) -> Option<SoftDelete> {
+        self.metadata()?.deletion
     }
 
     /// When a caller last changed anything but the versions, in state time milliseconds.
     pub fn updated_ms(&self) -> u64 {
-        let said = self.said();
+        let said = self.metadata();
         let deleted_ms = said.and_then(|said| Some(said.deletion?.since_ms));
         deleted_ms.unwrap_or_else(|| said.map_or(0, |said| said.changed_ms).max(self.made_ms))
     }
@@ -117,12 +117,12 @@ impl Entry {
     }
 
     /// Returns the cached summary of the versions, if any.
-    pub fn seen(&self) -> Option<CachedVersions> {
+    pub fn cached_versions(&self) -> Option<CachedVersions> {
         self.lock().as_deref().cloned()
     }
 
     /// Caches a summary of the versions, unless a newer one is cached.
-    pub fn note(&self, seen: &CachedVersions) {
+    pub fn cache_versions(&self, seen: &CachedVersions) {
         let mut noted = self.lock();
         if noted.as_ref().is_none_or(|noted| noted.entries <= seen.entries) {
             *noted = Some(seen.clone().into());
@@ -131,6 +131,24 @@ impl Entry {
 
     fn lock(&self) -> MutexGuard<'_, Option<Box<CachedVersions>>> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `metadata`")]
+    pub fn said(&self) -> Option<&ListingMetadata> {
+        self.metadata()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `cached_versions`")]
+    pub fn seen(&self) -> Option<CachedVersions> {
+        self.cached_versions()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `cache_versions`")]
+    pub fn note(&self, seen: &CachedVersions) {
+        self.cache_versions(seen)
     }
 }
 

@@ -1,20 +1,20 @@
 //! Lists the folders and the tags of a store.
 
-use super::{entry::Entry, paths::Paths, selection::Visibility, sorted::behind};
+use super::{entry::Entry, paths::PathIndexes, selection::Visibility, sorted::successor};
 
 /// After this many secrets in one subfolder, the scan seeks to the next subfolder.
-const STEPS: usize = 16;
+const STEPS_BEFORE_SEEK: usize = 16;
 
-impl Paths {
+impl PathIndexes {
     /// Returns, in byte order, the direct subfolders of `folder` that contain a matching secret at any depth.
     /// `folder` is empty or ends in `/`.
     pub fn folders(&self, folder: &str, mut is_wanted: impl FnMut(&Entry) -> bool) -> Vec<String> {
         let mut folders: Vec<String> = Vec::new();
-        let mut from = behind(folder);
+        let mut from = successor(folder);
         'all: loop {
-            let mut steps = STEPS;
+            let mut steps = STEPS_BEFORE_SEEK;
             let mut passed = None;
-            for entry in self.by_folder.from(&from) {
+            for entry in self.by_folder.starting_at(&from) {
                 let Some(rest) = entry.path().0.strip_prefix(folder) else {
                     break 'all;
                 };
@@ -27,7 +27,7 @@ impl Paths {
                     }
                 } else if is_wanted(entry) {
                     folders.push(name.to_owned());
-                    steps = STEPS;
+                    steps = STEPS_BEFORE_SEEK;
                 }
             }
             match passed {
@@ -41,9 +41,9 @@ impl Paths {
     }
 
     /// Returns the tags of the secrets that the caller may see, in byte order.
-    pub fn tags_seen(&self, sight: &mut Visibility<'_>) -> Vec<String> {
+    pub fn visible_tags(&self, sight: &mut Visibility<'_>) -> Vec<String> {
         let tags = self.tags();
-        let seen = tags.filter(|(_, entries)| entries.entries().any(|entry| sight.shows(entry)));
+        let seen = tags.filter(|(_, entries)| entries.entries().any(|entry| sight.is_visible(entry)));
         seen.map(|(tag, _)| tag.to_owned()).collect()
     }
 }
@@ -69,7 +69,7 @@ mod tests {
                 let store = StorePath::setec().into();
                 Arc::new(Entry::new(SecretId([number; 16]), store, name, 0, ListingMetadata::default()))
             });
-            let paths = Paths::of(&entries.collect::<Vec<_>>());
+            let paths = PathIndexes::of(&entries.collect::<Vec<_>>());
             let is_wanted = |name: &str| !name.ends_with(&unwanted);
             let expected: BTreeSet<&str> = names
                 .iter()
@@ -95,7 +95,7 @@ mod tests {
                 ListingMetadata::default(),
             ))
         });
-        let paths = Paths::of(&entries.collect::<Vec<_>>());
+        let paths = PathIndexes::of(&entries.collect::<Vec<_>>());
         let mut looked = 0;
         let folders = paths.folders("", |_| {
             looked += 1;

@@ -30,8 +30,8 @@ mod folders;
 mod names;
 mod paths;
 mod prefix_scan;
-mod selected;
 mod selection;
+mod selection_queries;
 mod sorted;
 mod state;
 mod store_index;
@@ -40,9 +40,9 @@ mod versions;
 
 pub use paths::OrderBy;
 pub use prefix_scan::Depth;
-pub use selected::{Level, Selected, SelectedSecret};
-pub use selection::{Kind, Part, Selection};
-pub use version_ranges::HeldVersions;
+pub use selection::{Kind, Pagination, Selection};
+pub use selection_queries::{FolderPage, SelectedSecret, SelectionPage};
+pub use version_ranges::VersionRanges;
 
 use conclave_cluster::node::Cluster;
 use conclave_seal::{SealedReason, Sealer};
@@ -62,7 +62,7 @@ pub struct NameIndex {
 }
 
 /// The result of an index query.
-pub struct Found<T> {
+pub struct QueryResult<T> {
     /// The matches.
     pub found: T,
     /// False if any name, in any store, could not be decrypted with the current keyring.
@@ -74,12 +74,12 @@ pub struct ListedSecret {
     /// Its name within the store.
     pub name: SecretName,
     /// Its versions.
-    pub versions: HeldVersions,
+    pub versions: VersionRanges,
 }
 
 /// A request for one page of a folder's contents.
 #[derive(Clone)]
-pub struct Section {
+pub struct FolderQuery {
     /// The folder: empty, or ending in `/`.
     pub folder: String,
     /// Whether the listing is recursive.
@@ -92,7 +92,7 @@ pub struct Section {
 
 /// A request for one page of names that match a prefix and a substring.
 #[derive(Clone)]
-pub struct Search {
+pub struct SearchQuery {
     /// The prefix that names must have.
     pub prefix: String,
     /// The substring that names must contain.
@@ -104,7 +104,7 @@ pub struct Search {
 }
 
 /// One page of names.
-pub struct Entries {
+pub struct ListingPage {
     /// The names in byte order, in the form that their [`Depth`] describes.
     pub entries: Vec<String>,
     /// Whether another page follows.
@@ -145,7 +145,7 @@ impl NameIndex {
         store: &StorePath,
         filter: impl Fn(&FullName) -> bool,
         now_ms: u64,
-    ) -> Result<Found<Vec<ListedSecret>>, IndexError> {
+    ) -> Result<QueryResult<Vec<ListedSecret>>, IndexError> {
         let mut is_shown = in_store(store, filter);
         let (found, is_complete) = {
             let state = self.current()?;
@@ -154,11 +154,13 @@ impl NameIndex {
             let shown = entries.filter(|entry| is_shown(&entry.name));
             (shown.cloned().collect(), state.is_complete())
         };
-        let listed = self.see(found, now_ms)?.map(|(entry, seen)| ListedSecret {
-            name: entry.name.clone(),
-            versions: seen.versions,
-        });
-        Ok(Found {
+        let listed = self
+            .with_versions(found, now_ms)?
+            .map(|(entry, seen)| ListedSecret {
+                name: entry.name.clone(),
+                versions: seen.versions,
+            });
+        Ok(QueryResult {
             found: listed.collect(),
             is_complete,
         })
@@ -169,9 +171,9 @@ impl NameIndex {
     pub fn page(
         &self,
         store: &StorePath,
-        section: &Section,
+        section: &FolderQuery,
         filter: impl Fn(&FullName) -> bool,
-    ) -> Result<Found<Entries>, IndexError> {
+    ) -> Result<QueryResult<ListingPage>, IndexError> {
         let below = PrefixScan::new(&section.folder, section.depth, &section.after);
         self.scan(store, below, section.limit, in_store(store, filter))
     }
@@ -180,12 +182,12 @@ impl NameIndex {
     pub fn search(
         &self,
         store: &StorePath,
-        search: &Search,
+        search: &SearchQuery,
         filter: impl Fn(&FullName) -> bool,
-    ) -> Result<Found<Entries>, IndexError> {
+    ) -> Result<QueryResult<ListingPage>, IndexError> {
         self.search_in(
             store,
-            PrefixScan::beginning(&search.prefix, &search.after),
+            PrefixScan::with_prefix(&search.prefix, &search.after),
             search,
             filter,
         )
@@ -195,10 +197,10 @@ impl NameIndex {
     pub fn search_folder(
         &self,
         store: &StorePath,
-        search: &Search,
+        search: &SearchQuery,
         filter: impl Fn(&FullName) -> bool,
-    ) -> Result<Found<Entries>, IndexError> {
-        let below = PrefixScan::beginning(&search.prefix, &search.after).without_subfolders();
+    ) -> Result<QueryResult<ListingPage>, IndexError> {
+        let below = PrefixScan::with_prefix(&search.prefix, &search.after).without_subfolders();
         self.search_in(store, below, search, filter)
     }
 
@@ -206,9 +208,9 @@ impl NameIndex {
         &self,
         store: &StorePath,
         below: PrefixScan<'_>,
-        search: &Search,
+        search: &SearchQuery,
         filter: impl Fn(&FullName) -> bool,
-    ) -> Result<Found<Entries>, IndexError> {
+    ) -> Result<QueryResult<ListingPage>, IndexError> {
         let mut is_shown = in_store(store, filter);
         let is_found = |name: &SecretName| name.as_str().contains(&search.piece) && is_shown(name);
         self.scan(store, below, search.limit, is_found)
@@ -220,7 +222,7 @@ impl NameIndex {
         mut below: PrefixScan<'_>,
         limit: usize,
         mut is_shown: impl FnMut(&SecretName) -> bool,
-    ) -> Result<Found<Entries>, IndexError> {
+    ) -> Result<QueryResult<ListingPage>, IndexError> {
         // One extra result shows whether another page follows.
         let entries_max = limit.saturating_add(1);
         let is_complete = loop {
@@ -229,7 +231,7 @@ impl NameIndex {
             // Release the lock between batches, because the caller may be allowed to see none of a long run
             // of names.
             let has_more = store.is_some_and(|store| {
-                below.look(&store.present, entries_max, Self::SCAN_BATCH, &mut is_shown)
+                below.advance(&store.present, entries_max, Self::SCAN_BATCH, &mut is_shown)
             });
             if !has_more || below.entries.len() >= entries_max {
                 break state.is_complete();
@@ -238,15 +240,15 @@ impl NameIndex {
         let mut entries = below.entries;
         let has_more = entries.len() > limit;
         entries.truncate(limit);
-        Ok(Found {
-            found: Entries { entries, has_more },
+        Ok(QueryResult {
+            found: ListingPage { entries, has_more },
             is_complete,
         })
     }
 
     /// Drops all names. The next query rebuilds the index.
     pub fn forget(&self) {
-        self.lock().forget();
+        self.lock().clear();
     }
 
     /// Returns the number of indexed names.
@@ -276,7 +278,7 @@ impl NameIndex {
             self.lock().catch_up(&self.cluster, &self.sealer)?;
             // Changes reported after `catch_up` are newer than this query, so it need not wait for them.
             if let Ok(state) = self.state.read()
-                && state.is_read()
+                && state.is_loaded()
             {
                 return Ok(state);
             }

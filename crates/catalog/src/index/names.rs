@@ -2,7 +2,7 @@
 
 use super::{
     entry::Entry,
-    sorted::{Key, Order, Sorted},
+    sorted::{Key, Order, SortedSet},
     store_index::StoreIndex,
 };
 use conclave_cluster::model::SecretId;
@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, sync::Arc};
 #[derive(Default)]
 pub struct Names {
     stores: BTreeMap<Arc<StorePath>, Store>,
-    by_secret: Sorted<BySecret>,
+    by_secret: SortedSet<BySecret>,
 }
 
 /// The secrets of a store.
@@ -51,13 +51,13 @@ impl Names {
         });
         Self {
             stores: stores.collect(),
-            by_secret: Sorted::of(entries),
+            by_secret: SortedSet::of(entries),
         }
     }
 
     /// Inserts or replaces a secret's entry. Another secret that had the same name is removed.
     pub fn insert(&mut self, entry: Entry) {
-        let former = self.by_secret.with(&Key::of_secret(entry.secret));
+        let former = self.by_secret.get(&Key::of_secret(entry.secret));
         if former.is_some_and(|former| former.is_same_as(&entry)) {
             return;
         }
@@ -66,24 +66,24 @@ impl Names {
             .stores
             .get(&entry.store)
             .filter(|_| entry.deletion().is_none());
-        let holder = store.and_then(|store| store.present.by_name.at(entry.name.as_str()).next());
+        let holder = store.and_then(|store| store.present.by_name.equal_to(entry.name.as_str()).next());
         if let Some(holder) = holder.map(|holder| holder.secret) {
             self.remove(holder);
         }
         let entry = Arc::new(entry);
         let store = self.stores.entry(entry.store.clone()).or_default();
-        store.shelf_of(&entry).insert(&entry);
+        store.index_for(&entry).insert(&entry);
         self.by_secret.insert(&entry);
     }
 
     /// Removes a secret, if it is indexed.
     pub fn remove(&mut self, secret: SecretId) {
-        let Some(entry) = self.by_secret.with(&Key::of_secret(secret)).cloned() else {
+        let Some(entry) = self.by_secret.get(&Key::of_secret(secret)).cloned() else {
             return;
         };
         self.by_secret.remove(&entry);
         if let Some(store) = self.stores.get_mut(&entry.store) {
-            store.shelf_of(&entry).remove(&entry);
+            store.index_for(&entry).remove(&entry);
             if store.present.is_empty() && store.deleted.is_empty() {
                 self.stores.remove(&entry.store);
             }
@@ -110,7 +110,7 @@ impl Names {
 }
 
 impl Store {
-    fn shelf_of(&mut self, entry: &Entry) -> &mut StoreIndex {
+    fn index_for(&mut self, entry: &Entry) -> &mut StoreIndex {
         if entry.deletion().is_some() {
             &mut self.deleted
         } else {

@@ -3,7 +3,7 @@
 
 use super::{
     entry::Entry,
-    sorted::{ByBaseName, ByCreation, ByFolder, ByUpdated, Order, Sorted},
+    sorted::{ByBaseName, ByCreation, ByFolder, ByUpdated, Order, SortedSet},
 };
 use conclave_types::name::Folder;
 use std::{collections::BTreeMap, sync::Arc};
@@ -21,14 +21,14 @@ pub enum OrderBy {
 }
 
 /// The secondary indexes of one [store index](super::store_index).
-pub struct Paths {
+pub struct PathIndexes {
     /// Sorted by the last segment of the name.
-    pub by_last: Sorted<ByBaseName>,
+    pub by_last: SortedSet<ByBaseName>,
     /// Sorted by folder.
-    pub by_folder: Sorted<ByFolder>,
-    by_made: Sorted<ByCreation>,
-    by_updated: Sorted<ByUpdated>,
-    marked: BTreeMap<Attribute, Sorted<ByBaseName>>,
+    pub by_folder: SortedSet<ByFolder>,
+    by_made: SortedSet<ByCreation>,
+    by_updated: SortedSet<ByUpdated>,
+    marked: BTreeMap<Attribute, SortedSet<ByBaseName>>,
 }
 
 /// An indexed attribute of a secret.
@@ -47,8 +47,8 @@ pub type Entries<'s> = Box<dyn DoubleEndedIterator<Item = &'s Arc<Entry>> + 's>;
 
 impl Attribute {
     /// Whether the secret has this attribute.
-    pub fn is_on(&self, entry: &Entry) -> bool {
-        entry.said().is_some_and(|said| match self {
+    pub fn applies_to(&self, entry: &Entry) -> bool {
+        entry.metadata().is_some_and(|said| match self {
             Self::Ephemeral => said.is_ephemeral(),
             Self::Kind(kind) => said.kind == *kind,
             Self::Tag(tag) => said.tags.contains(tag),
@@ -57,7 +57,7 @@ impl Attribute {
 
     /// Returns all indexed attributes of a secret.
     fn of(entry: &Entry) -> impl Iterator<Item = Self> {
-        entry.said().into_iter().flat_map(|said| {
+        entry.metadata().into_iter().flat_map(|said| {
             let ephemeral = said.is_ephemeral().then_some(Self::Ephemeral);
             let kind = (!said.kind.is_empty()).then(|| Self::Kind(said.kind.clone()));
             let tags = said.tags.iter().cloned().map(Self::Tag);
@@ -66,7 +66,7 @@ impl Attribute {
     }
 }
 
-impl Paths {
+impl PathIndexes {
     /// Indexes the entries whose names are paths.
     pub fn of<'e>(entries: impl IntoIterator<Item = &'e Arc<Entry>>) -> Self {
         let paths: Vec<&Arc<Entry>> = entries.into_iter().filter(|entry| is_path(entry)).collect();
@@ -75,13 +75,13 @@ impl Paths {
             Attribute::of(entry).for_each(|mark| marked.entry(mark).or_default().push(entry));
         }
         Self {
-            by_last: Sorted::of(paths.iter().copied()),
-            by_folder: Sorted::of(paths.iter().copied()),
-            by_made: Sorted::of(paths.iter().copied()),
-            by_updated: Sorted::of(paths.iter().copied()),
+            by_last: SortedSet::of(paths.iter().copied()),
+            by_folder: SortedSet::of(paths.iter().copied()),
+            by_made: SortedSet::of(paths.iter().copied()),
+            by_updated: SortedSet::of(paths.iter().copied()),
             marked: marked
                 .into_iter()
-                .map(|(mark, entries)| (mark, Sorted::of(entries)))
+                .map(|(mark, entries)| (mark, SortedSet::of(entries)))
                 .collect(),
         }
     }
@@ -117,12 +117,12 @@ impl Paths {
     }
 
     /// Returns the secrets that have an attribute.
-    pub fn marked(&self, mark: &Attribute) -> Option<&Sorted<ByBaseName>> {
+    pub fn with_attribute(&self, mark: &Attribute) -> Option<&SortedSet<ByBaseName>> {
         self.marked.get(mark)
     }
 
     /// All tags, in byte order, each with its secrets.
-    pub fn tags(&self) -> impl Iterator<Item = (&str, &Sorted<ByBaseName>)> {
+    pub fn tags(&self) -> impl Iterator<Item = (&str, &SortedSet<ByBaseName>)> {
         let first = Attribute::Tag(Box::default());
         self.marked
             .range(first..)

@@ -1,7 +1,7 @@
 //! A resumable scan over the secret names of a store that have a given prefix.
 
 use super::{
-    sorted::{behind, folder_upper_bound},
+    sorted::{folder_upper_bound, successor},
     store_index::StoreIndex,
 };
 use conclave_types::name::SecretName;
@@ -38,9 +38,9 @@ impl<'f> PrefixScan<'f> {
     pub fn new(folder: &'f str, depth: Depth, after: &str) -> Self {
         let from = match after.split_once('/') {
             // The cursor is in a subfolder that was already returned, so skip all of it.
-            Some((passed, _)) if depth == Depth::Folder => behind_folder(&format!("{folder}{passed}/")),
+            Some((passed, _)) if depth == Depth::Folder => after_folder(&format!("{folder}{passed}/")),
             _ if after.is_empty() => folder.to_owned(),
-            _ => behind(&format!("{folder}{after}")),
+            _ => successor(&format!("{folder}{after}")),
         };
         Self {
             prefix: folder,
@@ -53,13 +53,13 @@ impl<'f> PrefixScan<'f> {
     }
 
     /// Starts a scan of all names with this prefix, after the name `after`.
-    pub fn beginning(prefix: &'f str, after: &str) -> Self {
+    pub fn with_prefix(prefix: &'f str, after: &str) -> Self {
         Self {
             prefix,
             folder: "",
             depth: Depth::All,
             skips_subfolders: false,
-            from: prefix.to_owned().max(behind(after)),
+            from: prefix.to_owned().max(successor(after)),
             entries: Vec::new(),
         }
     }
@@ -74,7 +74,7 @@ impl<'f> PrefixScan<'f> {
 
     /// Continues until there are `entries_max` results or `names_max` names were scanned. Returns whether
     /// more may remain.
-    pub fn look(
+    pub fn advance(
         &mut self,
         shelf: &StoreIndex,
         entries_max: usize,
@@ -83,7 +83,7 @@ impl<'f> PrefixScan<'f> {
     ) -> bool {
         while self.entries.len() < entries_max {
             let mut entered = None;
-            for found in shelf.by_name.from(&self.from) {
+            for found in shelf.by_name.starting_at(&self.from) {
                 let name = found.name.as_str();
                 if !name.starts_with(self.prefix) {
                     return false;
@@ -98,7 +98,7 @@ impl<'f> PrefixScan<'f> {
                 if self.skips_subfolders
                     && let Some(slash) = name[self.prefix.len()..].find('/')
                 {
-                    entered = Some(behind_folder(&name[..=self.prefix.len() + slash]));
+                    entered = Some(after_folder(&name[..=self.prefix.len() + slash]));
                     break;
                 }
                 let entry = match self.depth {
@@ -110,11 +110,11 @@ impl<'f> PrefixScan<'f> {
                 }
                 self.entries.push(entry.to_owned());
                 if self.depth == Depth::Folder && entry.ends_with('/') {
-                    entered = Some(behind_folder(&format!("{}{entry}", self.folder)));
+                    entered = Some(after_folder(&format!("{}{entry}", self.folder)));
                     break;
                 }
                 if self.entries.len() == entries_max {
-                    entered = Some(behind(name));
+                    entered = Some(successor(name));
                     break;
                 }
             }
@@ -127,7 +127,7 @@ impl<'f> PrefixScan<'f> {
     }
 }
 
-fn behind_folder(folder: &str) -> String {
+fn after_folder(folder: &str) -> String {
     folder_upper_bound(folder).expect("the folder ends in a slash")
 }
 
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn a_folder_lists_its_direct_children() {
-        let names = shelf(&["a", "a-b", "a/", "a/b", "a/b/c", "a//d", "a0", "b/c/d", "/x"]);
+        let names = index_of(&["a", "a-b", "a/", "a/b", "a/b/c", "a//d", "a0", "b/c/d", "/x"]);
         let below = |folder, after| all_below(&names, folder, Depth::Folder, after, |_| true);
         assert_eq!(below("", ""), ["/", "a", "a-b", "a/", "a0", "b/"]);
         assert_eq!(below("", "a-b"), ["a/", "a0", "b/"]);
@@ -166,10 +166,10 @@ mod tests {
 
     #[test]
     fn names_are_found_by_prefix() {
-        let names = shelf(&["a", "a/b", "ab", "b", "é/a"]);
+        let names = index_of(&["a", "a/b", "ab", "b", "é/a"]);
         let beginning = |prefix, after| {
-            let mut below = PrefixScan::beginning(prefix, after);
-            while below.look(&names, 1 + below.entries.len(), 2, |_| true) {}
+            let mut below = PrefixScan::with_prefix(prefix, after);
+            while below.advance(&names, 1 + below.entries.len(), 2, |_| true) {}
             below.entries
         };
         assert_eq!(beginning("", ""), ["a", "a/b", "ab", "b", "é/a"]);
@@ -181,10 +181,10 @@ mod tests {
 
     #[test]
     fn subfolders_can_be_skipped() {
-        let names = shelf(&["a", "a/b", "a/b/c", "a/b/d", "a/b0", "a/c/d", "a/e", "b"]);
+        let names = index_of(&["a", "a/b", "a/b/c", "a/b/d", "a/b0", "a/c/d", "a/e", "b"]);
         let direct = |prefix, after| {
-            let mut below = PrefixScan::beginning(prefix, after).without_subfolders();
-            while below.look(&names, usize::MAX, 2, |_| true) {}
+            let mut below = PrefixScan::with_prefix(prefix, after).without_subfolders();
+            while below.advance(&names, usize::MAX, 2, |_| true) {}
             below.entries
         };
         assert_eq!(direct("", ""), ["a", "b"]);
@@ -192,7 +192,7 @@ mod tests {
         assert_eq!(direct("a/", "a/b/c"), ["a/b0", "a/e"]);
     }
 
-    fn shelf(names: &[&str]) -> StoreIndex {
+    fn index_of(names: &[&str]) -> StoreIndex {
         let entries = (0_u8..).zip(names).map(|(number, name)| {
             let name = SecretName::new(*name).expect("the name is valid");
             let secret = SecretId([number; 16]);
@@ -218,7 +218,7 @@ mod tests {
         let mut found = (1..4).map(|at_once| {
             let mut below = PrefixScan::new(folder, depth, after);
             let is_shown = |name: &SecretName| is_shown(name.as_str());
-            while below.look(names, usize::MAX, at_once, is_shown) {}
+            while below.advance(names, usize::MAX, at_once, is_shown) {}
             below.entries
         });
         let entries = found.next().unwrap();
@@ -235,7 +235,7 @@ mod tests {
             depth in prop::sample::select(vec![Depth::Folder, Depth::All]),
             hidden in "[a/é0-]",
         ) {
-            let names = shelf(&texts.iter().map(String::as_str).collect::<Vec<_>>());
+            let names = index_of(&texts.iter().map(String::as_str).collect::<Vec<_>>());
             let is_shown = |name: &str| !name.ends_with(&hidden);
             let expected: BTreeSet<&str> = texts
                 .iter()

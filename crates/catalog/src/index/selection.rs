@@ -6,11 +6,11 @@
 
 use super::{
     entry::Entry,
-    paths::{Attribute, Entries, OrderBy, Paths, compare},
-    sorted::Sorted,
+    paths::{Attribute, Entries, OrderBy, PathIndexes, compare},
+    sorted::SortedSet,
 };
 use conclave_types::{
-    grants::Reach,
+    grants::SecretCoverage,
     name::{Folder, SecretName},
 };
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub struct Selection {
     /// Selects soft-deleted secrets instead of undeleted ones.
     pub is_deleted: bool,
     /// The sort order and page.
-    pub part: Part,
+    pub part: Pagination,
 }
 
 /// A filter on a secret's type.
@@ -48,7 +48,7 @@ pub enum Kind {
 
 /// The sort order, offset and limit of a page.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Part {
+pub struct Pagination {
     /// The sort key.
     pub order: OrderBy,
     /// Whether the order is reversed.
@@ -62,30 +62,30 @@ pub struct Part {
 /// The names in a store that a caller may see.
 pub struct Visibility<'s> {
     /// A summary that avoids checking each name if the caller sees everything or one folder.
-    pub reach: Reach,
+    pub reach: SecretCoverage,
     /// Checks a single name.
     pub is_shown: &'s mut dyn FnMut(&SecretName) -> bool,
 }
 
 /// A condition that has an index.
-enum Set {
+enum IndexedCondition {
     Named(String),
     In(String),
     Below(String),
     Marked(Attribute),
 }
 
-impl Paths {
+impl PathIndexes {
     /// Returns a page of the matching secrets and the total number of matches.
     pub fn select(&self, selection: &Selection, sight: &mut Visibility<'_>) -> (Vec<Arc<Entry>>, usize) {
         let part = &selection.part;
-        let mut sets = selection.sets();
-        sets.extend(sight.set());
+        let mut sets = selection.indexed_conditions();
+        sets.extend(sight.indexed_condition());
         let counted = sets.iter().map(|set| (set.count(self), set));
         let smallest = counted.min_by_key(|(count, _)| *count);
-        let is_covered = !selection.has_checks() && !sight.is_partial();
+        let is_covered = !selection.has_unindexed_conditions() && !sight.is_partial();
         match smallest {
-            None if is_covered => (part.of_ordered(self.in_order(part)), self.by_last.len()),
+            None if is_covered => (part.take_sorted(self.in_order(part)), self.by_last.len()),
             Some((0, _)) => (Vec::new(), 0),
             Some((total, set)) if is_covered && sets.len() == 1 => {
                 // With many matches, scanning in sort order fills the page quickly. With few, sorting them is
@@ -96,30 +96,30 @@ impl Paths {
                     .saturating_mul(self.by_last.len())
                     / total;
                 let entries = if passed < total {
-                    part.of_ordered(self.in_order(part).filter(|entry| set.contains(entry)))
+                    part.take_sorted(self.in_order(part).filter(|entry| set.contains(entry)))
                 } else {
-                    part.of(set.entries(self).collect())
+                    part.take_unsorted(set.entries(self).collect())
                 };
                 (entries, total)
             }
             smallest => {
                 let mut is_wanted = |entry: &&Arc<Entry>| {
                     sets.iter().all(|set| set.contains(entry))
-                        && selection.checks(entry)
+                        && selection.matches_unindexed(entry)
                         && (!sight.is_partial() || (sight.is_shown)(&entry.name))
                 };
                 let Some((_, set)) = smallest else {
                     let found: Vec<&Arc<Entry>> = self.in_order(part).filter(&mut is_wanted).collect();
-                    return (part.of_ordered(found.iter().copied()), found.len());
+                    return (part.take_sorted(found.iter().copied()), found.len());
                 };
                 let found: Vec<&Arc<Entry>> = set.entries(self).filter(&mut is_wanted).collect();
                 let total = found.len();
-                (part.of(found), total)
+                (part.take_unsorted(found), total)
             }
         }
     }
 
-    fn in_order(&self, part: &Part) -> Entries<'_> {
+    fn in_order(&self, part: &Pagination) -> Entries<'_> {
         let entries = self.ordered(part.order);
         if part.is_descending {
             Box::new(entries.rev())
@@ -130,7 +130,7 @@ impl Paths {
 }
 
 impl Selection {
-    fn sets(&self) -> Vec<Set> {
+    fn indexed_conditions(&self) -> Vec<IndexedCondition> {
         let tags = self.tags.iter().map(|tag| Attribute::Tag(tag.as_str().into()));
         let kind = self.kind.iter().filter_map(|kind| match kind {
             Kind::Is(kind) => Some(Attribute::Kind(kind.as_str().into())),
@@ -138,27 +138,29 @@ impl Selection {
         });
         let ephemeral = self.is_ephemeral.filter(|is_ephemeral| *is_ephemeral);
         let marks = tags.chain(kind).chain(ephemeral.map(|_| Attribute::Ephemeral));
-        let name = self.name.iter().cloned().map(Set::Named);
+        let name = self.name.iter().cloned().map(IndexedCondition::Named);
         let folder = self
             .folder
             .iter()
-            .map(|folder| Set::In(folder.prefix().to_owned()));
-        name.chain(folder).chain(marks.map(Set::Marked)).collect()
+            .map(|folder| IndexedCondition::In(folder.prefix().to_owned()));
+        name.chain(folder)
+            .chain(marks.map(IndexedCondition::Marked))
+            .collect()
     }
 
     /// Returns a predicate for the filter, ignoring pagination.
     pub fn filter(&self) -> impl Fn(&Entry) -> bool {
-        let sets = self.sets();
-        move |entry| sets.iter().all(|set| set.contains(entry)) && self.checks(entry)
+        let sets = self.indexed_conditions();
+        move |entry| sets.iter().all(|set| set.contains(entry)) && self.matches_unindexed(entry)
     }
 
     /// Whether the filter has a condition without an index.
-    fn has_checks(&self) -> bool {
+    fn has_unindexed_conditions(&self) -> bool {
         matches!(self.kind, Some(Kind::IsNoneOf(_))) || self.is_ephemeral == Some(false)
     }
 
-    fn checks(&self, entry: &Entry) -> bool {
-        let Some(said) = entry.said() else { return true };
+    fn matches_unindexed(&self, entry: &Entry) -> bool {
+        let Some(said) = entry.metadata() else { return true };
         let is_kind = match &self.kind {
             Some(Kind::IsNoneOf(kinds)) => !kinds.iter().any(|kind| **kind == *said.kind),
             Some(Kind::Is(_)) | None => true,
@@ -170,41 +172,41 @@ impl Selection {
 impl Visibility<'_> {
     /// Whether each name must be checked individually.
     pub fn is_partial(&self) -> bool {
-        matches!(self.reach, Reach::Some)
+        matches!(self.reach, SecretCoverage::Some)
     }
 
-    fn set(&self) -> Option<Set> {
+    fn indexed_condition(&self) -> Option<IndexedCondition> {
         match &self.reach {
-            Reach::Below(folder) => Some(Set::Below(folder.clone())),
-            Reach::All | Reach::Some => None,
+            SecretCoverage::Below(folder) => Some(IndexedCondition::Below(folder.clone())),
+            SecretCoverage::All | SecretCoverage::Some => None,
         }
     }
 
     /// Whether the caller may see a secret.
-    pub fn shows(&mut self, entry: &Entry) -> bool {
+    pub fn is_visible(&mut self, entry: &Entry) -> bool {
         match &self.reach {
-            Reach::All => true,
-            Reach::Below(folder) => entry.name.as_str().starts_with(folder),
-            Reach::Some => (self.is_shown)(&entry.name),
+            SecretCoverage::All => true,
+            SecretCoverage::Below(folder) => entry.name.as_str().starts_with(folder),
+            SecretCoverage::Some => (self.is_shown)(&entry.name),
         }
     }
 }
 
-impl Set {
-    fn count(&self, paths: &Paths) -> usize {
+impl IndexedCondition {
+    fn count(&self, paths: &PathIndexes) -> usize {
         match self {
-            Self::Marked(mark) => paths.marked(mark).map_or(0, Sorted::len),
+            Self::Marked(mark) => paths.with_attribute(mark).map_or(0, SortedSet::len),
             // Counting a range does not dereference the entries in it.
             Self::Named(_) | Self::In(_) | Self::Below(_) => self.entries(paths).count(),
         }
     }
 
-    fn entries<'s>(&self, paths: &'s Paths) -> Entries<'s> {
+    fn entries<'s>(&self, paths: &'s PathIndexes) -> Entries<'s> {
         match self {
-            Self::Named(name) => Box::new(paths.by_last.at(name)),
-            Self::In(folder) => Box::new(paths.by_folder.at(folder)),
+            Self::Named(name) => Box::new(paths.by_last.equal_to(name)),
+            Self::In(folder) => Box::new(paths.by_folder.equal_to(folder)),
             Self::Below(folder) => Box::new(paths.by_folder.below(folder)),
-            Self::Marked(mark) => match paths.marked(mark) {
+            Self::Marked(mark) => match paths.with_attribute(mark) {
                 Some(entries) => Box::new(entries.entries()),
                 None => Box::new(std::iter::empty()),
             },
@@ -216,19 +218,19 @@ impl Set {
             Self::Named(name) => entry.path().1 == name,
             Self::In(folder) => entry.path().0 == folder,
             Self::Below(folder) => entry.name.as_str().starts_with(folder),
-            Self::Marked(mark) => mark.is_on(entry),
+            Self::Marked(mark) => mark.applies_to(entry),
         }
     }
 }
 
-impl Part {
+impl Pagination {
     /// Takes this page from entries that are already sorted.
-    fn of_ordered<'e>(&self, entries: impl Iterator<Item = &'e Arc<Entry>>) -> Vec<Arc<Entry>> {
+    fn take_sorted<'e>(&self, entries: impl Iterator<Item = &'e Arc<Entry>>) -> Vec<Arc<Entry>> {
         entries.skip(self.skip).take(self.limit).cloned().collect()
     }
 
     /// Takes this page from unsorted entries.
-    fn of(&self, mut entries: Vec<&Arc<Entry>>) -> Vec<Arc<Entry>> {
+    fn take_unsorted(&self, mut entries: Vec<&Arc<Entry>>) -> Vec<Arc<Entry>> {
         let compare = |a: &&Arc<Entry>, b: &&Arc<Entry>| {
             let order = compare(self.order, a, b);
             if self.is_descending {
@@ -260,7 +262,7 @@ mod tests {
             entry::{ACCESSES, ListingMetadata},
             names::Names,
         },
-        metadata::Removal,
+        metadata::SoftDelete,
     };
     use conclave_cluster::model::{SecretId, SecretSettings};
     use conclave_types::{
@@ -271,7 +273,7 @@ mod tests {
 
     /// A secret in the reference model, which scans all secrets for each query.
     #[derive(Clone, Debug)]
-    struct Known {
+    struct ModelSecret {
         name: String,
         made_ms: u64,
         changed_ms: u64,
@@ -281,7 +283,7 @@ mod tests {
         deleted_ms: Option<u64>,
     }
 
-    impl Known {
+    impl ModelSecret {
         fn entry(&self, secret: SecretId) -> Entry {
             let said = ListingMetadata {
                 tags: self.tags.iter().map(|tag| (*tag).into()).collect(),
@@ -291,7 +293,7 @@ mod tests {
                     default_disclosures: self.is_ephemeral.then_some(1),
                     ..SecretSettings::default()
                 },
-                deletion: self.deleted_ms.map(|since_ms| Removal {
+                deletion: self.deleted_ms.map(|since_ms| SoftDelete {
                     since_ms,
                     until_ms: u64::MAX,
                 }),
@@ -309,14 +311,14 @@ mod tests {
         }
     }
 
-    fn known() -> impl Strategy<Value = Known> {
+    fn model_secret() -> impl Strategy<Value = ModelSecret> {
         let name = select(vec![
             "a", "b", "a/a", "a/b", "b/a", "a/b/a", "a/a/b", "a-/a", "a//b", "/a", "a/.",
         ]);
         let tags = prop::sample::subsequence(vec!["x", "y", "z"], 0..3);
         let times = (0_u64..4, 0_u64..6, prop::option::weighted(0.2, 0_u64..6));
         (name, times, tags, select(vec!["", "", "k", "l"]), any::<bool>()).prop_map(
-            |(name, (made_ms, changed_ms, deleted_ms), tags, kind, is_ephemeral)| Known {
+            |(name, (made_ms, changed_ms, deleted_ms), tags, kind, is_ephemeral)| ModelSecret {
                 name: name.to_owned(),
                 made_ms,
                 changed_ms,
@@ -328,13 +330,15 @@ mod tests {
         )
     }
 
-    fn part() -> impl Strategy<Value = Part> {
+    fn pagination() -> impl Strategy<Value = Pagination> {
         let order = select(vec![OrderBy::Name, OrderBy::Made, OrderBy::Updated]);
-        (order, any::<bool>(), 0_usize..4, 1_usize..6).prop_map(|(order, is_descending, skip, limit)| Part {
-            order,
-            is_descending,
-            skip,
-            limit,
+        (order, any::<bool>(), 0_usize..4, 1_usize..6).prop_map(|(order, is_descending, skip, limit)| {
+            Pagination {
+                order,
+                is_descending,
+                skip,
+                limit,
+            }
         })
     }
 
@@ -350,7 +354,7 @@ mod tests {
             prop::option::weighted(0.3, select(kinds)),
             prop::option::weighted(0.3, any::<bool>()),
             prop::bool::weighted(0.2),
-            part(),
+            pagination(),
         )
             .prop_map(
                 |(name, folder, tags, kind, is_ephemeral, is_deleted, part)| Selection {
@@ -365,7 +369,7 @@ mod tests {
             )
     }
 
-    fn is_asked(selection: &Selection, known: &Known) -> bool {
+    fn matches_selection(selection: &Selection, known: &ModelSecret) -> bool {
         let Some((folder, name)) = known.folder_and_name() else {
             return false;
         };
@@ -389,7 +393,7 @@ mod tests {
             }
     }
 
-    fn seeing(patterns: &[&str]) -> Grants {
+    fn grants_for(patterns: &[&str]) -> Grants {
         let written = WrittenGrant {
             action: vec!["info".to_owned()],
             secret: patterns.iter().map(|pattern| (*pattern).to_owned()).collect(),
@@ -428,16 +432,16 @@ mod tests {
 
         #[test]
         fn pages_and_totals_match_a_full_scan(
-            all in prop::collection::vec(known(), 0..16),
-            later in prop::collection::vec((0_usize..16, prop::option::of(known())), 0..8),
+            all in prop::collection::vec(model_secret(), 0..16),
+            later in prop::collection::vec((0_usize..16, prop::option::of(model_secret())), 0..8),
             asked in prop::collection::vec(selection(), 1..6),
             patterns in select(vec![&["*"][..], &["a/*"], &["a/*", "b"], &["*a"], &[]]),
         ) {
             // Undeleted secrets have unique names.
-            let mut secrets: Vec<Option<Known>> = Vec::new();
-            let put = |secrets: &mut Vec<Option<Known>>, number: usize, known: Option<Known>| {
+            let mut secrets: Vec<Option<ModelSecret>> = Vec::new();
+            let put = |secrets: &mut Vec<Option<ModelSecret>>, number: usize, known: Option<ModelSecret>| {
                 for other in secrets.iter_mut() {
-                    let is_taken = |other: &Known| known.as_ref().is_some_and(|known| {
+                    let is_taken = |other: &ModelSecret| known.as_ref().is_some_and(|known| {
                         known.name == other.name && known.deleted_ms.is_none() && other.deleted_ms.is_none()
                     });
                     if other.as_ref().is_some_and(is_taken) {
@@ -454,7 +458,7 @@ mod tests {
             let entries = entries.filter_map(|(number, known)| Some(known.as_ref()?.entry(id(number))));
             let mut names = Names::of(&entries.map(Arc::new).collect::<Vec<_>>());
             // This builds the secondary indexes, which are updated incrementally from here on.
-            selected(&names, &Selection::default(), &seeing(&["*"]));
+            selected(&names, &Selection::default(), &grants_for(&["*"]));
             for (number, known) in later {
                 if number >= secrets.len() {
                     continue;
@@ -467,15 +471,15 @@ mod tests {
             }
             prop_assert_eq!(names.len(), secrets.iter().flatten().count());
 
-            let grants = seeing(patterns);
+            let grants = grants_for(patterns);
             for selection in asked {
-                let mut expected: Vec<(usize, &Known)> = secrets
+                let mut expected: Vec<(usize, &ModelSecret)> = secrets
                     .iter()
                     .enumerate()
                     .filter_map(|(number, known)| Some((number, known.as_ref()?)))
                     .filter(|(_, known)| {
                         let name = SecretName::new(known.name.as_str()).unwrap();
-                        is_asked(&selection, known)
+                        matches_selection(&selection, known)
                             && grants.allows(Action::Info, &StorePath::setec().secret(name))
                     })
                     .collect();
@@ -507,7 +511,7 @@ mod tests {
     fn a_page_examines_few_entries_of_a_large_store() {
         const SECRETS: usize = 20_000;
         let entries = (0..SECRETS).map(|number| {
-            let known = Known {
+            let known = ModelSecret {
                 name: format!("app-{}/secret-{number}", number % 10),
                 made_ms: (number * 7_919 % SECRETS) as u64,
                 changed_ms: (number * 104_729 % SECRETS) as u64,
@@ -524,12 +528,12 @@ mod tests {
             let (found, total) = selected(&names, selection, grants);
             (found.len(), total, ACCESSES.get() - before)
         };
-        let everything = seeing(&["*"]);
+        let everything = grants_for(&["*"]);
         // The first query builds the secondary indexes.
         looks(&Selection::default(), &everything);
-        let part = Part {
+        let part = Pagination {
             limit: 100,
-            ..Part::default()
+            ..Pagination::default()
         };
         let one = Selection {
             name: Some("secret-12345".to_owned()),
@@ -546,7 +550,7 @@ mod tests {
             .flat_map(|order| [(order, false), (order, true)])
         {
             let of = |selection: Selection| Selection {
-                part: Part {
+                part: Pagination {
                     order,
                     is_descending,
                     skip: 30,
@@ -568,7 +572,7 @@ mod tests {
                 (&all, &everything, SECRETS),
                 (&tagged, &everything, SECRETS / 2),
                 (&in_folder, &everything, SECRETS / 10),
-                (&all, &seeing(&["app-3/*"]), SECRETS / 10),
+                (&all, &grants_for(&["app-3/*"]), SECRETS / 10),
             ] {
                 let (found, total, looked) = looks(selection, grants);
                 assert_eq!((found, total), (100, all));
@@ -580,7 +584,7 @@ mod tests {
     /// This includes ties, which are broken by name.
     #[test]
     fn a_descending_order_is_the_other_one_reversed() {
-        let known = |name: &str| Known {
+        let known = |name: &str| ModelSecret {
             name: name.to_owned(),
             made_ms: 1,
             changed_ms: 0,
@@ -595,14 +599,14 @@ mod tests {
             .map(|(number, name)| known(name).entry(id(number)));
         let names = Names::of(&entries.map(Arc::new).collect::<Vec<_>>());
         let mut selection = Selection {
-            part: Part {
+            part: Pagination {
                 order: OrderBy::Made,
                 limit: 10,
-                ..Part::default()
+                ..Pagination::default()
             },
             ..Selection::default()
         };
-        let everything = seeing(&["*"]);
+        let everything = grants_for(&["*"]);
         assert_eq!(selected(&names, &selection, &everything).0, [id(1), id(0), id(2)]);
         selection.part.is_descending = true;
         assert_eq!(selected(&names, &selection, &everything).0, [id(2), id(0), id(1)]);

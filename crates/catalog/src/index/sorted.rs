@@ -6,7 +6,7 @@ use conclave_cluster::model::SecretId;
 use std::{borrow::Borrow, cmp::Ordering, collections::BTreeSet, marker::PhantomData, ops::Bound, sync::Arc};
 
 /// A set of secrets in the sort order `O`.
-pub struct Sorted<O>(BTreeSet<SortedEntry<O>>);
+pub struct SortedSet<O>(BTreeSet<SortedEntry<O>>);
 
 /// A sort order.
 pub trait Order {
@@ -103,7 +103,7 @@ impl Order for ByUpdated {
     }
 }
 
-impl<O: Order> Sorted<O> {
+impl<O: Order> SortedSet<O> {
     /// Builds a set from these entries.
     pub fn of<'e>(entries: impl IntoIterator<Item = &'e Arc<Entry>>) -> Self {
         let mut entries: Vec<&Arc<Entry>> = entries.into_iter().collect();
@@ -125,7 +125,7 @@ impl<O: Order> Sorted<O> {
     }
 
     /// Returns the secret with this key.
-    pub fn with(&self, key: &Key<'_>) -> Option<&Arc<Entry>> {
+    pub fn get(&self, key: &Key<'_>) -> Option<&Arc<Entry>> {
         let key: &dyn Keyed = key;
         self.0.get(key).map(|SortedEntry(entry, _)| entry)
     }
@@ -146,13 +146,19 @@ impl<O: Order> Sorted<O> {
     }
 
     /// Iterates over the secrets whose first key string is at least `first`.
-    pub fn from<'s>(&'s self, first: &str) -> impl DoubleEndedIterator<Item = &'s Arc<Entry>> + use<'s, O> {
+    pub fn starting_at<'s>(
+        &'s self,
+        first: &str,
+    ) -> impl DoubleEndedIterator<Item = &'s Arc<Entry>> + use<'s, O> {
         self.between(&Key::text(first), None)
     }
 
     /// Iterates over the secrets whose first key string equals `first`.
-    pub fn at<'s>(&'s self, first: &str) -> impl DoubleEndedIterator<Item = &'s Arc<Entry>> + use<'s, O> {
-        self.between(&Key::text(first), Some(&Key::text(&behind(first))))
+    pub fn equal_to<'s>(
+        &'s self,
+        first: &str,
+    ) -> impl DoubleEndedIterator<Item = &'s Arc<Entry>> + use<'s, O> {
+        self.between(&Key::text(first), Some(&Key::text(&successor(first))))
     }
 
     /// Iterates over the secrets whose first key string starts with `folder`, which is empty or ends in `/`.
@@ -177,7 +183,7 @@ impl<O: Order> Sorted<O> {
 
 /// Returns the smallest string that is greater than `text`. Names contain no control characters, so none
 /// equals it.
-pub fn behind(text: &str) -> String {
+pub fn successor(text: &str) -> String {
     format!("{text}\0")
 }
 
@@ -188,7 +194,7 @@ pub fn folder_upper_bound(folder: &str) -> Option<String> {
     folder.strip_suffix('/').map(|folder| format!("{folder}0"))
 }
 
-impl<O> Default for Sorted<O> {
+impl<O> Default for SortedSet<O> {
     fn default() -> Self {
         Self(BTreeSet::new())
     }

@@ -5,13 +5,13 @@ use super::{
     entry::{Entry, ListingMetadata},
     names::Names,
 };
-use crate::metadata::{Removal, SecretMetadata};
+use crate::metadata::{SecretMetadata, SoftDelete};
 use conclave_cluster::{
     model::{SecretDescription, SecretId, SecretSettings},
     node::{Change, Cluster},
     state::StateView,
 };
-use conclave_seal::{Keyring, OpenError, SYSTEM_NAMESPACE, Sealer};
+use conclave_seal::{DecryptError, Keyring, SYSTEM_NAMESPACE, Sealer};
 use conclave_types::name::StorePath;
 use std::{
     collections::BTreeSet,
@@ -38,7 +38,7 @@ pub struct State {
 
 impl State {
     /// The number of secrets read per batch during a rebuild.
-    const PAGE: usize = 1024;
+    const REBUILD_BATCH: usize = 1024;
 
     /// Creates an empty index that is built on first use.
     pub fn new(cluster: &Cluster) -> Self {
@@ -56,7 +56,7 @@ impl State {
     }
 
     /// Whether the last update completed.
-    pub fn is_read(&self) -> bool {
+    pub fn is_loaded(&self) -> bool {
         self.keyring.is_some()
     }
 
@@ -66,7 +66,7 @@ impl State {
     }
 
     /// Drops all decrypted data.
-    pub fn forget(&mut self) {
+    pub fn clear(&mut self) {
         self.keyring = None;
         self.names = Names::default();
         self.unopened.clear();
@@ -115,7 +115,7 @@ impl State {
         let (mut entries, mut stores) = (Vec::new(), BTreeSet::<Arc<StorePath>>::new());
         let mut after = None;
         loop {
-            let page = view.secrets(after, Self::PAGE)?;
+            let page = view.secrets(after, Self::REBUILD_BATCH)?;
             let Some((last, _)) = page.last() else { break };
             after = Some(*last);
             for (secret, record) in page {
@@ -124,7 +124,7 @@ impl State {
                     stores.insert(shared.clone());
                     shared
                 };
-                let read = read(keyring, secret, &record, shared);
+                let read = decrypt_secret(keyring, secret, &record, shared);
                 entries.extend(read.entry.map(Arc::new));
                 self.unopened.extend(read.is_unopened.then_some(secret));
             }
@@ -139,7 +139,7 @@ impl State {
             self.names.remove(secret);
             return Ok(());
         };
-        let read = read(keyring, secret, &record.into(), |path| self.names.shared(path));
+        let read = decrypt_secret(keyring, secret, &record.into(), |path| self.names.shared(path));
         match read.entry {
             Some(entry) => self.names.insert(entry),
             None => self.names.remove(secret),
@@ -179,7 +179,7 @@ struct DecryptedSecret {
     is_unopened: bool,
 }
 
-fn read(
+fn decrypt_secret(
     keyring: &Keyring,
     secret: SecretId,
     record: &SecretDescription,
@@ -192,8 +192,8 @@ fn read(
             is_unopened: false,
         };
     };
-    let name = match keyring.open_name(secret, &record.name) {
-        Ok(name) if keyring.place(&name) == place => name,
+    let name = match keyring.decrypt_name(secret, &record.name) {
+        Ok(name) if keyring.name_key(&name) == place => name,
         wrong => {
             let reason = wrong
                 .err()
@@ -207,7 +207,7 @@ fn read(
             };
         }
     };
-    let said = said(keyring, secret, record);
+    let said = decrypt_metadata(keyring, secret, record);
     if let Err(error) = &said {
         tracing::warn!(target: LOG_TARGET, %secret, %error, "a secret's metadata is omitted from listings because it cannot be decrypted");
     }
@@ -221,11 +221,11 @@ fn read(
 }
 
 /// Decrypts the metadata that listings need. Metadata in a newer format is treated as empty.
-fn said(
+fn decrypt_metadata(
     keyring: &Keyring,
     secret: SecretId,
     record: &SecretDescription,
-) -> Result<ListingMetadata, OpenError> {
+) -> Result<ListingMetadata, DecryptError> {
     let metadata = match &record.metadata {
         // Most secrets have no metadata.
         None => SecretMetadata::default(),
@@ -245,7 +245,7 @@ fn said(
             check_and_set_required: false,
             ..record.settings
         },
-        deletion: record.deleted.map(|deletion| Removal {
+        deletion: record.deleted.map(|deletion| SoftDelete {
             since_ms: deletion.deleted_ms,
             until_ms: deletion.until_ms,
         }),

@@ -2,8 +2,8 @@
 
 use super::{
     entry::Entry,
-    paths::Paths,
-    sorted::{ByName, Sorted},
+    paths::PathIndexes,
+    sorted::{ByName, SortedSet},
 };
 use std::sync::{Arc, OnceLock};
 
@@ -11,17 +11,17 @@ use std::sync::{Arc, OnceLock};
 #[derive(Default)]
 pub struct StoreIndex {
     /// All secrets, sorted by name.
-    pub by_name: Sorted<ByName>,
+    pub by_name: SortedSet<ByName>,
     /// Built on first use. Most stores never need these indexes, which take a quarter of the name index's
     /// memory and most of its time.
-    paths: OnceLock<Paths>,
+    paths: OnceLock<PathIndexes>,
 }
 
 impl StoreIndex {
     /// Builds the index from these entries.
     pub fn of<'e>(entries: impl IntoIterator<Item = &'e Arc<Entry>>) -> Self {
         Self {
-            by_name: Sorted::of(entries),
+            by_name: SortedSet::of(entries),
             paths: OnceLock::new(),
         }
     }
@@ -48,12 +48,12 @@ impl StoreIndex {
     }
 
     /// Returns the secondary indexes. The first call blocks while they are built.
-    pub fn paths(&self) -> &Paths {
-        self.paths.get_or_init(|| Paths::of(self.by_name.entries()))
+    pub fn paths(&self) -> &PathIndexes {
+        self.paths.get_or_init(|| PathIndexes::of(self.by_name.entries()))
     }
 
     /// Returns the number of names that are not paths.
-    pub fn left_out(&self) -> usize {
+    pub fn non_path_count(&self) -> usize {
         self.by_name.len() - self.paths().by_last.len()
     }
 }
@@ -111,7 +111,7 @@ mod tests {
                 there.push(new);
             }
             prop_assert_eq!(all_orders(&early), all_orders(&late));
-            prop_assert_eq!(early.left_out(), late.left_out());
+            prop_assert_eq!(early.non_path_count(), late.non_path_count());
         }
     }
 

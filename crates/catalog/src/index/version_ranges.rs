@@ -3,13 +3,13 @@
 
 use conclave_cluster::{
     model::{NumberRanges, Version},
-    state::Outline,
+    state::VersionSummary,
 };
 use std::{slice, sync::Arc};
 
 /// A secret's existing versions and its active version.
 #[derive(Clone, Default)]
-pub struct HeldVersions {
+pub struct VersionRanges {
     active: Option<Version>,
     held: Ranges,
 }
@@ -24,7 +24,7 @@ enum Ranges {
 
 const NONE: Ranges = Ranges::One((1, 0));
 
-impl HeldVersions {
+impl VersionRanges {
     /// The active version, unless that is deleted.
     pub fn active(&self) -> Option<Version> {
         self.active
@@ -43,8 +43,8 @@ impl HeldVersions {
     }
 }
 
-impl From<&Outline> for HeldVersions {
-    fn from(outline: &Outline) -> Self {
+impl From<&VersionSummary> for VersionRanges {
+    fn from(outline: &VersionSummary) -> Self {
         Self {
             active: outline.active,
             held: (&outline.held).into(),
@@ -78,17 +78,17 @@ mod tests {
             let mut held = NumberRanges::default();
             let versions = numbers.iter().copied().filter_map(Version::new);
             versions.for_each(|version| held.insert(version));
-            let outline = Outline {
+            let outline = VersionSummary {
                 active: held.highest(),
                 held,
                 count: 0,
                 is_deleted: false,
                 until_ms: None,
             };
-            let kept = HeldVersions::from(&outline);
+            let kept = VersionRanges::from(&outline);
             assert_eq!(kept.numbers().map(Version::get).collect::<Vec<_>>(), numbers);
             assert_eq!(kept.active(), outline.active);
         }
-        assert!(size_of::<HeldVersions>() <= 24);
+        assert!(size_of::<VersionRanges>() <= 24);
     }
 }

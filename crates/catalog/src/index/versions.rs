@@ -1,11 +1,11 @@
 //! Reads and caches the current versions of the secrets in a listing.
 
 use super::{
-    Entries, Found, HeldVersions, IndexError, NameIndex, Section,
+    FolderQuery, IndexError, ListingPage, NameIndex, QueryResult, VersionRanges,
     entry::{CachedVersions, Entry},
 };
 use conclave_cluster::{
-    model::{Place, SecretId, VersionState},
+    model::{NameKey, SecretId, VersionState},
     state::StateView,
 };
 use conclave_types::name::{FullName, SecretName, StorePath};
@@ -17,20 +17,20 @@ impl NameIndex {
     pub fn page_without_deleted(
         &self,
         store: &StorePath,
-        section: &Section,
+        section: &FolderQuery,
         filter: impl Fn(&FullName) -> bool,
         now_ms: u64,
-    ) -> Result<Found<Entries>, IndexError> {
+    ) -> Result<QueryResult<ListingPage>, IndexError> {
         let (keyring, view) = (self.sealer.keyring()?, self.cluster.view());
         let (mut rest, mut entries) = (section.clone(), Vec::new());
         loop {
             // Rows are read between pages, so that the index is not locked during I/O.
-            let Found { found, is_complete } = self.page(store, &rest, &filter)?;
+            let QueryResult { found, is_complete } = self.page(store, &rest, &filter)?;
             rest.after = found.entries.last().cloned().unwrap_or_default();
             for entry in found.entries {
                 let is_deleted = match SecretName::new(format!("{}{entry}", section.folder)) {
                     Ok(name) if !entry.ends_with('/') => {
-                        is_active_hidden(&view, &keyring.place(&store.secret(name)), now_ms)?
+                        is_active_hidden(&view, &keyring.name_key(&store.secret(name)), now_ms)?
                     }
                     _ => false,
                 };
@@ -41,8 +41,8 @@ impl NameIndex {
             rest.limit = section.limit - entries.len();
             if rest.limit == 0 || !found.has_more {
                 let has_more = found.has_more;
-                return Ok(Found {
-                    found: Entries { entries, has_more },
+                return Ok(QueryResult {
+                    found: ListingPage { entries, has_more },
                     is_complete,
                 });
             }
@@ -51,14 +51,15 @@ impl NameIndex {
 
     /// Pairs each entry with its versions, and rereads those whose cache is stale. Secrets that were deleted,
     /// restored or destroyed in the meantime are omitted.
-    pub(super) fn see(
+    pub(super) fn with_versions(
         &self,
         found: Vec<Arc<Entry>>,
         now_ms: u64,
     ) -> Result<impl Iterator<Item = (Arc<Entry>, CachedVersions)> + use<>, IndexError> {
         let view = self.cluster.view();
         let now_ms = now_ms.max(view.time_ms());
-        let mut seen: Vec<Option<CachedVersions>> = found.iter().map(|entry| entry.seen()).collect();
+        let mut seen: Vec<Option<CachedVersions>> =
+            found.iter().map(|entry| entry.cached_versions()).collect();
         let mut outdated: Vec<(&Arc<Entry>, &mut Option<CachedVersions>)> =
             found.iter().zip(&mut seen).collect();
         outdated.retain(|(entry, seen)| {
@@ -69,17 +70,17 @@ impl NameIndex {
         // Read in disk order.
         outdated.sort_unstable_by_key(|(entry, _)| entry.secret);
         let ids: Vec<SecretId> = outdated.iter().map(|(entry, _)| entry.secret).collect();
-        for ((entry, seen), outline) in outdated.into_iter().zip(view.outlines(&ids, now_ms)?) {
+        for ((entry, seen), outline) in outdated.into_iter().zip(view.version_summaries(&ids, now_ms)?) {
             let is_deleted = entry.deletion().is_some();
             let outline = outline.filter(|outline| outline.is_deleted == is_deleted);
             *seen = outline.map(|outline| CachedVersions {
-                versions: HeldVersions::from(&outline),
+                versions: VersionRanges::from(&outline),
                 count: outline.count,
                 until_ms: outline.until_ms.unwrap_or(u64::MAX),
                 entries: view.entries(),
             });
             if let Some(seen) = seen {
-                entry.note(seen);
+                entry.cache_versions(seen);
             }
         }
         Ok(found
@@ -90,8 +91,8 @@ impl NameIndex {
 }
 
 /// Whether the secret's active version still has a value but is not readable.
-fn is_active_hidden(view: &StateView, place: &Place, now_ms: u64) -> io::Result<bool> {
-    let Some(secret) = view.place(place)?.and_then(|place| place.secret) else {
+fn is_active_hidden(view: &StateView, place: &NameKey, now_ms: u64) -> io::Result<bool> {
+    let Some(secret) = view.name_key_record(place)?.and_then(|place| place.secret) else {
         return Ok(false);
     };
     let Some(active) = view.secret(&secret)?.and_then(|record| record.active) else {

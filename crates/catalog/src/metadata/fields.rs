@@ -3,9 +3,9 @@
 use super::MetadataError;
 use conclave_cluster::{
     apply::DESCRIPTION_BYTES_MAX,
-    model::{Sealed, SecretId},
+    model::{Ciphertext, SecretId},
 };
-use conclave_seal::{Binding, Keyring, Kind, OpenError};
+use conclave_seal::{Binding, DecryptError, Keyring, Kind};
 use conclave_types::plaintext;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
@@ -13,9 +13,9 @@ use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
 /// The maximum size of the JSON.
-pub(super) const LIMIT_BYTES: usize = DESCRIPTION_BYTES_MAX - SEAL_BYTES;
+pub(super) const LIMIT_BYTES: usize = DESCRIPTION_BYTES_MAX - ENCRYPTION_OVERHEAD_BYTES;
 /// The overhead of encryption: the XChaCha20-Poly1305 tag.
-const SEAL_BYTES: usize = 16;
+const ENCRYPTION_OVERHEAD_BYTES: usize = 16;
 
 /// The format that is written, and the newest that can be read.
 const FORMAT: u32 = 1;
@@ -26,7 +26,7 @@ pub(super) struct Fields(BTreeMap<String, Box<RawValue>>);
 
 impl Fields {
     /// Parses the JSON and checks its format number.
-    pub(super) fn read(json: &[u8]) -> Result<Self, MetadataError> {
+    pub(super) fn parse(json: &[u8]) -> Result<Self, MetadataError> {
         let fields = serde_json::from_slice(json).map_err(|_| MetadataError::Malformed)?;
         let mut fields = Self(fields);
         let format: u32 = fields.take(FORMAT_FIELD)?;
@@ -45,7 +45,7 @@ impl Fields {
     }
 
     /// Returns the remaining, unknown fields as raw JSON.
-    pub(super) fn others(self) -> BTreeMap<String, String> {
+    pub(super) fn into_unknown(self) -> BTreeMap<String, String> {
         let others = self.0.into_iter();
         others
             .map(|(field, value)| (field, value.get().to_owned()))
@@ -53,7 +53,7 @@ impl Fields {
     }
 
     /// Starts an object with the unknown fields that were preserved.
-    pub(super) fn with_others(others: &BTreeMap<String, String>) -> Self {
+    pub(super) fn with_unknown(others: &BTreeMap<String, String>) -> Self {
         let kept = others.iter().map(|(field, json)| {
             let kept = RawValue::from_string(json.clone()).expect("the field was parsed from JSON");
             (field.clone(), kept)
@@ -71,7 +71,7 @@ impl Fields {
         }
     }
 
-    pub(super) fn write(&self) -> Zeroizing<Vec<u8>> {
+    pub(super) fn to_json(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(&self.0)
     }
 
@@ -79,31 +79,31 @@ impl Fields {
     ///
     /// # Errors
     /// [`MetadataError::TooLarge`].
-    pub(super) fn seal(
+    pub(super) fn encrypt(
         &self,
         keyring: &Keyring,
         secret: SecretId,
         kind: Kind,
-    ) -> Result<Sealed, MetadataError> {
-        let json = self.write();
+    ) -> Result<Ciphertext, MetadataError> {
+        let json = self.to_json();
         if json.len() > LIMIT_BYTES {
             return Err(MetadataError::TooLarge {
                 size_bytes: json.len(),
                 limit_bytes: LIMIT_BYTES,
             });
         }
-        Ok(keyring.seal(&binding(secret, kind), &json))
+        Ok(keyring.encrypt(&binding(secret, kind), &json))
     }
 }
 
-/// Decrypts stored metadata, for [`Fields::read`].
-pub(super) fn open(
+/// Decrypts stored metadata, for [`Fields::parse`].
+pub(super) fn decrypt(
     keyring: &Keyring,
     secret: SecretId,
     kind: Kind,
-    sealed: &Sealed,
-) -> Result<Zeroizing<Vec<u8>>, OpenError> {
-    keyring.open(&binding(secret, kind), sealed)
+    sealed: &Ciphertext,
+) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
+    keyring.decrypt(&binding(secret, kind), sealed)
 }
 
 fn binding(secret: SecretId, kind: Kind) -> Binding {

@@ -9,8 +9,8 @@ mod version;
 
 pub use version::VersionMetadata;
 
-use conclave_cluster::model::{Sealed, SecretId};
-use conclave_seal::{Keyring, Kind, OpenError};
+use conclave_cluster::model::{Ciphertext, SecretId};
+use conclave_seal::{DecryptError, Keyring, Kind};
 use fields::Fields;
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
@@ -57,7 +57,7 @@ const USED_BY: &str = "used_by";
 
 /// The soft delete of a whole secret.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Removal {
+pub struct SoftDelete {
     /// When the secret was deleted, in state time milliseconds.
     pub since_ms: u64,
     /// Until when it can be restored, in state time milliseconds.
@@ -106,21 +106,21 @@ impl SecretMetadata {
     ///
     /// # Errors
     /// [`MetadataError::TooLarge`].
-    pub fn seal(&self, keyring: &Keyring, secret: SecretId) -> Result<Sealed, MetadataError> {
-        self.fields().seal(keyring, secret, Kind::Metadata)
+    pub fn seal(&self, keyring: &Keyring, secret: SecretId) -> Result<Ciphertext, MetadataError> {
+        self.fields().encrypt(keyring, secret, Kind::Metadata)
     }
 
     /// Decrypts stored metadata, for [`Self::read`].
     pub fn open(
         keyring: &Keyring,
         secret: SecretId,
-        sealed: &Sealed,
-    ) -> Result<Zeroizing<Vec<u8>>, OpenError> {
-        fields::open(keyring, secret, Kind::Metadata, sealed)
+        sealed: &Ciphertext,
+    ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
+        fields::decrypt(keyring, secret, Kind::Metadata, sealed)
     }
 
     fn fields(&self) -> Fields {
-        let mut fields = Fields::with_others(&self.others);
+        let mut fields = Fields::with_unknown(&self.others);
         fields.put(DESCRIPTION, &self.description);
         fields.put(TAGS, &self.tags);
         fields.put(KIND, &self.kind);
@@ -136,7 +136,7 @@ impl SecretMetadata {
 
     /// Parses decrypted metadata.
     pub fn read(json: &[u8]) -> Result<Self, MetadataError> {
-        let mut fields = Fields::read(json)?;
+        let mut fields = Fields::parse(json)?;
         Ok(Self {
             description: fields.take(DESCRIPTION)?,
             tags: fields.take(TAGS)?,
@@ -148,7 +148,7 @@ impl SecretMetadata {
             changed_ms: fields.take(CHANGED_MS)?,
             imported: fields.take(IMPORTED)?,
             used_by: fields.take(USED_BY)?,
-            others: fields.others(),
+            others: fields.into_unknown(),
         })
     }
 }
@@ -169,7 +169,7 @@ mod tests {
         metadata.description = "d".to_owned();
         metadata.custom.clear();
         assert_eq!(
-            std::str::from_utf8(&metadata.fields().write()).unwrap(),
+            std::str::from_utf8(&metadata.fields().to_json()).unwrap(),
             r#"{"description":"d","format":1,"owner":{"since":12345678901234567890.50},"tags":["x"]}"#
         );
     }
@@ -191,7 +191,7 @@ mod tests {
             description: "d".repeat(bytes),
             ..SecretMetadata::default()
         };
-        let overhead = of(1).fields().write().len() - 1;
+        let overhead = of(1).fields().to_json().len() - 1;
         let largest = of(SecretMetadata::LIMIT_BYTES - overhead);
         let sealed = largest.seal(&keyring, SECRET).expect("just small enough");
         assert_eq!(sealed.ciphertext.len(), DESCRIPTION_BYTES_MAX);

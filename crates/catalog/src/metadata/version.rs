@@ -4,8 +4,8 @@ use super::{
     MetadataError,
     fields::{self, Fields},
 };
-use conclave_cluster::model::{Sealed, SecretId};
-use conclave_seal::{Keyring, Kind, OpenError};
+use conclave_cluster::model::{Ciphertext, SecretId};
+use conclave_seal::{DecryptError, Keyring, Kind};
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
@@ -38,7 +38,7 @@ const CRC32: &str = "crc32";
 const WAS_ACTIVE: &str = "was_active";
 const CHANGED_MS: &str = "changed_ms";
 const IMPORTED: &str = "imported";
-const HIDDEN_THERE: &str = "hidden_there";
+const HIDDEN_AT_SOURCE: &str = "hidden_there";
 
 impl VersionMetadata {
     /// Whether all fields have their default values.
@@ -50,30 +50,30 @@ impl VersionMetadata {
     ///
     /// # Errors
     /// [`MetadataError::TooLarge`].
-    pub fn seal(&self, keyring: &Keyring, secret: SecretId) -> Result<Sealed, MetadataError> {
-        let mut fields = Fields::with_others(&self.others);
+    pub fn seal(&self, keyring: &Keyring, secret: SecretId) -> Result<Ciphertext, MetadataError> {
+        let mut fields = Fields::with_unknown(&self.others);
         fields.put(DESCRIPTION, &self.description);
         fields.put(EXPIRES_AT, &self.expires_at);
         fields.put(CRC32, &self.crc32);
         fields.put(WAS_ACTIVE, &self.was_active);
         fields.put(CHANGED_MS, &self.changed_ms);
         fields.put(IMPORTED, &self.imported);
-        fields.put(HIDDEN_THERE, &self.hidden_there);
-        fields.seal(keyring, secret, Kind::VersionMetadata)
+        fields.put(HIDDEN_AT_SOURCE, &self.hidden_there);
+        fields.encrypt(keyring, secret, Kind::VersionMetadata)
     }
 
     /// Decrypts stored metadata, for [`Self::read`].
     pub fn open(
         keyring: &Keyring,
         secret: SecretId,
-        sealed: &Sealed,
-    ) -> Result<Zeroizing<Vec<u8>>, OpenError> {
-        fields::open(keyring, secret, Kind::VersionMetadata, sealed)
+        sealed: &Ciphertext,
+    ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
+        fields::decrypt(keyring, secret, Kind::VersionMetadata, sealed)
     }
 
     /// Parses decrypted metadata.
     pub fn read(json: &[u8]) -> Result<Self, MetadataError> {
-        let mut fields = Fields::read(json)?;
+        let mut fields = Fields::parse(json)?;
         Ok(Self {
             description: fields.take(DESCRIPTION)?,
             expires_at: fields.take(EXPIRES_AT)?,
@@ -81,8 +81,8 @@ impl VersionMetadata {
             was_active: fields.take(WAS_ACTIVE)?,
             changed_ms: fields.take(CHANGED_MS)?,
             imported: fields.take(IMPORTED)?,
-            hidden_there: fields.take(HIDDEN_THERE)?,
-            others: fields.others(),
+            hidden_there: fields.take(HIDDEN_AT_SOURCE)?,
+            others: fields.into_unknown(),
         })
     }
 }

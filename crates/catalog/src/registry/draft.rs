@@ -7,8 +7,8 @@ use super::{
 };
 use conclave_cluster::{
     apply,
-    command::{Create, Expected, Operation, Precondition},
-    model::{Action, Place, Sealed, SecretId, SecretSettings, Token},
+    command::{Create, Operation, Precondition, SecretRef},
+    model::{Action, Ciphertext, NameHmac, NameKey, SecretId, SecretSettings},
     state::StateView,
 };
 use conclave_seal::{Keyring, SYSTEM_NAMESPACE};
@@ -26,13 +26,13 @@ pub struct Draft<'a> {
     registry: &'a Registry,
     view: &'a StateView,
     keyring: &'a Arc<Keyring>,
-    targets: BTreeMap<(Token, Token), Target>,
+    targets: BTreeMap<(NameHmac, NameHmac), Target>,
     read: BTreeMap<NamespacePath, Arc<Records>>,
-    others: Vec<Planned>,
+    others: Vec<DraftStep>,
 }
 
 /// One step of a command.
-pub struct Planned {
+pub struct DraftStep {
     /// The action to audit.
     pub action: Action,
     /// The `detail` of the audit entry.
@@ -46,7 +46,7 @@ pub struct Planned {
 /// The steps that a draft compiles to.
 #[derive(Default)]
 pub struct Plan {
-    pub steps: Vec<Planned>,
+    pub steps: Vec<DraftStep>,
     /// The namespaces that gain in-memory records.
     pub grows: BTreeSet<NamespacePath>,
     /// A namespace whose records the command depends on as a whole and also changes. Two such commands conflict.
@@ -55,24 +55,24 @@ pub struct Plan {
 
 /// A record that the draft has read or changed.
 struct Target {
-    place: Place,
+    place: NameKey,
     namespace: NamespacePath,
     what: String,
     are_many: bool,
     stored: Option<StoredRecord>,
-    next: Next,
+    next: PendingChange,
 }
 
-enum Next {
+enum PendingChange {
     Same,
     Record(Arc<DecryptedRecord>),
     Nothing,
 }
 
 /// The audit `detail` of the step that increments the change counter. The other steps name the changes.
-const COUNTED: &str = "a change of rights was counted";
+const COUNTER_DETAIL: &str = "a change of rights was counted";
 /// The audit `detail` of a deletion by [`Draft::sweep`].
-const SWEPT: &str = "a record of what is no longer there";
+const SWEEP_DETAIL: &str = "a record of what is no longer there";
 const SWEEP_BATCH: usize = 256;
 /// The maximum number of steps. One is reserved for the guard that spends a use of the caller's token.
 const STEPS_MAX: usize = apply::STEPS_MAX - 1;
@@ -100,9 +100,9 @@ impl<'a> Draft<'a> {
     ) -> Result<Option<Arc<R>>, RegistryError> {
         let target = self.target::<R>(namespace, name)?;
         Ok(match &target.next {
-            Next::Same => target.stored.as_ref().map(StoredRecord::record).transpose()?,
-            Next::Record(opened) => Some(opened.as_record()?),
-            Next::Nothing => None,
+            PendingChange::Same => target.stored.as_ref().map(StoredRecord::record).transpose()?,
+            PendingChange::Record(opened) => Some(opened.as_record()?),
+            PendingChange::Nothing => None,
         })
     }
 
@@ -123,15 +123,15 @@ impl<'a> Draft<'a> {
         name: &str,
         record: &R,
     ) -> Result<(), RegistryError> {
-        let next = DecryptedRecord::read(DecryptedRecord::write(name, record))
+        let next = DecryptedRecord::decode(DecryptedRecord::encode(name, record))
             .expect("the record was just serialized");
-        self.target::<R>(namespace, name)?.next = Next::Record(Arc::new(next));
+        self.target::<R>(namespace, name)?.next = PendingChange::Record(Arc::new(next));
         Ok(())
     }
 
     /// Deletes a record, which need not exist.
     pub fn delete<R: Record>(&mut self, namespace: &NamespacePath, name: &str) -> Result<(), RegistryError> {
-        self.target::<R>(namespace, name)?.next = Next::Nothing;
+        self.target::<R>(namespace, name)?.next = PendingChange::Nothing;
         Ok(())
     }
 
@@ -142,8 +142,8 @@ impl<'a> Draft<'a> {
         &mut self,
         namespace: &NamespacePath,
         folder: Option<&str>,
-        after: Option<Token>,
-    ) -> Result<Option<Token>, RegistryError> {
+        after: Option<NameHmac>,
+    ) -> Result<Option<NameHmac>, RegistryError> {
         let layout = Layout {
             keyring: self.keyring,
             namespace,
@@ -152,19 +152,19 @@ impl<'a> Draft<'a> {
         let store = layout.store(folder.unwrap_or_default());
         let places = self
             .view
-            .places_after(SYSTEM_NAMESPACE, store, &[], after, SWEEP_BATCH)?;
+            .name_keys_after(SYSTEM_NAMESPACE, store, &[], after, SWEEP_BATCH)?;
         let after = places.last().map(|(name, _)| *name);
         for (name, _) in places.into_iter().filter(|(_, place)| place.secret.is_some()) {
-            let place = Place {
+            let place = NameKey {
                 namespace: SYSTEM_NAMESPACE,
                 store,
                 name,
             };
-            self.others.push(Planned {
+            self.others.push(DraftStep {
                 action: Action::Delete,
-                what: SWEPT.to_owned(),
+                what: SWEEP_DETAIL.to_owned(),
                 operation: Operation::Delete {
-                    at: Expected::At(place),
+                    at: SecretRef::At(place),
                     recoverable_ms: None,
                 },
                 preconditions: Vec::new(),
@@ -174,14 +174,14 @@ impl<'a> Draft<'a> {
     }
 
     /// Adds another step to the command, such as granting or revoking a lease.
-    pub fn also(&mut self, step: Planned) {
+    pub fn add_step(&mut self, step: DraftStep) {
         self.others.push(step);
     }
 
     /// Whether a record was encrypted with a key that this node has not loaded.
     pub fn lacks_keys(&self) -> bool {
         let mut stored = self.targets.values().filter_map(|target| target.stored.as_ref());
-        stored.any(StoredRecord::lacks_keys) || self.read.values().any(|records| records.lack_keys())
+        stored.any(StoredRecord::lacks_keys) || self.read.values().any(|records| records.lacks_keys())
     }
 
     /// Compiles the draft to steps. There are none if there is nothing to do.
@@ -192,11 +192,11 @@ impl<'a> Draft<'a> {
         for target in self.targets.into_values() {
             let unchanged = stored::unchanged(target.place, target.stored.as_ref());
             let (action, operation) = match &target.next {
-                Next::Same => {
+                PendingChange::Same => {
                     looked_at.push(unchanged);
                     continue;
                 }
-                Next::Record(record) => {
+                PendingChange::Record(record) => {
                     if target.stored.is_none() && !target.are_many {
                         plan.grows.insert(target.namespace);
                     }
@@ -204,20 +204,20 @@ impl<'a> Draft<'a> {
                         stored::put_operation(self.keyring, target.place, target.stored.as_ref(), record);
                     (Action::Put, operation)
                 }
-                Next::Nothing => {
-                    let at = Expected::At(target.place);
+                PendingChange::Nothing => {
+                    let at = SecretRef::At(target.place);
                     let recoverable_ms = None;
                     (Action::Delete, Operation::Delete { at, recoverable_ms })
                 }
             };
             let is_there = target.stored.is_some();
-            let step = Planned {
+            let step = DraftStep {
                 action,
                 what: target.what,
                 operation,
                 preconditions: vec![unchanged],
             };
-            if matches!(target.next, Next::Nothing) && !is_there {
+            if matches!(target.next, PendingChange::Nothing) && !is_there {
                 in_vain.get_or_insert(step);
                 continue;
             }
@@ -254,26 +254,32 @@ impl<'a> Draft<'a> {
 
     fn target<R: Record>(&mut self, namespace: &NamespacePath, name: &str) -> io::Result<&mut Target> {
         let layout = Layout::of::<R>(self.keyring, namespace);
-        let place = layout.place(R::KIND, name);
+        let place = layout.name_key(R::KIND, name);
         let key = (place.store, place.name);
         if !self.targets.contains_key(&key) {
             let stored = StoredRecord::find(self.view, layout, place, |_| None)?;
             let target = Target {
                 place,
                 namespace: namespace.clone(),
-                what: told::<R>(namespace, name),
+                what: audit_description::<R>(namespace, name),
                 are_many: R::ARE_MANY,
                 stored,
-                next: Next::Same,
+                next: PendingChange::Same,
             };
             self.targets.insert(key, target);
         }
         Ok(self.targets.get_mut(&key).expect("the target was just inserted"))
     }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `add_step`")]
+    pub fn also(&mut self, step: DraftStep) {
+        self.add_step(step)
+    }
 }
 
 /// Describes a record for the audit log.
-pub fn told<R: Record>(namespace: &NamespacePath, name: &str) -> String {
+pub fn audit_description<R: Record>(namespace: &NamespacePath, name: &str) -> String {
     let name = R::audit_name(name);
     if *namespace == NamespacePath::root() {
         format!("{} {name}", R::KIND)
@@ -284,10 +290,10 @@ pub fn told<R: Record>(namespace: &NamespacePath, name: &str) -> String {
 
 /// Builds the step that increments a namespace's change counter. Every change to an in-memory record needs
 /// one.
-fn increment_step(view: &StateView, counter: Place) -> io::Result<Planned> {
+fn increment_step(view: &StateView, counter: NameKey) -> io::Result<DraftStep> {
     let operation = match stored::secret_at(view, &counter)? {
         Some(counter) => Operation::Configure {
-            at: Expected::Id(counter),
+            at: SecretRef::Id(counter),
             metadata: None,
             settings: None,
         },
@@ -295,15 +301,15 @@ fn increment_step(view: &StateView, counter: Place) -> io::Result<Planned> {
             place: counter,
             secret: SecretId(random_bytes()),
             create: Create {
-                name: Sealed::nothing(),
+                name: Ciphertext::nothing(),
                 metadata: None,
                 settings: SecretSettings::default(),
             },
         },
     };
-    Ok(Planned {
+    Ok(DraftStep {
         action: Action::Configure,
-        what: COUNTED.to_owned(),
+        what: COUNTER_DETAIL.to_owned(),
         operation,
         preconditions: Vec::new(),
     })

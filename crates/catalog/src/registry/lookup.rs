@@ -6,7 +6,7 @@ use super::{
 };
 use conclave_cluster::{
     command::Precondition,
-    model::{Place, PlaceRecord, SecretId, Token},
+    model::{NameHmac, NameKey, NameKeyRecord, SecretId},
     state::StateView,
 };
 use conclave_seal::{Keyring, SYSTEM_NAMESPACE};
@@ -15,7 +15,7 @@ use std::{io, sync::Arc};
 use tokio::time::Instant;
 
 /// The result of looking up a record at one Raft index.
-pub struct Seen<R> {
+pub struct RecordLookup<R> {
     /// The record, if it exists.
     pub record: Option<Arc<R>>,
     /// The precondition that the record is unchanged. A command that was authorized by the record must
@@ -34,32 +34,32 @@ pub struct Page<T> {
 /// The number of records read per batch.
 const READ_BATCH: usize = 256;
 /// The number of name keys that [`Registry::first`] examines.
-const FIRST: usize = 16;
+const FIRST_PAGE_NAME_KEYS: usize = 16;
 
 /// A cache of decrypted records. An entry is used only while the record is unchanged.
 pub(super) struct RecordCache(BoundedCache<SecretId, StoredRecord>);
 
 impl Registry {
     /// Looks up a record by name in this node's applied state.
-    pub async fn look<R: Record>(
+    pub async fn lookup<R: Record>(
         &self,
         namespace: &NamespacePath,
         name: &str,
         deadline: Instant,
-    ) -> Result<Seen<R>, RegistryError> {
+    ) -> Result<RecordLookup<R>, RegistryError> {
         let keyring = self.sealer.keyring()?;
         let index = {
             let view = self.cluster.view();
             let (place, stored) = self.find::<R>(&view, &keyring, namespace, name)?;
             if !stored.as_ref().is_some_and(StoredRecord::lacks_keys) {
-                return seen(place, stored);
+                return to_lookup(place, stored);
             }
             view.applied_index().unwrap_or(0)
         };
         // The record uses a key that is committed but not loaded on this node yet.
         let keyring = self.sealer.keyring_as_of(index, deadline).await?;
         let (place, stored) = self.find::<R>(&self.cluster.view(), &keyring, namespace, name)?;
-        seen(place, stored)
+        to_lookup(place, stored)
     }
 
     /// Lists on-demand records, mapped and filtered by `pick`, up to `limit` results. It covers the names
@@ -81,11 +81,11 @@ impl Registry {
         let after = after.map(str::to_owned);
         let reading = tokio::task::spawn_blocking(move || {
             let layout = Layout::of::<R>(&keyring, &namespace);
-            let mut after = after.map(|name| layout.token(R::KIND, &name));
+            let mut after = after.map(|name| layout.name_hmac(R::KIND, &name));
             let mut picked = Vec::new();
             loop {
                 let read = cluster.read("records", |view| {
-                    read_some(view, layout, R::KIND, (&folder, after), READ_BATCH)
+                    read_batch(view, layout, R::KIND, (&folder, after), READ_BATCH)
                 })?;
                 let Some((last, _)) = read.last() else {
                     return Ok(Page {
@@ -128,11 +128,17 @@ impl Registry {
         const { assert!(R::ARE_MANY, "use `Records` for in-memory kinds") };
         let keyring = self.sealer.keyring()?;
         let layout = Layout::of::<R>(&keyring, namespace);
-        let read = read_some(&self.cluster.view(), layout, R::KIND, (folder, None), FIRST)?;
+        let read = read_batch(
+            &self.cluster.view(),
+            layout,
+            R::KIND,
+            (folder, None),
+            FIRST_PAGE_NAME_KEYS,
+        )?;
         let stored = || read.iter().filter_map(|(_, stored)| stored.as_ref());
         Ok(Page {
             // A record whose key is not loaded here yet still exists for other nodes.
-            has_more: read.len() == FIRST || stored().any(StoredRecord::lacks_keys),
+            has_more: read.len() == FIRST_PAGE_NAME_KEYS || stored().any(StoredRecord::lacks_keys),
             picked: stored().filter_map(|stored| stored.record().ok()).collect(),
         })
     }
@@ -143,9 +149,9 @@ impl Registry {
         keyring: &Keyring,
         namespace: &NamespacePath,
         name: &str,
-    ) -> io::Result<(Place, Option<StoredRecord>)> {
+    ) -> io::Result<(NameKey, Option<StoredRecord>)> {
         let layout = Layout::of::<R>(keyring, namespace);
-        let place = layout.place(R::KIND, name);
+        let place = layout.name_key(R::KIND, name);
         // Every write of an in-memory record creates the counter. Without a counter, any row here is
         // illegitimate.
         if !R::ARE_MANY && stored::secret_at(view, &stored::counter(place.store))?.is_none() {
@@ -162,14 +168,28 @@ impl Registry {
             && stored.opened.is_ok()
             && cached_revision != Some(stored.sealed_revision)
         {
-            self.opened_lately.note(stored);
+            self.opened_lately.insert(stored);
         }
         Ok((place, stored))
     }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `lookup`")]
+    pub async fn look<R: Record>(
+        &self,
+        namespace: &NamespacePath,
+        name: &str,
+        deadline: Instant,
+    ) -> Result<RecordLookup<R>, RegistryError> {
+        self.lookup(namespace, name, deadline).await
+    }
 }
 
-fn seen<R: Record>(place: Place, stored: Option<StoredRecord>) -> Result<Seen<R>, RegistryError> {
-    Ok(Seen {
+fn to_lookup<R: Record>(
+    place: NameKey,
+    stored: Option<StoredRecord>,
+) -> Result<RecordLookup<R>, RegistryError> {
+    Ok(RecordLookup {
         unchanged: stored::unchanged(place, stored.as_ref()),
         record: stored.as_ref().map(StoredRecord::record).transpose()?,
     })
@@ -177,23 +197,23 @@ fn seen<R: Record>(place: Place, stored: Option<StoredRecord>) -> Result<Seen<R>
 
 /// Reads a batch of records of one kind and folder, in order of their name HMACs, starting after `after`. A
 /// deleted record gives `None`.
-fn read_some(
+fn read_batch(
     view: &StateView,
     layout: Layout<'_>,
     kind: &str,
-    (folder, after): (&str, Option<Token>),
+    (folder, after): (&str, Option<NameHmac>),
     at_once: usize,
-) -> io::Result<Vec<(Token, Option<StoredRecord>)>> {
-    let (store, beginning) = (layout.store(folder), layout.beginning(kind));
-    let places = view.places_after(SYSTEM_NAMESPACE, store, &beginning, after, at_once)?;
-    let open = |(name, at): (Token, PlaceRecord)| {
-        let place = Place {
+) -> io::Result<Vec<(NameHmac, Option<StoredRecord>)>> {
+    let (store, beginning) = (layout.store(folder), layout.kind_prefix(kind));
+    let places = view.name_keys_after(SYSTEM_NAMESPACE, store, &beginning, after, at_once)?;
+    let open = |(name, at): (NameHmac, NameKeyRecord)| {
+        let place = NameKey {
             namespace: SYSTEM_NAMESPACE,
             store,
             name,
         };
         let stored = match at.secret {
-            Some(secret) => StoredRecord::open(view, layout, (place, secret), None)?,
+            Some(secret) => StoredRecord::decrypt(view, layout, (place, secret), None)?,
             None => None,
         };
         Ok((name, stored))
@@ -204,11 +224,11 @@ fn read_some(
 impl RecordCache {
     const BYTES_MAX: usize = 64 << 20;
 
-    pub(super) fn forget(&self) {
+    pub(super) fn clear(&self) {
         self.0.clear();
     }
 
-    fn note(&self, stored: &StoredRecord) {
+    fn insert(&self, stored: &StoredRecord) {
         self.0
             .insert(stored.secret, stored.clone(), stored.memory_bytes());
     }

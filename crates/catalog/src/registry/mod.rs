@@ -34,11 +34,11 @@ mod records;
 mod stored;
 
 pub use computed::ComputedCache;
-pub use draft::{Draft, Planned};
-pub use draft::{Plan, told};
-pub use lookup::{Page, Seen};
+pub use draft::{Draft, DraftStep};
+pub use draft::{Plan, audit_description};
+pub use lookup::{Page, RecordLookup};
 pub use offline::stored_records;
-pub use record::{DamagedRecord, Record};
+pub use record::{CorruptRecordError, Record};
 pub use records::Records;
 
 use conclave_cluster::{model::SecretId, node::Cluster, state::StateView};
@@ -82,7 +82,7 @@ pub enum RegistryError {
     State(#[from] io::Error),
     /// The requested record is corrupt.
     #[error(transparent)]
-    Damaged(#[from] DamagedRecord),
+    Damaged(#[from] CorruptRecordError),
     /// Reading the records timed out.
     #[error("timed out reading the authorization records")]
     Late,
@@ -93,9 +93,9 @@ pub enum RegistryError {
 
 impl Registry {
     /// Estimated memory for the decrypted records of all namespaces, and for their indexes.
-    const HELD_BYTES_MAX: usize = 1 << 30;
+    const CACHED_BYTES_MAX: usize = 1 << 30;
     /// A larger namespace counts as this much. Every request needs its records, so they must fit into the cache.
-    const HELD_BYTES_PER_NAMESPACE_MAX: usize = Self::HELD_BYTES_MAX / 4;
+    const CACHED_BYTES_PER_NAMESPACE_MAX: usize = Self::CACHED_BYTES_MAX / 4;
     /// Estimated memory for the compiled policies of all namespaces.
     const COMPUTED_BYTES_MAX: usize = 64 << 20;
 
@@ -103,7 +103,7 @@ impl Registry {
     pub fn new(cluster: Cluster, sealer: Arc<Sealer>) -> Self {
         Self {
             sealer,
-            held: BoundedCache::new(Self::HELD_BYTES_MAX),
+            held: BoundedCache::new(Self::CACHED_BYTES_MAX),
             written: RecentWrites::new(&cluster),
             reading: std::array::from_fn(|_| Mutex::default()),
             opened_lately: RecordCache::default(),
@@ -119,12 +119,12 @@ impl Registry {
         deadline: Instant,
     ) -> Result<Arc<Records>, RegistryError> {
         let keyring = self.sealer.keyring()?;
-        if let Some(present) = self.present(namespace, &keyring)? {
+        if let Some(present) = self.cached_if_current(namespace, &keyring)? {
             return Ok(present);
         }
-        let _turn = self.turn(namespace, deadline).await?;
+        let _turn = self.lock_for_loading(namespace, deadline).await?;
         // Another task may have loaded them while this one waited.
-        match self.present(namespace, &keyring)? {
+        match self.cached_if_current(namespace, &keyring)? {
             Some(present) => Ok(present),
             None => self.read(namespace, keyring, deadline).await,
         }
@@ -138,14 +138,14 @@ impl Registry {
         deadline: Instant,
     ) -> Result<Arc<Records>, RegistryError> {
         let keyring = self.sealer.keyring()?;
-        let _turn = self.turn(namespace, deadline).await?;
+        let _turn = self.lock_for_loading(namespace, deadline).await?;
         self.read(namespace, keyring, deadline).await
     }
 
     /// Clears all caches. Records are loaded again on the next use.
     pub fn forget(&self) {
         self.held.clear();
-        self.opened_lately.forget();
+        self.opened_lately.clear();
         self.computed.clear();
     }
 
@@ -158,7 +158,7 @@ impl Registry {
         Draft::new(self, view, keyring)
     }
 
-    async fn turn(
+    async fn lock_for_loading(
         &self,
         namespace: &NamespacePath,
         deadline: Instant,
@@ -171,8 +171,12 @@ impl Registry {
     }
 
     /// Returns the cached snapshot if it is still current.
-    fn present(&self, namespace: &NamespacePath, keyring: &Keyring) -> io::Result<Option<Arc<Records>>> {
-        let Some(held) = self.held(namespace) else {
+    fn cached_if_current(
+        &self,
+        namespace: &NamespacePath,
+        keyring: &Keyring,
+    ) -> io::Result<Option<Arc<Records>>> {
+        let Some(held) = self.cached(namespace) else {
             return Ok(None);
         };
         let is_present = held.is_current_in(&self.cluster.view(), keyring)?;
@@ -186,7 +190,7 @@ impl Registry {
         keyring: &Arc<Keyring>,
         namespace: &NamespacePath,
     ) -> io::Result<Arc<Records>> {
-        let held = self.held(namespace);
+        let held = self.cached(namespace);
         if let Some(held) = &held
             && held.is_current_in(view, keyring)?
         {
@@ -210,14 +214,14 @@ impl Registry {
         deadline: Instant,
     ) -> Result<Arc<Records>, RegistryError> {
         let mut read = self.read_with(namespace, keyring, deadline).await?;
-        if read.lack_keys() {
+        if read.lacks_keys() {
             // A record uses a key that is committed but not loaded on this node yet.
             let index = self.cluster.view().applied_index().unwrap_or(0);
             let keyring = self.sealer.keyring_as_of(index, deadline).await?;
             read = self.read_with(namespace, keyring, deadline).await?;
         }
         let read = Arc::new(read);
-        let bytes = read.memory_bytes().min(Self::HELD_BYTES_PER_NAMESPACE_MAX);
+        let bytes = read.memory_bytes().min(Self::CACHED_BYTES_PER_NAMESPACE_MAX);
         self.held.insert(namespace.clone(), read.clone(), bytes);
         Ok(read)
     }
@@ -238,7 +242,7 @@ impl Registry {
         {
             return Err(RegistryError::Late);
         }
-        let held = self.with_written(self.held(namespace));
+        let held = self.with_written(self.cached(namespace));
         let (cluster, namespace) = (self.cluster.clone(), namespace.clone());
         let reading = tokio::task::spawn_blocking(move || {
             cluster.read("the authorization records", |_| {
@@ -248,7 +252,7 @@ impl Registry {
         Ok(reading.await.map_err(io::Error::other)??)
     }
 
-    fn held(&self, namespace: &NamespacePath) -> Option<Arc<Records>> {
+    fn cached(&self, namespace: &NamespacePath) -> Option<Arc<Records>> {
         self.held.get(namespace)
     }
 }

@@ -4,7 +4,7 @@ use super::{
     Record,
     stored::{Layout, StoredRecord},
 };
-use conclave_cluster::{model::Place, state::StateView};
+use conclave_cluster::{model::NameKey, state::StateView};
 use conclave_seal::{Keyring, SYSTEM_NAMESPACE};
 use conclave_types::name::NamespacePath;
 use std::{io, sync::Arc};
@@ -19,14 +19,14 @@ pub fn stored_records<R: Record>(
     let layout = Layout::of::<R>(keyring, namespace);
     let store = layout.store("");
     let mut records = Vec::new();
-    for (name, row) in view.places(SYSTEM_NAMESPACE, store)? {
-        let place = Place {
+    for (name, row) in view.name_keys(SYSTEM_NAMESPACE, store)? {
+        let place = NameKey {
             namespace: SYSTEM_NAMESPACE,
             store,
             name,
         };
         if let Some(secret) = row.secret
-            && let Some(stored) = StoredRecord::open(view, layout, (place, secret), None)?
+            && let Some(stored) = StoredRecord::decrypt(view, layout, (place, secret), None)?
             && let Ok(opened) = &stored.opened
             && opened.kind == R::KIND
             && let Ok(record) = stored.record::<R>()

@@ -23,7 +23,7 @@ struct WriteHistory {
 
 impl RecentWrites {
     /// The maximum length of the history.
-    const KEPT: usize = 16_384;
+    const HISTORY_MAX: usize = 16_384;
 
     /// Starts an empty history at the current applied index.
     pub(super) fn new(cluster: &Cluster) -> Self {
@@ -41,7 +41,7 @@ impl RecentWrites {
         let mut lately = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
             match lately.changes.try_recv() {
-                Ok(Change::Secret { secret, index }) => lately.note(index, secret),
+                Ok(Change::Secret { secret, index }) => lately.push(index, secret),
                 Ok(Change::Replaced) | Err(TryRecvError::Lagged(_)) => {
                     lately.secrets.clear();
                     // The lost notifications are all at or before this index.
@@ -57,9 +57,9 @@ impl RecentWrites {
 }
 
 impl WriteHistory {
-    fn note(&mut self, index: u64, secret: SecretId) {
+    fn push(&mut self, index: u64, secret: SecretId) {
         self.secrets.push_back((index, secret));
-        if self.secrets.len() > RecentWrites::KEPT
+        if self.secrets.len() > RecentWrites::HISTORY_MAX
             && let Some((index, _)) = self.secrets.pop_front()
         {
             self.complete_after = self.complete_after.max(index);

@@ -1,7 +1,7 @@
 //! The [`Record`] trait, and the decrypted form of a registry record.
 
 use conclave_raft::codec;
-use conclave_seal::OpenError;
+use conclave_seal::DecryptError;
 use std::{
     any::Any,
     borrow::Cow,
@@ -27,14 +27,14 @@ pub trait Record: Sized + Send + Sync + 'static {
     /// Serializes the record for storage.
     fn write(&self) -> Zeroizing<Vec<u8>>;
 
-    /// Parses the output of [`Self::write`], or returns `None` if it is invalid.
+    /// Parses the output of [`Self::encode`], or returns `None` if it is invalid.
     fn read(bytes: &[u8]) -> Option<Self>;
 }
 
 /// The error for a record that exists but cannot be decrypted or parsed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("an authorization record cannot be decrypted or parsed ({0}); write it again")]
-pub struct DamagedRecord(pub(super) OpenError);
+pub struct CorruptRecordError(pub(super) DecryptError);
 
 /// A decrypted record.
 pub(super) struct DecryptedRecord {
@@ -49,7 +49,7 @@ pub(super) struct DecryptedRecord {
 
 impl DecryptedRecord {
     /// Serializes a record with its kind and name, for encryption.
-    pub(super) fn write<R: Record>(name: &str, record: &R) -> Zeroizing<Vec<u8>> {
+    pub(super) fn encode<R: Record>(name: &str, record: &R) -> Zeroizing<Vec<u8>> {
         let content = record.write();
         // Reserve the full size, because a reallocation would leave a copy that is not zeroized.
         let mut bytes = Zeroizing::new(Vec::with_capacity(64 + name.len() + content.len()));
@@ -58,10 +58,10 @@ impl DecryptedRecord {
         bytes
     }
 
-    /// The inverse of [`Self::write`].
-    pub(super) fn read(bytes: Zeroizing<Vec<u8>>) -> Result<Self, OpenError> {
-        let beginning = codec::decode_beginning::<(String, String)>(&bytes);
-        let ((kind, name), content_at) = beginning.map_err(|_| OpenError::Malformed)?;
+    /// The inverse of [`Self::encode`].
+    pub(super) fn decode(bytes: Zeroizing<Vec<u8>>) -> Result<Self, DecryptError> {
+        let beginning = codec::decode_prefix::<(String, String)>(&bytes);
+        let ((kind, name), content_at) = beginning.map_err(|_| DecryptError::Malformed)?;
         Ok(Self {
             kind,
             name,
@@ -72,18 +72,18 @@ impl DecryptedRecord {
     }
 
     /// Returns the bytes to encrypt.
-    pub(super) fn written(&self) -> &[u8] {
+    pub(super) fn as_bytes(&self) -> &[u8] {
         &self.bytes
     }
 
     /// Returns the record, parsed as `R`.
-    pub(super) fn as_record<R: Record>(&self) -> Result<Arc<R>, DamagedRecord> {
+    pub(super) fn as_record<R: Record>(&self) -> Result<Arc<R>, CorruptRecordError> {
         let read = self.read.get_or_init(|| {
             let record = R::read(&self.bytes[self.content_at..])?;
             Some(Arc::new(record) as Arc<dyn Any + Send + Sync>)
         });
         let read = read.clone().and_then(|read| read.downcast().ok());
-        read.ok_or(DamagedRecord(OpenError::Malformed))
+        read.ok_or(CorruptRecordError(DecryptError::Malformed))
     }
 }
 
@@ -109,16 +109,16 @@ mod tests {
     /// Stored records must stay readable, so these bytes can never change.
     #[test]
     fn the_stored_bytes_are_fixed() {
-        let written = DecryptedRecord::write("one", &Number(7));
+        let written = DecryptedRecord::encode("one", &Number(7));
         assert_eq!(written.as_slice(), b"\x01\x06number\x03one\x07");
-        let opened = DecryptedRecord::read(written).unwrap();
+        let opened = DecryptedRecord::decode(written).unwrap();
         assert_eq!((opened.kind.as_str(), opened.name.as_str()), ("number", "one"));
         assert_eq!(*opened.as_record::<Number>().unwrap(), Number(7));
     }
 
     #[test]
     fn a_record_that_does_not_parse_is_corrupt() {
-        let opened = |bytes: &[u8]| DecryptedRecord::read(Zeroizing::new(bytes.to_vec()));
+        let opened = |bytes: &[u8]| DecryptedRecord::decode(Zeroizing::new(bytes.to_vec()));
         for bytes in [&b""[..], b"\x02\x06number\x03one\x07", b"\x01\x06numb"] {
             assert!(opened(bytes).is_err(), "{bytes:?}");
         }

@@ -1,14 +1,14 @@
 //! A decrypted snapshot of one namespace's in-memory records at one Raft index.
 
 use super::{
-    DamagedRecord, Record,
+    CorruptRecordError, Record,
     computed::Index,
     record::DecryptedRecord,
     stored::{self, Layout, StoredRecord},
 };
 use conclave_cluster::{
     command::Precondition,
-    model::{Place, SecretId, Token},
+    model::{NameHmac, NameKey, SecretId},
     state::StateView,
 };
 use conclave_seal::{Keyring, SYSTEM_NAMESPACE};
@@ -31,7 +31,7 @@ pub struct Records {
     /// The keyring that decrypted the records.
     keyring: Arc<Keyring>,
     /// The name key of the change counter.
-    counter_place: Place,
+    counter_place: NameKey,
     /// The change counter. `None` if the namespace never had a record.
     counter: Option<Counter>,
     /// The Raft index of the snapshot.
@@ -40,7 +40,7 @@ pub struct Records {
     /// requests are more frequent than Raft entries.
     same_after: AtomicU64,
     /// The records, by the HMAC of their names.
-    stored: BTreeMap<Token, StoredRecord>,
+    stored: BTreeMap<NameHmac, StoredRecord>,
     /// Whether any record was encrypted with a key that this node has not loaded.
     lack_keys: bool,
     plaintext_bytes: usize,
@@ -67,7 +67,7 @@ impl Counter {
 
 /// A full reload is faster than an update once the cluster's writes exceed this namespace's records by this
 /// many.
-const FEW: usize = 1_024;
+const FULL_RELOAD_MARGIN: usize = 1_024;
 /// A value that is never a Raft index.
 const NEVER: u64 = u64::MAX;
 /// Limits the keys and inline sizes of [`Records::derived`] values.
@@ -89,7 +89,7 @@ impl Records {
             Some((held, Some(written)))
                 if held.counter.is_some()
                     && held.keyring.is_same_as(&keyring)
-                    && written.len() <= held.stored.len() + FEW =>
+                    && written.len() <= held.stored.len() + FULL_RELOAD_MARGIN =>
             {
                 held.updated(view, written)
             }
@@ -113,7 +113,7 @@ impl Records {
     fn inputs(
         &self,
         kinds: &'static [&'static str],
-    ) -> impl Iterator<Item = (Token, Option<*const DecryptedRecord>)> {
+    ) -> impl Iterator<Item = (NameHmac, Option<*const DecryptedRecord>)> {
         self.stored
             .iter()
             .filter_map(move |(name, stored)| match &stored.opened {
@@ -149,7 +149,7 @@ impl Records {
         let (mut all, mut gone) = (self.stored.clone(), BTreeSet::new());
         for &secret in written {
             let place = view.secret(&secret)?.and_then(|record| record.place);
-            let is_here = |place: &Place| {
+            let is_here = |place: &NameKey| {
                 let here = &self.counter_place;
                 (place.namespace, place.store) == (here.namespace, here.store)
             };
@@ -159,7 +159,7 @@ impl Records {
             };
             if place != self.counter_place
                 && let Some(stored) =
-                    StoredRecord::open(view, layout, (place, secret), self.stored.get(&place.name))?
+                    StoredRecord::decrypt(view, layout, (place, secret), self.stored.get(&place.name))?
             {
                 all.insert(place.name, stored);
             }
@@ -183,7 +183,7 @@ impl Records {
         keyring: Arc<Keyring>,
         namespace: &NamespacePath,
         counter: Option<Counter>,
-        mut stored: BTreeMap<Token, StoredRecord>,
+        mut stored: BTreeMap<NameHmac, StoredRecord>,
     ) -> Self {
         // Every write of a record creates the counter. Without a counter, any row here is illegitimate.
         if counter.is_none() {
@@ -229,9 +229,9 @@ impl Records {
         };
         let counter_place = stored::counter(keyring.record_store(namespace));
         let (mut counter, mut all) = (None, BTreeMap::new());
-        for (name, at) in view.places(SYSTEM_NAMESPACE, counter_place.store)? {
+        for (name, at) in view.name_keys(SYSTEM_NAMESPACE, counter_place.store)? {
             let Some(secret) = at.secret else { continue };
-            let place = Place {
+            let place = NameKey {
                 name,
                 ..counter_place
             };
@@ -240,7 +240,7 @@ impl Records {
                 continue;
             }
             let held = held.and_then(|held| held.stored.get(&name));
-            if let Some(stored) = StoredRecord::open(view, layout, (place, secret), held)? {
+            if let Some(stored) = StoredRecord::decrypt(view, layout, (place, secret), held)? {
                 all.insert(name, stored);
             }
         }
@@ -262,7 +262,7 @@ impl Records {
                 counter.is_some_and(|counter| counter.revision == revision)
             }
             None => {
-                let place = view.place(&self.counter_place)?;
+                let place = view.name_key_record(&self.counter_place)?;
                 place.is_none_or(|place| place.secret.is_none())
             }
         };
@@ -273,12 +273,12 @@ impl Records {
     }
 
     /// Whether any record was encrypted with a key that this node has not loaded.
-    pub(super) fn lack_keys(&self) -> bool {
+    pub(super) fn lacks_keys(&self) -> bool {
         self.lack_keys
     }
 
     /// Returns the record with this name. A corrupt record is an error, never `None`.
-    pub fn get<R: Record>(&self, name: &str) -> Result<Option<Arc<R>>, DamagedRecord> {
+    pub fn get<R: Record>(&self, name: &str) -> Result<Option<Arc<R>>, CorruptRecordError> {
         const { assert!(!R::ARE_MANY, "use `Registry::look` for on-demand kinds") };
         let token = self.keyring.record(&self.namespace, R::KIND, name);
         self.stored.get(&token).map(StoredRecord::record).transpose()
@@ -323,7 +323,7 @@ impl Records {
     pub fn unchanged_record<R: Record>(&self, name: &str) -> Precondition {
         const { assert!(!R::ARE_MANY, "use `Registry::look` for on-demand kinds") };
         let name = self.keyring.record(&self.namespace, R::KIND, name);
-        let place = Place {
+        let place = NameKey {
             name,
             ..self.counter_place
         };
@@ -370,12 +370,12 @@ impl Records {
 mod tests {
     use super::*;
     use conclave_raft::codec;
-    use conclave_seal::OpenError;
+    use conclave_seal::DecryptError;
     use std::convert::Infallible;
     use zeroize::Zeroizing;
 
     fn record(kind: &str) -> StoredRecord {
-        let opened = DecryptedRecord::read(Zeroizing::new(codec::encode(&(kind, "name"))));
+        let opened = DecryptedRecord::decode(Zeroizing::new(codec::encode(&(kind, "name"))));
         StoredRecord {
             secret: SecretId([0; 16]),
             revision: 1,
@@ -389,12 +389,12 @@ mod tests {
         Records {
             namespace: NamespacePath::root(),
             keyring: Arc::new(Keyring::generate()),
-            counter_place: Place::KEYRING,
+            counter_place: NameKey::KEYRING,
             counter: None,
             index: 0,
             same_after: AtomicU64::new(NEVER),
             stored: numbered
-                .map(|(number, &stored)| (Token([number; 16]), stored.clone()))
+                .map(|(number, &stored)| (NameHmac([number; 16]), stored.clone()))
                 .collect(),
             lack_keys: false,
             plaintext_bytes: 0,
@@ -407,7 +407,7 @@ mod tests {
     fn an_index_is_rebuilt_only_when_a_record_of_its_kinds_changes() {
         let (group, policy) = (record("group"), record("policy"));
         let damaged = StoredRecord {
-            opened: Err(OpenError::Malformed),
+            opened: Err(DecryptError::Malformed),
             ..policy.clone()
         };
         let index = |records: &Records| {

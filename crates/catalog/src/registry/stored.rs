@@ -1,17 +1,17 @@
 //! The storage layout of registry records, and their encryption and decryption.
 
-use super::{DamagedRecord, Record, record::DecryptedRecord};
+use super::{CorruptRecordError, Record, record::DecryptedRecord};
 use conclave_cluster::{
     command::{Activation, Create, NumberChoice, Operation, Precondition, Put, SameValue},
-    model::{Place, Sealed, SecretId, SecretRecord, SecretSettings, Token},
+    model::{Ciphertext, NameHmac, NameKey, SecretId, SecretRecord, SecretSettings},
     state::StateView,
 };
-use conclave_seal::{Keyring, OpenError, SYSTEM_NAMESPACE};
+use conclave_seal::{DecryptError, Keyring, SYSTEM_NAMESPACE};
 use conclave_types::{name::NamespacePath, random::random_bytes};
 use std::{io, sync::Arc};
 
 /// The name of a namespace's change counter. It is a secret without a value, whose revision is the count.
-const COUNTER: Token = Token(*b"changes.........");
+const COUNTER: NameHmac = NameHmac(*b"changes.........");
 
 /// The length of the prefix that identifies the kind in an on-demand record's name HMAC. The remaining 12
 /// bytes still make collisions negligible.
@@ -23,7 +23,7 @@ pub(super) struct StoredRecord {
     pub(super) secret: SecretId,
     pub(super) revision: u64,
     pub(super) sealed_revision: u64,
-    pub(super) opened: Result<Arc<DecryptedRecord>, OpenError>,
+    pub(super) opened: Result<Arc<DecryptedRecord>, DecryptError>,
 }
 
 impl StoredRecord {
@@ -31,20 +31,20 @@ impl StoredRecord {
     pub(super) fn find(
         view: &StateView,
         layout: Layout<'_>,
-        place: Place,
+        place: NameKey,
         held: impl FnOnce(SecretId) -> Option<Self>,
     ) -> io::Result<Option<Self>> {
         match secret_at(view, &place)? {
-            Some(secret) => Self::open(view, layout, (place, secret), held(secret).as_ref()),
+            Some(secret) => Self::decrypt(view, layout, (place, secret), held(secret).as_ref()),
             None => Ok(None),
         }
     }
 
     /// Reads and decrypts a record. The cached copy `held` is reused if the record is unchanged.
-    pub(super) fn open(
+    pub(super) fn decrypt(
         view: &StateView,
         layout: Layout<'_>,
-        (place, secret): (Place, SecretId),
+        (place, secret): (NameKey, SecretId),
         held: Option<&Self>,
     ) -> io::Result<Option<Self>> {
         let Some(record) = view.secret(&secret)? else {
@@ -56,8 +56,10 @@ impl StoredRecord {
             Some(Ok(opened)) => Ok(opened.clone()),
             _ => Self::value(view, layout.keyring, secret, &record)?.and_then(|opened| {
                 // The name key is not authenticated, so check it against the decrypted kind and name.
-                let is_its_own = layout.token(&opened.kind, &opened.name) == place.name;
-                is_its_own.then(|| Arc::new(opened)).ok_or(OpenError::Malformed)
+                let is_its_own = layout.name_hmac(&opened.kind, &opened.name) == place.name;
+                is_its_own
+                    .then(|| Arc::new(opened))
+                    .ok_or(DecryptError::Malformed)
             }),
         };
         Ok(Some(Self {
@@ -69,8 +71,8 @@ impl StoredRecord {
     }
 
     /// Returns the record, parsed as `R`.
-    pub(super) fn record<R: Record>(&self) -> Result<Arc<R>, DamagedRecord> {
-        let opened = self.opened.as_ref().map_err(|error| DamagedRecord(*error))?;
+    pub(super) fn record<R: Record>(&self) -> Result<Arc<R>, CorruptRecordError> {
+        let opened = self.opened.as_ref().map_err(|error| CorruptRecordError(*error))?;
         opened.as_record()
     }
 
@@ -80,12 +82,12 @@ impl StoredRecord {
     }
 
     pub(super) fn plaintext_bytes(&self) -> usize {
-        self.opened.as_ref().map_or(0, |opened| opened.written().len())
+        self.opened.as_ref().map_or(0, |opened| opened.as_bytes().len())
     }
 
     /// Whether the record was encrypted with a key that this node has not loaded.
     pub(super) fn lacks_keys(&self) -> bool {
-        matches!(self.opened, Err(OpenError::UnknownTerm(_)))
+        matches!(self.opened, Err(DecryptError::UnknownTerm(_)))
     }
 
     fn value(
@@ -93,21 +95,21 @@ impl StoredRecord {
         keyring: &Keyring,
         secret: SecretId,
         record: &SecretRecord,
-    ) -> io::Result<Result<DecryptedRecord, OpenError>> {
+    ) -> io::Result<Result<DecryptedRecord, DecryptError>> {
         let Some(number) = record.active else {
-            return Ok(Err(OpenError::Malformed));
+            return Ok(Err(DecryptError::Malformed));
         };
         let digest = view.version(&secret, number)?.and_then(|version| version.digest);
-        let (Some(value), Some(digest)) = (view.sealed_value(&secret, number)?, digest) else {
-            return Ok(Err(OpenError::Malformed));
+        let (Some(value), Some(digest)) = (view.encrypted_value(&secret, number)?, digest) else {
+            return Ok(Err(DecryptError::Malformed));
         };
-        let opened = keyring.open_record(secret, record.sealed_revision, &value, &digest);
-        Ok(opened.and_then(DecryptedRecord::read))
+        let opened = keyring.decrypt_record(secret, record.sealed_revision, &value, &digest);
+        Ok(opened.and_then(DecryptedRecord::decode))
     }
 }
 
 /// Returns the precondition that a record is unchanged, or still absent.
-pub(super) fn unchanged(place: Place, stored: Option<&StoredRecord>) -> Precondition {
+pub(super) fn unchanged(place: NameKey, stored: Option<&StoredRecord>) -> Precondition {
     match stored {
         Some(StoredRecord { secret, revision, .. }) => Precondition::Unchanged {
             secret: *secret,
@@ -120,7 +122,7 @@ pub(super) fn unchanged(place: Place, stored: Option<&StoredRecord>) -> Precondi
 /// Builds the operation that stores `record` in place of `stored`.
 pub(super) fn put_operation(
     keyring: &Keyring,
-    place: Place,
+    place: NameKey,
     stored: Option<&StoredRecord>,
     record: &DecryptedRecord,
 ) -> Operation {
@@ -128,13 +130,13 @@ pub(super) fn put_operation(
         Some(stored) => (stored.secret, stored.sealed_revision),
         None => (SecretId(random_bytes()), 0),
     };
-    let (value, digest) = keyring.seal_record(secret, before + 1, record.written());
+    let (value, digest) = keyring.encrypt_record(secret, before + 1, record.as_bytes());
     Operation::Put(Put {
         place,
         secret,
         create: stored.is_none().then(|| Create {
             // The record's name is inside the value.
-            name: Sealed::nothing(),
+            name: Ciphertext::nothing(),
             metadata: None,
             settings: SecretSettings {
                 keep_versions: Some(1),
@@ -174,16 +176,16 @@ impl<'a> Layout<'a> {
     }
 
     /// Returns a record's name key.
-    pub(super) fn place(&self, kind: &str, name: &str) -> Place {
+    pub(super) fn name_key(&self, kind: &str, name: &str) -> NameKey {
         let folder = name.split_once('/').map_or("", |(folder, _)| folder);
-        Place {
+        NameKey {
             namespace: SYSTEM_NAMESPACE,
             store: self.store(folder),
-            name: self.token(kind, name),
+            name: self.name_hmac(kind, name),
         }
     }
 
-    pub(super) fn store(&self, folder: &str) -> Token {
+    pub(super) fn store(&self, folder: &str) -> NameHmac {
         if self.are_many {
             self.keyring.record_folder(self.namespace, folder)
         } else {
@@ -191,30 +193,30 @@ impl<'a> Layout<'a> {
         }
     }
 
-    pub(super) fn token(&self, kind: &str, name: &str) -> Token {
+    pub(super) fn name_hmac(&self, kind: &str, name: &str) -> NameHmac {
         let mut token = self.keyring.record(self.namespace, kind, name);
         if self.are_many {
-            token.0[..KIND_BYTES].copy_from_slice(&self.beginning(kind));
+            token.0[..KIND_BYTES].copy_from_slice(&self.kind_prefix(kind));
         }
         token
     }
 
     /// Returns the key prefix of an on-demand kind.
-    pub(super) fn beginning(&self, kind: &str) -> [u8; KIND_BYTES] {
+    pub(super) fn kind_prefix(&self, kind: &str) -> [u8; KIND_BYTES] {
         let kind = self.keyring.record(self.namespace, kind, "");
         std::array::from_fn(|at| kind.0[at])
     }
 }
 
 /// Returns the name key of a record store's change counter.
-pub(super) fn counter(store: Token) -> Place {
-    Place {
+pub(super) fn counter(store: NameHmac) -> NameKey {
+    NameKey {
         namespace: SYSTEM_NAMESPACE,
         store,
         name: COUNTER,
     }
 }
 
-pub(super) fn secret_at(view: &StateView, place: &Place) -> io::Result<Option<SecretId>> {
-    Ok(view.place(place)?.and_then(|place| place.secret))
+pub(super) fn secret_at(view: &StateView, place: &NameKey) -> io::Result<Option<SecretId>> {
+    Ok(view.name_key_record(place)?.and_then(|place| place.secret))
 }

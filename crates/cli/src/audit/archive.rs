@@ -3,12 +3,14 @@
 
 use super::time::parse_duration;
 use crate::{
-    Failure,
+    CliError,
     connection::Connection,
-    output::{Format, say},
+    output::{Format, print_stderr},
 };
 use clap::Args;
-use conclave_audit::{self as audit, ArchiveError, ArchiveSource, Archived, SignedCheckpoint, VerifierKeys};
+use conclave_audit::{
+    self as audit, ArchiveError, ArchiveProgress, ArchiveSource, SignedCheckpoint, VerifierKeys,
+};
 use conclave_client::{Client, ClientError};
 use conclave_proto::{
     bundle::ProvenRecord,
@@ -44,7 +46,7 @@ struct ClusterAuditSource {
 }
 
 impl Archive {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         fs::create_dir_all(&self.folder)?;
         let mut may_begin = self.begin;
         loop {
@@ -54,8 +56,8 @@ impl Archive {
             };
             let archive = audit::Archive::new(self.folder.clone(), may_begin);
             let archived = spawn_blocking(move || archive.catch_up(&cluster)).await;
-            let archived = archived.map_err(|error| Failure::Other(error.to_string()))?;
-            if let Ok(Archived { missing, .. }) = &archived {
+            let archived = archived.map_err(|error| CliError::Other(error.to_string()))?;
+            if let Ok(ArchiveProgress { missing, .. }) = &archived {
                 may_begin = false;
                 if let Some(missing) = missing {
                     let (first, last) = (missing.start, missing.end - 1);
@@ -65,14 +67,14 @@ impl Archive {
                 }
             }
             let Some(pause) = self.every else {
-                let Archived { records, .. } = archived?;
+                let ArchiveProgress { records, .. } = archived?;
                 return format.print(&AuditArchived { records }, || {
                     format!("{records} records are archived")
                 });
             };
             match archived {
                 Ok(_) => {}
-                Err(error) if is_transient(&error) => say(&format!("conclave: {error}; will retry")),
+                Err(error) if is_transient(&error) => print_stderr(&format!("conclave: {error}; will retry")),
                 Err(error) => return Err(error.into()),
             }
             tokio::time::sleep(pause).await;

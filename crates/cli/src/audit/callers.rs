@@ -2,7 +2,7 @@
 
 use super::{pages::Pages, time::Period};
 use crate::{
-    Failure,
+    CliError,
     connection::Connection,
     output::{Format, table, write_line},
 };
@@ -35,7 +35,7 @@ struct CallerCount {
 }
 
 impl Callers {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let request = AuditListRequest {
             since_ms: self.period.since_ms(),
             until_ms: self.period.until_ms(),

@@ -2,9 +2,9 @@
 //! that verify it.
 
 use crate::{
-    Failure,
+    CliError,
     connection::Connection,
-    output::{Format, say},
+    output::{Format, print_stderr},
 };
 use clap::Args;
 use conclave_proto::messages::{AuditCheckpoint, AuditCheckpointRequest};
@@ -29,7 +29,7 @@ pub struct Checkpoint {
 }
 
 impl Key {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let keys = self.connection.client()?.audit_key().await?;
         if format == Format::Text && !keys.former.is_empty() {
             // Not on standard output: an attacker who has a former key could sign a forged backup or history
@@ -46,21 +46,21 @@ impl Key {
 }
 
 impl Checkpoint {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let client = self.connection.client()?;
         let made = client
             .audit_checkpoint(&AuditCheckpointRequest::default())
             .await?;
-        warn_of_missing(format, &made);
+        warn_about_missing_signatures(format, &made);
         format.print(&made, || made.checkpoint.trim_end().to_owned())
     }
 }
 
 /// Warns about nodes that did not sign. JSON output already lists them.
-pub(super) fn warn_of_missing(format: Format, made: &AuditCheckpoint) {
+pub(super) fn warn_about_missing_signatures(format: Format, made: &AuditCheckpoint) {
     if format == Format::Text && !made.unsigned_by.is_empty() {
         let missing = made.unsigned_by.join(", ");
-        say(&format!(
+        print_stderr(&format!(
             "Not signed by {missing}. Verification requires signatures from a quorum of the nodes."
         ));
     }

@@ -1,18 +1,18 @@
 //! `conclave audit export`: writes decrypted audit entries with proofs that they are authentic and complete.
 
-use super::{NOTE_BYTES_MAX, checkpoint::warn_of_missing, time::Period};
+use super::{NOTE_BYTES_MAX, checkpoint::warn_about_missing_signatures, time::Period};
 use crate::{
-    Failure,
+    CliError,
     connection::Connection,
     new_file::NewFile,
-    output::{Format, say},
+    output::{Format, print_stderr},
 };
 use clap::Args;
 use conclave_audit::{BundleWriter, Checkpoint, Fault, Verifier};
 use conclave_client::{Client, ClientError};
 use conclave_files::text;
 use conclave_proto::{
-    bundle::{Beginning, Continues, FORMAT},
+    bundle::{BundleHeader, ConsistencyProof, FORMAT},
     messages::{AuditCheckpointRequest, AuditExportRequest, AuditListRequest},
 };
 use conclave_types::name::Pattern;
@@ -53,23 +53,23 @@ struct ExportSummary {
 
 /// The maximum number of attempts if entries are pruned during the export.
 const ATTEMPTS_MAX: usize = 5;
-const PAGE_RECORDS: usize = 1_000;
+const PAGE_ENTRIES: usize = 1_000;
 
 impl Export {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let (since_ms, until_ms) = (self.period.since_ms(), self.period.until_ms());
         if since_ms
             .zip(until_ms)
             .is_some_and(|(since, until)| since >= until)
         {
-            return Err(Failure::Usage("--until must be later than --since".to_owned()));
+            return Err(CliError::Usage("--until must be later than --since".to_owned()));
         }
         let client = self.connection.client()?;
         let previous_size = self.previous.as_deref().map(size_of_checkpoint).transpose()?;
         let secrets = self.secrets(&client).await?;
         for _ in 0..ATTEMPTS_MAX {
             let file = NewFile::begin(&self.output, 0o600)?;
-            let (can_be_repeated, stream) = (file.can_be_repeated(), file.summary_stream());
+            let (can_be_repeated, stream) = (file.is_restartable(), file.summary_stream());
             let written = self.write(&client, format, file, &secrets, previous_size).await?;
             let Some((file, exported)) = written else {
                 if can_be_repeated {
@@ -91,13 +91,13 @@ impl Export {
     }
 
     /// The secrets to export one bundle each for. `None` means the whole log.
-    async fn secrets(&self, client: &Client) -> Result<Vec<Option<String>>, Failure> {
+    async fn secrets(&self, client: &Client) -> Result<Vec<Option<String>>, CliError> {
         let (patterns, names): (Vec<&String>, Vec<&String>) =
             self.secret.iter().partition(|name| name.contains('*'));
         let mut names: BTreeSet<String> = names.into_iter().cloned().collect();
         let patterns: Vec<Pattern> = patterns.into_iter().map(Pattern::new).collect();
         let mut request = AuditListRequest {
-            limit: Some(PAGE_RECORDS),
+            limit: Some(PAGE_ENTRIES),
             ..AuditListRequest::default()
         };
         // Search the audit log, because a listing would miss deleted secrets.
@@ -129,7 +129,7 @@ impl Export {
         mut file: NewFile,
         secrets: &[Option<String>],
         previous_size: Option<u64>,
-    ) -> Result<Option<(NewFile, ExportSummary)>, Failure> {
+    ) -> Result<Option<(NewFile, ExportSummary)>, CliError> {
         let mut exported = ExportSummary {
             records: 0,
             size: 0,
@@ -143,7 +143,7 @@ impl Export {
                 })
                 .await?;
             if exported.unsigned_by != made.unsigned_by {
-                warn_of_missing(format, &made);
+                warn_about_missing_signatures(format, &made);
             }
             let mut request = AuditExportRequest {
                 size: made.size,
@@ -157,11 +157,11 @@ impl Export {
                 .since_ms
                 .is_some_and(|since_ms| since_ms > taken.roots.time_ms)
             {
-                return Err(Failure::Usage("--since is in the future".to_owned()));
+                return Err(CliError::Usage("--since is in the future".to_owned()));
             }
             let mut page = client.audit_export(&request).await?;
             let has_pruned = page.pruned.is_some();
-            let beginning = Beginning {
+            let beginning = BundleHeader {
                 conclave_audit_bundle: FORMAT,
                 checkpoint: made.checkpoint,
                 secret: secret.clone(),
@@ -172,7 +172,7 @@ impl Export {
                 pruned: page.pruned.take(),
                 continues: previous_size
                     .zip(made.consistency_proof)
-                    .map(|(size, proof)| Continues { size, proof }),
+                    .map(|(size, proof)| ConsistencyProof { size, proof }),
             };
             let mut bundle = BundleWriter::begin(file, &beginning)?;
             let mut verifier = Verifier::of_own(beginning).map_err(unverifiable)?;
@@ -197,7 +197,7 @@ impl Export {
                     // So is a forged one.
                     Fault::Forged { .. } => eprintln!("{fault}. `conclave audit verify` will report this."),
                     // Entries that were pruned before the cluster had proofs left no trace.
-                    Fault::MissingAbout(_) if !has_pruned => say(&format!(
+                    Fault::MissingAbout(_) if !has_pruned => print_stderr(&format!(
                         "{}: {fault}. They were pruned before the cluster had proofs, so `conclave audit \
                          verify` will report them as missing.",
                         secret.as_deref().unwrap_or_default()
@@ -213,16 +213,16 @@ impl Export {
     }
 }
 
-fn unverifiable(reason: impl std::fmt::Display) -> Failure {
-    Failure::Other(format!(
+fn unverifiable(reason: impl std::fmt::Display) -> CliError {
+    CliError::Other(format!(
         "the exported entries do not match the cluster's signed checkpoint: {reason}"
     ))
 }
 
 /// The log size in a checkpoint file. The signature is left to `audit verify`.
-fn size_of_checkpoint(path: &Path) -> Result<u64, Failure> {
-    let named = |error: &dyn std::fmt::Display| Failure::Invalid(format!("{}: {error}", path.display()));
-    let note = text::read(path, NOTE_BYTES_MAX).map_err(|fault| Failure::Invalid(fault.to_string()))?;
+fn size_of_checkpoint(path: &Path) -> Result<u64, CliError> {
+    let named = |error: &dyn std::fmt::Display| CliError::Invalid(format!("{}: {error}", path.display()));
+    let note = text::read(path, NOTE_BYTES_MAX).map_err(|fault| CliError::Invalid(fault.to_string()))?;
     let checkpoint = Checkpoint::read_unverified(&note).map_err(|error| named(&error))?;
     Ok(checkpoint.roots.size)
 }

@@ -5,8 +5,8 @@ use super::{
     list::{HEADINGS, row},
 };
 use crate::{
-    Failure,
-    follow::{Following, OtherFormat, data, write_for_vault},
+    CliError,
+    follow::{AlternateFormat, FollowOptions, data, write_for_vault},
     output::Format,
 };
 use clap::Args;
@@ -26,13 +26,13 @@ pub struct Follow {
     api: Option<String>,
     /// Use another output format. vault: two JSON lines per entry, a request and a response
     #[arg(long, value_enum, conflicts_with = "webhook")]
-    format: Option<OtherFormat>,
+    format: Option<AlternateFormat>,
     #[command(flatten)]
-    following: Following,
+    following: FollowOptions,
 }
 
 impl Follow {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let request = StreamRequest {
             principal: self.filter.principal,
             action: self.filter.action,
@@ -45,7 +45,7 @@ impl Follow {
             ..self.following.request()?
         };
         let follower = self.following.connection.client()?.follow_audit(request);
-        if let Some(OtherFormat::Vault) = self.format {
+        if let Some(AlternateFormat::Vault) = self.format {
             let write = async |received: &Received| write_for_vault(received);
             return self.following.for_each_event(follower, write).await;
         }

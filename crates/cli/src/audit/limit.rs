@@ -1,8 +1,8 @@
 //! `conclave audit limit`: shows and sets audit log retention.
 
-use crate::{Failure, connection::Connection, input::Confirmation, output::Format};
+use crate::{CliError, connection::Connection, input::Confirmation, output::Format};
 use clap::Args;
-use conclave_audit_retention::AtAuditLimit;
+use conclave_audit_retention::AuditLimitAction;
 use conclave_proto::messages::AuditLimit;
 
 /// Show or set the audit log's size limit and retention
@@ -17,7 +17,7 @@ pub struct Limit {
     /// refuse-disclosures: reject secret reads. prune-archived: delete only archived entries, and reject
     /// secret reads if that frees too little
     #[arg(long, value_name = "WHAT")]
-    at_limit: Option<AtAuditLimit>,
+    at_limit: Option<AuditLimitAction>,
     /// Prune entries after this many days, regardless of size; 0 means no age limit
     #[arg(long, value_name = "N")]
     keep_days: Option<u32>,
@@ -28,7 +28,7 @@ pub struct Limit {
 }
 
 impl Limit {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let client = self.connection.client()?;
         let request = AuditLimit {
             limit_bytes: self.bytes,

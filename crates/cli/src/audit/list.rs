@@ -2,7 +2,7 @@
 
 use super::{filter::Filter, pages::Pages, time::Period};
 use crate::{
-    Failure,
+    CliError,
     connection::Connection,
     output::{Format, table, write_line},
 };
@@ -40,7 +40,7 @@ pub struct List {
 }
 
 impl List {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let request = AuditListRequest {
             since_ms: self.period.since_ms(),
             until_ms: self.period.until_ms(),
@@ -73,7 +73,9 @@ impl List {
             }
             is_first = false;
         }
-        let Some(next) = pages.rest() else { return Ok(()) };
+        let Some(next) = pages.remaining_cursor() else {
+            return Ok(());
+        };
         if format == Format::Text {
             eprintln!("There are more entries: use --limit 0 to show all, or --cursor {next} to continue.");
         }
@@ -96,7 +98,7 @@ pub(super) const HEADINGS: [&str; 9] = [
 pub(super) fn row(record: &AuditEntry) -> [String; 9] {
     let known = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
     [
-        conclave_audit::written(record.time_ms),
+        conclave_audit::format_time_ms(record.time_ms),
         known(&record.principal),
         match (&record.device, &record.remote) {
             (Some(device), Some(remote)) => format!("{remote} ({device})"),

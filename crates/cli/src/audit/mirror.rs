@@ -1,7 +1,7 @@
 //! `conclave audit mirror`: copies the audit log's Merkle tree to a directory, for verifiers without access
 //! to the cluster.
 
-use crate::{Failure, connection::Connection, output::Format};
+use crate::{CliError, connection::Connection, output::Format};
 use clap::Args;
 use conclave_audit as audit;
 use std::path::PathBuf;
@@ -22,9 +22,9 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let client = self.connection.client()?;
-        let fetch = async |path: String| Ok::<_, Failure>(client.audit_log(&path).await?);
+        let fetch = async |path: String| Ok::<_, CliError>(client.audit_log(&path).await?);
         let mirrored = audit::Mirror::new(self.folder.clone())
             .update(&self.key, fetch)
             .await?;

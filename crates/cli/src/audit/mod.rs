@@ -28,7 +28,7 @@ mod pages;
 pub mod time;
 mod verify;
 
-use super::{Failure, output::Format};
+use super::{CliError, output::Format};
 use clap::{Args, Subcommand};
 
 /// The maximum size of a checkpoint file.
@@ -56,7 +56,7 @@ enum Action {
 }
 
 impl Audit {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         match self.action {
             Action::List(list) => list.run(format).await,
             Action::Follow(follow) => follow.run(format).await,

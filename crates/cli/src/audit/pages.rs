@@ -12,7 +12,7 @@ pub(super) struct Pages {
 }
 
 /// The server's maximum page size.
-const PAGE_RECORDS: usize = 1_000;
+const PAGE_ENTRIES: usize = 1_000;
 
 impl Pages {
     /// Starts a query for at most `limit` entries; 0 means all.
@@ -30,7 +30,7 @@ impl Pages {
         if self.is_over {
             return Ok(None);
         }
-        self.request.limit = Some(self.left.min(PAGE_RECORDS));
+        self.request.limit = Some(self.left.min(PAGE_ENTRIES));
         let page = self.client.audit_list(&self.request).await?;
         self.left = self.left.saturating_sub(page.records.len());
         self.request.cursor = page.next;
@@ -39,7 +39,7 @@ impl Pages {
     }
 
     /// The cursor for the entries beyond the limit, if there are any.
-    pub fn rest(self) -> Option<String> {
+    pub fn remaining_cursor(self) -> Option<String> {
         self.request.cursor
     }
 }

@@ -19,16 +19,16 @@ pub struct Period {
 impl Period {
     /// The start, in Unix milliseconds.
     pub fn since_ms(&self) -> Option<u64> {
-        self.since.map(milliseconds)
+        self.since.map(to_unix_ms)
     }
 
     /// The exclusive end, in Unix milliseconds.
     pub fn until_ms(&self) -> Option<u64> {
-        self.until.map(milliseconds)
+        self.until.map(to_unix_ms)
     }
 }
 
-fn milliseconds(time: Timestamp) -> u64 {
+fn to_unix_ms(time: Timestamp) -> u64 {
     u64::try_from(time.as_millisecond()).unwrap_or(0)
 }
 

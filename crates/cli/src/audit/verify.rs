@@ -1,10 +1,11 @@
 //! `conclave audit verify`: checks offline that an export or archive is authentic and complete.
 
 use super::NOTE_BYTES_MAX;
-use crate::{Failure, output::Format};
+use crate::{CliError, output::Format};
 use clap::Args;
 use conclave_audit::{
-    Archive, Checkpoint, Fault, Mirror, Report, no_later_one, root_by_records, verify_bundles, written,
+    Archive, Checkpoint, Fault, Mirror, Report, continuation_fault, format_time_ms, root_from_bundles,
+    verify_bundles,
 };
 use conclave_files::text;
 use serde::Serialize;
@@ -60,12 +61,12 @@ struct VerificationSummary {
 }
 
 impl Verify {
-    pub fn run(self, format: Format) -> Result<(), Failure> {
+    pub fn run(self, format: Format) -> Result<(), CliError> {
         let previous = match &self.previous {
             Some(path) => {
-                let named = |error: &dyn Display| Failure::Invalid(format!("{}: {error}", path.display()));
+                let named = |error: &dyn Display| CliError::Invalid(format!("{}: {error}", path.display()));
                 let note =
-                    text::read(path, NOTE_BYTES_MAX).map_err(|fault| Failure::Invalid(fault.to_string()))?;
+                    text::read(path, NOTE_BYTES_MAX).map_err(|fault| CliError::Invalid(fault.to_string()))?;
                 Some(Checkpoint::open(&note, &self.key).map_err(|error| named(&error))?)
             }
             None => None,
@@ -81,17 +82,17 @@ impl Verify {
         }
         match faults {
             0 => Ok(()),
-            1 => Err(Failure::Invalid(
+            1 => Err(CliError::Invalid(
                 "verification failed: the bundle has a fault".to_owned(),
             )),
-            faults => Err(Failure::Invalid(format!(
+            faults => Err(CliError::Invalid(format!(
                 "verification failed: the bundle has {faults} faults"
             ))),
         }
     }
 
     /// Prints the result for one bundle, and returns the number of problems.
-    fn show(&self, mut report: Report, format: Format) -> Result<usize, Failure> {
+    fn show(&self, mut report: Report, format: Format) -> Result<usize, CliError> {
         if let Some(folder) = &self.mirror {
             let roots = &report.checkpoint.roots;
             if Mirror::new(folder.clone()).root(roots.size, &self.key)? != roots.tree {
@@ -116,13 +117,13 @@ impl Verify {
         Ok(verified.faults.len())
     }
 
-    fn verify_file(&self, file: &Path, previous: Option<&Checkpoint>) -> Result<Vec<Report>, Failure> {
+    fn verify_file(&self, file: &Path, previous: Option<&Checkpoint>) -> Result<Vec<Report>, CliError> {
         let reports = verify_bundles(file, &self.key, previous, self.allow_pruned);
-        reports.map_err(|error| Failure::Invalid(format!("{}: {error}", file.display())))
+        reports.map_err(|error| CliError::Invalid(format!("{}: {error}", file.display())))
     }
 
     /// Verifies each bundle in the directory, and that each extends the previous one.
-    fn verify_archive(&self, previous: Option<&Checkpoint>) -> Result<Report, Failure> {
+    fn verify_archive(&self, previous: Option<&Checkpoint>) -> Result<Report, CliError> {
         let bundles = Archive::new(self.bundle.clone(), false).bundles()?;
         let mut together: Option<Report> = None;
         for bundle in &bundles {
@@ -133,7 +134,7 @@ impl Verify {
                 .filter(|part| part.leaves.is_some() && reports.is_empty());
             let Some(report) = part else {
                 let what = "this bundle is not part of an archive; verify it separately";
-                return Err(Failure::Invalid(format!("{}: {what}", bundle.display())));
+                return Err(CliError::Invalid(format!("{}: {what}", bundle.display())));
             };
             together = Some(match together {
                 Some(before) => before.followed_by(report),
@@ -141,7 +142,7 @@ impl Verify {
             });
         }
         let mut report =
-            together.ok_or_else(|| Failure::Invalid("the directory contains no audit bundle".to_owned()))?;
+            together.ok_or_else(|| CliError::Invalid("the directory contains no audit bundle".to_owned()))?;
         let Range { start, end } = report.leaves.clone().unwrap_or_default();
         let size = report.checkpoint.roots.size;
         if end < size {
@@ -156,7 +157,7 @@ impl Verify {
             }
         }
         if let Some(previous) = previous {
-            let fault = broken_continuation(&bundles, &report.checkpoint, previous)?;
+            let fault = find_continuity_problem(&bundles, &report.checkpoint, previous)?;
             report.faults.extend(fault);
         }
         Ok(report)
@@ -164,16 +165,16 @@ impl Verify {
 }
 
 /// Returns the problem if an archive does not extend an earlier checkpoint.
-fn broken_continuation(
+fn find_continuity_problem(
     bundles: &[PathBuf],
     now: &Checkpoint,
     previous: &Checkpoint,
-) -> Result<Option<Fault>, Failure> {
-    if let Some(fault) = no_later_one(now, previous) {
+) -> Result<Option<Fault>, CliError> {
+    if let Some(fault) = continuation_fault(now, previous) {
         return Ok(Some(fault));
     }
-    let root = root_by_records(bundles, previous.roots.size);
-    let root = root.map_err(|error| Failure::Invalid(error.to_string()))?;
+    let root = root_from_bundles(bundles, previous.roots.size);
+    let root = root.map_err(|error| CliError::Invalid(error.to_string()))?;
     Ok(match root {
         Some(root) if root == previous.roots.tree => None,
         Some(_) => Some(Fault::NotContinued),
@@ -188,10 +189,10 @@ fn describe(report: &Report) -> String {
         let secret = report.secret.as_ref().map(|secret| format!(" about {secret}"));
         let since = report
             .since_ms
-            .map(|time_ms| format!(" from {}", written(time_ms)));
+            .map(|time_ms| format!(" from {}", format_time_ms(time_ms)));
         let until = report
             .until_ms
-            .map(|time_ms| format!(" before {}", written(time_ms)));
+            .map(|time_ms| format!(" before {}", format_time_ms(time_ms)));
         let leaves = report.leaves.as_ref();
         let leaves = leaves.map(|leaves| format!(" from number {} to {}", leaves.start, leaves.end - 1));
         let about: String = [secret, since, until, leaves].into_iter().flatten().collect();
@@ -199,7 +200,11 @@ fn describe(report: &Report) -> String {
         lines.push(format!("{all}records{about}: {records}, each as it was recorded"));
     }
     lines.extend(report.allowed.iter().map(|allowed| format!("({allowed})")));
-    let (size, time, origin) = (roots.size, written(roots.time_ms), &report.checkpoint.origin);
+    let (size, time, origin) = (
+        roots.size,
+        format_time_ms(roots.time_ms),
+        &report.checkpoint.origin,
+    );
     lines.push(format!("checkpoint: {size} records on {time}, {origin}"));
     lines.join("\n")
 }

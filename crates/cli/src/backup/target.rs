@@ -1,6 +1,6 @@
 //! Protects what is already at the path that a backup is written to.
 
-use super::super::{Failure, backup_file};
+use super::super::{CliError, backup_file};
 use conclave_cluster::backup::{self, Header};
 use std::{
     fs,
@@ -25,9 +25,9 @@ pub enum ReplacedFile {
 }
 
 /// Rejects `conclave backup list` and the like, unless such a file exists.
-pub fn check_name(file: &Path) -> Result<(), Failure> {
+pub fn check_name(file: &Path) -> Result<(), CliError> {
     match file.to_str() {
-        Some(word) if SUBCOMMAND_WORDS.contains(&word) && !file.exists() => Err(Failure::Usage(format!(
+        Some(word) if SUBCOMMAND_WORDS.contains(&word) && !file.exists() => Err(CliError::Usage(format!(
             "`conclave backup` has no subcommand {word:?}. Use `conclave backup FILE`, `conclave backup verify FILE` or \
              `conclave restore FILE`. To write a backup to a file of this name, write ./{word}"
         ))),
@@ -68,5 +68,5 @@ fn header_of(file: &Path) -> Option<Header> {
     let mut start = Vec::new();
     let mut source = backup_file::open(file).ok()?.take(HEADER_BYTES_MAX);
     source.read_to_end(&mut start).ok()?;
-    backup::begins_as(&start)
+    backup::parse_header(&start)
 }

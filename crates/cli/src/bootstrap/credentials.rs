@@ -1,12 +1,12 @@
 //! Selects and counts the credentials that survive `restore` and `cluster recover` (rule 16).
 
 use super::{
-    super::{Failure, output::table},
+    super::{CliError, output::table},
     lease_kinds::{LeaseKind, LeaseKinds, kind_of_api_key},
     seal_key::{SealCheck, read_unseal_keys},
 };
 use clap::Args;
-use conclave_cluster::{founding::LeaseSelection, model::LeaseRecord, state::StateView};
+use conclave_cluster::{disaster_recovery::LeaseSelection, model::LeaseRecord, state::StateView};
 use conclave_seal::Share;
 use serde_json::{Value, json};
 use std::{
@@ -31,7 +31,7 @@ pub struct CredentialOptions {
 
 /// Which credentials survive. Single-use and counted credentials and pending logins never do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Survivors {
+pub enum CredentialRetention {
     None,
     WithoutExpiry,
     WithOrWithoutExpiry,
@@ -49,20 +49,20 @@ struct Count {
 
 impl CredentialOptions {
     /// `default`, unless everything is to be revoked.
-    pub fn survivors(&self, default: Survivors) -> Survivors {
+    pub fn retention(&self, default: CredentialRetention) -> CredentialRetention {
         if self.revoke_credentials {
-            Survivors::None
+            CredentialRetention::None
         } else {
             default
         }
     }
 
-    pub fn unseal_keys(&self) -> Result<Option<Vec<Share>>, Failure> {
+    pub fn unseal_keys(&self) -> Result<Option<Vec<Share>>, CliError> {
         self.unseal_keys.as_deref().map(read_unseal_keys).transpose()
     }
 }
 
-impl Survivors {
+impl CredentialRetention {
     /// Selects the leases of a state that survive, and counts the credentials among them.
     ///
     /// # Errors
@@ -71,22 +71,22 @@ impl Survivors {
         self,
         view: &StateView,
         seal: &SealCheck,
-    ) -> Result<(LeaseSelection, CredentialCounts), Failure> {
+    ) -> Result<(LeaseSelection, CredentialCounts), CliError> {
         if let (Self::None, Some(problem)) = (self, seal.problem()) {
-            return Err(Failure::Usage(format!(
+            return Err(CliError::Usage(format!(
                 "--revoke-credentials needs seal key {} to tell credentials from internal leases, but {problem}; \
                  nothing was changed",
-                seal.needed()
+                seal.required_key_description()
             )));
         }
         let kinds = Rc::new(LeaseKinds::read(view, seal.keyring())?);
         let selection = LeaseSelection::new({
             let kinds = Rc::clone(&kinds);
-            move |lease| self.keeps(kinds.of(lease), lease)
+            move |lease| self.retains(kinds.classify(lease), lease)
         });
         let mut counts = CredentialCounts::default();
         selection.preview(view, now_ms(), |id, lease, survives| {
-            let kind = match (kinds.of(lease), seal.keyring()) {
+            let kind = match (kinds.classify(lease), seal.keyring()) {
                 (LeaseKind::Internal, _) => return Ok(()),
                 (LeaseKind::ApiKey, Some(keyring)) => kind_of_api_key(view, keyring, id)?,
                 (kind, _) => kind,
@@ -99,7 +99,7 @@ impl Survivors {
         Ok((selection, counts))
     }
 
-    fn keeps(self, kind: LeaseKind, lease: &LeaseRecord) -> bool {
+    fn retains(self, kind: LeaseKind, lease: &LeaseRecord) -> bool {
         match (self, kind) {
             (_, LeaseKind::PendingLogin) => false,
             (Self::WithOrWithoutExpiry, _) => true,

@@ -10,7 +10,7 @@ use conclave_cluster::{
 };
 use conclave_seal::Keyring;
 use conclave_service::{
-    leases::{AccessToken, Allowed, Anchor, ApiKey, Kept, Reminder, Token},
+    leases::{AccessToken, Anchor, ApiKey, ExpiredKeyMarker, KeyPermissions, LeaseContent, Token},
     mounts::stored_namespaces,
 };
 use serde::{
@@ -25,10 +25,10 @@ use std::{
 /// The lifetime of a pending OIDC login, which identifies one where there is no keyring.
 const PENDING_LOGIN_MS: u64 = 10 * 60 * 1000;
 
-/// The `Kept::KIND` of cubbyhole entries, whose store depends on their token instead of a namespace.
+/// The `LeaseContent::KIND` of cubbyhole entries, whose store depends on their token instead of a namespace.
 const CUBBYHOLE_ENTRY: &str = "cubbyhole entry";
 
-/// The `Kept::KIND` of each lease that has one store per namespace. These strings are stored, so they never change.
+/// The `LeaseContent::KIND` of each lease that has one store per namespace. These strings are stored, so they never change.
 const KINDS: [(&str, LeaseKind); 13] = [
     (Token::KIND, LeaseKind::VaultToken),
     ("wrapped answer", LeaseKind::WrappingToken),
@@ -37,7 +37,7 @@ const KINDS: [(&str, LeaseKind); 13] = [
     (AccessToken::KIND, LeaseKind::OauthToken),
     ("life of device", LeaseKind::EphemeralDevice),
     (Anchor::KIND, LeaseKind::Internal),
-    (Reminder::KIND, LeaseKind::Internal),
+    (ExpiredKeyMarker::KIND, LeaseKind::Internal),
     ("trace of API key", LeaseKind::Internal),
     ("name of device", LeaseKind::Internal),
     ("certificate of device", LeaseKind::Internal),
@@ -98,7 +98,7 @@ impl LeaseKind {
 }
 
 /// The kind of each store. `None` without the keyring.
-pub struct LeaseKinds(Option<HashMap<model::Token, LeaseKind>>);
+pub struct LeaseKinds(Option<HashMap<model::NameHmac, LeaseKind>>);
 
 impl LeaseKinds {
     pub fn read(view: &StateView, keyring: Option<&Keyring>) -> io::Result<Self> {
@@ -124,7 +124,7 @@ impl LeaseKinds {
         }
     }
 
-    pub fn of(&self, lease: &LeaseRecord) -> LeaseKind {
+    pub fn classify(&self, lease: &LeaseRecord) -> LeaseKind {
         if let Some(stores) = &self.0 {
             return stores
                 .get(&lease.store)
@@ -171,7 +171,7 @@ fn content_of<T: DeserializeOwned>(keyring: &Keyring, lease: &LeaseView) -> Opti
         content: T,
     }
     let json = keyring
-        .open_lease(lease.lease.0, lease.store, &lease.content)
+        .decrypt_lease(lease.lease.0, lease.store, &lease.content)
         .ok()?;
     let stored: StoredLease<T> = serde_json::from_slice(&json).ok()?;
     Some(stored.content)
@@ -183,10 +183,10 @@ pub fn kind_of_api_key(view: &StateView, keyring: &Keyring, id: LeaseId) -> io::
         .lease(id, 0)?
         .and_then(|lease| content_of::<ApiKey>(keyring, &lease));
     Ok(match key.map(|key| key.allows) {
-        Some(Allowed::Project(_)) => LeaseKind::ScalewayKey,
-        Some(Allowed::Tailnet(_)) => LeaseKind::TailscaleApiKey,
-        Some(Allowed::Machines(_)) => LeaseKind::TailscaleAuthKey,
-        Some(Allowed::Client(_)) => LeaseKind::OauthClient,
+        Some(KeyPermissions::Project(_)) => LeaseKind::ScalewayKey,
+        Some(KeyPermissions::Tailnet(_)) => LeaseKind::TailscaleApiKey,
+        Some(KeyPermissions::Machines(_)) => LeaseKind::TailscaleAuthKey,
+        Some(KeyPermissions::Client(_)) => LeaseKind::OauthClient,
         None => LeaseKind::ApiKey,
     })
 }
@@ -230,9 +230,9 @@ mod tests {
     #[test]
     fn without_the_keyring_leases_are_classified_by_expiry_and_uses() {
         let kind = |ends_ms, last_ms, uses_left| {
-            LeaseKinds(None).of(&LeaseRecord {
-                store: model::Token::NONE,
-                handle: model::Token::NONE,
+            LeaseKinds(None).classify(&LeaseRecord {
+                store: model::NameHmac::NONE,
+                handle: model::NameHmac::NONE,
                 parent: None,
                 depth: 0,
                 made_ms: 5,

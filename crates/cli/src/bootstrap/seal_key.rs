@@ -1,10 +1,10 @@
 //! Compares the configured seal with the one that a restored or recovered state needs, and decrypts its
 //! keyring if possible.
 
-use super::super::{Failure, output::Format};
+use super::super::{CliError, output::Format};
 use conclave_cluster::state::StateView;
 use conclave_config::Config;
-use conclave_seal::{KeyFile, Keyring, LockedKeyring, SealProvider, Share, describe_seal_key};
+use conclave_seal::{EncryptedKeyring, KeyFile, Keyring, SealProvider, Share, describe_seal_key};
 use std::{
     fs::File,
     io::Read,
@@ -37,7 +37,7 @@ pub enum KeyringAccess {
 }
 
 impl ConfiguredSeal {
-    pub fn of(config: &Config) -> Self {
+    pub fn from_config(config: &Config) -> Self {
         Self {
             key_file: config.seal.key_file.clone(),
             is_shamir: config.seal.shares,
@@ -48,8 +48,8 @@ impl ConfiguredSeal {
     ///
     /// # Errors
     /// The state cannot be read, or the shares do not open it.
-    pub fn check(&self, view: &StateView, shares: Option<Vec<Share>>) -> Result<SealCheck, Failure> {
-        let Some(locked) = LockedKeyring::read(view)? else {
+    pub fn check(&self, view: &StateView, shares: Option<Vec<Share>>) -> Result<SealCheck, CliError> {
+        let Some(locked) = EncryptedKeyring::read(view)? else {
             return Ok(SealCheck {
                 seal_key_id: None,
                 access: KeyringAccess::Unavailable("the cluster has no keyring".to_owned()),
@@ -63,9 +63,9 @@ impl ConfiguredSeal {
                 wrong(&format!("with the key file {}", path.display()))
             }
             (_, _, Some(shares)) => {
-                let opened = locked.open_with_shares(shares);
+                let opened = locked.decrypt_with_shares(shares);
                 let opened =
-                    opened.map_err(|reason| Failure::Invalid(format!("{reason}; nothing was changed")));
+                    opened.map_err(|reason| CliError::Invalid(format!("{reason}; nothing was changed")));
                 KeyringAccess::Open(Box::new(opened?))
             }
             (true, _, None) => KeyringAccess::Unavailable("no --unseal-keys were given".to_owned()),
@@ -75,7 +75,7 @@ impl ConfiguredSeal {
                 Ok(key) if key.id() != locked.seal_key_id() => {
                     wrong(&format!("with seal key {} ({})", key.id(), path.display()))
                 }
-                Ok(key) => match locked.open_with_file(&key) {
+                Ok(key) => match locked.decrypt_with_file(&key) {
                     Ok(keyring) => KeyringAccess::Open(Box::new(keyring)),
                     Err(reason) => KeyringAccess::Unavailable(reason),
                 },
@@ -90,7 +90,7 @@ impl ConfiguredSeal {
 
 impl SealCheck {
     /// The seal key that the state needs, for messages.
-    pub fn needed(&self) -> String {
+    pub fn required_key_description(&self) -> String {
         let id = self.seal_key_id.as_deref();
         id.map_or_else(|| "none".to_owned(), describe_seal_key)
     }
@@ -113,17 +113,17 @@ impl SealCheck {
     /// Warns on standard error if the seal key could not be verified.
     pub fn warn(&self, format: Format) {
         if let (Some(problem), Some(_), Format::Text) = (self.problem(), &self.seal_key_id, format) {
-            format.say(&format!(
+            format.print_stderr(&format!(
                 "Warning: the seal key was not verified: {problem}. The node stays sealed until it has seal key {}.",
-                self.needed()
+                self.required_key_description()
             ));
         }
     }
 }
 
 /// Reads unseal keys, one per line, in hexadecimal or base64.
-pub fn read_unseal_keys(path: &Path) -> Result<Vec<Share>, Failure> {
-    let invalid = |reason: String| Failure::Invalid(format!("{}: {reason}", path.display()));
+pub fn read_unseal_keys(path: &Path) -> Result<Vec<Share>, CliError> {
+    let invalid = |reason: String| CliError::Invalid(format!("{}: {reason}", path.display()));
     // Allocated once, so that no copy is left unwiped.
     let mut text = Zeroizing::new(String::with_capacity(2 * UNSEAL_KEYS_BYTES_MAX));
     let limit = UNSEAL_KEYS_BYTES_MAX as u64 + 1;

@@ -4,7 +4,7 @@
 //! stored yet. It is therefore overwritten in place, always with the same length. After a power failure the
 //! number may be an older one.
 
-use crate::Failure;
+use crate::CliError;
 use std::{
     fs::{self, File},
     io::{self, Read},
@@ -22,15 +22,15 @@ pub struct CursorFile {
 }
 
 /// The length of the largest `u64` and a newline.
-const LENGTH: usize = 21;
+const LENGTH_BYTES: usize = 21;
 
 impl CursorFile {
     /// Opens the file, or creates an empty one.
-    pub fn open(path: &Path) -> Result<Self, Failure> {
+    pub fn open(path: &Path) -> Result<Self, CliError> {
         // Reading a pipe would block, and a device stores nothing.
         if path == Path::new("-") || fs::metadata(path).is_ok_and(|there| !there.is_file()) {
             let reason = "not a regular file, which --state requires";
-            return Err(Failure::Invalid(format!("{}: {reason}", path.display())));
+            return Err(CliError::Invalid(format!("{}: {reason}", path.display())));
         }
         let file = File::options()
             .read(true)
@@ -38,16 +38,16 @@ impl CursorFile {
             .create(true)
             .truncate(false)
             .open(path)
-            .map_err(|error| of_file(path, &error))?;
+            .map_err(|error| file_error(path, &error))?;
         let mut text = String::new();
         (&file)
-            .take(2 * LENGTH as u64)
+            .take(2 * LENGTH_BYTES as u64)
             .read_to_string(&mut text)
-            .map_err(|error| of_file(path, &error))?;
+            .map_err(|error| file_error(path, &error))?;
         let after = match text.trim() {
             "" => None,
             number => Some(number.parse().map_err(|_| {
-                Failure::Invalid(format!(
+                CliError::Invalid(format!(
                     "{}: not a --state file: it does not contain an event ID",
                     path.display()
                 ))
@@ -57,30 +57,30 @@ impl CursorFile {
             path: path.to_owned(),
             file,
             after,
-            has_length: text.len() >= LENGTH,
+            has_length: text.len() >= LENGTH_BYTES,
         })
     }
 
     /// The ID of the last delivered event, if any.
-    pub fn after(&self) -> Option<u64> {
+    pub fn last_event_id(&self) -> Option<u64> {
         self.after
     }
 
     /// Stores the ID of a delivered event.
-    pub fn move_to(&mut self, after: u64) -> Result<(), Failure> {
-        let text = format!("{after:<width$}\n", width = LENGTH - 1);
+    pub fn store(&mut self, after: u64) -> Result<(), CliError> {
+        let text = format!("{after:<width$}\n", width = LENGTH_BYTES - 1);
         let mut written = self.file.write_all_at(text.as_bytes(), 0);
         if !self.has_length {
             written = written.and_then(|()| self.file.sync_all());
         }
-        written.map_err(|error| of_file(&self.path, &error))?;
+        written.map_err(|error| file_error(&self.path, &error))?;
         (self.after, self.has_length) = (Some(after), true);
         Ok(())
     }
 }
 
-fn of_file(path: &Path, error: &io::Error) -> Failure {
-    Failure::Other(format!("{}: {error}", path.display()))
+fn file_error(path: &Path, error: &io::Error) -> CliError {
+    CliError::Other(format!("{}: {error}", path.display()))
 }
 
 #[cfg(test)]
@@ -91,28 +91,28 @@ mod tests {
     fn cursor_is_stored_and_garbage_is_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("state");
-        let kept = || CursorFile::open(&path).map(|place| place.after());
+        let kept = || CursorFile::open(&path).map(|place| place.last_event_id());
         assert_eq!(kept().unwrap(), None);
         let mut place = CursorFile::open(&path).unwrap();
         for number in [u64::MAX, 7] {
-            place.move_to(number).unwrap();
+            place.store(number).unwrap();
             assert_eq!(kept().unwrap(), Some(number));
         }
         // A manually written file has no padding.
         fs::write(&path, "41\n").unwrap();
         let mut place = CursorFile::open(&path).unwrap();
-        assert_eq!(place.after(), Some(41));
-        place.move_to(42).unwrap();
+        assert_eq!(place.last_event_id(), Some(41));
+        place.store(42).unwrap();
         assert_eq!(kept().unwrap(), Some(42));
         fs::write(&path, "x").unwrap();
-        assert!(matches!(kept(), Err(Failure::Invalid(_))));
+        assert!(matches!(kept(), Err(CliError::Invalid(_))));
     }
 
     #[test]
     fn cursor_requires_a_regular_file() {
         for path in ["/dev/null", "/tmp", "-"] {
             let refused = CursorFile::open(Path::new(path)).map(|_| ());
-            assert!(matches!(refused, Err(Failure::Invalid(_))), "{path}");
+            assert!(matches!(refused, Err(CliError::Invalid(_))), "{path}");
         }
     }
 }

@@ -13,10 +13,10 @@ mod cursor_file;
 mod vault;
 mod webhook;
 
-pub use vault::{OtherFormat, write as write_for_vault};
+pub use vault::{AlternateFormat, write as write_for_vault};
 
 use super::{
-    Failure,
+    CliError,
     audit::time::Period,
     connection::Connection,
     output::{Columns, Format, cells},
@@ -30,7 +30,7 @@ use webhook::WebhookOptions;
 
 /// Where a stream starts, where its position is stored, and where its events go.
 #[derive(Args, Debug)]
-pub struct Following {
+pub struct FollowOptions {
     /// Store the stream position in this file, and resume from it next time. Delivery is at least once: if
     /// the command is killed, the last event may be repeated with the same ID
     #[arg(long, value_name = "FILE")]
@@ -49,11 +49,11 @@ pub struct Following {
     pub connection: Connection,
 }
 
-impl Following {
+impl FollowOptions {
     /// Builds the stream request. A stored position overrides `--after` and `--since`.
-    pub fn request(&self) -> Result<StreamRequest, Failure> {
+    pub fn request(&self) -> Result<StreamRequest, CliError> {
         let place = self.state.as_deref().map(CursorFile::open).transpose()?;
-        let kept = place.and_then(|place| place.after());
+        let kept = place.and_then(|place| place.last_event_id());
         Ok(StreamRequest {
             after: kept.or(self.after),
             since_ms: self.period.since_ms().filter(|_| kept.is_none()),
@@ -69,8 +69,8 @@ impl Following {
         follower: Follower,
         format: Format,
         headings: [&str; COLUMNS],
-        row: impl Fn(&Received) -> Result<[String; COLUMNS], Failure>,
-    ) -> Result<(), Failure> {
+        row: impl Fn(&Received) -> Result<[String; COLUMNS], CliError>,
+    ) -> Result<(), CliError> {
         if let Some(webhook) = self.webhook.open(self.connection.timeout())? {
             let deliver = async |received: &Received| webhook.deliver(received).await.map(|()| true);
             return self.for_each_event(follower, deliver).await;
@@ -89,8 +89,8 @@ impl Following {
     pub async fn for_each_event(
         &self,
         mut follower: Follower,
-        mut take: impl AsyncFnMut(&Received) -> Result<bool, Failure>,
-    ) -> Result<(), Failure> {
+        mut take: impl AsyncFnMut(&Received) -> Result<bool, CliError>,
+    ) -> Result<(), CliError> {
         let mut place = self.state.as_deref().map(CursorFile::open).transpose()?;
         while let Some(followed) = follower.next().await? {
             if let Some(received) = &followed.event
@@ -99,7 +99,7 @@ impl Following {
                 return Ok(());
             }
             if let Some(place) = &mut place {
-                place.move_to(followed.after)?;
+                place.store(followed.after)?;
             }
         }
         Ok(())
@@ -111,8 +111,8 @@ fn print<const COLUMNS: usize>(
     received: &Received,
     format: Format,
     columns: &mut Columns<COLUMNS>,
-    row: impl Fn(&Received) -> Result<[String; COLUMNS], Failure>,
-) -> Result<bool, Failure> {
+    row: impl Fn(&Received) -> Result<[String; COLUMNS], CliError>,
+) -> Result<bool, CliError> {
     match format {
         Format::Json => format.write_line(&received.json),
         Format::Text if received.event.kind == PrunedEvent::KIND => report_pruned(received).map(|()| true),
@@ -121,14 +121,14 @@ fn print<const COLUMNS: usize>(
 }
 
 /// Reports a range of pruned events on standard error.
-fn report_pruned(received: &Received) -> Result<(), Failure> {
+fn report_pruned(received: &Received) -> Result<(), CliError> {
     let PrunedEvent { first, last } = data(received)?;
     eprintln!("Events {first} to {last} are missing because they were pruned.");
     Ok(())
 }
 
 /// Deserializes an event's `data` field.
-pub fn data<T: serde::de::DeserializeOwned>(received: &Received) -> Result<T, Failure> {
+pub fn data<T: serde::de::DeserializeOwned>(received: &Received) -> Result<T, CliError> {
     let data = serde_json::from_value(received.event.data.clone());
-    data.map_err(|error| Failure::Other(format!("cannot parse an event: {error}")))
+    data.map_err(|error| CliError::Other(format!("cannot parse an event: {error}")))
 }

@@ -1,7 +1,7 @@
 //! Prints audit entries in the format of Vault's audit devices: one JSON object per line, and nothing else.
 
 use super::report_pruned;
-use crate::{Failure, output::Format};
+use crate::{CliError, output::Format};
 use conclave_client::Received;
 use conclave_proto::events::PrunedEvent;
 use serde::Deserialize;
@@ -9,12 +9,12 @@ use serde_json::value::RawValue;
 
 /// An output format other than a table or CloudEvents.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
-pub enum OtherFormat {
+pub enum AlternateFormat {
     /// The format of Vault's audit devices
     Vault,
 }
 
-impl OtherFormat {
+impl AlternateFormat {
     /// The format's name in a stream request.
     pub fn name(self) -> &'static str {
         match self {
@@ -31,12 +31,12 @@ struct Event<'e> {
 }
 
 /// Prints an event's lines. Returns false if standard output is closed.
-pub fn write(received: &Received) -> Result<bool, Failure> {
+pub fn write(received: &Received) -> Result<bool, CliError> {
     if received.event.kind == PrunedEvent::KIND {
         return report_pruned(received).map(|()| true);
     }
     let event: Event<'_> = serde_json::from_str(&received.json)
-        .map_err(|error| Failure::Other(format!("cannot parse an event: {error}")))?;
+        .map_err(|error| CliError::Other(format!("cannot parse an event: {error}")))?;
     for line in event.data {
         if !Format::Json.write_line(line.get())? {
             return Ok(false);

@@ -4,7 +4,7 @@
 //! Invariant: an event is retried under its own unique ID until it is accepted, and no other event is posted
 //! in between.
 
-use crate::{Failure, output::say};
+use crate::{CliError, output::print_stderr};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::Args;
 use conclave_backoff::Backoff;
@@ -51,24 +51,24 @@ pub struct Webhook {
 struct Secret(Zeroizing<Vec<u8>>);
 
 /// The first retry delay. It doubles with each retry.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// The longest `Retry-After` that is honored.
-const LONGEST_RETRY_AFTER: Duration = Duration::from_secs(60 * 60);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(60 * 60);
 
 impl WebhookOptions {
     /// Creates the webhook client, if a URL is given. `timeout` applies to each attempt.
-    pub fn open(&self, timeout: Duration) -> Result<Option<Webhook>, Failure> {
+    pub fn open(&self, timeout: Duration) -> Result<Option<Webhook>, CliError> {
         let Some((address, secret)) = self.webhook.clone().zip(self.webhook_secret.as_deref()) else {
             return Ok(None);
         };
         let trust = ServerTrust::from_file(self.webhook_ca.as_deref());
-        let trust = trust.map_err(|fault| Failure::Invalid(fault.to_string()))?;
-        let http = outbound::to_server(&address, trust)
+        let trust = trust.map_err(|fault| CliError::Invalid(fault.to_string()))?;
+        let http = outbound::server_client_builder(&address, trust)
             .no_proxy()
             .timeout(timeout)
             .build()
-            .map_err(|error| Failure::Other(format!("webhook: {}", chain(&error))))?;
+            .map_err(|error| CliError::Other(format!("webhook: {}", chain(&error))))?;
         let secret = Secret::read(secret)?;
         Ok(Some(Webhook {
             http,
@@ -83,22 +83,22 @@ impl Webhook {
     ///
     /// # Errors
     /// The receiver responds with 410 Gone.
-    pub async fn deliver(&self, received: &Received) -> Result<(), Failure> {
+    pub async fn deliver(&self, received: &Received) -> Result<(), CliError> {
         let number = &received.event.id;
-        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         loop {
             let (reason, asked_for) = match self.post(received).await {
                 Ok(response) if response.status().is_success() => return Ok(()),
                 Ok(response) if response.status() == StatusCode::GONE => {
                     let refused = format!("the webhook rejected event {number} permanently (410 Gone)");
-                    return Err(Failure::Invalid(refused));
+                    return Err(CliError::Invalid(refused));
                 }
                 Ok(response) => (response.status().to_string(), retry_after(response.headers())),
                 Err(error) => (outbound::describe(error), None),
             };
-            let wait = jittered(backoff.pause()).max(asked_for.unwrap_or_default().min(LONGEST_RETRY_AFTER));
+            let wait = jittered(backoff.pause()).max(asked_for.unwrap_or_default().min(RETRY_AFTER_MAX));
             let seconds = wait.as_secs_f32();
-            say(&format!(
+            print_stderr(&format!(
                 "Event {number} was not accepted: {reason}. Retrying in {seconds:.1} s."
             ));
             sleep(wait).await;
@@ -123,14 +123,14 @@ impl Webhook {
 }
 
 impl Secret {
-    fn read(path: &Path) -> Result<Self, Failure> {
-        if let Some(warning) = exposed(path) {
-            say(&warning);
+    fn read(path: &Path) -> Result<Self, CliError> {
+        if let Some(warning) = file_permission_warning(path) {
+            print_stderr(&warning);
         }
         let text = text::read(path, 4096).map(Zeroizing::new);
-        let text = text.map_err(|fault| Failure::Invalid(fault.to_string()))?;
+        let text = text.map_err(|fault| CliError::Invalid(fault.to_string()))?;
         Self::parse(credential::trim(&text))
-            .ok_or_else(|| invalid(path, &"expected whsec_ followed by 24 to 64 bytes in base64"))
+            .ok_or_else(|| invalid_file(path, &"expected whsec_ followed by 24 to 64 bytes in base64"))
     }
 
     fn parse(text: &str) -> Option<Self> {
@@ -148,7 +148,7 @@ impl Secret {
 
 /// Returns a warning if every local user can access the secret's file. For compatibility, this is not an
 /// error.
-fn exposed(path: &Path) -> Option<String> {
+fn file_permission_warning(path: &Path) -> Option<String> {
     let mode = fs::metadata(path).ok()?.mode() & 0o777;
     let file = path.display();
     (mode & 0o006 != 0).then(|| {
@@ -168,8 +168,8 @@ fn parse_address(text: &str) -> Result<Url, String> {
     }
 }
 
-fn invalid(path: &Path, reason: &dyn fmt::Display) -> Failure {
-    Failure::Invalid(format!("{}: {reason}", path.display()))
+fn invalid_file(path: &Path, reason: &dyn fmt::Display) -> CliError {
+    CliError::Invalid(format!("{}: {reason}", path.display()))
 }
 
 #[cfg(test)]
@@ -201,7 +201,11 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         for (mode, is_told) in [(0o600, false), (0o640, false), (0o644, true), (0o602, true)] {
             fs::set_permissions(file.path(), fs::Permissions::from_mode(mode)).expect("a mode");
-            assert_eq!(exposed(file.path()).is_some(), is_told, "{mode:o}");
+            assert_eq!(
+                file_permission_warning(file.path()).is_some(),
+                is_told,
+                "{mode:o}"
+            );
         }
     }
 

@@ -8,7 +8,9 @@ use super::{
     report::{ImportResult, Outcome},
 };
 use conclave_client::{Client, ClientError};
-use conclave_proto::messages::{ImportSecret, ImportVersion, InBase64, SecretImported, StateThere};
+use conclave_proto::messages::{
+    Base64Value, ImportSecret, ImportVersion, SecretImported, SourceVersionState,
+};
 use conclave_types::plaintext::Plaintext;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -30,10 +32,10 @@ pub(super) struct Destination {
 
 /// After this many new secrets in a row, the next is assumed to be new too, and its values are sent before
 /// the cluster asks for them.
-const NEW_IN_A_ROW: usize = 8;
+const NEW_SECRET_STREAK: usize = 8;
 
 /// The final note of every import into a mount that an earlier import may have written to.
-pub(super) const ONLY_HERE: &str = "Secrets that lie only here were not looked at: one that was removed or renamed there since an \
+pub(super) const DESTINATION_ONLY_NOTE: &str = "Secrets that lie only here were not looked at: one that was removed or renamed there since an \
                                     earlier import can be read here until you delete it.";
 
 /// Why the copy of a secret stops early.
@@ -46,14 +48,14 @@ pub(super) enum CopyError {
 
 /// The maximum bytes of values in one request, which leaves space for the rest of the body. A larger value is
 /// sent alone.
-const PART_BYTES: usize = 1 << 20;
+const REQUEST_VALUE_BYTES_MAX: usize = 1 << 20;
 /// The most versions that the cluster creates per request. Further values would have to be read again.
-const PART_VALUES: usize = 200;
+const REQUEST_VERSIONS_MAX: usize = 200;
 
 /// The state of one secret's copy.
 struct SecretCopy<'d> {
     to: &'d Destination,
-    secret: ImportSecret<InBase64>,
+    secret: ImportSecret<Base64Value>,
     made: Vec<u32>,
     only_numbers: Vec<u32>,
     /// The versions that the cluster lacked in its last response.
@@ -87,7 +89,7 @@ impl Destination {
     /// One of the servers is unavailable.
     pub(super) async fn copy(
         &self,
-        secret: ImportSecret<InBase64>,
+        secret: ImportSecret<Base64Value>,
         read: impl AsyncFn(u32) -> Result<Plaintext, CopyError>,
     ) -> Result<ImportResult, ClientError> {
         let mut copying = SecretCopy {
@@ -130,16 +132,16 @@ impl SecretCopy<'_> {
         let mut room = None;
         // An unversioned secret can only be compared by its value.
         if let [only @ ImportVersion { version: None, .. }] = self.secret.versions.as_mut_slice() {
-            room = Some(self.to.room.enter().await);
+            room = Some(self.to.room.acquire().await);
             if self.to.is_stopped.load(Ordering::Relaxed) {
                 return Ok(Outcome::Unfinished);
             }
             let value = read(0).await?;
-            self.to.room.note(value.len());
-            only.value = Some(InBase64(value));
+            self.to.room.record_size(value.len());
+            only.value = Some(Base64Value(value));
         }
         if self.to.is_missing {
-            self.would_make(self.numbers());
+            self.record_dry_run_versions(self.version_numbers());
             return Ok(Outcome::Copied);
         }
         let mut wanted = self.predicted_versions();
@@ -147,9 +149,9 @@ impl SecretCopy<'_> {
         for _ in 0..self.secret.versions.len() + 2 {
             if !wanted.is_empty() {
                 if room.is_none() {
-                    room = Some(self.to.room.enter().await);
+                    room = Some(self.to.room.acquire().await);
                 }
-                self.take(&wanted, &read).await?;
+                self.read_values(&wanted, &read).await?;
             }
             let SecretImported {
                 made,
@@ -170,7 +172,7 @@ impl SecretCopy<'_> {
                 // In a dry run, the cluster does not remember which versions it has compared.
                 wanted.retain(|number| !self.was_sent(*number));
                 if wanted.is_empty() {
-                    self.would_make(missing);
+                    self.record_dry_run_versions(missing);
                 }
             } else {
                 wanted.extend(&missing);
@@ -192,15 +194,16 @@ impl SecretCopy<'_> {
         Err(CopyError::All(ClientError::Other(reason.to_owned())))
     }
 
-    fn numbers(&self) -> Vec<u32> {
+    fn version_numbers(&self) -> Vec<u32> {
         let versions = self.secret.versions.iter();
         versions.filter_map(|version| version.version).collect()
     }
 
     /// Records the versions that a dry run would create, and which of them would have no value.
-    fn would_make(&mut self, versions: Vec<u32>) {
+    fn record_dry_run_versions(&mut self, versions: Vec<u32>) {
         let without_value = |number: &u32| {
-            let is_hidden = |state| matches!(state, StateThere::Disabled | StateThere::Deleted);
+            let is_hidden =
+                |state| matches!(state, SourceVersionState::Disabled | SourceVersionState::Deleted);
             let mut all = self.secret.versions.iter();
             all.any(|version| version.version == Some(*number) && is_hidden(version.state))
         };
@@ -212,20 +215,20 @@ impl SecretCopy<'_> {
 
     /// The versions whose values the cluster will probably need, in the order in which it would ask for them.
     fn predicted_versions(&self) -> Vec<u32> {
-        let is_known = |version: &ImportVersion<InBase64>| {
-            version.version.is_some() && version.state != StateThere::Recoverable
+        let is_known = |version: &ImportVersion<Base64Value>| {
+            version.version.is_some() && version.state != SourceVersionState::Recoverable
         };
-        let is_new = !self.to.is_dry_run && self.to.new_in_a_row.load(Ordering::Relaxed) >= NEW_IN_A_ROW;
+        let is_new = !self.to.is_dry_run && self.to.new_in_a_row.load(Ordering::Relaxed) >= NEW_SECRET_STREAK;
         if !is_new || !self.secret.versions.iter().all(is_known) {
             return Vec::new();
         }
-        let mut numbers = self.numbers();
+        let mut numbers = self.version_numbers();
         numbers.sort_by_key(|number| (Some(*number) == self.secret.active, *number));
         numbers
     }
 
     /// Records whether the secret was new to the cluster.
-    fn learn(&self, answer: &SecretImported) {
+    fn record_whether_new(&self, answer: &SecretImported) {
         let new = answer.made.len() + answer.missing.len();
         if new > 0 && new == self.secret.versions.len() {
             self.to.new_in_a_row.fetch_add(1, Ordering::Relaxed);
@@ -246,7 +249,7 @@ impl SecretCopy<'_> {
         for version in &mut self.secret.versions {
             if version.value.take().is_some() && self.to.is_dry_run {
                 // Mark the version as compared.
-                version.written = SENT.to_owned();
+                version.written = SENT_MARKER.to_owned();
             }
         }
         let is_first = !self.is_answered;
@@ -264,7 +267,7 @@ impl SecretCopy<'_> {
             halt => halt,
         })?;
         if is_first {
-            self.learn(&answer);
+            self.record_whether_new(&answer);
             self.is_answered = true;
         }
         Ok(answer)
@@ -272,11 +275,11 @@ impl SecretCopy<'_> {
 
     fn was_sent(&self, number: u32) -> bool {
         let mut versions = self.secret.versions.iter();
-        versions.any(|version| version.version == Some(number) && version.written == SENT)
+        versions.any(|version| version.version == Some(number) && version.written == SENT_MARKER)
     }
 
     /// Reads as many of the needed values as fit into one request.
-    async fn take(
+    async fn read_values(
         &mut self,
         wanted: &[u32],
         read: &impl AsyncFn(u32) -> Result<Plaintext, CopyError>,
@@ -291,35 +294,36 @@ impl SecretCopy<'_> {
                 continue;
             };
             // Never undelete a version at the source that the cluster already has.
-            let is_to_recover = version.state == StateThere::Recoverable && self.missing.contains(&number);
-            if version.state != StateThere::Enabled && !is_to_recover {
+            let is_to_recover =
+                version.state == SourceVersionState::Recoverable && self.missing.contains(&number);
+            if version.state != SourceVersionState::Enabled && !is_to_recover {
                 continue;
             }
             let value = match self.held.take_if(|(held, _)| *held == number) {
                 Some((_, value)) => value,
                 None => read(number).await?,
             };
-            if bytes > 0 && bytes + value.len() > PART_BYTES {
+            if bytes > 0 && bytes + value.len() > REQUEST_VALUE_BYTES_MAX {
                 self.held = Some((number, value));
                 break;
             }
             bytes += value.len();
-            version.value = Some(InBase64(value));
+            version.value = Some(Base64Value(value));
             values += 1;
-            if values == PART_VALUES {
+            if values == REQUEST_VERSIONS_MAX {
                 break;
             }
         }
-        self.to.room.note(bytes);
+        self.to.room.record_size(bytes);
         Ok(())
     }
 }
 
 /// In a dry run, replaces a version's write time once its value has been compared.
-const SENT: &str = "compared";
+const SENT_MARKER: &str = "compared";
 
 /// A version with this number and state, and no other attributes.
-pub(super) fn version(number: u32, written: &str, state: StateThere) -> ImportVersion<InBase64> {
+pub(super) fn version(number: u32, written: &str, state: SourceVersionState) -> ImportVersion<Base64Value> {
     ImportVersion {
         version: Some(number),
         written: written.to_owned(),
@@ -335,7 +339,7 @@ pub(super) fn version(number: u32, written: &str, state: StateThere) -> ImportVe
 pub(super) fn source_error(error: ClientError) -> CopyError {
     match error {
         ClientError::Denied(_) => CopyError::Secret(Outcome::Unreadable),
-        ClientError::NotFound(_) => CopyError::Secret(changed()),
+        ClientError::NotFound(_) => CopyError::Secret(changed_at_source()),
         // One corrupt secret is no reason to skip the others.
         ClientError::Invalid(_) | ClientError::Other(_) => {
             CopyError::Secret(Outcome::Refused(error.to_string()))
@@ -345,7 +349,7 @@ pub(super) fn source_error(error: ClientError) -> CopyError {
 }
 
 /// The outcome for an object that was changed or removed at the source during the import.
-pub(super) fn changed() -> Outcome {
+pub(super) fn changed_at_source() -> Outcome {
     Outcome::Differs("it was changed there meanwhile: import once more".to_owned())
 }
 

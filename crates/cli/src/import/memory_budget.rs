@@ -25,14 +25,14 @@ impl Default for MemoryBudget {
 
 impl MemoryBudget {
     /// Waits until the budget allows the values of one more secret.
-    pub(super) async fn enter(&self) -> SemaphorePermit<'_> {
+    pub(super) async fn acquire(&self) -> SemaphorePermit<'_> {
         let kib = self.expected_kib.load(Ordering::Relaxed).clamp(1, BUDGET_KIB);
         let entered = self.kib.acquire_many(kib).await;
         entered.expect("the semaphore is never closed")
     }
 
     /// Updates the estimate with a secret's actual size.
-    pub(super) fn note(&self, bytes: usize) {
+    pub(super) fn record_size(&self, bytes: usize) {
         let kib = u32::try_from(bytes >> 10).map_or(BUDGET_KIB, |kib| kib.min(BUDGET_KIB));
         // Large secrets come in groups, so the estimate decays slowly.
         let next = |expected: u32| Some(kib.max(expected - expected.div_ceil(16)));
@@ -47,8 +47,8 @@ mod tests {
     use super::*;
     use futures::FutureExt;
 
-    fn entered(room: &MemoryBudget) -> usize {
-        let entered: Vec<_> = std::iter::from_fn(|| room.enter().now_or_never())
+    fn count_admitted(room: &MemoryBudget) -> usize {
+        let entered: Vec<_> = std::iter::from_fn(|| room.acquire().now_or_never())
             .take(1_000)
             .collect();
         entered.len()
@@ -57,14 +57,14 @@ mod tests {
     #[test]
     fn large_values_reduce_concurrency() {
         let room = MemoryBudget::default();
-        assert_eq!(entered(&room), 64);
-        room.note(16 << 20);
-        assert_eq!(entered(&room), 2);
-        room.note(usize::MAX);
-        assert_eq!(entered(&room), 1);
+        assert_eq!(count_admitted(&room), 64);
+        room.record_size(16 << 20);
+        assert_eq!(count_admitted(&room), 2);
+        room.record_size(usize::MAX);
+        assert_eq!(count_admitted(&room), 1);
         for _ in 0..300 {
-            room.note(200);
+            room.record_size(200);
         }
-        assert_eq!(entered(&room), 1_000);
+        assert_eq!(count_admitted(&room), 1_000);
     }
 }

@@ -22,7 +22,7 @@ mod setec_copy;
 mod source_key;
 mod vault;
 
-use super::{Failure, output::Format};
+use super::{CliError, output::Format};
 use clap::{Args, Subcommand};
 
 /// Import secrets from Vault, OpenBao, setec or Scaleway
@@ -40,7 +40,7 @@ enum Action {
 }
 
 impl Import {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         match self.action {
             Action::Setec(setec) => setec.run(format).await,
             Action::Vault(vault) => vault.run(format).await,

@@ -3,7 +3,7 @@
 //! For a large import, the table shows the objects that need attention and counts the rest.
 
 use crate::{
-    Failure,
+    CliError,
     output::{Format, table},
 };
 use conclave_client::ClientError;
@@ -124,14 +124,14 @@ impl ImportResult {
         };
         let versions = match self.versions.as_slice() {
             [] => "-".to_owned(),
-            versions => listed(versions),
+            versions => join_numbers(versions),
         };
         let outcome = match self.only_numbers.as_slice() {
             [] => self.outcome.text(),
             numbers => format!(
                 "{}; deleted or disabled there, so without its value: version {}",
                 self.outcome.text(),
-                listed(numbers)
+                join_numbers(numbers)
             ),
         };
         [name, versions, outcome]
@@ -150,7 +150,7 @@ fn noun(kind: &str, count: usize) -> String {
 }
 
 /// Joins version numbers with commas.
-pub(super) fn listed(numbers: &[u32]) -> String {
+pub(super) fn join_numbers(numbers: &[u32]) -> String {
     let numbers: Vec<String> = numbers.iter().map(u32::to_string).collect();
     numbers.join(",")
 }
@@ -192,7 +192,7 @@ impl Report {
     }
 
     /// Records one object's outcome.
-    pub(super) fn record(&mut self, imported: &ImportResult) -> Result<(), Failure> {
+    pub(super) fn record(&mut self, imported: &ImportResult) -> Result<(), CliError> {
         if self.format == Format::Json {
             self.format.print(imported, String::new)?;
         }
@@ -249,21 +249,21 @@ impl Report {
     }
 
     /// Whether any version was copied without its value.
-    pub(super) fn has_only_numbers(&self) -> bool {
+    pub(super) fn has_versions_without_values(&self) -> bool {
         self.summary.only_numbers > 0
     }
 
     /// The number of objects recorded so far.
     pub(super) fn recorded_count(&self) -> usize {
-        self.summary.all()
+        self.summary.total()
     }
 
     /// Prints the summary. Fails unless everything that the source shows matches in the destination, or would
     /// after a dry run. `ended` is the error that stopped the import early, if any.
-    pub(super) fn finish(mut self, ended: Result<(), Failure>) -> Result<(), Failure> {
+    pub(super) fn finish(mut self, ended: Result<(), CliError>) -> Result<(), CliError> {
         self.format.print(&self.summary, || {
             let mut text = String::new();
-            let rows = [self.plain.in_order(), self.attention.in_order()].concat();
+            let rows = [self.plain.sorted(), self.attention.sorted()].concat();
             if !rows.is_empty() {
                 text = table(["SECRET", "VERSIONS", "OUTCOME"], &rows) + "\n";
             }
@@ -290,13 +290,13 @@ impl Report {
             text + space + &self.summary.text()
         })?;
         ended?;
-        self.verdict()
+        self.overall_result()
     }
 
-    fn verdict(&self) -> Result<(), Failure> {
+    fn overall_result(&self) -> Result<(), CliError> {
         let summary = &self.summary;
         if self.is_interrupted || summary.unfinished > 0 {
-            return Err(Failure::Other(
+            return Err(CliError::Other(
                 "the import was interrupted; run it again to continue".to_owned(),
             ));
         }
@@ -309,7 +309,7 @@ impl Report {
                 "these differ from the source or were rejected: {}",
                 counts.collect::<Vec<_>>().join(", ")
             );
-            return Err(Failure::Invalid(reason));
+            return Err(CliError::Invalid(reason));
         }
         if summary.unreadable > 0 {
             let (server, unreadable) = (self.server, summary.unreadable);
@@ -331,7 +331,7 @@ impl Rows {
     }
 
     /// Sorts the secrets, which are recorded in the order in which their concurrent copies finish.
-    fn in_order(&mut self) -> &[[String; 3]] {
+    fn sorted(&mut self) -> &[[String; 3]] {
         self.rows[self.others..].sort_unstable();
         &self.rows
     }
@@ -352,7 +352,7 @@ impl Summary {
         *count += 1;
     }
 
-    fn all(&self) -> usize {
+    fn total(&self) -> usize {
         self.copied + self.alike + self.differs + self.unreadable + self.refused + self.unfinished
     }
 
@@ -405,6 +405,6 @@ mod tests {
             [["app/x", "-", "differs: why"].map(str::to_owned)]
         );
         assert_eq!(report.recorded_count(), PLAIN_ROWS_MAX + 6);
-        assert!(matches!(report.verdict(), Err(Failure::Invalid(_))));
+        assert!(matches!(report.overall_result(), Err(CliError::Invalid(_))));
     }
 }

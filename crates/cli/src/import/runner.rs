@@ -1,7 +1,7 @@
 //! Drives an import's concurrent copies until all are done, a server fails or a signal arrives.
 
 use super::report::{ImportResult, Report};
-use crate::{Failure, output::Format, progress::Progress};
+use crate::{CliError, output::Format, progress::Progress};
 use clap::builder::RangedU64ValueParser;
 use conclave_client::ClientError;
 use futures::stream::{Stream, StreamExt};
@@ -12,7 +12,7 @@ use std::{
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Parses the concurrency. The maximum is a node's default limit of concurrent requests per principal.
-pub(super) fn at_once() -> RangedU64ValueParser<usize> {
+pub(super) fn concurrency_parser() -> RangedU64ValueParser<usize> {
     RangedU64ValueParser::new().range(1..=128)
 }
 
@@ -24,7 +24,7 @@ pub(super) async fn copy_all(
     is_stopped: &AtomicBool,
     report: &mut Report,
     format: Format,
-) -> Result<Result<(), Failure>, Failure> {
+) -> Result<Result<(), CliError>, CliError> {
     let progress = Progress::start(format, "importing".to_owned());
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let mut told_to_stop = pin!(async {
@@ -45,14 +45,14 @@ pub(super) async fn copy_all(
         let told = match next {
             None => return Ok(ended),
             Some(Ok(imported)) => report.record(&imported),
-            Some(Err(error)) => Err(Failure::from(error)),
+            Some(Err(error)) => Err(CliError::from(error)),
         };
         if told.is_err() {
             is_stopped.store(true, Ordering::Relaxed);
             ended = ended.and(told);
         }
         if progress.is_shown() {
-            progress.say(format!("importing: {}", report.progress()));
+            progress.set_message(format!("importing: {}", report.progress()));
         }
     }
 }

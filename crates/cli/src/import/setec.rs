@@ -5,7 +5,7 @@ use super::{
     runner::copy_all,
     setec_copy::Copier,
 };
-use crate::{Failure, connection::Connection, output::Format};
+use crate::{CliError, connection::Connection, output::Format};
 use clap::Args;
 use conclave_client::{Client, ClientError, SecretInfo};
 use futures::stream::{self, StreamExt};
@@ -37,7 +37,7 @@ pub struct Setec {
 const CONCURRENCY: usize = 8;
 
 impl Setec {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let copier = Copier {
             from: Client::of_setec_server(&self.from, self.from_ca.as_deref(), self.connection.timeout())?,
             to: self.connection.client()?,

@@ -53,7 +53,7 @@ impl Copier {
         if self.is_stopped.load(Ordering::Relaxed) {
             return Ok(Outcome::Unfinished);
         }
-        let missing = missing(there, here).map_err(CopyError::Secret)?;
+        let missing = missing_versions(there, here).map_err(CopyError::Secret)?;
         for version in there.versions.iter().filter(|version| !missing.contains(version)) {
             let (old, new) = tokio::join!(
                 self.from.get(&there.name, Some(*version)),
@@ -123,7 +123,7 @@ impl Copier {
 }
 
 /// Returns the versions to create, in order, or the difference that prevents the copy.
-fn missing(there: &SecretInfo, here: Option<&SecretInfo>) -> Result<Vec<u32>, Outcome> {
+fn missing_versions(there: &SecretInfo, here: Option<&SecretInfo>) -> Result<Vec<u32>, Outcome> {
     let known: BTreeSet<u32> = here.iter().flat_map(|here| &here.versions).copied().collect();
     let of_old: BTreeSet<u32> = there.versions.iter().copied().collect();
     let only_here: Vec<String> = known.difference(&of_old).map(u32::to_string).collect();
@@ -183,12 +183,21 @@ mod tests {
     #[test]
     fn active_version_is_created_last() {
         let there = secret(&[1, 2, 5, 9], 2);
-        assert_eq!(missing(&there, None), Ok(vec![1, 5, 9, 2]));
+        assert_eq!(missing_versions(&there, None), Ok(vec![1, 5, 9, 2]));
         // Interrupted copies: of a new secret, and of one that had an active version.
-        assert_eq!(missing(&there, Some(&secret(&[1, 5], 0))), Ok(vec![9, 2]));
-        assert_eq!(missing(&there, Some(&secret(&[1, 5], 1))), Ok(vec![9, 2]));
-        assert_eq!(missing(&there, Some(&secret(&[1, 2, 5], 2))), Ok(vec![9]));
-        assert_eq!(missing(&there, Some(&there)), Ok(vec![]));
+        assert_eq!(
+            missing_versions(&there, Some(&secret(&[1, 5], 0))),
+            Ok(vec![9, 2])
+        );
+        assert_eq!(
+            missing_versions(&there, Some(&secret(&[1, 5], 1))),
+            Ok(vec![9, 2])
+        );
+        assert_eq!(
+            missing_versions(&there, Some(&secret(&[1, 2, 5], 2))),
+            Ok(vec![9])
+        );
+        assert_eq!(missing_versions(&there, Some(&there)), Ok(vec![]));
     }
 
     #[test]
@@ -207,7 +216,7 @@ mod tests {
             ),
         ] {
             let expected = Err(Outcome::Differs(said.to_owned()));
-            assert_eq!(missing(&there, Some(&here)), expected);
+            assert_eq!(missing_versions(&there, Some(&here)), expected);
         }
     }
 }

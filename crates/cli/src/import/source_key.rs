@@ -1,7 +1,7 @@
 //! Reads the token or API key for the source server from a file or an environment variable. It is never an
 //! argument, which other users could see.
 
-use crate::Failure;
+use crate::CliError;
 use conclave_files::text;
 use conclave_types::credential;
 use std::{env, path::Path};
@@ -11,16 +11,16 @@ use zeroize::Zeroizing;
 const KEY_BYTES_MAX: u64 = 16 << 10;
 
 /// Reads the credential from the file that `option` names, or otherwise from `variable`.
-pub(super) fn read(file: Option<&Path>, option: &str, variable: &str) -> Result<Zeroizing<String>, Failure> {
+pub(super) fn read(file: Option<&Path>, option: &str, variable: &str) -> Result<Zeroizing<String>, CliError> {
     let (text, from) = match file {
         Some(path) => {
             let text =
-                text::read(path, KEY_BYTES_MAX).map_err(|fault| Failure::Invalid(fault.to_string()))?;
+                text::read(path, KEY_BYTES_MAX).map_err(|fault| CliError::Invalid(fault.to_string()))?;
             (Zeroizing::new(text), path.display().to_string())
         }
         None => {
             let missing = || {
-                Failure::Usage(format!(
+                CliError::Usage(format!(
                     "no credential for the source server: pass {option} or set {variable}"
                 ))
             };
@@ -32,7 +32,7 @@ pub(super) fn read(file: Option<&Path>, option: &str, variable: &str) -> Result<
     };
     let Some(key) = credential::parse(&text) else {
         let reason = format!("{from}: expected exactly one token or key; nothing was sent");
-        return Err(Failure::Invalid(reason));
+        return Err(CliError::Invalid(reason));
     };
     Ok(Zeroizing::new(key.to_owned()))
 }
@@ -58,6 +58,6 @@ mod tests {
             assert!(refused.to_string().contains("nothing was sent"), "{refused}");
         }
         let missing = super::read(None, "--token-file", "NO_SUCH_VARIABLE");
-        assert!(matches!(missing, Err(Failure::Usage(_))));
+        assert!(matches!(missing, Err(CliError::Usage(_))));
     }
 }

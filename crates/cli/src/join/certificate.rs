@@ -1,8 +1,8 @@
 //! Parses a device's own certificate for its ID, expiry and renewal time.
 
 use super::HOW_TO_JOIN;
-use crate::Failure;
-use conclave_audit::written;
+use crate::CliError;
+use conclave_audit::format_time_ms;
 use conclave_client::ClientError;
 use conclave_identity::ClientCertificate;
 use conclave_raft::transport::certificates::Fingerprint;
@@ -43,12 +43,12 @@ impl Certificate {
         Ok(Self {
             device: client.principal.name().to_owned(),
             ends: client.not_after,
-            due: due(begins, client.not_after, &client.fingerprint),
+            due: renewal_time(begins, client.not_after, &client.fingerprint),
         })
     }
 
     /// Fails if the certificate has expired, because no node would accept it.
-    pub fn expect_valid(&self) -> Result<(), Failure> {
+    pub fn expect_valid(&self) -> Result<(), CliError> {
         if !self.has_expired() {
             return Ok(());
         }
@@ -70,7 +70,7 @@ impl Certificate {
 
 /// Renewal is due after two thirds of the lifetime, plus or minus a thirtieth, so that devices that joined
 /// together do not renew together. The jitter comes from the fingerprint, so all commands on a device agree.
-fn due(begins: SystemTime, ends: SystemTime, fingerprint: &Fingerprint) -> SystemTime {
+fn renewal_time(begins: SystemTime, ends: SystemTime, fingerprint: &Fingerprint) -> SystemTime {
     let chance = f64::from(fingerprint.start()[0]) / f64::from(u8::MAX);
     let life = ends.duration_since(begins).unwrap_or_default();
     begins + life.mul_f64(2.0 / 3.0 + (chance - 0.5) / 15.0)
@@ -79,7 +79,7 @@ fn due(begins: SystemTime, ends: SystemTime, fingerprint: &Fingerprint) -> Syste
 /// Formats a time for messages.
 pub fn format_time(time: SystemTime) -> String {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    written(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    format_time_ms(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]
@@ -89,7 +89,8 @@ mod tests {
     #[test]
     fn renewal_is_due_after_two_thirds_with_jitter() {
         let (day, begins) = (Duration::from_secs(24 * 60 * 60), SystemTime::UNIX_EPOCH);
-        let dues = (0..100_u8).map(|number| due(begins, begins + 7 * day, &Fingerprint::of(&[number])));
+        let dues =
+            (0..100_u8).map(|number| renewal_time(begins, begins + 7 * day, &Fingerprint::of(&[number])));
         let mut hours: Vec<u64> = dues
             .map(|due| due.duration_since(begins).unwrap().as_secs() / 3_600)
             .collect();
@@ -101,8 +102,8 @@ mod tests {
 
     #[test]
     fn non_device_certificate_is_rejected() {
-        use conclave_pki::{Authority, AuthorityKind, ClientName, Validity};
-        let authority = Authority::generate(AuthorityKind::Clients, "test", Validity::days(2)).unwrap();
+        use conclave_pki::{CaKind, CertificateAuthority, ClientName, Validity};
+        let authority = CertificateAuthority::generate(CaKind::Clients, "test", Validity::days(2)).unwrap();
         let name = ClientName::parse("cn:alice").unwrap();
         let issued = authority.issue_client(&name, Validity::days(1)).unwrap();
         let refused = Certificate::read(&issued.certificate_pem).unwrap_err();

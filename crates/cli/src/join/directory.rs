@@ -9,7 +9,7 @@
 //! | `joining.key`, `renewing.key` | the key of a pending certificate request, reused across retries |
 
 use super::certificate::{Certificate, format_time};
-use crate::{Failure, new_file::NewFile};
+use crate::{CliError, new_file::NewFile};
 use conclave_client::Settings;
 use conclave_files::text;
 use conclave_pki::NewKeyPair;
@@ -56,14 +56,14 @@ pub struct DirectoryLock<'a> {
 
 /// The system-wide directory, used by root and by the device's service.
 const SYSTEM_DIRECTORY: &str = "/var/lib/conclave-device";
-const LARGEST_BYTES: u64 = 1 << 20;
+const FILE_BYTES_MAX: u64 = 1 << 20;
 /// How long to wait for the lock. Its holder may be waiting for a node.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl DeviceDirectory {
     /// Returns the named directory if there is one. Otherwise root and the owner of the system-wide directory
     /// get that one, and other users get their own.
-    pub fn of(named: Option<&Path>) -> Option<Self> {
+    pub fn locate(named: Option<&Path>) -> Option<Self> {
         if let Some(named) = named {
             return Some(Self(named.to_owned()));
         }
@@ -86,30 +86,30 @@ impl DeviceDirectory {
     }
 
     /// The path of the device's certificate and key.
-    pub fn identity(&self) -> PathBuf {
+    pub fn identity_path(&self) -> PathBuf {
         self.0.join("device.pem")
     }
 
     /// The path of the CA bundle.
-    pub fn authority(&self) -> PathBuf {
+    pub fn ca_path(&self) -> PathBuf {
         self.0.join("ca.pem")
     }
 
     /// Reads the enrollment and the certificate. Returns `None` if the device has not joined, or was
     /// interrupted while joining.
-    pub fn joined(&self) -> Result<Option<(Enrollment, Certificate)>, Failure> {
+    pub fn read_enrollment(&self) -> Result<Option<(Enrollment, Certificate)>, CliError> {
         let Some(joined) = self.read("device.json")? else {
             return Ok(None);
         };
         let joined: Enrollment = serde_json::from_str(&joined).map_err(|error| {
             let path = self.0.join("device.json");
-            Failure::Invalid(format!("{}: {error}", path.display()))
+            CliError::Invalid(format!("{}: {error}", path.display()))
         })?;
         let Some(identity) = self.read("device.pem")? else {
             return Ok(None);
         };
         let certificate = Certificate::read(&identity)
-            .map_err(|reason| Failure::Invalid(format!("{}: {reason}", self.identity().display())))?;
+            .map_err(|reason| CliError::Invalid(format!("{}: {reason}", self.identity_path().display())))?;
         Ok((certificate.device == joined.device).then_some((joined, certificate)))
     }
 
@@ -117,39 +117,39 @@ impl DeviceDirectory {
     pub fn settings(&self, joined: &Enrollment, timeout: Duration) -> Settings {
         Settings {
             addresses: joined.addresses.clone(),
-            authority: self.authority(),
-            identity: Some((self.identity(), self.identity())),
+            authority: self.ca_path(),
+            identity: Some((self.identity_path(), self.identity_path())),
             timeout,
         }
     }
 
     /// Creates the directory if necessary.
-    pub fn make(&self) -> Result<(), Failure> {
+    pub fn create(&self) -> Result<(), CliError> {
         let made = DirBuilder::new().recursive(true).mode(0o700).create(&self.0);
-        made.map_err(|error| self.failure("", &error))
+        made.map_err(|error| self.file_error("", &error))
     }
 
     /// Takes the lock. Returns `None` if another process holds it.
-    pub fn try_lock(&self) -> Result<Option<DirectoryLock<'_>>, Failure> {
+    pub fn try_lock(&self) -> Result<Option<DirectoryLock<'_>>, CliError> {
         let mut options = File::options();
         let lock = options
             .create(true)
             .append(true)
             .mode(0o600)
             .open(self.0.join("lock"));
-        let lock = lock.map_err(|error| self.failure("lock", &error))?;
+        let lock = lock.map_err(|error| self.file_error("lock", &error))?;
         match lock.try_lock() {
             Ok(()) => Ok(Some(DirectoryLock {
                 folder: self,
                 _lock: lock,
             })),
             Err(TryLockError::WouldBlock) => Ok(None),
-            Err(TryLockError::Error(error)) => Err(self.failure("lock", &error)),
+            Err(TryLockError::Error(error)) => Err(self.file_error("lock", &error)),
         }
     }
 
     /// Takes the lock, waiting for a limited time.
-    pub async fn lock(&self) -> Result<DirectoryLock<'_>, Failure> {
+    pub async fn lock(&self) -> Result<DirectoryLock<'_>, CliError> {
         let began = Instant::now();
         loop {
             if let Some(locked) = self.try_lock()? {
@@ -160,26 +160,26 @@ impl DeviceDirectory {
                     "{}: locked by another `conclave` command that is joining or renewing the certificate",
                     self.display()
                 );
-                return Err(Failure::Other(reason));
+                return Err(CliError::Other(reason));
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
 
     /// Reads a file. Returns `None` if it does not exist.
-    fn read(&self, name: &str) -> Result<Option<Zeroizing<String>>, Failure> {
+    fn read(&self, name: &str) -> Result<Option<Zeroizing<String>>, CliError> {
         let path = self.0.join(name);
         match fs::symlink_metadata(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(self.failure(name, &error)),
+            Err(error) => return Err(self.file_error(name, &error)),
             Ok(_) => {}
         }
-        let text = text::read(&path, LARGEST_BYTES).map_err(|fault| Failure::Other(fault.to_string()))?;
+        let text = text::read(&path, FILE_BYTES_MAX).map_err(|fault| CliError::Other(fault.to_string()))?;
         Ok(Some(Zeroizing::new(text)))
     }
 
-    fn failure(&self, name: &str, error: &std::io::Error) -> Failure {
-        Failure::Other(format!("{}: {error}", self.0.join(name).display()))
+    fn file_error(&self, name: &str, error: &std::io::Error) -> CliError {
+        CliError::Other(format!("{}: {error}", self.0.join(name).display()))
     }
 }
 
@@ -195,7 +195,7 @@ impl RequestKind {
 impl DirectoryLock<'_> {
     /// The key pair for a certificate request. Retries get the same one until a certificate is installed for
     /// it.
-    pub fn key_pair(&self, asking: RequestKind) -> Result<NewKeyPair, Failure> {
+    pub fn key_pair(&self, asking: RequestKind) -> Result<NewKeyPair, CliError> {
         let kept = self.folder.read(asking.file())?;
         let in_use = self.folder.read("device.pem")?.unwrap_or_default();
         // A key that is already in use was left behind by a command that was interrupted before deleting it.
@@ -203,7 +203,7 @@ impl DirectoryLock<'_> {
         if let Some(pair) = kept.and_then(|kept| NewKeyPair::from_pem(&kept).ok()) {
             return Ok(pair);
         }
-        let failed = |error| Failure::Other(format!("cannot generate a key pair: {error}"));
+        let failed = |error| CliError::Other(format!("cannot generate a key pair: {error}"));
         let pair = NewKeyPair::generate().map_err(failed)?;
         self.write(asking.file(), &pair.private_key_pem())?;
         Ok(pair)
@@ -232,23 +232,23 @@ impl DirectoryLock<'_> {
         certificate_pem: &str,
         joined: &Enrollment,
         authorities_pem: Option<&str>,
-    ) -> Result<Certificate, Failure> {
+    ) -> Result<Certificate, CliError> {
         let mut identity = Zeroizing::new(certificate_pem.trim_end().to_owned());
         identity.push('\n');
         identity.push_str(&pair.private_key_pem());
         let certificate = Certificate::read(&identity).map_err(|reason| {
-            Failure::Other(format!("the node returned an unusable certificate: {reason}"))
+            CliError::Other(format!("the node returned an unusable certificate: {reason}"))
         })?;
         if certificate.has_expired() {
             // Installing it would cause an endless loop of renewals.
             let ends = format_time(certificate.ends);
-            return Err(Failure::Other(format!(
+            return Err(CliError::Other(format!(
                 "the new certificate expires on {ends}, which is in the past by this host's clock: \
                  correct the clock, and run the command again"
             )));
         }
-        self.store_authorities(authorities_pem)?;
-        self.note(joined)?;
+        self.store_ca_bundle(authorities_pem)?;
+        self.write_enrollment(joined)?;
         // Written last: the device counts as joined only once this file exists.
         self.write("device.pem", &identity)?;
         let _ = fs::remove_file(self.folder.0.join(asking.file()));
@@ -257,7 +257,7 @@ impl DirectoryLock<'_> {
 
     /// Stores the CA bundle that the nodes sent, if any, so that the device learns a new CA before it is
     /// needed.
-    pub fn store_authorities(&self, told: Option<&str>) -> Result<(), Failure> {
+    pub fn store_ca_bundle(&self, told: Option<&str>) -> Result<(), CliError> {
         let Some(told) = told else { return Ok(()) };
         let kept = self.folder.read("ca.pem")?;
         if kept.is_none_or(|kept| kept.as_str() != told) {
@@ -267,13 +267,13 @@ impl DirectoryLock<'_> {
     }
 
     /// Writes `device.json`.
-    pub fn note(&self, joined: &Enrollment) -> Result<(), Failure> {
-        let text = serde_json::to_string(joined).map_err(|error| Failure::Other(error.to_string()))?;
+    pub fn write_enrollment(&self, joined: &Enrollment) -> Result<(), CliError> {
+        let text = serde_json::to_string(joined).map_err(|error| CliError::Other(error.to_string()))?;
         self.write("device.json", &text).map(drop)
     }
 
     /// Writes a file atomically, with mode 0600.
-    pub fn write(&self, name: &str, text: &str) -> Result<PathBuf, Failure> {
+    pub fn write(&self, name: &str, text: &str) -> Result<PathBuf, CliError> {
         let path = self.folder.0.join(name);
         let mut file = NewFile::begin(&path, 0o600)?;
         file.write_all(text.as_bytes())?;
@@ -290,10 +290,10 @@ impl DirectoryLock<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_pki::{Authority, AuthorityKind, DeviceName, RequestedKey, Validity};
+    use conclave_pki::{CaKind, CertificateAuthority, CsrPublicKey, DeviceName, Validity};
     use std::os::unix::fs::PermissionsExt;
 
-    fn joined(device: &str) -> Enrollment {
+    fn enrollment(device: &str) -> Enrollment {
         Enrollment {
             device: device.to_owned(),
             name: "build-7".to_owned(),
@@ -308,8 +308,8 @@ mod tests {
     }
 
     fn certify_until(pair: &NewKeyPair, device: &str, validity: Validity) -> String {
-        let authority = Authority::generate(AuthorityKind::Devices, "test", Validity::days(2)).unwrap();
-        let key = RequestedKey::of_request(&pair.request_pem().unwrap()).unwrap();
+        let authority = CertificateAuthority::generate(CaKind::Devices, "test", Validity::days(2)).unwrap();
+        let key = CsrPublicKey::of_request(&pair.request_pem().unwrap()).unwrap();
         let name = DeviceName::new("test", device).unwrap();
         authority.certify_device(&name, &key, validity).unwrap()
     }
@@ -318,8 +318,8 @@ mod tests {
     fn key_pair_is_reused_until_its_certificate_is_installed() {
         let place = tempfile::tempdir().unwrap();
         let folder = DeviceDirectory(place.path().join("new/device"));
-        folder.make().unwrap();
-        assert_eq!(folder.joined().unwrap(), None);
+        folder.create().unwrap();
+        assert_eq!(folder.read_enrollment().unwrap(), None);
         let locked = folder.try_lock().unwrap().expect("nobody is there");
         assert!(folder.try_lock().unwrap().is_none(), "one at a time");
         let pem = |asking| locked.key_pair(asking).unwrap().private_key_pem();
@@ -333,10 +333,13 @@ mod tests {
             RequestKind::Joining,
             &pair,
             &certificate,
-            &joined("n1"),
+            &enrollment("n1"),
             Some("a CA"),
         );
-        assert_eq!(folder.joined().unwrap(), Some((joined("n1"), taken.unwrap())));
+        assert_eq!(
+            folder.read_enrollment().unwrap(),
+            Some((enrollment("n1"), taken.unwrap()))
+        );
         assert_ne!(
             pem(RequestKind::Joining),
             first,
@@ -358,12 +361,12 @@ mod tests {
         let locked = folder.try_lock().unwrap().expect("nobody is there");
         let pair = locked.key_pair(RequestKind::Joining).unwrap();
         let certificate = certify(&pair, "n1");
-        let taken = locked.install(RequestKind::Joining, &pair, &certificate, &joined("n1"), None);
+        let taken = locked.install(RequestKind::Joining, &pair, &certificate, &enrollment("n1"), None);
         assert!(taken.is_ok());
-        locked.note(&joined("n2")).unwrap();
-        assert_eq!(folder.joined().unwrap(), None);
+        locked.write_enrollment(&enrollment("n2")).unwrap();
+        assert_eq!(folder.read_enrollment().unwrap(), None);
         locked.write("device.json", "{").unwrap();
-        assert!(matches!(folder.joined(), Err(Failure::Invalid(_))));
+        assert!(matches!(folder.read_enrollment(), Err(CliError::Invalid(_))));
     }
 
     /// Otherwise a device whose clock is ahead would rejoin endlessly.
@@ -379,9 +382,9 @@ mod tests {
             ..Validity::days(1)
         };
         let certificate = certify_until(&pair, "n1", over);
-        let refused = locked.install(RequestKind::Joining, &pair, &certificate, &joined("n1"), None);
+        let refused = locked.install(RequestKind::Joining, &pair, &certificate, &enrollment("n1"), None);
         assert!(refused.unwrap_err().to_string().contains("clock"));
-        assert_eq!(folder.joined().unwrap(), None);
+        assert_eq!(folder.read_enrollment().unwrap(), None);
         let again = locked.key_pair(RequestKind::Joining).unwrap();
         assert_eq!(
             again.private_key_pem(),

@@ -17,12 +17,12 @@ mod trust;
 pub use directory::{DeviceDirectory, Enrollment};
 pub use renewal::{run_and_renew, use_device_certificate};
 
-use super::{Failure, output::Format};
+use super::{CliError, output::Format};
 use certificate::{Certificate, format_time};
 use clap::Args;
 use conclave_client::{Client, ClientError, Settings};
 use conclave_files::text;
-use conclave_proto::messages::{self, JoinAnswer, MachineCertificate};
+use conclave_proto::messages::{self, IssuedDeviceCertificate, JoinResponse};
 use directory::{DirectoryLock, RequestKind};
 use serde_json::json;
 use std::{
@@ -31,7 +31,7 @@ use std::{
     time::Duration,
 };
 use tokio::time::sleep;
-use trust::Trust;
+use trust::TrustOptions;
 use zeroize::Zeroizing;
 
 /// Enroll this host as a device, using an auth key from `conclave keys create`
@@ -51,7 +51,7 @@ pub struct Join {
     )]
     servers: Vec<String>,
     #[command(flatten)]
-    trust: Trust,
+    trust: TrustOptions,
     /// File with the auth key (tskey-auth-…), or "-" for standard input. Not needed once the device has
     /// joined
     #[arg(long, env = "CONCLAVE_JOIN_KEY_FILE", value_name = "FILE")]
@@ -75,16 +75,16 @@ pub struct Join {
 /// The interval between attempts while the device waits for approval or for the cluster.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum size of an auth key.
-const LARGEST_KEY_BYTES: u64 = 1_024;
+const KEY_BYTES_MAX: u64 = 1_024;
 
 impl Join {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
-        let folder = DeviceDirectory::of(self.device_dir.as_deref()).ok_or_else(|| {
-            Failure::Usage(
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
+        let folder = DeviceDirectory::locate(self.device_dir.as_deref()).ok_or_else(|| {
+            CliError::Usage(
                 "neither XDG_STATE_HOME nor HOME is set: specify a directory with --device-dir".into(),
             )
         })?;
-        folder.make()?;
+        folder.create()?;
         let key = self.key(&folder)?;
         loop {
             self.join_with_retries(&folder, key.as_ref(), format).await?;
@@ -92,17 +92,17 @@ impl Join {
                 return Ok(());
             }
             // Returns if the certificate expired while the host was suspended. The device then joins again.
-            stay::stay(&folder, self.timeout(), format).await?;
+            stay::run_keepalive_loop(&folder, self.timeout(), format).await?;
         }
     }
 
     /// Reads the auth key, if one is given. Its file may have been deleted after the device joined.
-    fn key(&self, folder: &DeviceDirectory) -> Result<Option<Key>, Failure> {
+    fn key(&self, folder: &DeviceDirectory) -> Result<Option<Key>, CliError> {
         let Some(path) = &self.key_file else {
             return Ok(None);
         };
         let is_gone = path != Path::new("-") && matches!(path.try_exists(), Ok(false));
-        if is_gone && matches!(folder.joined(), Ok(Some(_))) {
+        if is_gone && matches!(folder.read_enrollment(), Ok(Some(_))) {
             return Ok(None);
         }
         read_key(path).map(Some)
@@ -115,14 +115,14 @@ impl Join {
         folder: &DeviceDirectory,
         key: Option<&Key>,
         format: Format,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CliError> {
         let mut said = String::new();
         loop {
             match self.join_once(folder, key, format).await {
-                Err(Failure::Client(error @ ClientError::Unavailable(_))) if self.stay => {
+                Err(CliError::Client(error @ ClientError::Unavailable(_))) if self.stay => {
                     let reason = format!("conclave: {error}");
                     if reason != said {
-                        format.say(&reason);
+                        format.print_stderr(&reason);
                     }
                     said = reason;
                 }
@@ -138,11 +138,11 @@ impl Join {
         folder: &DeviceDirectory,
         key: Option<&Key>,
         format: Format,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CliError> {
         let locked = folder.lock().await?;
-        let found = match folder.joined() {
-            Err(Failure::Invalid(reason)) if key.is_some() => {
-                format.say(&format!("conclave: {reason}; joining again"));
+        let found = match folder.read_enrollment() {
+            Err(CliError::Invalid(reason)) if key.is_some() => {
+                format.print_stderr(&format!("conclave: {reason}; joining again"));
                 None
             }
             found => found?,
@@ -157,12 +157,12 @@ impl Join {
         match known {
             Ok(joined) => {
                 if key.is_some_and(|key| key.id() != joined.key) && format == Format::Text {
-                    format.say("This device has already joined. The key was not used.");
+                    format.print_stderr("This device has already joined. The key was not used.");
                 }
                 report(&joined, &certificate, format)
             }
             // The device was deleted, or was offline for too long.
-            Err(Failure::Client(ClientError::Denied(_))) if key.is_some() => {
+            Err(CliError::Client(ClientError::Denied(_))) if key.is_some() => {
                 let why = if certificate.has_expired() {
                     format!(
                         "this device's certificate expired on {}",
@@ -171,12 +171,12 @@ impl Join {
                 } else {
                     "the cluster no longer knows this device".to_owned()
                 };
-                format.say(&format!("conclave: {why}; joining again"));
+                format.print_stderr(&format!("conclave: {why}; joining again"));
                 self.join(&locked, key, format).await
             }
             // The approval was withdrawn, and may be given again.
-            Err(Failure::Client(error @ ClientError::Invalid(_))) if self.stay => {
-                format.say(&format!("conclave: {error}"));
+            Err(CliError::Client(error @ ClientError::Invalid(_))) if self.stay => {
+                format.print_stderr(&format!("conclave: {error}"));
                 Ok(())
             }
             Err(error) => Err(error),
@@ -189,7 +189,7 @@ impl Join {
         folder: &DeviceDirectory,
         locked: &DirectoryLock<'_>,
         joined: Enrollment,
-    ) -> Result<Enrollment, Failure> {
+    ) -> Result<Enrollment, CliError> {
         let addresses = match self.servers() {
             given if given.is_empty() => joined.addresses.clone(),
             given => given,
@@ -200,19 +200,19 @@ impl Join {
             // The nodes' CA may have been rotated while the device was offline. The stored bundle is tried
             // first, because the given file may be older.
             Err(ClientError::Unavailable(_)) if self.trust.is_given() => {
-                let given = self.trust.authorities(&addresses, self.timeout()).await?;
-                settings.authority = locked.write(JOINING_AUTHORITY, &given)?;
+                let given = self.trust.ca_certificates(&addresses, self.timeout()).await?;
+                settings.authority = locked.write(TEMPORARY_CA_FILE, &given)?;
                 let client = Client::new(&settings);
-                locked.remove(JOINING_AUTHORITY);
+                locked.remove(TEMPORARY_CA_FILE);
                 let known = client?.own_device().await?;
-                locked.store_authorities(Some(&given))?;
+                locked.store_ca_bundle(Some(&given))?;
                 known
             }
             known => known?,
         };
-        locked.store_authorities(known.authorities.as_deref())?;
+        locked.store_ca_bundle(known.authorities.as_deref())?;
         let now = Enrollment { addresses, ..joined };
-        locked.note(&now)?;
+        locked.write_enrollment(&now)?;
         Ok(now)
     }
 
@@ -221,28 +221,28 @@ impl Join {
         locked: &DirectoryLock<'_>,
         key: Option<&Key>,
         format: Format,
-    ) -> Result<(), Failure> {
-        let key = key.ok_or_else(|| Failure::Usage(format!("this device has not joined: {HOW_TO_JOIN}")))?;
+    ) -> Result<(), CliError> {
+        let key = key.ok_or_else(|| CliError::Usage(format!("this device has not joined: {HOW_TO_JOIN}")))?;
         let addresses = self.servers();
         if addresses.is_empty() {
             let message = "no server is given: --server https://HOST:PORT";
-            return Err(Failure::Usage(message.into()));
+            return Err(CliError::Usage(message.into()));
         }
-        let authorities = self.trust.authorities(&addresses, self.timeout()).await?;
+        let authorities = self.trust.ca_certificates(&addresses, self.timeout()).await?;
         let settings = Settings {
             addresses: addresses.clone(),
-            authority: locked.write(JOINING_AUTHORITY, &authorities)?,
+            authority: locked.write(TEMPORARY_CA_FILE, &authorities)?,
             identity: None,
             timeout: self.timeout(),
         };
         let client = Client::new(&settings);
-        locked.remove(JOINING_AUTHORITY);
+        locked.remove(TEMPORARY_CA_FILE);
         let client = client?;
         let pair = locked.key_pair(RequestKind::Joining)?;
         let csr = pair.request_pem();
         let request = messages::Join {
             key: key.0.clone(),
-            csr: csr.map_err(|error| Failure::Other(error.to_string()))?,
+            csr: csr.map_err(|error| CliError::Other(error.to_string()))?,
             name: self.name.clone().unwrap_or_else(host_name),
             kind: std::env::consts::OS.to_owned(),
         };
@@ -276,21 +276,21 @@ impl Join {
 
 const HOW_TO_JOIN: &str = "join with a key: conclave join --server URL --ca FILE --key-file FILE";
 /// The temporary file for the CA bundle while the device joins.
-const JOINING_AUTHORITY: &str = "joining-ca.pem";
+const TEMPORARY_CA_FILE: &str = "joining-ca.pem";
 
 /// Repeats the same request until the device is approved.
 async fn join_when_approved(
     client: &Client,
     request: &messages::Join,
     format: Format,
-) -> Result<MachineCertificate, Failure> {
+) -> Result<IssuedDeviceCertificate, CliError> {
     let mut is_told = false;
     loop {
         match client.join(request).await {
-            Ok(JoinAnswer::Joined(machine)) => return Ok(machine),
-            Ok(JoinAnswer::Waiting { device }) => {
+            Ok(JoinResponse::Joined(machine)) => return Ok(machine),
+            Ok(JoinResponse::Waiting { device }) => {
                 if !is_told {
-                    format.say(&match format {
+                    format.print_stderr(&match format {
                         Format::Text => {
                             format!("This machine waits for approval: conclave devices approve {device}")
                         }
@@ -307,7 +307,7 @@ async fn join_when_approved(
     }
 }
 
-fn report(joined: &Enrollment, certificate: &Certificate, format: Format) -> Result<(), Failure> {
+fn report(joined: &Enrollment, certificate: &Certificate, format: Format) -> Result<(), CliError> {
     let ends = format_time(certificate.ends);
     let Enrollment { device, name, .. } = joined;
     let printed = json!({"state": "joined", "device": device, "name": name, "certificate_ends": ends});
@@ -329,20 +329,20 @@ impl Key {
 }
 
 /// Reads an auth key file. Any other content is never sent, because it may be a private key.
-fn read_key(path: &Path) -> Result<Key, Failure> {
+fn read_key(path: &Path) -> Result<Key, CliError> {
     let text = if path == Path::new("-") {
         let mut text = Zeroizing::new(String::new());
-        let read = std::io::stdin().take(LARGEST_KEY_BYTES).read_to_string(&mut text);
-        read.map_err(|error| Failure::Invalid(format!("standard input: {error}")))?;
+        let read = std::io::stdin().take(KEY_BYTES_MAX).read_to_string(&mut text);
+        read.map_err(|error| CliError::Invalid(format!("standard input: {error}")))?;
         text
     } else {
-        let text = text::read(path, LARGEST_KEY_BYTES).map(Zeroizing::new);
-        text.map_err(|fault| Failure::Invalid(fault.to_string()))?
+        let text = text::read(path, KEY_BYTES_MAX).map(Zeroizing::new);
+        text.map_err(|fault| CliError::Invalid(fault.to_string()))?
     };
     let key = conclave_types::credential::parse(&text).unwrap_or_default();
     if !key.starts_with("tskey-") {
         let path = path.display();
-        return Err(Failure::Invalid(format!(
+        return Err(CliError::Invalid(format!(
             "{path}: expected exactly one auth key (tskey-auth-…); nothing was sent"
         )));
     }
@@ -379,7 +379,7 @@ mod tests {
             "-----BEGIN PRIVATE KEY-----\n",
             "tskey-auth-a-b\ntskey-auth-c-d\n",
         ] {
-            assert!(matches!(read(other), Err(Failure::Invalid(_))), "{other:?}");
+            assert!(matches!(read(other), Err(CliError::Invalid(_))), "{other:?}");
         }
     }
 }

@@ -6,8 +6,8 @@ use super::{
     directory::{DeviceDirectory, Enrollment, RequestKind},
 };
 use crate::{
-    Failure,
-    output::{Format, say},
+    CliError,
+    output::{Format, print_stderr},
 };
 use conclave_client::{Client, ClientError};
 use conclave_proto::messages::Renew;
@@ -31,13 +31,13 @@ pub fn use_device_certificate(folder: &DeviceDirectory) {
 
 /// Runs a command, and renews the device's certificate if the command uses it and renewal is due.
 pub async fn run_and_renew(
-    command: impl Future<Output = Result<(), Failure>>,
+    command: impl Future<Output = Result<(), CliError>>,
     format: Format,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let renewing = async {
         loop {
             sleep(CHECK_INTERVAL).await;
-            renew_own(format).await;
+            renew_or_warn(format).await;
         }
     };
     let ended = tokio::select! {
@@ -47,20 +47,20 @@ pub async fn run_and_renew(
     // If no node was available for the command, a renewal would fail too.
     if !matches!(
         ended,
-        Err(Failure::Client(
+        Err(CliError::Client(
             ClientError::Unavailable(_) | ClientError::OutcomeUnknown(_)
         ))
     ) {
-        renew_own(format).await;
+        renew_or_warn(format).await;
     }
     ended
 }
 
 /// Renews if due. A failure is only a warning, because the current certificate is valid for days yet.
-async fn renew_own(format: Format) {
+async fn renew_or_warn(format: Format) {
     let Some(folder) = IN_USE.get() else { return };
     let renewed = async {
-        let Some((joined, certificate)) = folder.joined()? else {
+        let Some((joined, certificate)) = folder.read_enrollment()? else {
             return Ok(());
         };
         if !certificate.is_due() || certificate.has_expired() {
@@ -77,10 +77,10 @@ async fn renew_own(format: Format) {
         let renewing = timeout(RENEWAL_TIMEOUT, renew_if_due(folder, RENEWAL_TIMEOUT));
         let renewed = renewing
             .await
-            .unwrap_or_else(|_| Err(Failure::Other("the request timed out".into())));
+            .unwrap_or_else(|_| Err(CliError::Other("the request timed out".into())));
         renewed.map(drop).map_err(|error| {
             let (name, ends) = (&joined.name, format_time(certificate.ends));
-            Failure::Other(format!(
+            CliError::Other(format!(
                 "the certificate of this device ({name}) expires on {ends}, and could not be renewed: \
                  {error}"
             ))
@@ -89,7 +89,7 @@ async fn renew_own(format: Format) {
     if let Err(error) = renewed.await
         && format == Format::Text
     {
-        say(&format!("conclave: {error}"));
+        print_stderr(&format!("conclave: {error}"));
     }
 }
 
@@ -97,10 +97,10 @@ async fn renew_own(format: Format) {
 pub async fn renew_if_due(
     folder: &DeviceDirectory,
     patience: Duration,
-) -> Result<Option<Certificate>, Failure> {
+) -> Result<Option<Certificate>, CliError> {
     let locked = folder.lock().await?;
     // Another command may have renewed it while this one waited for the lock.
-    let Some((joined, certificate)) = folder.joined()? else {
+    let Some((joined, certificate)) = folder.read_enrollment()? else {
         return Ok(None);
     };
     if !certificate.is_due() {
@@ -111,7 +111,7 @@ pub async fn renew_if_due(
     locked.record_request(RequestKind::Renewing);
     let csr = pair
         .request_pem()
-        .map_err(|error| Failure::Other(error.to_string()))?;
+        .map_err(|error| CliError::Other(error.to_string()))?;
     let renewed = client.renew(&Renew { csr }).await?;
     let joined = Enrollment {
         name: renewed.name,

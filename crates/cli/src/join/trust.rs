@@ -1,6 +1,6 @@
 //! Authenticates the nodes before a device sends its auth key, by a CA file or a CA fingerprint.
 
-use crate::Failure;
+use crate::CliError;
 use clap::Args;
 use conclave_client::{Client, ClientError};
 use conclave_files::pem;
@@ -10,7 +10,7 @@ use std::{path::PathBuf, time::Duration};
 
 /// The options that identify the nodes' CA.
 #[derive(Args, Debug)]
-pub struct Trust {
+pub struct TrustOptions {
     /// PEM file of the CA that signs the nodes' API certificates. The auth key is sent only to a server that
     /// it verifies
     #[arg(long, env = "CONCLAVE_CA", value_name = "FILE")]
@@ -21,7 +21,7 @@ pub struct Trust {
     ca_sha256: Option<Fingerprint>,
 }
 
-impl Trust {
+impl TrustOptions {
     /// Whether either option was given.
     pub fn is_given(&self) -> bool {
         self.ca.is_some() || self.ca_sha256.is_some()
@@ -29,10 +29,10 @@ impl Trust {
 
     /// Returns the trusted certificates as PEM. With only a fingerprint, they are fetched from a server
     /// without sending any credential.
-    pub async fn authorities(&self, servers: &[String], timeout: Duration) -> Result<String, Failure> {
+    pub async fn ca_certificates(&self, servers: &[String], timeout: Duration) -> Result<String, CliError> {
         let certificates = match (&self.ca, &self.ca_sha256) {
             (Some(path), _) => {
-                pem::certificates(path).map_err(|fault| Failure::Invalid(fault.to_string()))?
+                pem::certificates(path).map_err(|fault| CliError::Invalid(fault.to_string()))?
             }
             (None, Some(_)) => {
                 let told = Client::of_anybody(servers, timeout)?.authorities().await?;
@@ -42,7 +42,7 @@ impl Trust {
             (None, None) => {
                 let message = "cannot verify the nodes: pass --ca (their CA's PEM file) or --ca-sha256 (its \
                      fingerprint); nothing was sent";
-                return Err(Failure::Usage(message.into()));
+                return Err(CliError::Usage(message.into()));
             }
         };
         let meant: String = certificates
@@ -55,7 +55,7 @@ impl Trust {
             (Some(path), true) => {
                 let path = path.display();
                 let message = format!("{path}: no certificate in it has the fingerprint of --ca-sha256");
-                Err(Failure::Invalid(message))
+                Err(CliError::Invalid(message))
             }
             (None, true) => {
                 let message = "the server has no CA with the fingerprint of --ca-sha256, so it belongs to another \

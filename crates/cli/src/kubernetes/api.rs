@@ -1,8 +1,8 @@
 //! Requests to the Kubernetes API server, authenticated by the pod's service account.
 
-use crate::Failure;
+use crate::CliError;
 use clap::Args;
-use conclave_identity::jwt::{Answered, Calls, Site};
+use conclave_identity::jwt::{ProviderClients, ProviderResponse, ProviderUrl};
 use reqwest::{
     Method, StatusCode,
     header::{AUTHORIZATION, CONTENT_TYPE},
@@ -33,7 +33,7 @@ pub(super) struct ApiOptions {
 pub(super) struct ApiClient {
     address: String,
     account_dir: PathBuf,
-    calls: Calls,
+    calls: ProviderClients,
 }
 
 /// The API group and version of a resource, as a path.
@@ -44,7 +44,7 @@ pub(super) const CORE: ApiGroup = ApiGroup("api/v1");
 pub(super) const APPS: ApiGroup = ApiGroup("apis/apps/v1");
 
 impl ApiClient {
-    pub(super) fn new(options: &ApiOptions) -> Result<Self, Failure> {
+    pub(super) fn new(options: &ApiOptions) -> Result<Self, CliError> {
         let address = match &options.kubernetes {
             Some(address) => address.trim_end_matches('/').to_owned(),
             None => address_from_environment()?,
@@ -52,7 +52,7 @@ impl ApiClient {
         Ok(Self {
             address,
             account_dir: options.account_dir.clone(),
-            calls: Calls::default(),
+            calls: ProviderClients::default(),
         })
     }
 
@@ -87,7 +87,7 @@ impl ApiClient {
         ApiGroup(group): ApiGroup,
         path: &str,
         body: Option<&Value>,
-    ) -> Result<(Site, Answered), String> {
+    ) -> Result<(ProviderUrl, ProviderResponse), String> {
         // Read for each request, because Kubernetes rotates the token and the CA.
         let read = |name: &str| {
             let path = self.account_dir.join(name);
@@ -96,7 +96,7 @@ impl ApiClient {
         };
         let (namespace, ca, token) = (read("namespace")?, read("ca.crt")?, read("token")?);
         let url = format!("{}/{group}/namespaces/{}/{path}", self.address, namespace.trim());
-        let site = Site::new(&url, &ca).map_err(|error| error.to_string())?;
+        let site = ProviderUrl::new(&url, &ca).map_err(|error| error.to_string())?;
         let bearer = Zeroizing::new(format!("Bearer {}", conclave_types::credential::trim(&token)));
         let content_type = match method {
             Method::PATCH => "application/merge-patch+json",
@@ -119,10 +119,10 @@ impl ApiClient {
     }
 }
 
-fn address_from_environment() -> Result<String, Failure> {
+fn address_from_environment() -> Result<String, CliError> {
     let variable = |name: &str| {
         std::env::var(name)
-            .map_err(|_| Failure::Usage(format!("{name} is not set: outside a pod, pass --kubernetes")))
+            .map_err(|_| CliError::Usage(format!("{name} is not set: outside a pod, pass --kubernetes")))
     };
     let (host, port) = (
         variable("KUBERNETES_SERVICE_HOST")?,

@@ -1,7 +1,7 @@
 //! `conclave kubernetes label-leader`: the sidecar that labels a pod with its node's role.
 
 use super::api::{ApiClient, ApiOptions};
-use crate::{Failure, connection::Connection};
+use crate::{CliError, connection::Connection};
 use clap::Args;
 use conclave_client::Client;
 use reqwest::Method;
@@ -33,10 +33,10 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const REWRITE_INTERVAL: Duration = Duration::from_secs(60);
 
 impl LabelLeader {
-    pub(super) async fn run(self) -> Result<(), Failure> {
+    pub(super) async fn run(self) -> Result<(), CliError> {
         let client = self.connection.client()?.at(0).with_timeout(INTERVAL);
         let api = ApiClient::new(&self.api)?;
-        let mut stop = signal(SignalKind::terminate()).map_err(|error| Failure::Other(error.to_string()))?;
+        let mut stop = signal(SignalKind::terminate()).map_err(|error| CliError::Other(error.to_string()))?;
         let (mut written, mut has_failed) = (None, false);
         let mut turns = interval(INTERVAL);
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -4,7 +4,7 @@ mod api;
 mod label_leader;
 mod roll_pods;
 
-use super::{Failure, output::Format};
+use super::{CliError, output::Format};
 use clap::{Args, Subcommand};
 
 /// Helper processes for the Helm chart
@@ -21,7 +21,7 @@ enum Action {
 }
 
 impl Kubernetes {
-    pub async fn run(self, _: Format) -> Result<(), Failure> {
+    pub async fn run(self, _: Format) -> Result<(), CliError> {
         match self.action {
             Action::LabelLeader(command) => command.run().await,
             Action::RollPods(command) => command.run().await,

@@ -6,7 +6,7 @@
 //! or a second controller that acts at the same moment.
 
 use super::api::{APPS, ApiClient, ApiOptions, CORE};
-use crate::Failure;
+use crate::CliError;
 use clap::Args;
 use reqwest::Method;
 use serde::Deserialize;
@@ -33,7 +33,7 @@ pub(super) struct RollPods {
 }
 
 impl RollPods {
-    pub(super) async fn run(self) -> Result<(), Failure> {
+    pub(super) async fn run(self) -> Result<(), CliError> {
         let api = ApiClient::new(&self.api)?;
         let mut stop = signal(SignalKind::terminate())?;
         let mut polls = interval(POLL_INTERVAL);

@@ -37,7 +37,7 @@ impl Claims {
     pub fn audiences(&self) -> Option<Vec<&str>> {
         match self.named("aud") {
             None => Some(Vec::new()),
-            Some(audiences) => each(audiences).iter().map(Value::as_str).collect(),
+            Some(audiences) => as_list(audiences).iter().map(Value::as_str).collect(),
         }
     }
 
@@ -62,7 +62,7 @@ impl Claims {
 }
 
 /// The elements of a list, or else the value itself as a one-element slice.
-pub fn each(value: &Value) -> &[Value] {
+pub fn as_list(value: &Value) -> &[Value] {
     match value {
         Value::Array(values) => values,
         value => std::slice::from_ref(value),
@@ -81,23 +81,27 @@ pub enum Comparison {
 impl Comparison {
     /// Whether any of the claim's values matches any expected value.
     pub fn finds(self, wanted: &Value, claimed: &Value) -> bool {
-        let is_one = |claimed: &Value| each(wanted).iter().any(|wanted| self.holds(wanted, claimed));
-        each(claimed).iter().any(is_one)
+        let is_one = |claimed: &Value| {
+            as_list(wanted)
+                .iter()
+                .any(|wanted| self.matches_one(wanted, claimed))
+        };
+        as_list(claimed).iter().any(is_one)
     }
 
-    fn holds(self, wanted: &Value, claimed: &Value) -> bool {
+    fn matches_one(self, wanted: &Value, claimed: &Value) -> bool {
         match (self, wanted, claimed) {
             (Self::Glob, Value::String(glob), Value::String(text)) => matches_glob(glob, text),
             (Self::Glob, ..) => false,
             // Numbers are compared by value, so 1 equals 1.0.
-            (Self::Same, Value::Number(wanted), Value::Number(claimed)) => is_same(wanted, claimed),
+            (Self::Same, Value::Number(wanted), Value::Number(claimed)) => numbers_equal(wanted, claimed),
             (Self::Same, Value::String(_) | Value::Bool(_), _) => wanted == claimed,
             (Self::Same, ..) => false,
         }
     }
 }
 
-fn is_same(one: &Number, other: &Number) -> bool {
+fn numbers_equal(one: &Number, other: &Number) -> bool {
     one == other || one.as_f64().is_some_and(|number| Some(number) == other.as_f64())
 }
 

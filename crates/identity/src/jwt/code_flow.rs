@@ -3,8 +3,8 @@
 //! flow](https://www.rfc-editor.org/rfc/rfc8628).
 
 use super::{
-    Algorithm, Answered, Claims, ClaimsError, Endpoints, Expected, Jwt, Keys, ProviderError, Providers,
-    Published, Site, VerifyError,
+    Algorithm, Claims, ClaimsError, Endpoints, ExpectedClaims, Jwt, KeySource, ProviderCache, ProviderError,
+    ProviderResponse, ProviderUrl, VerificationKeys, VerifyError,
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
@@ -23,7 +23,7 @@ const LOG_TARGET: &str = "conclave::identity::jwt::code_flow";
 #[derive(Clone, Copy)]
 pub struct Client<'a> {
     /// The issuer.
-    pub at: &'a Published,
+    pub at: &'a KeySource,
     /// The client ID.
     pub id: &'a str,
     /// The client secret.
@@ -34,7 +34,7 @@ pub struct Client<'a> {
 
 /// The private state of a pending login, which the issuer's response must match.
 #[derive(Clone, Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
-pub struct Attempt {
+pub struct OidcLoginAttempt {
     nonce: String,
     verifier: String,
     /// The callback URL.
@@ -45,7 +45,7 @@ pub struct Attempt {
 
 /// The response of the token endpoint.
 #[derive(Deserialize, Zeroize, ZeroizeOnDrop)]
-pub struct Tokens {
+pub struct TokenEndpointResponse {
     /// The JWT that identifies the user.
     pub id_token: String,
     /// The token for the userinfo endpoint.
@@ -88,7 +88,7 @@ pub enum FlowError {
     Token(String),
 }
 
-impl Attempt {
+impl OidcLoginAttempt {
     /// Starts a login with a random nonce and PKCE verifier.
     pub fn new(redirect_uri: String, max_age_s: u32) -> Self {
         let random = || URL_SAFE_NO_PAD.encode(random_bytes::<32>());
@@ -105,8 +105,8 @@ impl Client<'_> {
     /// The authorization URL that the user must open. The issuer passes `state` to the callback.
     pub async fn login_address(
         &self,
-        providers: &Providers,
-        attempt: &Attempt,
+        providers: &ProviderCache,
+        attempt: &OidcLoginAttempt,
         state: &str,
         scopes: &[String],
         deadline: Instant,
@@ -114,7 +114,7 @@ impl Client<'_> {
         let endpoints = providers.endpoints(self.at, deadline).await?;
         let address = self.endpoint(endpoints.authorization, "it has no authorization endpoint")?;
         let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&attempt.verifier));
-        let scopes = asked_scopes(scopes);
+        let scopes = scope_parameter(scopes);
         let max_age = attempt.max_age_s.to_string();
         let mut said = vec![
             ("client_id", self.id),
@@ -135,31 +135,31 @@ impl Client<'_> {
     /// Exchanges an authorization code for tokens. The token endpoint gets at least 20 s, even past the deadline.
     pub async fn exchange(
         &self,
-        providers: &Providers,
-        attempt: &Attempt,
+        providers: &ProviderCache,
+        attempt: &OidcLoginAttempt,
         code: &str,
         deadline: Instant,
-    ) -> Result<Tokens, FlowError> {
+    ) -> Result<TokenEndpointResponse, FlowError> {
         let said = [
             ("grant_type", "authorization_code"),
             ("code", code),
             ("redirect_uri", &attempt.redirect_uri),
             ("code_verifier", &attempt.verifier),
         ];
-        self.tokens(providers, &said, deadline).await
+        self.request_tokens(providers, &said, deadline).await
     }
 
     /// Starts a device flow login.
     pub async fn begin_device(
         &self,
-        providers: &Providers,
+        providers: &ProviderCache,
         scopes: &[String],
         deadline: Instant,
     ) -> Result<DeviceLogin, FlowError> {
         let endpoints = providers.endpoints(self.at, deadline).await?;
         let site = endpoints.device_authorization.clone();
         let site = self.endpoint(site, "it has no device authorization endpoint")?;
-        let scopes = asked_scopes(scopes);
+        let scopes = scope_parameter(scopes);
         self.post(providers, &endpoints, &site, &[("scope", &scopes)], deadline)
             .await
     }
@@ -167,28 +167,28 @@ impl Client<'_> {
     /// Polls the token endpoint for the result of a device flow login.
     pub async fn exchange_device(
         &self,
-        providers: &Providers,
+        providers: &ProviderCache,
         device_code: &str,
         deadline: Instant,
-    ) -> Result<Tokens, FlowError> {
+    ) -> Result<TokenEndpointResponse, FlowError> {
         let said = [
             ("grant_type", "urn:ietf:params:oauth:grant-type:device_code"),
             ("device_code", device_code),
         ];
-        self.tokens(providers, &said, deadline).await
+        self.request_tokens(providers, &said, deadline).await
     }
 
     /// Verifies the ID token and returns its claims. `attempt` is `None` for the device flow. If `audiences`
     /// is not empty, the token must name one of them.
     pub async fn verify(
         &self,
-        providers: &Providers,
-        tokens: &Tokens,
-        attempt: Option<&Attempt>,
+        providers: &ProviderCache,
+        tokens: &TokenEndpointResponse,
+        attempt: Option<&OidcLoginAttempt>,
         audiences: &[String],
         (now_s, deadline): (i64, Instant),
     ) -> Result<Claims, FlowError> {
-        let keys = Keys::Published(self.at.clone());
+        let keys = VerificationKeys::Published(self.at.clone());
         let jwt = Jwt::read(&tokens.id_token).map_err(VerifyError::from);
         let verified = match jwt {
             Ok(jwt) => providers.verify(&jwt, &keys, self.algorithms, deadline).await,
@@ -199,10 +199,10 @@ impl Client<'_> {
             VerifyError::Jwt(error) => FlowError::Token(error.to_string()),
         })?;
         let wrong = |why: &str| FlowError::Token(why.to_owned());
-        let expected = Expected {
+        let expected = ExpectedClaims {
             issuer: self.at.issuer(),
             audiences,
-            ..Expected::default()
+            ..ExpectedClaims::default()
         };
         let checked = expected.check(&claims, now_s);
         checked.map_err(|error: ClaimsError| FlowError::Token(error.to_string()))?;
@@ -212,7 +212,7 @@ impl Client<'_> {
         if claims.text("sub").is_none_or(str::is_empty) {
             return Err(wrong("the subject (sub) claim is missing"));
         }
-        if !self.is_for_us(&claims) {
+        if !self.is_issued_to_client(&claims) {
             return Err(wrong("it was issued for another client (aud, azp)"));
         }
         if let Some(attempt) = attempt {
@@ -232,7 +232,7 @@ impl Client<'_> {
     /// token.
     pub async fn user_info(
         &self,
-        providers: &Providers,
+        providers: &ProviderCache,
         access_token: &str,
         subject: &str,
         deadline: Instant,
@@ -247,12 +247,12 @@ impl Client<'_> {
         let claims = serde_json::from_slice(&answer).ok().and_then(Claims::new);
         let claims = claims.filter(|claims| claims.text("sub") == Some(subject));
         let claims =
-            claims.ok_or_else(|| site.unusable("the userinfo is not about the requested subject"))?;
+            claims.ok_or_else(|| site.invalid_response("the userinfo is not about the requested subject"))?;
         Ok(Some(claims))
     }
 
     /// Whether the token was issued to this client, according to `aud` and `azp`.
-    fn is_for_us(&self, claims: &Claims) -> bool {
+    fn is_issued_to_client(&self, claims: &Claims) -> bool {
         let party = claims.named("azp").map(|party| party.as_str() == Some(self.id));
         let audiences = claims.audiences().unwrap_or_default();
         match (party, &*audiences) {
@@ -264,12 +264,12 @@ impl Client<'_> {
         }
     }
 
-    async fn tokens(
+    async fn request_tokens(
         &self,
-        providers: &Providers,
+        providers: &ProviderCache,
         said: &[(&str, &str)],
         deadline: Instant,
-    ) -> Result<Tokens, FlowError> {
+    ) -> Result<TokenEndpointResponse, FlowError> {
         let endpoints = providers.endpoints(self.at, deadline).await?;
         let site = self.endpoint(endpoints.token.clone(), "it has no token endpoint")?;
         let deadline = deadline.max(Instant::now() + TOKEN_ENDPOINT_TIMEOUT);
@@ -283,9 +283,9 @@ impl Client<'_> {
     /// worked is used first from then on.
     async fn post<T: DeserializeOwned>(
         &self,
-        providers: &Providers,
+        providers: &ProviderCache,
         endpoints: &Endpoints,
-        site: &Site,
+        site: &ProviderUrl,
         parameters: &[(&str, &str)],
         deadline: Instant,
     ) -> Result<T, FlowError> {
@@ -303,7 +303,7 @@ impl Client<'_> {
             }
         }
         self.log_rejection(site, &answer, parameters);
-        if let Some(refusal) = refusal(&answer) {
+        if let Some(refusal) = oauth_error_code(&answer) {
             return Err(FlowError::Refused(refusal));
         }
         Ok(answer.read(site)?)
@@ -311,12 +311,12 @@ impl Client<'_> {
 
     async fn send(
         &self,
-        providers: &Providers,
-        site: &Site,
+        providers: &ProviderCache,
+        site: &ProviderUrl,
         parameters: &[(&str, &str)],
         secret_in_form: bool,
         deadline: Instant,
-    ) -> Result<Answered, ProviderError> {
+    ) -> Result<ProviderResponse, ProviderError> {
         let form = self.form(parameters, secret_in_form);
         let with = |request: RequestBuilder| {
             let request = request
@@ -325,7 +325,7 @@ impl Client<'_> {
             if secret_in_form {
                 return request;
             }
-            request.basic_auth(&*encoded(self.id), Some(&*encoded(self.secret)))
+            request.basic_auth(&*form_encode(self.id), Some(&*form_encode(self.secret)))
         };
         let answer = providers.calls().ask(site, Method::POST, with, deadline).await;
         answer.inspect_err(
@@ -334,8 +334,8 @@ impl Client<'_> {
     }
 
     /// Logs why the issuer rejected a request. Some issuers quote the request, so its secrets are removed.
-    fn log_rejection(&self, site: &Site, answer: &Answered, parameters: &[(&str, &str)]) {
-        let error = refusal(answer).unwrap_or_default();
+    fn log_rejection(&self, site: &ProviderUrl, answer: &ProviderResponse, parameters: &[(&str, &str)]) {
+        let error = oauth_error_code(answer).unwrap_or_default();
         if answer.status.is_success() || matches!(error, "authorization_pending" | "slow_down") {
             return;
         }
@@ -351,7 +351,7 @@ impl Client<'_> {
         }
         for secret in secrets.into_iter().filter(|secret| !secret.is_empty()) {
             description = Zeroizing::new(description.replace(secret, "*"));
-            description = Zeroizing::new(description.replace(encoded(secret).as_str(), "*"));
+            description = Zeroizing::new(description.replace(form_encode(secret).as_str(), "*"));
         }
         let description: String = description.chars().take(DESCRIPTION_CHARACTERS_MAX).collect();
         let (host, status) = (site.host(), answer.status.as_u16());
@@ -371,8 +371,12 @@ impl Client<'_> {
         form
     }
 
-    fn endpoint(&self, site: Option<Site>, missing: &'static str) -> Result<Site, ProviderError> {
-        site.ok_or_else(|| self.at.site().unusable(missing))
+    fn endpoint(
+        &self,
+        site: Option<ProviderUrl>,
+        missing: &'static str,
+    ) -> Result<ProviderUrl, ProviderError> {
+        site.ok_or_else(|| self.at.url().invalid_response(missing))
     }
 }
 
@@ -380,7 +384,7 @@ impl Client<'_> {
 /// zeroization.
 const ENCODED_BYTES_MAX: usize = 3;
 
-fn encoded(text: &str) -> Zeroizing<String> {
+fn form_encode(text: &str) -> Zeroizing<String> {
     let mut encoded = Zeroizing::new(String::with_capacity(ENCODED_BYTES_MAX * text.len()));
     encoded.extend(byte_serialize(text.as_bytes()));
     encoded
@@ -416,7 +420,7 @@ struct ErrorResponse {
     error_description: Option<String>,
 }
 
-fn refusal(answer: &Answered) -> Option<&'static str> {
+fn oauth_error_code(answer: &ProviderResponse) -> Option<&'static str> {
     if answer.status.is_success() {
         return None;
     }
@@ -427,12 +431,12 @@ fn refusal(answer: &Answered) -> Option<&'static str> {
 }
 
 /// Whether an error may be about the client's authentication and not about the grant.
-fn may_reject_client(answer: &Answered) -> bool {
+fn may_reject_client(answer: &ProviderResponse) -> bool {
     match answer.status {
         StatusCode::UNAUTHORIZED => true,
         StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN => {
             matches!(
-                refusal(answer),
+                oauth_error_code(answer),
                 None | Some("invalid_client" | "invalid_request" | "unauthorized_client")
             )
         }
@@ -441,7 +445,7 @@ fn may_reject_client(answer: &Answered) -> bool {
 }
 
 /// The `scope` parameter: `openid`, which the protocol requires, and these scopes.
-fn asked_scopes(scopes: &[String]) -> String {
+fn scope_parameter(scopes: &[String]) -> String {
     let others = scopes
         .iter()
         .map(String::as_str)

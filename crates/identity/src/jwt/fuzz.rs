@@ -1,6 +1,6 @@
 //! Fuzz tests of the parsers for JWTs and published key sets.
 
-use super::{Algorithm, Expected, Jwt, PublicKey, signer::Signer, token::BYTES_MAX};
+use super::{Algorithm, ExpectedClaims, Jwt, PublicKey, signer::Signer, token::BYTES_MAX};
 use conclave_fuzz::{explore, in_bounded_memory};
 use serde_json::json;
 use std::sync::OnceLock;
@@ -32,7 +32,7 @@ fn tokens() {
             // Unverified claims are fuzzed too, because they are read when another service verifies the
             // token.
             let _ = jwt.unverified().map(|claims| {
-                let _ = Expected::default().check(&claims, 1_700_000_000);
+                let _ = ExpectedClaims::default().check(&claims, 1_700_000_000);
                 let _ = (claims.get("/a/0/b"), claims.audiences());
             });
             jwt.verify(&[PublicKey::from_pem(&signer.pem()).unwrap()], &Algorithm::ALL)
@@ -58,7 +58,7 @@ fn published_keys() {
         let keys = in_bounded_memory(input.len(), || PublicKey::all_from_jwks(input));
         for key in keys.into_iter().flatten() {
             for algorithm in Algorithm::ALL {
-                assert!(!key.signed(algorithm, b"message", b"signature"));
+                assert!(!key.verify_signature(algorithm, b"message", b"signature"));
             }
         }
         if let Ok(text) = std::str::from_utf8(input) {

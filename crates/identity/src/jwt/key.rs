@@ -3,7 +3,7 @@
 
 use super::Algorithm;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use conclave_files::{Fault, pem};
+use conclave_files::{FileContentError, pem};
 use ring::signature::{
     ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256,
     RSA_PKCS1_2048_8192_SHA384, RSA_PKCS1_2048_8192_SHA512, RSA_PSS_2048_8192_SHA256,
@@ -26,11 +26,11 @@ pub struct PublicKey {
     id: Option<String>,
     /// The only algorithm that the key may be used with, if its JWK names one.
     only: Option<Algorithm>,
-    material: Material,
+    material: KeyMaterial,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Material {
+enum KeyMaterial {
     /// Both without leading zeros.
     Rsa {
         modulus: Vec<u8>,
@@ -59,14 +59,14 @@ impl PublicKey {
             Some((SectionKind::Certificate, der)) => Self::from_certificate(&der),
             Some((_, der)) => {
                 let (_, key) = SubjectPublicKeyInfo::from_der(&der).map_err(|_| KeyError::NoPem)?;
-                Self::from_info(&key)
+                Self::from_spki(&key)
             }
             None => Err(KeyError::NoPem),
         }
     }
 
     /// Checks keys that are about to be stored, and returns a warning for each entry that holds more than one.
-    pub fn check_pem_entries(entries: &[String]) -> Result<Vec<String>, Fault> {
+    pub fn check_pem_entries(entries: &[String]) -> Result<Vec<String>, FileContentError> {
         let mut warnings = Vec::new();
         for (index, entry) in entries.iter().enumerate() {
             let blocks: Vec<_> = pem::parse_blocks(entry, &PEM_LABELS)
@@ -86,7 +86,7 @@ impl PublicKey {
     /// The key of a certificate in DER.
     pub fn from_certificate(der: &[u8]) -> Result<Self, KeyError> {
         let (_, certificate) = X509Certificate::from_der(der).map_err(|_| KeyError::NoPem)?;
-        Self::from_info(certificate.public_key())
+        Self::from_spki(certificate.public_key())
     }
 
     /// Parses a JWK set. Keys that are not for signing, or of unknown types, are skipped.
@@ -102,22 +102,22 @@ impl PublicKey {
     }
 
     /// Whether this key is a candidate for a token with this algorithm and key ID.
-    pub(super) fn suits(&self, algorithm: Algorithm, id: Option<&str>) -> bool {
+    pub(super) fn is_candidate_for(&self, algorithm: Algorithm, id: Option<&str>) -> bool {
         let is_meant = match (&self.id, id) {
             (Some(own), Some(id)) => own == id,
             _ => true,
         };
-        is_meant && self.only.is_none_or(|only| only == algorithm) && self.material.signs_by(algorithm)
+        is_meant && self.only.is_none_or(|only| only == algorithm) && self.material.supports(algorithm)
     }
 
     /// Verifies a signature.
-    pub(super) fn signed(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
+    pub(super) fn verify_signature(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
         let by = |parameters: &'static dyn VerificationAlgorithm, key: &[u8]| {
             let key = UnparsedPublicKey::new(parameters, key);
             key.verify(message, signature).is_ok()
         };
         match (&self.material, algorithm) {
-            (Material::Rsa { modulus, exponent }, algorithm) => {
+            (KeyMaterial::Rsa { modulus, exponent }, algorithm) => {
                 let key = RsaPublicKeyComponents {
                     n: modulus,
                     e: exponent,
@@ -125,28 +125,28 @@ impl PublicKey {
                 let parameters = rsa_parameters(algorithm);
                 parameters.is_some_and(|parameters| key.verify(parameters, message, signature).is_ok())
             }
-            (Material::P256(key), Algorithm::Es256) => by(&ECDSA_P256_SHA256_FIXED, key),
-            (Material::P384(key), Algorithm::Es384) => by(&ECDSA_P384_SHA384_FIXED, key),
-            (Material::Ed25519(key), Algorithm::EdDsa) => by(&ED25519, key),
+            (KeyMaterial::P256(key), Algorithm::Es256) => by(&ECDSA_P256_SHA256_FIXED, key),
+            (KeyMaterial::P384(key), Algorithm::Es384) => by(&ECDSA_P384_SHA384_FIXED, key),
+            (KeyMaterial::Ed25519(key), Algorithm::EdDsa) => by(&ED25519, key),
             _ => false,
         }
     }
 
-    fn from_info(info: &SubjectPublicKeyInfo<'_>) -> Result<Self, KeyError> {
+    fn from_spki(info: &SubjectPublicKeyInfo<'_>) -> Result<Self, KeyError> {
         let bits = info.subject_public_key.data.to_vec();
         let kind = &info.algorithm.algorithm;
         let material = if *kind == OID_SIG_ED25519 {
-            (bits.len() == 32).then_some(Material::Ed25519(bits))
+            (bits.len() == 32).then_some(KeyMaterial::Ed25519(bits))
         } else if *kind == OID_KEY_TYPE_EC_PUBLIC_KEY {
             let curve = info.algorithm.parameters.as_ref();
             let curve = curve.and_then(|curve| curve.as_oid().ok());
             match curve {
-                Some(curve) if curve == OID_EC_P256 => Some(Material::P256(bits)),
-                Some(curve) if curve == OID_NIST_EC_P384 => Some(Material::P384(bits)),
+                Some(curve) if curve == OID_EC_P256 => Some(KeyMaterial::P256(bits)),
+                Some(curve) if curve == OID_NIST_EC_P384 => Some(KeyMaterial::P384(bits)),
                 _ => None,
             }
         } else if let Ok(Parsed::RSA(key)) = info.parsed() {
-            Material::rsa(key.modulus, key.exponent)
+            KeyMaterial::rsa(key.modulus, key.exponent)
         } else {
             None
         };
@@ -170,10 +170,10 @@ impl PublicKey {
             (x.len() == length && y.len() == length).then(|| [&[4], &*x, &*y].concat())
         };
         let material = match (key.kty.as_str(), key.crv.as_deref()) {
-            ("RSA", _) => Material::rsa(&bytes(&key.n)?, &bytes(&key.e)?)?,
-            ("EC", Some("P-256")) => Material::P256(point(32)?),
-            ("EC", Some("P-384")) => Material::P384(point(48)?),
-            ("OKP", Some("Ed25519")) => Material::Ed25519(bytes(&key.x).filter(|x| x.len() == 32)?),
+            ("RSA", _) => KeyMaterial::rsa(&bytes(&key.n)?, &bytes(&key.e)?)?,
+            ("EC", Some("P-256")) => KeyMaterial::P256(point(32)?),
+            ("EC", Some("P-384")) => KeyMaterial::P384(point(48)?),
+            ("OKP", Some("Ed25519")) => KeyMaterial::Ed25519(bytes(&key.x).filter(|x| x.len() == 32)?),
             _ => return None,
         };
         let only = match key.alg {
@@ -208,7 +208,7 @@ struct Jwk {
     y: Option<String>,
 }
 
-impl Material {
+impl KeyMaterial {
     /// `None` if the modulus is shorter than 2048 bits or longer than 8192.
     fn rsa(modulus: &[u8], exponent: &[u8]) -> Option<Self> {
         let stripped = |number: &[u8]| {
@@ -221,7 +221,7 @@ impl Material {
         (RSA_BITS.contains(&bits) && !exponent.is_empty()).then_some(Self::Rsa { modulus, exponent })
     }
 
-    fn signs_by(&self, algorithm: Algorithm) -> bool {
+    fn supports(&self, algorithm: Algorithm) -> bool {
         match self {
             Self::Rsa { .. } => rsa_parameters(algorithm).is_some(),
             Self::P256(_) => algorithm == Algorithm::Es256,

@@ -4,7 +4,10 @@
 //! A JWT whose key is cached is verified without waiting. An unresponsive provider delays only the logins
 //! with an unknown key, and they all share one request.
 
-use super::{Algorithm, Calls, Claims, Jwt, JwtError, ProviderError, PublicKey, Site, provider_http::Fault};
+use super::{
+    Algorithm, Claims, Jwt, JwtError, ProviderClients, ProviderError, ProviderUrl, PublicKey,
+    provider_http::ProviderErrorKind,
+};
 use conclave_types::cache::BoundedCache;
 use futures::{StreamExt, stream::FuturesUnordered};
 use serde::Deserialize;
@@ -21,27 +24,27 @@ use tracing::Instrument;
 const LOG_TARGET: &str = "conclave::identity::jwt::published";
 
 /// The keys against which a JWT is verified.
-pub enum Keys {
+pub enum VerificationKeys {
     /// Keys from the configuration.
     Given(Vec<PublicKey>),
     /// The keys that one provider publishes.
-    Published(Published),
+    Published(KeySource),
     /// The keys of any of several providers.
-    AnyPublished(Vec<Published>),
+    AnyPublished(Vec<KeySource>),
 }
 
 /// Where a provider publishes its keys.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum Published {
+pub enum KeySource {
     /// The URL of a JWK set.
-    Jwks(Site),
+    Jwks(ProviderUrl),
     /// An OpenID Connect issuer, whose discovery document names the JWK set. The string is the expected
     /// issuer: the URL exactly as configured.
-    Issuer(Site, Arc<str>),
+    Issuer(ProviderUrl, Arc<str>),
 }
 
 /// A provider's cached keys and endpoints.
-pub struct Held {
+pub struct CachedKeys {
     keys: Vec<PublicKey>,
     /// Only for an OpenID Connect issuer.
     endpoints: Option<Endpoints>,
@@ -52,13 +55,13 @@ pub struct Held {
 #[derive(Clone, Debug)]
 pub struct Endpoints {
     /// The authorization endpoint, where users log in.
-    pub authorization: Option<Site>,
+    pub authorization: Option<ProviderUrl>,
     /// The token endpoint, which exchanges a code for tokens.
-    pub token: Option<Site>,
+    pub token: Option<ProviderUrl>,
     /// The userinfo endpoint.
-    pub user_info: Option<Site>,
+    pub user_info: Option<ProviderUrl>,
     /// The device authorization endpoint.
-    pub device_authorization: Option<Site>,
+    pub device_authorization: Option<ProviderUrl>,
     /// Whether the issuer supports `client_secret_post` but not `client_secret_basic`.
     pub wants_secret_in_body: bool,
 }
@@ -75,16 +78,16 @@ pub enum VerifyError {
 }
 
 /// This node's cache of all providers.
-pub struct Providers {
-    calls: Arc<Calls>,
-    sources: BoundedCache<Published, Arc<Source>>,
+pub struct ProviderCache {
+    calls: Arc<ProviderClients>,
+    sources: BoundedCache<KeySource, Arc<ProviderEntry>>,
 }
 
 /// The cache entry of one provider.
-struct Source {
-    at: Published,
-    calls: Arc<Calls>,
-    held: RwLock<Option<Arc<Held>>>,
+struct ProviderEntry {
+    at: KeySource,
+    calls: Arc<ProviderClients>,
+    held: RwLock<Option<Arc<CachedKeys>>>,
     /// Allows one fetch at a time. Other logins wait for its result.
     asking: Turn<LastFetch>,
     waiting: Semaphore,
@@ -106,26 +109,26 @@ const REFRESH_AFTER: Duration = Duration::from_secs(5 * 60);
 /// unreachable.
 const EXPIRE_AFTER: Duration = Duration::from_secs(60 * 60);
 /// The maximum number of logins that wait for one provider's keys.
-const WAITING_MAX: usize = 64;
+const WAITERS_MAX: usize = 64;
 /// An estimate for one provider's parsed keys, and the limit for all of them.
 const KEY_SET_BYTES: usize = 64 << 10;
-const SOURCES_BYTES_MAX: usize = 64 << 20;
+const CACHE_BYTES_MAX: usize = 64 << 20;
 /// A signature that fails under a known key ID refreshes the keys at most this often. The provider may have
 /// replaced the key and kept its ID.
 const REPLACED_KEY_INTERVAL: Duration = Duration::from_secs(10);
 
-impl Default for Providers {
+impl Default for ProviderCache {
     fn default() -> Self {
         Self {
             calls: Arc::default(),
-            sources: BoundedCache::new(SOURCES_BYTES_MAX),
+            sources: BoundedCache::new(CACHE_BYTES_MAX),
         }
     }
 }
 
-impl Providers {
+impl ProviderCache {
     /// The HTTP clients, for other requests to providers.
-    pub fn calls(&self) -> &Calls {
+    pub fn calls(&self) -> &ProviderClients {
         &self.calls
     }
 
@@ -133,34 +136,36 @@ impl Providers {
     pub async fn verify(
         &self,
         jwt: &Jwt<'_>,
-        keys: &Keys,
+        keys: &VerificationKeys,
         algorithms: &[Algorithm],
         deadline: Instant,
     ) -> Result<Claims, VerifyError> {
         match keys {
-            Keys::Given(keys) => Ok(jwt.verify(keys, algorithms)?),
-            Keys::Published(at) => self.verify_published(jwt, at, algorithms, deadline).await,
-            Keys::AnyPublished(all) => self.verify_any_published(jwt, all, algorithms, deadline).await,
+            VerificationKeys::Given(keys) => Ok(jwt.verify(keys, algorithms)?),
+            VerificationKeys::Published(at) => self.verify_published(jwt, at, algorithms, deadline).await,
+            VerificationKeys::AnyPublished(all) => {
+                self.verify_any_published(jwt, all, algorithms, deadline).await
+            }
         }
     }
 
     async fn verify_published(
         &self,
         jwt: &Jwt<'_>,
-        at: &Published,
+        at: &KeySource,
         algorithms: &[Algorithm],
         deadline: Instant,
     ) -> Result<Claims, VerifyError> {
-        let source = self.source(at);
+        let source = self.entry_for(at);
         let held = source.cached_or_fetch(deadline).await?;
         match jwt.verify(&held.keys, algorithms) {
             // The key may have been published after the last fetch.
             Err(JwtError::UnknownKey) => {
-                let later = source.read_after(Some(held.read), deadline).await?;
+                let later = source.fetch_newer_than(Some(held.read), deadline).await?;
                 Ok(jwt.verify(&later.keys, algorithms)?)
             }
             Err(JwtError::Signature) if !source.was_just_fetched() => {
-                let later = source.read_after(Some(held.read), deadline).await;
+                let later = source.fetch_newer_than(Some(held.read), deadline).await;
                 Ok(jwt.verify(&later.map_err(|_| JwtError::Signature)?.keys, algorithms)?)
             }
             verified => Ok(verified?),
@@ -172,13 +177,13 @@ impl Providers {
     async fn verify_any_published(
         &self,
         jwt: &Jwt<'_>,
-        all: &[Published],
+        all: &[KeySource],
         algorithms: &[Algorithm],
         deadline: Instant,
     ) -> Result<Claims, VerifyError> {
         let mut attempts = FuturesUnordered::new();
         for at in all {
-            if let Some(held) = self.source(at).valid_keys()
+            if let Some(held) = self.entry_for(at).valid_keys()
                 && let Ok(claims) = jwt.verify(&held.keys, algorithms)
             {
                 return Ok(claims);
@@ -198,70 +203,70 @@ impl Providers {
     }
 
     /// Whether the JWT's key is cached. If not, verifying it causes a request to the provider.
-    pub fn hold_key_of(&self, jwt: &Jwt<'_>, keys: &Keys) -> bool {
-        let holds = |at: &Published| {
-            self.source(at)
-                .held()
-                .is_some_and(|held| jwt.names_one_of(&held.keys))
+    pub fn hold_key_of(&self, jwt: &Jwt<'_>, keys: &VerificationKeys) -> bool {
+        let holds = |at: &KeySource| {
+            self.entry_for(at)
+                .cached_keys()
+                .is_some_and(|held| jwt.matches_any_key(&held.keys))
         };
         match keys {
-            Keys::Given(_) => true,
-            Keys::Published(at) => holds(at),
-            Keys::AnyPublished(all) => all.iter().any(holds),
+            VerificationKeys::Given(_) => true,
+            VerificationKeys::Published(at) => holds(at),
+            VerificationKeys::AnyPublished(all) => all.iter().any(holds),
         }
     }
 
     /// An issuer's endpoints.
-    pub async fn endpoints(&self, at: &Published, deadline: Instant) -> Result<Endpoints, ProviderError> {
-        let held = self.source(at).cached_or_fetch(deadline).await?;
+    pub async fn endpoints(&self, at: &KeySource, deadline: Instant) -> Result<Endpoints, ProviderError> {
+        let held = self.entry_for(at).cached_or_fetch(deadline).await?;
         let endpoints = held.endpoints.clone();
-        endpoints.ok_or_else(|| at.site().unusable("it is not an OpenID Connect issuer"))
+        endpoints.ok_or_else(|| at.url().invalid_response("it is not an OpenID Connect issuer"))
     }
 
     /// Checks that a provider is reachable and publishes a valid key set.
-    pub async fn check(&self, at: &Published, deadline: Instant) -> Result<(), ProviderError> {
-        self.source(at).cached_or_fetch(deadline).await.map(drop)
+    pub async fn check(&self, at: &KeySource, deadline: Instant) -> Result<(), ProviderError> {
+        self.entry_for(at).cached_or_fetch(deadline).await.map(drop)
     }
 
     /// How the issuer last accepted the client secret: in the form, or by basic authentication.
-    pub(super) fn secret_in_form(&self, at: &Published) -> Option<bool> {
-        let source = self.source(at);
+    pub(super) fn secret_in_form(&self, at: &KeySource) -> Option<bool> {
+        let source = self.entry_for(at);
         *source
             .secret_in_form
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn set_secret_in_form(&self, at: &Published, in_form: bool) {
-        let source = self.source(at);
+    pub(super) fn set_secret_in_form(&self, at: &KeySource, in_form: bool) {
+        let source = self.entry_for(at);
         *source
             .secret_in_form
             .lock()
             .unwrap_or_else(PoisonError::into_inner) = Some(in_form);
     }
 
-    fn source(&self, at: &Published) -> Arc<Source> {
+    fn entry_for(&self, at: &KeySource) -> Arc<ProviderEntry> {
         if let Some(source) = self.sources.get(at) {
             return source;
         }
-        let source = Arc::new(Source {
+        let source = Arc::new(ProviderEntry {
             at: at.clone(),
             calls: self.calls.clone(),
             held: RwLock::default(),
             asking: Turn::default(),
-            waiting: Semaphore::new(WAITING_MAX),
+            waiting: Semaphore::new(WAITERS_MAX),
             secret_in_form: Mutex::default(),
         });
         self.sources
-            .get_or_insert_with(at.clone(), KEY_SET_BYTES + at.site().heap_bytes(), || source)
+            .get_or_insert_with(at.clone(), KEY_SET_BYTES + at.url().heap_bytes(), || source)
     }
 }
 
-impl Source {
-    async fn cached_or_fetch(self: &Arc<Self>, deadline: Instant) -> Result<Arc<Held>, ProviderError> {
+impl ProviderEntry {
+    async fn cached_or_fetch(self: &Arc<Self>, deadline: Instant) -> Result<Arc<CachedKeys>, ProviderError> {
         match self.valid_keys() {
             Some(held) => Ok(held),
-            None => self.read_after(None, deadline).await,
+            None => self.fetch_newer_than(None, deadline).await,
         }
     }
 
@@ -276,13 +281,15 @@ impl Source {
     }
 
     /// The cached keys unless they have expired. Starts a background refresh if they are due for one.
-    fn valid_keys(self: &Arc<Self>) -> Option<Arc<Held>> {
-        let held = self.held().filter(|held| held.read.elapsed() < EXPIRE_AFTER)?;
+    fn valid_keys(self: &Arc<Self>) -> Option<Arc<CachedKeys>> {
+        let held = self
+            .cached_keys()
+            .filter(|held| held.read.elapsed() < EXPIRE_AFTER)?;
         if held.read.elapsed() >= REFRESH_AFTER && self.asking.try_lock().is_ok() {
             let (source, read) = (self.clone(), held.read);
             let refresh = async move {
                 source
-                    .read_after(Some(read), Instant::now() + REFRESH_TIMEOUT)
+                    .fetch_newer_than(Some(read), Instant::now() + REFRESH_TIMEOUT)
                     .await
             };
             tokio::spawn(refresh.in_current_span());
@@ -291,21 +298,21 @@ impl Source {
     }
 
     /// Returns keys that were fetched after `known`, either by a concurrent login or by a new request.
-    async fn read_after(
+    async fn fetch_newer_than(
         &self,
         known: Option<Instant>,
         deadline: Instant,
-    ) -> Result<Arc<Held>, ProviderError> {
-        let site = self.at.site();
+    ) -> Result<Arc<CachedKeys>, ProviderError> {
+        let site = self.at.url();
         let waiting = self.waiting.try_acquire();
-        let _waiting = waiting.map_err(|_| site.error(Fault::Busy))?;
+        let _waiting = waiting.map_err(|_| site.error(ProviderErrorKind::Busy))?;
         let asking = timeout_at(deadline, self.asking.lock()).await;
-        let mut asked = asking.map_err(|_| site.error(Fault::Late))?;
-        let is_later = |held: &Arc<Held>| match known {
+        let mut asked = asking.map_err(|_| site.error(ProviderErrorKind::Late))?;
+        let is_later = |held: &Arc<CachedKeys>| match known {
             Some(known) => held.read > known,
             None => held.read.elapsed() < EXPIRE_AFTER,
         };
-        if let Some(held) = self.held().filter(is_later) {
+        if let Some(held) = self.cached_keys().filter(is_later) {
             return Ok(held);
         }
         // Logins that waited for a failed fetch share its error instead of repeating it.
@@ -322,8 +329,8 @@ impl Source {
             begun: Some(now),
             failed: None,
         };
-        let read = timeout_at(deadline, self.at.read(&self.calls, deadline)).await;
-        match read.unwrap_or_else(|_| Err(site.error(Fault::Late))) {
+        let read = timeout_at(deadline, self.at.fetch_keys(&self.calls, deadline)).await;
+        match read.unwrap_or_else(|_| Err(site.error(ProviderErrorKind::Late))) {
             Ok(held) => {
                 let held = Arc::new(held);
                 *self.held.write().unwrap_or_else(PoisonError::into_inner) = Some(held.clone());
@@ -337,7 +344,7 @@ impl Source {
         }
     }
 
-    fn held(&self) -> Option<Arc<Held>> {
+    fn cached_keys(&self) -> Option<Arc<CachedKeys>> {
         self.held.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
@@ -345,8 +352,8 @@ impl Source {
 /// The timeout of a refresh that no request waits for.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Published {
-    pub(super) fn site(&self) -> &Site {
+impl KeySource {
+    pub(super) fn url(&self) -> &ProviderUrl {
         match self {
             Self::Jwks(site) | Self::Issuer(site, _) => site,
         }
@@ -354,7 +361,7 @@ impl Published {
 
     /// Whether the URL uses HTTPS.
     pub fn is_encrypted(&self) -> bool {
-        self.site().is_encrypted()
+        self.url().is_encrypted()
     }
 
     /// The expected issuer. Empty for a plain JWK set.
@@ -365,19 +372,23 @@ impl Published {
         }
     }
 
-    async fn read(&self, calls: &Calls, deadline: Instant) -> Result<Held, ProviderError> {
+    async fn fetch_keys(
+        &self,
+        calls: &ProviderClients,
+        deadline: Instant,
+    ) -> Result<CachedKeys, ProviderError> {
         let read = Instant::now();
         let (jwks, endpoints) = match self {
             Self::Jwks(site) => (site.clone(), None),
             Self::Issuer(site, issuer) => {
-                let (jwks, endpoints) = Endpoints::read(calls, site, issuer, deadline).await?;
+                let (jwks, endpoints) = Endpoints::discover(calls, site, issuer, deadline).await?;
                 (jwks, Some(endpoints))
             }
         };
         let set = calls.get(&jwks, deadline).await?.succeeded(&jwks)?;
         let keys = PublicKey::all_from_jwks(&set);
-        Ok(Held {
-            keys: keys.ok_or_else(|| jwks.unusable("it is not a JSON Web Key Set (JWKS)"))?,
+        Ok(CachedKeys {
+            keys: keys.ok_or_else(|| jwks.invalid_response("it is not a JSON Web Key Set (JWKS)"))?,
             endpoints,
             read,
         })
@@ -387,14 +398,14 @@ impl Published {
 impl Endpoints {
     /// Fetches an issuer's [discovery document](https://openid.net/specs/openid-connect-discovery-1_0.html),
     /// and returns the URL of its JWK set and its endpoints.
-    async fn read(
-        calls: &Calls,
-        site: &Site,
+    async fn discover(
+        calls: &ProviderClients,
+        site: &ProviderUrl,
         issuer: &str,
         deadline: Instant,
-    ) -> Result<(Site, Self), ProviderError> {
+    ) -> Result<(ProviderUrl, Self), ProviderError> {
         #[derive(Deserialize)]
-        struct Configuration {
+        struct DiscoveryDocument {
             issuer: String,
             jwks_uri: String,
             authorization_endpoint: Option<String>,
@@ -407,15 +418,15 @@ impl Endpoints {
         let configuration = site.below(".well-known/openid-configuration");
         let answer = calls.get(&configuration, deadline).await?;
         let answer = answer.succeeded(&configuration)?;
-        let said: Configuration = serde_json::from_slice(&answer)
-            .map_err(|_| site.unusable("it is not an OpenID Connect discovery document"))?;
+        let said: DiscoveryDocument = serde_json::from_slice(&answer)
+            .map_err(|_| site.invalid_response("it is not an OpenID Connect discovery document"))?;
         if said.issuer != issuer {
-            return Err(site.unusable("its issuer differs from the configured one"));
+            return Err(site.invalid_response("its issuer differs from the configured one"));
         }
         let at = |address: Option<String>| address.and_then(|address| site.elsewhere(&address));
         let jwks = at(Some(said.jwks_uri));
         let jwks =
-            jwks.ok_or_else(|| site.unusable("its jwks_uri is invalid or downgrades HTTPS to HTTP"))?;
+            jwks.ok_or_else(|| site.invalid_response("its jwks_uri is invalid or downgrades HTTPS to HTTP"))?;
         let ways = said.token_endpoint_auth_methods_supported;
         let has_way = |way: &str| ways.iter().any(|known| known == way);
         let endpoints = Self {

@@ -6,7 +6,7 @@
 //! | `key` | public keys and signature verification |
 //! | `token` | parsing a JWT |
 //! | `claims` | reading and matching claims |
-//! | `expected` | validating the registered claims |
+//! | `expected_claims` | validating the registered claims |
 //! | `key_cache` | the cache of providers' keys and endpoints |
 //! | `code_flow` | OpenID Connect logins |
 //! | `provider_http` | bounded HTTP requests to providers |
@@ -14,7 +14,7 @@
 mod algorithm;
 mod claims;
 mod code_flow;
-mod expected;
+mod expected_claims;
 #[cfg(test)]
 mod fuzz;
 mod key;
@@ -29,12 +29,12 @@ mod tests;
 mod token;
 
 pub use algorithm::{Algorithm, UnknownAlgorithm};
-pub use claims::{Claims, Comparison, each};
-pub use code_flow::{Attempt, Client, DeviceLogin, FlowError, Tokens};
+pub use claims::{Claims, Comparison, as_list};
+pub use code_flow::{Client, DeviceLogin, FlowError, OidcLoginAttempt, TokenEndpointResponse};
 pub use conclave_outbound::is_loopback as is_of_this_machine;
 pub use conclave_types::name::matches_glob;
-pub use expected::{ClaimsError, Expected, Leeways};
+pub use expected_claims::{ClaimsError, ExpectedClaims, Leeways};
 pub use key::{KeyError, PublicKey};
-pub use key_cache::{Endpoints, Keys, Providers, Published, VerifyError};
-pub use provider_http::{Answered, Calls, ProviderError, Site, SiteError};
+pub use key_cache::{Endpoints, KeySource, ProviderCache, VerificationKeys, VerifyError};
+pub use provider_http::{ProviderClients, ProviderError, ProviderResponse, ProviderUrl, ProviderUrlError};
 pub use token::{Jwt, JwtError};

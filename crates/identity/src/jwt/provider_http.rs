@@ -5,7 +5,7 @@
 //! Redirects are not followed and errors never quote a response, so a user who may configure a provider
 //! cannot use that to read other servers.
 
-use conclave_files::{Fault as PemFault, pem};
+use conclave_files::{FileContentError as PemFault, pem};
 use conclave_outbound::{self as outbound, ServerTrust, is_loopback};
 use conclave_types::cache::BoundedCache;
 use reqwest::{Client, Method, RequestBuilder, StatusCode, Url, header::ACCEPT};
@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 
 /// A provider's URL and the CAs that its certificate must chain to.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Site {
+pub struct ProviderUrl {
     url: Url,
     /// The CA bundle in PEM. `None` for the system's trust store.
     authority: Option<Arc<str>>,
@@ -27,7 +27,7 @@ pub struct Site {
 
 /// Why a URL or CA bundle is invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum SiteError {
+pub enum ProviderUrlError {
     /// The URL is not a valid HTTP or HTTPS URL.
     #[error("it must be a URL that begins with https:// or http://")]
     Address,
@@ -41,11 +41,11 @@ pub enum SiteError {
 #[error("{host} {fault}")]
 pub struct ProviderError {
     host: Arc<str>,
-    fault: Fault,
+    fault: ProviderErrorKind,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Fault {
+pub(super) enum ProviderErrorKind {
     Unreachable(Arc<str>),
     Late,
     Busy,
@@ -56,7 +56,7 @@ pub(super) enum Fault {
 }
 
 /// A provider's response, with any status.
-pub struct Answered {
+pub struct ProviderResponse {
     /// The HTTP status.
     pub status: StatusCode,
     /// The response body.
@@ -64,9 +64,9 @@ pub struct Answered {
 }
 
 /// A cache of HTTP clients, one per provider.
-pub struct Calls(BoundedCache<ClientKey, Arc<Provider>>);
+pub struct ProviderClients(BoundedCache<ClientKey, Arc<PooledClient>>);
 
-impl Default for Calls {
+impl Default for ProviderClients {
     fn default() -> Self {
         Self(BoundedCache::new(CLIENTS_BYTES_MAX))
     }
@@ -79,21 +79,21 @@ struct ClientKey {
     authority: Option<Arc<str>>,
 }
 
-struct Provider {
+struct PooledClient {
     http: Client,
     waiting: Semaphore,
 }
 
-impl Site {
+impl ProviderUrl {
     /// Parses a URL and a CA bundle in PEM. An empty bundle means the system's trust store.
-    pub fn new(address: &str, authority: &str) -> Result<Self, SiteError> {
-        let url = Url::parse(address.trim()).map_err(|_| SiteError::Address)?;
+    pub fn new(address: &str, authority: &str) -> Result<Self, ProviderUrlError> {
+        let url = Url::parse(address.trim()).map_err(|_| ProviderUrlError::Address)?;
         if !matches!(url.scheme(), "https" | "http") || !url.has_host() {
-            return Err(SiteError::Address);
+            return Err(ProviderUrlError::Address);
         }
         let authority = authority.trim();
         if !authority.is_empty() {
-            trust(authority).map_err(|_| SiteError::Authority)?;
+            trust_from_bundle(authority).map_err(|_| ProviderUrlError::Authority)?;
         }
         Ok(Self {
             url,
@@ -111,7 +111,7 @@ impl Site {
     }
 
     /// The same site in another revision of its configuration. Revisions do not share cached keys.
-    pub fn in_revision(self, revision: u64) -> Self {
+    pub fn with_revision(self, revision: u64) -> Self {
         Self { revision, ..self }
     }
 
@@ -144,7 +144,7 @@ impl Site {
 
     /// Whether an attacker on the network could read or forge responses: the URL is neither HTTPS nor
     /// loopback.
-    pub fn is_open_to_others(&self) -> bool {
+    pub fn is_insecure(&self) -> bool {
         !self.is_encrypted() && !is_loopback(&self.url)
     }
 
@@ -152,8 +152,8 @@ impl Site {
         self.url.as_str().len() + self.authority.as_deref().map_or(0, str::len)
     }
 
-    pub(super) fn unusable(&self, why: &'static str) -> ProviderError {
-        self.error(Fault::Unusable(why))
+    pub(super) fn invalid_response(&self, why: &'static str) -> ProviderError {
+        self.error(ProviderErrorKind::Unusable(why))
     }
 
     /// The host and port.
@@ -165,15 +165,21 @@ impl Site {
         }
     }
 
-    pub(super) fn error(&self, fault: Fault) -> ProviderError {
+    pub(super) fn error(&self, fault: ProviderErrorKind) -> ProviderError {
         ProviderError {
             host: self.host().into(),
             fault,
         }
     }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `is_insecure`")]
+    pub fn is_open_to_others(&self) -> bool {
+        self.is_insecure()
+    }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for ProviderErrorKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unreachable(reason) => write!(f, "is unreachable: {reason}"),
@@ -186,77 +192,81 @@ impl fmt::Display for Fault {
                 )
             }
             Self::Status(status) => write!(f, "responded with {status}"),
-            Self::TooLong => write!(f, "sent a response of more than {ANSWER_BYTES_MAX} bytes"),
+            Self::TooLong => write!(f, "sent a response of more than {RESPONSE_BYTES_MAX} bytes"),
             Self::Unusable(why) => write!(f, "sent an invalid response: {why}"),
         }
     }
 }
 
-impl Answered {
+impl ProviderResponse {
     /// The body, or an error unless the status is 2xx.
-    pub fn succeeded(self, site: &Site) -> Result<Zeroizing<Vec<u8>>, ProviderError> {
+    pub fn succeeded(self, site: &ProviderUrl) -> Result<Zeroizing<Vec<u8>>, ProviderError> {
         if self.status.is_success() {
             Ok(self.body)
         } else {
-            Err(site.error(Fault::Status(self.status)))
+            Err(site.error(ProviderErrorKind::Status(self.status)))
         }
     }
 
     /// The body parsed as JSON, or an error unless the status is 2xx.
-    pub fn read<T: DeserializeOwned>(self, site: &Site) -> Result<T, ProviderError> {
+    pub fn read<T: DeserializeOwned>(self, site: &ProviderUrl) -> Result<T, ProviderError> {
         let body = self.succeeded(site)?;
         serde_json::from_slice(&body)
-            .map_err(|_| site.unusable("it does not have the format that the protocol requires"))
+            .map_err(|_| site.invalid_response("it does not have the format that the protocol requires"))
     }
 }
 
 /// The maximum number of concurrent requests to one provider. Each blocks an API request, so this is an
 /// eighth of a node's concurrency limit.
-const WAITING_MAX: usize = 128;
+const CONCURRENT_REQUESTS_MAX: usize = 128;
 /// The maximum size of a response. A large key set has about 100 KiB.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// An estimate for one client with its connections and CA certificates, and the limit for all of them.
 const CLIENT_BYTES: usize = 256 << 10;
 const CLIENTS_BYTES_MAX: usize = 64 << 20;
 /// Kubernetes serves its keys only as a JWK set (RFC 7517, section 8.5), and other providers use further types.
 const ACCEPTED_TYPES: &str = "application/json, application/jwk-set+json, */*;q=0.1";
 
-impl Calls {
+impl ProviderClients {
     /// Sends a GET request.
-    pub async fn get(&self, site: &Site, deadline: Instant) -> Result<Answered, ProviderError> {
+    pub async fn get(
+        &self,
+        site: &ProviderUrl,
+        deadline: Instant,
+    ) -> Result<ProviderResponse, ProviderError> {
         self.ask(site, Method::GET, |request| request, deadline).await
     }
 
     /// Sends a request. `with` adds headers and a body.
     pub async fn ask(
         &self,
-        site: &Site,
+        site: &ProviderUrl,
         method: Method,
         with: impl FnOnce(RequestBuilder) -> RequestBuilder,
         deadline: Instant,
-    ) -> Result<Answered, ProviderError> {
-        let provider = self.provider(site)?;
+    ) -> Result<ProviderResponse, ProviderError> {
+        let provider = self.client_for(site)?;
         let waiting = provider.waiting.try_acquire();
-        let _waiting = waiting.map_err(|_| site.error(Fault::Busy))?;
+        let _waiting = waiting.map_err(|_| site.error(ProviderErrorKind::Busy))?;
         let left = deadline.saturating_duration_since(Instant::now());
         let request = provider.http.request(method, site.url.clone());
         let request = with(request.header(ACCEPT, ACCEPTED_TYPES)).timeout(left);
         let unanswered = |error: reqwest::Error| {
             if error.is_timeout() {
-                return site.error(Fault::Late);
+                return site.error(ProviderErrorKind::Late);
             }
-            site.error(Fault::Unreachable(outbound::describe(error).into()))
+            site.error(ProviderErrorKind::Unreachable(outbound::describe(error).into()))
         };
         let response = request.send().await.map_err(unanswered)?;
         let status = response.status();
-        let body = outbound::read_body(response, ANSWER_BYTES_MAX)
+        let body = outbound::read_body(response, RESPONSE_BYTES_MAX)
             .await
             .map_err(unanswered)?;
-        let body = body.ok_or_else(|| site.error(Fault::TooLong))?;
-        Ok(Answered { status, body })
+        let body = body.ok_or_else(|| site.error(ProviderErrorKind::TooLong))?;
+        Ok(ProviderResponse { status, body })
     }
 
-    fn provider(&self, site: &Site) -> Result<Arc<Provider>, ProviderError> {
+    fn client_for(&self, site: &ProviderUrl) -> Result<Arc<PooledClient>, ProviderError> {
         let line = ClientKey {
             origin: site.url.origin().ascii_serialization(),
             authority: site.authority.clone(),
@@ -264,10 +274,11 @@ impl Calls {
         if let Some(provider) = self.0.get(&line) {
             return Ok(provider);
         }
-        let http = build_client(site).map_err(|reason| site.error(Fault::Unreachable(reason.into())))?;
-        let provider = Arc::new(Provider {
+        let http =
+            build_client(site).map_err(|reason| site.error(ProviderErrorKind::Unreachable(reason.into())))?;
+        let provider = Arc::new(PooledClient {
             http,
-            waiting: Semaphore::new(WAITING_MAX),
+            waiting: Semaphore::new(CONCURRENT_REQUESTS_MAX),
         });
         Ok(self
             .0
@@ -275,16 +286,16 @@ impl Calls {
     }
 }
 
-fn build_client(site: &Site) -> Result<Client, String> {
+fn build_client(site: &ProviderUrl) -> Result<Client, String> {
     let trust = match &site.authority {
-        Some(authority) => trust(authority).map_err(|fault| fault.to_string())?,
+        Some(authority) => trust_from_bundle(authority).map_err(|fault| fault.to_string())?,
         None => ServerTrust::system(),
     };
-    let http = outbound::to_server(&site.url, trust).build();
+    let http = outbound::server_client_builder(&site.url, trust).build();
     http.map_err(|error| outbound::chain(&error))
 }
 
-fn trust(bundle: &str) -> Result<ServerTrust, PemFault> {
+fn trust_from_bundle(bundle: &str) -> Result<ServerTrust, PemFault> {
     let certificates = pem::parse_certificates(bundle).or_else(|fault| {
         // A stored bundle may contain blocks that `check_ca_bundle` rejects. Its plain certificates keep working.
         let plain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(bundle.as_bytes()).collect();

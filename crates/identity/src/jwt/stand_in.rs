@@ -22,7 +22,7 @@ use tokio::{
 use tokio_rustls::{TlsAcceptor, rustls::ServerConfig};
 
 /// The mock server. It stops when it is dropped.
-pub struct StandIn {
+pub struct MockProviderServer {
     /// The server's URL, without a trailing slash.
     pub url: String,
     /// The CA certificate in PEM. Empty without TLS.
@@ -32,7 +32,7 @@ pub struct StandIn {
 }
 
 /// A request that the server received.
-pub struct Question {
+pub struct ProviderRequest {
     pub method: String,
     /// The path and query.
     pub path: String,
@@ -64,11 +64,11 @@ impl Reply {
     }
 }
 
-impl StandIn {
+impl MockProviderServer {
     /// Starts a server without TLS.
     pub async fn start<A, F>(answer: A) -> Self
     where
-        A: Fn(Question) -> F + Clone + Send + Sync + 'static,
+        A: Fn(ProviderRequest) -> F + Clone + Send + Sync + 'static,
         F: Future<Output = Reply> + Send + 'static,
     {
         Self::listen(None, answer).await
@@ -77,7 +77,7 @@ impl StandIn {
     /// Starts a server with a self-signed certificate.
     pub async fn start_with_tls<A, F>(answer: A) -> Self
     where
-        A: Fn(Question) -> F + Clone + Send + Sync + 'static,
+        A: Fn(ProviderRequest) -> F + Clone + Send + Sync + 'static,
         F: Future<Output = Reply> + Send + 'static,
     {
         let own = rcgen::generate_simple_self_signed([Ipv4Addr::LOCALHOST.to_string()]);
@@ -92,7 +92,7 @@ impl StandIn {
         answer: A,
     ) -> Self
     where
-        A: Fn(Question) -> F + Clone + Send + Sync + 'static,
+        A: Fn(ProviderRequest) -> F + Clone + Send + Sync + 'static,
         F: Future<Output = Reply> + Send + 'static,
     {
         let key = PrivatePkcs8KeyDer::from(key.serialize_der());
@@ -111,13 +111,13 @@ impl StandIn {
     }
 
     /// The number of requests received.
-    pub fn asked(&self) -> usize {
+    pub fn request_count(&self) -> usize {
         self.asked.load(Ordering::SeqCst)
     }
 
     async fn listen<A, F>(tls: Option<(TlsAcceptor, String)>, answer: A) -> Self
     where
-        A: Fn(Question) -> F + Clone + Send + Sync + 'static,
+        A: Fn(ProviderRequest) -> F + Clone + Send + Sync + 'static,
         F: Future<Output = Reply> + Send + 'static,
     {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
@@ -152,7 +152,7 @@ impl StandIn {
     }
 }
 
-impl Drop for StandIn {
+impl Drop for MockProviderServer {
     fn drop(&mut self) {
         self.listening.abort();
     }
@@ -163,7 +163,7 @@ async fn serve<A, F>(
     answer: A,
     asked: Arc<AtomicUsize>,
 ) where
-    A: Fn(Question) -> F + Clone + Send + Sync + 'static,
+    A: Fn(ProviderRequest) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Reply> + Send + 'static,
 {
     let service = service_fn(move |request: Request<hyper::body::Incoming>| {
@@ -178,7 +178,7 @@ async fn serve<A, F>(
                 .await
                 .map(|body| body.to_bytes())
                 .unwrap_or_default();
-            let question = Question {
+            let question = ProviderRequest {
                 method: head.method.to_string(),
                 path: head.uri.to_string(),
                 authorization: authorization.unwrap_or_default().to_owned(),

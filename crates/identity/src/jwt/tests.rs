@@ -2,7 +2,7 @@
 
 use super::{
     signer::Signer,
-    stand_in::{Question, Reply, StandIn},
+    stand_in::{MockProviderServer, ProviderRequest, Reply},
     *,
 };
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ use std::{
 use tokio::time::Instant;
 
 /// Example keys and tokens from the RFCs, which other implementations signed.
-const SIGNED_ELSEWHERE: [(&str, &str); 2] = [
+const RFC_EXAMPLES: [(&str, &str); 2] = [
     (
         r#"{"kty":"RSA","n":"ofgWCuLjybRlzo0tZWJjNiuSfb4p4fAkd_wWJcyQoTbji9k0l8W26mPddxHmfHQp-Vaw-4qPCJrcS2mJPMEzP1Pt0Bm4d4QlL-yRT-SFd2lZS-pCgNMsD1W_YpRPEwOWvG6b32690r2jZ47soMZo9wGzjb_7OMg0LOL-bSf63kpaSHSXndS5z5rexMdbBYUsLA9e-KXBdQOS-UTo7WTBEMa2R2CapHg665xsmtdVMTBQY4uDZlxvb3qCo5ZwKh9kG4LT6_I5IhlJH7aGhyxXFvUK-DWNmoudF8NAco9_h9iaGNj8q2ethFkMLs91kzk2PAcDTW9gb54h4FRWyuXpoQ","e":"AQAB"}"#,
         "eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJqb2UiLA0KICJleHAiOjEzMDA4MTkzODAsDQogImh0dHA6Ly9leGFtcGxlLmNvbS9pc19yb290Ijp0cnVlfQ.cC4hiUPoj9Eetdgtv3hF80EGrhuB__dzERat0XF9g2VtQgr9PJbu3XOiZj5RZmh7AAuHIm4Bh-0Qc_lF5YKt_O8W2Fp5jujGbds9uJdbF9CUAr7t1dnZcAcQjbKBYNX4BAynRFdiuB--f_nZLgrnbyTyWzO75vRK5h6xBArLIARNPvkSjtQBMHlb1L07Qe7K0GarZRmB_eSN9383LcOLn6_dO--xi12jzDwusC-eOkHWEsqtFZESc6BfI7noOPqvhJ1phCnvWh6IeYI2w9QOYEUipUTI8np6LbgGY9Fs98rqVt5AXLIhWkWywlVmtVrBp0igcN_IoypGlUPQGe77Rw",
@@ -25,20 +25,20 @@ const SIGNED_ELSEWHERE: [(&str, &str); 2] = [
     ),
 ];
 
-fn verified(text: &str, keys: &[PublicKey]) -> Result<Claims, JwtError> {
+fn verify_with(text: &str, keys: &[PublicKey]) -> Result<Claims, JwtError> {
     Jwt::read(text)?.verify(keys, &Algorithm::ALL)
 }
 
-fn in_deadline() -> Instant {
+fn test_deadline() -> Instant {
     Instant::now() + Duration::from_secs(4)
 }
 
 #[test]
 fn tokens_from_other_implementations_verify() {
-    for (key, jwt) in SIGNED_ELSEWHERE {
+    for (key, jwt) in RFC_EXAMPLES {
         let set = format!(r#"{{"keys":[{key}]}}"#);
         let keys = PublicKey::all_from_jwks(set.as_bytes()).unwrap();
-        let claims = verified(jwt, &keys).unwrap();
+        let claims = verify_with(jwt, &keys).unwrap();
         assert_eq!(claims.text("iss"), Some("joe"));
         assert_eq!(claims.get("http://example.com/is_root"), Some(&json!(true)));
     }
@@ -50,8 +50,8 @@ fn only_tokens_signed_by_a_known_key_verify() {
     for signer in [Signer::new("one"), Signer::rsa("one")] {
         let (jwt, key) = (signer.sign(&claims), PublicKey::from_pem(&signer.pem()).unwrap());
         let keys = [key];
-        assert_eq!(verified(&jwt, &keys).unwrap().text("sub"), Some("ann"));
-        let refused = |jwt: &str| verified(jwt, &keys).unwrap_err();
+        assert_eq!(verify_with(&jwt, &keys).unwrap().text("sub"), Some("ann"));
+        let refused = |jwt: &str| verify_with(jwt, &keys).unwrap_err();
         let text = claims.to_string();
         let header = |header: Value| refused(&signer.sign_with(&header, &text));
         // `none`, HMAC and unsupported algorithms are rejected, whatever the signature.
@@ -97,7 +97,7 @@ fn only_tokens_signed_by_a_known_key_verify() {
         );
     }
     let long = format!("{}.a.b", "a".repeat(1 << 20));
-    assert_eq!(verified(&long, &[]).unwrap_err(), JwtError::TooLong);
+    assert_eq!(verify_with(&long, &[]).unwrap_err(), JwtError::TooLong);
 }
 
 fn algorithm_of(jwt: &str) -> &'static str {
@@ -116,9 +116,9 @@ fn keys_are_read_from_pem() {
 }
 
 /// The responses of a JWKS server, which a test may change.
-struct Set(Arc<Mutex<Value>>);
+struct MockKeySet(Arc<Mutex<Value>>);
 
-impl Set {
+impl MockKeySet {
     fn of(signers: &[&Signer]) -> Self {
         Self(Arc::new(Mutex::new(Self::keys(signers))))
     }
@@ -128,9 +128,9 @@ impl Set {
         json!({ "keys": keys })
     }
 
-    async fn published(&self) -> StandIn {
+    async fn serve(&self) -> MockProviderServer {
         let set = self.0.clone();
-        StandIn::start(move |question: Question| {
+        MockProviderServer::start(move |question: ProviderRequest| {
             // Kubernetes serves its keys only with this type.
             assert!(
                 question.headers["accept"]
@@ -145,72 +145,82 @@ impl Set {
     }
 }
 
-fn jwks_at(provider: &StandIn) -> Keys {
-    let site = Site::new(&format!("{}/keys", provider.url), &provider.authority).unwrap();
-    Keys::Published(Published::Jwks(site))
+fn jwks_at(provider: &MockProviderServer) -> VerificationKeys {
+    let site = ProviderUrl::new(&format!("{}/keys", provider.url), &provider.authority).unwrap();
+    VerificationKeys::Published(KeySource::Jwks(site))
 }
 
-async fn asked(providers: &Providers, keys: &Keys, jwt: &str) -> Result<Claims, VerifyError> {
+async fn verify_cached(
+    providers: &ProviderCache,
+    keys: &VerificationKeys,
+    jwt: &str,
+) -> Result<Claims, VerifyError> {
     let jwt = Jwt::read(jwt)?;
-    providers.verify(&jwt, keys, &Algorithm::ALL, in_deadline()).await
+    providers
+        .verify(&jwt, keys, &Algorithm::ALL, test_deadline())
+        .await
 }
 
 #[tokio::test]
 async fn published_keys_are_cached_and_refreshed_at_a_bounded_rate() {
     let (old, new) = (Signer::new("old"), Signer::new("new"));
-    let set = Set::of(&[&old]);
-    let provider = set.published().await;
-    let (providers, keys) = (Providers::default(), jwks_at(&provider));
+    let set = MockKeySet::of(&[&old]);
+    let provider = set.serve().await;
+    let (providers, keys) = (ProviderCache::default(), jwks_at(&provider));
     let (by_old, by_new) = (old.sign(&json!({"sub": "a"})), new.sign(&json!({"sub": "a"})));
-    let all = (0..50).map(|_| asked(&providers, &keys, &by_old));
+    let all = (0..50).map(|_| verify_cached(&providers, &keys, &by_old));
     assert!(futures::future::join_all(all).await.iter().all(Result::is_ok));
-    assert_eq!(provider.asked(), 1);
+    assert_eq!(provider.request_count(), 1);
 
     // After a rotation, one fetch serves all logins with the new key, and the old key is rejected.
-    *set.0.lock().unwrap() = Set::keys(&[&new]);
-    let all = (0..50).map(|_| asked(&providers, &keys, &by_new));
+    *set.0.lock().unwrap() = MockKeySet::keys(&[&new]);
+    let all = (0..50).map(|_| verify_cached(&providers, &keys, &by_new));
     assert!(futures::future::join_all(all).await.iter().all(Result::is_ok));
-    assert_eq!(provider.asked(), 2);
-    let gone = asked(&providers, &keys, &by_old).await;
+    assert_eq!(provider.request_count(), 2);
+    let gone = verify_cached(&providers, &keys, &by_old).await;
     assert!(matches!(gone, Err(VerifyError::Jwt(JwtError::UnknownKey))));
 
     // Forged tokens cause only a few fetches, and a token with a cached key waits for none.
-    let before = provider.asked();
+    let before = provider.request_count();
     let forger = Signer::new("forged").sign(&json!({}));
-    let storm = (0..40).map(|_| asked(&providers, &keys, &forger));
+    let storm = (0..40).map(|_| verify_cached(&providers, &keys, &forger));
     let storm = futures::future::join_all(storm);
     let honest = async {
-        assert!(asked(&providers, &keys, &by_new).await.is_ok());
+        assert!(verify_cached(&providers, &keys, &by_new).await.is_ok());
         assert_eq!(
-            provider.asked(),
+            provider.request_count(),
             before,
             "it waited for no request to the provider"
         );
     };
     let (refused, ()) = futures::join!(storm, honest);
     assert!(refused.iter().all(Result::is_err));
-    assert!(provider.asked() - before <= 2, "{}", provider.asked() - before);
+    assert!(
+        provider.request_count() - before <= 2,
+        "{}",
+        provider.request_count() - before
+    );
 }
 
 #[tokio::test]
 async fn a_key_that_is_replaced_under_its_id_is_fetched_at_a_bounded_rate() {
     let (old, new) = (Signer::new("same"), Signer::new("same"));
-    let set = Set::of(&[&old]);
-    let provider = set.published().await;
-    let (providers, keys) = (Providers::default(), jwks_at(&provider));
+    let set = MockKeySet::of(&[&old]);
+    let provider = set.serve().await;
+    let (providers, keys) = (ProviderCache::default(), jwks_at(&provider));
     let (by_old, by_new) = (old.sign(&json!({})), new.sign(&json!({})));
-    asked(&providers, &keys, &by_old).await.unwrap();
-    *set.0.lock().unwrap() = Set::keys(&[&new]);
+    verify_cached(&providers, &keys, &by_old).await.unwrap();
+    *set.0.lock().unwrap() = MockKeySet::keys(&[&new]);
 
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(11)).await;
     tokio::time::resume();
-    asked(&providers, &keys, &by_new).await.unwrap();
+    verify_cached(&providers, &keys, &by_new).await.unwrap();
     for _ in 0..20 {
-        let withdrawn = asked(&providers, &keys, &by_old).await;
+        let withdrawn = verify_cached(&providers, &keys, &by_old).await;
         assert!(matches!(withdrawn, Err(VerifyError::Jwt(JwtError::Signature))));
     }
-    assert_eq!(provider.asked(), 2);
+    assert_eq!(provider.request_count(), 2);
 }
 
 #[tokio::test]
@@ -231,7 +241,7 @@ async fn errors_name_the_provider_and_never_quote_its_response() {
         (Reply::of("a".repeat((1 << 20) + 1)), "more than"),
     ] {
         let reply = Arc::new(Mutex::new(Some(reply)));
-        let provider = StandIn::start(move |_: Question| {
+        let provider = MockProviderServer::start(move |_: ProviderRequest| {
             let reply = reply
                 .lock()
                 .unwrap()
@@ -241,7 +251,7 @@ async fn errors_name_the_provider_and_never_quote_its_response() {
         })
         .await;
         let jwt = Signer::new("a").sign(&json!({}));
-        let error = asked(&Providers::default(), &jwks_at(&provider), &jwt).await;
+        let error = verify_cached(&ProviderCache::default(), &jwks_at(&provider), &jwt).await;
         let error = error.unwrap_err().to_string();
         assert!(
             error.starts_with("127.0.0.1:") && error.contains(words),
@@ -253,35 +263,35 @@ async fn errors_name_the_provider_and_never_quote_its_response() {
 
 #[tokio::test]
 async fn a_hung_provider_delays_no_other_login() {
-    let hanging = StandIn::start(|_: Question| std::future::pending::<Reply>()).await;
+    let hanging = MockProviderServer::start(|_: ProviderRequest| std::future::pending::<Reply>()).await;
     let signer = Signer::new("a");
-    let living = Set::of(&[&signer]).published().await;
-    let (providers, jwt) = (Providers::default(), signer.sign(&json!({})));
+    let living = MockKeySet::of(&[&signer]).serve().await;
+    let (providers, jwt) = (ProviderCache::default(), signer.sign(&json!({})));
     let (hanging_keys, living_keys) = (jwks_at(&hanging), jwks_at(&living));
     let still_waiting = Cell::new(200);
     let storm = (0..still_waiting.get()).map(|_| async {
-        let refused = asked(&providers, &hanging_keys, &jwt).await;
+        let refused = verify_cached(&providers, &hanging_keys, &jwt).await;
         still_waiting.set(still_waiting.get() - 1);
         refused
     });
     let storm = futures::future::join_all(storm);
     let other = async {
-        assert!(asked(&providers, &living_keys, &jwt).await.is_ok());
+        assert!(verify_cached(&providers, &living_keys, &jwt).await.is_ok());
         assert!(still_waiting.get() > 0, "it finished before the others timed out");
     };
     let (refused, ()) = futures::join!(storm, other);
     let is_providers = |refused: &Result<_, _>| matches!(refused, Err(VerifyError::Provider(_)));
     assert!(refused.iter().all(is_providers));
-    assert_eq!(hanging.asked(), 1, "one request for all");
+    assert_eq!(hanging.request_count(), 1, "one request for all");
 }
 
 #[tokio::test]
 async fn discovery_finds_an_issuers_keys() {
     let signer = Signer::new("a");
-    let set = Set::keys(&[&signer]).to_string();
+    let set = MockKeySet::keys(&[&signer]).to_string();
     let said = Arc::new(Mutex::new(json!({})));
     let told = said.clone();
-    let provider = StandIn::start_with_tls(move |question: Question| {
+    let provider = MockProviderServer::start_with_tls(move |question: ProviderRequest| {
         let reply = match question.path.as_str() {
             "/realm/.well-known/openid-configuration" => told.lock().unwrap().to_string(),
             "/keys" => set.clone(),
@@ -292,8 +302,8 @@ async fn discovery_finds_an_issuers_keys() {
     .await;
     let issuer = format!("{}/realm", provider.url);
     let published = |authority: &str| {
-        let site = Site::new(&issuer, authority).unwrap();
-        Published::Issuer(site, issuer.as_str().into())
+        let site = ProviderUrl::new(&issuer, authority).unwrap();
+        KeySource::Issuer(site, issuer.as_str().into())
     };
     let jwt = signer.sign(&json!({"sub": "ann"}));
     let keys = format!("{}/keys", provider.url);
@@ -314,26 +324,28 @@ async fn discovery_finds_an_issuers_keys() {
         (json!({"issuer": issuer}), false),
     ] {
         *said.lock().unwrap() = configuration.clone();
-        let providers = Providers::default();
+        let providers = ProviderCache::default();
         let at = published(&provider.authority);
-        let verified = asked(&providers, &Keys::Published(at.clone()), &jwt).await;
+        let verified = verify_cached(&providers, &VerificationKeys::Published(at.clone()), &jwt).await;
         assert_eq!(verified.is_ok(), is_good, "{configuration}");
         if is_good {
-            let endpoints = providers.endpoints(&at, in_deadline()).await.unwrap();
+            let endpoints = providers.endpoints(&at, test_deadline()).await.unwrap();
             assert!(endpoints.token.is_some() && endpoints.user_info.is_none());
         }
     }
 
     // The provider's certificate must chain to the configured CA.
     let other = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-    let untrusted = Keys::Published(published(&other.cert.pem()));
-    let error = asked(&Providers::default(), &untrusted, &jwt).await.unwrap_err();
+    let untrusted = VerificationKeys::Published(published(&other.cert.pem()));
+    let error = verify_cached(&ProviderCache::default(), &untrusted, &jwt)
+        .await
+        .unwrap_err();
     assert!(error.to_string().contains("is unreachable"), "{error}");
 }
 
 #[test]
 fn provider_urls_are_validated() {
-    let site = |address: &str| Site::new(address, "");
+    let site = |address: &str| ProviderUrl::new(address, "");
     assert!(site("https://idp.example/realms/a").unwrap().is_encrypted());
     assert!(!site("http://10.0.0.1:8080").unwrap().is_encrypted());
     for none in [
@@ -344,18 +356,21 @@ fn provider_urls_are_validated() {
         "https://",
         "unix:/run/a",
     ] {
-        assert_eq!(site(none), Err(SiteError::Address), "{none}");
+        assert_eq!(site(none), Err(ProviderUrlError::Address), "{none}");
     }
-    assert_eq!(Site::new("https://a", "no PEM"), Err(SiteError::Authority));
+    assert_eq!(
+        ProviderUrl::new("https://a", "no PEM"),
+        Err(ProviderUrlError::Authority)
+    );
 }
 
 #[tokio::test]
 async fn an_id_token_must_be_issued_for_this_client() {
     let signer = Arc::new(Signer::rsa("one"));
-    let (said, keys) = (Arc::new(Mutex::new(json!({}))), Set::keys(&[&signer]));
+    let (said, keys) = (Arc::new(Mutex::new(json!({}))), MockKeySet::keys(&[&signer]));
     let (told, url) = (said.clone(), Arc::new(Mutex::new(String::new())));
     let own = url.clone();
-    let provider = StandIn::start(move |question: Question| {
+    let provider = MockProviderServer::start(move |question: ProviderRequest| {
         let url = own.lock().unwrap().clone();
         let reply = match (question.method.as_str(), question.path.as_str()) {
             ("GET", "/.well-known/openid-configuration") => {
@@ -374,8 +389,8 @@ async fn an_id_token_must_be_issued_for_this_client() {
     })
     .await;
     *url.lock().unwrap() = provider.url.clone();
-    let at = Published::Issuer(
-        Site::new(&provider.url, "").unwrap(),
+    let at = KeySource::Issuer(
+        ProviderUrl::new(&provider.url, "").unwrap(),
         provider.url.as_str().into(),
     );
     let client = Client {
@@ -385,8 +400,8 @@ async fn an_id_token_must_be_issued_for_this_client() {
         algorithms: &[Algorithm::Rs256],
     };
     let (providers, attempt) = (
-        Providers::default(),
-        Attempt::new("http://localhost/".to_owned(), 60),
+        ProviderCache::default(),
+        OidcLoginAttempt::new("http://localhost/".to_owned(), 60),
     );
     // The issuer learns the nonce from the authorization URL.
     let nonce = serde_json::to_value(&attempt).unwrap()["nonce"].clone();
@@ -400,10 +415,10 @@ async fn an_id_token_must_be_issued_for_this_client() {
         }
         *said.lock().unwrap() = claims;
         let tokens = client
-            .exchange(&providers, &attempt, "code", in_deadline())
+            .exchange(&providers, &attempt, "code", test_deadline())
             .await
             .unwrap();
-        let now = (NOW_S, in_deadline());
+        let now = (NOW_S, test_deadline());
         client.verify(&providers, &tokens, Some(&attempt), &[], now).await
     };
     for good in [

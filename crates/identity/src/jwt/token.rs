@@ -62,7 +62,7 @@ impl<'a> Jwt<'a> {
         }
         let (signed, signature) = text.rsplit_once('.').ok_or(JwtError::Malformed)?;
         let (header, payload) = signed.split_once('.').ok_or(JwtError::Malformed)?;
-        let header = decoded(header).ok_or(JwtError::Malformed)?;
+        let header = decode_base64url(header).ok_or(JwtError::Malformed)?;
         let header: Header = serde_json::from_slice(&header).map_err(|_| JwtError::Malformed)?;
         if header.crit.is_some() {
             return Err(JwtError::Critical);
@@ -70,7 +70,7 @@ impl<'a> Jwt<'a> {
         Ok(Self {
             signed,
             payload,
-            signature: decoded(signature).ok_or(JwtError::Malformed)?,
+            signature: decode_base64url(signature).ok_or(JwtError::Malformed)?,
             algorithm: header.alg.parse().map_err(|_| JwtError::Algorithm)?,
             key_id: header.kid,
         })
@@ -82,9 +82,12 @@ impl<'a> Jwt<'a> {
             return Err(JwtError::Algorithm);
         }
         let (algorithm, id) = (self.algorithm, self.key_id.as_deref());
-        let mut suiting = keys.iter().filter(|key| key.suits(algorithm, id)).peekable();
+        let mut suiting = keys
+            .iter()
+            .filter(|key| key.is_candidate_for(algorithm, id))
+            .peekable();
         let is_named = id.is_some() && suiting.peek().is_some();
-        if suiting.any(|key| key.signed(algorithm, self.signed.as_bytes(), &self.signature)) {
+        if suiting.any(|key| key.verify_signature(algorithm, self.signed.as_bytes(), &self.signature)) {
             self.unverified()
         } else if is_named {
             Err(JwtError::Signature)
@@ -94,19 +97,19 @@ impl<'a> Jwt<'a> {
     }
 
     /// Whether one of these keys matches the token's algorithm and key ID.
-    pub(super) fn names_one_of(&self, keys: &[PublicKey]) -> bool {
+    pub(super) fn matches_any_key(&self, keys: &[PublicKey]) -> bool {
         let id = self.key_id.as_deref();
-        keys.iter().any(|key| key.suits(self.algorithm, id))
+        keys.iter().any(|key| key.is_candidate_for(self.algorithm, id))
     }
 
     /// The claims without verification. Only for tokens that another service verifies.
     pub fn unverified(&self) -> Result<Claims, JwtError> {
-        let payload = decoded(self.payload).ok_or(JwtError::Malformed)?;
+        let payload = decode_base64url(self.payload).ok_or(JwtError::Malformed)?;
         let claims = serde_json::from_slice(&payload).map_err(|_| JwtError::Claims)?;
         Claims::new(claims).ok_or(JwtError::Claims)
     }
 }
 
-fn decoded(text: &str) -> Option<Zeroizing<Vec<u8>>> {
+fn decode_base64url(text: &str) -> Option<Zeroizing<Vec<u8>>> {
     URL_SAFE_NO_PAD.decode(text).ok().map(Zeroizing::new)
 }

@@ -1,7 +1,7 @@
 //! Logs the reason for a fatal exit, such as a disk failure, and flushes the log. Otherwise the process would
 //! exit before the logging thread wrote the line.
 
-use super::{finish, say};
+use super::{flush_before_exit, print_stderr};
 use tracing::Level;
 
 const LOG_TARGET: &str = "conclave::telemetry::last_words";
@@ -9,13 +9,13 @@ const LOG_TARGET: &str = "conclave::telemetry::last_words";
 /// Logs the reason. Returns once it is written, or after two seconds if the log's reader has stalled.
 pub(super) fn log_fatal(reason: &str) {
     // Flush first, because a full queue would drop the line.
-    finish();
+    flush_before_exit();
     if tracing::enabled!(target: LOG_TARGET, Level::ERROR) {
         tracing::error!(target: LOG_TARGET, "{reason}");
     } else {
-        say(reason);
+        print_stderr(reason);
     }
-    finish();
+    flush_before_exit();
 }
 
 #[cfg(test)]

@@ -39,11 +39,11 @@ use tracing_subscriber::{
 const LOG_TARGET: &str = "conclave::telemetry";
 
 /// This process's log queue.
-static LINES: LineQueue = LineQueue::new(WAITING_BYTES);
+static LINES: LineQueue = LineQueue::new(QUEUE_BYTES_MAX);
 static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
 
 /// The queue's size: about one second of output at the most verbose level.
-const WAITING_BYTES: usize = 4 << 20;
+const QUEUE_BYTES_MAX: usize = 4 << 20;
 /// How long an exiting process waits for the log to be flushed.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -58,7 +58,7 @@ pub fn install(log: &LogSection) -> Result<(), String> {
         .map_err(|error| format!("cannot start the logging thread: {error}"))?;
     IS_INSTALLED.store(true, Ordering::Release);
     panics::install_hook();
-    fatal::say_last_with(fatal_log::log_fatal);
+    fatal::set_fatal_logger(fatal_log::log_fatal);
     Ok(())
 }
 
@@ -79,7 +79,7 @@ where
 }
 
 /// Writes a line to standard error, through the log queue if the logger is installed.
-pub fn say(line: &str) {
+pub fn print_stderr(line: &str) {
     if IS_INSTALLED.load(Ordering::Acquire) {
         LINES.push(format!("{line}\n").as_bytes());
     } else {
@@ -88,7 +88,7 @@ pub fn say(line: &str) {
 }
 
 /// Flushes the log before the process exits. The wait is short, because the reader may have stalled.
-pub fn finish() {
+pub fn flush_before_exit() {
     LINES.wait_until_written(FLUSH_TIMEOUT);
 }
 
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn openrafts_warnings_are_logged_only_when_they_are_asked_for() {
+    fn openraft_warnings_are_logged_only_if_enabled() {
         assert_eq!(is_logged("info"), [false, true, true]);
         assert_eq!(is_logged("debug"), [false, true, true]);
         assert_eq!(is_logged("info,openraft=warn"), [true, true, true]);

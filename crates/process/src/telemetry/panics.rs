@@ -1,7 +1,7 @@
 //! Sends panic messages through the log queue. The default hook writes to standard error directly, and would
 //! block if that is not being read.
 
-use super::{finish, say};
+use super::{flush_before_exit, print_stderr};
 use std::{
     backtrace::{Backtrace, BacktraceStatus},
     panic, thread,
@@ -20,9 +20,9 @@ pub(super) fn install_hook() {
             let current = thread::current();
             tracing::error!(target: LOG_TARGET, thread = current.name(), backtrace, "{what}");
         } else {
-            say(&what);
+            print_stderr(&what);
         }
-        finish();
+        flush_before_exit();
     }));
 }
 

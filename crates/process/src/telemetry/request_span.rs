@@ -121,9 +121,9 @@ mod tests {
     const ID: &str = "00ff00ff00ff00ff00ff00ff00ff00ff";
 
     #[derive(Clone, Default)]
-    struct Captured(Arc<Mutex<Vec<u8>>>);
+    struct CapturedLog(Arc<Mutex<Vec<u8>>>);
 
-    impl Write for Captured {
+    impl Write for CapturedLog {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.lock().unwrap().write(bytes)
         }
@@ -135,7 +135,7 @@ mod tests {
 
     fn logged(level: &str, format: LogFormat, work: impl FnOnce()) -> Vec<String> {
         let level = level.to_owned();
-        let captured = Captured::default();
+        let captured = CapturedLog::default();
         let writer = captured.clone();
         let dispatch = subscriber(&LogSection { level, format }, false, move || writer.clone());
         tracing::dispatcher::with_default(&dispatch.unwrap(), work);

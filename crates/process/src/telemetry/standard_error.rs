@@ -13,7 +13,7 @@ use std::{
 pub(super) struct StandardError(File);
 
 /// The retry delay if another process has made the shared descriptor non-blocking.
-const PAUSE: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 impl StandardError {
     pub(super) fn open() -> io::Result<Self> {
@@ -25,7 +25,7 @@ impl Write for StandardError {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         loop {
             match self.0.write(bytes) {
-                Err(error) if error.kind() == ErrorKind::WouldBlock => sleep(PAUSE),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => sleep(RETRY_DELAY),
                 written => return written,
             }
         }

@@ -1,8 +1,8 @@
 //! The messages that import a secret from another server. `V` is the type of a value: raw JSON on the server,
-//! and [`InBase64`] in the client.
+//! and [`Base64Value`] in the client.
 
 use base64::{display::Base64Display, engine::general_purpose::STANDARD};
-use conclave_audit_retention::OnEnd;
+use conclave_audit_retention::ExpiryAction;
 use conclave_types::plaintext::Plaintext;
 use serde::{Deserialize, Serialize, Serializer};
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ pub struct ImportSecret<V> {
     pub active: Option<u32>,
     /// Its metadata.
     #[serde(default)]
-    pub about: AboutSecret,
+    pub about: ImportMetadata,
     /// All its versions.
     pub versions: Vec<ImportVersion<V>>,
     /// Compare without changing anything.
@@ -47,7 +47,7 @@ pub struct ImportVersion<V> {
     pub written: String,
     /// Its state at the source.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub state: StateThere,
+    pub state: SourceVersionState,
     /// A string in standard base64. It may be omitted until a response asks for it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<V>,
@@ -58,13 +58,13 @@ pub struct ImportVersion<V> {
     pub expires_ms: Option<u64>,
     /// What happens when it expires.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub on_end: OnEnd,
+    pub on_end: ExpiryAction,
 }
 
 /// A secret's metadata and version settings.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct AboutSecret {
+pub struct ImportMetadata {
     pub description: String,
     pub tags: Vec<String>,
     /// The secret's type in the Scaleway API.
@@ -86,7 +86,7 @@ pub struct AboutSecret {
     /// How many times each version can be read.
     pub disclosures: Option<u32>,
     /// What happens when a version expires or its reads are used up.
-    pub on_end: OnEnd,
+    pub on_end: ExpiryAction,
     /// Whether it is protected from deletion.
     pub protected: bool,
 }
@@ -94,7 +94,7 @@ pub struct AboutSecret {
 /// A version's state at the source.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum StateThere {
+pub enum SourceVersionState {
     /// Readable.
     #[default]
     Enabled,
@@ -129,9 +129,9 @@ pub struct SecretImported {
 }
 
 /// A value that is serialized as base64.
-pub struct InBase64(pub Plaintext);
+pub struct Base64Value(pub Plaintext);
 
-impl Serialize for InBase64 {
+impl Serialize for Base64Value {
     /// Encodes directly into the output, so that no unwiped copy is made.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(&Base64Display::new(self.0.as_bytes(), &STANDARD))

@@ -2,7 +2,7 @@
 //! restart or sealing the node discards them.
 
 use super::{
-    Gathering, ShamirKeyInfo, Share, ShareError,
+    ShamirKeyInfo, Share, ShareError, ShareProgress,
     collector::ShareCollector,
     rekeying::{NewKey, Rekey},
 };
@@ -27,7 +27,7 @@ pub struct ShareAttempts {
 
 /// How a generated root token is hidden from the operator who submits the last share.
 #[derive(Clone)]
-pub enum NewRootToken {
+pub enum RootTokenRequest {
     /// With a one-time password of the token's length.
     HiddenBy(Zeroizing<String>),
     /// By encrypting it to this PGP key.
@@ -37,25 +37,25 @@ pub enum NewRootToken {
 /// A root token generation in progress.
 struct RootTokenAttempt {
     entering: ShareCollector,
-    to: NewRootToken,
+    to: RootTokenRequest,
 }
 
 impl ShareAttempts {
     /// Discards all attempts, except a rekey whose new key may have taken effect without confirmation.
-    pub fn forget(&self) {
+    pub fn discard_all(&self) {
         *lock(&self.opening) = None;
         *lock(&self.proof) = None;
         lock(&self.rekey).take_if(|rekey| rekey.uncertain().is_none());
     }
 
     /// Returns the unseal progress for this key.
-    pub fn opening(&self, key: &ShamirKeyInfo) -> Gathering {
+    pub fn unseal_progress(&self, key: &ShamirKeyInfo) -> ShareProgress {
         let opening = lock(&self.opening);
         let entering = opening.as_ref().filter(|entering| entering.key() == key);
-        let gathering = entering.map(ShareCollector::gathering);
+        let gathering = entering.map(ShareCollector::progress);
         gathering
             .filter(|gathering| gathering.progress > 0)
-            .unwrap_or(Gathering {
+            .unwrap_or(ShareProgress {
                 nonce: String::new(),
                 sharing: key.sharing(),
                 progress: 0,
@@ -63,7 +63,7 @@ impl ShareAttempts {
     }
 
     /// Adds an unseal key for `key`, the current seal key. Returns the reconstructed key at the threshold.
-    pub fn open_with(
+    pub fn submit_unseal_share(
         &self,
         key: &ShamirKeyInfo,
         share: Share,
@@ -72,52 +72,56 @@ impl ShareAttempts {
         let mut opening = lock(&self.opening);
         opening.take_if(|entering| entering.key() != key);
         let entering = opening.get_or_insert_with(|| ShareCollector::of(key.clone()));
-        entering.enter(share, from)
+        entering.submit(share, from)
     }
 
     /// Discards the unseal keys that were submitted from an address.
-    pub fn forget_from(&self, from: IpAddr) {
+    pub fn discard_from(&self, from: IpAddr) {
         if let Some(entering) = &mut *lock(&self.opening) {
-            entering.forget_from(from);
+            entering.discard_from(from);
         }
     }
 
     /// Starts a root token generation.
-    pub fn begin_proof(&self, key: ShamirKeyInfo, to: NewRootToken) -> Result<Gathering, ShareError> {
+    pub fn begin_root_generation(
+        &self,
+        key: ShamirKeyInfo,
+        to: RootTokenRequest,
+    ) -> Result<ShareProgress, ShareError> {
         let mut proof = lock(&self.proof);
         if proof.is_some() {
             return Err(ShareError::AlreadyBegun);
         }
         let entering = ShareCollector::of(key);
-        let gathering = entering.gathering();
+        let gathering = entering.progress();
         *proof = Some(RootTokenAttempt { entering, to });
         Ok(gathering)
     }
 
     /// Returns the progress and the request of the root token generation.
-    pub fn proof(&self) -> Option<(Gathering, NewRootToken)> {
+    pub fn root_generation(&self) -> Option<(ShareProgress, RootTokenRequest)> {
         let proof = lock(&self.proof);
         let proof = proof.as_ref()?;
-        Some((proof.entering.gathering(), proof.to.clone()))
+        Some((proof.entering.progress(), proof.to.clone()))
     }
 
     /// Adds a share to the root token generation. At the threshold, returns the seal key's ID and the
     /// request.
-    pub fn prove_with(
+    pub fn submit_root_share(
         &self,
         nonce: &str,
         share: Share,
         from: IpAddr,
-    ) -> Result<Option<(String, NewRootToken)>, ShareError> {
+    ) -> Result<Option<(String, RootTokenRequest)>, ShareError> {
         let mut proof = lock(&self.proof);
         let RootTokenAttempt { entering, to } = proof.as_mut().ok_or(ShareError::NotBegun)?;
         entering.check_nonce(nonce)?;
-        let is_proven = entering.enter(share, from)?.is_some();
+        let is_proven = entering.submit(share, from)?.is_some();
         Ok(is_proven.then(|| (entering.key().id().to_owned(), to.clone())))
     }
 
     /// Ends the root token generation.
-    pub fn end_proof(&self) {
+    pub fn end_root_generation(&self) {
         *lock(&self.proof) = None;
     }
 
@@ -133,7 +137,7 @@ impl ShareAttempts {
     }
 
     /// Marks this rekey as stored and its shares as returned. They are discarded after [`SHARE_RETENTION`].
-    pub fn answer_rekey(self: &Arc<Self>, nonce: &str) {
+    pub fn complete_rekey(self: &Arc<Self>, nonce: &str) {
         let is_meant = |rekey: &&mut Rekey| rekey.nonce() == nonce;
         if let Some(rekey) = self.rekey().as_mut().filter(is_meant) {
             rekey.answer();

@@ -1,17 +1,17 @@
 //! Collects the shares that operators submit one at a time, possibly from different hosts.
 
-use super::{ShamirKeyInfo, Share, ShareError, Sharing};
+use super::{ShamirKeyInfo, ShamirParameters, Share, ShareError};
 use crate::Key;
 use conclave_types::{name::Uuid, random::random_bytes};
 use std::{mem, net::IpAddr};
 
 /// The progress of collecting shares.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Gathering {
+pub struct ShareProgress {
     /// Identifies the attempt. For an unseal, it is empty until the first share arrives.
     pub nonce: String,
     /// The number of shares and the threshold.
-    pub sharing: Sharing,
+    pub sharing: ShamirParameters,
     /// The number of distinct shares submitted.
     pub progress: u8,
 }
@@ -44,8 +44,8 @@ impl ShareCollector {
     }
 
     /// Returns the progress.
-    pub fn gathering(&self) -> Gathering {
-        Gathering {
+    pub fn progress(&self) -> ShareProgress {
+        ShareProgress {
             nonce: self.nonce.clone(),
             sharing: self.key.sharing(),
             progress: self.entered.len() as u8,
@@ -63,8 +63,8 @@ impl ShareCollector {
     }
 
     /// Adds a share. At the threshold, returns the key and discards the shares.
-    pub fn enter(&mut self, share: Share, from: IpAddr) -> Result<Option<Key>, ShareError> {
-        if !self.key.has(&share) {
+    pub fn submit(&mut self, share: Share, from: IpAddr) -> Result<Option<Key>, ShareError> {
+        if !self.key.contains(&share) {
             return Err(ShareError::WrongShare);
         }
         let is_same = |(entered, _): &(Share, IpAddr)| entered.number() == share.number();
@@ -84,7 +84,7 @@ impl ShareCollector {
     }
 
     /// Discards the shares that were submitted from an address.
-    pub fn forget_from(&mut self, from: IpAddr) {
+    pub fn discard_from(&mut self, from: IpAddr) {
         self.entered.retain(|(_, entered_from)| *entered_from != from);
     }
 
@@ -104,18 +104,18 @@ mod tests {
     use super::*;
     use std::net::Ipv4Addr;
 
-    const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
-    const ELSEWHERE: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+    const LOCAL_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+    const OTHER_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
-    fn again(share: &Share) -> Share {
+    fn copy_share(share: &Share) -> Share {
         Share::read(share.as_bytes()).unwrap()
     }
 
     #[test]
     fn progress_counts_only_valid_distinct_shares() {
-        let sharing = Sharing::new(4, 3).unwrap();
-        let (dealt, key, shares) = ShamirKeyInfo::deal(sharing);
-        let (_, _, foreign) = ShamirKeyInfo::deal(sharing);
+        let sharing = ShamirParameters::new(4, 3).unwrap();
+        let (dealt, key, shares) = ShamirKeyInfo::generate(sharing);
+        let (_, _, foreign) = ShamirKeyInfo::generate(sharing);
         let mut entering = ShareCollector::of(dealt);
         let nonce = entering.nonce().to_owned();
         for (share, progress, refusal) in [
@@ -124,26 +124,29 @@ mod tests {
             (&foreign[1], 1, Some("does not belong to the current")),
             (&shares[3], 2, None),
         ] {
-            let entered = entering.enter(again(share), HERE);
+            let entered = entering.submit(copy_share(share), LOCAL_ADDRESS);
             let refused = entered.err().map(|error| error.to_string());
             assert_eq!(refused.is_some(), refusal.is_some(), "{refused:?}");
             assert!(refused.unwrap_or_default().contains(refusal.unwrap_or_default()));
-            let gathering = entering.gathering();
+            let gathering = entering.progress();
             assert_eq!((gathering.progress, gathering.nonce), (progress, nonce.clone()));
         }
-        let complete = entering.enter(again(&shares[2]), HERE).ok().flatten();
+        let complete = entering
+            .submit(copy_share(&shares[2]), LOCAL_ADDRESS)
+            .ok()
+            .flatten();
         assert!(complete.is_some_and(|complete| complete == key));
-        assert_eq!(entering.gathering().progress, 0, "nothing of them stays");
+        assert_eq!(entering.progress().progress, 0, "nothing of them stays");
     }
 
     #[test]
     fn a_reset_discards_only_the_callers_shares() {
-        let (dealt, _, shares) = ShamirKeyInfo::deal(Sharing::new(3, 3).unwrap());
+        let (dealt, _, shares) = ShamirKeyInfo::generate(ShamirParameters::new(3, 3).unwrap());
         let mut entering = ShareCollector::of(dealt);
-        for (share, from) in shares.into_iter().zip([HERE, ELSEWHERE]) {
-            assert!(entering.enter(share, from).is_ok());
+        for (share, from) in shares.into_iter().zip([LOCAL_ADDRESS, OTHER_ADDRESS]) {
+            assert!(entering.submit(share, from).is_ok());
         }
-        entering.forget_from(HERE);
-        assert_eq!(entering.gathering().progress, 1);
+        entering.discard_from(LOCAL_ADDRESS);
+        assert_eq!(entering.progress().progress, 1);
     }
 }

@@ -1,7 +1,7 @@
 //! The public description of a Shamir seal key: its ID and the digests of its shares. It is stored
 //! unencrypted next to the keyring and contains no key material.
 
-use super::{Share, Sharing, scheme, share::Digest};
+use super::{ShamirParameters, Share, scheme, share::Digest};
 use crate::Key;
 use sha2::{Digest as _, Sha256};
 
@@ -10,13 +10,13 @@ use sha2::{Digest as _, Sha256};
 pub struct ShamirKeyInfo {
     /// For example `shared-3-of-5-`, followed by a truncated hash of the key.
     id: String,
-    sharing: Sharing,
+    sharing: ShamirParameters,
     shares: Vec<Digest>,
 }
 
 impl ShamirKeyInfo {
     /// Generates a key and splits it into shares.
-    pub fn deal(sharing: Sharing) -> (Self, Key, Vec<Share>) {
+    pub fn generate(sharing: ShamirParameters) -> (Self, Key, Vec<Share>) {
         let key = Key::random();
         let shares = scheme::split(&key, sharing);
         let dealt = Self {
@@ -29,7 +29,7 @@ impl ShamirKeyInfo {
 
     /// Rebuilds the description from a stored ID and share digests.
     pub fn read(id: &str, shares: Vec<Digest>) -> Option<Self> {
-        let sharing = sharing_of(id)?;
+        let sharing = parameters_from_id(id)?;
         let id = id.to_owned();
         (shares.len() == usize::from(sharing.shares())).then_some(Self { id, sharing, shares })
     }
@@ -40,7 +40,7 @@ impl ShamirKeyInfo {
     }
 
     /// The number of shares and the threshold.
-    pub fn sharing(&self) -> Sharing {
+    pub fn sharing(&self) -> ShamirParameters {
         self.sharing
     }
 
@@ -50,7 +50,7 @@ impl ShamirKeyInfo {
     }
 
     /// Whether the share belongs to this key.
-    pub fn has(&self, share: &Share) -> bool {
+    pub fn contains(&self, share: &Share) -> bool {
         self.shares.contains(&share.digest())
     }
 
@@ -64,15 +64,15 @@ impl ShamirKeyInfo {
 
 /// Parses the number of shares and the threshold from a seal key's ID. Returns `None` if it is not a Shamir
 /// key.
-pub fn sharing_of(id: &str) -> Option<Sharing> {
+pub fn parameters_from_id(id: &str) -> Option<ShamirParameters> {
     let mut parts = id.strip_prefix("shared-")?.splitn(4, '-');
     let threshold = parts.next()?.parse().ok()?;
     let shares = parts.next().filter(|of| *of == "of").and_then(|_| parts.next())?;
-    let sharing = Sharing::new(shares.parse().ok()?, threshold).ok()?;
+    let sharing = ShamirParameters::new(shares.parse().ok()?, threshold).ok()?;
     parts.next().map(|_| sharing)
 }
 
-fn id(key: &Key, sharing: Sharing) -> String {
+fn id(key: &Key, sharing: ShamirParameters) -> String {
     let hash = Sha256::new_with_prefix(b"conclave shared seal key id 1\0").chain_update(key.as_bytes());
     let hash = hex::encode(&hash.finalize()[..8]);
     format!("shared-{}-of-{}-{hash}", sharing.threshold(), sharing.shares())
@@ -84,10 +84,10 @@ mod tests {
 
     #[test]
     fn the_id_contains_the_threshold_and_share_count() {
-        let sharing = Sharing::new(5, 3).unwrap();
-        let (dealt, key, _) = ShamirKeyInfo::deal(sharing);
+        let sharing = ShamirParameters::new(5, 3).unwrap();
+        let (dealt, key, _) = ShamirKeyInfo::generate(sharing);
         assert!(dealt.id().starts_with("shared-3-of-5-"), "{}", dealt.id());
-        assert_eq!(sharing_of(dealt.id()), Some(sharing));
+        assert_eq!(parameters_from_id(dealt.id()), Some(sharing));
         assert!(
             !dealt
                 .id()
@@ -100,20 +100,23 @@ mod tests {
             "shared-5-of-3-00",
             "shared-3-in-5-00",
         ] {
-            assert_eq!(sharing_of(none), None, "{none}");
+            assert_eq!(parameters_from_id(none), None, "{none}");
         }
     }
 
     #[test]
-    fn shares_of_another_key_and_changed_ones_are_known_at_once() {
-        let sharing = Sharing::new(3, 2).unwrap();
-        let (dealt, key, shares) = ShamirKeyInfo::deal(sharing);
-        let (_, _, others) = ShamirKeyInfo::deal(sharing);
-        assert!(shares.iter().all(|share| dealt.has(share)) && !others.iter().any(|share| dealt.has(share)));
+    fn foreign_and_modified_shares_are_detected_immediately() {
+        let sharing = ShamirParameters::new(3, 2).unwrap();
+        let (dealt, key, shares) = ShamirKeyInfo::generate(sharing);
+        let (_, _, others) = ShamirKeyInfo::generate(sharing);
+        assert!(
+            shares.iter().all(|share| dealt.contains(share))
+                && !others.iter().any(|share| dealt.contains(share))
+        );
         for at in 0..Share::BYTES {
             let mut changed = *shares[0].as_bytes();
             changed[at] ^= 1;
-            assert!(!dealt.has(&Share::read(&changed).unwrap()), "byte {at}");
+            assert!(!dealt.contains(&Share::read(&changed).unwrap()), "byte {at}");
         }
         assert!(
             dealt

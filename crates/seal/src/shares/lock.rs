@@ -5,11 +5,11 @@
 //! after a rekey. A leak rotation changes the holders' key, and the new one can be obtained only with the
 //! seal key.
 
-use super::{ShamirKeyInfo, key_info::sharing_of, share::Digest};
+use super::{ShamirKeyInfo, key_info::parameters_from_id, share::Digest};
 use crate::{
     Key, Keyring, ProviderError, SealProvider,
     wrapping::{unwrap, wrap},
-    xchacha::CannotOpen,
+    xchacha::AeadError,
 };
 use conclave_raft::codec;
 use futures::future::{BoxFuture, FutureExt};
@@ -24,7 +24,7 @@ pub struct ShareLock {
 }
 
 /// A [`ShareLock`] with the unwrapped holders' key.
-pub struct OpenLock {
+pub struct UnlockedShareLock {
     lock: ShareLock,
     holders_key: Key,
 }
@@ -46,7 +46,7 @@ impl ShareLock {
 
     /// Decodes the lock from the fields of a keyring's envelope. Returns `None` if it is not a Shamir seal.
     pub fn read(seal_key_id: &str, wrapped_key: &[u8]) -> Option<Self> {
-        sharing_of(seal_key_id)?;
+        parameters_from_id(seal_key_id)?;
         let written: StoredShareLock = codec::decode(wrapped_key).ok()?;
         Some(Self {
             dealt: ShamirKeyInfo::read(seal_key_id, written.shares)?,
@@ -55,22 +55,22 @@ impl ShareLock {
     }
 
     /// The description of the seal key.
-    pub fn dealt(&self) -> &ShamirKeyInfo {
+    pub fn key_info(&self) -> &ShamirKeyInfo {
         &self.dealt
     }
 
     /// Unlocks with the seal key.
-    pub fn open(self, key: &Key) -> Result<OpenLock, CannotOpen> {
+    pub fn unlock(self, key: &Key) -> Result<UnlockedShareLock, AeadError> {
         let holders_key = unwrap(key, &self.holders_key, &context(&self.dealt))?;
-        Ok(OpenLock {
+        Ok(UnlockedShareLock {
             lock: self,
             holders_key,
         })
     }
 
     /// Unlocks with the holders' key derived from `keyring`.
-    pub fn held_with(self, keyring: &Keyring) -> OpenLock {
-        OpenLock {
+    pub fn unlock_with_keyring(self, keyring: &Keyring) -> UnlockedShareLock {
+        UnlockedShareLock {
             lock: self,
             holders_key: keyring.holders_key(),
         }
@@ -89,7 +89,7 @@ fn context(dealt: &ShamirKeyInfo) -> Vec<u8> {
     .concat()
 }
 
-impl SealProvider for OpenLock {
+impl SealProvider for UnlockedShareLock {
     fn id(&self) -> &str {
         self.lock.dealt.id()
     }
@@ -120,7 +120,7 @@ impl SealProvider for OpenLock {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Share, Sharing, golden::golden};
+    use crate::{ShamirParameters, Share, golden::golden};
 
     fn keyring() -> Keyring {
         Keyring::decode(&golden("keyring")).unwrap()
@@ -128,29 +128,29 @@ mod tests {
 
     #[tokio::test]
     async fn the_shares_still_work_after_a_node_rewraps_the_keyring() {
-        let (dealt, key, _) = ShamirKeyInfo::deal(Sharing::new(3, 2).unwrap());
+        let (dealt, key, _) = ShamirKeyInfo::generate(ShamirParameters::new(3, 2).unwrap());
         let keyring = keyring();
         let lock = ShareLock::new(dealt, &key, &keyring);
         let first = Key::random();
         let wrapped = lock
             .clone()
-            .held_with(&keyring)
+            .unlock_with_keyring(&keyring)
             .wrap(&first, b"context")
             .await
             .unwrap();
         // On another node, after a rotation.
         let rotated = keyring.with_next_term();
-        let read = |wrapped: &[u8]| ShareLock::read(lock.dealt().id(), wrapped).unwrap();
-        let held = read(&wrapped).held_with(&rotated);
+        let read = |wrapped: &[u8]| ShareLock::read(lock.key_info().id(), wrapped).unwrap();
+        let held = read(&wrapped).unlock_with_keyring(&rotated);
         assert!(held.unwrap(&wrapped, b"context").await.unwrap() == first);
         assert!(held.unwrap(&wrapped, b"another").await.is_err());
         let second = Key::random();
         let wrapped = held.wrap(&second, b"context").await.unwrap();
-        let opened = read(&wrapped).open(&key).unwrap();
+        let opened = read(&wrapped).unlock(&key).unwrap();
         assert!(opened.unwrap(&wrapped, b"context").await.unwrap() == second);
-        assert!(read(&wrapped).open(&Key::random()).is_err());
+        assert!(read(&wrapped).unlock(&Key::random()).is_err());
         // Leaked keys do not decrypt later keyrings.
-        let after = read(&wrapped).held_with(&rotated.with_keys_replaced());
+        let after = read(&wrapped).unlock_with_keyring(&rotated.with_keys_replaced());
         let wrapped = after.wrap(&second, b"context").await.unwrap();
         assert!(held.unwrap(&wrapped, b"context").await.is_err());
     }
@@ -162,9 +162,9 @@ mod tests {
         let lock = ShareLock::read(&id, &wrapped).unwrap();
         let all = golden("shares");
         let shares = [1, 2, 4].map(|at| Share::read(&all[at * Share::BYTES..][..Share::BYTES]).unwrap());
-        assert!(shares.iter().all(|share| lock.dealt().has(share)));
-        let key = lock.dealt().combine(&shares).unwrap();
-        let opened = lock.open(&key).unwrap();
+        assert!(shares.iter().all(|share| lock.key_info().contains(share)));
+        let key = lock.key_info().combine(&shares).unwrap();
+        let opened = lock.unlock(&key).unwrap();
         assert!(opened.holders_key == keyring().holders_key());
         assert!(opened.unwrap(&wrapped, b"context").await.unwrap() == Key::from([0xee; 32]));
         let written: StoredShareLock = codec::decode(&wrapped).unwrap();

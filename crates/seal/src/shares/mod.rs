@@ -18,25 +18,25 @@
 
 mod attempts;
 mod collector;
-mod dealing;
 mod error;
 mod key_info;
 mod lock;
+mod parameters;
 mod rekeying;
 mod scheme;
 mod share;
-mod sharing;
 mod source;
+mod split_request;
 
-pub use attempts::NewRootToken;
+pub use attempts::RootTokenRequest;
 pub(super) use attempts::ShareAttempts;
-pub use collector::Gathering;
-pub use dealing::Dealing;
+pub use collector::ShareProgress;
 pub use error::ShareError;
-pub(super) use key_info::{ShamirKeyInfo, sharing_of};
+pub(super) use key_info::{ShamirKeyInfo, parameters_from_id};
 pub(super) use lock::ShareLock;
+pub use parameters::ShamirParameters;
 pub(super) use rekeying::{NewKey, Rekey, RekeyStep};
-pub use rekeying::{NewRekey, Rekeyed, Rekeying, Replacing, Verified};
+pub use rekeying::{RekeyMode, RekeyRequest, RekeyResult, RekeyStatus, VerificationResult};
 pub use share::Share;
-pub use sharing::Sharing;
-pub use source::HeldByPeople;
+pub use source::ShamirSealSource;
+pub use split_request::SplitRequest;

@@ -8,21 +8,24 @@
 //! retains the new shares, and the old ones still unseal it. If the write succeeded, a lost response can be
 //! fetched again for a while. Both cases require a threshold of the old shares again, with the same nonce.
 
-use super::{Dealing, Gathering, ShamirKeyInfo, Share, ShareError, Sharing, collector::ShareCollector};
-use crate::{Given, Key};
+use super::{
+    ShamirKeyInfo, ShamirParameters, Share, ShareError, ShareProgress, SplitRequest,
+    collector::ShareCollector,
+};
+use crate::{Delivery, Key};
 use std::{mem, net::IpAddr, sync::Arc};
 
 /// A rekey request.
-pub struct NewRekey {
+pub struct RekeyRequest {
     /// How to split the new key.
-    pub dealing: Dealing,
+    pub dealing: SplitRequest,
     /// When the new key takes effect.
-    pub replacing: Replacing,
+    pub replacing: RekeyMode,
 }
 
 /// When and how a new seal key replaces the current one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Replacing {
+pub enum RekeyMode {
     /// Immediately, before its shares are returned.
     AtOnce,
     /// After a threshold of its shares has been submitted back.
@@ -34,11 +37,11 @@ pub enum Replacing {
 }
 
 /// The status of a rekey.
-pub struct Rekeying {
+pub struct RekeyStatus {
     /// Identifies the attempt.
     pub nonce: String,
     /// The new key's number of shares and threshold.
-    pub wanted: Sharing,
+    pub wanted: ShamirParameters,
     /// The number of current shares required.
     pub required: u8,
     /// The number of current shares submitted.
@@ -46,34 +49,34 @@ pub struct Rekeying {
     /// Whether verification is required.
     pub is_verified: bool,
     /// The verification progress, once the new shares have been returned.
-    pub verifying: Option<Gathering>,
+    pub verifying: Option<ShareProgress>,
     /// The fingerprints of the recipients' PGP keys; empty if the shares are returned in plaintext.
     pub fingerprints: Vec<String>,
 }
 
 /// The result of submitting a share of the current key.
-pub enum Rekeyed {
+pub enum RekeyResult {
     /// More shares are needed.
-    Progress(Rekeying),
+    Progress(RekeyStatus),
     /// The shares of the new key.
     Dealt {
-        shares: Arc<Vec<Given<Share>>>,
+        shares: Arc<Vec<Delivery<Share>>>,
         /// The nonce for verifying the new shares; `None` if they have already taken effect.
         verification_nonce: Option<String>,
     },
 }
 
 /// The result of submitting a share of the new key.
-pub enum Verified {
+pub enum VerificationResult {
     /// More shares are needed.
-    Progress(Gathering),
+    Progress(ShareProgress),
     /// The new key has replaced the old one.
     InForce,
 }
 
 /// A rekey attempt in progress.
 pub struct Rekey {
-    wanted: NewRekey,
+    wanted: RekeyRequest,
     present: ShareCollector,
     stage: Stage,
     /// Whether verification has reached the threshold at least once, so that the new key may have been
@@ -96,20 +99,20 @@ enum Stage {
 pub struct NewKey {
     pub dealt: ShamirKeyInfo,
     pub key: Key,
-    shares: Arc<Vec<Given<Share>>>,
+    shares: Arc<Vec<Delivery<Share>>>,
 }
 
 /// What to do after a share of the current key was submitted.
 pub enum RekeyStep {
     /// Return this to the caller.
-    Tell(Rekeyed),
+    Tell(RekeyResult),
     /// Store the new key before responding.
     Store(Arc<NewKey>),
 }
 
 impl Rekey {
     /// Starts an attempt with no shares.
-    pub fn new(wanted: NewRekey, present: ShamirKeyInfo) -> Self {
+    pub fn new(wanted: RekeyRequest, present: ShamirKeyInfo) -> Self {
         Self {
             wanted,
             present: ShareCollector::of(present),
@@ -119,20 +122,20 @@ impl Rekey {
     }
 
     /// Returns the status.
-    pub fn standing(&self) -> Rekeying {
-        let Gathering {
+    pub fn standing(&self) -> RekeyStatus {
+        let ShareProgress {
             nonce,
             sharing,
             progress,
-        } = self.present.gathering();
-        Rekeying {
+        } = self.present.progress();
+        RekeyStatus {
             nonce,
             wanted: self.wanted.dealing.sharing(),
             required: sharing.threshold(),
             progress,
-            is_verified: self.wanted.replacing != Replacing::AtOnce,
+            is_verified: self.wanted.replacing != RekeyMode::AtOnce,
             verifying: match &self.stage {
-                Stage::Verifying(entering) => Some(entering.gathering()),
+                Stage::Verifying(entering) => Some(entering.progress()),
                 _ => None,
             },
             fingerprints: self.wanted.dealing.fingerprints(),
@@ -151,7 +154,7 @@ impl Rekey {
 
     /// Whether the keyring's keys are replaced too.
     pub fn is_after_leak(&self) -> bool {
-        self.wanted.replacing == Replacing::AfterLeak
+        self.wanted.replacing == RekeyMode::AfterLeak
     }
 
     /// The ID of a new key that may have been stored without confirmation. While there is one, the attempt
@@ -199,14 +202,14 @@ impl Rekey {
             });
         }
         self.present.check_nonce(nonce)?;
-        if self.present.enter(share, from)?.is_none() {
-            return Ok(RekeyStep::Tell(Rekeyed::Progress(self.standing())));
+        if self.present.submit(share, from)?.is_none() {
+            return Ok(RekeyStep::Tell(RekeyResult::Progress(self.standing())));
         }
         if let Stage::Storing(new) | Stage::Answered(new) = &self.stage {
             return Ok(RekeyStep::Store(new.clone()));
         }
-        let new = NewKey::deal(&self.wanted.dealing)?;
-        if self.wanted.replacing == Replacing::AtOnce {
+        let new = NewKey::generate(&self.wanted.dealing)?;
+        if self.wanted.replacing == RekeyMode::AtOnce {
             let new = Arc::new(new);
             self.stage = Stage::Storing(new.clone());
             return Ok(RekeyStep::Store(new));
@@ -214,7 +217,7 @@ impl Rekey {
         let verifying = ShareCollector::of(new.dealt);
         let verification_nonce = Some(verifying.nonce().to_owned());
         self.stage = Stage::Verifying(verifying);
-        Ok(RekeyStep::Tell(Rekeyed::Dealt {
+        Ok(RekeyStep::Tell(RekeyResult::Dealt {
             shares: new.shares,
             verification_nonce,
         }))
@@ -230,15 +233,15 @@ impl Rekey {
 }
 
 impl NewKey {
-    fn deal(dealing: &Dealing) -> Result<Self, ShareError> {
+    fn generate(dealing: &SplitRequest) -> Result<Self, ShareError> {
         let (dealt, key, shares) = dealing.deal()?;
         let shares = Arc::new(shares);
         Ok(Self { dealt, key, shares })
     }
 
     /// The response once the key is stored.
-    pub fn given_out(&self) -> Rekeyed {
-        Rekeyed::Dealt {
+    pub fn to_result(&self) -> RekeyResult {
+        RekeyResult::Dealt {
             shares: self.shares.clone(),
             verification_nonce: None,
         }

@@ -6,23 +6,23 @@
 //!
 //! The code is constant-time: no branch or memory access depends on a secret byte.
 
-use super::{Share, Sharing};
+use super::{ShamirParameters, Share};
 use crate::Key;
 use zeroize::Zeroizing;
 
 /// Splits a key into shares.
-pub fn split(key: &Key, sharing: Sharing) -> Vec<Share> {
+pub fn split(key: &Key, sharing: ShamirParameters) -> Vec<Share> {
     let coefficients: Vec<Key> = (1..sharing.threshold()).map(|_| Key::random()).collect();
-    split_by(key, &coefficients, sharing.shares())
+    split_with_coefficients(key, &coefficients, sharing.shares())
 }
 
 /// `coefficients`: those of x, x² and so on, for all bytes of the key.
-fn split_by(key: &Key, coefficients: &[Key], shares: u8) -> Vec<Share> {
+fn split_with_coefficients(key: &Key, coefficients: &[Key], shares: u8) -> Vec<Share> {
     let share = |number| {
         let mut value = Zeroizing::new([0; 32]);
         for coefficient in coefficients.iter().rev().chain([key]) {
             for (byte, coefficient) in value.iter_mut().zip(coefficient.as_bytes()) {
-                *byte = times(*byte, number) ^ coefficient;
+                *byte = multiply(*byte, number) ^ coefficient;
             }
         }
         Share::new(number, &value)
@@ -40,18 +40,18 @@ pub fn combine(shares: &[Share]) -> Key {
             .map(Share::number)
             .filter(|other| *other != share.number());
         let (above, below) = others.fold((1, 1), |(above, below), other| {
-            (times(above, other), times(below, other ^ share.number()))
+            (multiply(above, other), multiply(below, other ^ share.number()))
         });
-        let weight = times(above, inverse(below));
+        let weight = multiply(above, inverse(below));
         for (byte, value) in key.iter_mut().zip(share.value()) {
-            *byte ^= times(*value, weight);
+            *byte ^= multiply(*value, weight);
         }
     }
     Key::from(*key)
 }
 
 /// The product modulo x^8 + x^4 + x^3 + x + 1.
-fn times(one: u8, other: u8) -> u8 {
+fn multiply(one: u8, other: u8) -> u8 {
     let all_bits_if = |bit: u8| (bit & 1).wrapping_neg();
     (0..8).rev().fold(0, |product: u8, bit| {
         let doubled = (product << 1) ^ (all_bits_if(product >> 7) & 0x1b);
@@ -63,8 +63,8 @@ fn times(one: u8, other: u8) -> u8 {
 fn inverse(of: u8) -> u8 {
     let (mut power, mut product) = (of, 1);
     for _ in 0..7 {
-        power = times(power, power);
-        product = times(product, power);
+        power = multiply(power, power);
+        product = multiply(product, power);
     }
     product
 }
@@ -76,23 +76,23 @@ mod tests {
     use proptest::{prelude::*, sample::subsequence};
 
     #[test]
-    fn the_field_is_the_published_one() {
+    fn field_arithmetic_matches_published_values() {
         // FIPS 197, sections 4.2 and 4.2.1.
-        assert_eq!((times(0x57, 0x83), times(0x57, 0x13)), (0xc1, 0xfe));
+        assert_eq!((multiply(0x57, 0x83), multiply(0x57, 0x13)), (0xc1, 0xfe));
         for number in 1..=255 {
-            assert_eq!(times(number, inverse(number)), 1);
+            assert_eq!(multiply(number, inverse(number)), 1);
         }
     }
 
     #[test]
     fn the_share_format_is_stable() {
         let coefficients = [[0x66; 32], [0x77; 32]].map(Key::from);
-        let shares = split_by(&Key::from([0x55; 32]), &coefficients, 5);
+        let shares = split_with_coefficients(&Key::from([0x55; 32]), &coefficients, 5);
         let written: Vec<u8> = shares.iter().flat_map(|share| *share.as_bytes()).collect();
         assert_eq!(written, golden("shares"));
     }
 
-    fn dealt() -> impl Strategy<Value = (Vec<[u8; 32]>, u8)> {
+    fn split_inputs() -> impl Strategy<Value = (Vec<[u8; 32]>, u8)> {
         prop::collection::vec(any::<[u8; 32]>(), 1..=12).prop_flat_map(|polynomial| {
             let threshold = polynomial.len() as u8;
             (Just(polynomial), threshold..=threshold.saturating_add(20))
@@ -102,7 +102,7 @@ mod tests {
     proptest! {
         #[test]
         fn any_threshold_of_the_shares_gives_the_key(
-            ((polynomial, shares), chosen) in dealt().prop_flat_map(|(polynomial, shares)| {
+            ((polynomial, shares), chosen) in split_inputs().prop_flat_map(|(polynomial, shares)| {
                 let numbers: Vec<usize> = (0..usize::from(shares)).collect();
                 let chosen = subsequence(numbers, polynomial.len()).prop_shuffle();
                 (Just((polynomial, shares)), chosen)
@@ -110,27 +110,27 @@ mod tests {
         ) {
             let polynomial: Vec<Key> = polynomial.into_iter().map(Key::from).collect();
             let (key, coefficients) = polynomial.split_first().unwrap();
-            let all = split_by(key, coefficients, shares);
+            let all = split_with_coefficients(key, coefficients, shares);
             let some: Vec<Share> = chosen.iter().map(|at| Share::read(all[*at].as_bytes()).unwrap()).collect();
             prop_assert!(combine(&some) == *key);
         }
 
         /// Fewer shares reveal nothing: for any guessed key, some polynomial produces the same shares.
         #[test]
-        fn fewer_shares_fit_every_key(
+        fn fewer_shares_than_the_threshold_fit_every_key(
             polynomial in prop::collection::vec(any::<[u8; 32]>(), 2..=8),
             guessed: [u8; 32],
         ) {
             let polynomial: Vec<Key> = polynomial.into_iter().map(Key::from).collect();
             let (key, coefficients) = polynomial.split_first().unwrap();
-            let known = split_by(key, coefficients, coefficients.len() as u8);
+            let known = split_with_coefficients(key, coefficients, coefficients.len() as u8);
             prop_assume!(*key.as_bytes() != guessed);
             let needs_no_more = *polynomial.last().unwrap().as_bytes() == [0; 32];
             prop_assert_eq!(combine(&known) == *key, needs_no_more);
             // Add the guess as the point at 0, and evaluate the polynomial through all points at the next
             // number.
             let next = polynomial.len() as u8;
-            let missing = through(&known, &guessed, next);
+            let missing = interpolate_share(&known, &guessed, next);
             let mut all = known;
             all.push(missing);
             prop_assert!(*combine(&all).as_bytes() == guessed);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     /// The value at `number` of the polynomial that has the shares' values, and this one at 0.
-    fn through(shares: &[Share], at_zero: &[u8; 32], number: u8) -> Share {
+    fn interpolate_share(shares: &[Share], at_zero: &[u8; 32], number: u8) -> Share {
         let points: Vec<(u8, &[u8])> = shares
             .iter()
             .map(|share| (share.number(), share.value()))
@@ -148,10 +148,10 @@ mod tests {
         for (at, values) in &points {
             let others = points.iter().map(|(other, _)| *other).filter(|other| other != at);
             let weight = others.fold(1, |weight, other| {
-                times(weight, times(number ^ other, inverse(at ^ other)))
+                multiply(weight, multiply(number ^ other, inverse(at ^ other)))
             });
             for (byte, known) in value.iter_mut().zip(*values) {
-                *byte ^= times(*known, weight);
+                *byte ^= multiply(*known, weight);
             }
         }
         Share::new(number, &value)

@@ -33,7 +33,7 @@ impl Share {
     /// Reads a share in hexadecimal or base64. `None` if the text is neither.
     pub fn from_text(text: &str) -> Option<Result<Self, ShareError>> {
         let text = text.trim();
-        let readings = [hexadecimal(text), base64(text)];
+        let readings = [decode_hex(text), decode_base64(text)];
         // Hexadecimal digits are valid base64 too, so the reading with a share's length wins.
         let is_whole = |bytes: &&Zeroizing<Vec<u8>>| bytes.len() == Self::BYTES;
         let mut read = readings.iter().flatten();
@@ -83,7 +83,7 @@ impl Share {
 
 const KEY_BYTES: usize = 32;
 
-fn hexadecimal(text: &str) -> Option<Zeroizing<Vec<u8>>> {
+fn decode_hex(text: &str) -> Option<Zeroizing<Vec<u8>>> {
     let is_plain = text.len().is_multiple_of(2) && text.bytes().all(|digit| digit.is_ascii_hexdigit());
     let mut bytes = Zeroizing::new(Vec::with_capacity(text.len() / 2));
     for at in (0..text.len()).step_by(2).filter(|_| is_plain) {
@@ -92,7 +92,7 @@ fn hexadecimal(text: &str) -> Option<Zeroizing<Vec<u8>>> {
     is_plain.then_some(bytes)
 }
 
-fn base64(text: &str) -> Option<Zeroizing<Vec<u8>>> {
+fn decode_base64(text: &str) -> Option<Zeroizing<Vec<u8>>> {
     let mut bytes = Zeroizing::new(vec![0; text.len() / 4 * 3 + 3]);
     let length = STANDARD.decode_slice(text, &mut bytes).ok()?;
     bytes.truncate(length);

@@ -5,13 +5,13 @@
 
 use super::{Device, Devices};
 use crate::{
-    leases::{By, Kept, Names, NewLease},
+    leases::{LeaseContent, LeaseIdentifiers, LeaseSelector, NewLease},
     operations::{Caller, OperationError},
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
-use conclave_catalog::registry::{Draft, Planned};
+use conclave_catalog::registry::{Draft, DraftStep};
 use conclave_cluster::model::{Action, LeaseId};
-use conclave_pki::RequestedKey;
+use conclave_pki::CsrPublicKey;
 use conclave_types::name::NamespacePath;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -32,7 +32,7 @@ pub struct DeviceCertificate {
 
 /// The content of the lease that stores an issued certificate for retries.
 #[derive(Serialize, Deserialize)]
-pub(super) struct IssuedCertificate {
+pub(super) struct CertificateLease {
     certificate_pem: String,
     expires_ms: u64,
 }
@@ -42,14 +42,14 @@ const RETRY_WINDOW_MS: u64 = 60 * 60 * 1_000;
 /// The number of attempts while the device or the CA changes concurrently.
 const MAX_ATTEMPTS: usize = 8;
 
-impl Kept for IssuedCertificate {
+impl LeaseContent for CertificateLease {
     const KIND: &'static str = "certificate of device";
 }
 
-impl IssuedCertificate {
+impl CertificateLease {
     /// The lease's bearer. It need not be secret: only a caller who proved possession of the private key gets
     /// here.
-    fn bearer(id: &str, public_key: &RequestedKey) -> Zeroizing<String> {
+    fn bearer(id: &str, public_key: &CsrPublicKey) -> Zeroizing<String> {
         let public_key = BASE64_STANDARD.encode(public_key.der());
         Zeroizing::new(format!("certificate of {id} for {public_key}"))
     }
@@ -63,25 +63,26 @@ impl Devices {
     pub async fn renew(
         &self,
         caller: &Caller,
-        public_key: &RequestedKey,
+        public_key: &CsrPublicKey,
         deadline: Instant,
     ) -> Result<DeviceCertificate, OperationError> {
         let id = caller.principal.name();
-        self.certify(caller, id, public_key, deadline).await
+        self.get_or_issue_certificate(caller, id, public_key, deadline)
+            .await
     }
 
     /// Returns the certificate issued for this device and public key in the last hour, or issues a new one.
-    pub(super) async fn certify(
+    pub(super) async fn get_or_issue_certificate(
         &self,
         caller: &Caller,
         id: &str,
-        public_key: &RequestedKey,
+        public_key: &CsrPublicKey,
         deadline: Instant,
     ) -> Result<DeviceCertificate, OperationError> {
         let (caller, what) = (&Self::on_behalf_of(caller), format!("device {id}"));
         for _ in 0..MAX_ATTEMPTS {
             let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
-            if let Some(again) = self.issued(id, public_key, now_ms, deadline).await? {
+            if let Some(again) = self.recent_certificate(id, public_key, now_ms, deadline).await? {
                 return Ok(again);
             }
             let change = |draft: &mut Draft<'_>| {
@@ -90,7 +91,7 @@ impl Devices {
                 if !device.is_authorized() {
                     return Err(OperationError::Denied);
                 }
-                if self.is_granted(&IssuedCertificate::bearer(id, public_key))? {
+                if self.has_valid_lease(&CertificateLease::bearer(id, public_key))? {
                     return Err(OperationError::Changing);
                 }
                 self.issue(draft, id, &device, public_key, now_ms)
@@ -111,7 +112,7 @@ impl Devices {
         draft: &mut Draft<'_>,
         id: &str,
         device: &Device,
-        public_key: &RequestedKey,
+        public_key: &CsrPublicKey,
         now_ms: u64,
     ) -> Result<DeviceCertificate, OperationError> {
         let signed = self.authority.sign(draft, public_key, id, now_ms)?;
@@ -131,17 +132,17 @@ impl Devices {
             lifetime_ms: Some(RETRY_WINDOW_MS),
             last_ms: Some(RETRY_WINDOW_MS),
             uses: None,
-            content: IssuedCertificate {
+            content: CertificateLease {
                 certificate_pem: signed.certificate_pem.clone(),
                 expires_ms: signed.expires_ms,
             },
         };
-        let names = Names {
-            bearer: IssuedCertificate::bearer(id, public_key),
-            ..Names::random("")
+        let names = LeaseIdentifiers {
+            bearer: CertificateLease::bearer(id, public_key),
+            ..LeaseIdentifiers::random("")
         };
-        let (_, granting) = self.granting(&names, &issued, what)?;
-        draft.also(granting);
+        let (_, granting) = self.plan_grant(&names, &issued, what)?;
+        draft.add_step(granting);
         Ok(DeviceCertificate {
             device: id.to_owned(),
             name: device.name,
@@ -151,29 +152,32 @@ impl Devices {
     }
 
     /// The certificate issued for this public key in the last hour, in this node's applied state.
-    pub(super) async fn issued(
+    pub(super) async fn recent_certificate(
         &self,
         id: &str,
-        public_key: &RequestedKey,
+        public_key: &CsrPublicKey,
         now_ms: u64,
         deadline: Instant,
     ) -> Result<Option<DeviceCertificate>, OperationError> {
-        let (root, bearer) = (NamespacePath::root(), IssuedCertificate::bearer(id, public_key));
-        let by = By::Bearer(bearer.as_bytes());
+        let (root, bearer) = (NamespacePath::root(), CertificateLease::bearer(id, public_key));
+        let by = LeaseSelector::Bearer(bearer.as_bytes());
         let Some(issued) = self
             .leases
-            .find::<IssuedCertificate>(&root, by, now_ms, deadline)
+            .find::<CertificateLease>(&root, by, now_ms, deadline)
             .await?
         else {
             return Ok(None);
         };
-        if !self.counts(issued.content.expires_ms, now_ms, deadline).await? {
+        if !self
+            .is_certificate_valid(issued.content.expires_ms, now_ms, deadline)
+            .await?
+        {
             return Ok(None);
         }
         let seen = self
             .operations
             .registry()
-            .look::<Device>(&root, id, deadline)
+            .lookup::<Device>(&root, id, deadline)
             .await?;
         Ok(seen.record.map(|device| DeviceCertificate {
             device: id.to_owned(),
@@ -184,15 +188,15 @@ impl Devices {
     }
 
     /// Builds a step that grants a lease.
-    pub(super) fn granting<T: Kept>(
+    pub(super) fn plan_grant<T: LeaseContent>(
         &self,
-        names: &Names,
+        names: &LeaseIdentifiers,
         new: &NewLease<T>,
         what: String,
-    ) -> Result<(LeaseId, Planned), OperationError> {
+    ) -> Result<(LeaseId, DraftStep), OperationError> {
         let keyring = self.sealer.keyring()?;
         let (lease, operation) = self.leases.granting(&keyring, &NamespacePath::root(), names, new);
-        let granting = Planned {
+        let granting = DraftStep {
             action: Action::Grant,
             what,
             operation,
@@ -202,7 +206,7 @@ impl Devices {
     }
 
     /// Whether a valid lease has this bearer, in this node's applied state.
-    fn is_granted(&self, bearer: &Zeroizing<String>) -> Result<bool, OperationError> {
+    fn has_valid_lease(&self, bearer: &Zeroizing<String>) -> Result<bool, OperationError> {
         let (keyring, view) = (self.sealer.keyring()?, self.cluster.view());
         let found = view.lease(LeaseId(keyring.lease_id(bearer.as_bytes())), view.time_ms())?;
         Ok(found.is_some_and(|found| found.is_living))

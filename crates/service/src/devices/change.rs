@@ -8,12 +8,12 @@ use super::{
     device::{LivenessLease, NameLease},
 };
 use crate::{
-    leases::Kept,
+    leases::LeaseContent,
     operations::{Caller, OperationError},
 };
-use conclave_catalog::registry::{Draft, Planned};
+use conclave_catalog::registry::{Draft, DraftStep};
 use conclave_cluster::{
-    command::{Look, Operation},
+    command::{MetadataRead, Operation},
     model::{Action, LeaseId},
 };
 use conclave_proto::Approval;
@@ -116,12 +116,12 @@ impl Devices {
         loop {
             let key = key_id.clone();
             let is_its = move |_: &str, device: &Device| *device.key == *key;
-            let page = self.some(after.as_deref(), BATCH_SIZE, is_its, deadline).await?;
+            let page = self
+                .list_page(after.as_deref(), BATCH_SIZE, is_its, deadline)
+                .await?;
             after = page.devices.last().map(|known| known.device.name.clone());
             let is_any = |_: &Device| Ok(true);
-            deleted += self
-                .delete_several(caller, &page.devices, is_any, deadline)
-                .await?;
+            deleted += self.delete_batch(caller, &page.devices, is_any, deadline).await?;
             if !page.has_more {
                 return Ok(deleted);
             }
@@ -130,7 +130,7 @@ impl Devices {
 
     /// Deletes, in one command, those of `devices` that still exist and satisfy `is_to_go`. Returns their
     /// number.
-    pub(super) async fn delete_several(
+    pub(super) async fn delete_batch(
         &self,
         caller: &Caller,
         devices: &[KnownDevice],
@@ -184,7 +184,7 @@ impl Devices {
         let view = self.cluster.view();
         let held = view.lease(lease, view.time_ms())?;
         if held.is_some_and(|held| held.is_living) {
-            draft.also(Planned {
+            draft.add_step(DraftStep {
                 action: Action::Revoke,
                 what,
                 operation: Operation::Revoke {
@@ -211,7 +211,7 @@ impl Devices {
         );
         let change = |draft: &mut Draft<'_>| {
             let before = draft.get::<Device>(&root, id)?.ok_or(OperationError::NotFound)?;
-            if before.has_ended(&self.cluster.view(), now_ms)? {
+            if before.has_expired(&self.cluster.view(), now_ms)? {
                 return Err(OperationError::NotFound);
             }
             let mut after = changed(&before);
@@ -233,10 +233,10 @@ impl Devices {
             }
             // The put's audit entry does not say what changed, and without a change the device is still
             // returned.
-            draft.also(Planned {
+            draft.add_step(DraftStep {
                 action: Action::Operate,
                 what: after.audit_text(id, what),
-                operation: Operation::Look(Look::Other),
+                operation: Operation::Look(MetadataRead::Other),
                 preconditions: Vec::new(),
             });
             Ok(after)

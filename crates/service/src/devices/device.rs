@@ -1,6 +1,6 @@
 //! The stored record of a device, and the contents of its leases.
 
-use crate::leases::{ApiKey, Kept, random_characters};
+use crate::leases::{ApiKey, LeaseContent, random_characters};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use conclave_catalog::registry::Record;
 use conclave_cluster::{model::LeaseId, state::StateView};
@@ -44,7 +44,7 @@ pub(super) struct NameLease {
     pub(super) device: String,
 }
 
-impl Kept for NameLease {
+impl LeaseContent for NameLease {
     const KIND: &'static str = "name of device";
 }
 
@@ -52,7 +52,7 @@ impl Kept for NameLease {
 #[derive(Serialize, Deserialize)]
 pub(super) struct LivenessLease {}
 
-impl Kept for LivenessLease {
+impl LeaseContent for LivenessLease {
     const KIND: &'static str = "life of device";
 }
 
@@ -73,7 +73,7 @@ impl Device {
     }
 
     /// Normalizes a device name. `None`: the name is invalid.
-    pub(super) fn name_of(said: &str) -> Option<String> {
+    pub(super) fn normalize_name(said: &str) -> Option<String> {
         // A fully qualified host name may end in a dot.
         let name = said.strip_suffix('.').unwrap_or(said);
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
@@ -95,7 +95,7 @@ impl Device {
     }
 
     /// Whether the text is a valid device kind. It may be empty.
-    pub(super) fn is_kind(text: &str) -> bool {
+    pub(super) fn is_valid_kind(text: &str) -> bool {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b' ');
         text.len() <= Self::KIND_BYTES_MAX && text.bytes().all(is_plain)
     }
@@ -111,7 +111,7 @@ impl Device {
     }
 
     /// Whether it has expired and is only waiting to be removed.
-    pub(super) fn has_ended(&self, view: &StateView, now_ms: u64) -> io::Result<bool> {
+    pub(super) fn has_expired(&self, view: &StateView, now_ms: u64) -> io::Result<bool> {
         if matches!(self.approval, Approval::Awaited { until_ms } if until_ms <= now_ms) {
             return Ok(true);
         }
@@ -193,10 +193,10 @@ mod tests {
             ("a.example.", "a.example"),
             ("web_01", "web_01"),
         ] {
-            assert_eq!(Device::name_of(said).as_deref(), Some(kept));
+            assert_eq!(Device::normalize_name(said).as_deref(), Some(kept));
         }
         let longest = "a".repeat(Device::NAME_BYTES_MAX);
-        assert!(Device::name_of(&longest).is_some());
+        assert!(Device::normalize_name(&longest).is_some());
         for said in [
             "",
             ".",
@@ -209,7 +209,7 @@ mod tests {
             "a\0",
             &format!("{longest}a"),
         ] {
-            assert_eq!(Device::name_of(said), None, "{said:?}");
+            assert_eq!(Device::normalize_name(said), None, "{said:?}");
         }
     }
 
@@ -225,7 +225,7 @@ mod tests {
             assert!(
                 other.starts_with(start) && other.ends_with(end) && other != Device::with_random_suffix(name)
             );
-            assert_eq!(Device::name_of(&other).as_ref(), Some(&other));
+            assert_eq!(Device::normalize_name(&other).as_ref(), Some(&other));
         }
     }
 

@@ -3,7 +3,7 @@
 
 use super::{Device, Devices, device::LivenessLease};
 use crate::{
-    leases::By,
+    leases::LeaseSelector,
     operations::{Caller, OperationError},
 };
 use conclave_cluster::{command::Precondition, model::LeaseId};
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 const LOG_TARGET: &str = "conclave::devices::standing";
 
 /// An authorized device.
-pub struct Standing {
+pub struct AuthorizedDevice {
     /// Its stored record.
     pub device: Arc<Device>,
     /// Preconditions that fail if the device changes or expires.
@@ -36,13 +36,17 @@ const CONCURRENT_RENEWALS: usize = 256;
 impl Devices {
     /// Looks up a calling device in this node's applied state. `None`: it does not exist, has expired or is
     /// not approved.
-    pub async fn standing(&self, id: &str, deadline: Instant) -> Result<Option<Standing>, OperationError> {
+    pub async fn find_authorized(
+        &self,
+        id: &str,
+        deadline: Instant,
+    ) -> Result<Option<AuthorizedDevice>, OperationError> {
         if !Device::is_id(id) {
             return Ok(None);
         }
         let registry = self.operations.registry();
         let seen = registry
-            .look::<Device>(&NamespacePath::root(), id, deadline)
+            .lookup::<Device>(&NamespacePath::root(), id, deadline)
             .await?;
         let Some(device) = seen.record.filter(|device| device.is_authorized()) else {
             return Ok(None);
@@ -50,17 +54,17 @@ impl Devices {
         let mut by = vec![seen.unchanged];
         if let Some(life) = device.life {
             let view = self.cluster.view();
-            if device.has_ended(&view, view.time_ms())? {
+            if device.has_expired(&view, view.time_ms())? {
                 return Ok(None);
             }
-            self.contacts.note(id, life);
+            self.contacts.record_call(id, life);
             by.push(Precondition::Living { lease: life });
         }
-        Ok(Some(Standing { device, by }))
+        Ok(Some(AuthorizedDevice { device, by }))
     }
 
     /// Renews the leases of the ephemeral devices that called. `caller` is this node.
-    pub async fn renew_called(&self, caller: &Caller, deadline: Instant) {
+    pub async fn renew_active(&self, caller: &Caller, deadline: Instant) {
         let called = self.contacts.take();
         if called.is_empty() {
             return;
@@ -72,7 +76,7 @@ impl Devices {
                 tracing::warn!(target: LOG_TARGET, %error, "failed to renew ephemeral devices; will retry");
                 called
                     .iter()
-                    .for_each(|(id, lease)| self.contacts.note(id, *lease));
+                    .for_each(|(id, lease)| self.contacts.record_call(id, *lease));
                 return;
             }
         };
@@ -87,7 +91,7 @@ impl Devices {
     async fn renew_one(&self, caller: &Caller, id: String, lease: LeaseId, now_ms: u64, deadline: Instant) {
         if let Err(error) = self.renew_lease(caller, lease, now_ms, deadline).await {
             tracing::warn!(target: LOG_TARGET, %error, device = id, "failed to renew an ephemeral device; will retry");
-            self.contacts.note(&id, lease);
+            self.contacts.record_call(&id, lease);
         }
     }
 
@@ -98,7 +102,7 @@ impl Devices {
         now_ms: u64,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let (root, by) = (NamespacePath::root(), By::Id(lease));
+        let (root, by) = (NamespacePath::root(), LeaseSelector::Id(lease));
         let Some(life) = self
             .leases
             .find::<LivenessLease>(&root, by, now_ms, deadline)
@@ -122,21 +126,37 @@ impl Devices {
             renewed => renewed.map(drop),
         }
     }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `find_authorized`")]
+    pub async fn standing(
+        &self,
+        id: &str,
+        deadline: Instant,
+    ) -> Result<Option<AuthorizedDevice>, OperationError> {
+        self.find_authorized(id, deadline).await
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `renew_active`")]
+    pub async fn renew_called(&self, caller: &Caller, deadline: Instant) {
+        self.renew_active(caller, deadline).await
+    }
 }
 
 impl ActiveDevices {
-    fn note(&self, id: &str, lease: LeaseId) {
-        let mut called = self.called();
+    fn record_call(&self, id: &str, lease: LeaseId) {
+        let mut called = self.lock();
         if !called.contains_key(id) {
             called.insert(id.to_owned(), lease);
         }
     }
 
     fn take(&self) -> HashMap<String, LeaseId> {
-        mem::take(&mut *self.called())
+        mem::take(&mut *self.lock())
     }
 
-    fn called(&self) -> MutexGuard<'_, HashMap<String, LeaseId>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, LeaseId>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

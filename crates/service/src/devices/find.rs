@@ -3,8 +3,8 @@
 
 use super::{Device, Devices, device::NameLease};
 use crate::{
-    leases::{By, Kept},
-    operations::{Caller, OperationError, Turn},
+    leases::{LeaseContent, LeaseSelector},
+    operations::{Caller, FairPermit, OperationError},
 };
 use conclave_types::name::NamespacePath;
 use std::{
@@ -23,7 +23,7 @@ pub struct KnownDevice {
 }
 
 /// One page of devices.
-pub struct Page {
+pub struct DevicePage {
     /// In no meaningful order.
     pub devices: Vec<KnownDevice>,
     /// Whether more devices follow.
@@ -55,11 +55,11 @@ impl Devices {
         self.operations.look_at_records(caller, &what, deadline).await?;
         let registry = self.operations.registry();
         let seen = registry
-            .look::<Device>(&NamespacePath::root(), id, deadline)
+            .lookup::<Device>(&NamespacePath::root(), id, deadline)
             .await?;
         let device = seen.record.ok_or(OperationError::NotFound)?;
         let view = self.cluster.view();
-        if device.has_ended(&view, view.time_ms())? {
+        if device.has_expired(&view, view.time_ms())? {
             return Err(OperationError::NotFound);
         }
         let id = id.to_owned();
@@ -76,10 +76,10 @@ impl Devices {
         if Device::is_id(id_or_name) {
             return Ok(id_or_name.to_owned());
         }
-        let name = Device::name_of(id_or_name).ok_or(OperationError::NotFound)?;
+        let name = Device::normalize_name(id_or_name).ok_or(OperationError::NotFound)?;
         let what = format!("{} {name}", NameLease::KIND);
         self.operations.look_at_records(caller, &what, deadline).await?;
-        let (root, by) = (NamespacePath::root(), By::Handle(&name));
+        let (root, by) = (NamespacePath::root(), LeaseSelector::Handle(&name));
         let named = self.leases.find::<NameLease>(&root, by, 0, deadline).await?;
         let named = named.ok_or(OperationError::NotFound)?;
         Ok(named.content.device.clone())
@@ -87,65 +87,69 @@ impl Devices {
 
     /// Audits a device listing and waits until this node's state is current. Requires `operate`. Concurrent
     /// listings are limited: hold the returned permit until the response is written.
-    pub async fn begin_listing(&self, caller: &Caller, deadline: Instant) -> Result<Turn, OperationError> {
+    pub async fn begin_listing(
+        &self,
+        caller: &Caller,
+        deadline: Instant,
+    ) -> Result<FairPermit, OperationError> {
         self.operations
             .look_at_records(caller, "all devices", deadline)
             .await?;
-        self.listings.take(&caller.principal, deadline).await
+        self.listings.acquire(&caller.principal, deadline).await
     }
 
     /// One page of the matching devices after the one named `after`, from this node's applied state.
-    pub async fn some(
+    pub async fn list_page(
         &self,
         after: Option<&str>,
         limit: usize,
         is_wanted: impl Fn(&str, &Device) -> bool + Send + Sync,
         deadline: Instant,
-    ) -> Result<Page, OperationError> {
+    ) -> Result<DevicePage, OperationError> {
         let cluster = &self.cluster;
         let is_picked = |id: &str, device: &Device| {
             let is_there = || {
                 let view = cluster.view();
-                let has_ended = device.has_ended(&view, view.time_ms());
+                let has_ended = device.has_expired(&view, view.time_ms());
                 // If the expiry cannot be read, list the device.
                 !has_ended.unwrap_or(false)
             };
             is_wanted(id, device) && is_there()
         };
-        self.pick(after, limit, is_picked, deadline).await
+        self.scan_page(after, limit, is_picked, deadline).await
     }
 
     /// Like [`Self::some`], but includes expired devices. It scans the name leases, because deleted records
     /// leave their name keys behind: a scan of records would visit every device that ever existed.
-    pub(super) async fn pick(
+    pub(super) async fn scan_page(
         &self,
         after: Option<&str>,
         limit: usize,
         is_picked: impl Fn(&str, &Device) -> bool + Send + Sync,
         deadline: Instant,
-    ) -> Result<Page, OperationError> {
+    ) -> Result<DevicePage, OperationError> {
         let (root, registry) = (NamespacePath::root(), self.operations.registry());
         let (mut devices, mut after) = (Vec::new(), after.map(str::to_owned));
         loop {
             let some = self
                 .leases
-                .some::<NameLease>(&root, after.as_deref(), READ_PAGE_SIZE, deadline);
+                .list_page::<NameLease>(&root, after.as_deref(), READ_PAGE_SIZE, deadline);
             let (named, has_more) = some.await?;
             for named in &named {
                 let id = &named.content.device;
-                let seen = registry.look::<Device>(&root, id, deadline).await?;
+                let seen = registry.lookup::<Device>(&root, id, deadline).await?;
                 let Some(device) = seen.record.filter(|device| is_picked(id, device)) else {
                     continue;
                 };
                 if devices.len() == limit {
                     let has_more = true;
-                    return Ok(Page { devices, has_more });
+                    return Ok(DevicePage { devices, has_more });
                 }
                 let id = id.clone();
                 devices.push(KnownDevice { id, device });
             }
             if !has_more {
-                return Ok(Page { devices, has_more });
+                return Ok(DevicePage { devices, has_more });
             }
             after = named.last().map(|named| named.handle.to_string());
         }
@@ -154,16 +158,28 @@ impl Devices {
     /// Whether another device may join. Concurrent joins can exceed the limit slightly.
     pub(super) async fn has_capacity(&self, deadline: Instant) -> Result<bool, OperationError> {
         let most = self.settings.most;
-        if self.counted.lately(most).is_none() {
+        if self.counted.cached(most).is_none() {
             // One task counts, and the others wait for its result.
             let turn = timeout_at(deadline, self.counted.counting.lock()).await;
             let _turn = turn.map_err(|_| OperationError::Overloaded)?;
-            if self.counted.lately(most).is_none() {
+            if self.counted.cached(most).is_none() {
                 self.counted
-                    .note(self.leases.count::<NameLease>(most, deadline).await?);
+                    .set(self.leases.count::<NameLease>(most, deadline).await?);
             }
         }
-        Ok(self.counted.lately(most).is_none_or(|devices| devices < most))
+        Ok(self.counted.cached(most).is_none_or(|devices| devices < most))
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `list_page`")]
+    pub async fn some(
+        &self,
+        after: Option<&str>,
+        limit: usize,
+        is_wanted: impl Fn(&str, &Device) -> bool + Send + Sync,
+        deadline: Instant,
+    ) -> Result<DevicePage, OperationError> {
+        self.list_page(after, limit, is_wanted, deadline).await
     }
 }
 
@@ -172,7 +188,7 @@ impl DeviceCount {
     const TTL: Duration = Duration::from_secs(300);
     const TTL_WHEN_FULL: Duration = Duration::from_secs(2);
 
-    fn lately(&self, most: usize) -> Option<usize> {
+    fn cached(&self, most: usize) -> Option<usize> {
         let (at, devices) = (*self.devices.lock().unwrap_or_else(PoisonError::into_inner))?;
         let is_nearly_full = devices >= most - most / 16;
         let believed = if is_nearly_full {
@@ -183,12 +199,12 @@ impl DeviceCount {
         (at.elapsed() < believed).then_some(devices)
     }
 
-    fn note(&self, devices: usize) {
+    fn set(&self, devices: usize) {
         *self.devices.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), devices));
     }
 
     /// Counts a device that joined at this node.
-    pub(super) fn note_another(&self) {
+    pub(super) fn increment(&self) {
         if let Some((_, devices)) = &mut *self.devices.lock().unwrap_or_else(PoisonError::into_inner) {
             *devices += 1;
         }

@@ -2,12 +2,12 @@
 
 use super::{Device, DeviceCertificate, Devices, device::NameLease};
 use crate::{
-    leases::{ApiKey, AuthKey, By, Kept, Lease, WhyPast},
+    leases::{ApiKey, AuthKey, KeyEndReason, Lease, LeaseContent, LeaseSelector},
     operations::{Caller, OperationError},
 };
 use conclave_audit::Subject;
 use conclave_cluster::model::Action;
-use conclave_pki::RequestedKey;
+use conclave_pki::CsrPublicKey;
 use conclave_proto::Approval;
 use conclave_types::{grants::Grants, name::NamespacePath};
 use std::sync::Arc;
@@ -16,11 +16,11 @@ use zeroize::Zeroizing;
 
 /// A request to join.
 #[derive(Clone, Copy)]
-pub struct Joining<'a> {
+pub struct JoinRequest<'a> {
     /// The full auth key.
     pub key: &'a str,
     /// The public key to certify. Possession of the private key has been verified.
-    pub public_key: &'a RequestedKey,
+    pub public_key: &'a CsrPublicKey,
     /// The requested device name.
     pub name: &'a str,
     /// The kind of host that the caller reports.
@@ -29,7 +29,7 @@ pub struct Joining<'a> {
 
 /// The result of a successful join.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Joined {
+pub enum JoinOutcome {
     /// The device is enrolled, now or by an earlier request.
     Admitted(DeviceCertificate),
     /// The device with this ID is waiting for approval.
@@ -38,7 +38,7 @@ pub enum Joined {
 
 /// Why a join failed. No use of the key was spent.
 #[derive(Debug, thiserror::Error)]
-pub enum NotJoined {
+pub enum JoinError {
     /// The key is unknown, expired, deleted, malformed or not an auth key. The caller is not told which.
     #[error("there is no such auth key")]
     Key,
@@ -62,16 +62,18 @@ impl Devices {
     pub async fn join(
         &self,
         caller: &Caller,
-        joining: Joining<'_>,
+        joining: JoinRequest<'_>,
         deadline: Instant,
-    ) -> Result<Joined, NotJoined> {
+    ) -> Result<JoinOutcome, JoinError> {
         let name = checked_name(&joining)?;
         let bearers = NameLease::bearers(joining.key, joining.public_key.der());
         for _ in 0..MAX_ATTEMPTS {
             let key = self.confirmed_auth_key(caller, joining.key, deadline).await?;
-            let former = self.joined_by(&bearers, deadline).await?;
+            let former = self.find_name_lease(&bearers, deadline).await?;
             if let Some(former) = &former
-                && let Some(joined) = self.again(caller, former, joining.public_key, deadline).await?
+                && let Some(joined) = self
+                    .repeat_join(caller, former, joining.public_key, deadline)
+                    .await?
             {
                 return Ok(joined);
             }
@@ -79,9 +81,9 @@ impl Devices {
                 AuthKey::Living(key, enrols) => (key, enrols),
                 AuthKey::Past { key_id, why } => {
                     let (why, refused) = match why {
-                        WhyPast::Used => ("it was used", NotJoined::Used),
-                        WhyPast::Expired => ("it has expired", NotJoined::Key),
-                        WhyPast::Deleted => ("it was deleted", NotJoined::Key),
+                        KeyEndReason::Used => ("it was used", JoinError::Used),
+                        KeyEndReason::Expired => ("it has expired", JoinError::Key),
+                        KeyEndReason::Deleted => ("it was deleted", JoinError::Key),
                     };
                     self.audit_rejection(caller, &name, &key_id, why, deadline).await;
                     return Err(refused);
@@ -91,7 +93,7 @@ impl Devices {
                 let why = "there are as many devices as may be";
                 self.audit_rejection(caller, &name, &key.handle, why, deadline)
                     .await;
-                return Err(NotJoined::Full);
+                return Err(JoinError::Full);
             }
             let admitted = self.admit(
                 caller,
@@ -126,7 +128,7 @@ impl Devices {
         caller: &Caller,
         key: &str,
         deadline: Instant,
-    ) -> Result<AuthKey, NotJoined> {
+    ) -> Result<AuthKey, JoinError> {
         let (key, from) = (key.as_bytes(), caller.remote.ip());
         // For a key that is not valid locally, the lookup takes its own barrier, within a limit per source address.
         let mut found = self.leases.auth_key(key, from, deadline).await?;
@@ -135,22 +137,22 @@ impl Devices {
             barrier.map_err(OperationError::from)?;
             found = self.leases.auth_key(key, from, deadline).await?;
         }
-        found.ok_or(NotJoined::Key)
+        found.ok_or(JoinError::Key)
     }
 
     /// Handles a repeated join. `None`: the device or its certificate has expired, so it must enroll again.
-    async fn again(
+    async fn repeat_join(
         &self,
         caller: &Caller,
         former: &Lease<NameLease>,
-        public_key: &RequestedKey,
+        public_key: &CsrPublicKey,
         deadline: Instant,
-    ) -> Result<Option<Joined>, OperationError> {
+    ) -> Result<Option<JoinOutcome>, OperationError> {
         let id = &former.content.device;
         // Another node may just have approved it.
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
         let (registry, root) = (self.operations.registry(), NamespacePath::root());
-        let seen = registry.look::<Device>(&root, id, deadline).await?;
+        let seen = registry.lookup::<Device>(&root, id, deadline).await?;
         let Some(device) = seen.record else {
             return Ok(None);
         };
@@ -160,34 +162,36 @@ impl Devices {
                 .await;
             return Err(OperationError::Denied);
         }
-        if device.has_ended(&self.cluster.view(), now_ms)? {
+        if device.has_expired(&self.cluster.view(), now_ms)? {
             return Ok(None);
         }
-        if let Some(certificate) = self.issued(id, public_key, now_ms, deadline).await? {
-            return Ok(Some(Joined::Admitted(certificate)));
+        if let Some(certificate) = self.recent_certificate(id, public_key, now_ms, deadline).await? {
+            return Ok(Some(JoinOutcome::Admitted(certificate)));
         }
         if !self.can_authenticate(&device, now_ms, deadline).await? {
             return Ok(None);
         }
         if !device.is_authorized() {
             let device = id.to_owned();
-            return Ok(Some(Joined::Waiting { device }));
+            return Ok(Some(JoinOutcome::Waiting { device }));
         }
         // It was just approved, or the stored certificate has expired. The owner of this key pair could renew
         // anyway.
-        let certificate = self.certify(caller, id, public_key, deadline).await?;
-        Ok(Some(Joined::Admitted(certificate)))
+        let certificate = self
+            .get_or_issue_certificate(caller, id, public_key, deadline)
+            .await?;
+        Ok(Some(JoinOutcome::Admitted(certificate)))
     }
 
     /// The name lease with one of these bearers, in this node's applied state.
-    async fn joined_by(
+    async fn find_name_lease(
         &self,
         bearers: &[Zeroizing<String>],
         deadline: Instant,
     ) -> Result<Option<Lease<NameLease>>, OperationError> {
         let root = NamespacePath::root();
         for bearer in bearers {
-            let by = By::Bearer(bearer.as_bytes());
+            let by = LeaseSelector::Bearer(bearer.as_bytes());
             if let Some(named) = self.leases.find::<NameLease>(&root, by, 0, deadline).await? {
                 return Ok(Some(named));
             }
@@ -214,14 +218,14 @@ impl Devices {
     }
 }
 
-fn checked_name(joining: &Joining<'_>) -> Result<String, OperationError> {
+fn checked_name(joining: &JoinRequest<'_>) -> Result<String, OperationError> {
     let invalid = |reason: &str| OperationError::Invalid(reason.to_owned());
-    if !Device::is_kind(joining.kind) {
+    if !Device::is_valid_kind(joining.kind) {
         return Err(invalid(
             "kind: at most 32 letters, digits, spaces, dots, hyphens and underscores",
         ));
     }
-    Device::name_of(joining.name).ok_or_else(|| {
+    Device::normalize_name(joining.name).ok_or_else(|| {
         invalid(
             "name: must be a host name of letters, digits, hyphens and underscores, with dots between its \
              parts",

@@ -17,28 +17,28 @@
 //! record's revision, so an acknowledged deletion rejects all later commands, whichever node authorized them.
 //! The device's name is the handle of a lease, which makes names unique.
 
-mod admit;
-mod authority;
+mod ca;
 mod certificate;
 mod change;
 mod device;
 mod device_status;
+mod enroll;
 mod find;
 mod join;
 pub mod sweep;
 mod whoami;
 
-pub use authority::{DeviceAuthority, DeviceCallers, Replaced, Rotated, SignedCertificate};
+pub use ca::{CaRotation, DeviceAuthenticator, DeviceCa, PreviousCaTrust, SignedCertificate};
 pub use certificate::DeviceCertificate;
 pub use device::Device;
-pub use device_status::Standing;
-pub use find::{KnownDevice, Page};
-pub use join::{Joined, Joining, NotJoined};
+pub use device_status::AuthorizedDevice;
+pub use find::{DevicePage, KnownDevice};
+pub use join::{JoinError, JoinOutcome, JoinRequest};
 pub use sweep::sweep;
 
 use crate::{
     leases::Leases,
-    operations::{Operations, Turns},
+    operations::{FairSemaphore, Operations},
 };
 use conclave_cluster::node::Cluster;
 use conclave_seal::Sealer;
@@ -52,11 +52,11 @@ pub struct Devices {
     sealer: Arc<Sealer>,
     operations: Arc<Operations>,
     leases: Arc<Leases>,
-    authority: DeviceAuthority,
+    authority: DeviceCa,
     settings: DeviceSettings,
     contacts: ActiveDevices,
     counted: DeviceCount,
-    listings: Turns,
+    listings: FairSemaphore,
 }
 
 /// The device settings from the node's configuration.
@@ -85,7 +85,7 @@ impl Default for DeviceSettings {
 
 impl Devices {
     /// The maximum number of concurrent listings. Each may hold every device in memory.
-    const LISTINGS: usize = 4;
+    const LISTINGS_MAX: usize = 4;
 
     /// Creates the device operations.
     pub fn new(
@@ -93,7 +93,7 @@ impl Devices {
         sealer: Arc<Sealer>,
         operations: Arc<Operations>,
         leases: Arc<Leases>,
-        authority: DeviceAuthority,
+        authority: DeviceCa,
         settings: DeviceSettings,
     ) -> Self {
         Self {
@@ -105,12 +105,12 @@ impl Devices {
             settings,
             contacts: ActiveDevices::default(),
             counted: DeviceCount::default(),
-            listings: Turns::new(Self::LISTINGS),
+            listings: FairSemaphore::new(Self::LISTINGS_MAX),
         }
     }
 
     /// The device CA.
-    pub fn authority(&self) -> &DeviceAuthority {
+    pub fn authority(&self) -> &DeviceCa {
         &self.authority
     }
 }

@@ -4,10 +4,10 @@
 //! Removal is not urgent, because expired devices are already rejected. The leader does it, and other nodes
 //! step in after a day.
 
-use super::{Device, Devices, authority::keep_node_keys};
+use super::{Device, Devices, ca::sync_node_keys};
 use crate::operations::{
     Caller, OperationError,
-    sweep::{BREATH, CLEAN_UP, PATIENCE},
+    sweep::{BATCH_PAUSE, CLEAN_UP_TIMING, COMMAND_TIMEOUT},
 };
 use conclave_jobs::{JobOwner, JobRunner, JobSchedule};
 use conclave_types::grants::Grants;
@@ -22,7 +22,7 @@ const LOG_TARGET: &str = "conclave::devices::sweep";
 /// Each run renews the devices that called this node. Ended devices are removed only at the clean-up interval.
 const JOB: JobSchedule = JobSchedule {
     interval: Duration::from_secs(15),
-    ..CLEAN_UP
+    ..CLEAN_UP_TIMING
 };
 /// The number of devices that one command removes.
 const BATCH_SIZE: usize = 64;
@@ -44,7 +44,7 @@ pub async fn sweep(devices: Weak<Devices>, cluster_name: String, node_name: Stri
         ..Caller::node_itself(&cluster_name, &node_name)
     };
     tokio::join!(
-        keep_node_keys(devices.clone(), &caller),
+        sync_node_keys(devices.clone(), &caller),
         run_job(devices, &caller)
     );
 }
@@ -54,8 +54,10 @@ async fn run_job(devices: Weak<Devices>, caller: &Caller) {
     let mut runner = JobRunner::new(devices, JOB);
     while let Some(run) = runner.next_run().await {
         let devices = &run.owner;
-        devices.renew_called(caller, Instant::now() + PATIENCE).await;
-        if !run.is_due(swept + CLEAN_UP.interval) {
+        devices
+            .renew_active(caller, Instant::now() + COMMAND_TIMEOUT)
+            .await;
+        if !run.is_due(swept + CLEAN_UP_TIMING.interval) {
             continue;
         }
         swept = Instant::now();
@@ -68,24 +70,24 @@ async fn run_job(devices: Weak<Devices>, caller: &Caller) {
 impl Devices {
     /// Removes all expired devices and returns their number.
     pub async fn remove_ended(&self, caller: &Caller) -> Result<usize, OperationError> {
-        let deadline = || Instant::now() + PATIENCE;
+        let deadline = || Instant::now() + COMMAND_TIMEOUT;
         let now_ms = self.cluster.read_barrier(deadline()).await?.now_ms();
         let (mut after, mut removed) = (None::<String>, 0);
         loop {
-            let has_ended = |device: &Device| device.has_ended(&self.cluster.view(), now_ms);
+            let has_ended = |device: &Device| device.has_expired(&self.cluster.view(), now_ms);
             let is_picked = |_: &str, device: &Device| has_ended(device).unwrap_or(false);
-            let page = self.pick(after.as_deref(), BATCH_SIZE, is_picked, deadline());
+            let page = self.scan_page(after.as_deref(), BATCH_SIZE, is_picked, deadline());
             let page = page.await?;
             // Check again: a device may have been approved just in time.
             let is_to_go = |device: &Device| Ok(has_ended(device)?);
             removed += self
-                .delete_several(caller, &page.devices, is_to_go, deadline())
+                .delete_batch(caller, &page.devices, is_to_go, deadline())
                 .await?;
             if !page.has_more {
                 return Ok(removed);
             }
             after = page.devices.last().map(|known| known.device.name.clone());
-            sleep(BREATH).await;
+            sleep(BATCH_PAUSE).await;
         }
     }
 }

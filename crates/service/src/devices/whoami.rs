@@ -11,7 +11,7 @@ impl Devices {
     /// Returns the device if it is authorized.
     pub async fn own(&self, id: &str, deadline: Instant) -> Result<Option<Arc<Device>>, OperationError> {
         self.cluster.read_barrier(deadline).await?;
-        let standing = self.standing(id, deadline).await?;
+        let standing = self.find_authorized(id, deadline).await?;
         Ok(standing.map(|standing| standing.device))
     }
 
@@ -23,7 +23,7 @@ impl Devices {
         self.cluster.read_barrier(deadline).await?;
         let registry = self.operations.registry();
         let seen = registry
-            .look::<Device>(&NamespacePath::root(), id, deadline)
+            .lookup::<Device>(&NamespacePath::root(), id, deadline)
             .await?;
         Ok(seen.record.is_some_and(|device| !device.is_authorized()))
     }

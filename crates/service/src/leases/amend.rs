@@ -1,18 +1,18 @@
 //! Read-modify-write for leases that store shared, mutable state. They have no holder and are found by
 //! handle. Each update is a compare-and-swap, so concurrent updates are not lost.
 
-use super::{Kept, Leases, Names, NewLease, change::about, content};
+use super::{LeaseContent, LeaseIdentifiers, Leases, NewLease, change::audit_subject, content};
 use crate::operations::{Caller, OperationError};
 use conclave_cluster::{
     apply::CHECKED_RETENTION,
-    command::{Operation, Outcome, Refusal, Step},
+    command::{Operation, Outcome, Step, StepRejection},
     model::{Action, LeaseId},
 };
 use conclave_types::{name::NamespacePath, random::random_bytes};
 use tokio::time::Instant;
 
 /// The update to apply to a lease.
-pub enum Amended<T> {
+pub enum LeaseUpdate<T> {
     /// Set this content and TTL.
     Says { content: T, lifetime_ms: u64 },
     /// Revoke the lease.
@@ -27,15 +27,15 @@ const MAX_ATTEMPTS: usize = 16;
 impl Leases {
     /// Updates or creates the lease with this handle. `change` gets the current content, if the lease is
     /// valid, and returns the update and the result. It is called again after a conflict.
-    pub async fn amend<T: Kept, A>(
+    pub async fn amend<T: LeaseContent, A>(
         &self,
         caller: &Caller,
         namespace: &NamespacePath,
         (handle, parent): (&str, Option<LeaseId>),
-        change: impl Fn(Option<&T>) -> (Amended<T>, A) + Send + Sync,
+        change: impl Fn(Option<&T>) -> (LeaseUpdate<T>, A) + Send + Sync,
         deadline: Instant,
     ) -> Result<A, OperationError> {
-        let about = about::<T>(handle);
+        let about = audit_subject::<T>(handle);
         for _ in 0..MAX_ATTEMPTS {
             let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
             let keyring = self.sealer.keyring_by(deadline).await?;
@@ -45,12 +45,16 @@ impl Leases {
             let found = view.lease_by_handle(store, keyring.lease_handle(store, handle), now_ms)?;
             let found = found.filter(|found| found.is_living);
             let present = match &found {
-                Some(found) => Some(self.open::<T>(&keyring, found, now_ms, deadline).await?.content),
+                Some(found) => Some(
+                    self.decrypt::<T>(&keyring, found, now_ms, deadline)
+                        .await?
+                        .content,
+                ),
                 None => None,
             };
             let lease = match &found {
                 Some(found) => found.lease,
-                None if !T::IS_AUDITED && self.cluster.rules_in_force() >= CHECKED_RETENTION => {
+                None if !T::IS_AUDITED && self.cluster.state_machine_version() >= CHECKED_RETENTION => {
                     LeaseId::unaudited(random_bytes())
                 }
                 None => LeaseId(random_bytes()),
@@ -58,17 +62,17 @@ impl Leases {
             let (amended, answer) = change(present.as_deref());
             let refilling = |content: &T| {
                 let found = found.as_ref()?;
-                Some(content::refilling(&keyring, found, handle, content))
+                Some(content::replace_operation(&keyring, found, handle, content))
             };
             let steps = match (amended, &found, &present) {
-                (Amended::Says { content, lifetime_ms }, Some(_), _) => {
+                (LeaseUpdate::Says { content, lifetime_ms }, Some(_), _) => {
                     let renewing = Operation::Renew { lease, lifetime_ms };
                     vec![
                         (Action::Refill, refilling(&content)),
                         (Action::Renew, Some(renewing)),
                     ]
                 }
-                (Amended::Says { content, lifetime_ms }, None, _) => {
+                (LeaseUpdate::Says { content, lifetime_ms }, None, _) => {
                     let new = NewLease {
                         parent,
                         lifetime_ms: Some(lifetime_ms),
@@ -76,15 +80,15 @@ impl Leases {
                         uses: None,
                         content,
                     };
-                    let names = Names {
+                    let names = LeaseIdentifiers {
                         handle: handle.to_owned().into(),
-                        ..Names::random("")
+                        ..LeaseIdentifiers::random("")
                     };
-                    let (_, granting) = self.granting_with_id(&keyring, store, lease, &names, &new);
+                    let (_, granting) = self.grant_operation_with_id(&keyring, store, lease, &names, &new);
                     vec![(Action::Grant, Some(granting))]
                 }
                 // The refill checks the revision, so content written since the read is not revoked.
-                (Amended::Ends, Some(_), Some(present)) => {
+                (LeaseUpdate::Ends, Some(_), Some(present)) => {
                     let revoking = Operation::Revoke {
                         lease,
                         release: false,
@@ -96,7 +100,7 @@ impl Leases {
                 }
                 _ => return Ok(answer),
             };
-            let call = self.call(caller, steps[0].0, &about, deadline).await?;
+            let call = self.begin_call(caller, steps[0].0, &about, deadline).await?;
             let step = |action, operation| match lease.is_unaudited() {
                 true => Step {
                     preconditions: Vec::new(),
@@ -113,10 +117,10 @@ impl Leases {
             };
             match refusal {
                 // A concurrent request changed, created or revoked the lease.
-                Refusal::Changed
-                | Refusal::AlreadyExists
-                | Refusal::LeaseEnded { .. }
-                | Refusal::NotFound => {}
+                StepRejection::Changed
+                | StepRejection::AlreadyExists
+                | StepRejection::LeaseEnded { .. }
+                | StepRejection::NotFound => {}
                 refusal => return Err(refusal.into()),
             }
         }

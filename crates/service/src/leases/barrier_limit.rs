@@ -26,16 +26,16 @@ pub(crate) struct WaitSlot<'a> {
 
 impl BarrierLimiter {
     /// The maximum number of waiting callers. Further ones are rejected.
-    const ALL_MAX: usize = 1024;
+    const TOTAL_MAX: usize = 1024;
     /// The maximum per source address, which may be a proxy for many clients.
-    const OF_SOURCE_MAX: usize = 64;
+    const PER_SOURCE_MAX: usize = 64;
 
     /// Takes a slot for a caller at this address. `None`: a limit is reached.
-    pub(crate) fn enter(&self, address: IpAddr) -> Option<WaitSlot<'_>> {
+    pub(crate) fn acquire(&self, address: IpAddr) -> Option<WaitSlot<'_>> {
         let source = source_of(address);
         let mut counts = self.counts();
         let of_source = counts.by_source.get(&source).copied().unwrap_or(0);
-        if counts.all >= Self::ALL_MAX || of_source >= Self::OF_SOURCE_MAX {
+        if counts.all >= Self::TOTAL_MAX || of_source >= Self::PER_SOURCE_MAX {
             return None;
         }
         counts.all += 1;
@@ -69,8 +69,8 @@ mod tests {
     #[test]
     fn slots_are_limited_per_source_and_released() {
         let waiting = BarrierLimiter::default();
-        let enter = |address: &str| waiting.enter(address.parse().unwrap());
-        let mut places: Vec<_> = (0..BarrierLimiter::OF_SOURCE_MAX)
+        let enter = |address: &str| waiting.acquire(address.parse().unwrap());
+        let mut places: Vec<_> = (0..BarrierLimiter::PER_SOURCE_MAX)
             .map(|_| enter("192.0.2.1").expect("a place"))
             .collect();
         assert!(enter("192.0.2.1").is_none());
@@ -84,8 +84,9 @@ mod tests {
     #[test]
     fn the_total_number_of_slots_is_limited() {
         let waiting = BarrierLimiter::default();
-        let enter = |number: usize| waiting.enter([10, 0, (number / 250) as u8, (number % 250) as u8].into());
-        let places: Vec<_> = (0..2 * BarrierLimiter::ALL_MAX).map_while(enter).collect();
-        assert_eq!(places.len(), BarrierLimiter::ALL_MAX);
+        let enter =
+            |number: usize| waiting.acquire([10, 0, (number / 250) as u8, (number % 250) as u8].into());
+        let places: Vec<_> = (0..2 * BarrierLimiter::TOTAL_MAX).map_while(enter).collect();
+        assert_eq!(places.len(), BarrierLimiter::TOTAL_MAX);
     }
 }

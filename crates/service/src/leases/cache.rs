@@ -1,10 +1,10 @@
 //! A cache of decrypted leases. A holder presents the same lease with every request, and its content rarely
 //! changes.
 
-use super::{Kept, content::UnencryptedFields};
+use super::{LeaseContent, content::UnencryptedFields};
 use conclave_cluster::{
     command::LeaseView,
-    model::{LeaseId, Sealed, Token},
+    model::{Ciphertext, LeaseId, NameHmac},
 };
 use std::{
     any::Any,
@@ -16,9 +16,9 @@ pub(super) struct LeaseCache(Box<[Mutex<Option<CacheEntry>>]>);
 
 struct CacheEntry {
     lease: LeaseId,
-    store: Token,
-    handle_token: Token,
-    sealed: Sealed,
+    store: NameHmac,
+    handle_token: NameHmac,
+    sealed: Ciphertext,
     clear: UnencryptedFields,
     handle: Arc<str>,
     content: Arc<dyn Any + Send + Sync>,
@@ -29,21 +29,21 @@ pub(super) type CachedLease<T> = (Arc<str>, Arc<T>);
 
 impl LeaseCache {
     /// The cached handle and content, if the stored lease has not changed.
-    pub fn find<T: Kept>(&self, view: &LeaseView) -> Option<CachedLease<T>> {
+    pub fn find<T: LeaseContent>(&self, view: &LeaseView) -> Option<CachedLease<T>> {
         if !T::IS_REMEMBERED {
             return None;
         }
         let place = self
-            .place(view.lease)
+            .slot(view.lease)
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        let lately = place.as_ref().filter(|lately| lately.is_of(view))?;
+        let lately = place.as_ref().filter(|lately| lately.matches(view))?;
         let content = Arc::clone(&lately.content).downcast().ok()?;
         Some((lately.handle.clone(), content))
     }
 
     /// Caches content that was decrypted and verified.
-    pub fn note<T: Kept>(
+    pub fn insert<T: LeaseContent>(
         &self,
         view: &LeaseView,
         clear: UnencryptedFields,
@@ -62,21 +62,21 @@ impl LeaseCache {
             content: content.clone(),
         };
         let mut place = self
-            .place(view.lease)
+            .slot(view.lease)
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         *place = Some(lately);
     }
 
     /// Clears the cache.
-    pub fn forget(&self) {
+    pub fn clear(&self) {
         for place in &self.0 {
             *place.lock().unwrap_or_else(PoisonError::into_inner) = None;
         }
     }
 
     /// The slot of a lease. IDs are digests, so any two bytes are uniformly distributed.
-    fn place(&self, LeaseId(id): LeaseId) -> &Mutex<Option<CacheEntry>> {
+    fn slot(&self, LeaseId(id): LeaseId) -> &Mutex<Option<CacheEntry>> {
         let number = usize::from(u16::from_le_bytes([id[0], id[1]]));
         &self.0[number % self.0.len()]
     }
@@ -94,11 +94,11 @@ impl Default for LeaseCache {
 }
 
 impl CacheEntry {
-    fn is_of(&self, view: &LeaseView) -> bool {
+    fn matches(&self, view: &LeaseView) -> bool {
         self.lease == view.lease
             && self.store == view.store
             && self.handle_token == view.handle
-            && self.clear.is_of(view)
+            && self.clear.matches(view)
             && self.sealed == view.content
     }
 }
@@ -112,7 +112,7 @@ mod tests {
     #[derive(Serialize, Deserialize)]
     struct Note(u32);
 
-    impl Kept for Note {
+    impl LeaseContent for Note {
         const KIND: &'static str = "note";
         const IS_REMEMBERED: bool = true;
     }
@@ -120,15 +120,15 @@ mod tests {
     #[derive(Serialize, Deserialize)]
     struct Value(u32);
 
-    impl Kept for Value {
+    impl LeaseContent for Value {
         const KIND: &'static str = "value";
     }
 
     fn view(lease: u8, nonce: u8) -> LeaseView {
         LeaseView {
             lease: LeaseId([lease; 16]),
-            store: Token([8; 16]),
-            handle: Token([9; 16]),
+            store: NameHmac([8; 16]),
+            handle: NameHmac([9; 16]),
             parent: None,
             depth: 0,
             made_ms: 1_000,
@@ -137,16 +137,16 @@ mod tests {
             last_ms: None,
             uses_left: Some(3),
             revision: 1,
-            content: Sealed {
+            content: Ciphertext {
                 nonce: [nonce; 24],
                 value_id: ValueId([nonce; 16]),
-                ..Sealed::nothing()
+                ..Ciphertext::nothing()
             },
             is_living: true,
         }
     }
 
-    const CLEAR: UnencryptedFields = UnencryptedFields {
+    const UNENCRYPTED: UnencryptedFields = UnencryptedFields {
         parent: None,
         last_ms: None,
         uses: Some(3),
@@ -172,16 +172,16 @@ mod tests {
                 ..view(1, 1)
             },
             LeaseView {
-                store: Token([7; 16]),
+                store: NameHmac([7; 16]),
                 ..view(1, 1)
             },
             LeaseView {
-                handle: Token([7; 16]),
+                handle: NameHmac([7; 16]),
                 ..view(1, 1)
             },
         ];
         assert!(opened.find::<Note>(&view(1, 1)).is_none());
-        opened.note(&view(1, 1), CLEAR, &("h".into(), Arc::new(Note(5))));
+        opened.insert(&view(1, 1), UNENCRYPTED, &("h".into(), Arc::new(Note(5))));
         for same in [view(1, 1), used] {
             let (handle, content) = opened.find::<Note>(&same).expect("it is the same");
             assert_eq!((&*handle, content.0), ("h", 5));
@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn leases_with_secret_values_are_not_cached() {
         let opened = LeaseCache::default();
-        opened.note(&view(1, 1), CLEAR, &("h".into(), Arc::new(Value(5))));
+        opened.insert(&view(1, 1), UNENCRYPTED, &("h".into(), Arc::new(Value(5))));
         assert!(opened.0.iter().all(|place| place.lock().unwrap().is_none()));
     }
 }

@@ -4,7 +4,7 @@
 //! all nodes together below the limit. Each OAuth client also has a share of the access tokens, so that a
 //! client that requests one per call cannot starve the others.
 
-use super::{ApiKey, Kept, Leases, key_trace::KeyTrace};
+use super::{ApiKey, LeaseContent, Leases, key_trace::KeyTrace};
 use crate::operations::OperationError;
 use conclave_types::{limiter_map::LimiterMap, name::NamespacePath};
 use std::{
@@ -43,7 +43,7 @@ struct ShareUsage {
 
 impl ClientShares {
     /// A client's share is the limit divided by this.
-    const PART: usize = 10;
+    const SHARE_DIVISOR: usize = 10;
 
     /// Takes one token from a client's share of `most`. The share resets after `period`.
     pub(super) fn take(&self, client: &str, most: usize, period: Duration) -> Result<(), OperationError> {
@@ -67,7 +67,7 @@ impl ClientShares {
         if now >= taken.since + period {
             *taken = new();
         }
-        if taken.tokens >= (most / Self::PART).max(1) {
+        if taken.tokens >= (most / Self::SHARE_DIVISOR).max(1) {
             let retry_after = taken.since + period - now;
             return Err(OperationError::RateLimited { retry_after });
         }
@@ -76,7 +76,7 @@ impl ClientShares {
     }
 
     /// Returns a token that was taken but not created.
-    pub(super) fn give_back(&self, client: &str) {
+    pub(super) fn refund(&self, client: &str) {
         let mut shares = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(taken) = shares.get_mut(client) {
             taken.tokens = taken.tokens.saturating_sub(1);
@@ -103,7 +103,7 @@ impl CapacityLimiter {
     }
 
     /// Sets the allowance from the remaining capacity, less the lease that is being created.
-    fn counted(&self, missing: usize, now: Instant) {
+    fn reset_allowance(&self, missing: usize, now: Instant) {
         let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
         *left = Some(Allowance {
             may_make: (missing / Self::NODES).saturating_sub(1),
@@ -114,24 +114,24 @@ impl CapacityLimiter {
 
 impl Leases {
     /// Fails if the limit on API keys, or on their traces, is reached.
-    pub(super) async fn check_room_for_key(&self, deadline: Instant) -> Result<(), OperationError> {
+    pub(super) async fn check_key_capacity(&self, deadline: Instant) -> Result<(), OperationError> {
         let keys = (self.keys_max, "valid API keys");
-        self.check_room_for::<ApiKey>(&self.room_for_keys, keys, deadline)
+        self.check_capacity::<ApiKey>(&self.room_for_keys, keys, deadline)
             .await?;
-        let traces_max = self.keys_max.saturating_mul(Self::TRACES_FOR_EACH_KEY);
+        let traces_max = self.keys_max.saturating_mul(Self::TRACES_PER_KEY);
         let traces = (
             traces_max,
             "API keys, including recently expired and deleted ones",
         );
-        self.check_room_for::<KeyTrace>(&self.room_for_traces, traces, deadline)
+        self.check_capacity::<KeyTrace>(&self.room_for_traces, traces, deadline)
             .await
     }
 
     /// The limit on traces, as a multiple of the limit on keys.
-    const TRACES_FOR_EACH_KEY: usize = 20;
+    const TRACES_PER_KEY: usize = 20;
 
     /// Fails if `most` leases of this kind are valid. `what` names them in the error.
-    pub(super) async fn check_room_for<T: Kept>(
+    pub(super) async fn check_capacity<T: LeaseContent>(
         &self,
         room: &CapacityLimiter,
         (most, what): (usize, &str),
@@ -153,17 +153,21 @@ impl Leases {
                  their number"
             )));
         }
-        room.counted(most - living, now);
+        room.reset_allowance(most - living, now);
         Ok(())
     }
 
     /// [`Self::count_in`] for the root namespace.
-    pub async fn count<T: Kept>(&self, most: usize, deadline: Instant) -> Result<usize, OperationError> {
+    pub async fn count<T: LeaseContent>(
+        &self,
+        most: usize,
+        deadline: Instant,
+    ) -> Result<usize, OperationError> {
         self.count_in::<T>(&NamespacePath::root(), most, deadline).await
     }
 
     /// Counts the valid leases in a namespace without decrypting them. Stops after the page that reaches `most`.
-    pub async fn count_in<T: Kept>(
+    pub async fn count_in<T: LeaseContent>(
         &self,
         namespace: &NamespacePath,
         most: usize,
@@ -207,7 +211,7 @@ mod tests {
             other => panic!("{other:?}"),
         }
         assert!(take("b", later).is_ok(), "other callers are not affected");
-        shares.give_back("a");
+        shares.refund("a");
         assert!(take("a", later).is_ok() && take("a", later).is_err());
         assert!(take("a", now + hour).is_ok());
     }
@@ -218,13 +222,13 @@ mod tests {
         for missing in [1, 2, 7, 8, 9, 100, 10_000] {
             let room = CapacityLimiter::default();
             assert!(!room.take(now), "nothing was counted yet");
-            room.counted(missing, now);
+            room.reset_allowance(missing, now);
             let more = std::iter::repeat_with(|| room.take(now)).take_while(|taken| *taken);
             assert!(
                 (1 + more.count()) * CapacityLimiter::NODES <= missing.max(CapacityLimiter::NODES),
                 "{missing}"
             );
-            room.counted(missing, now);
+            room.reset_allowance(missing, now);
             assert!(!room.take(now + CapacityLimiter::COUNT_TTL));
         }
     }

@@ -1,17 +1,17 @@
 //! Grants, renews and revokes leases. Each operation is audited with the lease's handle, never its bearer.
 
 use super::{
-    Kept, Lease, Leases,
+    Lease, LeaseContent, Leases,
     content::{self, UnencryptedFields},
-    path_index::{Indexed, Subgroup, handle_key},
+    path_index::{PathIndexed, Subgroup, handle_key},
     random_text::random_text,
 };
-use crate::operations::{Call, Caller, OperationError, outcome};
+use crate::operations::{Call, Caller, OperationError, single_step_result};
 use conclave_audit::Subject;
 use conclave_cluster::{
     apply::CHECKED_RETENTION,
-    command::{Done, Grant, Look, Operation, Outcome, Refusal, Step},
-    model::{Action, LeaseId, Token},
+    command::{Grant, MetadataRead, Operation, Outcome, Step, StepRejection, StepResult},
+    model::{Action, LeaseId, NameHmac},
 };
 use conclave_seal::Keyring;
 use conclave_types::name::NamespacePath;
@@ -34,14 +34,14 @@ pub struct NewLease<T> {
 }
 
 /// The two identifiers of a new lease.
-pub struct Names {
+pub struct LeaseIdentifiers {
     /// The credential that its holder presents.
     pub bearer: Zeroizing<String>,
     /// The identifier by which it is found without the credential, like a Vault accessor.
     pub handle: Zeroizing<String>,
 }
 
-impl Names {
+impl LeaseIdentifiers {
     /// Generates random identifiers. The bearer starts with `prefix`.
     pub fn random(prefix: &str) -> Self {
         Self::random_within(prefix, "")
@@ -57,18 +57,18 @@ impl Names {
 }
 
 /// A newly granted lease.
-pub struct Granted<T> {
+pub struct GrantedLease<T> {
     /// The credential that its holder presents. It is not stored.
     pub bearer: Zeroizing<String>,
     /// The lease.
     pub lease: Lease<T>,
 }
 
-impl<T> Granted<T> {
+impl<T> GrantedLease<T> {
     /// The last argument has the state times of creation and expiry, in milliseconds.
     pub(super) fn new(
         id: LeaseId,
-        names: Names,
+        names: LeaseIdentifiers,
         new: NewLease<T>,
         (made_ms, ends_ms): (u64, Option<u64>),
     ) -> Self {
@@ -96,15 +96,15 @@ pub(super) const MAX_ATTEMPTS: usize = 4;
 
 impl Leases {
     /// Grants a lease whose bearer starts with `prefix`.
-    pub async fn grant<T: Kept>(
+    pub async fn grant<T: LeaseContent>(
         &self,
         caller: &Caller,
         namespace: &NamespacePath,
         prefix: &str,
         new: NewLease<T>,
         deadline: Instant,
-    ) -> Result<Granted<T>, OperationError> {
-        let names = Names::random(prefix);
+    ) -> Result<GrantedLease<T>, OperationError> {
+        let names = LeaseIdentifiers::random(prefix);
         self.grant_as(caller, Action::Grant, namespace, names, new, deadline)
             .await
     }
@@ -113,26 +113,26 @@ impl Leases {
     ///
     /// # Errors
     /// Fails if another lease has one of the identifiers, or had it within the last minute.
-    pub async fn grant_as<T: Kept>(
+    pub async fn grant_as<T: LeaseContent>(
         &self,
         caller: &Caller,
         action: Action,
         namespace: &NamespacePath,
-        names: Names,
+        names: LeaseIdentifiers,
         new: NewLease<T>,
         deadline: Instant,
-    ) -> Result<Granted<T>, OperationError> {
-        let about = about::<T>(&names.handle);
-        let call = self.call(caller, action, &about, deadline).await?;
+    ) -> Result<GrantedLease<T>, OperationError> {
+        let about = audit_subject::<T>(&names.handle);
+        let call = self.begin_call(caller, action, &about, deadline).await?;
         for _ in 0..MAX_ATTEMPTS {
             let (id, grant) = self.granting(&call.keyring, namespace, &names, &new);
             let answer = call.propose(grant).await?;
-            match outcome(answer.outcome)? {
-                Ok(Done::Until { ends_ms }) => {
-                    return Ok(Granted::new(id, names, new, (answer.time_ms, ends_ms)));
+            match single_step_result(answer.outcome)? {
+                Ok(StepResult::Until { ends_ms }) => {
+                    return Ok(GrantedLease::new(id, names, new, (answer.time_ms, ends_ms)));
                 }
-                Ok(_) => return Err(unexpected_answer()),
-                Err(Refusal::Changed) => {
+                Ok(_) => return Err(unexpected_response()),
+                Err(StepRejection::Changed) => {
                     self.cluster.read_barrier(deadline).await?;
                 }
                 Err(refusal) => return Err(refusal.into()),
@@ -143,15 +143,15 @@ impl Leases {
 
     /// Grants a lease as [`Self::grant_as`] does, and indexes it. The handle in `names` is used only during a rolling
     /// upgrade, because older nodes cannot read indexed leases.
-    pub async fn grant_indexed<T: Indexed>(
+    pub async fn grant_indexed<T: PathIndexed>(
         &self,
         caller: &Caller,
         action: Action,
         (namespace, subgroup): (&NamespacePath, &Subgroup),
-        mut names: Names,
+        mut names: LeaseIdentifiers,
         new: NewLease<T>,
         deadline: Instant,
-    ) -> Result<Granted<T>, OperationError> {
+    ) -> Result<GrantedLease<T>, OperationError> {
         let keyring = self.sealer.keyring_by(deadline).await?;
         let store = keyring.lease_store(T::KIND, namespace);
         let keys = subgroup.keys(&keyring, store);
@@ -163,36 +163,36 @@ impl Leases {
     }
 
     /// Builds the operation that grants a lease, for use in a larger command. If this node lags too far, the
-    /// command is rejected with [`Refusal::Changed`] and the operation must be built again.
-    pub fn granting<T: Kept>(
+    /// command is rejected with [`StepRejection::Changed`] and the operation must be built again.
+    pub fn granting<T: LeaseContent>(
         &self,
         keyring: &Keyring,
         namespace: &NamespacePath,
-        names: &Names,
+        names: &LeaseIdentifiers,
         new: &NewLease<T>,
     ) -> (LeaseId, Operation) {
-        self.granting_in(keyring, keyring.lease_store(T::KIND, namespace), names, new)
+        self.grant_operation_in(keyring, keyring.lease_store(T::KIND, namespace), names, new)
     }
 
     /// Like [`Self::granting`], in the given lease store.
-    pub(super) fn granting_in<T: Kept>(
+    pub(super) fn grant_operation_in<T: LeaseContent>(
         &self,
         keyring: &Keyring,
-        store: Token,
-        names: &Names,
+        store: NameHmac,
+        names: &LeaseIdentifiers,
         new: &NewLease<T>,
     ) -> (LeaseId, Operation) {
         let lease = LeaseId(keyring.lease_id(names.bearer.as_bytes()));
-        self.granting_with_id(keyring, store, lease, names, new)
+        self.grant_operation_with_id(keyring, store, lease, names, new)
     }
 
-    /// Like [`Self::granting_in`], with an ID that is not derived from the bearer.
-    pub(super) fn granting_with_id<T: Kept>(
+    /// Like [`Self::grant_operation_in`], with an ID that is not derived from the bearer.
+    pub(super) fn grant_operation_with_id<T: LeaseContent>(
         &self,
         keyring: &Keyring,
-        store: Token,
+        store: NameHmac,
         lease: LeaseId,
-        names: &Names,
+        names: &LeaseIdentifiers,
         new: &NewLease<T>,
     ) -> (LeaseId, Operation) {
         let clear = UnencryptedFields {
@@ -209,7 +209,7 @@ impl Leases {
             lifetime_ms: new.lifetime_ms,
             last_ms: clear.last_ms,
             uses: clear.uses,
-            content: content::seal(keyring, lease, store, &names.handle, &clear, &new.content),
+            content: content::encrypt(keyring, lease, store, &names.handle, &clear, &new.content),
             sealed_at_index: clear.sealed_at_index,
         };
         (lease, Operation::Grant(grant))
@@ -219,33 +219,33 @@ impl Leases {
     ///
     /// # Errors
     /// `NotFound`: the lease is no longer valid.
-    pub async fn renew<T: Kept>(
+    pub async fn renew<T: LeaseContent>(
         &self,
         caller: &Caller,
         lease: Lease<T>,
         lifetime_ms: u64,
         deadline: Instant,
     ) -> Result<Lease<T>, OperationError> {
-        let about = about::<T>(&lease.handle);
-        let call = self.call(caller, Action::Renew, &about, deadline).await?;
+        let about = audit_subject::<T>(&lease.handle);
+        let call = self.begin_call(caller, Action::Renew, &about, deadline).await?;
         let renewing = Operation::Renew {
             lease: lease.id,
             lifetime_ms,
         };
         let answer = call.propose(renewing).await?;
-        match outcome(answer.outcome)?? {
-            Done::Until { ends_ms } => Ok(Lease {
+        match single_step_result(answer.outcome)?? {
+            StepResult::Until { ends_ms } => Ok(Lease {
                 ends_ms,
                 seen_ms: answer.time_ms,
                 ..lease
             }),
-            _ => Err(unexpected_answer()),
+            _ => Err(unexpected_response()),
         }
     }
 
     /// Renews a lease as [`Self::renew`] does, and replaces its content in the same command. If other writers keep
     /// changing the content, the lease is only renewed.
-    pub async fn renew_with_content<T: Kept>(
+    pub async fn renew_with_content<T: LeaseContent>(
         &self,
         caller: &Caller,
         lease: Lease<T>,
@@ -253,8 +253,8 @@ impl Leases {
         new_content: T,
         deadline: Instant,
     ) -> Result<Lease<T>, OperationError> {
-        let about = about::<T>(&lease.handle);
-        let call = self.call(caller, Action::Renew, &about, deadline).await?;
+        let about = audit_subject::<T>(&lease.handle);
+        let call = self.begin_call(caller, Action::Renew, &about, deadline).await?;
         for _ in 0..MAX_ATTEMPTS {
             let stored = self.cluster.view().lease(lease.id, 0)?;
             let stored = stored.ok_or(OperationError::NotFound)?;
@@ -265,14 +265,14 @@ impl Leases {
             // The renewal's audit entry covers both steps.
             let replacement = Step {
                 preconditions: Vec::new(),
-                operation: content::refilling(&call.keyring, &stored, &lease.handle, &new_content),
+                operation: content::replace_operation(&call.keyring, &stored, &lease.handle, &new_content),
                 audit: None,
             };
             let answer = call.propose_steps(vec![renewal, replacement]).await?;
             match answer.outcome {
                 Outcome::Done(results) => {
-                    let Some(&Done::Until { ends_ms }) = results.first() else {
-                        return Err(unexpected_answer());
+                    let Some(&StepResult::Until { ends_ms }) = results.first() else {
+                        return Err(unexpected_response());
                     };
                     return Ok(Lease {
                         ends_ms,
@@ -282,7 +282,7 @@ impl Leases {
                     });
                 }
                 Outcome::Refused {
-                    refusal: Refusal::Changed,
+                    refusal: StepRejection::Changed,
                     ..
                 } => {
                     self.cluster.read_barrier(deadline).await?;
@@ -298,45 +298,43 @@ impl Leases {
     ///
     /// # Errors
     /// `NotFound`: the lease is no longer valid.
-    pub async fn revoke<T: Kept>(
+    pub async fn revoke<T: LeaseContent>(
         &self,
         caller: &Caller,
         lease: &Lease<T>,
         release: bool,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let about = about::<T>(&lease.handle);
-        let call = self.call(caller, Action::Revoke, &about, deadline).await?;
+        let about = audit_subject::<T>(&lease.handle);
+        let call = self.begin_call(caller, Action::Revoke, &about, deadline).await?;
         let lease = lease.id;
-        call.carry_out(Operation::Revoke { lease, release })
-            .await
-            .map(drop)
+        call.execute(Operation::Revoke { lease, release }).await.map(drop)
     }
 
     /// Audits a lookup of another caller's lease. Call it before returning the lease.
-    pub async fn record_look<T: Kept>(
+    pub async fn record_look<T: LeaseContent>(
         &self,
         caller: &Caller,
         lease: &Lease<T>,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let about = about::<T>(&lease.handle);
-        let call = self.call(caller, Action::Info, &about, deadline).await?;
-        call.record_look(Look::Other).await
+        let about = audit_subject::<T>(&lease.handle);
+        let call = self.begin_call(caller, Action::Info, &about, deadline).await?;
+        call.audit_read(MetadataRead::Other).await
     }
 
     /// Audits a listing of leases. Call it before returning the list.
-    pub async fn record_listing<T: Kept>(
+    pub async fn record_listing<T: LeaseContent>(
         &self,
         caller: &Caller,
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let about = format!("all {}s", T::KIND);
-        let call = self.call(caller, Action::List, &about, deadline).await?;
-        call.record_look(Look::Other).await
+        let call = self.begin_call(caller, Action::List, &about, deadline).await?;
+        call.audit_read(MetadataRead::Other).await
     }
 
-    pub(super) async fn call<'a>(
+    pub(super) async fn begin_call<'a>(
         &'a self,
         caller: &'a Caller,
         action: Action,
@@ -348,10 +346,10 @@ impl Leases {
 }
 
 /// How audit entries name a lease.
-pub(super) fn about<T: Kept>(handle: &str) -> String {
+pub(super) fn audit_subject<T: LeaseContent>(handle: &str) -> String {
     format!("{} {handle}", T::KIND)
 }
 
-pub(super) fn unexpected_answer() -> OperationError {
+pub(super) fn unexpected_response() -> OperationError {
     OperationError::Damaged("the state machine returned an unexpected result".to_owned())
 }

@@ -3,10 +3,10 @@
 //! The ciphertext also has a copy of the lease's unencrypted fields. An attacker with a node certificate but
 //! no keys could forge those fields, so a lease is rejected if the two differ.
 
-use super::{Kept, path_index::handle_key};
+use super::{LeaseContent, path_index::handle_key};
 use conclave_cluster::{
     command::{LeaseView, Operation},
-    model::{LeaseId, Sealed, Token},
+    model::{Ciphertext, LeaseId, NameHmac},
 };
 use conclave_seal::Keyring;
 use conclave_types::plaintext;
@@ -46,25 +46,25 @@ pub(super) enum ContentError {
 }
 
 /// Encrypts the content of a lease.
-pub(super) fn seal<T: Kept>(
+pub(super) fn encrypt<T: LeaseContent>(
     keyring: &Keyring,
     lease: LeaseId,
-    store: Token,
+    store: NameHmac,
     handle: &str,
     clear: &UnencryptedFields,
     content: &T,
-) -> Sealed {
+) -> Ciphertext {
     let written = Envelope {
         format: FORMAT,
         handle: handle.to_owned(),
         clear: clear.clone(),
         content,
     };
-    keyring.seal_lease(lease.0, store, &plaintext::json(&written))
+    keyring.encrypt_lease(lease.0, store, &plaintext::json(&written))
 }
 
 /// Builds the operation that replaces a lease's content, unless it has changed since `seen`.
-pub(super) fn refilling<T: Kept>(
+pub(super) fn replace_operation<T: LeaseContent>(
     keyring: &Keyring,
     seen: &LeaseView,
     handle: &str,
@@ -72,12 +72,12 @@ pub(super) fn refilling<T: Kept>(
 ) -> Operation {
     Operation::Refill {
         lease: seen.lease,
-        content: seal(
+        content: encrypt(
             keyring,
             seen.lease,
             seen.store,
             handle,
-            &UnencryptedFields::of(seen),
+            &UnencryptedFields::from_view(seen),
             content,
         ),
         at_revision: seen.revision,
@@ -85,7 +85,7 @@ pub(super) fn refilling<T: Kept>(
 }
 
 /// Parses decrypted content and checks it against the unencrypted fields. Returns the handle too.
-pub(super) fn read<T: Kept>(
+pub(super) fn parse<T: LeaseContent>(
     keyring: &Keyring,
     view: &LeaseView,
     json: &[u8],
@@ -107,7 +107,7 @@ pub(super) fn read<T: Kept>(
     if written.format > FORMAT {
         return Err(ContentError::Later);
     }
-    if !written.clear.is_of(view) || handle_key::<T>(keyring, view.store, &written.handle) != view.handle {
+    if !written.clear.matches(view) || handle_key::<T>(keyring, view.store, &written.handle) != view.handle {
         return Err(ContentError::OtherInClear);
     }
     Ok((written.handle, written.clear, written.content))
@@ -115,7 +115,7 @@ pub(super) fn read<T: Kept>(
 
 impl UnencryptedFields {
     /// Copies the unencrypted fields of an existing lease, for its new content.
-    fn of(view: &LeaseView) -> Self {
+    fn from_view(view: &LeaseView) -> Self {
         Self {
             parent: view.parent,
             last_ms: view.last_ms.map(|last_ms| last_ms.saturating_sub(view.made_ms)),
@@ -125,7 +125,7 @@ impl UnencryptedFields {
     }
 
     /// Whether the lease's unencrypted fields match. It may have fewer uses left.
-    pub(super) fn is_of(&self, view: &LeaseView) -> bool {
+    pub(super) fn matches(&self, view: &LeaseView) -> bool {
         let uses_fit = match (self.uses, view.uses_left) {
             (None, None) => true,
             (Some(uses), Some(left)) => left <= uses,
@@ -146,14 +146,14 @@ mod tests {
     #[derive(Serialize, Deserialize, PartialEq, Debug)]
     struct Note(String);
 
-    impl Kept for Note {
+    impl LeaseContent for Note {
         const KIND: &'static str = "note";
     }
 
     const LEASE: LeaseId = LeaseId([7; 16]);
-    const STORE: Token = Token([8; 16]);
+    const STORE: NameHmac = NameHmac([8; 16]);
 
-    fn clear() -> UnencryptedFields {
+    fn unencrypted_fields() -> UnencryptedFields {
         UnencryptedFields {
             parent: Some(LeaseId([1; 16])),
             last_ms: Some(500),
@@ -175,7 +175,7 @@ mod tests {
             last_ms: Some(1_500),
             uses_left: Some(3),
             revision: 1,
-            content: Sealed::nothing(),
+            content: Ciphertext::nothing(),
             is_living: true,
         }
     }
@@ -183,9 +183,16 @@ mod tests {
     #[test]
     fn tampered_unencrypted_fields_are_detected() {
         let keyring = Keyring::generate();
-        let sealed = seal(&keyring, LEASE, STORE, "h", &clear(), &Note("n".to_owned()));
-        let json = keyring.open_lease(LEASE.0, STORE, &sealed).unwrap();
-        let read = |view: &LeaseView| read::<Note>(&keyring, view, &json);
+        let sealed = encrypt(
+            &keyring,
+            LEASE,
+            STORE,
+            "h",
+            &unencrypted_fields(),
+            &Note("n".to_owned()),
+        );
+        let json = keyring.decrypt_lease(LEASE.0, STORE, &sealed).unwrap();
+        let read = |view: &LeaseView| parse::<Note>(&keyring, view, &json);
         let view = view(&keyring);
         for living_on in [
             view.clone(),
@@ -231,14 +238,18 @@ mod tests {
             assert_eq!(read(&changed), Err(ContentError::OtherInClear), "{changed:?}");
         }
         // The content cannot be moved to another lease or store.
-        assert!(keyring.open_lease([6; 16], STORE, &sealed).is_err());
-        assert!(keyring.open_lease(LEASE.0, Token([6; 16]), &sealed).is_err());
+        assert!(keyring.decrypt_lease([6; 16], STORE, &sealed).is_err());
+        assert!(
+            keyring
+                .decrypt_lease(LEASE.0, NameHmac([6; 16]), &sealed)
+                .is_err()
+        );
     }
 
     #[test]
     fn a_newer_format_is_distinguished_from_corruption() {
         let keyring = Keyring::generate();
-        let read = |json: &str| read::<Note>(&keyring, &view(&keyring), json.as_bytes()).err();
+        let read = |json: &str| parse::<Note>(&keyring, &view(&keyring), json.as_bytes()).err();
         assert_eq!(read(r#"{"format":2,"content":[]}"#), Some(ContentError::Later));
         for damaged in ["", "[]", r#"{"format":1}"#] {
             assert_eq!(read(damaged), Some(ContentError::Malformed), "{damaged}");

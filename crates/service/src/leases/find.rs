@@ -2,21 +2,21 @@
 //! because another node may just have granted it.
 
 use super::{
-    Kept, Lease, Leases,
+    Lease, LeaseContent, Leases,
     cache::CachedLease,
     content::{self, ContentError},
     path_index::handle_key,
 };
 use crate::operations::OperationError;
 use conclave_cluster::{command::LeaseView, model::LeaseId};
-use conclave_seal::{Keyring, OpenError};
+use conclave_seal::{DecryptError, Keyring};
 use conclave_types::name::NamespacePath;
 use std::{net::IpAddr, ops::ControlFlow, sync::Arc};
 use tokio::time::Instant;
 
 /// The identifier by which to look up a lease.
 #[derive(Clone, Copy)]
-pub enum By<'a> {
+pub enum LeaseSelector<'a> {
     /// The credential that its holder presents.
     Bearer(&'a [u8]),
     /// Its handle.
@@ -26,7 +26,7 @@ pub enum By<'a> {
 }
 
 /// One page of the leases of one kind, in no meaningful order.
-pub struct Page {
+pub struct LeasePage {
     /// Their handles.
     pub handles: Vec<String>,
     /// Whether more leases follow.
@@ -36,7 +36,7 @@ pub struct Page {
 impl Leases {
     /// The valid lease whose bearer the caller at `from` presents. It may come from stale local state, so the
     /// request's commands need the [`Living`](conclave_cluster::command::Precondition::Living) precondition.
-    pub async fn presented<T: Kept>(
+    pub async fn presented<T: LeaseContent>(
         &self,
         namespace: &NamespacePath,
         bearer: &[u8],
@@ -48,7 +48,7 @@ impl Leases {
     }
 
     /// Like [`Self::presented`], for several namespaces. Also returns the index of the lease's namespace.
-    pub async fn presented_in<T: Kept>(
+    pub async fn presented_in<T: LeaseContent>(
         &self,
         namespaces: &[&NamespacePath],
         bearer: &[u8],
@@ -58,16 +58,16 @@ impl Leases {
         if let Some(found) = self.find_in(namespaces, bearer, 0, deadline).await? {
             return Ok(Some(found));
         }
-        let _place = self.waiting.enter(from).ok_or(OperationError::Overloaded)?;
+        let _place = self.waiting.acquire(from).ok_or(OperationError::Overloaded)?;
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
         self.find_in(namespaces, bearer, now_ms, deadline).await
     }
 
     /// Looks up a valid lease after a read barrier.
-    pub async fn find_now<T: Kept>(
+    pub async fn find_now<T: LeaseContent>(
         &self,
         namespace: &NamespacePath,
-        by: By<'_>,
+        by: LeaseSelector<'_>,
         deadline: Instant,
     ) -> Result<Option<Lease<T>>, OperationError> {
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
@@ -75,20 +75,20 @@ impl Leases {
     }
 
     /// The handles of at most `limit` valid leases after the handle `after`.
-    pub async fn page<T: Kept>(
+    pub async fn page<T: LeaseContent>(
         &self,
         namespace: &NamespacePath,
         after: Option<&str>,
         limit: usize,
         deadline: Instant,
-    ) -> Result<Page, OperationError> {
-        let (leases, has_more) = self.some::<T>(namespace, after, limit, deadline).await?;
+    ) -> Result<LeasePage, OperationError> {
+        let (leases, has_more) = self.list_page::<T>(namespace, after, limit, deadline).await?;
         let handles = leases.iter().map(|lease| lease.handle.to_string()).collect();
-        Ok(Page { handles, has_more })
+        Ok(LeasePage { handles, has_more })
     }
 
     /// At most `limit` valid leases after the handle `after`, and whether more follow.
-    pub async fn some<T: Kept>(
+    pub async fn list_page<T: LeaseContent>(
         &self,
         namespace: &NamespacePath,
         after: Option<&str>,
@@ -109,7 +109,7 @@ impl Leases {
     }
 
     /// Calls `take` for each valid lease of a kind after the handle `after`, until it breaks.
-    pub async fn each<T: Kept>(
+    pub async fn each<T: LeaseContent>(
         &self,
         namespace: &NamespacePath,
         after: Option<&str>,
@@ -130,7 +130,7 @@ impl Leases {
             };
             after = Some(last.handle);
             for view in views.iter().filter(|view| view.is_living) {
-                let lease = self.open::<T>(&keyring, view, now_ms, deadline).await?;
+                let lease = self.decrypt::<T>(&keyring, view, now_ms, deadline).await?;
                 if take(lease).is_break() {
                     return Ok(());
                 }
@@ -162,12 +162,12 @@ impl Leases {
         if lives(0)? {
             return Ok(true);
         }
-        let _place = self.waiting.enter(from).ok_or(OperationError::Overloaded)?;
+        let _place = self.waiting.acquire(from).ok_or(OperationError::Overloaded)?;
         lives(self.cluster.read_barrier(deadline).await?.now_ms())
     }
 
     /// Looks up a bearer in this node's applied state.
-    async fn find_in<T: Kept>(
+    async fn find_in<T: LeaseContent>(
         &self,
         namespaces: &[&NamespacePath],
         bearer: &[u8],
@@ -185,7 +185,7 @@ impl Leases {
         match namespaces.iter().position(is_its) {
             None => Ok(None),
             Some(at) => {
-                let lease = self.open(&keyring, &found, now_ms, deadline).await?;
+                let lease = self.decrypt(&keyring, &found, now_ms, deadline).await?;
                 Ok(Some((at, lease)))
             }
         }
@@ -193,10 +193,10 @@ impl Leases {
 
     /// Looks up a valid lease in this node's applied state, at `now_ms` or the state time, whichever is
     /// later.
-    pub async fn find<T: Kept>(
+    pub async fn find<T: LeaseContent>(
         &self,
         namespace: &NamespacePath,
-        by: By<'_>,
+        by: LeaseSelector<'_>,
         now_ms: u64,
         deadline: Instant,
     ) -> Result<Option<Lease<T>>, OperationError> {
@@ -205,9 +205,9 @@ impl Leases {
         let view = self.cluster.view();
         let now_ms = now_ms.max(view.time_ms());
         let found = match by {
-            By::Bearer(bearer) => view.lease(LeaseId(keyring.lease_id(bearer)), now_ms)?,
-            By::Id(id) => view.lease(id, now_ms)?,
-            By::Handle(handle) => {
+            LeaseSelector::Bearer(bearer) => view.lease(LeaseId(keyring.lease_id(bearer)), now_ms)?,
+            LeaseSelector::Id(id) => view.lease(id, now_ms)?,
+            LeaseSelector::Handle(handle) => {
                 let handle = handle_key::<T>(&keyring, store, handle);
                 view.lease_by_handle(store, handle, now_ms)?
             }
@@ -216,13 +216,13 @@ impl Leases {
         let Some(found) = found.filter(|found| found.is_living && found.store == store) else {
             return Ok(None);
         };
-        let lease = self.open::<T>(&keyring, &found, now_ms, deadline).await?;
+        let lease = self.decrypt::<T>(&keyring, &found, now_ms, deadline).await?;
         // The key of an indexed lease depends on only 32 bits of its handle's digest.
-        let is_other = matches!(by, By::Handle(handle) if handle != &*lease.handle);
+        let is_other = matches!(by, LeaseSelector::Handle(handle) if handle != &*lease.handle);
         Ok((!is_other).then_some(lease))
     }
 
-    pub(super) async fn open<T: Kept>(
+    pub(super) async fn decrypt<T: LeaseContent>(
         &self,
         keyring: &Keyring,
         view: &LeaseView,
@@ -247,27 +247,39 @@ impl Leases {
         })
     }
 
-    async fn decrypt_uncached<T: Kept>(
+    async fn decrypt_uncached<T: LeaseContent>(
         &self,
         keyring: &Keyring,
         view: &LeaseView,
         deadline: Instant,
     ) -> Result<CachedLease<T>, OperationError> {
-        let open = |keyring: &Keyring| keyring.open_lease(view.lease.0, view.store, &view.content);
+        let open = |keyring: &Keyring| keyring.decrypt_lease(view.lease.0, view.store, &view.content);
         let opened = match open(keyring) {
             // It was encrypted with a data key that another node has just created.
-            Err(OpenError::UnknownTerm(_)) => {
+            Err(DecryptError::UnknownTerm(_)) => {
                 let index = self.cluster.view().applied_index().unwrap_or(0);
                 open(&*self.sealer.keyring_as_of(index, deadline).await?)
             }
             opened => opened,
         };
         let opened = opened.map_err(|error| OperationError::Damaged(error.to_string()))?;
-        let read = content::read::<T>(keyring, view, &opened);
+        let read = content::parse::<T>(keyring, view, &opened);
         let (handle, clear, content) =
             read.map_err(|error: ContentError| OperationError::Damaged(error.to_string()))?;
         let read = (handle.into(), Arc::new(content));
-        self.opened.note(view, clear, &read);
+        self.opened.insert(view, clear, &read);
         Ok(read)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `list_page`")]
+    pub async fn some<T: LeaseContent>(
+        &self,
+        namespace: &NamespacePath,
+        after: Option<&str>,
+        limit: usize,
+        deadline: Instant,
+    ) -> Result<(Vec<Lease<T>>, bool), OperationError> {
+        self.list_page(namespace, after, limit, deadline).await
     }
 }

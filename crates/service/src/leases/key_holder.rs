@@ -2,12 +2,13 @@
 //! unknown, expired and malformed keys are indistinguishable.
 
 use super::{
-    AccessToken, Allowed, ApiKey, By, Lease, Leases, OauthClient, TailnetPrefix, key_trace::KeyTrace,
+    AccessToken, ApiKey, KeyPermissions, Lease, LeaseSelector, Leases, OauthClient, TailnetPrefix,
+    key_trace::KeyTrace,
 };
 use crate::operations::OperationError;
 use conclave_cluster::{command::Precondition, model::LeaseId, node::Cluster};
-use conclave_identity::{self as identity, Basis, Judge, Judgement, Unjudged};
-use conclave_proto::tailnet_rights::{EnrolsMachines, TailnetRights};
+use conclave_identity::{self as identity, Authorizer, AuthzDecision, AuthzError, AuthzPreconditions};
+use conclave_proto::tailnet_permissions::{AuthKeyCapabilities, TailnetPermissions};
 use conclave_types::{
     grants::{Principal, PrincipalKind},
     name::{NamespacePath, Tags},
@@ -24,7 +25,7 @@ pub struct KeyHolder {
     /// The key's owner. `None` for an access token, and then the keys that it creates have no owner.
     pub owner: Option<String>,
     /// The caller's permissions.
-    pub rights: TailnetRights,
+    pub rights: TailnetPermissions,
     /// The lease of the presented key or token.
     presented: LeaseId,
     cluster: Cluster,
@@ -33,14 +34,14 @@ pub struct KeyHolder {
 /// The state of a presented auth key, which enrolls devices.
 pub enum AuthKey {
     /// The key is valid.
-    Living(Lease<ApiKey>, EnrolsMachines),
+    Living(Lease<ApiKey>, AuthKeyCapabilities),
     /// The key is no longer valid. Only a caller who knows its secret learns this.
-    Past { key_id: Arc<str>, why: WhyPast },
+    Past { key_id: Arc<str>, why: KeyEndReason },
 }
 
 /// Why an auth key is no longer valid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum WhyPast {
+pub enum KeyEndReason {
     /// It was single-use and has enrolled a device.
     Used,
     Expired,
@@ -58,7 +59,7 @@ impl Leases {
         bearer: &[u8],
         deadline: Instant,
     ) -> Result<Option<KeyHolder>, OperationError> {
-        self.holder_at(bearer, 0, deadline).await
+        self.authenticate_at(bearer, 0, deadline).await
     }
 
     /// Authenticates a key after a read barrier.
@@ -71,7 +72,7 @@ impl Leases {
             return Ok(None);
         }
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
-        self.holder_at(bearer, now_ms, deadline).await
+        self.authenticate_at(bearer, now_ms, deadline).await
     }
 
     /// Authenticates a key from local state, and after a read barrier if that fails. `from` is the caller's
@@ -85,7 +86,7 @@ impl Leases {
         if let Some(holder) = self.holder_here(bearer, deadline).await? {
             return Ok(Some(holder));
         }
-        let _place = self.waiting.enter(from).ok_or(OperationError::Overloaded)?;
+        let _place = self.waiting.acquire(from).ok_or(OperationError::Overloaded)?;
         self.holder_now(bearer, deadline).await
     }
 
@@ -102,20 +103,20 @@ impl Leases {
         let root = NamespacePath::root();
         if let Some(lease) = self.presented::<ApiKey>(&root, bearer, from, deadline).await? {
             let enrols = match &lease.content.allows {
-                Allowed::Machines(enrols) => Some(enrols.clone()),
+                KeyPermissions::Machines(enrols) => Some(enrols.clone()),
                 _ => None,
             };
             return Ok(enrols.map(|enrols| AuthKey::Living(lease, enrols)));
         }
         let bearer = KeyTrace::bearer(bearer);
-        let trace = self.find::<KeyTrace>(&root, By::Bearer(bearer.as_bytes()), 0, deadline);
+        let trace = self.find::<KeyTrace>(&root, LeaseSelector::Bearer(bearer.as_bytes()), 0, deadline);
         let trace = trace.await?.filter(|trace| {
             let prefix = trace.content.key.allows.tailnet_prefix();
             prefix == Some(TailnetPrefix::Auth)
         });
         Ok(trace.map(|trace| AuthKey::Past {
             key_id: trace.handle.clone(),
-            why: why_past(&trace),
+            why: end_reason(&trace),
         }))
     }
 
@@ -126,7 +127,7 @@ impl Leases {
         bearer: &[u8],
         from: IpAddr,
         deadline: Instant,
-    ) -> Result<Option<(Arc<str>, OauthClient, Basis)>, OperationError> {
+    ) -> Result<Option<(Arc<str>, OauthClient, AuthzPreconditions)>, OperationError> {
         if !may_be_key(bearer) {
             return Ok(None);
         }
@@ -135,17 +136,19 @@ impl Leases {
             return Ok(None);
         };
         // Read it again after a barrier: a recent update has revoked the previous parent of its tokens.
-        let found = self.find_now::<ApiKey>(&root, By::Id(seen.id), deadline).await?;
+        let found = self
+            .find_now::<ApiKey>(&root, LeaseSelector::Id(seen.id), deadline)
+            .await?;
         Ok(found.and_then(|lease| match &lease.content.allows {
-            Allowed::Client(client) => {
-                let basis = living(self.cluster.clone(), lease.id);
+            KeyPermissions::Client(client) => {
+                let basis = lease_preconditions(self.cluster.clone(), lease.id);
                 Some((lease.handle.clone(), client.clone(), basis))
             }
             _ => None,
         }))
     }
 
-    async fn holder_at(
+    async fn authenticate_at(
         &self,
         bearer: &[u8],
         now_ms: u64,
@@ -154,17 +157,17 @@ impl Leases {
         if !may_be_key(bearer) {
             return Ok(None);
         }
-        let (root, by) = (NamespacePath::root(), By::Bearer(bearer));
+        let (root, by) = (NamespacePath::root(), LeaseSelector::Bearer(bearer));
         if let Some(key) = self.find::<ApiKey>(&root, by, now_ms, deadline).await? {
             return Ok(match &key.content.allows {
-                Allowed::Tailnet(rights) => Some(KeyHolder {
+                KeyPermissions::Tailnet(rights) => Some(KeyHolder {
                     key_id: key.handle.clone(),
                     owner: key.content.owner.clone(),
                     rights: rights.clone(),
                     presented: key.id,
                     cluster: self.cluster.clone(),
                 }),
-                Allowed::Project(_) | Allowed::Machines(_) | Allowed::Client(_) => None,
+                KeyPermissions::Project(_) | KeyPermissions::Machines(_) | KeyPermissions::Client(_) => None,
             });
         }
         let token = self.find::<AccessToken>(&root, by, now_ms, deadline).await?;
@@ -186,12 +189,12 @@ impl KeyHolder {
     }
 
     /// Preconditions that the key is valid. For an access token, that includes its client.
-    pub fn basis(&self) -> Basis {
-        living(self.cluster.clone(), self.presented)
+    pub fn basis(&self) -> AuthzPreconditions {
+        lease_preconditions(self.cluster.clone(), self.presented)
     }
 
     /// Whether the caller may create a key with these permissions.
-    pub fn may_give(&self, rights: &TailnetRights) -> bool {
+    pub fn may_give(&self, rights: &TailnetPermissions) -> bool {
         let may_tag = rights.tags.is_empty() || self.may_tag(&rights.tags);
         may_tag && rights.scopes.are_within(&self.rights.scopes)
     }
@@ -205,26 +208,30 @@ impl KeyHolder {
 }
 
 /// Reauthorizes a request by checking that the presented lease is valid.
-struct LeaseJudge {
+struct LeaseAuthorizer {
     cluster: Cluster,
     lease: LeaseId,
 }
 
 /// The preconditions for a request that was authenticated with this lease.
-fn living(cluster: Cluster, lease: LeaseId) -> Basis {
-    Basis::new(
-        Arc::new(LeaseJudge { cluster, lease }),
+fn lease_preconditions(cluster: Cluster, lease: LeaseId) -> AuthzPreconditions {
+    AuthzPreconditions::new(
+        Arc::new(LeaseAuthorizer { cluster, lease }),
         vec![Precondition::Living { lease }],
     )
 }
 
-impl Judge for LeaseJudge {
-    fn judge(&self, _: identity::By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
+impl Authorizer for LeaseAuthorizer {
+    fn judge(
+        &self,
+        _: identity::PreconditionGranularity,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
             let (cluster, lease) = (&self.cluster, self.lease);
             let now_ms = cluster.read_barrier(deadline).await?.now_ms();
             let found = cluster.view().lease(lease, now_ms)?;
-            Ok(Judgement {
+            Ok(AuthzDecision {
                 is_allowed: found.is_some_and(|found| found.is_living),
                 by: vec![Precondition::Living { lease }],
             })
@@ -236,13 +243,13 @@ fn may_be_key(bearer: &[u8]) -> bool {
     bearer.len() <= KEY_BYTES_MAX && bearer.starts_with(TailnetPrefix::COMMON.as_bytes())
 }
 
-fn why_past(trace: &Lease<KeyTrace>) -> WhyPast {
-    let ends_ms = trace.content.ends_ms(trace.made_ms);
+fn end_reason(trace: &Lease<KeyTrace>) -> KeyEndReason {
+    let ends_ms = trace.content.key_expiry_ms(trace.made_ms);
     if trace.content.deleted_ms(trace.ends_ms).is_some() {
-        WhyPast::Deleted
+        KeyEndReason::Deleted
     } else if ends_ms.is_some_and(|ends_ms| ends_ms <= trace.seen_ms) {
-        WhyPast::Expired
+        KeyEndReason::Expired
     } else {
-        WhyPast::Used
+        KeyEndReason::Used
     }
 }

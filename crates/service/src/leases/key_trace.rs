@@ -1,10 +1,13 @@
 //! Key traces, which let Tailscale's API show a key for 30 days after it expired or was deleted. A trace is a
 //! second lease that is granted with the key and allows nothing.
 
-use super::{ApiKey, By, Kept, Lease, Leases, Names, NewLease, change::about, content};
+use super::{
+    ApiKey, Lease, LeaseContent, LeaseIdentifiers, LeaseSelector, Leases, NewLease, change::audit_subject,
+    content,
+};
 use crate::operations::{Caller, OperationError};
 use conclave_cluster::{
-    command::{Look, Operation},
+    command::{MetadataRead, Operation},
     model::Action,
 };
 use conclave_seal::Keyring;
@@ -40,22 +43,22 @@ pub struct KnownKey {
     pub living: Option<Lease<ApiKey>>,
 }
 
-impl Kept for KeyTrace {
+impl LeaseContent for KeyTrace {
     const KIND: &'static str = "trace of API key";
 }
 
 impl KeyTrace {
     /// How long a trace outlives its key.
-    const OUTLIVES: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+    const RETENTION: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
-    const fn outlives_ms() -> u64 {
-        Self::OUTLIVES.as_secs() * 1_000
+    const fn retention_ms() -> u64 {
+        Self::RETENTION.as_secs() * 1_000
     }
 
     /// The trace to grant with a key of this lifetime.
-    pub(super) fn beside(key: &ApiKey, lifetime_ms: u64) -> NewLease<Self> {
-        Self::lasting(
-            lifetime_ms.saturating_add(Self::outlives_ms()),
+    pub(super) fn for_key(key: &ApiKey, lifetime_ms: u64) -> NewLease<Self> {
+        Self::lease_with_ttl(
+            lifetime_ms.saturating_add(Self::retention_ms()),
             Self {
                 key: key.clone(),
                 lifetime_ms: Some(lifetime_ms),
@@ -65,8 +68,8 @@ impl KeyTrace {
     }
 
     /// The trace's identifiers: the key's ID, and a bearer derived from the key.
-    pub(super) fn names(key: &Names) -> Names {
-        Names {
+    pub(super) fn identifiers(key: &LeaseIdentifiers) -> LeaseIdentifiers {
+        LeaseIdentifiers {
             bearer: Self::bearer(key.bearer.as_bytes()),
             handle: key.handle.clone(),
         }
@@ -81,7 +84,7 @@ impl KeyTrace {
     }
 
     /// The key's expiry, given the state time at which the trace was created.
-    pub(super) fn ends_ms(&self, trace_made_ms: u64) -> Option<u64> {
+    pub(super) fn key_expiry_ms(&self, trace_made_ms: u64) -> Option<u64> {
         let made_ms = self.deleted_and_made_ms.unwrap_or(trace_made_ms);
         Some(made_ms.saturating_add(self.lifetime_ms?))
     }
@@ -89,10 +92,10 @@ impl KeyTrace {
     /// When the key was deleted, computed from the trace's expiry.
     pub(super) fn deleted_ms(&self, trace_ends_ms: Option<u64>) -> Option<u64> {
         let ends_ms = trace_ends_ms.filter(|_| self.deleted_and_made_ms.is_some())?;
-        Some(ends_ms.saturating_sub(Self::outlives_ms()))
+        Some(ends_ms.saturating_sub(Self::retention_ms()))
     }
 
-    fn lasting(lifetime_ms: u64, content: Self) -> NewLease<Self> {
+    fn lease_with_ttl(lifetime_ms: u64, content: Self) -> NewLease<Self> {
         NewLease {
             parent: None,
             lifetime_ms: Some(lifetime_ms),
@@ -108,12 +111,12 @@ impl Leases {
     pub async fn known_key(&self, id: &str, deadline: Instant) -> Result<Option<KnownKey>, OperationError> {
         let root = NamespacePath::root();
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
-        let living = self.find::<ApiKey>(&root, By::Handle(id), now_ms, deadline);
+        let living = self.find::<ApiKey>(&root, LeaseSelector::Handle(id), now_ms, deadline);
         if let Some(lease) = living.await? {
             let is_of_tailnet = lease.content.allows.tailnet_prefix().is_some();
             return Ok(is_of_tailnet.then(|| lease.into()));
         }
-        let trace = self.find::<KeyTrace>(&root, By::Handle(id), now_ms, deadline);
+        let trace = self.find::<KeyTrace>(&root, LeaseSelector::Handle(id), now_ms, deadline);
         Ok(trace.await?.map(Into::into))
     }
 
@@ -124,14 +127,14 @@ impl Leases {
         key: &KnownKey,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let about = about::<ApiKey>(&key.id);
-        let call = self.call(caller, Action::Info, &about, deadline).await?;
-        call.record_look(Look::Other).await
+        let about = audit_subject::<ApiKey>(&key.id);
+        let call = self.begin_call(caller, Action::Info, &about, deadline).await?;
+        call.audit_read(MetadataRead::Other).await
     }
 
     /// Builds the operations that mark a key's trace as deleted and restart its TTL, from this node's applied
     /// state.
-    pub(super) fn tracing(
+    pub(super) fn mark_deleted_operations(
         &self,
         keyring: &Keyring,
         key: &KnownKey,
@@ -146,10 +149,10 @@ impl Leases {
         let view = self.cluster.view();
         let handle = keyring.lease_handle(store, &key.id);
         let present = view.lease_by_handle(store, handle, view.time_ms())?;
-        let lifetime_ms = KeyTrace::outlives_ms();
+        let lifetime_ms = KeyTrace::retention_ms();
         Ok(match present.filter(|present| present.is_living) {
             Some(present) => vec![
-                content::refilling(keyring, &present, &key.id, &trace),
+                content::replace_operation(keyring, &present, &key.id, &trace),
                 Operation::Renew {
                     lease: present.lease,
                     lifetime_ms,
@@ -157,11 +160,11 @@ impl Leases {
             ],
             // A key without an expiry has no trace yet.
             None => {
-                let names = Names {
+                let names = LeaseIdentifiers {
                     handle: key.id.to_string().into(),
-                    ..Names::random("")
+                    ..LeaseIdentifiers::random("")
                 };
-                let new = KeyTrace::lasting(lifetime_ms, trace);
+                let new = KeyTrace::lease_with_ttl(lifetime_ms, trace);
                 vec![self.granting(keyring, &root, &names, &new).1]
             }
         })
@@ -187,7 +190,7 @@ impl From<Lease<KeyTrace>> for KnownKey {
             id: trace.handle.clone(),
             key: Arc::new(trace.content.key.clone()),
             made_ms: trace.content.deleted_and_made_ms.unwrap_or(trace.made_ms),
-            ends_ms: trace.content.ends_ms(trace.made_ms),
+            ends_ms: trace.content.key_expiry_ms(trace.made_ms),
             deleted_ms: trace.content.deleted_ms(trace.ends_ms),
             living: None,
         }

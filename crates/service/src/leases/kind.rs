@@ -3,7 +3,7 @@
 use serde::{Serialize, de::DeserializeOwned};
 
 /// The content of one kind of lease, stored as JSON. New fields must have defaults.
-pub trait Kept: Serialize + DeserializeOwned + Send + Sync + 'static {
+pub trait LeaseContent: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// The name of the kind. A lease of one kind is never accepted as another.
     const KIND: &'static str;
     /// Whether the decrypted content may be cached. It must be false if the content has secret values.

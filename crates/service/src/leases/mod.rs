@@ -54,30 +54,31 @@ mod redeem;
 mod tailnet_key;
 mod token;
 
-pub use amend::Amended;
+pub use amend::LeaseUpdate;
 pub use anchor::Anchor;
 pub use api_key::{
-    Allowed, ApiKey, OauthClient, ProjectRights, Reminder, TailnetPrefix, UnusableDescription,
+    ApiKey, DescriptionError, ExpiredKeyMarker, KeyPermissions, OauthClient, ProjectPermissions,
+    TailnetPrefix,
 };
-pub use change::{Granted, Names, NewLease};
-pub use find::{By, Page};
-pub use key_holder::{AuthKey, KeyHolder, WhyPast};
+pub use change::{GrantedLease, LeaseIdentifiers, NewLease};
+pub use find::{LeasePage, LeaseSelector};
+pub use key_holder::{AuthKey, KeyEndReason, KeyHolder};
 pub use key_trace::KnownKey;
-pub use kind::Kept;
-pub use path_index::{Indexed, Subgroup};
+pub use kind::LeaseContent;
+pub use path_index::{PathIndexed, Subgroup};
 pub use path_scan::PathScan;
-pub use private_entries::Within;
+pub use private_entries::EntryOwner;
 pub use quota::Quota;
 pub use random_text::random_characters;
 pub use tailnet_key::AccessToken;
-pub use token::{Role, Token};
+pub use token::{IssuingRole, Token};
 
 use crate::operations::Operations;
 pub(crate) use barrier_limit::BarrierLimiter;
 use cache::LeaseCache;
 use capacity::{CapacityLimiter, ClientShares};
 use conclave_cluster::{model::LeaseId, node::Cluster};
-use conclave_seal::{KeepsOpened, Sealer};
+use conclave_seal::{PlaintextCache, Sealer};
 use quota::Allowances;
 use std::sync::Arc;
 
@@ -141,8 +142,8 @@ impl Leases {
     }
 }
 
-impl KeepsOpened for Leases {
+impl PlaintextCache for Leases {
     fn forget_opened(&self) {
-        self.opened.forget();
+        self.opened.clear();
     }
 }

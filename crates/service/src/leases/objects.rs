@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 use zeroize::Zeroizing;
 
 /// Extra nesting that is allowed around a value, for a response and its envelope.
-const LEVELS: usize = 3;
+const EXTRA_DEPTH: usize = 3;
 
 /// Writes the object's JSON unchanged.
 pub fn serialize<S: Serializer>(object: &Object, serializer: S) -> Result<S::Ok, S::Error> {
@@ -19,5 +19,5 @@ pub fn serialize<S: Serializer>(object: &Object, serializer: S) -> Result<S::Ok,
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Object, D::Error> {
     let text: Box<str> = Box::<RawValue>::deserialize(deserializer)?.into();
     let text = Zeroizing::new(String::from(text));
-    Object::parse_around(LEVELS, text.as_bytes()).map_err(D::Error::custom)
+    Object::parse_around(EXTRA_DEPTH, text.as_bytes()).map_err(D::Error::custom)
 }

@@ -14,11 +14,11 @@
 //! the handle alone. Leases issued before state machine version 9 have plain keys, and a scan decrypts each of them.
 
 use super::{
-    Kept, Leases,
+    LeaseContent, Leases,
     random_text::{ALPHABET, random_characters},
 };
 use crate::operations::OperationError;
-use conclave_cluster::model::Token;
+use conclave_cluster::model::NameHmac;
 use conclave_seal::Keyring;
 use zeroize::Zeroizing;
 
@@ -32,8 +32,8 @@ const RANDOM_CHARACTERS: usize = 16;
 /// The hexadecimal position that follows it.
 const POSITION_CHARACTERS: usize = 24;
 
-/// Content of leases that are indexed by path. Such a type also sets [`Kept::IS_INDEXED`].
-pub trait Indexed: Kept {
+/// Content of leases that are indexed by path. Such a type also sets [`LeaseContent::IS_INDEXED`].
+pub trait PathIndexed: LeaseContent {
     /// Whether a lease's subgroup is named after the path segment that follows its stem.
     const IS_SPLIT_BY_SEGMENT: bool;
 
@@ -46,15 +46,15 @@ pub trait Indexed: Kept {
 
 /// The position of a lease in the index.
 pub struct Subgroup {
-    /// The group's name. All leases of a group must have the same [stem](Indexed::stem).
+    /// The group's name. All leases of a group must have the same [stem](PathIndexed::stem).
     pub group: String,
     /// The subgroup's name within the group.
     pub name: String,
 }
 
 impl Subgroup {
-    /// The subgroup of a lease whose kind is [split by segment](Indexed::IS_SPLIT_BY_SEGMENT).
-    pub fn by_segment(content: &impl Indexed) -> Self {
+    /// The subgroup of a lease whose kind is [split by segment](PathIndexed::IS_SPLIT_BY_SEGMENT).
+    pub fn by_segment(content: &impl PathIndexed) -> Self {
         let rest = content.path().strip_prefix(content.stem()).unwrap_or_default();
         Self {
             group: content.stem().to_owned(),
@@ -63,8 +63,8 @@ impl Subgroup {
     }
 
     /// The keys of its leases.
-    pub(super) fn keys(&self, keyring: &Keyring, store: Token) -> KeySpan {
-        let digest = number(keyring.lease_handle(store, &format!("group {}", self.group)));
+    pub(super) fn keys(&self, keyring: &Keyring, store: NameHmac) -> KeySpan {
+        let digest = key_to_number(keyring.lease_handle(store, &format!("group {}", self.group)));
         KeySpan::group_of(digest).subgroup(keyring, store, &self.name)
     }
 }
@@ -92,27 +92,27 @@ impl KeySpan {
     }
 
     /// The subgroup of this group that has the given name.
-    pub(super) fn subgroup(self, keyring: &Keyring, store: Token, name: &str) -> Self {
+    pub(super) fn subgroup(self, keyring: &Keyring, store: NameHmac, name: &str) -> Self {
         let digest = keyring.lease_handle(store, &format!("subgroup {:032x} {name}", self.first));
-        Self::subgroup_of(self.first | (number(digest) & GROUP_MASK))
+        Self::subgroup_of(self.first | (key_to_number(digest) & GROUP_MASK))
     }
 
     /// The key after which a read of this span starts. `None`: the start of the store.
-    pub(super) fn before(self) -> Option<Token> {
-        self.first.checked_sub(1).map(key)
+    pub(super) fn before(self) -> Option<NameHmac> {
+        self.first.checked_sub(1).map(number_to_key)
     }
 }
 
-pub(super) fn number(key: Token) -> u128 {
+pub(super) fn key_to_number(key: NameHmac) -> u128 {
     u128::from_be_bytes(key.0)
 }
 
-pub(super) fn key(number: u128) -> Token {
-    Token(number.to_be_bytes())
+pub(super) fn number_to_key(number: u128) -> NameHmac {
+    NameHmac(number.to_be_bytes())
 }
 
 /// The subgroup that a handle names. `None`: the lease is not indexed.
-pub(super) fn subgroup_in<T: Kept>(handle: &str) -> Option<KeySpan> {
+pub(super) fn subgroup_in<T: LeaseContent>(handle: &str) -> Option<KeySpan> {
     if !T::IS_INDEXED || handle.len() != RANDOM_CHARACTERS + POSITION_CHARACTERS {
         return None;
     }
@@ -121,10 +121,10 @@ pub(super) fn subgroup_in<T: Kept>(handle: &str) -> Option<KeySpan> {
 }
 
 /// The key under which the state machine stores a handle.
-pub(super) fn handle_key<T: Kept>(keyring: &Keyring, store: Token, handle: &str) -> Token {
+pub(super) fn handle_key<T: LeaseContent>(keyring: &Keyring, store: NameHmac, handle: &str) -> NameHmac {
     let digest = keyring.lease_handle(store, handle);
     match subgroup_in::<T>(handle) {
-        Some(subgroup) => key(subgroup.first | (number(digest) & SUBGROUP_MASK)),
+        Some(subgroup) => number_to_key(subgroup.first | (key_to_number(digest) & SUBGROUP_MASK)),
         None => digest,
     }
 }
@@ -137,10 +137,10 @@ fn random_handle(subgroup: KeySpan) -> Zeroizing<String> {
 
 impl Leases {
     /// A new handle in a subgroup. Only 32 bits of its key are random, so in a large subgroup a key can be taken.
-    pub(super) fn unused_handle<T: Kept>(
+    pub(super) fn unused_handle<T: LeaseContent>(
         &self,
         keyring: &Keyring,
-        store: Token,
+        store: NameHmac,
         subgroup: KeySpan,
     ) -> Result<Zeroizing<String>, OperationError> {
         const ATTEMPTS: usize = 16;
@@ -159,9 +159,9 @@ impl Leases {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::leases::{Anchor, Names, Token as VaultToken};
+    use crate::leases::{Anchor, LeaseIdentifiers, Token as VaultToken};
 
-    const STORE: Token = Token([8; 16]);
+    const STORE: NameHmac = NameHmac([8; 16]);
 
     fn keys(keyring: &Keyring, path: &str) -> KeySpan {
         let token = VaultToken {
@@ -175,7 +175,7 @@ mod tests {
     fn a_handle_maps_to_a_key_in_its_subgroup() {
         let keyring = Keyring::generate();
         let subgroup = keys(&keyring, "auth/token/create/ci");
-        let key_of = |handle: &str| number(handle_key::<VaultToken>(&keyring, STORE, handle));
+        let key_of = |handle: &str| key_to_number(handle_key::<VaultToken>(&keyring, STORE, handle));
         let (one, other) = (random_handle(subgroup), random_handle(subgroup));
         assert_ne!(key_of(&one), key_of(&other));
         for handle in [one, other] {
@@ -187,7 +187,7 @@ mod tests {
     #[test]
     fn other_handles_keep_their_plain_keys() {
         let keyring = Keyring::generate();
-        let unindexed = Names::random("").handle;
+        let unindexed = LeaseIdentifiers::random("").handle;
         for handle in [unindexed.as_str(), "", &"z".repeat(40), &"é".repeat(20)] {
             let key = handle_key::<VaultToken>(&keyring, STORE, handle);
             assert_eq!(key, keyring.lease_handle(STORE, handle), "{handle}");

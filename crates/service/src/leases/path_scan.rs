@@ -3,13 +3,13 @@
 //! A scan reads the matching leases, a few rows for each other group, and every lease that is not indexed.
 
 use super::{
-    Indexed, Lease, Leases,
-    path_index::{KeySpan, handle_key, key, number, subgroup_in},
+    Lease, Leases, PathIndexed,
+    path_index::{KeySpan, handle_key, key_to_number, number_to_key, subgroup_in},
 };
 use crate::operations::OperationError;
 use conclave_cluster::{
     command::LeaseView,
-    model::{LeaseId, Token},
+    model::{LeaseId, NameHmac},
 };
 use conclave_seal::Keyring;
 use conclave_types::name::NamespacePath;
@@ -22,14 +22,14 @@ type Parent = Option<LeaseId>;
 /// An iterator over the valid leases whose paths are in a directory.
 pub struct PathScan<'a, T> {
     leases: &'a Leases,
-    store: Token,
+    store: NameHmac,
     /// Empty, or ends in a slash.
     directory: &'a str,
     /// If set, the parent that a matching lease has.
     parent: Option<Parent>,
     now_ms: u64,
     /// The key after which the scan continues. `None`: the start of the store.
-    after: Option<Token>,
+    after: Option<NameHmac>,
     /// Leases after that key that were read ahead.
     page: VecDeque<LeaseView>,
     /// Doubles with each page and restarts at 1 after a skip, so that little is read ahead in vain.
@@ -41,7 +41,7 @@ pub struct PathScan<'a, T> {
 
 impl Leases {
     /// Starts a scan that sees every lease granted before this call. `directory` is empty or ends in a slash.
-    pub async fn scan<'a, T: Indexed>(
+    pub async fn scan<'a, T: PathIndexed>(
         &'a self,
         namespace: &NamespacePath,
         directory: &'a str,
@@ -64,7 +64,7 @@ impl Leases {
     }
 }
 
-impl<T: Indexed> PathScan<'_, T> {
+impl<T: PathIndexed> PathScan<'_, T> {
     /// Matches only leases with this parent. All leases of a group must have the same parent.
     #[must_use]
     pub fn children_of(mut self, parent: Option<LeaseId>) -> Self {
@@ -83,7 +83,7 @@ impl<T: Indexed> PathScan<'_, T> {
     /// leases would never reach the later ones.
     pub async fn next_lease(&mut self, deadline: Instant) -> Result<Option<Lease<T>>, OperationError> {
         while let Some(view) = self.next_view().await? {
-            let subgroup = KeySpan::subgroup_of(number(view.handle));
+            let subgroup = KeySpan::subgroup_of(key_to_number(view.handle));
             // An expired or revoked lease is decrypted only to learn whether its neighbors can be skipped.
             if self.examined.replace(subgroup) == Some(subgroup) && !view.is_living {
                 continue;
@@ -91,7 +91,7 @@ impl<T: Indexed> PathScan<'_, T> {
             let keyring = self.leases.sealer.keyring()?;
             let lease = self
                 .leases
-                .open::<T>(&keyring, &view, self.now_ms, deadline)
+                .decrypt::<T>(&keyring, &view, self.now_ms, deadline)
                 .await?;
             if self.parent.is_some_and(|parent| parent != lease.parent) {
                 self.skip_group(&lease);
@@ -114,13 +114,13 @@ impl<T: Indexed> PathScan<'_, T> {
             && path.len() > self.directory.len()
             && let Some(subgroup) = subgroup_in::<T>(&lease.handle)
         {
-            self.continue_after(Some(key(subgroup.last)));
+            self.continue_after(Some(number_to_key(subgroup.last)));
         }
     }
 
     fn skip_group(&mut self, lease: &Lease<T>) {
         if let Some(subgroup) = subgroup_in::<T>(&lease.handle) {
-            self.continue_after(Some(key(KeySpan::group_of(subgroup.first).last)));
+            self.continue_after(Some(number_to_key(KeySpan::group_of(subgroup.first).last)));
         }
     }
 
@@ -145,7 +145,7 @@ impl<T: Indexed> PathScan<'_, T> {
         }
     }
 
-    fn continue_after(&mut self, key: Option<Token>) {
+    fn continue_after(&mut self, key: Option<NameHmac>) {
         self.after = key;
         self.page.clear();
         self.page_size = 1;

@@ -1,12 +1,15 @@
 //! Named entries that are private to a lease, such as a token's cubbyhole. Each entry is a child lease, so it
 //! is deleted with its owner.
 
-use super::{Kept, Leases, Names, NewLease, change::unexpected_answer, content, random_text::random_text};
-use crate::operations::{Call, Caller, OperationError, outcome};
+use super::{
+    LeaseContent, LeaseIdentifiers, Leases, NewLease, change::unexpected_response, content,
+    random_text::random_text,
+};
+use crate::operations::{Call, Caller, OperationError, single_step_result};
 use conclave_audit::Subject;
 use conclave_cluster::{
-    command::{Done, LeaseView, Look, Operation, Refusal},
-    model::{Action, LeaseId, Token},
+    command::{LeaseView, MetadataRead, Operation, StepRejection, StepResult},
+    model::{Action, LeaseId, NameHmac},
 };
 use conclave_seal::Keyring;
 use std::sync::Arc;
@@ -15,7 +18,7 @@ use zeroize::Zeroizing;
 
 /// The lease that owns the entries.
 #[derive(Clone, Copy)]
-pub struct Within {
+pub struct EntryOwner {
     /// Its ID.
     pub lease: LeaseId,
     /// False for the root token of a development cluster, which is not a lease. Its entries have no parent.
@@ -32,15 +35,17 @@ impl Leases {
     pub const WITHIN_BYTES_MAX: usize = 16 << 20;
 
     /// Returns an entry after auditing the read.
-    pub async fn get_within<T: Kept>(
+    pub async fn get_within<T: LeaseContent>(
         &self,
         caller: &Caller,
-        within: Within,
+        within: EntryOwner,
         name: &str,
         deadline: Instant,
     ) -> Result<Option<Arc<T>>, OperationError> {
-        let call = self.call_within::<T>(caller, Action::Redeem, deadline).await?;
-        let Some(found) = self.find_within::<T>(&call, within, name).await? else {
+        let call = self
+            .begin_entry_call::<T>(caller, Action::Redeem, deadline)
+            .await?;
+        let Some(found) = self.find_entry::<T>(&call, within, name).await? else {
             return Ok(None);
         };
         let redeeming = Operation::Redeem {
@@ -48,14 +53,14 @@ impl Leases {
             disclose: true,
         };
         let answer = call.propose(redeeming).await?;
-        match outcome(answer.outcome)? {
-            Ok(Done::Lease(view)) => {
-                let opened = self.open::<T>(&call.keyring, &view, answer.time_ms, deadline);
+        match single_step_result(answer.outcome)? {
+            Ok(StepResult::Lease(view)) => {
+                let opened = self.decrypt::<T>(&call.keyring, &view, answer.time_ms, deadline);
                 Ok(Some(opened.await?.content))
             }
-            Ok(_) => Err(unexpected_answer()),
+            Ok(_) => Err(unexpected_response()),
             // It was deleted concurrently.
-            Err(Refusal::LeaseEnded { .. }) => {
+            Err(StepRejection::LeaseEnded { .. }) => {
                 call.read_barrier().await?;
                 Ok(None)
             }
@@ -64,15 +69,17 @@ impl Leases {
     }
 
     /// Creates or replaces an entry.
-    pub async fn put_within<T: Kept>(
+    pub async fn put_within<T: LeaseContent>(
         &self,
         caller: &Caller,
-        within: Within,
+        within: EntryOwner,
         name: &str,
         content: T,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let mut call = self.call_within::<T>(caller, Action::Grant, deadline).await?;
+        let mut call = self
+            .begin_entry_call::<T>(caller, Action::Grant, deadline)
+            .await?;
         let new = NewLease {
             parent: Some(within.lease).filter(|_| within.is_lease),
             lifetime_ms: None,
@@ -83,26 +90,28 @@ impl Leases {
         // The limits must include earlier writes through any node.
         self.cluster.read_barrier(deadline).await?;
         for _ in 0..MAX_ATTEMPTS {
-            self.check_room::<T>(&call.keyring, within, name)?;
-            let operation = match self.seen_within::<T>(&call.keyring, within, name)? {
+            self.check_entry_limits::<T>(&call.keyring, within, name)?;
+            let operation = match self.find_entry_local::<T>(&call.keyring, within, name)? {
                 Some(found) => {
                     call.action = Action::Refill;
-                    content::refilling(&call.keyring, &found, name, &new.content)
+                    content::replace_operation(&call.keyring, &found, name, &new.content)
                 }
                 None => {
                     call.action = Action::Grant;
-                    let store = store::<T>(&call.keyring, within);
-                    let names = Names {
+                    let store = entry_store::<T>(&call.keyring, within);
+                    let names = LeaseIdentifiers {
                         bearer: random_text("", ""),
                         handle: Zeroizing::new(name.to_owned()),
                     };
-                    self.granting_in(&call.keyring, store, &names, &new).1
+                    self.grant_operation_in(&call.keyring, store, &names, &new).1
                 }
             };
-            match outcome(call.propose(operation).await?.outcome)? {
+            match single_step_result(call.propose(operation).await?.outcome)? {
                 Ok(_) => return Ok(()),
                 // A concurrent request wrote or deleted the entry.
-                Err(Refusal::Changed | Refusal::AlreadyExists | Refusal::LeaseEnded { .. }) => {
+                Err(
+                    StepRejection::Changed | StepRejection::AlreadyExists | StepRejection::LeaseEnded { .. },
+                ) => {
                     self.cluster.read_barrier(deadline).await?;
                 }
                 Err(refusal) => return Err(refusal.into()),
@@ -112,37 +121,39 @@ impl Leases {
     }
 
     /// Deletes an entry, if it exists.
-    pub async fn delete_within<T: Kept>(
+    pub async fn delete_within<T: LeaseContent>(
         &self,
         caller: &Caller,
-        within: Within,
+        within: EntryOwner,
         name: &str,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let call = self.call_within::<T>(caller, Action::Revoke, deadline).await?;
-        let Some(found) = self.find_within::<T>(&call, within, name).await? else {
+        let call = self
+            .begin_entry_call::<T>(caller, Action::Revoke, deadline)
+            .await?;
+        let Some(found) = self.find_entry::<T>(&call, within, name).await? else {
             return Ok(());
         };
         let revoking = Operation::Revoke {
             lease: found.lease,
             release: false,
         };
-        match outcome(call.propose(revoking).await?.outcome)? {
-            Ok(_) | Err(Refusal::NotFound) => Ok(()),
+        match single_step_result(call.propose(revoking).await?.outcome)? {
+            Ok(_) | Err(StepRejection::NotFound) => Ok(()),
             Err(refusal) => Err(refusal.into()),
         }
     }
 
     /// Returns the sorted names of all entries, after auditing the listing.
-    pub async fn names_within<T: Kept>(
+    pub async fn names_within<T: LeaseContent>(
         &self,
         caller: &Caller,
-        within: Within,
+        within: EntryOwner,
         deadline: Instant,
     ) -> Result<Vec<String>, OperationError> {
-        let call = self.call_within::<T>(caller, Action::List, deadline).await?;
+        let call = self.begin_entry_call::<T>(caller, Action::List, deadline).await?;
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
-        let (view, store) = (self.cluster.view(), store::<T>(&call.keyring, within));
+        let (view, store) = (self.cluster.view(), entry_store::<T>(&call.keyring, within));
         let (mut names, mut after) = (Vec::new(), None);
         loop {
             let some = view.leases_of(store, after, Self::READ_PAGE_SIZE, now_ms)?;
@@ -154,24 +165,24 @@ impl Leases {
                 }
                 // Decrypting a large entry takes CPU time, so other tasks run between entries.
                 tokio::task::yield_now().await;
-                let lease = self.open::<T>(&call.keyring, seen, now_ms, deadline).await?;
+                let lease = self.decrypt::<T>(&call.keyring, seen, now_ms, deadline).await?;
                 names.push(lease.handle.to_string());
             }
         }
         // Audit last: this may spend the owner's last use, which deletes the entries.
-        call.record_look(Look::Other).await?;
+        call.audit_read(MetadataRead::Other).await?;
         names.sort_unstable();
         Ok(names)
     }
 
     /// Fails if the entries other than `name` have reached a limit.
-    fn check_room<T: Kept>(
+    fn check_entry_limits<T: LeaseContent>(
         &self,
         keyring: &Keyring,
-        within: Within,
+        within: EntryOwner,
         name: &str,
     ) -> Result<(), OperationError> {
-        let (view, store) = (self.cluster.view(), store::<T>(keyring, within));
+        let (view, store) = (self.cluster.view(), entry_store::<T>(keyring, within));
         let own = keyring.lease_handle(store, name);
         let (mut others, mut bytes, mut after) = (0, 0, None);
         loop {
@@ -192,17 +203,17 @@ impl Leases {
     }
 
     /// Looks up an entry. A miss also spends a use of the owner.
-    async fn find_within<T: Kept>(
+    async fn find_entry<T: LeaseContent>(
         &self,
         call: &Call<'_>,
-        within: Within,
+        within: EntryOwner,
         name: &str,
     ) -> Result<Option<LeaseView>, OperationError> {
-        if let Some(found) = self.seen_within::<T>(&call.keyring, within, name)? {
+        if let Some(found) = self.find_entry_local::<T>(&call.keyring, within, name)? {
             return Ok(Some(found));
         }
         self.cluster.read_barrier(call.deadline).await?;
-        let found = self.seen_within::<T>(&call.keyring, within, name)?;
+        let found = self.find_entry_local::<T>(&call.keyring, within, name)?;
         if found.is_none() {
             call.read_barrier().await?;
         }
@@ -210,18 +221,18 @@ impl Leases {
     }
 
     /// Looks up an entry in this node's applied state.
-    fn seen_within<T: Kept>(
+    fn find_entry_local<T: LeaseContent>(
         &self,
         keyring: &Keyring,
-        within: Within,
+        within: EntryOwner,
         name: &str,
     ) -> Result<Option<LeaseView>, OperationError> {
-        let store = store::<T>(keyring, within);
+        let store = entry_store::<T>(keyring, within);
         let handle = keyring.lease_handle(store, name);
         Ok(self.cluster.view().lease_by_handle(store, handle, 0)?)
     }
 
-    async fn call_within<'a, T: Kept>(
+    async fn begin_entry_call<'a, T: LeaseContent>(
         &'a self,
         caller: &'a Caller,
         action: Action,
@@ -235,6 +246,6 @@ impl Leases {
     }
 }
 
-fn store<T: Kept>(keyring: &Keyring, within: Within) -> Token {
+fn entry_store<T: LeaseContent>(keyring: &Keyring, within: EntryOwner) -> NameHmac {
     keyring.lease_store_within(T::KIND, within.lease.0)
 }

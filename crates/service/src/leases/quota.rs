@@ -4,11 +4,11 @@
 //! counts again. The quota is checked before a lease is granted: requests in flight can exceed it by one lease each.
 
 use super::{
-    Indexed, Leases, Subgroup,
-    path_index::{KeySpan, number, subgroup_in},
+    Leases, PathIndexed, Subgroup,
+    path_index::{KeySpan, key_to_number, subgroup_in},
 };
 use crate::operations::OperationError;
-use conclave_cluster::model::Token;
+use conclave_cluster::model::NameHmac;
 use conclave_types::{cache::BoundedCache, name::NamespacePath};
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -62,7 +62,7 @@ impl Default for Allowances {
 
 impl Allowances {
     /// Whether the subgroup is within its quota. `None`: it must be counted.
-    fn verdict(&self, subgroup: KeySpan) -> Option<bool> {
+    fn is_within_quota(&self, subgroup: KeySpan) -> Option<bool> {
         let allowance = self.0.get(&subgroup.first)?;
         let allowance = *allowance.lock().unwrap_or_else(PoisonError::into_inner);
         match allowance.remaining {
@@ -72,7 +72,7 @@ impl Allowances {
         }
     }
 
-    fn note_count(&self, subgroup: KeySpan, remaining: Quota) {
+    fn set_remaining(&self, subgroup: KeySpan, remaining: Quota) {
         let share = Quota {
             leases: remaining.leases.div_ceil(NODES),
             bytes: remaining.bytes.div_ceil(NODES),
@@ -91,7 +91,7 @@ impl Allowances {
 
 impl Leases {
     /// Whether a subgroup has less than its quota. Each lease granted there must be [charged](Self::charge_quota).
-    pub async fn is_within_quota<T: Indexed>(
+    pub async fn is_within_quota<T: PathIndexed>(
         &self,
         (namespace, subgroup): (&NamespacePath, &Subgroup),
         quota: Quota,
@@ -100,16 +100,16 @@ impl Leases {
         let keyring = self.sealer.keyring_by(deadline).await?;
         let store = keyring.lease_store(T::KIND, namespace);
         let keys = subgroup.keys(&keyring, store);
-        if let Some(is_within) = self.allowances.verdict(keys) {
+        if let Some(is_within) = self.allowances.is_within_quota(keys) {
             return Ok(is_within);
         }
         let remaining = self.remaining_quota(store, keys, quota, deadline).await?;
-        self.allowances.note_count(keys, remaining);
+        self.allowances.set_remaining(keys, remaining);
         Ok(!remaining.is_exhausted())
     }
 
     /// Deducts a new lease of about this size from this node's allowance for its subgroup.
-    pub fn charge_quota<T: Indexed>(&self, handle: &str, bytes: usize) {
+    pub fn charge_quota<T: PathIndexed>(&self, handle: &str, bytes: usize) {
         let allowance = subgroup_in::<T>(handle).and_then(|subgroup| self.allowances.0.get(&subgroup.first));
         let Some(allowance) = allowance else {
             return;
@@ -122,7 +122,7 @@ impl Leases {
 
     async fn remaining_quota(
         &self,
-        store: Token,
+        store: NameHmac,
         keys: KeySpan,
         mut quota: Quota,
         deadline: Instant,
@@ -132,12 +132,14 @@ impl Leases {
         let (mut after, mut page_size) = (keys.before(), 1);
         while !quota.is_exhausted() {
             let page = self.cluster.view().leases_of(store, after, page_size, now_ms)?;
-            let own = page.iter().filter(|lease| number(lease.handle) <= keys.last);
+            let own = page
+                .iter()
+                .filter(|lease| key_to_number(lease.handle) <= keys.last);
             for lease in own.filter(|lease| lease.is_living) {
                 quota.charge(lease.content.ciphertext.len());
             }
             after = page.last().map(|lease| lease.handle);
-            if after.is_none_or(|after| number(after) >= keys.last) {
+            if after.is_none_or(|after| key_to_number(after) >= keys.last) {
                 break;
             }
             page_size = (2 * page_size).min(Self::READ_PAGE_SIZE);

@@ -2,18 +2,19 @@
 //! in one command.
 
 use super::{
-    Allowed, Anchor, ApiKey, Granted, Kept, Lease, Leases, Names, NewLease, OauthClient, TailnetPrefix,
-    change::{MAX_ATTEMPTS, about, unexpected_answer},
+    Anchor, ApiKey, GrantedLease, KeyPermissions, Lease, LeaseContent, LeaseIdentifiers, Leases, NewLease,
+    OauthClient, TailnetPrefix,
+    change::{MAX_ATTEMPTS, audit_subject, unexpected_response},
     content,
     key_trace::{KeyTrace, KnownKey},
 };
 use crate::operations::{Call, Caller, OperationError};
 use conclave_audit::Subject;
 use conclave_cluster::{
-    command::{Done, Operation, Outcome, Refusal, Step},
+    command::{Operation, Outcome, Step, StepRejection, StepResult},
     model::{Action, LeaseId},
 };
-use conclave_proto::tailnet_rights::TailnetRights;
+use conclave_proto::tailnet_permissions::TailnetPermissions;
 use conclave_types::name::NamespacePath;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -25,10 +26,10 @@ pub struct AccessToken {
     /// The client ID.
     pub client: String,
     /// The token's permissions: at most those of its client.
-    pub rights: TailnetRights,
+    pub rights: TailnetPermissions,
 }
 
-impl Kept for AccessToken {
+impl LeaseContent for AccessToken {
     const KIND: &'static str = "access token";
     const IS_REMEMBERED: bool = true;
 }
@@ -39,7 +40,7 @@ impl AccessToken {
 }
 
 /// One step of a command: its audited action, its audit text and its operation.
-type PlannedStep = (Action, String, Operation);
+type AuditedOperation = (Action, String, Operation);
 
 impl Leases {
     /// Creates a key that expires after `lifetime`. A single-use auth key ends earlier, when it is used.
@@ -49,16 +50,19 @@ impl Leases {
         key: ApiKey,
         lifetime: Duration,
         deadline: Instant,
-    ) -> Result<Granted<ApiKey>, OperationError> {
-        self.check_room_for_key(deadline).await?;
+    ) -> Result<GrantedLease<ApiKey>, OperationError> {
+        self.check_key_capacity(deadline).await?;
         let prefix = key.allows.tailnet_prefix().unwrap_or(TailnetPrefix::Api);
-        let names = ApiKey::tailnet_names(prefix);
+        let names = ApiKey::tailnet_identifiers(prefix);
         let uses = match &key.allows {
-            Allowed::Machines(enrols) if !enrols.reusable => Some(1),
+            KeyPermissions::Machines(enrols) if !enrols.reusable => Some(1),
             _ => None,
         };
         let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
-        let (trace, its_names) = (KeyTrace::beside(&key, lifetime_ms), KeyTrace::names(&names));
+        let (trace, its_names) = (
+            KeyTrace::for_key(&key, lifetime_ms),
+            KeyTrace::identifiers(&names),
+        );
         let new = NewLease {
             parent: None,
             lifetime_ms: Some(lifetime_ms),
@@ -68,19 +72,21 @@ impl Leases {
         };
         let root = NamespacePath::root();
         // Each step has its own audit subject.
-        let call = self.call(caller, Action::Grant, ApiKey::KIND, deadline).await?;
+        let call = self
+            .begin_call(caller, Action::Grant, ApiKey::KIND, deadline)
+            .await?;
         let plan = || {
             let (_, granting) = self.granting(&call.keyring, &root, &names, &new);
             let (_, tracing) = self.granting(&call.keyring, &root, &its_names, &trace);
             Ok(vec![
-                (Action::Grant, about::<ApiKey>(&names.handle), granting),
-                (Action::Grant, about::<KeyTrace>(&names.handle), tracing),
+                (Action::Grant, audit_subject::<ApiKey>(&names.handle), granting),
+                (Action::Grant, audit_subject::<KeyTrace>(&names.handle), tracing),
             ])
         };
         let (answers, time_ms) = self.apply_plan(&call, plan).await?;
         let id = LeaseId(call.keyring.lease_id(names.bearer.as_bytes()));
-        let ends_ms = ends(answers.first())?;
-        Ok(Granted::new(id, names, new, (time_ms, ends_ms)))
+        let ends_ms = granted_expiry_ms(answers.first())?;
+        Ok(GrantedLease::new(id, names, new, (time_ms, ends_ms)))
     }
 
     /// Creates an OAuth client, which is valid until it is deleted.
@@ -88,33 +94,38 @@ impl Leases {
         &self,
         caller: &Caller,
         (owner, description): (Option<String>, String),
-        rights: TailnetRights,
+        rights: TailnetPermissions,
         deadline: Instant,
-    ) -> Result<Granted<ApiKey>, OperationError> {
-        self.check_room_for_key(deadline).await?;
-        let (names, its_tokens) = (ApiKey::tailnet_names(TailnetPrefix::Client), Names::random(""));
+    ) -> Result<GrantedLease<ApiKey>, OperationError> {
+        self.check_key_capacity(deadline).await?;
+        let (names, its_tokens) = (
+            ApiKey::tailnet_identifiers(TailnetPrefix::Client),
+            LeaseIdentifiers::random(""),
+        );
         // Each step has its own audit subject.
-        let call = self.call(caller, Action::Grant, ApiKey::KIND, deadline).await?;
-        let id_of = |names: &Names| LeaseId(call.keyring.lease_id(names.bearer.as_bytes()));
+        let call = self
+            .begin_call(caller, Action::Grant, ApiKey::KIND, deadline)
+            .await?;
+        let id_of = |names: &LeaseIdentifiers| LeaseId(call.keyring.lease_id(names.bearer.as_bytes()));
         let tokens = id_of(&its_tokens);
         let new = without_expiry(
             None,
             ApiKey {
                 owner,
                 description,
-                allows: Allowed::Client(OauthClient { rights, tokens }),
+                allows: KeyPermissions::Client(OauthClient { rights, tokens }),
             },
         );
         let (id, root) = (id_of(&names), NamespacePath::root());
         let plan = || {
             let (_, granting) = self.granting(&call.keyring, &root, &names, &new);
             Ok(vec![
-                (Action::Grant, about::<ApiKey>(&names.handle), granting),
-                self.anchoring_tokens(&call, id, &names.handle, &its_tokens),
+                (Action::Grant, audit_subject::<ApiKey>(&names.handle), granting),
+                self.token_anchor_step(&call, id, &names.handle, &its_tokens),
             ])
         };
         let (_, time_ms) = self.apply_plan(&call, plan).await?;
-        Ok(Granted::new(id, names, new, (time_ms, None)))
+        Ok(GrantedLease::new(id, names, new, (time_ms, None)))
     }
 
     /// Updates an OAuth client's description and permissions, and revokes its tokens.
@@ -125,20 +136,22 @@ impl Leases {
         &self,
         caller: &Caller,
         client: &Lease<ApiKey>,
-        (description, rights): (String, TailnetRights),
+        (description, rights): (String, TailnetPermissions),
         deadline: Instant,
     ) -> Result<Lease<ApiKey>, OperationError> {
-        let Allowed::Client(former) = &client.content.allows else {
+        let KeyPermissions::Client(former) = &client.content.allows else {
             return Err(OperationError::NotFound);
         };
-        let (handle, its_tokens) = (&*client.handle, Names::random(""));
+        let (handle, its_tokens) = (&*client.handle, LeaseIdentifiers::random(""));
         // Each step has its own audit subject.
-        let call = self.call(caller, Action::Refill, ApiKey::KIND, deadline).await?;
+        let call = self
+            .begin_call(caller, Action::Refill, ApiKey::KIND, deadline)
+            .await?;
         let tokens = LeaseId(call.keyring.lease_id(its_tokens.bearer.as_bytes()));
         let key = ApiKey {
             owner: client.content.owner.clone(),
             description,
-            allows: Allowed::Client(OauthClient { rights, tokens }),
+            allows: KeyPermissions::Client(OauthClient { rights, tokens }),
         };
         let plan = || {
             let view = self.cluster.view();
@@ -146,15 +159,15 @@ impl Leases {
             let seen = seen
                 .filter(|seen| seen.is_living)
                 .ok_or(OperationError::NotFound)?;
-            let refilling = content::refilling(&call.keyring, &seen, handle, &key);
+            let refilling = content::replace_operation(&call.keyring, &seen, handle, &key);
             let ending = Operation::Revoke {
                 lease: former.tokens,
                 release: false,
             };
             Ok(vec![
-                (Action::Refill, about::<ApiKey>(handle), refilling),
-                (Action::Revoke, its_tokens_of(handle), ending),
-                self.anchoring_tokens(&call, client.id, handle, &its_tokens),
+                (Action::Refill, audit_subject::<ApiKey>(handle), refilling),
+                (Action::Revoke, client_tokens_subject(handle), ending),
+                self.token_anchor_step(&call, client.id, handle, &its_tokens),
             ])
         };
         self.apply_plan(&call, plan).await?;
@@ -172,15 +185,15 @@ impl Leases {
         &self,
         caller: &Caller,
         (client, tokens): (&str, LeaseId),
-        rights: TailnetRights,
+        rights: TailnetPermissions,
         deadline: Instant,
-    ) -> Result<Granted<AccessToken>, OperationError> {
+    ) -> Result<GrantedLease<AccessToken>, OperationError> {
         self.shares_of_tokens
             .take(client, self.keys_max, AccessToken::LIFETIME)?;
         let made = self.grant_access_token(caller, (client, tokens), rights, deadline);
         let made = made.await;
         if made.is_err() {
-            self.shares_of_tokens.give_back(client);
+            self.shares_of_tokens.refund(client);
         }
         made
     }
@@ -189,13 +202,13 @@ impl Leases {
         &self,
         caller: &Caller,
         (client, tokens): (&str, LeaseId),
-        rights: TailnetRights,
+        rights: TailnetPermissions,
         deadline: Instant,
-    ) -> Result<Granted<AccessToken>, OperationError> {
+    ) -> Result<GrantedLease<AccessToken>, OperationError> {
         let most = (self.keys_max, "valid access tokens");
-        self.check_room_for::<AccessToken>(&self.room_for_tokens, most, deadline)
+        self.check_capacity::<AccessToken>(&self.room_for_tokens, most, deadline)
             .await?;
-        let names = ApiKey::tailnet_names(TailnetPrefix::Api);
+        let names = ApiKey::tailnet_identifiers(TailnetPrefix::Api);
         let lifetime_ms = AccessToken::LIFETIME.as_secs() * 1_000;
         let new = NewLease {
             parent: Some(tokens),
@@ -221,7 +234,9 @@ impl Leases {
         deadline: Instant,
     ) -> Result<(), OperationError> {
         // Each step has its own audit subject.
-        let call = self.call(caller, Action::Revoke, ApiKey::KIND, deadline).await?;
+        let call = self
+            .begin_call(caller, Action::Revoke, ApiKey::KIND, deadline)
+            .await?;
         let plan = || {
             let view = self.cluster.view();
             let lease = match &key.living {
@@ -233,26 +248,35 @@ impl Leases {
             let revoking = lease.map(|lease| {
                 let release = false;
                 let revoking = Operation::Revoke { lease, release };
-                (Action::Revoke, about::<ApiKey>(&key.id), revoking)
+                (Action::Revoke, audit_subject::<ApiKey>(&key.id), revoking)
             });
-            let traced = self.tracing(&call.keyring, key)?.into_iter().map(|operation| {
-                let action = match operation {
-                    Operation::Refill { .. } => Action::Refill,
-                    Operation::Renew { .. } => Action::Renew,
-                    _ => Action::Grant,
-                };
-                (action, about::<KeyTrace>(&key.id), operation)
-            });
+            let traced = self
+                .mark_deleted_operations(&call.keyring, key)?
+                .into_iter()
+                .map(|operation| {
+                    let action = match operation {
+                        Operation::Refill { .. } => Action::Refill,
+                        Operation::Renew { .. } => Action::Renew,
+                        _ => Action::Grant,
+                    };
+                    (action, audit_subject::<KeyTrace>(&key.id), operation)
+                });
             Ok(revoking.into_iter().chain(traced).collect())
         };
         self.apply_plan(&call, plan).await.map(drop)
     }
 
     /// Builds the step that grants the parent lease of a client's future tokens.
-    fn anchoring_tokens(&self, call: &Call<'_>, client: LeaseId, handle: &str, names: &Names) -> PlannedStep {
+    fn token_anchor_step(
+        &self,
+        call: &Call<'_>,
+        client: LeaseId,
+        handle: &str,
+        names: &LeaseIdentifiers,
+    ) -> AuditedOperation {
         let anchor = without_expiry(Some(client), Anchor {});
         let (_, granting) = self.granting(&call.keyring, &NamespacePath::root(), names, &anchor);
-        (Action::Grant, its_tokens_of(handle), granting)
+        (Action::Grant, client_tokens_subject(handle), granting)
     }
 
     /// Applies the planned steps atomically, and plans again after a conflict. Also returns the state time in
@@ -260,8 +284,8 @@ impl Leases {
     async fn apply_plan(
         &self,
         call: &Call<'_>,
-        plan: impl Fn() -> Result<Vec<PlannedStep>, OperationError>,
-    ) -> Result<(Vec<Done>, u64), OperationError> {
+        plan: impl Fn() -> Result<Vec<AuditedOperation>, OperationError>,
+    ) -> Result<(Vec<StepResult>, u64), OperationError> {
         for _ in 0..MAX_ATTEMPTS {
             let planned = plan()?;
             let steps = planned.into_iter().map(|(action, what, operation)| -> Step {
@@ -272,7 +296,10 @@ impl Leases {
                 Outcome::Done(answers) => return Ok((answers, answer.time_ms)),
                 Outcome::Refused {
                     refusal:
-                        Refusal::Changed | Refusal::AlreadyExists | Refusal::NotFound | Refusal::LeaseEnded { .. },
+                        StepRejection::Changed
+                        | StepRejection::AlreadyExists
+                        | StepRejection::NotFound
+                        | StepRejection::LeaseEnded { .. },
                     ..
                 } => {
                     self.cluster.read_barrier(call.deadline).await?;
@@ -285,7 +312,7 @@ impl Leases {
 }
 
 /// How audit entries name the tokens of a client.
-fn its_tokens_of(client: &str) -> String {
+fn client_tokens_subject(client: &str) -> String {
     format!("{}s of API key {client}", AccessToken::KIND)
 }
 
@@ -299,9 +326,9 @@ fn without_expiry<T>(parent: Option<LeaseId>, content: T) -> NewLease<T> {
     }
 }
 
-fn ends(answer: Option<&Done>) -> Result<Option<u64>, OperationError> {
+fn granted_expiry_ms(answer: Option<&StepResult>) -> Result<Option<u64>, OperationError> {
     match answer {
-        Some(Done::Until { ends_ms }) => Ok(*ends_ms),
-        _ => Err(unexpected_answer()),
+        Some(StepResult::Until { ends_ms }) => Ok(*ends_ms),
+        _ => Err(unexpected_response()),
     }
 }

@@ -1,6 +1,6 @@
 //! The stored form of Vault tokens.
 
-use super::{Indexed, Kept, Lease};
+use super::{Lease, LeaseContent, PathIndexed};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, net::IpAddr};
@@ -37,7 +37,7 @@ pub struct Token {
     pub bound_to: Vec<IpNet>,
     /// The user or role that issued it, which is checked again at renewal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub role: Option<Role>,
+    pub role: Option<IssuingRole>,
     /// The ID of its entity. The policies of the entity and its groups apply in addition to the token's own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entity: Option<String>,
@@ -53,7 +53,7 @@ pub struct Token {
 
 /// The user or role that issued a token.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Role {
+pub struct IssuingRole {
     /// The auth method, such as `userpass` or `token`.
     pub method: String,
     /// The accessor of its mount.
@@ -62,13 +62,13 @@ pub struct Role {
     pub name: String,
 }
 
-impl Kept for Token {
+impl LeaseContent for Token {
     const KIND: &'static str = "token";
     const IS_REMEMBERED: bool = true;
     const IS_INDEXED: bool = true;
 }
 
-impl Indexed for Token {
+impl PathIndexed for Token {
     const IS_SPLIT_BY_SEGMENT: bool = true;
 
     fn path(&self) -> &str {

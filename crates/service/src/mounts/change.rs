@@ -1,17 +1,17 @@
 //! Enables, tunes, moves and disables mounts. Each change is one command.
 
 use super::{
-    Engine, Mount, Mounted, Mounts, Moved, Namespace,
+    Engine, LocatedMount, Mount, MountMove, Mounts, Namespace,
     drafts::{invalid, mount_table},
     removed::{RemovalRecord, RemovedItem},
-    table::{DefaultMountMarker, MountTable, SECRET},
+    table::{DEFAULT_MOUNT_PATH, DefaultMountMarker, MountTable},
     uuid,
 };
 use crate::{
-    leases::{Anchor, Names, NewLease},
+    leases::{Anchor, LeaseIdentifiers, NewLease},
     operations::{Caller, OperationError},
 };
-use conclave_catalog::registry::{Draft, Planned, Record};
+use conclave_catalog::registry::{Draft, DraftStep, Record};
 use conclave_cluster::{
     command::Operation,
     model::{Action, LeaseId},
@@ -22,8 +22,8 @@ use tokio::time::Instant;
 /// Reserved paths. No secrets engine can be mounted below them, and their built-in mounts cannot be removed.
 const RESERVED_PATHS: [&str; 5] = ["audit/", "auth/", "cubbyhole/", "identity/", "sys/"];
 /// The prefix of auth method mounts.
-pub(super) const LOGINS: &str = "auth/";
-const TOKENS: &str = "auth/token/";
+pub(super) const AUTH_PREFIX: &str = "auth/";
+const TOKEN_MOUNT_PATH: &str = "auth/token/";
 /// The maximum length of a mount path.
 const PATH_BYTES_MAX: usize = 512;
 /// The maximum size of a mount record. Every node holds it in memory.
@@ -40,7 +40,7 @@ impl Mounts {
         deadline: Instant,
     ) -> Result<(), OperationError> {
         check_path(path)?;
-        check_place(path, mount.engine, "mount")?;
+        check_path_for_engine(path, mount.engine, "mount")?;
         mount.check_supported()?;
         check_size(mount)?;
         let change = |draft: &mut Draft<'_>| {
@@ -62,7 +62,7 @@ impl Mounts {
         caller: &Caller,
         namespace: &Namespace,
         path: &str,
-        change: impl Fn(&Mounted) -> Result<Mount, OperationError> + Send + Sync,
+        change: impl Fn(&LocatedMount) -> Result<Mount, OperationError> + Send + Sync,
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let change = |draft: &mut Draft<'_>| {
@@ -91,10 +91,10 @@ impl Mounts {
         path: &str,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        if path == TOKENS {
+        if path == TOKEN_MOUNT_PATH {
             return Err(invalid("token credential backend cannot be disabled"));
         }
-        if !path.starts_with(LOGINS) && is_reserved(path) {
+        if !path.starts_with(AUTH_PREFIX) && is_reserved(path) {
             return Err(invalid(format!("cannot unmount {path:?}")));
         }
         let removed_ms = self.cluster.read_barrier(deadline).await?.now_ms();
@@ -117,7 +117,7 @@ impl Mounts {
                 },
                 is_doomed: false,
             }
-            .keep(draft)
+            .store(draft)
         };
         let what = format!("mount {path}");
         self.operations
@@ -141,16 +141,16 @@ impl Mounts {
             let found = table.mount(from).ok_or_else(no_mount)?;
             found.mount.check_supported()?;
             let engine = found.mount.engine;
-            if engine.is_login() && !to.starts_with(LOGINS) {
+            if engine.is_login() && !to.starts_with(AUTH_PREFIX) {
                 let reason = format!("cannot remount auth mount to non-auth mount {to:?}");
                 return Err(invalid(reason));
             }
-            if from == TOKENS || !engine.is_login() && is_reserved(from) {
+            if from == TOKEN_MOUNT_PATH || !engine.is_login() && is_reserved(from) {
                 return Err(invalid(format!("cannot remount {from:?}")));
             }
-            check_place(to, engine, "remount to destination")?;
+            check_path_for_engine(to, engine, "remount to destination")?;
             table.check_free(to)?;
-            let moved = Moved {
+            let moved = MountMove {
                 id: uuid::random(),
                 from: from.to_owned(),
             };
@@ -199,9 +199,9 @@ impl Mounts {
             uses: None,
             content: Anchor {},
         };
-        let (keyring, names) = (self.sealer.keyring()?, Names::random(""));
+        let (keyring, names) = (self.sealer.keyring()?, LeaseIdentifiers::random(""));
         let (anchor, operation) = self.leases.granting(&keyring, &namespace.home, &names, &new);
-        draft.also(Planned {
+        draft.add_step(DraftStep {
             action: Action::Grant,
             what: "what its tokens hang on".to_owned(),
             operation,
@@ -222,7 +222,7 @@ impl Mounts {
             .lease(lease, view.time_ms())?
             .is_some_and(|lease| lease.is_living);
         if is_living {
-            draft.also(Planned {
+            draft.add_step(DraftStep {
                 action: Action::Revoke,
                 what: "all that was made or logged in there".to_owned(),
                 operation: Operation::Revoke {
@@ -237,11 +237,11 @@ impl Mounts {
 }
 
 /// Removes a mount from its path.
-fn unmount(draft: &mut Draft<'_>, mounted: &Mounted) -> Result<(), OperationError> {
+fn unmount(draft: &mut Draft<'_>, mounted: &LocatedMount) -> Result<(), OperationError> {
     mounted.mount.check_supported()?;
     let home = &mounted.namespace.home;
-    if mounted.mount.is_setec() && mounted.path == SECRET {
-        draft.put(home, SECRET, &DefaultMountMarker)?;
+    if mounted.mount.is_setec() && mounted.path == DEFAULT_MOUNT_PATH {
+        draft.put(home, DEFAULT_MOUNT_PATH, &DefaultMountMarker)?;
     }
     Ok(draft.delete::<Mount>(home, &mounted.path)?)
 }
@@ -253,8 +253,8 @@ pub(super) fn put(
     mount: &Mount,
 ) -> Result<(), OperationError> {
     mount.check_supported()?;
-    if mount.is_setec() && path == SECRET {
-        draft.delete::<DefaultMountMarker>(&namespace.home, SECRET)?;
+    if mount.is_setec() && path == DEFAULT_MOUNT_PATH {
+        draft.delete::<DefaultMountMarker>(&namespace.home, DEFAULT_MOUNT_PATH)?;
     }
     Ok(draft.put(&namespace.home, path, mount)?)
 }
@@ -280,9 +280,9 @@ fn is_reserved(path: &str) -> bool {
 }
 
 /// Checks that auth methods, and only they, are mounted below `auth/`, and that the path is not reserved.
-fn check_place(path: &str, engine: Engine, to_do: &str) -> Result<(), OperationError> {
+fn check_path_for_engine(path: &str, engine: Engine, to_do: &str) -> Result<(), OperationError> {
     let may_be_there = if engine.is_login() {
-        path.starts_with(LOGINS) && path.len() > LOGINS.len()
+        path.starts_with(AUTH_PREFIX) && path.len() > AUTH_PREFIX.len()
     } else {
         !is_reserved(path)
     };

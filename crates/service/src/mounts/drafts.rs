@@ -11,7 +11,7 @@ pub(super) fn mount_table(
     namespace: &Namespace,
 ) -> Result<Arc<MountTable>, OperationError> {
     let records = draft.records(&namespace.home)?;
-    Ok(MountTable::of(&records, namespace)?)
+    Ok(MountTable::from_records(&records, namespace)?)
 }
 
 pub(super) fn invalid(reason: impl Into<String>) -> OperationError {

@@ -1,19 +1,19 @@
 //! Resolves a request path to a namespace and a mount, and lists both.
 
 use super::{
-    Engine, Mount, Mounted, Mounts, Namespace,
+    Engine, LocatedMount, Mount, Mounts, Namespace,
     namespace::NamespaceRecord,
-    table::{DefaultMountMarker, MountTable, SECRET},
+    table::{DEFAULT_MOUNT_PATH, DefaultMountMarker, MountTable},
 };
 use crate::operations::OperationError;
 use conclave_cluster::command::Precondition;
-use conclave_identity::By;
+use conclave_identity::PreconditionGranularity;
 use std::sync::Arc;
 use tokio::time::Instant;
 
 /// A resolved path.
 #[derive(Clone)]
-pub struct Found<'a> {
+pub struct PathResolution<'a> {
     /// The namespace of the path.
     pub namespace: Namespace,
     /// The ancestors of that namespace, root first.
@@ -21,14 +21,14 @@ pub struct Found<'a> {
     /// The path relative to the namespace, as policies see it.
     pub path: &'a str,
     /// The mount at or above the path.
-    pub mounted: Option<Arc<Mounted>>,
+    pub mounted: Option<Arc<LocatedMount>>,
     /// Preconditions that fail the command if the namespace or the mount changed.
     pub by: Vec<Precondition>,
 }
 
-impl Found<'_> {
+impl PathResolution<'_> {
     /// The KV mount whose mount path is exactly the path that was looked up.
-    pub fn kv_mount(&self) -> Option<&Mounted> {
+    pub fn kv_mount(&self) -> Option<&LocatedMount> {
         let mounted = self.mounted.as_deref()?;
         let is_kv = matches!(mounted.mount.engine, Engine::KvV1 | Engine::KvV2);
         (is_kv && mounted.path == self.path).then_some(mounted)
@@ -46,40 +46,43 @@ impl Mounts {
         within: &str,
         path: &'a str,
         deadline: Instant,
-    ) -> Result<Option<Found<'a>>, OperationError> {
+    ) -> Result<Option<PathResolution<'a>>, OperationError> {
         self.sealer.keyring_by(deadline).await?;
-        let found = self.look(within, path, By::Namespaces, deadline).await?;
+        let found = self
+            .find_local(within, path, PreconditionGranularity::Namespaces, deadline)
+            .await?;
         if found.as_ref().is_some_and(|found| found.mounted.is_some()) {
             return Ok(found);
         }
         let waiting = self.unknown.try_acquire();
         let _waiting = waiting.map_err(|_| OperationError::Overloaded)?;
         self.cluster.read_barrier(deadline).await?;
-        self.look(within, path, By::Namespaces, deadline).await
+        self.find_local(within, path, PreconditionGranularity::Namespaces, deadline)
+            .await
     }
 
     /// Like [`Self::find`], but only from this node's applied state.
-    pub async fn look<'a>(
+    pub async fn find_local<'a>(
         &self,
         within: &str,
         path: &'a str,
-        by: By,
+        by: PreconditionGranularity,
         deadline: Instant,
-    ) -> Result<Option<Found<'a>>, OperationError> {
+    ) -> Result<Option<PathResolution<'a>>, OperationError> {
         let (mut within, mut path) = (normalize_namespace(within), path);
         let (mut namespace, mut above, mut looked_at) = (Namespace::root(), Vec::new(), Vec::new());
         loop {
             let table = self.table(&namespace, deadline).await?;
-            if by == By::Namespaces {
+            if by == PreconditionGranularity::Namespaces {
                 looked_at.push(table.unchanged);
             }
             let said = if within.is_empty() { path } else { within };
             let (first, rest) = said.split_once('/').unwrap_or((said, ""));
             if let Some(below) = table.namespace(first) {
-                if by == By::Records {
+                if by == PreconditionGranularity::Records {
                     let registry = self.operations.registry();
                     let seen = registry
-                        .look::<NamespaceRecord>(&namespace.home, first, deadline)
+                        .lookup::<NamespaceRecord>(&namespace.home, first, deadline)
                         .await?;
                     // The namespace was deleted after the table was read.
                     if seen.record.is_none_or(|kept| kept.uuid != below.uuid) {
@@ -99,12 +102,12 @@ impl Mounts {
                 return Ok(None);
             }
             let mut mounted = table.mount_of(path).cloned();
-            if let (By::Records, Some(found)) = (by, &mounted) {
+            if let (PreconditionGranularity::Records, Some(found)) = (by, &mounted) {
                 let (still, unchanged) = self.reread_mount(found, deadline).await?;
                 mounted = still;
                 looked_at.extend(unchanged);
             }
-            return Ok(Some(Found {
+            return Ok(Some(PathResolution {
                 namespace,
                 above,
                 path,
@@ -118,21 +121,21 @@ impl Mounts {
     /// record.
     async fn reread_mount(
         &self,
-        found: &Arc<Mounted>,
+        found: &Arc<LocatedMount>,
         deadline: Instant,
-    ) -> Result<(Option<Arc<Mounted>>, Vec<Precondition>), OperationError> {
+    ) -> Result<(Option<Arc<LocatedMount>>, Vec<Precondition>), OperationError> {
         let (registry, home) = (self.operations.registry(), &found.namespace.home);
-        let seen = registry.look::<Mount>(home, &found.path, deadline).await?;
+        let seen = registry.lookup::<Mount>(home, &found.path, deadline).await?;
         let mut by = vec![seen.unchanged];
         let mounted = match seen.record {
-            Some(mount) => Some(Arc::new(Mounted {
+            Some(mount) => Some(Arc::new(LocatedMount {
                 mount,
-                ..Mounted::clone(found)
+                ..LocatedMount::clone(found)
             })),
-            None if found.is_from_the_start() => Some(found.clone()),
-            None if found.mount.is_setec() && found.path == SECRET => {
+            None if found.is_built_in() => Some(found.clone()),
+            None if found.mount.is_setec() && found.path == DEFAULT_MOUNT_PATH => {
                 let away = registry
-                    .look::<DefaultMountMarker>(home, SECRET, deadline)
+                    .lookup::<DefaultMountMarker>(home, DEFAULT_MOUNT_PATH, deadline)
                     .await?;
                 by.push(away.unchanged);
                 away.record.is_none().then(|| found.clone())
@@ -147,18 +150,18 @@ impl Mounts {
         &self,
         namespace: &Namespace,
         deadline: Instant,
-    ) -> Result<Vec<Arc<Mounted>>, OperationError> {
+    ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
         let table = self.table(namespace, deadline).await?;
         Ok(table.mounts().cloned().collect())
     }
 
     /// The first mount of a namespace that satisfies a predicate, in the state that this node has applied.
-    pub async fn first(
+    pub async fn first_matching(
         &self,
         namespace: &Namespace,
         is_wanted: impl Fn(&Mount) -> bool,
         deadline: Instant,
-    ) -> Result<Option<Arc<Mounted>>, OperationError> {
+    ) -> Result<Option<Arc<LocatedMount>>, OperationError> {
         let table = self.table(namespace, deadline).await?;
         let found = table.mounts().find(|mounted| is_wanted(&mounted.mount));
         Ok(found.cloned())
@@ -198,7 +201,19 @@ impl Mounts {
     ) -> Result<Arc<MountTable>, OperationError> {
         let registry = self.operations.registry();
         let records = registry.records(&namespace.home, deadline).await?;
-        Ok(MountTable::of(&records, namespace)?)
+        Ok(MountTable::from_records(&records, namespace)?)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `find_local`")]
+    pub async fn look<'a>(
+        &self,
+        within: &str,
+        path: &'a str,
+        by: PreconditionGranularity,
+        deadline: Instant,
+    ) -> Result<Option<PathResolution<'a>>, OperationError> {
+        self.find_local(within, path, by, deadline).await
     }
 }
 

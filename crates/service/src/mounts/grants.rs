@@ -1,8 +1,8 @@
 //! Resolves the mounts that grants name, against the state that this node has applied.
 
-use super::{Engine, Mounted, Mounts};
+use super::{Engine, LocatedMount, Mounts};
 use crate::operations::OperationError;
-use conclave_identity::By;
+use conclave_identity::PreconditionGranularity;
 use conclave_types::{
     grants::{Grants, MountPath, RuleScope, names_store, path_of_stored_namespace},
     name::{NamespacePath, StoreName, StorePath},
@@ -39,7 +39,12 @@ impl Mounts {
         mount: &MountPath,
         deadline: Instant,
     ) -> Result<Option<StorePath>, OperationError> {
-        let found = self.look(mount.namespace.as_str(), &mount.path, By::Namespaces, deadline);
+        let found = self.find_local(
+            mount.namespace.as_str(),
+            &mount.path,
+            PreconditionGranularity::Namespaces,
+            deadline,
+        );
         let mounted = found.await?.and_then(|found| found.mounted).filter(|mounted| {
             is_kv(mounted) && mounted.path == mount.path && mounted.namespace.path == mount.namespace
         });
@@ -60,7 +65,7 @@ impl Mounts {
         if rule.namespace == NamespacePath::root() && BUILT_IN_STORES.contains(&rule.store.as_str()) {
             return Ok(true);
         }
-        let is_named = |mounted: &Arc<Mounted>| {
+        let is_named = |mounted: &Arc<LocatedMount>| {
             let store = mounted.store();
             is_kv(mounted) && names_store(rule, &store.namespace, &store.store)
         };
@@ -69,7 +74,10 @@ impl Mounts {
             path_of_stored_namespace(&rule.namespace),
         ];
         for path in paths.into_iter().flatten() {
-            let Some(found) = self.look(path, "", By::Namespaces, deadline).await? else {
+            let Some(found) = self
+                .find_local(path, "", PreconditionGranularity::Namespaces, deadline)
+                .await?
+            else {
                 continue;
             };
             if self.all(&found.namespace, deadline).await?.iter().any(is_named) {
@@ -80,6 +88,6 @@ impl Mounts {
     }
 }
 
-fn is_kv(mounted: &Mounted) -> bool {
+fn is_kv(mounted: &LocatedMount) -> bool {
     matches!(mounted.mount.engine, Engine::KvV1 | Engine::KvV2)
 }

@@ -8,8 +8,8 @@ use super::{Mounts, Namespace};
 use crate::operations::OperationError;
 use conclave_catalog::registry::Record;
 use conclave_cluster::apply::CHECKED_RETENTION;
-use conclave_identity::By;
-use conclave_seal::KeepsOpened;
+use conclave_identity::PreconditionGranularity;
+use conclave_seal::PlaintextCache;
 use conclave_types::{name::NamespacePath, plaintext};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -74,7 +74,9 @@ impl Mounts {
         let Some(path) = self.path_by_id(id, deadline).await? else {
             return Ok(None);
         };
-        let found = self.look(path.as_str(), "", By::Namespaces, deadline).await?;
+        let found = self
+            .find_local(path.as_str(), "", PreconditionGranularity::Namespaces, deadline)
+            .await?;
         let namespace = found.map(|found| found.namespace);
         Ok(namespace.filter(|namespace| namespace.id() == id))
     }
@@ -104,11 +106,11 @@ impl Mounts {
         deadline: Instant,
     ) -> Result<Option<Arc<NamespaceId>>, OperationError> {
         let (registry, root) = (self.operations.registry(), NamespacePath::root());
-        Ok(registry.look::<NamespaceId>(&root, id, deadline).await?.record)
+        Ok(registry.lookup::<NamespaceId>(&root, id, deadline).await?.record)
     }
 
     async fn search_unindexed(&self, deadline: Instant) -> Result<Arc<PathsById>, OperationError> {
-        let is_final = self.cluster.rules_in_force() >= CHECKED_RETENTION;
+        let is_final = self.cluster.state_machine_version() >= CHECKED_RETENTION;
         let mut paths = PathsById::new();
         for namespace in self.namespaces(&Namespace::root(), deadline).await? {
             if self.id_record(namespace.id(), deadline).await?.is_none() {
@@ -125,7 +127,7 @@ impl Mounts {
     }
 }
 
-impl KeepsOpened for Mounts {
+impl PlaintextCache for Mounts {
     fn forget_opened(&self) {
         *self.unindexed.lock() = SearchResult::default();
     }

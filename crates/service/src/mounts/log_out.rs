@@ -1,7 +1,7 @@
 //! Revokes all tokens that an auth mount issued. They share one parent lease, so a single revocation is
 //! enough.
 
-use super::{Mount, Mounted, Mounts, change::put, drafts::mount_table};
+use super::{LocatedMount, Mount, Mounts, change::put, drafts::mount_table};
 use crate::operations::{Caller, OperationError};
 use conclave_catalog::registry::Draft;
 use tokio::time::Instant;
@@ -11,7 +11,7 @@ impl Mounts {
     pub async fn log_out(
         &self,
         caller: &Caller,
-        mounted: &Mounted,
+        mounted: &LocatedMount,
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let (namespace, path) = (&mounted.namespace, mounted.path.as_str());

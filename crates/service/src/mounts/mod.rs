@@ -40,11 +40,11 @@ mod table;
 mod unchanged;
 mod uuid;
 
-pub use find::Found;
-pub use mount::{CleanUp, Config, Engine, EngineType, Mount, Mounted, Moved};
+pub use find::PathResolution;
+pub use mount::{CleanUpHook, Engine, EngineType, LocatedMount, Mount, MountMove, MountSettings};
 pub use namespace::{Metadata, Namespace};
 pub use offline::stored_namespaces;
-pub use removed::{RESTORABLE, Restorable};
+pub use removed::{RECOVERY_PERIOD, RestorableMount};
 pub use role_certificates::RoleCertificates;
 pub use sweep::sweep;
 pub use unchanged::{KvMountPath, MountUnchanged, ResolvedPath};
@@ -63,7 +63,7 @@ use tokio::sync::Semaphore;
 
 /// A hook that removes other data of a destroyed auth mount. It gets the caller, the namespace's storage path
 /// and the mount's accessor.
-pub type Forget =
+pub type AuthCleanUpHook =
     dyn Fn(Caller, NamespacePath, String) -> BoxFuture<'static, Result<(), OperationError>> + Send + Sync;
 
 /// The namespace and mount operations of a node.
@@ -78,14 +78,14 @@ pub struct Mounts {
     strangers: Semaphore,
     unindexed: ids::UnindexedNamespaces,
     /// The hook set by [`Self::forget_also`].
-    others: OnceLock<Box<Forget>>,
+    others: OnceLock<Box<AuthCleanUpHook>>,
 }
 
 impl Mounts {
     /// The maximum number of waiting requests, which are still unauthenticated. Further ones are rejected.
-    const UNKNOWN_MAX: usize = 256;
+    const BARRIER_WAITERS_MAX: usize = 256;
     /// The maximum number of waiting handshakes. Each blocks a thread.
-    const STRANGERS_MAX: usize = 32;
+    const HANDSHAKE_WAITERS_MAX: usize = 32;
 
     /// Creates the mount operations.
     pub fn new(
@@ -99,15 +99,15 @@ impl Mounts {
             sealer,
             operations,
             leases,
-            unknown: Semaphore::new(Self::UNKNOWN_MAX),
-            strangers: Semaphore::new(Self::STRANGERS_MAX),
+            unknown: Semaphore::new(Self::BARRIER_WAITERS_MAX),
+            strangers: Semaphore::new(Self::HANDSHAKE_WAITERS_MAX),
             unindexed: ids::UnindexedNamespaces::default(),
             others: OnceLock::new(),
         }
     }
 
     /// Sets the hook that runs when an auth mount's data is destroyed. Only the first call has an effect.
-    pub fn forget_also(&self, others: Box<Forget>) {
+    pub fn forget_also(&self, others: Box<AuthCleanUpHook>) {
         let _ = self.others.set(others);
     }
 }

@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 
 /// A mount together with its location.
 #[derive(Clone)]
-pub struct Mounted {
+pub struct LocatedMount {
     /// Its namespace.
     pub namespace: Namespace,
     /// Its path in that namespace, which ends in a slash: `kv/`, `auth/approle/`.
@@ -52,7 +52,7 @@ pub struct Mount {
     pub description: String,
     /// Its tunable settings.
     #[serde(default)]
-    pub config: Config,
+    pub config: MountSettings,
     /// Engine-specific options.
     #[serde(default)]
     pub options: Option<BTreeMap<String, String>>,
@@ -61,7 +61,7 @@ pub struct Mount {
     pub kept: BTreeMap<String, bool>,
     /// Its last move, if any.
     #[serde(default)]
-    pub moved: Option<Moved>,
+    pub moved: Option<MountMove>,
     /// The whole stored record, if its engine is [unsupported](Engine::Unsupported). It is serialized in place of the
     /// other fields, so that nothing of it is lost.
     #[serde(skip)]
@@ -81,7 +81,7 @@ impl<'de> Deserialize<'de> for Mount {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         /// The fields whose meaning does not depend on the engine.
         #[derive(Deserialize)]
-        struct Common {
+        struct CommonMountFields {
             uuid: String,
             accessor: String,
             engine: Value,
@@ -89,7 +89,7 @@ impl<'de> Deserialize<'de> for Mount {
             description: String,
         }
         let record = Value::deserialize(deserializer)?;
-        let common = Common::deserialize(&record).map_err(D::Error::custom)?;
+        let common = CommonMountFields::deserialize(&record).map_err(D::Error::custom)?;
         if stored_engine::deserialize(&common.engine).is_ok() {
             return Self::deserialize(&record).map_err(D::Error::custom);
         }
@@ -105,7 +105,7 @@ impl<'de> Deserialize<'de> for Mount {
 
 /// The last move of a mount.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Moved {
+pub struct MountMove {
     /// The migration ID, by which callers query the move.
     pub id: String,
     /// The previous path.
@@ -162,11 +162,11 @@ pub struct EngineType {
     pub min_rules_version: u32,
     /// Runs before the secrets of a removed mount, and the records in the folder named by its accessor, are destroyed.
     /// It removes whatever else the mount stored. It is retried after a failure, so it must be idempotent.
-    pub clean_up: Option<CleanUp>,
+    pub clean_up: Option<CleanUpHook>,
 }
 
 /// Cleans up after a removed mount, given where its namespace is stored.
-pub type CleanUp = for<'a> fn(
+pub type CleanUpHook = for<'a> fn(
     &'a Operations,
     &'a Caller,
     &'a NamespacePath,
@@ -219,7 +219,7 @@ impl EngineType {
         }
     }
 
-    fn named(name: &str) -> Option<&'static Self> {
+    fn from_name(name: &str) -> Option<&'static Self> {
         let registered = REGISTERED.read().unwrap_or_else(PoisonError::into_inner);
         registered
             .iter()
@@ -250,7 +250,7 @@ mod stored_engine {
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Engine, D::Error> {
         let name = String::deserialize(deserializer)?;
-        match EngineType::named(&name) {
+        match EngineType::from_name(&name) {
             Some(engine_type) => Ok(Engine::Registered(engine_type)),
             None => Engine::deserialize(IntoDeserializer::<'de, D::Error>::into_deserializer(name)),
         }
@@ -260,7 +260,7 @@ mod stored_engine {
 /// A mount's tunable settings. Unset values fall back to the cluster's defaults.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Config {
+pub struct MountSettings {
     /// The default TTL of its tokens in seconds. 0: not set.
     pub default_lease_ttl: u64,
     /// The maximum TTL of its tokens in seconds. 0: not set.
@@ -281,7 +281,7 @@ pub struct Config {
     pub kept: BTreeMap<String, Value>,
 }
 
-impl Config {
+impl MountSettings {
     /// Whether the mount asks for batch tokens, which are not supported.
     pub fn wants_batch_tokens(&self) -> bool {
         matches!(self.token_type.as_str(), "batch" | "default-batch")
@@ -351,12 +351,12 @@ impl Engine {
 
 impl Mount {
     /// The accessor of the default mount.
-    const SETEC: &'static str = "kv_secret";
+    const DEFAULT_ACCESSOR: &'static str = "kv_secret";
 
     /// The default mount, which setec's API uses. It starts at `secret/` in the root namespace.
-    pub(super) fn setec() -> Self {
+    pub(super) fn default_mount() -> Self {
         Self {
-            accessor: Self::SETEC.to_owned(),
+            accessor: Self::DEFAULT_ACCESSOR.to_owned(),
             description: "secrets, which setec's API and `conclave get` read too".to_owned(),
             options: Some([("version".to_owned(), "2".to_owned())].into()),
             ..Self::new_built_in(Engine::KvV2, &Namespace::root())
@@ -373,7 +373,7 @@ impl Mount {
             anchor: None,
             logins: None,
             description: engine.built_in_description().to_owned(),
-            config: Config::default(),
+            config: MountSettings::default(),
             options: None,
             kept: BTreeMap::new(),
             moved: None,
@@ -391,7 +391,7 @@ impl Mount {
             anchor: None,
             logins: None,
             description: String::new(),
-            config: Config::default(),
+            config: MountSettings::default(),
             options: None,
             kept: BTreeMap::new(),
             moved: None,
@@ -430,7 +430,7 @@ impl Mount {
 
     /// Whether it is the default mount.
     pub fn is_setec(&self) -> bool {
-        self.accessor == Self::SETEC
+        self.accessor == Self::DEFAULT_ACCESSOR
     }
 }
 
@@ -453,15 +453,21 @@ impl Record for Mount {
     }
 }
 
-impl Mounted {
+impl LocatedMount {
     /// Whether it is one of the built-in mounts that every namespace has permanently.
-    pub fn is_from_the_start(&self) -> bool {
+    pub fn is_built_in(&self) -> bool {
         table::BUILT_IN_MOUNTS.iter().any(|(path, _)| *path == self.path)
     }
 
     /// The store of its secrets.
     pub fn store(&self) -> StorePath {
         self.mount.store_in(&self.namespace.home)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `is_built_in`")]
+    pub fn is_from_the_start(&self) -> bool {
+        self.is_built_in()
     }
 }
 

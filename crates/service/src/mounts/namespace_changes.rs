@@ -14,7 +14,7 @@ use conclave_types::name::{NamespacePath, is_format_character};
 use tokio::time::Instant;
 
 /// Names that have a special meaning in paths or exist in every namespace.
-const RESERVED: [&str; 9] = [
+const RESERVED_NAMES: [&str; 9] = [
     "",
     ".",
     "..",
@@ -67,7 +67,7 @@ impl Mounts {
                 child.map_err(|error| invalid(error.to_string()))
             };
             if present.is_none() {
-                table.check_room_for(parent, name)?;
+                table.check_namespace_allowed(parent, name)?;
                 let (new, root) = (child(&kept)?, NamespacePath::root());
                 if draft.get::<NamespaceId>(&root, new.id())?.is_some() {
                     return Err(OperationError::Changing);
@@ -128,7 +128,7 @@ impl Mounts {
                 },
                 is_doomed: false,
             };
-            removed.keep(draft)?;
+            removed.store(draft)?;
             Ok(true)
         };
         let what = format!("namespace {name}");
@@ -147,7 +147,7 @@ fn check_name(name: &str) -> Result<(), OperationError> {
     if name.contains('/') {
         return Err(invalid("namespace name cannot contain /"));
     }
-    if RESERVED.contains(&name) {
+    if RESERVED_NAMES.contains(&name) {
         return refuse("is a reserved path and cannot be used as a namespace name");
     }
     if name.len() > NAME_BYTES_MAX {
@@ -168,7 +168,7 @@ fn check_name(name: &str) -> Result<(), OperationError> {
 }
 
 impl super::table::MountTable {
-    fn check_room_for(&self, parent: &Namespace, name: &str) -> Result<(), OperationError> {
+    fn check_namespace_allowed(&self, parent: &Namespace, name: &str) -> Result<(), OperationError> {
         let path = format!("{name}/");
         let mut mounts = self.mounts().map(|mounted| mounted.path.as_str());
         if let Some(taken) = mounts.find(|mount| mount.starts_with(&path)) {

@@ -14,10 +14,10 @@ use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 /// How long a disabled mount can be restored.
-pub const RESTORABLE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+pub const RECOVERY_PERIOD: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// The directory of these records in the root namespace.
-pub(super) const REMOVED: &str = "removed";
+pub(super) const REMOVED_PREFIX: &str = "removed";
 
 /// A removed mount or namespace. The record is named by the mount's accessor or the namespace's UUID.
 #[derive(Clone, Serialize, Deserialize)]
@@ -41,7 +41,7 @@ pub(super) enum RemovedItem {
 }
 
 /// A disabled mount that can be restored.
-pub struct Restorable {
+pub struct RestorableMount {
     /// The path of its namespace.
     pub namespace: String,
     /// Its path in that namespace.
@@ -56,11 +56,11 @@ pub struct Restorable {
 }
 
 /// The name of the record for an accessor or UUID.
-fn name(id: &str) -> String {
-    format!("{REMOVED}/{id}")
+fn record_name(id: &str) -> String {
+    format!("{REMOVED_PREFIX}/{id}")
 }
 
-impl Restorable {
+impl RestorableMount {
     /// Its path from the root namespace.
     pub fn full_path(&self) -> String {
         match self.namespace.as_str() {
@@ -85,31 +85,31 @@ impl Record for RemovalRecord {
 
 impl RemovalRecord {
     /// Stores this record in the command that removes the mount or namespace.
-    pub(super) fn keep(&self, draft: &mut Draft<'_>) -> Result<(), OperationError> {
+    pub(super) fn store(&self, draft: &mut Draft<'_>) -> Result<(), OperationError> {
         let id = match &self.what {
             RemovedItem::Mount { mount, .. } => &mount.accessor,
             RemovedItem::Namespace { uuid } => uuid,
         };
-        Ok(draft.put(&NamespacePath::root(), &name(id), self)?)
+        Ok(draft.put(&NamespacePath::root(), &record_name(id), self)?)
     }
 
     /// When the data can be destroyed. `None`: never. The period restarts after a [restore or
     /// recovery](Mounts::founded_ms), because the backup may have been restored to get this very mount back.
-    pub(super) fn until_ms(&self, restorable: Duration, founded_ms: u64) -> Option<u64> {
+    pub(super) fn restorable_until_ms(&self, restorable: Duration, founded_ms: u64) -> Option<u64> {
         let is_setec = matches!(&self.what, RemovedItem::Mount { mount, .. } if mount.is_setec());
         let restorable_ms = u64::try_from(restorable.as_millis()).unwrap_or(u64::MAX);
         (!is_setec).then(|| self.removed_ms.max(founded_ms).saturating_add(restorable_ms))
     }
 
-    fn restorable(self, founded_ms: u64) -> Option<Restorable> {
+    fn into_restorable(self, founded_ms: u64) -> Option<RestorableMount> {
         if self.is_doomed {
             return None;
         }
-        let until_ms = self.until_ms(RESTORABLE, founded_ms);
+        let until_ms = self.restorable_until_ms(RECOVERY_PERIOD, founded_ms);
         let RemovedItem::Mount { path, mount } = self.what else {
             return None;
         };
-        Some(Restorable {
+        Some(RestorableMount {
             namespace: self.namespace,
             path,
             mount: *mount,
@@ -123,7 +123,7 @@ impl Mounts {
     /// The maximum number of mounts in a listing.
     const LISTED_MAX: usize = 10_000;
     /// The number of records that are read together.
-    const PAGE: usize = 1_000;
+    const PAGE_SIZE: usize = 1_000;
 
     /// Lists the restorable mounts, newest first: all, or those from one full path. Requires `operate`, and
     /// is audited.
@@ -132,25 +132,32 @@ impl Mounts {
         caller: &Caller,
         path: Option<&str>,
         deadline: Instant,
-    ) -> Result<Vec<Restorable>, OperationError> {
+    ) -> Result<Vec<RestorableMount>, OperationError> {
         let operations = &self.operations;
         operations
             .look_at_records(caller, "removed mounts", deadline)
             .await?;
-        let (root, founded_ms) = (NamespacePath::root(), self.founded_ms()?);
-        let (mut found, mut after) = (Vec::<Restorable>::new(), None::<String>);
+        let (root, founded_ms) = (NamespacePath::root(), self.last_restore_ms()?);
+        let (mut found, mut after) = (Vec::<RestorableMount>::new(), None::<String>);
         loop {
             let path = path.map(str::to_owned);
             let pick = move |_: &str, removed: Arc<RemovalRecord>| {
-                let restorable = RemovalRecord::clone(&removed).restorable(founded_ms)?;
+                let restorable = RemovalRecord::clone(&removed).into_restorable(founded_ms)?;
                 let is_meant = path.as_ref().is_none_or(|path| restorable.full_path() == *path);
                 is_meant.then_some(restorable)
             };
             let page = operations
                 .registry()
-                .page(&root, REMOVED, after.as_deref(), Self::PAGE, pick, deadline)
+                .page(
+                    &root,
+                    REMOVED_PREFIX,
+                    after.as_deref(),
+                    Self::PAGE_SIZE,
+                    pick,
+                    deadline,
+                )
                 .await?;
-            after = page.picked.last().map(|last| name(&last.mount.accessor));
+            after = page.picked.last().map(|last| record_name(&last.mount.accessor));
             // Records are stored in no meaningful order.
             found.extend(page.picked);
             found.sort_unstable_by_key(|removed| std::cmp::Reverse(removed.removed_ms));
@@ -163,8 +170,8 @@ impl Mounts {
 
     /// The time of the last restore or recovery of this cluster, in milliseconds since 1970. 0: there was
     /// none.
-    pub(super) fn founded_ms(&self) -> io::Result<u64> {
-        let foundings = self.cluster.view().foundings()?;
+    pub(super) fn last_restore_ms(&self) -> io::Result<u64> {
+        let foundings = self.cluster.view().restore_points()?;
         Ok(foundings.last().map_or(0, |founded| founded.time_us / 1_000))
     }
 
@@ -177,13 +184,13 @@ impl Mounts {
         caller: &Caller,
         accessor: &str,
         deadline: Instant,
-    ) -> Result<Restorable, OperationError> {
-        let (root, founded_ms) = (NamespacePath::root(), self.founded_ms()?);
+    ) -> Result<RestorableMount, OperationError> {
+        let (root, founded_ms) = (NamespacePath::root(), self.last_restore_ms()?);
         let change = |draft: &mut Draft<'_>| {
             let removed = draft
-                .get::<RemovalRecord>(&root, &name(accessor))?
+                .get::<RemovalRecord>(&root, &record_name(accessor))?
                 .ok_or(OperationError::NotFound)?;
-            let restorable = RemovalRecord::clone(&removed).restorable(founded_ms);
+            let restorable = RemovalRecord::clone(&removed).into_restorable(founded_ms);
             let restorable = restorable.ok_or(OperationError::NotFound)?;
             let namespace = self.namespace_in(draft, &restorable.namespace)?;
             let namespace = namespace.filter(|namespace| namespace.home.as_str() == removed.home);
@@ -196,7 +203,7 @@ impl Mounts {
             let namespace = namespace.ok_or_else(gone)?;
             mount_table(draft, &namespace)?.check_free(&restorable.path)?;
             self.mount_at(draft, &namespace, &restorable.path, restorable.mount.clone())?;
-            draft.delete::<RemovalRecord>(&root, &name(accessor))?;
+            draft.delete::<RemovalRecord>(&root, &record_name(accessor))?;
             Ok(restorable)
         };
         let what = format!("mount restore {accessor}");
@@ -235,7 +242,7 @@ mod tests {
             },
             is_doomed: false,
         };
-        let until_ms = |founded_ms| removed.until_ms(Duration::from_secs(1), founded_ms);
+        let until_ms = |founded_ms| removed.restorable_until_ms(Duration::from_secs(1), founded_ms);
         assert_eq!(until_ms(0), Some(6_000));
         assert_eq!(until_ms(4_000), Some(6_000));
         assert_eq!(until_ms(90_000), Some(91_000));

@@ -10,7 +10,7 @@
 use super::{Mounts, drafts::invalid};
 use crate::operations::{Caller, OperationError};
 use conclave_catalog::registry::{Draft, Record, RegistryError};
-use conclave_identity::{KnowsRoles, Vouchers};
+use conclave_identity::{CertRoleLookup, RoleTrustStore};
 use conclave_raft::{codec, transport::certificates::Fingerprint};
 use conclave_types::name::NamespacePath;
 use rustls_pki_types::{CertificateDer, UnixTime};
@@ -109,8 +109,8 @@ impl RoleCertificates {
         for subject in subjects.collect::<BTreeSet<_>>() {
             let (own, shared) = (format!("{accessor}/{subject}"), format!("{subject}/{accessor}"));
             let is_its = |certificate: &&CertificateDer<'static>| subject_of(certificate) == subject;
-            let present = whole(draft.get::<Self>(home, &own))?.unwrap_or_default();
-            let next = present.after(before.iter().filter(is_its), now.iter().filter(is_its));
+            let present = ignore_corrupt(draft.get::<Self>(home, &own))?.unwrap_or_default();
+            let next = present.after_change(before.iter().filter(is_its), now.iter().filter(is_its));
             if next.0.is_empty() {
                 draft.delete::<Self>(home, &own)?;
                 draft.delete::<HandshakeCertificates>(&root, &shared)?;
@@ -128,7 +128,7 @@ impl RoleCertificates {
             }
             let vouching =
                 HandshakeCertificates(next.0.into_values().map(|named| named.certificate).collect());
-            let is_same = whole(draft.get::<HandshakeCertificates>(&root, &shared))?
+            let is_same = ignore_corrupt(draft.get::<HandshakeCertificates>(&root, &shared))?
                 .is_some_and(|now| *now == vouching);
             if !is_same {
                 draft.put(&root, &shared, &vouching)?;
@@ -138,7 +138,7 @@ impl RoleCertificates {
     }
 
     /// The counts after one role changes from `before` to `now`.
-    fn after<'a>(
+    fn after_change<'a>(
         &self,
         before: impl Iterator<Item = &'a CertificateDer<'static>>,
         now: impl Iterator<Item = &'a CertificateDer<'static>>,
@@ -173,7 +173,7 @@ impl RoleCertificates {
 }
 
 /// Treats a corrupt record as missing. It admits no client, and is rewritten.
-fn whole<R>(found: Result<Option<R>, RegistryError>) -> Result<Option<R>, RegistryError> {
+fn ignore_corrupt<R>(found: Result<Option<R>, RegistryError>) -> Result<Option<R>, RegistryError> {
     match found {
         Err(RegistryError::Damaged(_)) => Ok(None),
         found => found,
@@ -183,7 +183,10 @@ fn whole<R>(found: Result<Option<R>, RegistryError>) -> Result<Option<R>, Regist
 /// The index key of a certificate's subject.
 fn subject_of(certificate: &[u8]) -> String {
     let parsed = X509Certificate::from_der(certificate);
-    parsed.map_or_else(|_| String::new(), |(_, parsed)| key(parsed.subject().as_raw()))
+    parsed.map_or_else(
+        |_| String::new(),
+        |(_, parsed)| index_key(parsed.subject().as_raw()),
+    )
 }
 
 /// The index keys of all certificates that could match this chain: the client's own subject, and every
@@ -191,19 +194,19 @@ fn subject_of(certificate: &[u8]) -> String {
 fn subjects_for(chain: &[CertificateDer<'_>]) -> BTreeSet<String> {
     let issuers = chain.iter().filter_map(|shown| {
         let (_, shown) = X509Certificate::from_der(shown).ok()?;
-        Some(key(shown.issuer().as_raw()))
+        Some(index_key(shown.issuer().as_raw()))
     });
     let own = chain.first().map(|own| subject_of(own));
     issuers.chain(own).collect()
 }
 
-fn key(name: &[u8]) -> String {
+fn index_key(name: &[u8]) -> String {
     Fingerprint::of(name).to_string()
 }
 
 impl Mounts {
     /// Deletes the handshake records of a mount that is being destroyed.
-    pub(super) async fn forget_certificates(
+    pub(super) async fn delete_handshake_certificates(
         &self,
         caller: &Caller,
         home: &NamespacePath,
@@ -250,12 +253,12 @@ impl Mounts {
         }
         let now = UnixTime::now();
         // Check each mount separately, so that one mount's certificates cannot hide another's.
-        let mut each = found.iter().map(|vouching| Vouchers::new(&vouching.0));
-        Ok(each.any(|vouchers| vouchers.speak_for(chain, now).is_ok()))
+        let mut each = found.iter().map(|vouching| RoleTrustStore::new(&vouching.0));
+        Ok(each.any(|vouchers| vouchers.verify_chain(chain, now).is_ok()))
     }
 }
 
-impl KnowsRoles for Mounts {
+impl CertRoleLookup for Mounts {
     fn speak_for(&self, chain: &[CertificateDer<'_>]) -> Option<bool> {
         // A client may be accepted from local state, but is rejected only after a read barrier.
         if self.has_role_for(chain).ok()? {
@@ -274,7 +277,7 @@ mod tests {
     use super::*;
     use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
-    fn authority(name: &str) -> CertifiedIssuer<'static, KeyPair> {
+    fn generate_ca(name: &str) -> CertifiedIssuer<'static, KeyPair> {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name = rcgen::DistinguishedName::new();
@@ -284,7 +287,7 @@ mod tests {
 
     #[test]
     fn trusted_certificates_are_found_by_the_clients_chain() {
-        let (ours, others) = (authority("ours"), authority("others"));
+        let (ours, others) = (generate_ca("ours"), generate_ca("others"));
         let client = CertificateParams::default()
             .signed_by(&KeyPair::generate().unwrap(), &ours)
             .unwrap();
@@ -296,7 +299,7 @@ mod tests {
 
     #[test]
     fn a_certificate_stays_indexed_while_a_role_trusts_it() {
-        let [one, two] = ["one", "one"].map(|name| authority(name).der().clone());
+        let [one, two] = ["one", "one"].map(|name| generate_ca(name).der().clone());
         let (twice, both) = ([one.clone(), one.clone()], [one, two]);
         let mut named = RoleCertificates::default();
         // A role's certificates before and after a change, and how many certificates are then indexed.
@@ -311,7 +314,7 @@ mod tests {
             (&both[..1], &both[..1], 1),
             (&both, &[], 0),
         ] {
-            named = named.after(before.iter(), now.iter());
+            named = named.after_change(before.iter(), now.iter());
             assert_eq!(named.0.len(), left);
         }
     }
@@ -321,7 +324,7 @@ mod tests {
     fn the_stored_format_is_stable() {
         let certificate = CertificateDer::from(vec![7, 8]);
         let written = RoleCertificates::default()
-            .after([].iter(), [certificate.clone()].iter())
+            .after_change([].iter(), [certificate.clone()].iter())
             .write();
         assert_eq!(written.as_slice(), b"\x01\x01\x01\x02\x07\x08\x01");
         assert_eq!(RoleCertificates::read(&written).unwrap().write(), written);

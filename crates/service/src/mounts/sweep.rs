@@ -5,16 +5,16 @@
 
 use super::{
     Engine, Mount, Mounts, Namespace,
-    removed::{REMOVED, RESTORABLE, RemovalRecord, RemovedItem},
+    removed::{RECOVERY_PERIOD, REMOVED_PREFIX, RemovalRecord, RemovedItem},
 };
 use crate::operations::{
     Caller, OperationError,
-    sweep::{BREATH, CLEAN_UP, PATIENCE},
+    sweep::{BATCH_PAUSE, CLEAN_UP_TIMING, COMMAND_TIMEOUT},
 };
-use conclave_catalog::registry::{Draft, Planned};
+use conclave_catalog::registry::{Draft, DraftStep};
 use conclave_cluster::{
-    command::{Expected, Operation},
-    model::{Action, Place, SecretSettings, Token},
+    command::{Operation, SecretRef},
+    model::{Action, NameHmac, NameKey, SecretSettings},
 };
 use conclave_jobs::{JobOwner, JobRunner};
 use conclave_types::{
@@ -34,9 +34,9 @@ const SCAN_PAGE_SIZE: usize = 64;
 /// The number of secrets that one command destroys.
 const BATCH_SIZE: usize = 32;
 /// The subject of the audit entries.
-const SWEPT: &str = "what was stored in a removed mount or namespace";
+const AUDIT_SUBJECT: &str = "what was stored in a removed mount or namespace";
 /// The directories of uncached records that belong to a namespace and not to one of its mounts.
-const OF_NAMESPACES: [&str; 1] = ["identity"];
+const NAMESPACE_PREFIXES: [&str; 1] = ["identity"];
 
 impl JobOwner for Mounts {
     fn is_unsealed(&self) -> bool {
@@ -54,9 +54,9 @@ pub async fn sweep(mounts: Weak<Mounts>, cluster_name: String, node_name: String
         grants: Arc::new(Grants::all()),
         ..Caller::node_itself(&cluster_name, &node_name)
     };
-    let mut runner = JobRunner::new(mounts, CLEAN_UP);
+    let mut runner = JobRunner::new(mounts, CLEAN_UP_TIMING);
     while let Some(run) = runner.next_run().await {
-        if let Err(error) = run.owner.destroy_due(&caller, RESTORABLE + run.delay).await {
+        if let Err(error) = run.owner.destroy_due(&caller, RECOVERY_PERIOD + run.delay).await {
             tracing::warn!(target: LOG_TARGET, %error, "failed to destroy the data of removed mounts; will retry");
         }
     }
@@ -66,17 +66,24 @@ impl Mounts {
     /// Destroys the data of all mounts and namespaces that were removed at least `restorable` ago.
     pub async fn destroy_due(&self, caller: &Caller, restorable: Duration) -> Result<(), OperationError> {
         let root = NamespacePath::root();
-        let now_ms = self.cluster.read_barrier(due()).await?.now_ms();
-        let founded_ms = self.founded_ms()?;
+        let now_ms = self.cluster.read_barrier(command_deadline()).await?.now_ms();
+        let founded_ms = self.last_restore_ms()?;
         let (mut after, mut failed) = (None::<String>, None);
         loop {
             let is_due = move |id: &str, removed: Arc<RemovalRecord>| {
-                let until_ms = removed.until_ms(restorable, founded_ms)?;
+                let until_ms = removed.restorable_until_ms(restorable, founded_ms)?;
                 (until_ms <= now_ms).then(|| (id.to_owned(), removed))
             };
             let registry = self.operations.registry();
             let page = registry
-                .page(&root, REMOVED, after.as_deref(), SCAN_PAGE_SIZE, is_due, due())
+                .page(
+                    &root,
+                    REMOVED_PREFIX,
+                    after.as_deref(),
+                    SCAN_PAGE_SIZE,
+                    is_due,
+                    command_deadline(),
+                )
                 .await?;
             for (id, removed) in page.picked {
                 // One failure must not block the others.
@@ -102,9 +109,13 @@ impl Mounts {
         }
         self.destroy_stored(caller, removed).await?;
         let root = NamespacePath::root();
-        let forget = self
-            .operations
-            .change_record::<RemovalRecord>(caller, &root, id, &|_| Ok(None), due());
+        let forget = self.operations.change_record::<RemovalRecord>(
+            caller,
+            &root,
+            id,
+            &|_| Ok(None),
+            command_deadline(),
+        );
         forget.await
     }
 
@@ -130,7 +141,7 @@ impl Mounts {
             Ok(true)
         };
         self.operations
-            .change_records(caller, SWEPT, mark_final, due())
+            .change_records(caller, AUDIT_SUBJECT, mark_final, command_deadline())
             .await
     }
 
@@ -146,22 +157,26 @@ impl Mounts {
             }
             RemovedItem::Namespace { uuid } => uuid,
         };
-        let records = self.operations.registry().records(&home, due()).await?;
+        let records = self
+            .operations
+            .registry()
+            .records(&home, command_deadline())
+            .await?;
         for path in records.names::<Mount>() {
             if let Some(mount) = records.get::<Mount>(&path)? {
                 self.destroy_mount(caller, &home, &mount).await?;
             }
         }
-        for folder in OF_NAMESPACES {
-            self.forget(caller, &home, Some(folder)).await?;
+        for folder in NAMESPACE_PREFIXES {
+            self.delete_records(caller, &home, Some(folder)).await?;
         }
         let namespace = Namespace {
             uuid: uuid.clone(),
             ..Namespace::root()
         };
         let tokens = Mount::new_built_in(Engine::Token, &namespace);
-        self.forget(caller, &home, Some(&tokens.accessor)).await?;
-        self.forget(caller, &home, None).await
+        self.delete_records(caller, &home, Some(&tokens.accessor)).await?;
+        self.delete_records(caller, &home, None).await
     }
 
     async fn destroy_mount(
@@ -177,16 +192,16 @@ impl Mounts {
         {
             clean_up(&self.operations, caller, home, mount).await?;
         }
-        self.empty(caller, &mount.store_in(home)).await?;
+        self.destroy_secrets(caller, &mount.store_in(home)).await?;
         if mount.engine == Engine::Cert {
-            self.forget_certificates(caller, home, &mount.accessor, SWEPT)
+            self.delete_handshake_certificates(caller, home, &mount.accessor, AUDIT_SUBJECT)
                 .await?;
         }
-        self.forget(caller, home, Some(&mount.accessor)).await
+        self.delete_records(caller, home, Some(&mount.accessor)).await
     }
 
     /// Deletes the records in a directory or, without one, all of the namespace's records that nodes cache.
-    async fn forget(
+    async fn delete_records(
         &self,
         caller: &Caller,
         home: &NamespacePath,
@@ -197,35 +212,35 @@ impl Mounts {
             let sweep = |draft: &mut Draft<'_>| Ok(draft.sweep(home, folder, after)?);
             after = self
                 .operations
-                .change_records(caller, SWEPT, sweep, due())
+                .change_records(caller, AUDIT_SUBJECT, sweep, command_deadline())
                 .await?;
             if after.is_none() {
                 return Ok(());
             }
-            sleep(BREATH).await;
+            sleep(BATCH_PAUSE).await;
         }
     }
 
     /// Destroys all secrets of a store.
-    async fn empty(&self, caller: &Caller, store: &StorePath) -> Result<(), OperationError> {
+    async fn destroy_secrets(&self, caller: &Caller, store: &StorePath) -> Result<(), OperationError> {
         // Other APIs use the default mount's store too, so it is never destroyed, whatever the record says.
         if *store == StorePath::setec() {
             tracing::error!(target: LOG_TARGET, "skipped destroying the default mount's secrets: they are never destroyed with a mount");
             return Ok(());
         }
-        let Place { namespace, store, .. } = self.sealer.keyring()?.store_place(store);
+        let NameKey { namespace, store, .. } = self.sealer.keyring()?.store_name_key(store);
         let mut after = None;
         loop {
             let places = self
                 .cluster
                 .view()
-                .places_after(namespace, store, &[], after, BATCH_SIZE)?;
+                .name_keys_after(namespace, store, &[], after, BATCH_SIZE)?;
             let Some((last, _)) = places.last() else {
                 return Ok(());
             };
             after = Some(*last);
             let lying = places.iter().filter(|(_, at)| at.secret.is_some());
-            let lying: Vec<Token> = lying.map(|(name, _)| *name).collect();
+            let lying: Vec<NameHmac> = lying.map(|(name, _)| *name).collect();
             if lying.is_empty() {
                 // Many name keys may hold only tombstones.
                 tokio::task::yield_now().await;
@@ -234,19 +249,19 @@ impl Mounts {
             let destroy = |draft: &mut Draft<'_>| {
                 let view = self.cluster.view();
                 for name in &lying {
-                    let place = Place {
+                    let place = NameKey {
                         namespace,
                         store,
                         name: *name,
                     };
                     // Another node may be destroying the same secret.
-                    let Some(secret) = view.place(&place)?.and_then(|at| at.secret) else {
+                    let Some(secret) = view.name_key_record(&place)?.and_then(|at| at.secret) else {
                         continue;
                     };
-                    let at = Expected::At(place);
-                    let planned = |action, operation| Planned {
+                    let at = SecretRef::At(place);
+                    let planned = |action, operation| DraftStep {
                         action,
-                        what: SWEPT.to_owned(),
+                        what: AUDIT_SUBJECT.to_owned(),
                         operation,
                         preconditions: Vec::new(),
                     };
@@ -263,24 +278,24 @@ impl Mounts {
                             metadata: None,
                             settings: Some(settings),
                         };
-                        draft.also(planned(Action::Configure, unprotecting));
+                        draft.add_step(planned(Action::Configure, unprotecting));
                     }
                     let deleting = Operation::Delete {
                         at,
                         recoverable_ms: None,
                     };
-                    draft.also(planned(Action::Delete, deleting));
+                    draft.add_step(planned(Action::Delete, deleting));
                 }
                 Ok(())
             };
             self.operations
-                .change_records(caller, SWEPT, destroy, due())
+                .change_records(caller, AUDIT_SUBJECT, destroy, command_deadline())
                 .await?;
-            sleep(BREATH).await;
+            sleep(BATCH_PAUSE).await;
         }
     }
 }
 
-fn due() -> Instant {
-    Instant::now() + PATIENCE
+fn command_deadline() -> Instant {
+    Instant::now() + COMMAND_TIMEOUT
 }

@@ -1,7 +1,7 @@
 //! The mount table of one namespace, as of one log index.
 
-use super::{Engine, Mount, Mounted, Namespace, namespace::NamespaceRecord};
-use conclave_catalog::registry::{DamagedRecord, Record, Records};
+use super::{Engine, LocatedMount, Mount, Namespace, namespace::NamespaceRecord};
+use conclave_catalog::registry::{CorruptRecordError, Record, Records};
 use conclave_cluster::command::Precondition;
 use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 use zeroize::Zeroizing;
@@ -11,11 +11,11 @@ pub(super) struct MountTable {
     /// The precondition that no authorization record of the namespace has changed, including these.
     pub(super) unchanged: Precondition,
     namespaces: Arc<BTreeMap<String, Namespace>>,
-    mounts: Arc<BTreeMap<String, Arc<Mounted>>>,
+    mounts: Arc<BTreeMap<String, Arc<LocatedMount>>>,
 }
 
 /// The initial path of the default mount.
-pub(super) const SECRET: &str = "secret/";
+pub(super) const DEFAULT_MOUNT_PATH: &str = "secret/";
 
 /// The built-in mounts of every namespace. They cannot be removed.
 pub(super) const BUILT_IN_MOUNTS: [(&str, Engine); 4] = [
@@ -42,11 +42,14 @@ impl Record for DefaultMountMarker {
 
 impl MountTable {
     /// Builds the table from a namespace's records, or returns the cached one.
-    pub(super) fn of(records: &Records, namespace: &Namespace) -> Result<Arc<Self>, DamagedRecord> {
+    pub(super) fn from_records(
+        records: &Records,
+        namespace: &Namespace,
+    ) -> Result<Arc<Self>, CorruptRecordError> {
         let read = || {
             // The maps survive changes to other kinds of records. The precondition does not.
             let kinds = &[Mount::KIND, NamespaceRecord::KIND, DefaultMountMarker::KIND];
-            let maps = records.index_of(kinds, || Self::read(records, namespace))?;
+            let maps = records.index_of(kinds, || Self::build(records, namespace))?;
             Ok(Self {
                 unchanged: records.unchanged(),
                 namespaces: maps.namespaces.clone(),
@@ -56,10 +59,10 @@ impl MountTable {
         records.derived("what is mounted", |_: &Self| true, read)
     }
 
-    fn read(records: &Records, namespace: &Namespace) -> Result<Self, DamagedRecord> {
+    fn build(records: &Records, namespace: &Namespace) -> Result<Self, CorruptRecordError> {
         let mut mounts = BTreeMap::new();
         let mut lay = |path: &str, mount: Arc<Mount>| {
-            let mounted = Mounted {
+            let mounted = LocatedMount {
                 namespace: namespace.clone(),
                 path: path.to_owned(),
                 mount,
@@ -69,8 +72,8 @@ impl MountTable {
         for (path, engine) in BUILT_IN_MOUNTS {
             lay(path, Mount::new_built_in(engine, namespace).into());
         }
-        if namespace.is_root() && records.get::<DefaultMountMarker>(SECRET)?.is_none() {
-            lay(SECRET, Mount::setec().into());
+        if namespace.is_root() && records.get::<DefaultMountMarker>(DEFAULT_MOUNT_PATH)?.is_none() {
+            lay(DEFAULT_MOUNT_PATH, Mount::default_mount().into());
         }
         for path in records.names::<Mount>() {
             if let Some(mount) = records.get::<Mount>(&path)? {
@@ -104,17 +107,17 @@ impl MountTable {
     }
 
     /// The mount at exactly this path.
-    pub(super) fn mount(&self, path: &str) -> Option<&Arc<Mounted>> {
+    pub(super) fn mount(&self, path: &str) -> Option<&Arc<LocatedMount>> {
         self.mounts.get(path)
     }
 
     /// All mounts in path order.
-    pub(super) fn mounts(&self) -> impl Iterator<Item = &Arc<Mounted>> {
+    pub(super) fn mounts(&self) -> impl Iterator<Item = &Arc<LocatedMount>> {
         self.mounts.values()
     }
 
     /// The mount that contains a path. The mount's own path matches without its trailing slash too.
-    pub(super) fn mount_of(&self, path: &str) -> Option<&Arc<Mounted>> {
+    pub(super) fn mount_of(&self, path: &str) -> Option<&Arc<LocatedMount>> {
         // Mounts do not nest, so only the last one that sorts before the path can contain it.
         let until = (Bound::Unbounded, Bound::Included(path));
         let before = self.mounts.range::<str, _>(until).next_back();
@@ -132,7 +135,7 @@ mod tests {
 
     fn table(paths: &[&str]) -> MountTable {
         let mounted = |path: &&str| {
-            let mounted = Mounted {
+            let mounted = LocatedMount {
                 namespace: Namespace::root(),
                 path: (*path).to_owned(),
                 mount: Mount::new(Engine::KvV2).into(),

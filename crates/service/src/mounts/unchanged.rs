@@ -4,10 +4,10 @@
 //! preconditions that [`Mounts::find`] returned. They also fail after unrelated changes in the namespace, and
 //! [`MountUnchanged`] then decides whether the request may continue.
 
-use super::{Found, Mounted, Mounts};
+use super::{LocatedMount, Mounts, PathResolution};
 use crate::operations::{Caller, OperationError};
 use conclave_cluster::{apply::FETCH, command::Precondition};
-use conclave_identity::{By, Judge, Judgement, Unjudged};
+use conclave_identity::{Authorizer, AuthzDecision, AuthzError, PreconditionGranularity};
 use conclave_types::name::{NamespacePath, StorePath};
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub trait ResolvedPath: Send + Sync {
     fn path(&self) -> (&NamespacePath, &str);
 
     /// Whether the request may treat `found` as what it was routed to.
-    fn is_same(&self, found: &Found<'_>) -> bool;
+    fn is_same(&self, found: &PathResolution<'_>) -> bool;
 
     /// Called when the path resolves to something else. `None` denies the request.
     fn error_on_change(&self) -> Option<OperationError> {
@@ -47,12 +47,16 @@ impl MountUnchanged {
     }
 }
 
-impl Judge for MountUnchanged {
-    fn judge(&self, by: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
+impl Authorizer for MountUnchanged {
+    fn judge(
+        &self,
+        by: PreconditionGranularity,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
             self.mounts.cluster.read_barrier(deadline).await?;
             let preconditions = self.mounts.recheck(&*self.resolved, by, deadline).await?;
-            Ok(Judgement {
+            Ok(AuthzDecision {
                 is_allowed: preconditions.is_some(),
                 by: preconditions.unwrap_or_default(),
             })
@@ -66,11 +70,11 @@ impl Mounts {
     pub async fn recheck(
         &self,
         resolved: &dyn ResolvedPath,
-        by: By,
+        by: PreconditionGranularity,
         deadline: Instant,
     ) -> Result<Option<Vec<Precondition>>, OperationError> {
         let (namespace, path) = resolved.path();
-        let found = self.look(namespace.as_str(), path, by, deadline).await?;
+        let found = self.find_local(namespace.as_str(), path, by, deadline).await?;
         let Some(found) = found.filter(|found| resolved.is_same(found)) else {
             return resolved.error_on_change().map_or(Ok(None), Err);
         };
@@ -93,12 +97,12 @@ pub struct KvMountPath {
 
 impl KvMountPath {
     /// Records what a mount path resolved to.
-    pub fn of(found: &Found<'_>) -> Self {
+    pub fn from_resolution(found: &PathResolution<'_>) -> Self {
         Self {
             namespace: found.namespace.path.clone(),
             home: found.namespace.home.clone(),
             path: found.path.to_owned(),
-            store: found.kv_mount().map(Mounted::store),
+            store: found.kv_mount().map(LocatedMount::store),
         }
     }
 }
@@ -108,8 +112,8 @@ impl ResolvedPath for KvMountPath {
         (&self.namespace, &self.path)
     }
 
-    fn is_same(&self, found: &Found<'_>) -> bool {
-        found.namespace.home == self.home && found.kv_mount().map(Mounted::store) == self.store
+    fn is_same(&self, found: &PathResolution<'_>) -> bool {
+        found.namespace.home == self.home && found.kv_mount().map(LocatedMount::store) == self.store
     }
 }
 
@@ -120,12 +124,12 @@ mod tests {
 
     const PATH: &str = "team/kv/";
 
-    fn found(home: &str, mount: Option<(&str, Engine, &str)>) -> Found<'static> {
+    fn resolution(home: &str, mount: Option<(&str, Engine, &str)>) -> PathResolution<'static> {
         let namespace = Namespace {
             home: NamespacePath::new(home).unwrap(),
             ..Namespace::root()
         };
-        let mounted = mount.map(|(path, engine, accessor)| Mounted {
+        let mounted = mount.map(|(path, engine, accessor)| LocatedMount {
             namespace: namespace.clone(),
             path: path.to_owned(),
             mount: Arc::new(Mount {
@@ -133,7 +137,7 @@ mod tests {
                 ..Mount::new(engine)
             }),
         });
-        Found {
+        PathResolution {
             namespace,
             above: Vec::new(),
             path: PATH,
@@ -144,7 +148,7 @@ mod tests {
 
     #[test]
     fn a_store_stays_the_same_only_at_its_path_and_through_an_upgrade() {
-        let resolved = KvMountPath::of(&found("a", Some((PATH, Engine::KvV1, "kv_1"))));
+        let resolved = KvMountPath::from_resolution(&resolution("a", Some((PATH, Engine::KvV1, "kv_1"))));
         for (home, mount, is_same) in [
             ("a", Some((PATH, Engine::KvV1, "kv_1")), true),
             ("a", Some((PATH, Engine::KvV2, "kv_1")), true),
@@ -154,7 +158,7 @@ mod tests {
             ("a", None, false),
         ] {
             assert_eq!(
-                resolved.is_same(&found(home, mount)),
+                resolved.is_same(&resolution(home, mount)),
                 is_same,
                 "{home}: {mount:?}"
             );
@@ -163,9 +167,9 @@ mod tests {
 
     #[test]
     fn a_path_without_a_store_changes_with_a_new_store_or_namespace() {
-        let resolved = KvMountPath::of(&found("a", None));
-        assert!(resolved.is_same(&found("a", None)));
-        assert!(!resolved.is_same(&found("b", None)));
-        assert!(!resolved.is_same(&found("a", Some((PATH, Engine::KvV2, "kv_1")))));
+        let resolved = KvMountPath::from_resolution(&resolution("a", None));
+        assert!(resolved.is_same(&resolution("a", None)));
+        assert!(!resolved.is_same(&resolution("b", None)));
+        assert!(!resolved.is_same(&resolution("a", Some((PATH, Engine::KvV2, "kv_1")))));
     }
 }

@@ -6,15 +6,15 @@
 
 use super::{
     Caller, OperationError, Operations,
-    call::{at, outcome},
+    call::{by_name_key, single_step_result},
     version_gate::propose,
 };
 use conclave_audit::{
-    AnonymousBudget, NewRecord, PlainRecord, SharedLook, SharedLooks, SharedRecord, SharedRecords, Subject,
-    Verdict,
+    AggregatedEntry, AggregatedRead, AggregationDecision, AnonymousBudget, EntryAggregator, NewRecord,
+    PlainRecord, ReadAggregator, Subject,
 };
 use conclave_cluster::{
-    command::{Command, Look, Operation, Refusing},
+    command::{AuditedDenial, Command, MetadataRead, Operation},
     model::Action,
 };
 use conclave_types::name::FullName;
@@ -27,23 +27,23 @@ use tokio::time::Instant;
 const LOG_TARGET: &str = "conclave::operations::shared";
 
 /// How often due entries are written, and the timeout for writing them.
-const PAUSE: Duration = Duration::from_secs(1);
+const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pending aggregated entries, by kind. Clones share the counts.
 #[derive(Clone)]
 pub(super) struct AggregatedEntries {
-    refusals: Arc<Mutex<SharedRecords>>,
-    over_rate: Arc<Mutex<SharedRecords>>,
-    looks: Arc<Mutex<SharedRecords>>,
-    equal_looks: Arc<Mutex<SharedLooks>>,
+    refusals: Arc<Mutex<EntryAggregator>>,
+    over_rate: Arc<Mutex<EntryAggregator>>,
+    looks: Arc<Mutex<EntryAggregator>>,
+    equal_looks: Arc<Mutex<ReadAggregator>>,
     /// Locked after the counts above.
     anonymous_budget: Arc<Mutex<AnonymousBudget>>,
 }
 
 /// The kinds of aggregated entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Kind {
+enum AggregateKind {
     /// Requests that lacked a permission.
     Refusals,
     /// Requests over one of the caller's limits.
@@ -55,9 +55,9 @@ impl AggregatedEntries {
     /// `own_refusal_records` is the burst of denials per caller and action that get their own entries.
     pub(super) fn new(own_refusal_records: u32) -> Self {
         Self {
-            refusals: Arc::new(Mutex::new(SharedRecords::new(own_refusal_records))),
-            over_rate: Arc::new(Mutex::new(SharedRecords::new(0))),
-            looks: Arc::new(Mutex::new(SharedRecords::new(0))),
+            refusals: Arc::new(Mutex::new(EntryAggregator::new(own_refusal_records))),
+            over_rate: Arc::new(Mutex::new(EntryAggregator::new(0))),
+            looks: Arc::new(Mutex::new(EntryAggregator::new(0))),
             equal_looks: Arc::default(),
             anonymous_budget: Arc::new(Mutex::new(AnonymousBudget::new(
                 own_refusal_records,
@@ -67,8 +67,13 @@ impl AggregatedEntries {
     }
 
     /// Counts a denial, unless it gets its own entry.
-    pub(super) fn count_refusal(&self, caller: &Caller, action: Action, subject: Subject<'_>) -> Verdict {
-        let (mut refusals, now) = (self.of(Kind::Refusals), Instant::now());
+    pub(super) fn count_denial(
+        &self,
+        caller: &Caller,
+        action: Action,
+        subject: Subject<'_>,
+    ) -> AggregationDecision {
+        let (mut refusals, now) = (self.entries_of_kind(AggregateKind::Refusals), Instant::now());
         if AnonymousBudget::applies_to(caller) {
             self.anonymous_budget()
                 .count(&mut refusals, caller, action, subject, now)
@@ -78,28 +83,28 @@ impl AggregatedEntries {
     }
 
     /// Counts a denial that cannot get its own entry now. If too many callers are tracked, it is only logged.
-    pub(super) fn share_refusal(&self, caller: &Caller, action: Action, subject: Subject<'_>) {
-        if !self.share(Kind::Refusals, caller, action, subject) {
+    pub(super) fn aggregate_denial(&self, caller: &Caller, action: Action, subject: Subject<'_>) {
+        if !self.aggregate(AggregateKind::Refusals, caller, action, subject) {
             tracing::warn!(target: LOG_TARGET, "a denial was not audited because too many callers are being denied");
         }
     }
 
     /// Counts a request over one of its caller's limits. If too many callers are tracked, it appears only in
     /// the metrics.
-    pub(super) fn share_over_rate(&self, caller: &Caller, action: Action, limit: &str) {
+    pub(super) fn aggregate_rate_limited(&self, caller: &Caller, action: Action, limit: &str) {
         let subject = Subject::Other(limit);
-        self.share(Kind::OverRate, caller, action, subject);
+        self.aggregate(AggregateKind::OverRate, caller, action, subject);
     }
 
     /// Counts a read. Fails if too many callers are tracked.
-    pub(super) fn share_look(
+    pub(super) fn aggregate_read(
         &self,
         caller: &Caller,
         action: Action,
         subject: Subject<'_>,
     ) -> Result<(), OperationError> {
         if self
-            .of(Kind::Looks)
+            .entries_of_kind(AggregateKind::Looks)
             .share(caller, action, subject, Instant::now())
         {
             Ok(())
@@ -109,19 +114,24 @@ impl AggregatedEntries {
     }
 
     /// The counts of identical metadata reads and listings, which are aggregated above a rate.
-    pub(super) fn equal_looks(&self) -> MutexGuard<'_, SharedLooks> {
+    pub(super) fn identical_reads(&self) -> MutexGuard<'_, ReadAggregator> {
         self.equal_looks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The number of requests that are counted but not yet audited.
-    pub(super) fn attempts(&self) -> u64 {
-        let counted = [Kind::Refusals, Kind::OverRate, Kind::Looks].map(|kind| self.of(kind).attempts());
-        counted.iter().sum::<u64>() + self.equal_looks().attempts()
+    pub(super) fn pending_requests(&self) -> u64 {
+        let counted = [
+            AggregateKind::Refusals,
+            AggregateKind::OverRate,
+            AggregateKind::Looks,
+        ]
+        .map(|kind| self.entries_of_kind(kind).attempts());
+        counted.iter().sum::<u64>() + self.identical_reads().attempts()
     }
 
     /// Counts a request in an aggregated entry. Returns false if too many callers are counted already.
-    fn share(&self, kind: Kind, caller: &Caller, action: Action, subject: Subject<'_>) -> bool {
-        let (mut counts, now) = (self.of(kind), Instant::now());
+    fn aggregate(&self, kind: AggregateKind, caller: &Caller, action: Action, subject: Subject<'_>) -> bool {
+        let (mut counts, now) = (self.entries_of_kind(kind), Instant::now());
         if AnonymousBudget::applies_to(caller) {
             self.anonymous_budget()
                 .share(&mut counts, caller, action, subject, now)
@@ -136,11 +146,11 @@ impl AggregatedEntries {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn of(&self, kind: Kind) -> MutexGuard<'_, SharedRecords> {
+    fn entries_of_kind(&self, kind: AggregateKind) -> MutexGuard<'_, EntryAggregator> {
         let counts = match kind {
-            Kind::Refusals => &self.refusals,
-            Kind::OverRate => &self.over_rate,
-            Kind::Looks => &self.looks,
+            AggregateKind::Refusals => &self.refusals,
+            AggregateKind::OverRate => &self.over_rate,
+            AggregateKind::Looks => &self.looks,
         };
         counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -149,7 +159,7 @@ impl AggregatedEntries {
 /// Writes aggregated entries as their windows end, until [`Operations`] is dropped.
 pub(super) async fn write_periodically(operations: Weak<Operations>) {
     loop {
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(FLUSH_INTERVAL).await;
         let Some(operations) = operations.upgrade() else {
             return;
         };
@@ -159,10 +169,10 @@ pub(super) async fn write_periodically(operations: Weak<Operations>) {
         }
         let deadline = Instant::now() + TIMEOUT;
         operations
-            .write_shared(deadline, |counts| counts.take_ended(Instant::now()))
+            .write_aggregated(deadline, |counts| counts.take_ended(Instant::now()))
             .await;
         operations
-            .write_equal_looks(deadline, |looks| looks.take_ended(Instant::now()))
+            .write_identical_reads(deadline, |looks| looks.take_ended(Instant::now()))
             .await;
     }
 }
@@ -176,45 +186,49 @@ impl Operations {
     /// Counts a successful request of an unauthenticated caller in an aggregated audit entry.
     pub fn count_anonymous(&self, caller: &Caller, action: Action, detail: &str) {
         self.shared
-            .share(Kind::Looks, caller, action, Subject::Other(detail));
+            .aggregate(AggregateKind::Looks, caller, action, Subject::Other(detail));
     }
 
     /// Writes the entries that `take` returns. Those that fail are kept for the next time.
-    pub(super) async fn write_shared(
+    pub(super) async fn write_aggregated(
         &self,
         deadline: Instant,
-        take: impl Fn(&mut SharedRecords) -> Vec<SharedRecord>,
+        take: impl Fn(&mut EntryAggregator) -> Vec<AggregatedEntry>,
     ) {
-        for kind in [Kind::Refusals, Kind::OverRate, Kind::Looks] {
-            let taken = take(&mut self.shared.of(kind));
+        for kind in [
+            AggregateKind::Refusals,
+            AggregateKind::OverRate,
+            AggregateKind::Looks,
+        ] {
+            let taken = take(&mut self.shared.entries_of_kind(kind));
             for shared in taken {
-                if let Err(error) = self.write_one(kind, &shared, deadline).await {
+                if let Err(error) = self.write_aggregated_entry(kind, &shared, deadline).await {
                     tracing::warn!(target: LOG_TARGET, %error, ?kind, attempts = shared.attempts, "failed to write an aggregated audit entry; will retry");
-                    self.shared.of(kind).put_back(shared, Instant::now());
+                    self.shared.entries_of_kind(kind).put_back(shared, Instant::now());
                 }
             }
         }
     }
 
-    /// Like [`Self::write_shared`], for identical reads.
-    pub(super) async fn write_equal_looks(
+    /// Like [`Self::write_aggregated`], for identical reads.
+    pub(super) async fn write_identical_reads(
         &self,
         deadline: Instant,
-        take: impl Fn(&mut SharedLooks) -> Vec<SharedLook>,
+        take: impl Fn(&mut ReadAggregator) -> Vec<AggregatedRead>,
     ) {
-        let taken = take(&mut self.shared.equal_looks());
+        let taken = take(&mut self.shared.identical_reads());
         for look in taken {
-            if let Err(error) = self.write_look(&look, deadline).await {
+            if let Err(error) = self.write_aggregated_read(&look, deadline).await {
                 tracing::warn!(target: LOG_TARGET, %error, attempts = look.record.attempts, "failed to audit aggregated metadata reads; will retry");
-                self.shared.equal_looks().put_back(look, Instant::now());
+                self.shared.identical_reads().put_back(look, Instant::now());
             }
         }
     }
 
-    async fn write_one(
+    async fn write_aggregated_entry(
         &self,
-        kind: Kind,
-        shared: &SharedRecord,
+        kind: AggregateKind,
+        shared: &AggregatedEntry,
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let keyring = self.sealer.keyring()?;
@@ -224,37 +238,40 @@ impl Operations {
             Subject::Store(_) | Subject::Other(_) | Subject::Several => None,
         };
         let operation = match kind {
-            Kind::Refusals | Kind::OverRate => Operation::Refuse(Refusing {
-                place: name.map(|name| keyring.place(name)),
+            AggregateKind::Refusals | AggregateKind::OverRate => Operation::Refuse(AuditedDenial {
+                place: name.map(|name| keyring.name_key(name)),
                 version: None,
                 attempts: shared.attempts,
             }),
-            Kind::Looks => Operation::Look(Look::Several {
+            AggregateKind::Looks => Operation::Look(MetadataRead::Several {
                 looks: shared.attempts,
             }),
         };
         let record = PlainRecord::new(&shared.caller, &self.node_name, subject);
-        self.record_shared(shared, record, operation, deadline).await
+        self.propose_aggregated(shared, record, operation, deadline).await
     }
 
     /// Writes the entry under the name key that was read, like the reads that it stands for. The count is in
     /// the encrypted part, because this operation has no unencrypted count.
-    async fn write_look(
+    async fn write_aggregated_read(
         &self,
-        SharedLook {
+        AggregatedRead {
             place,
             record: shared,
-        }: &SharedLook,
+        }: &AggregatedRead,
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let subject = shared.subject.subject();
         let look = match subject {
-            Subject::Store(_) => Look::Store(*place),
-            Subject::Secret(_) | Subject::Other(_) | Subject::Several => Look::Secret(at(*place)),
+            Subject::Store(_) => MetadataRead::Store(*place),
+            Subject::Secret(_) | Subject::Other(_) | Subject::Several => {
+                MetadataRead::Secret(by_name_key(*place))
+            }
         };
-        let record = PlainRecord::new(&shared.caller, &self.node_name, subject).standing_for(shared.attempts);
+        let record =
+            PlainRecord::new(&shared.caller, &self.node_name, subject).with_attempts(shared.attempts);
         match self
-            .record_shared(shared, record, Operation::Look(look), deadline)
+            .propose_aggregated(shared, record, Operation::Look(look), deadline)
             .await
         {
             // A lookup of a missing secret is audited too.
@@ -263,9 +280,9 @@ impl Operations {
         }
     }
 
-    async fn record_shared(
+    async fn propose_aggregated(
         &self,
-        shared: &SharedRecord,
+        shared: &AggregatedEntry,
         record: NewRecord<'_>,
         operation: Operation,
         deadline: Instant,
@@ -277,7 +294,7 @@ impl Operations {
             steps: vec![step],
         };
         let answer = propose(&self.cluster, command, deadline).await?;
-        outcome(answer.outcome)??;
+        single_step_result(answer.outcome)??;
         Ok(())
     }
 }

@@ -22,7 +22,7 @@ impl Operations {
         call.require(Right::Operate, None).await?;
         let turn = self.backups.clone().try_acquire_owned();
         let turn = turn.map_err(|_| OperationError::Overloaded)?;
-        let (checkpoint, view) = self.keep_roots(&call).await?;
+        let (checkpoint, view) = self.save_roots(&call).await?;
         let key = CheckpointKey::of_log(&call.keyring, &checkpoint.origin);
         let statement = move |sha256| {
             let checkpoint = checkpoint.of_backup(sha256);

@@ -6,11 +6,14 @@ use super::{
     resolved_target::{ResolvedTarget, SecretById},
     version_gate::propose,
 };
-use conclave_audit::{PlainRecord, Subject, Verdict};
+use conclave_audit::{AggregationDecision, PlainRecord, Subject};
 use conclave_cluster::{
-    command::{Command, Done, Expected, Look, Operation, Outcome, Precondition, Refusal, Refusing, Step},
-    model::{Action, Place, Version},
-    node::{Answer, Freshness},
+    command::{
+        AuditedDenial, Command, MetadataRead, Operation, Outcome, Precondition, SecretRef, Step,
+        StepRejection, StepResult,
+    },
+    model::{Action, NameKey, Version},
+    node::{CommandResponse, Freshness},
 };
 use conclave_seal::Keyring;
 use conclave_types::{grants, name::FullName};
@@ -44,7 +47,7 @@ pub struct Call<'a> {
 /// How a metadata read was audited.
 pub enum AuditedRead {
     /// It got its own audit entry, and this is the command's result.
-    Recorded(Done, LogPosition),
+    Recorded(StepResult, LogPosition),
     /// It was aggregated with an identical recent read. This node has passed a read barrier.
     Again(Freshness),
 }
@@ -58,8 +61,8 @@ pub struct LogPosition {
     pub time_ms: u64,
 }
 
-impl From<&Answer> for LogPosition {
-    fn from(answer: &Answer) -> Self {
+impl From<&CommandResponse> for LogPosition {
+    fn from(answer: &CommandResponse) -> Self {
         Self {
             index: answer.index,
             time_ms: answer.time_ms,
@@ -115,7 +118,7 @@ impl<'a> Call<'a> {
     }
 
     /// Begins a call about a resolved target secret.
-    pub(super) async fn about(
+    pub(super) async fn begin_for_target(
         operations: &'a Operations,
         caller: &'a Caller,
         action: Action,
@@ -130,9 +133,9 @@ impl<'a> Call<'a> {
     }
 
     /// How commands refer to the call's secret, whose name is `name`.
-    pub(super) fn expected(&self, name: &FullName) -> Expected {
-        let by_name = || at(self.keyring.place(name));
-        self.found.as_ref().map_or_else(by_name, SecretById::expected)
+    pub(super) fn secret_ref(&self, name: &FullName) -> SecretRef {
+        let by_name = || by_name_key(self.keyring.name_key(name));
+        self.found.as_ref().map_or_else(by_name, SecretById::secret_ref)
     }
 
     /// Whether the secret was named by ID and is soft-deleted.
@@ -154,19 +157,19 @@ impl<'a> Call<'a> {
         right: grants::Action,
         version: Option<Version>,
     ) -> Result<(), OperationError> {
-        if !self.has(right) {
+        if !self.has_permission(right) {
             self.refresh_permissions().await?;
-            if !self.has(right) {
-                return self.refuse(version).await;
+            if !self.has_permission(right) {
+                return self.deny(version).await;
             }
         }
-        self.note_required(right);
+        self.remember_required(right);
         Ok(())
     }
 
     /// Whether the caller has a permission on the call's subject.
-    pub(super) fn has(&self, right: grants::Action) -> bool {
-        let rights = self.caller.rights();
+    pub(super) fn has_permission(&self, right: grants::Action) -> bool {
+        let rights = self.caller.current_grants();
         match self.name() {
             Some(name) => rights.allows(right, name),
             None => rights.allows_cluster(right),
@@ -174,57 +177,57 @@ impl<'a> Call<'a> {
     }
 
     /// Checks that the caller has at least one grant. Other callers do not even get an empty list.
-    pub async fn require_any(&self) -> Result<(), OperationError> {
-        if self.caller.rights().is_empty() {
+    pub async fn require_any_grant(&self) -> Result<(), OperationError> {
+        if self.caller.current_grants().is_empty() {
             self.refresh_permissions().await?;
-            if self.caller.rights().is_empty() {
-                return self.refuse(None).await;
+            if self.caller.current_grants().is_empty() {
+                return self.deny(None).await;
             }
         }
         Ok(())
     }
 
     /// Audits a denial, individually or aggregated, and fails with `Denied`.
-    pub(super) async fn refuse(&self, version: Option<Version>) -> Result<(), OperationError> {
+    pub(super) async fn deny(&self, version: Option<Version>) -> Result<(), OperationError> {
         let verdict = self
             .operations
             .shared
-            .count_refusal(self.caller, self.action, self.subject);
-        if verdict == Verdict::Record {
-            let place = self.name().map(|name| self.keyring.place(name));
-            let refusing = Operation::Refuse(Refusing {
+            .count_denial(self.caller, self.action, self.subject);
+        if verdict == AggregationDecision::Record {
+            let place = self.name().map(|name| self.keyring.name_key(name));
+            let refusing = Operation::Refuse(AuditedDenial {
                 place,
                 version,
                 attempts: 1,
             });
             let answer = self.propose(refusing).await?;
             // The audit log is full. The denial is aggregated and written when there is space again.
-            if let Err(refusal) = outcome(answer.outcome)? {
+            if let Err(refusal) = single_step_result(answer.outcome)? {
                 tracing::warn!(target: LOG_TARGET, %refusal, "failed to audit a denial; will retry in an aggregated entry");
                 self.operations
                     .shared
-                    .share_refusal(self.caller, self.action, self.subject);
+                    .aggregate_denial(self.caller, self.action, self.subject);
             }
         }
         Err(OperationError::Denied)
     }
 
     /// Proposes one audited operation. Fails if the caller is over its daily limit of audit entries.
-    pub async fn propose(&self, operation: Operation) -> Result<Answer, OperationError> {
+    pub async fn propose(&self, operation: Operation) -> Result<CommandResponse, OperationError> {
         self.propose_steps(vec![self.step(operation)]).await
     }
 
     /// Like [`Self::propose`], for several steps that apply atomically.
-    pub async fn propose_steps(&self, mut steps: Vec<Step>) -> Result<Answer, OperationError> {
+    pub async fn propose_steps(&self, mut steps: Vec<Step>) -> Result<CommandResponse, OperationError> {
         let is_refusal = |step: &Step| matches!(step.operation, Operation::Refuse(_));
         let refuses = steps.iter().all(is_refusal);
         // Denials have their own limit. `operate` is exempt, so that an operator can always intervene.
         let is_audited = steps.iter().any(|step| step.audit.is_some());
         let is_counted = self.action != Action::Operate && !refuses && is_audited;
         if is_counted {
-            self.operations.take_record(self.caller, self.action)?;
+            self.operations.charge_audit_entry(self.caller, self.action)?;
         }
-        let still_there = self.found.as_ref().map(SecretById::is_still_there);
+        let still_there = self.found.as_ref().map(SecretById::unchanged_precondition);
         let conditions: Vec<Precondition> = still_there.into_iter().chain(self.based_on).collect();
         let added = if refuses { 0 } else { conditions.len() };
         if added > 0
@@ -241,16 +244,16 @@ impl<'a> Call<'a> {
         // Nothing was proposed, so nothing was audited.
         let left_none = matches!(&answer, Err(error) if !matches!(error, OperationError::OutcomeUnknown));
         if is_counted && left_none {
-            self.operations.refund_record(self.caller);
+            self.operations.refund_audit_entry(self.caller);
         }
         let mut answer = answer?;
         if let Outcome::Refused { step, refusal } = &mut answer.outcome
             && added > 0
         {
             match refusal {
-                Refusal::Changed => return Err(OperationError::Changing),
+                StepRejection::Changed => return Err(OperationError::Changing),
                 // Renumber: the operation knows only its own preconditions, which follow the added ones.
-                Refusal::Precondition { number } if *step == 0 => {
+                StepRejection::Precondition { number } if *step == 0 => {
                     *number = number.saturating_sub(u16::try_from(added).unwrap_or(u16::MAX));
                 }
                 _ => {}
@@ -259,7 +262,10 @@ impl<'a> Call<'a> {
         Ok(answer)
     }
 
-    pub(super) async fn propose_unchecked(&self, steps: Vec<Step>) -> Result<Answer, OperationError> {
+    pub(super) async fn propose_unchecked(
+        &self,
+        steps: Vec<Step>,
+    ) -> Result<CommandResponse, OperationError> {
         let command = Command {
             guards: Vec::new(),
             steps,
@@ -305,29 +311,33 @@ impl<'a> Call<'a> {
     }
 
     /// As [`Self::propose`], but a rejected command is an error. Also returns the log index.
-    pub async fn carry_out(&self, operation: Operation) -> Result<(Done, u64), OperationError> {
+    pub async fn execute(&self, operation: Operation) -> Result<(StepResult, u64), OperationError> {
         let answer = self.propose(operation).await?;
         let index = answer.index;
-        Ok((outcome(answer.outcome)??, index))
+        Ok((single_step_result(answer.outcome)??, index))
     }
 
     /// Audits a metadata read of a name key, individually or aggregated with identical reads. The result says
     /// from which state to respond.
-    pub async fn look_at(&self, place: Place, look: Look) -> Result<AuditedRead, OperationError> {
+    pub async fn audit_metadata_read(
+        &self,
+        place: NameKey,
+        look: MetadataRead,
+    ) -> Result<AuditedRead, OperationError> {
         let shared = &self.operations.shared;
         let subject = (self.subject, place);
         let verdict = shared
-            .equal_looks()
+            .identical_reads()
             .count(self.caller, self.action, subject, Instant::now());
-        if verdict == Verdict::Counted {
+        if verdict == AggregationDecision::Counted {
             return Ok(AuditedRead::Again(self.read_barrier().await?));
         }
         let answer = self.propose(Operation::Look(look)).await?;
         let applied = LogPosition::from(&answer);
-        let looked = outcome(answer.outcome)?;
-        if matches!(looked, Ok(_) | Err(Refusal::NotFound)) {
+        let looked = single_step_result(answer.outcome)?;
+        if matches!(looked, Ok(_) | Err(StepRejection::NotFound)) {
             shared
-                .equal_looks()
+                .identical_reads()
                 .note_recorded(self.caller, place, Instant::now());
         }
         Ok(AuditedRead::Recorded(looked?, applied))
@@ -335,21 +345,24 @@ impl<'a> Call<'a> {
 
     /// Audits a request that fails because of the secret's state, since the error reveals that state. Returns
     /// `reason`, or the error that prevented auditing.
-    pub async fn record_failure(&self, place: Place, reason: OperationError) -> OperationError {
-        let expected = self.found.as_ref().map_or(at(place), SecretById::expected);
-        let look = self.step_as(Action::Info, Operation::Look(Look::Secret(expected)));
-        let looked = async { outcome(self.propose_steps(vec![look]).await?.outcome) };
+    pub async fn audit_failure(&self, place: NameKey, reason: OperationError) -> OperationError {
+        let expected = self
+            .found
+            .as_ref()
+            .map_or(by_name_key(place), SecretById::secret_ref);
+        let look = self.step_as(Action::Info, Operation::Look(MetadataRead::Secret(expected)));
+        let looked = async { single_step_result(self.propose_steps(vec![look]).await?.outcome) };
         match looked.await {
             // A lookup of a missing secret is audited too.
-            Ok(Ok(_) | Err(Refusal::NotFound)) => reason,
+            Ok(Ok(_) | Err(StepRejection::NotFound)) => reason,
             Ok(Err(refusal)) => refusal.into(),
             Err(error) => error,
         }
     }
 
     /// Audits a read of something other than a secret, and waits until this node has applied the entry.
-    pub async fn record_look(&self, look: Look) -> Result<(), OperationError> {
-        let (_, index) = self.carry_out(Operation::Look(look)).await?;
+    pub async fn audit_read(&self, look: MetadataRead) -> Result<(), OperationError> {
+        let (_, index) = self.execute(Operation::Look(look)).await?;
         self.wait_applied(index).await
     }
 
@@ -364,20 +377,20 @@ impl<'a> Call<'a> {
 }
 
 /// The result of a command with one step.
-pub fn outcome(outcome: Outcome) -> Result<Result<Done, Refusal>, OperationError> {
+pub fn single_step_result(outcome: Outcome) -> Result<Result<StepResult, StepRejection>, OperationError> {
     match outcome {
         Outcome::Done(mut answers) if answers.len() == 1 => Ok(Ok(answers.remove(0))),
-        Outcome::Done(_) => Err(unexpected_answer()),
+        Outcome::Done(_) => Err(unexpected_response()),
         Outcome::Refused { refusal, .. } => Ok(Err(refusal)),
     }
 }
 
 /// The error for a result that does not fit the proposed operation.
-pub fn unexpected_answer() -> OperationError {
+pub fn unexpected_response() -> OperationError {
     OperationError::Damaged("the state machine returned an unexpected result".to_owned())
 }
 
 /// Refers to whichever secret has this name key.
-pub fn at(place: Place) -> Expected {
-    Expected::At(place)
+pub fn by_name_key(place: NameKey) -> SecretRef {
+    SecretRef::At(place)
 }

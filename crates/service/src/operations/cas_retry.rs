@@ -4,7 +4,7 @@
 //! Conflicts between nodes are retried after a random delay.
 
 use super::OperationError;
-use conclave_cluster::model::Place;
+use conclave_cluster::model::NameKey;
 use conclave_types::random::random_bytes;
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -26,36 +26,40 @@ impl Default for StripedLocks {
 
 impl StripedLocks {
     /// Locks a name key.
-    pub(super) async fn take(
+    pub(super) async fn lock_name_key(
         &self,
-        place: &Place,
+        place: &NameKey,
         deadline: Instant,
     ) -> Result<MutexGuard<'_, ()>, OperationError> {
         // The key is an HMAC, so its first byte is uniformly distributed.
-        self.take_one(usize::from(place.name.0[0]), deadline).await
+        self.lock_stripe(usize::from(place.name.0[0]), deadline).await
     }
 
     /// Locks any other subject, identified by a string.
-    pub(super) async fn take_for(
+    pub(super) async fn lock_subject(
         &self,
         what: &str,
         deadline: Instant,
     ) -> Result<MutexGuard<'_, ()>, OperationError> {
-        self.take_one(Self::number_for(what), deadline).await
+        self.lock_stripe(Self::stripe_for(what), deadline).await
     }
 
-    /// Like [`Self::take_for`], but returns `None` instead of waiting.
-    pub(super) fn try_take_for(&self, what: &str) -> Option<MutexGuard<'_, ()>> {
-        self.0[Self::number_for(what) % self.0.len()].try_lock().ok()
+    /// Like [`Self::lock_subject`], but returns `None` instead of waiting.
+    pub(super) fn try_lock_subject(&self, what: &str) -> Option<MutexGuard<'_, ()>> {
+        self.0[Self::stripe_for(what) % self.0.len()].try_lock().ok()
     }
 
-    fn number_for(what: &str) -> usize {
+    fn stripe_for(what: &str) -> usize {
         let mut hasher = DefaultHasher::new();
         what.hash(&mut hasher);
         hasher.finish() as usize
     }
 
-    async fn take_one(&self, number: usize, deadline: Instant) -> Result<MutexGuard<'_, ()>, OperationError> {
+    async fn lock_stripe(
+        &self,
+        number: usize,
+        deadline: Instant,
+    ) -> Result<MutexGuard<'_, ()>, OperationError> {
         let turn = &self.0[number % self.0.len()];
         let taken = timeout_at(deadline, turn.lock()).await;
         taken.map_err(|_| OperationError::Overloaded)
@@ -74,7 +78,7 @@ impl Backoff {
     ///
     /// # Errors
     /// `Overloaded`: the deadline would pass. Nothing was changed.
-    pub(super) async fn again(&mut self, deadline: Instant) -> Result<(), OperationError> {
+    pub(super) async fn wait(&mut self, deadline: Instant) -> Result<(), OperationError> {
         let most_ms = 1 << self.0.min(Self::PAUSE_EXPONENT_MAX);
         self.0 += 1;
         let pause = Duration::from_millis(u64::from_be_bytes(random_bytes()) % most_ms);

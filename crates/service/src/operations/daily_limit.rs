@@ -12,7 +12,7 @@ use std::{
 use tokio::time::Instant;
 
 /// A token bucket of audit entries for each caller.
-pub(super) struct DailyRecords {
+pub(super) struct DailyEntryLimiter {
     /// The refill rate. A caller that stays evenly below it is never rejected.
     per_day: f64,
     /// The burst size. Any 24 hours have at most this many entries plus one day's refill.
@@ -26,11 +26,11 @@ struct Usage {
     as_of: Instant,
 }
 
-impl DailyRecords {
+impl DailyEntryLimiter {
     const DAY: Duration = Duration::from_secs(24 * 60 * 60);
     /// The maximum number of tracked callers. Further ones are not limited: one user cannot create this many
     /// identities.
-    const REMEMBERED: usize = 65_536;
+    const TRACKED_MAX: usize = 65_536;
 
     /// Allows `per_day` entries a day, in bursts of a tenth of that.
     pub(super) fn new(per_day: NonZeroU32) -> Self {
@@ -38,7 +38,7 @@ impl DailyRecords {
         Self {
             per_day,
             at_once: (per_day / 10.0).max(1.0),
-            callers: Mutex::new(LimiterMap::new(Self::REMEMBERED)),
+            callers: Mutex::new(LimiterMap::new(Self::TRACKED_MAX)),
         }
     }
 
@@ -49,7 +49,7 @@ impl DailyRecords {
     pub(super) fn take(&self, caller: &Principal, now: Instant) -> Result<(), Duration> {
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(spent) = callers.get_mut(caller) {
-            let records = self.left_of(spent, now);
+            let records = self.unrefilled(spent, now);
             let excess = records + 1.0 - self.at_once;
             if excess > 0.0 {
                 return Err(Self::DAY.mul_f64(excess / self.per_day));
@@ -60,7 +60,7 @@ impl DailyRecords {
             };
             return Ok(());
         }
-        if callers.make_room(caller, |spent| self.left_of(spent, now) <= 0.0) {
+        if callers.make_room(caller, |spent| self.unrefilled(spent, now) <= 0.0) {
             callers.get_or_grow(caller, || Usage {
                 records: 1.0,
                 as_of: now,
@@ -70,17 +70,17 @@ impl DailyRecords {
     }
 
     /// Refunds an entry that was counted but not written.
-    pub(super) fn give_back(&self, caller: &Principal, now: Instant) {
+    pub(super) fn refund(&self, caller: &Principal, now: Instant) {
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(spent) = callers.get_mut(caller) {
             *spent = Usage {
-                records: (self.left_of(spent, now) - 1.0).max(0.0),
+                records: (self.unrefilled(spent, now) - 1.0).max(0.0),
                 as_of: now,
             };
         }
     }
 
-    fn left_of(&self, spent: &Usage, now: Instant) -> f64 {
+    fn unrefilled(&self, spent: &Usage, now: Instant) -> f64 {
         let days = now.saturating_duration_since(spent.as_of).as_secs_f64() / Self::DAY.as_secs_f64();
         (spent.records - days * self.per_day).max(0.0)
     }
@@ -91,14 +91,14 @@ mod tests {
     use super::*;
     use crate::operations::OperationLimits;
 
-    fn daily(records: u32) -> DailyRecords {
-        DailyRecords::new(NonZeroU32::new(records).expect("a limit"))
+    fn limiter(records: u32) -> DailyEntryLimiter {
+        DailyEntryLimiter::new(NonZeroU32::new(records).expect("a limit"))
     }
 
     #[test]
     fn a_busy_service_is_within_the_default_limit() {
         const PER_S: usize = 115;
-        let records = daily(OperationLimits::default().records_per_day_per_principal);
+        let records = limiter(OperationLimits::default().records_per_day_per_principal);
         let (began, service) = (Instant::now(), "cn:service".parse().unwrap());
         // Run far longer than the burst lasts.
         for second in 0..3 * 60 * 60 {
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn a_callers_entries_are_bounded_in_any_day() {
-        let records = daily(1_000);
+        let records = limiter(1_000);
         let (began, alice) = (Instant::now(), "cn:alice".parse().unwrap());
         let minute = |number: u64| began + Duration::from_secs(60 * number);
         let minutes_of_two_days = 2 * 24 * 60;
@@ -138,7 +138,7 @@ mod tests {
                 break wait;
             }
         };
-        assert!(wait <= DailyRecords::DAY / 1_000, "{wait:?}");
+        assert!(wait <= DailyEntryLimiter::DAY / 1_000, "{wait:?}");
         let later = minute(minutes_of_two_days) + wait + Duration::from_millis(1);
         assert!(
             records.take(&alice, later).is_ok(),

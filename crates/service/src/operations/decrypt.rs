@@ -1,45 +1,45 @@
 //! Decrypts the results of commands: values, names, and the metadata of secrets and versions.
 
 use super::{
-    Call, OperationError, Operations, SecretFacts, SecretMetadata, Seen, VersionFacts, VersionMetadata,
-    call::LogPosition,
+    Call, OperationError, Operations, SecretDetails, SecretFacts, SecretMetadata, VersionFacts,
+    VersionMetadata, call::LogPosition,
 };
 use conclave_catalog::metadata::MetadataError;
 use conclave_cluster::{
-    command::{Disclosed, SecretView, VersionView},
-    model::{Sealed, SecretId},
+    command::{SecretRead, SecretView, VersionView},
+    model::{Ciphertext, SecretId},
 };
-use conclave_seal::{Keyring, OpenError};
+use conclave_seal::{DecryptError, Keyring};
 use conclave_types::{grants, name::FullName, plaintext::Plaintext};
 use tokio::time::Instant;
 
 impl Call<'_> {
     /// Decrypts a value, after checking that it belongs to the requested secret.
-    pub async fn open(
+    pub async fn decrypt_value(
         &self,
         name: &FullName,
-        disclosed: &Disclosed,
+        disclosed: &SecretRead,
         index: u64,
     ) -> Result<Plaintext, OperationError> {
         self.check_name(name, disclosed.secret, &disclosed.name, index)
             .await?;
         self.with_keys(index, |keyring| {
-            keyring.open_value(disclosed.secret, &disclosed.value, &disclosed.digest)
+            keyring.decrypt_value(disclosed.secret, &disclosed.value, &disclosed.digest)
         })
         .await
     }
 
     /// A secret's metadata, or empty metadata if the caller lacks `info`.
-    pub async fn shown_metadata(
+    pub async fn visible_metadata(
         &self,
         name: &FullName,
         secret: SecretId,
-        sealed: Option<&Sealed>,
+        sealed: Option<&Ciphertext>,
         index: u64,
     ) -> Result<SecretMetadata, OperationError> {
-        let may_see = self.caller.rights().allows(grants::Action::Info, name);
+        let may_see = self.caller.current_grants().allows(grants::Action::Info, name);
         let sealed = sealed.filter(|_| may_see);
-        match self.open_metadata(secret, sealed, index).await? {
+        match self.decrypt_metadata(secret, sealed, index).await? {
             // Metadata in a newer format must not stop an older node from serving the value.
             Err(MetadataError::Later(_)) => Ok(SecretMetadata::default()),
             opened => Ok(opened?),
@@ -47,10 +47,10 @@ impl Call<'_> {
     }
 
     /// Decrypts a secret's metadata without checking permissions.
-    pub async fn open_metadata(
+    pub async fn decrypt_metadata(
         &self,
         secret: SecretId,
-        sealed: Option<&Sealed>,
+        sealed: Option<&Ciphertext>,
         index: u64,
     ) -> Result<Result<SecretMetadata, MetadataError>, OperationError> {
         match sealed {
@@ -64,21 +64,21 @@ impl Call<'_> {
     }
 
     /// Decrypts the state machine's view of a secret and its versions.
-    pub(super) async fn seen(
+    pub(super) async fn secret_details(
         &self,
         name: &FullName,
         view: &SecretView,
         applied: LogPosition,
-    ) -> Result<Seen, OperationError> {
+    ) -> Result<SecretDetails, OperationError> {
         let mut versions = Vec::with_capacity(view.versions.len());
         for version in &view.versions {
             versions.push(self.version_facts(name, view.secret, version, applied).await?);
         }
         let sealed = view.metadata.as_ref();
         let metadata = self
-            .shown_metadata(name, view.secret, sealed, applied.index)
+            .visible_metadata(name, view.secret, sealed, applied.index)
             .await?;
-        Ok(Seen {
+        Ok(SecretDetails {
             secret: SecretFacts::new(name, view, metadata),
             versions,
             changed: None,
@@ -95,22 +95,22 @@ impl Call<'_> {
     ) -> Result<VersionFacts, OperationError> {
         let sealed = view.metadata.as_ref();
         let metadata = self
-            .shown_version_metadata(name, secret, sealed, applied.index)
+            .visible_version_metadata(name, secret, sealed, applied.index)
             .await?;
         Ok(VersionFacts::new(view, metadata, applied.time_ms))
     }
 
     /// A version's metadata, or empty metadata if the caller lacks `info`.
-    async fn shown_version_metadata(
+    async fn visible_version_metadata(
         &self,
         name: &FullName,
         secret: SecretId,
-        sealed: Option<&Sealed>,
+        sealed: Option<&Ciphertext>,
         index: u64,
     ) -> Result<VersionMetadata, OperationError> {
-        let may_see = || self.caller.rights().allows(grants::Action::Info, name);
+        let may_see = || self.caller.current_grants().allows(grants::Action::Info, name);
         let sealed = sealed.filter(|_| may_see());
-        match self.open_version_metadata(secret, sealed, index).await? {
+        match self.decrypt_version_metadata(secret, sealed, index).await? {
             // Metadata in a newer format must not stop an older node from serving the value.
             Err(MetadataError::Later(_)) => Ok(VersionMetadata::default()),
             opened => Ok(opened?),
@@ -118,10 +118,10 @@ impl Call<'_> {
     }
 
     /// Decrypts a version's metadata without checking permissions.
-    pub(super) async fn open_version_metadata(
+    pub(super) async fn decrypt_version_metadata(
         &self,
         secret: SecretId,
-        sealed: Option<&Sealed>,
+        sealed: Option<&Ciphertext>,
         index: u64,
     ) -> Result<Result<VersionMetadata, MetadataError>, OperationError> {
         // Most versions have no metadata.
@@ -137,11 +137,11 @@ impl Call<'_> {
         &self,
         name: &FullName,
         secret: SecretId,
-        sealed: &Sealed,
+        sealed: &Ciphertext,
         index: u64,
     ) -> Result<(), OperationError> {
         let stored = self
-            .with_keys(index, |keyring| keyring.open_name(secret, sealed))
+            .with_keys(index, |keyring| keyring.decrypt_name(secret, sealed))
             .await?;
         if stored == *name {
             Ok(())
@@ -156,24 +156,24 @@ impl Call<'_> {
     pub async fn with_keys<T>(
         &self,
         index: u64,
-        open: impl Fn(&Keyring) -> Result<T, OpenError>,
+        open: impl Fn(&Keyring) -> Result<T, DecryptError>,
     ) -> Result<T, OperationError> {
         let (keyring, deadline) = (&self.keyring, self.deadline);
-        self.operations.open_by(keyring, index, deadline, open).await
+        self.operations.decrypt_with(keyring, index, deadline, open).await
     }
 }
 
 impl Operations {
     /// Decrypts with `keyring`, or with a newer one if another node has added a data key.
-    pub(super) async fn open_by<T>(
+    pub(super) async fn decrypt_with<T>(
         &self,
         keyring: &Keyring,
         index: u64,
         deadline: Instant,
-        open: impl Fn(&Keyring) -> Result<T, OpenError>,
+        open: impl Fn(&Keyring) -> Result<T, DecryptError>,
     ) -> Result<T, OperationError> {
         let opened = match open(keyring) {
-            Err(OpenError::UnknownTerm(_)) => open(&*self.sealer.keyring_as_of(index, deadline).await?),
+            Err(DecryptError::UnknownTerm(_)) => open(&*self.sealer.keyring_as_of(index, deadline).await?),
             opened => opened,
         };
         opened.map_err(|error| OperationError::Damaged(error.to_string()))

@@ -4,10 +4,10 @@
 use conclave_catalog::{
     index::IndexError,
     metadata::MetadataError,
-    registry::{DamagedRecord, RegistryError},
+    registry::{CorruptRecordError, RegistryError},
 };
-use conclave_cluster::{command::Refusal, model::VersionState, node::ProposeError};
-use conclave_identity::Unjudged;
+use conclave_cluster::{command::StepRejection, model::VersionState, node::ProposeError};
+use conclave_identity::AuthzError;
 use conclave_seal::SealedReason;
 use std::time::Duration;
 
@@ -136,37 +136,39 @@ impl From<ProposeError> for OperationError {
     }
 }
 
-impl From<Refusal> for OperationError {
-    fn from(refusal: Refusal) -> Self {
+impl From<StepRejection> for OperationError {
+    fn from(refusal: StepRejection) -> Self {
         match refusal {
             // A lease that has ended is reported as missing.
-            Refusal::NotFound | Refusal::LeaseEnded { .. } => Self::NotFound,
-            Refusal::VersionNotFound => Self::VersionNotFound,
+            StepRejection::NotFound | StepRejection::LeaseEnded { .. } => Self::NotFound,
+            StepRejection::VersionNotFound => Self::VersionNotFound,
             // A destroyed version never comes back, so it is reported as missing.
-            Refusal::NotAvailable {
+            StepRejection::NotAvailable {
                 state: VersionState::Destroyed,
                 ..
             } => Self::VersionNotFound,
-            Refusal::NotAvailable { .. } => Self::NotAvailable,
-            Refusal::NumberUsed { .. } => Self::VersionUsed,
-            Refusal::NumbersExhausted => Self::NumbersExhausted,
-            Refusal::ActiveVersion { .. } => Self::ActiveVersion,
-            Refusal::Protected => Self::Protected,
-            Refusal::CheckAndSet { .. } => Self::CheckAndSet,
-            Refusal::CheckAndSetRequired => Self::CheckAndSetRequired,
-            Refusal::AuditFull => Self::AuditFull,
-            Refusal::TooLate => Self::OutcomeUnknown,
-            Refusal::TooManyVersions { .. } | Refusal::AnswerTooLarge => Self::Invalid(refusal.to_string()),
-            Refusal::Malformed(reason) => Self::Damaged(format!(
+            StepRejection::NotAvailable { .. } => Self::NotAvailable,
+            StepRejection::NumberUsed { .. } => Self::VersionUsed,
+            StepRejection::NumbersExhausted => Self::NumbersExhausted,
+            StepRejection::ActiveVersion { .. } => Self::ActiveVersion,
+            StepRejection::Protected => Self::Protected,
+            StepRejection::CheckAndSet { .. } => Self::CheckAndSet,
+            StepRejection::CheckAndSetRequired => Self::CheckAndSetRequired,
+            StepRejection::AuditFull => Self::AuditFull,
+            StepRejection::TooLate => Self::OutcomeUnknown,
+            StepRejection::TooManyVersions { .. } | StepRejection::AnswerTooLarge => {
+                Self::Invalid(refusal.to_string())
+            }
+            StepRejection::Malformed(reason) => Self::Damaged(format!(
                 "the state machine rejected a malformed command: {reason}"
             )),
-            Refusal::AlreadyExists => Self::AlreadyExists,
-            Refusal::NumbersOverlap => Self::NumbersOverlap,
-            Refusal::NotRestorable => Self::NotRestorable,
-            Refusal::OtherSecret { .. } | Refusal::Precondition { .. } => {
+            StepRejection::AlreadyExists => Self::AlreadyExists,
+            StepRejection::NumbersOverlap => Self::NumbersOverlap,
+            StepRejection::NotRestorable => Self::NotRestorable,
+            StepRejection::OtherSecret { .. } | StepRejection::Precondition { .. } => {
                 Self::PreconditionFailed(refusal.to_string())
             }
-            Refusal::Changed => Self::JudgedAnew,
+            StepRejection::Changed => Self::JudgedAnew,
         }
     }
 }
@@ -192,13 +194,13 @@ impl From<IndexError> for OperationError {
     }
 }
 
-impl From<Unjudged> for OperationError {
-    fn from(error: Unjudged) -> Self {
+impl From<AuthzError> for OperationError {
+    fn from(error: AuthzError) -> Self {
         match error {
-            Unjudged::Sealed(reason) => reason.into(),
-            Unjudged::Propose(error) => error.into(),
-            Unjudged::Changed => Self::JudgedAnew,
-            Unjudged::Damaged(what) => Self::Damaged(what),
+            AuthzError::Sealed(reason) => reason.into(),
+            AuthzError::Propose(error) => error.into(),
+            AuthzError::Changed => Self::JudgedAnew,
+            AuthzError::Damaged(what) => Self::Damaged(what),
         }
     }
 }
@@ -215,8 +217,8 @@ impl From<RegistryError> for OperationError {
     }
 }
 
-impl From<DamagedRecord> for OperationError {
-    fn from(error: DamagedRecord) -> Self {
+impl From<CorruptRecordError> for OperationError {
+    fn from(error: CorruptRecordError) -> Self {
         Self::Damaged(error.to_string())
     }
 }

@@ -13,7 +13,7 @@ use tokio::{
 };
 
 /// A semaphore with a limit per caller.
-pub struct Turns {
+pub struct FairSemaphore {
     all: Arc<Semaphore>,
     /// The maximum number of permits per caller.
     share: usize,
@@ -22,12 +22,12 @@ pub struct Turns {
 }
 
 /// A permit, released on drop.
-pub struct Turn {
+pub struct FairPermit {
     _of_all: OwnedSemaphorePermit,
     _of_caller: OwnedSemaphorePermit,
 }
 
-impl Turns {
+impl FairSemaphore {
     /// Creates a semaphore with this many permits.
     pub fn new(turns: usize) -> Self {
         Self {
@@ -38,19 +38,19 @@ impl Turns {
     }
 
     /// Waits for a permit.
-    pub async fn take(&self, caller: &Principal, deadline: Instant) -> Result<Turn, OperationError> {
+    pub async fn acquire(&self, caller: &Principal, deadline: Instant) -> Result<FairPermit, OperationError> {
         // Take the caller's permit first, so that a caller at its limit neither holds nor queues for a shared
         // one.
-        let own = self.share_of(caller);
+        let own = self.semaphore_for(caller);
         let of_caller = wait(own, deadline).await?;
         let of_all = wait(self.all.clone(), deadline).await?;
-        Ok(Turn {
+        Ok(FairPermit {
             _of_all: of_all,
             _of_caller: of_caller,
         })
     }
 
-    fn share_of(&self, caller: &Principal) -> Arc<Semaphore> {
+    fn semaphore_for(&self, caller: &Principal) -> Arc<Semaphore> {
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(present) = callers.get(caller).and_then(Weak::upgrade) {
             return present;
@@ -76,20 +76,20 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn one_caller_cannot_starve_others() {
-        let turns = Turns::new(4);
+        let turns = FairSemaphore::new(4);
         let soon = || Instant::now() + Duration::from_secs(1);
         let (greedy, other) = ("cn:greedy".parse().unwrap(), "cn:other".parse().unwrap());
         let mut held = Vec::new();
-        while let Ok(turn) = turns.take(&greedy, soon()).await {
+        while let Ok(turn) = turns.acquire(&greedy, soon()).await {
             held.push(turn);
         }
         assert_eq!(held.len(), 2);
         // Its waiting requests do not block others either.
-        let (waiting, taken) = tokio::join!(turns.take(&greedy, soon()), turns.take(&other, soon()));
+        let (waiting, taken) = tokio::join!(turns.acquire(&greedy, soon()), turns.acquire(&other, soon()));
         assert!(matches!(waiting, Err(OperationError::Overloaded)));
         assert!(taken.is_ok());
         drop((held, taken));
-        assert!(turns.take(&greedy, soon()).await.is_ok());
+        assert!(turns.acquire(&greedy, soon()).await.is_ok());
         assert_eq!(
             turns.callers.lock().unwrap().len(),
             1,

@@ -59,14 +59,14 @@ struct Allowance {
 
 impl Admission {
     /// The number of tracked principals above which idle ones are removed.
-    const REMEMBERED: usize = 4096;
+    const TRACKED_MAX: usize = 4096;
 
     /// Creates the limiter.
     pub fn new(limits: &OperationLimits) -> Arc<Self> {
         Arc::new(Self {
             in_flight: limits.in_flight_per_principal.max(1),
             per_second: f64::from(limits.requests_per_second_per_principal.max(1)),
-            principals: Mutex::new(LimiterMap::new(Self::REMEMBERED)),
+            principals: Mutex::new(LimiterMap::new(Self::TRACKED_MAX)),
         })
     }
 
@@ -175,7 +175,7 @@ mod tests {
     fn many_other_principals_do_not_reset_a_limit() {
         let (admission, now) = (admission(10, 1), Instant::now());
         assert!(admission.admit(&principal("a"), now).is_ok());
-        for number in 0..Admission::REMEMBERED + 10 {
+        for number in 0..Admission::TRACKED_MAX + 10 {
             assert!(admission.admit(&principal(&number.to_string()), now).is_ok());
         }
         assert!(admission.admit(&principal("a"), now).is_err());
@@ -184,10 +184,10 @@ mod tests {
     #[test]
     fn idle_principals_are_removed() {
         let (admission, began) = (admission(10, 5), Instant::now());
-        for number in 0..3 * Admission::REMEMBERED {
+        for number in 0..3 * Admission::TRACKED_MAX {
             let now = began + Duration::from_millis(number as u64);
             drop(admission.admit(&principal(&number.to_string()), now));
         }
-        assert!(admission.principals.lock().unwrap().len() <= Admission::REMEMBERED);
+        assert!(admission.principals.lock().unwrap().len() <= Admission::TRACKED_MAX);
     }
 }

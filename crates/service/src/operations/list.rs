@@ -4,13 +4,14 @@
 use super::{
     Caller, OperationError, Operations,
     call::{AuditedRead, Call},
-    fair_semaphore::Turn,
+    fair_semaphore::FairPermit,
 };
 use conclave_audit::Subject;
 use conclave_catalog::index::{
-    Entries, Found, IndexError, Level, ListedSecret, NameIndex, Search, Section, Selected, Selection,
+    FolderPage, FolderQuery, IndexError, ListedSecret, ListingPage, NameIndex, QueryResult, SearchQuery,
+    Selection, SelectionPage,
 };
-use conclave_cluster::{command::Look, model::Action};
+use conclave_cluster::{command::MetadataRead, model::Action};
 use conclave_process::telemetry::in_current_span;
 use conclave_types::{
     grants::{Action as Right, Grants},
@@ -22,7 +23,7 @@ use tokio::time::{Instant, timeout_at};
 /// The secrets of a store. Concurrent listings are limited, so drop it as soon as the response is written.
 pub struct Listing {
     secrets: Vec<ListedSecret>,
-    _turn: Turn,
+    _turn: FairPermit,
 }
 
 impl Deref for Listing {
@@ -34,26 +35,26 @@ impl Deref for Listing {
 }
 
 /// One page of the names below a directory. Like a [`Listing`], drop it as soon as the response is written.
-pub struct Page {
+pub struct NamePage {
     /// The names relative to the directory, in byte order.
     pub entries: Vec<String>,
     /// Whether more names follow.
     pub has_more: bool,
-    _turn: Turn,
+    _turn: FairPermit,
 }
 
-/// Which names a [`Page`] holds.
+/// Which names a [`NamePage`] holds.
 #[derive(Clone)]
 pub enum PageQuery {
     /// The entries below a directory. A subdirectory is listed if any secret in it is visible.
-    Section(Section),
+    Section(FolderQuery),
     /// The same without the secrets whose active version is deleted, disabled or expired. Directories stay,
     /// and so do secrets whose active version is destroyed or missing, as in Vault.
-    SectionWithoutDeleted(Section),
+    SectionWithoutDeleted(FolderQuery),
     /// The names that contain a substring.
-    Search(Search),
+    Search(SearchQuery),
     /// The same, but only of the secrets directly in the directory `prefix`.
-    SearchInFolder(Search),
+    SearchInFolder(SearchQuery),
 }
 
 impl Operations {
@@ -80,7 +81,7 @@ impl Operations {
         store: &StorePath,
         query: PageQuery,
         deadline: Instant,
-    ) -> Result<Page, OperationError> {
+    ) -> Result<NamePage, OperationError> {
         let asked = store.clone();
         let read = move |index: &NameIndex, grants: &Grants, now_ms| {
             let is_shown = |name: &FullName| grants.allows(Right::Info, name);
@@ -93,34 +94,35 @@ impl Operations {
                 PageQuery::SearchInFolder(search) => index.search_folder(&asked, search, is_shown),
             }
         };
-        let (Entries { entries, has_more }, _turn) = self.read_names(caller, store, deadline, read).await?;
-        Ok(Page {
+        let (ListingPage { entries, has_more }, _turn) =
+            self.read_names(caller, store, deadline, read).await?;
+        Ok(NamePage {
             entries,
             has_more,
             _turn,
         })
     }
 
-    /// [`Self::list_page`] with [`PageQuery::Section`].
+    /// [`Self::list_page`] with [`PageQuery::FolderQuery`].
     pub async fn page(
         &self,
         caller: &Caller,
         store: &StorePath,
-        section: Section,
+        section: FolderQuery,
         deadline: Instant,
-    ) -> Result<Page, OperationError> {
+    ) -> Result<NamePage, OperationError> {
         self.list_page(caller, store, PageQuery::Section(section), deadline)
             .await
     }
 
-    /// [`Self::list_page`] with [`PageQuery::Search`].
+    /// [`Self::list_page`] with [`PageQuery::SearchQuery`].
     pub async fn search(
         &self,
         caller: &Caller,
         store: &StorePath,
-        search: Search,
+        search: SearchQuery,
         deadline: Instant,
-    ) -> Result<Page, OperationError> {
+    ) -> Result<NamePage, OperationError> {
         self.list_page(caller, store, PageQuery::Search(search), deadline)
             .await
     }
@@ -133,7 +135,7 @@ impl Operations {
         store: &StorePath,
         selection: Selection,
         deadline: Instant,
-    ) -> Result<Selected, OperationError> {
+    ) -> Result<SelectionPage, OperationError> {
         let asked = store.clone();
         let read = move |index: &NameIndex, grants: &Grants, now_ms| {
             index.select(&asked, &selection, grants, now_ms)
@@ -152,7 +154,7 @@ impl Operations {
         folder: Folder,
         selection: Selection,
         deadline: Instant,
-    ) -> Result<Level, OperationError> {
+    ) -> Result<FolderPage, OperationError> {
         let asked = store.clone();
         let read = move |index: &NameIndex, grants: &Grants, now_ms| {
             index.browse(&asked, &folder, &selection, grants, now_ms)
@@ -181,12 +183,15 @@ impl Operations {
         caller: &Caller,
         store: &StorePath,
         deadline: Instant,
-        read: impl Fn(&NameIndex, &Grants, u64) -> Result<Found<T>, IndexError> + Clone + Send + 'static,
-    ) -> Result<(T, Turn), OperationError> {
+        read: impl Fn(&NameIndex, &Grants, u64) -> Result<QueryResult<T>, IndexError> + Clone + Send + 'static,
+    ) -> Result<(T, FairPermit), OperationError> {
         let call = Call::begin(self, caller, Action::List, Subject::Store(store), deadline).await?;
-        call.require_any().await?;
-        let place = call.keyring.store_place(store);
-        let (index, now_ms) = match call.look_at(place, Look::Store(place)).await? {
+        call.require_any_grant().await?;
+        let place = call.keyring.store_name_key(store);
+        let (index, now_ms) = match call
+            .audit_metadata_read(place, MetadataRead::Store(place))
+            .await?
+        {
             AuditedRead::Recorded(_, applied) => {
                 call.wait_applied(applied.index).await?;
                 (applied.index, applied.time_ms)
@@ -209,10 +214,10 @@ impl Operations {
         caller: &Caller,
         now_ms: u64,
         deadline: Instant,
-        read: impl FnOnce(&NameIndex, &Grants, u64) -> Result<Found<T>, IndexError> + Send + 'static,
-    ) -> Result<(Found<T>, Turn), OperationError> {
-        let turn = self.listings.take(caller.account(), deadline).await?;
-        let (index, grants) = (self.index.clone(), caller.rights());
+        read: impl FnOnce(&NameIndex, &Grants, u64) -> Result<QueryResult<T>, IndexError> + Send + 'static,
+    ) -> Result<(QueryResult<T>, FairPermit), OperationError> {
+        let turn = self.listings.acquire(caller.account(), deadline).await?;
+        let (index, grants) = (self.index.clone(), caller.current_grants());
         let reading = tokio::task::spawn_blocking(in_current_span(move || {
             Ok((read(&index, &grants, now_ms)?, turn))
         }));

@@ -6,6 +6,7 @@
 //! denial is audited too; a malformed request is not.
 
 mod aggregated;
+mod audit_proofs;
 mod backup;
 mod call;
 mod cas_retry;
@@ -18,65 +19,67 @@ mod limits;
 mod list;
 mod operate;
 mod presence;
-mod prove;
 mod read;
 mod reauthorize;
 mod records;
 mod resolved_target;
 mod restore_audit;
 mod results;
-mod rules;
 mod store_settings;
 mod stream;
 pub mod sweep;
 mod target;
 mod version_gate;
 mod write;
+mod write_rules;
 
+pub use audit_proofs::NewCheckpoint;
 pub use backup::Backup;
-pub(crate) use call::{Call, outcome};
+pub(crate) use call::{Call, single_step_result};
 pub use change::{
-    Change, Configuration, Configure, ConfigureVersion, UNDELETE, VersionConfiguration, Versions,
+    Change, ConfigureSecretFn, ConfigureVersionFn, SecretConfiguration, UNDELETE, VersionConfiguration,
+    VersionSelection,
 };
 pub use conclave_catalog::{
     index::{
-        Depth, HeldVersions, Kind, Level, ListedSecret, OrderBy, Part, Search, Section, Selected,
-        SelectedSecret, Selection,
+        Depth, FolderPage, FolderQuery, Kind, ListedSecret, OrderBy, Pagination, SearchQuery, SelectedSecret,
+        Selection, SelectionPage, VersionRanges,
     },
-    metadata::{Removal, SecretMetadata, VersionMetadata},
+    metadata::{SecretMetadata, SoftDelete, VersionMetadata},
 };
-pub use conclave_identity::{Basis, By, Caller, Dialect, Judge, Judgement, Unjudged};
+pub use conclave_identity::{
+    ApiKind, Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, Caller, PreconditionGranularity,
+};
 pub use error::OperationError;
 pub use limits::Admission;
 pub use limits::{OperationLimits, Permit};
-pub use list::{Listing, Page, PageQuery};
-pub use operate::Recording;
-pub use prove::NewCheckpoint;
-pub use records::ChangeRecord;
+pub use list::{Listing, NamePage, PageQuery};
+pub use operate::AuditMode;
+pub use records::ChangeRecordFn;
 pub use results::{
-    Fetched, Polled, PutVersion, SecretFacts, SecretInfo, SecretValue, Seen, Unavailable, VersionFacts,
-    Written,
+    FetchedVersion, PollResult, PutVersion, SecretDetails, SecretFacts, SecretInfo, SecretValue,
+    UnavailableReason, VersionFacts, WriteResult,
 };
-pub use rules::{AboutSecret, Follows, New, NewVersion, Rules};
 pub use store_settings::StoreSettings;
-pub use stream::Streamed;
+pub use stream::StreamKind;
 pub use target::Target;
+pub use write_rules::{CasCondition, MetadataHook, NewValue, NewVersion, WriteRules};
 
 use aggregated::AggregatedEntries;
 use cas_retry::StripedLocks;
-use conclave_audit::{Commitments, SharedLooks, SharedRecords};
+use conclave_audit::{CommitmentCache, EntryAggregator, ReadAggregator};
 use conclave_catalog::{index::NameIndex, registry::Registry};
 use conclave_cluster::{model::Action, node::Cluster};
 use conclave_raft::identity::RaftId;
-use conclave_seal::{KeepsOpened, Sealer};
-use daily_limit::DailyRecords;
-pub use fair_semaphore::{Turn, Turns};
+use conclave_seal::{PlaintextCache, Sealer};
+use daily_limit::DailyEntryLimiter;
+pub use fair_semaphore::{FairPermit, FairSemaphore};
 use std::{
     num::NonZeroU32,
     sync::{Arc, Weak},
 };
 use tokio::{sync::Semaphore, time::Instant};
-pub use write::{Imported, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions, Transfer};
+pub use write::{ImportProgress, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions, Transfer};
 
 const LOG_TARGET: &str = "conclave::operations";
 
@@ -90,16 +93,16 @@ pub struct Operations {
     limits: OperationLimits,
     admission: Arc<Admission>,
     /// `None`: no daily limit.
-    daily_records: Option<DailyRecords>,
+    daily_records: Option<DailyEntryLimiter>,
     shared: AggregatedEntries,
-    listings: Turns,
+    listings: FairSemaphore,
     /// Serializes read-modify-write changes of the same secret or record.
     changes: StripedLocks,
     /// Changes that depend on all records of a namespace. Always taken after `changes`.
     namespace_changes: StripedLocks,
     /// Limits audit queries, which share blocking threads with the state machine.
-    audit_readings: Turns,
-    commitments: Commitments,
+    audit_readings: FairSemaphore,
+    commitments: CommitmentCache,
     background_records: Arc<Semaphore>,
     backups: Arc<Semaphore>,
 }
@@ -107,14 +110,14 @@ pub struct Operations {
 impl Operations {
     /// The maximum number of listings that are being built or sent. Each may hold every name. One caller gets
     /// at most half.
-    const LISTINGS: usize = 4;
+    const LISTINGS_MAX: usize = 4;
     /// The maximum number of concurrent audit queries. Further ones wait.
-    const AUDIT_READINGS: usize = 4;
+    const AUDIT_QUERIES_MAX: usize = 4;
     /// The maximum number of status reads whose audit entries wait in the background. Further ones are
     /// aggregated.
-    const BACKGROUND_RECORDS: usize = 64;
+    const BACKGROUND_ENTRIES_MAX: usize = 64;
     /// The maximum number of concurrent backups. Each reads the whole state.
-    const BACKUPS: usize = 1;
+    const BACKUPS_MAX: usize = 1;
 
     /// Starts the name index and the background tasks, which run until the last handle is dropped.
     pub fn start(
@@ -127,24 +130,24 @@ impl Operations {
             index: NameIndex::start(cluster.clone(), sealer.clone()),
             registry: Registry::new(cluster.clone(), sealer.clone()),
             admission: Admission::new(&limits),
-            daily_records: NonZeroU32::new(limits.records_per_day_per_principal).map(DailyRecords::new),
+            daily_records: NonZeroU32::new(limits.records_per_day_per_principal).map(DailyEntryLimiter::new),
             shared: AggregatedEntries::new(limits.refusal_records_per_ten_seconds),
-            listings: Turns::new(Self::LISTINGS),
+            listings: FairSemaphore::new(Self::LISTINGS_MAX),
             changes: StripedLocks::default(),
             namespace_changes: StripedLocks::default(),
-            audit_readings: Turns::new(Self::AUDIT_READINGS),
-            commitments: Commitments::default(),
-            background_records: Arc::new(Semaphore::new(Self::BACKGROUND_RECORDS)),
-            backups: Arc::new(Semaphore::new(Self::BACKUPS)),
+            audit_readings: FairSemaphore::new(Self::AUDIT_QUERIES_MAX),
+            commitments: CommitmentCache::default(),
+            background_records: Arc::new(Semaphore::new(Self::BACKGROUND_ENTRIES_MAX)),
+            backups: Arc::new(Semaphore::new(Self::BACKUPS_MAX)),
             cluster,
             sealer,
             node_name,
             limits,
         });
         let keeper: Weak<Self> = Arc::downgrade(&operations);
-        operations.sealer.forget_with(keeper);
+        operations.sealer.register_cache(keeper);
         tokio::spawn(aggregated::write_periodically(Arc::downgrade(&operations)));
-        tokio::spawn(restore_audit::record(Arc::downgrade(&operations)));
+        tokio::spawn(restore_audit::audit_restore(Arc::downgrade(&operations)));
         tokio::spawn(sweep::sweep(Arc::downgrade(&operations)));
         operations
     }
@@ -153,7 +156,10 @@ impl Operations {
     /// abandoned. Rejected requests are audited in one aggregated entry per caller and action.
     pub fn admit(&self, caller: &Caller, action: Action) -> Result<Permit, OperationError> {
         let admitted = self.admission.admit(caller.account(), Instant::now());
-        admitted.inspect_err(|_| self.shared.share_over_rate(caller, action, "over the rate"))
+        admitted.inspect_err(|_| {
+            self.shared
+                .aggregate_rate_limited(caller, action, "over the rate")
+        })
     }
 
     /// This node's Raft ID.
@@ -163,31 +169,32 @@ impl Operations {
 
     /// Counts an audit entry against the caller's daily limit. Rejected requests are aggregated, as for the
     /// rate limit.
-    fn take_record(&self, caller: &Caller, action: Action) -> Result<(), OperationError> {
+    fn charge_audit_entry(&self, caller: &Caller, action: Action) -> Result<(), OperationError> {
         let Some(daily_records) = &self.daily_records else {
             return Ok(());
         };
         let taken = daily_records.take(caller.account(), Instant::now());
         taken.map_err(|retry_after| {
             self.shared
-                .share_over_rate(caller, action, "over the records of a day");
+                .aggregate_rate_limited(caller, action, "over the records of a day");
             OperationError::TooManyRecords { retry_after }
         })
     }
 
     /// Refunds an audit entry that was counted but not written.
-    fn refund_record(&self, caller: &Caller) {
+    fn refund_audit_entry(&self, caller: &Caller) {
         if let Some(daily_records) = &self.daily_records {
-            daily_records.give_back(caller.account(), Instant::now());
+            daily_records.refund(caller.account(), Instant::now());
         }
     }
 
     /// Writes the pending aggregated audit entries, and logs how many requests could not be audited. Call it
     /// after the last request.
     pub async fn shutdown(&self, deadline: Instant) {
-        self.write_shared(deadline, SharedRecords::take_all).await;
-        self.write_equal_looks(deadline, SharedLooks::take_all).await;
-        let dropped = self.shared.attempts();
+        self.write_aggregated(deadline, EntryAggregator::take_all).await;
+        self.write_identical_reads(deadline, ReadAggregator::take_all)
+            .await;
+        let dropped = self.shared.pending_requests();
         if dropped > 0 {
             tracing::error!(
                 target: LOG_TARGET,
@@ -198,7 +205,7 @@ impl Operations {
     }
 }
 
-impl KeepsOpened for Operations {
+impl PlaintextCache for Operations {
     fn forget_opened(&self) {
         self.index.forget();
         self.registry.forget();

@@ -2,13 +2,13 @@
 
 use super::{
     Caller, OperationError, Operations,
-    call::{Call, outcome},
+    call::{Call, single_step_result},
     version_gate::propose,
 };
-use conclave_audit::{AuditPage, AuditQuery, KeptSubject, PlainRecord, Subject};
+use conclave_audit::{AuditPage, AuditQuery, OwnedSubject, PlainRecord, Subject};
 use conclave_cluster::{
     apply::AUDIT_LIMIT_BYTES_MIN,
-    command::{AtAuditLimit, AuditRetention, Command, Look, Operation, Step},
+    command::{AuditLimitAction, AuditRetention, Command, MetadataRead, Operation, Step},
     model::{Action, AuditKey},
     state::StateView,
 };
@@ -23,7 +23,7 @@ const LOG_TARGET: &str = "conclave::operations::operate";
 
 /// Whether an operator action may proceed before its audit entry is written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Recording {
+pub enum AuditMode {
     /// The action waits for the entry and fails without it. So it always fails on a sealed node.
     Required,
     /// The entry is written in the background when possible, individually or aggregated. This is for actions
@@ -58,7 +58,7 @@ impl Operations {
         )
         .await?;
         call.require(Right::Audit, None).await?;
-        call.record_look(Look::Other).await?;
+        call.audit_read(MetadataRead::Other).await?;
         let (query, commitments) = (query.clone(), self.commitments.clone());
         let read = move |view: &StateView, keyring: &Keyring| query.run(view, keyring, &commitments);
         self.read_audit(caller, deadline, read).await
@@ -74,7 +74,7 @@ impl Operations {
         let cluster = self.cluster.clone();
         // Fetch the keyring again: recent entries may use a data key that was loaded during the call.
         let keyring = self.sealer.keyring()?;
-        let turn = self.audit_readings.take(&caller.principal, deadline).await?;
+        let turn = self.audit_readings.acquire(&caller.principal, deadline).await?;
         let reading = tokio::task::spawn_blocking(in_current_span(move || {
             let _turn = turn;
             read(&cluster.view(), &keyring)
@@ -92,7 +92,7 @@ impl Operations {
         &self,
         caller: &Caller,
         limit_bytes: Option<u64>,
-        at_limit: Option<AtAuditLimit>,
+        at_limit: Option<AuditLimitAction>,
         keep_days: Option<u32>,
         deadline: Instant,
     ) -> Result<(AuditRetention, u32), OperationError> {
@@ -100,7 +100,7 @@ impl Operations {
         self.cluster.read_barrier(deadline).await?;
         let (present, present_days) = {
             let view = self.cluster.view();
-            let keeping = view.audit_keeping()?.unwrap_or_default();
+            let keeping = view.audit_retention_state()?.unwrap_or_default();
             (view.meta().retention, conclave_config::keep_days(keeping.keep_ms))
         };
         let wanted = AuditRetention {
@@ -114,7 +114,7 @@ impl Operations {
         }
         let mut changes = Vec::new();
         if wanted != present || keep_days.is_none() {
-            let at_limit = conclave_audit_retention::AtAuditLimit::from(wanted.at_limit);
+            let at_limit = conclave_audit_retention::AuditLimitAction::from(wanted.at_limit);
             let what = format!("audit limit {} {at_limit}", wanted.limit_bytes);
             changes.push((what, Operation::SetAuditRetention(wanted)));
         }
@@ -125,8 +125,8 @@ impl Operations {
         for (what, operation) in changes {
             let call = Call::begin(self, caller, Action::Operate, Subject::Other(&what), deadline).await?;
             call.require(Right::Operate, None).await?;
-            self.wait_until_known(&operation, deadline).await?;
-            call.carry_out(operation).await?;
+            self.wait_until_supported(&operation, deadline).await?;
+            call.execute(operation).await?;
         }
         Ok((wanted, keep_days.unwrap_or(present_days)))
     }
@@ -137,30 +137,30 @@ impl Operations {
         &self,
         caller: &Caller,
         what: &str,
-        recording: Recording,
+        recording: AuditMode,
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let (action, subject) = (Action::Operate, Subject::Other(what));
         let begun = match recording {
-            Recording::Required => Call::begin(self, caller, action, subject, deadline).await,
-            Recording::WhenPossible => Call::begin_now(self, caller, action, subject, deadline),
+            AuditMode::Required => Call::begin(self, caller, action, subject, deadline).await,
+            AuditMode::WhenPossible => Call::begin_now(self, caller, action, subject, deadline),
         };
         let call = match begun {
             Err(sealed @ OperationError::Sealed { .. }) => {
-                return self.operate_sealed(caller, what, recording, sealed);
+                return self.operate_while_sealed(caller, what, recording, sealed);
             }
             begun => begun?,
         };
         call.require(Right::Operate, None).await?;
         match recording {
-            Recording::WhenPossible if caller.basis.is_empty() => self.record_in_background(&call),
-            Recording::Required | Recording::WhenPossible => {
-                call.carry_out(Operation::Look(Look::Other)).await.map(drop)
+            AuditMode::WhenPossible if caller.basis.is_empty() => self.audit_in_background(&call),
+            AuditMode::Required | AuditMode::WhenPossible => {
+                call.execute(Operation::Look(MetadataRead::Other)).await.map(drop)
             }
         }
     }
 
-    /// As [`Self::record_operate`] with [`Recording::Required`], for membership changes and leadership
+    /// As [`Self::record_operate`] with [`AuditMode::Required`], for membership changes and leadership
     /// transfers. Returns the key of the audit entry, which the leader requires before it acts.
     pub async fn record_change(
         &self,
@@ -170,7 +170,7 @@ impl Operations {
     ) -> Result<AuditKey, OperationError> {
         let call = match Call::begin(self, caller, Action::Operate, Subject::Other(what), deadline).await {
             Err(sealed @ OperationError::Sealed { .. }) => {
-                return Err(self.refuse_sealed(caller, what, sealed));
+                return Err(self.reject_while_sealed(caller, what, sealed));
             }
             begun => begun?,
         };
@@ -181,8 +181,8 @@ impl Operations {
             ..call
         };
         loop {
-            let answer = call.propose(Operation::Look(Look::Other)).await?;
-            outcome(answer.outcome.clone())??;
+            let answer = call.propose(Operation::Look(MetadataRead::Other)).await?;
+            single_step_result(answer.outcome.clone())??;
             call.wait_applied(answer.index).await?;
             // There is no entry if the outcome came from an earlier attempt. Then propose again.
             if let Some(record) = self.cluster.record_of(&answer)? {
@@ -194,7 +194,7 @@ impl Operations {
     /// Adds a denial to an aggregated audit entry, which is written when this node is unsealed.
     pub fn note_refused(&self, caller: &Caller, what: &str) {
         self.shared
-            .share_refusal(caller, Action::Operate, Subject::Other(what));
+            .aggregate_denial(caller, Action::Operate, Subject::Other(what));
     }
 
     /// Builds an audited step with an explicit keyring, for the command that stores that keyring.
@@ -214,9 +214,9 @@ impl Operations {
         let (action, subject) = (Action::Operate, Subject::Other(what));
         let recorded =
             match Call::begin_now(self, caller, action, subject, Instant::now() + OWN_ENTRY_TIMEOUT) {
-                Ok(call) => self.record_in_background(&call),
+                Ok(call) => self.audit_in_background(&call),
                 // The node is sealed.
-                Err(_) => self.shared.share_look(caller, action, subject),
+                Err(_) => self.shared.aggregate_read(caller, action, subject),
             };
         if let Err(error) = recorded {
             tracing::error!(target: LOG_TARGET, %error, what, "failed to audit an action of this node");
@@ -224,45 +224,45 @@ impl Operations {
     }
 
     /// A sealed node cannot audit. A caller with `operate` is told that it is sealed, and others are denied.
-    fn refuse_sealed(&self, caller: &Caller, what: &str, sealed: OperationError) -> OperationError {
+    fn reject_while_sealed(&self, caller: &Caller, what: &str, sealed: OperationError) -> OperationError {
         if caller.grants.allows_cluster(Right::Operate) {
             return sealed;
         }
         self.shared
-            .share_refusal(caller, Action::Operate, Subject::Other(what));
+            .aggregate_denial(caller, Action::Operate, Subject::Other(what));
         OperationError::Denied
     }
 
     /// On a sealed node, allows an action whose audit entry can wait until unsealing, and rejects any other.
-    fn operate_sealed(
+    fn operate_while_sealed(
         &self,
         caller: &Caller,
         what: &str,
-        recording: Recording,
+        recording: AuditMode,
         sealed: OperationError,
     ) -> Result<(), OperationError> {
         match recording {
-            Recording::WhenPossible if caller.grants.allows_cluster(Right::Operate) => {
+            AuditMode::WhenPossible if caller.grants.allows_cluster(Right::Operate) => {
                 tracing::info!(target: LOG_TARGET, what, api = %caller.api, "served an operator request while sealed; it will be audited after unsealing");
                 self.shared
-                    .share_look(caller, Action::Operate, Subject::Other(what))
+                    .aggregate_read(caller, Action::Operate, Subject::Other(what))
             }
-            _ => Err(self.refuse_sealed(caller, what, sealed)),
+            _ => Err(self.reject_while_sealed(caller, what, sealed)),
         }
     }
 
     /// Audits a read without waiting. If the entry cannot be written, the read is aggregated. After an
     /// unknown outcome it may be audited twice, which is better than not at all.
-    fn record_in_background(&self, call: &Call<'_>) -> Result<(), OperationError> {
+    fn audit_in_background(&self, call: &Call<'_>) -> Result<(), OperationError> {
         // On a nearly full disk, status reads must not use the space that is needed to free it.
         let has_space = !self.cluster.status().borrow().raft.out_of_space;
         let permit = self.background_records.clone().try_acquire_owned();
         let Some(permit) = permit.ok().filter(|_| has_space) else {
-            return self.shared.share_look(call.caller, call.action, call.subject);
+            return self.shared.aggregate_read(call.caller, call.action, call.subject);
         };
-        let step = call.step(Operation::Look(Look::Other));
+        let step = call.step(Operation::Look(MetadataRead::Other));
         let (cluster, deadline, shared) = (self.cluster.clone(), call.deadline, self.shared.clone());
-        let (caller, action, subject) = (call.caller.clone(), call.action, KeptSubject::from(call.subject));
+        let (caller, action, subject) = (call.caller.clone(), call.action, OwnedSubject::from(call.subject));
         let recording = async move {
             let _permit = permit;
             let command = Command {
@@ -270,13 +270,13 @@ impl Operations {
                 steps: vec![step],
             };
             let recorded: Result<_, OperationError> = async {
-                outcome(propose(&cluster, command, deadline).await?.outcome)??;
+                single_step_result(propose(&cluster, command, deadline).await?.outcome)??;
                 Ok(())
             }
             .await;
             if let Err(error) = recorded {
                 tracing::warn!(target: LOG_TARGET, %error, "failed to audit a status read; will retry in an aggregated entry");
-                if let Err(error) = shared.share_look(&caller, action, subject.subject()) {
+                if let Err(error) = shared.aggregate_read(&caller, action, subject.subject()) {
                     tracing::error!(target: LOG_TARGET, %error, "failed to audit a status read");
                 }
             }

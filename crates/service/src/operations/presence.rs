@@ -4,7 +4,7 @@
 use super::{OperationError, Operations, SecretMetadata};
 use conclave_cluster::{
     command::Precondition,
-    model::{Place, SecretId, Version, VersionState},
+    model::{NameKey, SecretId, Version, VersionState},
     state::StateView,
 };
 use conclave_seal::Keyring;
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 /// The numbers of a secret's versions.
 #[derive(Default)]
-pub struct Numbers {
+pub struct VersionNumbers {
     /// The versions that are not destroyed, whether or not they are readable.
     pub with_value: Vec<Version>,
     /// The active version, even if it is deleted.
@@ -23,14 +23,14 @@ pub struct Numbers {
 
 impl Operations {
     /// Whether the secret exists, for APIs that have separate permissions to create and update.
-    pub async fn is_there(&self, name: &FullName, deadline: Instant) -> Result<bool, OperationError> {
+    pub async fn exists(&self, name: &FullName, deadline: Instant) -> Result<bool, OperationError> {
         self.cluster.read_barrier(deadline).await?;
         let (_, _, secret) = self.current_secret(name, deadline).await?;
         Ok(secret.is_some())
     }
 
     /// The secret's metadata, for authorization by owner. `None`: the secret does not exist.
-    pub async fn said_of(
+    pub async fn metadata_for_authorization(
         &self,
         name: &FullName,
         deadline: Instant,
@@ -47,24 +47,32 @@ impl Operations {
         };
         let keyring = self.sealer.keyring_by(deadline).await?;
         let open = |keyring: &Keyring| SecretMetadata::open(keyring, secret, sealed);
-        let opened = self.open_by(&keyring, index, deadline, open).await?;
+        let opened = self.decrypt_with(&keyring, index, deadline, open).await?;
         Ok(Some(SecretMetadata::read(&opened)?))
     }
 
     /// A precondition that the name keeps referring to the same secret, or to none. Use it with decisions
     /// based on metadata.
-    pub async fn standing(&self, name: &FullName, deadline: Instant) -> Result<Precondition, OperationError> {
+    pub async fn same_secret_precondition(
+        &self,
+        name: &FullName,
+        deadline: Instant,
+    ) -> Result<Precondition, OperationError> {
         self.cluster.read_barrier(deadline).await?;
         let (place, _, secret) = self.current_secret(name, deadline).await?;
         Ok(Precondition::StillThere { place, secret })
     }
 
     /// The secret's version numbers, for writes that depend on them. Empty if the secret does not exist.
-    pub async fn versions_of(&self, name: &FullName, deadline: Instant) -> Result<Numbers, OperationError> {
+    pub async fn versions_of(
+        &self,
+        name: &FullName,
+        deadline: Instant,
+    ) -> Result<VersionNumbers, OperationError> {
         self.cluster.read_barrier(deadline).await?;
         let (_, view, secret) = self.current_secret(name, deadline).await?;
         let seen = secret.map(|secret| view.secret_view_at(&secret, view.time_ms()));
-        let numbers = seen.transpose()?.flatten().map(|seen| Numbers {
+        let numbers = seen.transpose()?.flatten().map(|seen| VersionNumbers {
             with_value: seen
                 .versions
                 .iter()
@@ -80,10 +88,32 @@ impl Operations {
         &self,
         name: &FullName,
         deadline: Instant,
-    ) -> Result<(Place, Arc<StateView>, Option<SecretId>), OperationError> {
-        let place = self.sealer.keyring_by(deadline).await?.place(name);
+    ) -> Result<(NameKey, Arc<StateView>, Option<SecretId>), OperationError> {
+        let place = self.sealer.keyring_by(deadline).await?.name_key(name);
         let view = self.cluster.view();
-        let secret = view.place(&place)?.and_then(|place| place.secret);
+        let secret = view.name_key_record(&place)?.and_then(|place| place.secret);
         Ok((place, view, secret))
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `exists`")]
+    pub async fn is_there(&self, name: &FullName, deadline: Instant) -> Result<bool, OperationError> {
+        self.exists(name, deadline).await
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `metadata_for_authorization`")]
+    pub async fn said_of(
+        &self,
+        name: &FullName,
+        deadline: Instant,
+    ) -> Result<Option<SecretMetadata>, OperationError> {
+        self.metadata_for_authorization(name, deadline).await
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `same_secret_precondition`")]
+    pub async fn standing(&self, name: &FullName, deadline: Instant) -> Result<Precondition, OperationError> {
+        self.same_secret_precondition(name, deadline).await
     }
 }

@@ -1,15 +1,16 @@
 //! Reads secrets: values, conditional polls and metadata.
 
 use super::{
-    Caller, Fetched, OperationError, Operations, Polled, SecretFacts, SecretInfo, SecretValue, Seen, Target,
-    call::{AuditedRead, Call, LogPosition, at, outcome, unexpected_answer},
+    Caller, FetchedVersion, OperationError, Operations, PollResult, SecretDetails, SecretFacts, SecretInfo,
+    SecretValue, Target,
+    call::{AuditedRead, Call, LogPosition, by_name_key, single_step_result, unexpected_response},
     resolved_target::ResolvedTarget,
     target::TargetResolver,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
-    command::{Disclosed, Done, Look, Operation, Refusal, SecretView, Which},
-    model::{Action, Place, Version},
+    command::{MetadataRead, Operation, SecretRead, SecretView, StepRejection, StepResult, VersionRef},
+    model::{Action, NameKey, Version},
     node::Freshness,
 };
 use conclave_seal::Keyring;
@@ -25,24 +26,24 @@ impl Operations {
         &self,
         caller: &Caller,
         name: &FullName,
-        which: Which,
+        which: VersionRef,
         deadline: Instant,
     ) -> Result<SecretValue, OperationError> {
         let call = Call::begin(self, caller, Action::Get, Subject::Secret(name), deadline).await?;
-        call.require(Right::Get, number(which)).await?;
+        call.require(Right::Get, version_number(which)).await?;
         #[cfg(feature = "planted-faults")]
         if conclave_raft::planted::is_planted("old-leader-gets") && self.believes_to_lead() {
             let (disclosed, index) = self.value_here(&call, name, which)?;
             return secret_value(&call, name, &disclosed, index).await;
         }
         let operation = Operation::Disclose {
-            at: at(call.keyring.place(name)),
+            at: by_name_key(call.keyring.name_key(name)),
             which,
             unless_active_is: None,
         };
-        match call.carry_out(operation).await? {
-            (Done::Disclosed(disclosed), index) => secret_value(&call, name, &disclosed, index).await,
-            _ => Err(unexpected_answer()),
+        match call.execute(operation).await? {
+            (StepResult::Disclosed(disclosed), index) => secret_value(&call, name, &disclosed, index).await,
+            _ => Err(unexpected_response()),
         }
     }
 
@@ -56,14 +57,14 @@ impl Operations {
         &self,
         caller: &Caller,
         target: impl Into<Target<'t>>,
-        which: Which,
+        which: VersionRef,
         deadline: Instant,
-    ) -> Result<Fetched, OperationError> {
-        let mut aiming = TargetResolver::at(self, caller, target.into(), deadline);
+    ) -> Result<FetchedVersion, OperationError> {
+        let mut aiming = TargetResolver::new(self, caller, target.into(), deadline);
         loop {
             let aim = aiming.next().await?;
             let fetched = self.fetch_once(caller, &aim, which, deadline).await;
-            if !TargetResolver::missed(&fetched) {
+            if !TargetResolver::must_retry(&fetched) {
                 return fetched;
             }
         }
@@ -73,24 +74,26 @@ impl Operations {
         &self,
         caller: &Caller,
         aim: &ResolvedTarget<'_>,
-        which: Which,
+        which: VersionRef,
         deadline: Instant,
-    ) -> Result<Fetched, OperationError> {
+    ) -> Result<FetchedVersion, OperationError> {
         let name = &*aim.name;
-        let call = Call::about(self, caller, Action::Get, aim, deadline).await?;
-        call.require(Right::Get, number(which)).await?;
+        let call = Call::begin_for_target(self, caller, Action::Get, aim, deadline).await?;
+        call.require(Right::Get, version_number(which)).await?;
         let operation = Operation::Fetch {
-            at: call.expected(name),
+            at: call.secret_ref(name),
             which,
         };
         #[cfg(feature = "planted-faults")]
         let read_before = self.value_before_it_is_counted(&call, name, which);
         let answer = call.propose(operation).await?;
         let applied = LogPosition::from(&answer);
-        let fetched = match outcome(answer.outcome)? {
-            Ok(Done::Fetched(fetched)) => fetched,
-            Ok(_) => return Err(unexpected_answer()),
-            Err(Refusal::NotFound) if call.targets_deleted_secret() => return Err(OperationError::Deleted),
+        let fetched = match single_step_result(answer.outcome)? {
+            Ok(StepResult::Fetched(fetched)) => fetched,
+            Ok(_) => return Err(unexpected_response()),
+            Err(StepRejection::NotFound) if call.targets_deleted_secret() => {
+                return Err(OperationError::Deleted);
+            }
             Err(refusal) => return Err(refusal.into()),
         };
         #[cfg(feature = "planted-faults")]
@@ -104,13 +107,15 @@ impl Operations {
         let value = match &fetched.value {
             None => None,
             Some(value) => {
-                let open = |keyring: &Keyring| keyring.open_value(secret, &value.sealed, &value.digest);
+                let open = |keyring: &Keyring| keyring.decrypt_value(secret, &value.sealed, &value.digest);
                 Some(call.with_keys(applied.index, open).await?)
             }
         };
         let metadata = fetched.metadata.as_ref();
-        let metadata = call.shown_metadata(name, secret, metadata, applied.index).await?;
-        Ok(Fetched {
+        let metadata = call
+            .visible_metadata(name, secret, metadata, applied.index)
+            .await?;
+        Ok(FetchedVersion {
             secret: SecretFacts {
                 secret,
                 name: name.clone(),
@@ -138,23 +143,23 @@ impl Operations {
         name: &FullName,
         have: Version,
         deadline: Instant,
-    ) -> Result<Polled, OperationError> {
+    ) -> Result<PollResult, OperationError> {
         let call = Call::begin(self, caller, Action::Get, Subject::Secret(name), deadline).await?;
         call.require(Right::Get, None).await?;
         if self.is_unchanged(&call, name, have).await? {
-            return Ok(Polled::NotModified);
+            return Ok(PollResult::NotModified);
         }
         let operation = Operation::Disclose {
-            at: at(call.keyring.place(name)),
-            which: Which::Active,
+            at: by_name_key(call.keyring.name_key(name)),
+            which: VersionRef::Active,
             unless_active_is: Some(have),
         };
-        match call.carry_out(operation).await? {
-            (Done::NotModified { .. }, _) => Ok(Polled::NotModified),
-            (Done::Disclosed(disclosed), index) => Ok(Polled::Changed(
+        match call.execute(operation).await? {
+            (StepResult::NotModified { .. }, _) => Ok(PollResult::NotModified),
+            (StepResult::Disclosed(disclosed), index) => Ok(PollResult::Changed(
                 secret_value(&call, name, &disclosed, index).await?,
             )),
-            _ => Err(unexpected_answer()),
+            _ => Err(unexpected_response()),
         }
     }
 
@@ -171,51 +176,51 @@ impl Operations {
         if conclave_raft::planted::is_planted("local-looks") {
             return self.look_locally(&call, name);
         }
-        let (view, _) = self.look_at_secret(&call, name).await?;
+        let (view, _) = self.read_secret_audited(&call, name).await?;
         Ok(SecretInfo::new(name.clone(), view))
     }
 
     /// Reads the state and metadata of a secret and its versions. Requires `info`.
-    pub async fn look<'t>(
+    pub async fn describe<'t>(
         &self,
         caller: &Caller,
         target: impl Into<Target<'t>>,
         deadline: Instant,
-    ) -> Result<Seen, OperationError> {
-        let mut aiming = TargetResolver::at(self, caller, target.into(), deadline);
+    ) -> Result<SecretDetails, OperationError> {
+        let mut aiming = TargetResolver::new(self, caller, target.into(), deadline);
         loop {
             let aim = aiming.next().await?;
-            let seen = self.look_once(caller, &aim, deadline).await;
-            if !TargetResolver::missed(&seen) {
+            let seen = self.describe_once(caller, &aim, deadline).await;
+            if !TargetResolver::must_retry(&seen) {
                 return seen;
             }
         }
     }
 
-    async fn look_once(
+    async fn describe_once(
         &self,
         caller: &Caller,
         aim: &ResolvedTarget<'_>,
         deadline: Instant,
-    ) -> Result<Seen, OperationError> {
-        let call = Call::about(self, caller, Action::Info, aim, deadline).await?;
+    ) -> Result<SecretDetails, OperationError> {
+        let call = Call::begin_for_target(self, caller, Action::Info, aim, deadline).await?;
         call.require(Right::Info, None).await?;
-        let (view, applied) = self.look_at_secret(&call, &aim.name).await?;
-        call.seen(&aim.name, &view, applied).await
+        let (view, applied) = self.read_secret_audited(&call, &aim.name).await?;
+        call.secret_details(&aim.name, &view, applied).await
     }
 
     /// Audits a metadata read, and returns the secret with the log position that it was read at.
-    async fn look_at_secret(
+    async fn read_secret_audited(
         &self,
         call: &Call<'_>,
         name: &FullName,
     ) -> Result<(SecretView, LogPosition), OperationError> {
-        let place = call.keyring.place(name);
-        let look = Look::Secret(call.expected(name));
-        let (view, applied) = match call.look_at(place, look).await? {
-            AuditedRead::Recorded(Done::Secret(view), applied) => (*view, applied),
-            AuditedRead::Recorded(..) => return Err(unexpected_answer()),
-            AuditedRead::Again(freshness) => self.seen_now(call, place, freshness)?,
+        let place = call.keyring.name_key(name);
+        let look = MetadataRead::Secret(call.secret_ref(name));
+        let (view, applied) = match call.audit_metadata_read(place, look).await? {
+            AuditedRead::Recorded(StepResult::Secret(view), applied) => (*view, applied),
+            AuditedRead::Recorded(..) => return Err(unexpected_response()),
+            AuditedRead::Again(freshness) => self.read_secret_local(call, place, freshness)?,
         };
         if view.place.is_none() && !call.targets_deleted_secret() {
             // The secret existed when the read was audited, but was gone when the result was replayed for a
@@ -228,18 +233,18 @@ impl Operations {
     }
 
     /// Reads the secret from local state, after a read barrier.
-    fn seen_now(
+    fn read_secret_local(
         &self,
         call: &Call<'_>,
-        place: Place,
+        place: NameKey,
         freshness: Freshness,
     ) -> Result<(SecretView, LogPosition), OperationError> {
         let view = self.cluster.view();
         let now_ms = view.time_ms().max(freshness.time_ms);
         let secret = match &call.found {
-            Some(found) if found.stands(&view)? => Some(found.secret()),
+            Some(found) if found.is_unchanged(&view)? => Some(found.secret()),
             Some(_) => return Err(OperationError::Changing),
-            None => view.place(&place)?.and_then(|place| place.secret),
+            None => view.name_key_record(&place)?.and_then(|place| place.secret),
         };
         let secret = secret.ok_or(OperationError::NotFound)?;
         let seen = view.secret_view_at(&secret, now_ms)?;
@@ -252,13 +257,13 @@ impl Operations {
 
     /// Whether this node believes that it is the leader.
     #[cfg(feature = "planted-faults")]
-    pub(super) fn believes_to_lead(&self) -> bool {
+    pub(super) fn believes_it_is_leader(&self) -> bool {
         self.cluster.status().borrow().raft.role == conclave_raft::node::Role::Leader
     }
 
     /// A planted fault: reads a value from local state, without a quorum or an audit entry.
     #[cfg(feature = "planted-faults")]
-    fn value_here(
+    fn read_value_local(
         &self,
         call: &Call<'_>,
         name: &FullName,
@@ -290,7 +295,7 @@ impl Operations {
 
     /// A planted fault: reads a value with reads left from local state, before the read is counted.
     #[cfg(feature = "planted-faults")]
-    fn value_before_it_is_counted(
+    fn read_value_uncounted(
         &self,
         call: &Call<'_>,
         name: &FullName,
@@ -308,7 +313,7 @@ impl Operations {
 
     /// A planted fault: reads metadata from local state, without an audit entry.
     #[cfg(feature = "planted-faults")]
-    fn look_locally(&self, call: &Call<'_>, name: &FullName) -> Result<SecretInfo, OperationError> {
+    fn read_info_unaudited(&self, call: &Call<'_>, name: &FullName) -> Result<SecretInfo, OperationError> {
         let view = self.cluster.view();
         let place = view.place(&call.keyring.place(name))?;
         let secret = place
@@ -330,18 +335,29 @@ impl Operations {
         let view = self.cluster.view();
         let now_ms = view.time_ms().max(freshness.time_ms);
         // If the caller must be reauthorized, fall back to a command.
-        if !call.stands(&view, now_ms.max(freshness.now_ms()))? {
+        if !call.preconditions_hold(&view, now_ms.max(freshness.now_ms()))? {
             return Ok(false);
         }
-        let active = view.active_version(&call.keyring.place(name), now_ms)?;
+        let active = view.active_version(&call.keyring.name_key(name), now_ms)?;
         Ok(active == Some(have))
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `describe`")]
+    pub async fn look<'t>(
+        &self,
+        caller: &Caller,
+        target: impl Into<Target<'t>>,
+        deadline: Instant,
+    ) -> Result<SecretDetails, OperationError> {
+        self.describe(caller, target, deadline).await
     }
 }
 
 async fn secret_value(
     call: &Call<'_>,
     name: &FullName,
-    disclosed: &Disclosed,
+    disclosed: &SecretRead,
     index: u64,
 ) -> Result<SecretValue, OperationError> {
     Ok(SecretValue {
@@ -349,14 +365,14 @@ async fn secret_value(
         active: disclosed.active,
         made_ms: disclosed.made_ms,
         expires_ms: disclosed.expires_ms,
-        value: call.open(name, disclosed, index).await?,
+        value: call.decrypt_value(name, disclosed, index).await?,
     })
 }
 
 /// The version number, if the request names one.
-pub(super) fn number(which: Which) -> Option<Version> {
+pub(super) fn version_number(which: VersionRef) -> Option<Version> {
     match which {
-        Which::Number(version) => Some(version),
-        Which::Active | Which::Latest | Which::LatestEnabled | Which::Highest => None,
+        VersionRef::Number(version) => Some(version),
+        VersionRef::Active | VersionRef::Latest | VersionRef::LatestEnabled | VersionRef::Highest => None,
     }
 }

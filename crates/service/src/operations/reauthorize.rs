@@ -5,17 +5,17 @@
 
 use super::{
     Caller, OperationError, Operations,
-    call::{Call, outcome, unexpected_answer},
+    call::{Call, single_step_result, unexpected_response},
     version_gate::propose,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
-    command::{Command, Done, Operation, Outcome, Precondition, Refusal, Step},
+    command::{Command, Operation, Outcome, Precondition, Step, StepRejection, StepResult},
     model::{Action, LeaseId},
-    node::{Answer, Freshness, ProposeError},
+    node::{CommandResponse, Freshness, ProposeError},
     state::StateView,
 };
-use conclave_identity::{By, Unjudged};
+use conclave_identity::{AuthzError, PreconditionGranularity};
 #[cfg(feature = "planted-faults")]
 use conclave_raft::planted::is_planted;
 use conclave_types::grants::Action as Right;
@@ -45,9 +45,9 @@ impl Operations {
 
     /// Whether the caller's authorization preconditions still hold in this node's applied state. For work
     /// that outlasts a request, such as a stream.
-    pub fn still_stands(&self, caller: &Caller) -> bool {
+    pub fn is_still_authorized(&self, caller: &Caller) -> bool {
         let view = self.cluster.view();
-        stands(caller, &view, view.time_ms()).unwrap_or(false)
+        preconditions_hold(caller, &view, view.time_ms()).unwrap_or(false)
     }
 
     /// Audits a denial that an API decided after a read barrier, individually or aggregated. Returns the
@@ -61,25 +61,31 @@ impl Operations {
     ) -> OperationError {
         let denied = async {
             let call = Call::begin(self, caller, action, subject, deadline).await?;
-            call.refuse(None).await
+            call.deny(None).await
         };
         denied.await.err().unwrap_or(OperationError::Denied)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `is_still_authorized`")]
+    pub fn still_stands(&self, caller: &Caller) -> bool {
+        self.is_still_authorized(caller)
     }
 }
 
 /// Whether the caller's authorization preconditions hold.
-fn stands(caller: &Caller, view: &StateView, now_ms: u64) -> io::Result<bool> {
+fn preconditions_hold(caller: &Caller, view: &StateView, now_ms: u64) -> io::Result<bool> {
     if caller.basis.is_empty() {
         return Ok(true);
     }
-    for precondition in &*caller.basis.by() {
+    for precondition in &*caller.basis.preconditions() {
         let holds = match *precondition {
             Precondition::Living { lease } => view.lease(lease, now_ms)?.is_some_and(|lease| lease.is_living),
             Precondition::Unchanged { secret, revision } => view
                 .secret(&secret)?
                 .is_some_and(|record| record.revision == revision),
             Precondition::StillThere { place, secret } => {
-                view.place(&place)?.and_then(|place| place.secret) == secret
+                view.name_key_record(&place)?.and_then(|place| place.secret) == secret
             }
             // Authorization uses no other kinds of precondition.
             _ => false,
@@ -92,7 +98,7 @@ fn stands(caller: &Caller, view: &StateView, now_ms: u64) -> io::Result<bool> {
 }
 
 /// Converts an operation's error during authorization.
-impl From<OperationError> for Unjudged {
+impl From<OperationError> for AuthzError {
     fn from(error: OperationError) -> Self {
         match error {
             OperationError::Sealed { reason } => reason.into(),
@@ -105,7 +111,7 @@ impl From<OperationError> for Unjudged {
 
 /// Whether the command's guard step succeeded. If so, it is removed from the outcome, which then describes
 /// only the steps.
-fn is_guard_done(outcome: &mut Outcome) -> bool {
+fn take_guard_result(outcome: &mut Outcome) -> bool {
     match outcome {
         Outcome::Done(answers) => {
             answers.remove(0);
@@ -123,17 +129,20 @@ impl Call<'_> {
     /// Proposes steps with the caller's authorization preconditions, and reauthorizes and retries if they
     /// fail. If the caller's lease has limited uses, the same command first spends one, which stays spent
     /// even if the steps are rejected.
-    pub(super) async fn propose_authorized(&self, steps: Vec<Step>) -> Result<Answer, OperationError> {
+    pub(super) async fn propose_authorized(
+        &self,
+        steps: Vec<Step>,
+    ) -> Result<CommandResponse, OperationError> {
         let basis = &self.caller.basis;
         for tried in 1..=MAX_ATTEMPTS {
-            let (by, to_spend) = (basis.by(), basis.to_spend());
+            let (by, to_spend) = (basis.preconditions(), basis.to_spend());
             #[cfg(feature = "planted-faults")]
             let (by, to_spend) = self.planted(by, to_spend);
             let mut command = Command {
                 guards: Vec::new(),
                 steps: steps.clone(),
             };
-            let spending = to_spend.map(|lease| self.redeeming(lease));
+            let spending = to_spend.map(|lease| self.spend_use_step(lease));
             if self.spends_last {
                 command.steps.extend(spending);
             } else {
@@ -147,7 +156,7 @@ impl Call<'_> {
             let is_spent = match &mut answer.outcome {
                 _ if to_spend.is_none() => false,
                 Outcome::Done(answers) if self.spends_last => answers.pop().is_some(),
-                outcome => !self.spends_last && is_guard_done(outcome),
+                outcome => !self.spends_last && take_guard_result(outcome),
             };
             if is_spent {
                 basis.note_use_spent();
@@ -155,7 +164,7 @@ impl Call<'_> {
             }
             if let Outcome::Refused {
                 step: 0,
-                refusal: Refusal::Precondition { number },
+                refusal: StepRejection::Precondition { number },
             } = &mut answer.outcome
             {
                 // Renumber: the operation knows only its own preconditions, which follow the added ones.
@@ -164,7 +173,7 @@ impl Call<'_> {
             if !self.is_outdated(&answer, &by).await? {
                 return Ok(answer);
             }
-            self.judge_again(tried).await?;
+            self.reauthorize(tried).await?;
         }
         Err(OperationError::JudgedAnew)
     }
@@ -176,19 +185,19 @@ impl Call<'_> {
             let Some(lease) = basis.to_spend() else {
                 return Ok(None);
             };
-            let (by, mut step) = (basis.by(), self.redeeming(lease));
+            let (by, mut step) = (basis.preconditions(), self.spend_use_step(lease));
             step.preconditions = by.to_vec();
             let answer = self.propose_unchecked(vec![step]).await?;
             if self.is_outdated(&answer, &by).await? {
-                self.judge_again(tried).await?;
+                self.reauthorize(tried).await?;
                 continue;
             }
-            return match outcome(answer.outcome)?? {
-                Done::Redeemed { uses_left } => {
+            return match single_step_result(answer.outcome)?? {
+                StepResult::Redeemed { uses_left } => {
                     basis.note_use_spent();
                     Ok(uses_left)
                 }
-                _ => Err(unexpected_answer()),
+                _ => Err(unexpected_response()),
             };
         }
         Err(OperationError::JudgedAnew)
@@ -196,7 +205,7 @@ impl Call<'_> {
 
     /// Planted faults that omit the token's preconditions or its use from the command.
     #[cfg(feature = "planted-faults")]
-    fn planted(
+    fn with_planted_faults(
         &self,
         by: Arc<[Precondition]>,
         to_spend: Option<LeaseId>,
@@ -207,22 +216,26 @@ impl Call<'_> {
         (by, to_spend.filter(|_| is_counted))
     }
 
-    fn redeeming(&self, lease: LeaseId) -> Step {
+    fn spend_use_step(&self, lease: LeaseId) -> Step {
         let disclose = false;
         self.step_as(Action::Redeem, Operation::Redeem { lease, disclose })
     }
 
     /// Whether a command was rejected because the request's authorization is out of date.
-    async fn is_outdated(&self, answer: &Answer, by: &[Precondition]) -> Result<bool, OperationError> {
+    async fn is_outdated(
+        &self,
+        answer: &CommandResponse,
+        by: &[Precondition],
+    ) -> Result<bool, OperationError> {
         let Outcome::Refused { refusal, .. } = &answer.outcome else {
             return Ok(false);
         };
         Ok(match refusal {
-            Refusal::LeaseEnded { lease } => by.contains(&Precondition::Living { lease: *lease }),
+            StepRejection::LeaseEnded { lease } => by.contains(&Precondition::Living { lease: *lease }),
             // `Changed` has other causes too, such as data that was encrypted for another revision.
-            Refusal::Changed => {
+            StepRejection::Changed => {
                 self.wait_applied(answer.index).await?;
-                !self.stands(&self.operations.cluster.view(), answer.time_ms)?
+                !self.preconditions_hold(&self.operations.cluster.view(), answer.time_ms)?
             }
             _ => false,
         })
@@ -236,10 +249,10 @@ impl Call<'_> {
         }
         for tried in 1..=MAX_ATTEMPTS {
             let freshness = self.operations.cluster.read_barrier(self.deadline).await?;
-            if self.stands(&self.operations.cluster.view(), freshness.now_ms())? {
+            if self.preconditions_hold(&self.operations.cluster.view(), freshness.now_ms())? {
                 return Ok(freshness);
             }
-            self.judge_again(tried).await?;
+            self.reauthorize(tried).await?;
         }
         Err(OperationError::JudgedAnew)
     }
@@ -251,45 +264,50 @@ impl Call<'_> {
             return Ok(());
         }
         let freshness = self.operations.cluster.read_barrier(self.deadline).await?;
-        if !self.stands(&self.operations.cluster.view(), freshness.now_ms())? {
-            let judging = self.caller.basis.judge_again(By::Records, self.deadline);
+        if !self.preconditions_hold(&self.operations.cluster.view(), freshness.now_ms())? {
+            let judging = self
+                .caller
+                .basis
+                .reauthorize(PreconditionGranularity::Records, self.deadline);
             judging.await?;
         }
         Ok(())
     }
 
     /// Whether the call's authorization preconditions hold in this state at `now_ms`.
-    pub fn stands(&self, view: &StateView, now_ms: u64) -> io::Result<bool> {
-        stands(self.caller, view, now_ms)
+    pub fn preconditions_hold(&self, view: &StateView, now_ms: u64) -> io::Result<bool> {
+        preconditions_hold(self.caller, view, now_ms)
     }
 
     /// Remembers a permission that the call needs, if the caller's permissions can change.
-    pub(super) fn note_required(&self, right: Right) {
+    pub(super) fn remember_required(&self, right: Right) {
         if !self.caller.basis.is_empty() {
-            self.required().push(right);
+            self.lock_required().push(right);
         }
     }
 
     fn has_all_required(&self) -> bool {
-        self.required().iter().all(|right| self.has(*right))
+        self.lock_required()
+            .iter()
+            .all(|right| self.has_permission(*right))
     }
 
-    fn required(&self) -> MutexGuard<'_, Vec<Right>> {
+    fn lock_required(&self) -> MutexGuard<'_, Vec<Right>> {
         self.required.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn judge_again(&self, tried: usize) -> Result<(), OperationError> {
+    async fn reauthorize(&self, tried: usize) -> Result<(), OperationError> {
         let by = if tried < FIRST_ATTEMPT_BY_RECORDS {
-            By::Namespaces
+            PreconditionGranularity::Namespaces
         } else {
-            By::Records
+            PreconditionGranularity::Records
         };
-        let is_allowed = self.caller.basis.judge_again(by, self.deadline).await?;
+        let is_allowed = self.caller.basis.reauthorize(by, self.deadline).await?;
         if is_allowed && self.has_all_required() {
             Ok(())
         } else {
             // Boxed because of recursion: a denial is proposed too.
-            Box::pin(self.refuse(None)).await
+            Box::pin(self.deny(None)).await
         }
     }
 }

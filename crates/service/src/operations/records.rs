@@ -8,11 +8,11 @@ use super::{
 };
 use conclave_audit::Subject;
 use conclave_catalog::registry::{
-    DamagedRecord, Draft, Plan, Record, Records, Registry, RegistryError, told,
+    CorruptRecordError, Draft, Plan, Record, Records, Registry, RegistryError, audit_description,
 };
 use conclave_cluster::{
     apply::FETCH,
-    command::{Look, Outcome, Refusal, Step},
+    command::{MetadataRead, Outcome, Step, StepRejection},
     model::Action,
     state::StateView,
 };
@@ -25,8 +25,10 @@ use tokio::time::Instant;
 const RECORDS_MAX: usize = 65_536;
 
 /// Computes a record's new value from its current one. `None` deletes it.
-pub type ChangeRecord<'a, R> =
-    dyn Fn(Result<Option<Arc<R>>, DamagedRecord>) -> Result<Option<R>, OperationError> + Send + Sync + 'a;
+pub type ChangeRecordFn<'a, R> = dyn Fn(Result<Option<Arc<R>>, CorruptRecordError>) -> Result<Option<R>, OperationError>
+    + Send
+    + Sync
+    + 'a;
 
 impl Operations {
     /// The registry, for authorization decisions.
@@ -44,7 +46,7 @@ impl Operations {
     ) -> Result<(), OperationError> {
         let call = Call::begin(self, caller, Action::Info, Subject::Other(what), deadline).await?;
         call.require(Right::Operate, None).await?;
-        call.record_look(Look::Other).await
+        call.audit_read(MetadataRead::Other).await
     }
 
     /// Like [`Self::look_at_records`], and returns the cached records of a namespace.
@@ -65,7 +67,7 @@ impl Operations {
         caller: &Caller,
         namespace: &NamespacePath,
         name: &str,
-        change: &ChangeRecord<'_, R>,
+        change: &ChangeRecordFn<'_, R>,
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let drafted = |draft: &mut Draft<'_>| {
@@ -79,7 +81,7 @@ impl Operations {
             }
             Ok(())
         };
-        let what = told::<R>(namespace, name);
+        let what = audit_description::<R>(namespace, name);
         self.change_records(caller, &what, drafted, deadline).await
     }
 
@@ -95,8 +97,8 @@ impl Operations {
     ) -> Result<T, OperationError> {
         let mut call = Call::begin(self, caller, Action::Put, Subject::Other(what), deadline).await?;
         call.require(Right::Operate, None).await?;
-        self.wait_briefly_for_rules(FETCH, deadline).await?;
-        let _turn = self.changes.take_for(what, deadline).await?;
+        self.wait_briefly_for_version(FETCH, deadline).await?;
+        let _turn = self.changes.lock_subject(what, deadline).await?;
         let mut tries = Backoff::default();
         let mut namespace_turn = None;
         loop {
@@ -126,18 +128,18 @@ impl Operations {
             if namespace_turn.is_none()
                 && let Some(namespace) = &exclusive_in
             {
-                namespace_turn = self.namespace_changes.try_take_for(namespace.as_str());
+                namespace_turn = self.namespace_changes.try_lock_subject(namespace.as_str());
                 if namespace_turn.is_none() {
                     namespace_turn = Some(
                         self.namespace_changes
-                            .take_for(namespace.as_str(), deadline)
+                            .lock_subject(namespace.as_str(), deadline)
                             .await?,
                     );
                     continue;
                 }
             }
             for namespace in &grows {
-                self.check_room(namespace, deadline).await?;
+                self.check_record_limit(namespace, deadline).await?;
             }
             let is_in_vain = steps.len() == 1 && steps[0].action == Action::Delete;
             let steps = steps.into_iter().map(|planned| Step {
@@ -156,20 +158,20 @@ impl Operations {
                 }
                 // The record to delete did not exist. The attempt has been audited.
                 Outcome::Refused {
-                    refusal: Refusal::NotFound,
+                    refusal: StepRejection::NotFound,
                     ..
                 } if is_in_vain => return Ok(result),
                 Outcome::Refused {
                     refusal:
-                        Refusal::Changed
-                        | Refusal::AlreadyExists
-                        | Refusal::OtherSecret { .. }
-                        | Refusal::NotFound,
+                        StepRejection::Changed
+                        | StepRejection::AlreadyExists
+                        | StepRejection::OtherSecret { .. }
+                        | StepRejection::NotFound,
                     ..
                 } => {}
                 Outcome::Refused { refusal, .. } => return Err(refusal.into()),
             }
-            tries.again(deadline).await?;
+            tries.wait(deadline).await?;
         }
     }
 
@@ -187,7 +189,11 @@ impl Operations {
         (result.and_then(|result| Ok((result, draft.plan()?))), lacks_keys)
     }
 
-    async fn check_room(&self, namespace: &NamespacePath, deadline: Instant) -> Result<(), OperationError> {
+    async fn check_record_limit(
+        &self,
+        namespace: &NamespacePath,
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
         if self.registry.records(namespace, deadline).await?.len() < RECORDS_MAX {
             return Ok(());
         }

@@ -1,8 +1,8 @@
 //! The secret that a request's target resolved to.
 
 use conclave_cluster::{
-    command::{Expected, Precondition},
-    model::{Place, SecretId, SecretRecord},
+    command::{Precondition, SecretRef},
+    model::{NameKey, SecretId, SecretRecord},
     state::StateView,
 };
 use conclave_types::name::FullName;
@@ -20,22 +20,22 @@ pub(super) struct ResolvedTarget<'a> {
 pub(super) struct SecretById {
     secret: SecretId,
     /// Its name key, or the one that it had when it was deleted.
-    pub(super) place: Place,
+    pub(super) place: NameKey,
     revision: u64,
     is_deleted: bool,
 }
 
 impl SecretById {
     /// How commands refer to it: by name key if it has one, so that their audit entries are indexed under it.
-    pub(super) fn expected(&self) -> Expected {
+    pub(super) fn secret_ref(&self) -> SecretRef {
         match self.is_deleted {
-            true => Expected::Id(self.secret),
-            false => Expected::At(self.place),
+            true => SecretRef::Id(self.secret),
+            false => SecretRef::At(self.place),
         }
     }
 
     /// The precondition that it has not been renamed, deleted or restored since the lookup.
-    pub(super) fn is_still_there(&self) -> Precondition {
+    pub(super) fn unchanged_precondition(&self) -> Precondition {
         let Self { secret, place, .. } = *self;
         match self.is_deleted {
             true => Precondition::Unchanged {
@@ -50,7 +50,7 @@ impl SecretById {
     }
 
     /// Checks the same condition against local state.
-    pub(super) fn stands(&self, view: &StateView) -> io::Result<bool> {
+    pub(super) fn is_unchanged(&self, view: &StateView) -> io::Result<bool> {
         let now = view
             .secret(&self.secret)?
             .and_then(|record| Self::new(self.secret, &record));

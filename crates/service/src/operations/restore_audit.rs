@@ -3,48 +3,48 @@
 
 use super::{Caller, OperationError, Operations, call::Call};
 use conclave_audit::Subject;
-use conclave_cluster::{command::Look, model::Action};
+use conclave_cluster::{command::MetadataRead, model::Action};
 use std::{sync::Weak, time::Duration};
 use tokio::time::{Instant, sleep};
 
 const LOG_TARGET: &str = "conclave::operations::founding";
 
 /// The pause between attempts, and the timeout of each.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Retries until the entry is written or [`Operations`] is dropped.
-pub(super) async fn record(operations: Weak<Operations>) {
+pub(super) async fn audit_restore(operations: Weak<Operations>) {
     loop {
         let Some(operations) = operations.upgrade() else {
             return;
         };
-        match operations.record_founding().await {
+        match operations.write_restore_entry().await {
             Ok(()) => return,
             Err(error) => {
                 tracing::debug!(target: LOG_TARGET, %error, "failed to audit this cluster's restore or recovery; will retry")
             }
         }
         drop(operations);
-        sleep(PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
 impl Operations {
-    async fn record_founding(&self) -> Result<(), OperationError> {
-        let Some(note) = self.cluster.founding_to_record()? else {
+    async fn write_restore_entry(&self) -> Result<(), OperationError> {
+        let Some(note) = self.cluster.unaudited_restore()? else {
             return Ok(());
         };
         // The user who ran the command is unknown. It ran on this node's host.
         let caller = Caller::node_itself(self.cluster.name(), &self.node_name);
         let deadline = Instant::now() + TIMEOUT;
         let call = Call::begin(self, &caller, Action::Operate, Subject::Other(&note), deadline).await?;
-        call.record_look(Look::Other).await?;
+        call.audit_read(MetadataRead::Other).await?;
         tracing::warn!(
             target: LOG_TARGET,
             note,
             "this cluster was created by a restore or recovery, which is now audited"
         );
-        Ok(self.cluster.founding_is_recorded()?)
+        Ok(self.cluster.mark_restore_audited()?)
     }
 }

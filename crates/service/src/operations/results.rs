@@ -1,6 +1,6 @@
 //! The result types of operations. Secret values are [`Plaintext`]; everything else is metadata.
 
-use conclave_catalog::metadata::{Removal, SecretMetadata, VersionMetadata};
+use conclave_catalog::metadata::{SecretMetadata, SoftDelete, VersionMetadata};
 use conclave_cluster::{
     command::{SecretView, VersionView},
     model::{EndAction, SecretId, SecretSettings, Version, VersionState},
@@ -25,7 +25,7 @@ pub struct SecretFacts {
     /// Incremented by every change.
     pub revision: u64,
     /// Set while it is soft-deleted.
-    pub deletion: Option<Removal>,
+    pub deletion: Option<SoftDelete>,
     /// Settings for its versions.
     pub settings: SecretSettings,
     /// Its user-defined metadata. Empty if the caller may not see it.
@@ -52,14 +52,14 @@ pub struct VersionFacts {
     /// What happens when it expires or has no reads left.
     pub on_end: EndAction,
     /// Why its value is unavailable, if it is.
-    pub unavailable: Option<Unavailable>,
+    pub unavailable: Option<UnavailableReason>,
     /// Its user-defined metadata. Empty if the caller may not see it.
     pub metadata: VersionMetadata,
 }
 
 /// Why a version's value is unavailable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Unavailable {
+pub enum UnavailableReason {
     /// It is disabled.
     Disabled,
     /// It is soft-deleted.
@@ -80,12 +80,12 @@ pub enum Unavailable {
 
 /// The state of a version that a user deleted. Expiry leaves a different state, so the time of the deletion
 /// is still known after the version's TTL has passed.
-pub(super) const BY_HAND: VersionState = VersionState::Deleted {
+pub(super) const DELETED_BY_USER: VersionState = VersionState::Deleted {
     until_ms: Some(u64::MAX),
 };
 
 /// A version, with its value if that is available.
-pub struct Fetched {
+pub struct FetchedVersion {
     /// Its secret.
     pub secret: SecretFacts,
     /// The version.
@@ -95,7 +95,7 @@ pub struct Fetched {
 }
 
 /// A secret with all its versions.
-pub struct Seen {
+pub struct SecretDetails {
     /// The secret's state and metadata.
     pub secret: SecretFacts,
     /// Its versions, in order. Destroyed ones may be missing.
@@ -104,7 +104,7 @@ pub struct Seen {
     pub changed: Option<Version>,
 }
 
-impl Seen {
+impl SecretDetails {
     /// How many versions still have a value, whatever state they are in.
     pub fn version_count(&self) -> usize {
         let has_value = |version: &&VersionFacts| version.state != VersionState::Destroyed;
@@ -113,7 +113,7 @@ impl Seen {
 }
 
 /// The result of a write.
-pub struct Written {
+pub struct WriteResult {
     /// The version that has the value.
     pub version: VersionFacts,
     /// The secret just after the write.
@@ -137,7 +137,7 @@ pub struct SecretValue {
 }
 
 /// The result of a poll.
-pub enum Polled {
+pub enum PollResult {
     /// The caller already has the active version. No value was read and nothing was audited.
     NotModified,
     /// Another version is active, or the caller's is no longer available.
@@ -181,7 +181,7 @@ impl SecretFacts {
             changed_ms: view.changed_ms,
             revision: view.revision,
             // A deleted secret cannot change, so its last change is the deletion.
-            deletion: view.restorable_until_ms.map(|until_ms| Removal {
+            deletion: view.restorable_until_ms.map(|until_ms| SoftDelete {
                 since_ms: view.changed_ms,
                 until_ms,
             }),
@@ -191,7 +191,12 @@ impl SecretFacts {
     }
 
     /// A placeholder for a secret that was destroyed right after a change at `time_ms`.
-    pub(super) fn gone(name: &FullName, secret: SecretId, highest: Option<Version>, time_ms: u64) -> Self {
+    pub(super) fn destroyed(
+        name: &FullName,
+        secret: SecretId,
+        highest: Option<Version>,
+        time_ms: u64,
+    ) -> Self {
         Self {
             secret,
             name: name.clone(),
@@ -224,7 +229,7 @@ impl VersionFacts {
     }
 
     /// A placeholder for a version that was destroyed right after it was written at `time_ms`.
-    pub(super) fn gone(version: Version, time_ms: u64) -> Self {
+    pub(super) fn destroyed(version: Version, time_ms: u64) -> Self {
         Self {
             version,
             state: VersionState::Destroyed,
@@ -234,7 +239,7 @@ impl VersionFacts {
             expires_ms: None,
             disclosures_left: None,
             on_end: EndAction::default(),
-            unavailable: Some(Unavailable::Destroyed),
+            unavailable: Some(UnavailableReason::Destroyed),
             metadata: VersionMetadata::default(),
         }
     }
@@ -249,21 +254,21 @@ impl VersionFacts {
             changed_ms: view.changed_ms,
             hidden_ms: match view.state {
                 VersionState::Enabled => view.expires_ms,
-                state if state == BY_HAND => Some(view.changed_ms),
+                state if state == DELETED_BY_USER => Some(view.changed_ms),
                 // It expired, or else a user changed its state.
                 _ => Some(ended_ms.unwrap_or(view.changed_ms)),
             },
             expires_ms: view.expires_ms,
             disclosures_left: view.disclosures_left,
             on_end: view.on_end,
-            unavailable: Unavailable::of(view, now_ms),
+            unavailable: UnavailableReason::from_view(view, now_ms),
             metadata,
         }
     }
 }
 
-impl Unavailable {
-    fn of(view: &VersionView, now_ms: u64) -> Option<Self> {
+impl UnavailableReason {
+    fn from_view(view: &VersionView, now_ms: u64) -> Option<Self> {
         let ended_ms = view.expires_ms.filter(|&expires_ms| expires_ms <= now_ms);
         Some(match (view.state, ended_ms) {
             (VersionState::Enabled, _) => return None,
@@ -319,6 +324,6 @@ mod tests {
         impl<T: ?Sized + serde::Serialize> Marker<u16> for T {}
         impl<T: Clone> Marker<u32> for T {}
         <SecretValue as Marker<_>>::has_none();
-        <Polled as Marker<_>>::has_none();
+        <PollResult as Marker<_>>::has_none();
     }
 }

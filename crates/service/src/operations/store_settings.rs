@@ -4,20 +4,20 @@
 //! system namespace, which no API can name.
 
 use super::{
-    Caller, OperationError, Operations, Rules, SecretMetadata,
-    call::{Call, LogPosition, outcome},
+    Caller, OperationError, Operations, SecretMetadata, WriteRules,
+    call::{Call, LogPosition, single_step_result},
     cas_retry::Backoff,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
     apply::{CHECKED_RETENTION, FETCH},
-    command::{Create, Expected, Operation, Precondition, Refusal},
-    model::{Action, Place, Sealed, SecretId, SecretRecord, SecretSettings, Token},
+    command::{Create, Operation, Precondition, SecretRef, StepRejection},
+    model::{Action, Ciphertext, NameHmac, NameKey, SecretId, SecretRecord, SecretSettings},
     state::StateView,
 };
 use conclave_seal::{Keyring, SYSTEM_NAMESPACE};
 use conclave_types::{
-    grants::{Action as Right, Grants, Reach},
+    grants::{Action as Right, Grants, SecretCoverage},
     name::StorePath,
     random::random_bytes,
 };
@@ -36,7 +36,7 @@ pub struct StoreSettings {
     /// The TTL in milliseconds after which a version is soft-deleted. If the secret has one too, the shorter
     /// one applies.
     pub lifetime_ms: Option<u64>,
-    /// Whether writes without [`super::Rules::obeys_store`] obey these settings too. Opt-in, because setec's clients
+    /// Whether writes without [`super::WriteRules::obeys_store`] obey these settings too. Opt-in, because setec's clients
     /// cannot send check-and-set and do not expect versions to expire.
     pub applies_to_setec: bool,
 }
@@ -51,9 +51,9 @@ impl Operations {
         deadline: Instant,
     ) -> Result<StoreSettings, OperationError> {
         let call = Call::begin(self, caller, Action::Info, Subject::Store(store), deadline).await?;
-        call.require_any().await?;
+        call.require_any_grant().await?;
         call.read_barrier().await?;
-        Ok(StoredSettings::read(&self.cluster.view(), &place(&call.keyring, store))?.settings())
+        Ok(StoredSettings::read(&self.cluster.view(), &settings_name_key(&call.keyring, store))?.settings())
     }
 
     /// Updates a store's settings. `change` gets the current ones, and is called again after a conflict.
@@ -68,13 +68,13 @@ impl Operations {
     ) -> Result<(), OperationError> {
         let call = Call::begin(self, caller, Action::Configure, Subject::Store(store), deadline).await?;
         call.require(Right::Operate, None).await?;
-        if !may_set_rules(&caller.rights(), store) {
+        if !may_change_settings(&caller.current_grants(), store) {
             call.refresh_permissions().await?;
-            if !may_set_rules(&caller.rights(), store) {
-                return call.refuse(None).await;
+            if !may_change_settings(&caller.current_grants(), store) {
+                return call.deny(None).await;
             }
         }
-        let place = place(&call.keyring, store);
+        let place = settings_name_key(&call.keyring, store);
         let mut tries = Backoff::default();
         loop {
             self.cluster.read_barrier(deadline).await?;
@@ -82,7 +82,7 @@ impl Operations {
             let settings = change(stored.settings())?;
             if settings.applies_to_setec {
                 // A node that predates this state machine version would ignore the option.
-                self.wait_briefly_for_rules(CHECKED_RETENTION, deadline).await?;
+                self.wait_briefly_for_version(CHECKED_RETENTION, deadline).await?;
             }
             let settings = SecretSettings::from(settings);
             let mut step = call.step(match stored {
@@ -91,13 +91,13 @@ impl Operations {
                     secret: SecretId(random_bytes()),
                     create: Create {
                         // The name key identifies the record, so it has no name to encrypt.
-                        name: Sealed::nothing(),
+                        name: Ciphertext::nothing(),
                         metadata: None,
                         settings,
                     },
                 },
                 StoredSettings::Settings { .. } => Operation::Configure {
-                    at: Expected::At(place),
+                    at: SecretRef::At(place),
                     metadata: None,
                     settings: Some(settings),
                 },
@@ -107,7 +107,7 @@ impl Operations {
             }
             let answer = call.propose_steps(vec![step]).await?;
             let applied = LogPosition::from(&answer);
-            match outcome(answer.outcome)? {
+            match single_step_result(answer.outcome)? {
                 // Wait, so that this node's next write obeys the new settings.
                 Ok(_) => {
                     return call
@@ -115,10 +115,14 @@ impl Operations {
                         .await
                         .map_err(|_| OperationError::OutcomeUnknown);
                 }
-                Err(Refusal::AlreadyExists | Refusal::Precondition { .. } | Refusal::NotFound) => {}
+                Err(
+                    StepRejection::AlreadyExists
+                    | StepRejection::Precondition { .. }
+                    | StepRejection::NotFound,
+                ) => {}
                 Err(refusal) => return Err(refusal.into()),
             }
-            tries.again(deadline).await?;
+            tries.wait(deadline).await?;
         }
     }
 
@@ -130,7 +134,7 @@ impl Operations {
         store: &StorePath,
     ) -> Result<StoreSettings, OperationError> {
         self.cluster.read_barrier(call.deadline).await?;
-        Ok(StoredSettings::read(&self.cluster.view(), &place(&call.keyring, store))?.settings())
+        Ok(StoredSettings::read(&self.cluster.view(), &settings_name_key(&call.keyring, store))?.settings())
     }
 
     /// The settings that a setec write obeys, if the store opted in.
@@ -142,7 +146,7 @@ impl Operations {
         call: &Call<'_>,
         store: &StorePath,
     ) -> Result<(Option<StoreSettings>, Option<Precondition>), OperationError> {
-        let place = place(&call.keyring, store);
+        let place = settings_name_key(&call.keyring, store);
         let stored = StoredSettings::read(&self.cluster.view(), &place)?;
         if stored.settings().applies_to_setec {
             let settings = self.current_store_settings(call, store).await?;
@@ -154,14 +158,14 @@ impl Operations {
         };
         Ok((
             None,
-            (self.cluster.rules_in_force() >= FETCH).then_some(unchanged),
+            (self.cluster.state_machine_version() >= FETCH).then_some(unchanged),
         ))
     }
 }
 
 /// Whether a caller who has `operate` may change the settings for all secrets of a store.
-fn may_set_rules(grants: &Grants, store: &StorePath) -> bool {
-    let covers_store = |right| grants.reach(right, store) == Reach::All;
+fn may_change_settings(grants: &Grants, store: &StorePath) -> bool {
+    let covers_store = |right| grants.reach(right, store) == SecretCoverage::All;
     grants.allows_every_secret() || (covers_store(Right::Put) && covers_store(Right::Delete))
 }
 
@@ -176,8 +180,8 @@ enum StoredSettings {
 }
 
 impl StoredSettings {
-    fn read(view: &StateView, place: &Place) -> io::Result<Self> {
-        let Some(secret) = view.place(place)?.and_then(|place| place.secret) else {
+    fn read(view: &StateView, place: &NameKey) -> io::Result<Self> {
+        let Some(secret) = view.name_key_record(place)?.and_then(|place| place.secret) else {
             return Ok(Self::Nothing);
         };
         let record = view.secret(&secret)?;
@@ -196,11 +200,11 @@ impl StoredSettings {
     }
 }
 
-fn place(keyring: &Keyring, store: &StorePath) -> Place {
-    Place {
+fn settings_name_key(keyring: &Keyring, store: &StorePath) -> NameKey {
+    NameKey {
         namespace: SYSTEM_NAMESPACE,
-        store: Token(*b"store settings.."),
-        name: keyring.store_place(store).store,
+        store: NameHmac(*b"store settings.."),
+        name: keyring.store_name_key(store).store,
     }
 }
 
@@ -244,7 +248,7 @@ impl EffectiveSettings {
     /// limit never destroys versions that another API stored.
     pub(super) fn new(
         store: &StoreSettings,
-        rules: &Rules,
+        rules: &WriteRules,
         present: &SecretRecord,
         metadata: &SecretMetadata,
     ) -> Self {
@@ -252,7 +256,7 @@ impl EffectiveSettings {
         let is_shorter = |ms: &u64| own.default_lifetime_ms.is_none_or(|own_ms| *ms < own_ms);
         let is_limited = own.keep_versions.is_some() || present.used.is_empty();
         let by_default = || rules.keep_versions.filter(|_| is_limited);
-        let keep_versions = store.keep(metadata.keep_versions).or_else(by_default);
+        let keep_versions = store.version_limit(metadata.keep_versions).or_else(by_default);
         let settings = SecretSettings {
             keep_versions,
             ..own.clone()
@@ -265,7 +269,7 @@ impl EffectiveSettings {
 
     /// For a write that does not apply the store's settings. It only raises the secret's existing limit to
     /// `kept`.
-    pub(super) fn raising(kept: Option<u32>, present: &SecretRecord) -> Self {
+    pub(super) fn raising_limit(kept: Option<u32>, present: &SecretRecord) -> Self {
         let own = &present.settings;
         let settings = SecretSettings {
             keep_versions: kept,
@@ -286,7 +290,7 @@ impl StoreSettings {
     }
 
     /// The effective version limit of a secret whose own limit is `own`: the greater of the two.
-    pub(super) fn keep(&self, own: Option<u32>) -> Option<u32> {
+    pub(super) fn version_limit(&self, own: Option<u32>) -> Option<u32> {
         own.max(self.keep_versions)
     }
 
@@ -301,12 +305,12 @@ mod tests {
     use super::*;
     use conclave_cluster::model::{NumberRanges, Version};
 
-    fn keeping(keep_versions: Option<u32>) -> SecretRecord {
+    fn with_version_limit(keep_versions: Option<u32>) -> SecretRecord {
         let mut used = NumberRanges::default();
         used.insert(Version::FIRST);
         SecretRecord {
             place: None,
-            name: Sealed::nothing(),
+            name: Ciphertext::nothing(),
             metadata: None,
             settings: SecretSettings {
                 keep_versions,
@@ -324,7 +328,7 @@ mod tests {
 
     #[test]
     fn the_configured_version_limit_applies() {
-        let rules = Rules::activating(Some(10));
+        let rules = WriteRules::activating(Some(10));
         for (own, store, in_force, then) in [
             (None, None, Some(10), Some(10)),
             (None, None, Some(20), Some(10)),
@@ -342,7 +346,7 @@ mod tests {
                 keep_versions: own,
                 ..SecretMetadata::default()
             };
-            let obeyed = EffectiveSettings::new(&store, &rules, &keeping(in_force), &metadata);
+            let obeyed = EffectiveSettings::new(&store, &rules, &with_version_limit(in_force), &metadata);
             let changed = obeyed
                 .settings
                 .map(|(settings, revision)| (settings.keep_versions, revision));
@@ -358,16 +362,16 @@ mod tests {
             (Some(3), None, None),
             (None, Some(10), None),
         ] {
-            let settings = EffectiveSettings::raising(kept, &keeping(in_force)).settings;
+            let settings = EffectiveSettings::raising_limit(kept, &with_version_limit(in_force)).settings;
             assert_eq!(settings.and_then(|(settings, _)| settings.keep_versions), then);
         }
     }
 
     #[test]
     fn a_secret_without_versions_gets_the_default_limit() {
-        let mut present = keeping(None);
+        let mut present = with_version_limit(None);
         present.used = NumberRanges::default();
-        let (store, rules) = (StoreSettings::default(), Rules::activating(Some(10)));
+        let (store, rules) = (StoreSettings::default(), WriteRules::activating(Some(10)));
         let obeyed = EffectiveSettings::new(&store, &rules, &present, &SecretMetadata::default());
         assert_eq!(
             obeyed.settings.and_then(|(settings, _)| settings.keep_versions),

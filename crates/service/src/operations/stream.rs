@@ -3,7 +3,7 @@
 use super::{Caller, OperationError, Operations, call::Call};
 use conclave_audit::Subject;
 use conclave_cluster::{
-    command::{Look, Operation},
+    command::{MetadataRead, Operation},
     model::Action,
 };
 use conclave_types::grants::{Action as Right, Grants};
@@ -13,7 +13,7 @@ const LOG_TARGET: &str = "conclave::operations::stream";
 
 /// The kinds of stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Streamed {
+pub enum StreamKind {
     /// Audit entries. Requires `audit`.
     Audit,
     /// Changes of the secrets on which the caller has `info`. As for a listing, any grant is enough to open
@@ -21,7 +21,7 @@ pub enum Streamed {
     Changes,
 }
 
-impl Streamed {
+impl StreamKind {
     /// Its name in paths and events.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -53,21 +53,21 @@ impl Operations {
     pub async fn open_stream(
         &self,
         caller: &Caller,
-        streamed: Streamed,
+        streamed: StreamKind,
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let subject = Subject::Other(match streamed {
-            Streamed::Audit => "audit stream opened",
-            Streamed::Changes => "event stream opened",
+            StreamKind::Audit => "audit stream opened",
+            StreamKind::Changes => "event stream opened",
         });
         let call = Call::begin(self, caller, streamed.action(), subject, deadline).await?;
         match streamed {
-            Streamed::Audit => call.require(Right::Audit, None).await?,
-            Streamed::Changes => call.require_any().await?,
+            StreamKind::Audit => call.require(Right::Audit, None).await?,
+            StreamKind::Changes => call.require_any_grant().await?,
         }
-        call.record_look(Look::Other).await?;
+        call.audit_read(MetadataRead::Other).await?;
         // Audit entries have sequence numbers only from the state machine version that added the tree.
-        self.wait_until_known(&Operation::KeepRoots, deadline).await
+        self.wait_until_supported(&Operation::KeepRoots, deadline).await
     }
 
     /// Writes an audit entry to advance state time, for a stream that may have reached its end time. Returns
@@ -75,25 +75,25 @@ impl Operations {
     pub async fn record_time(
         &self,
         caller: &Caller,
-        streamed: Streamed,
+        streamed: StreamKind,
         deadline: Instant,
     ) -> Result<u64, OperationError> {
         let subject = Subject::Other(match streamed {
-            Streamed::Audit => "audit stream at its end",
-            Streamed::Changes => "event stream at its end",
+            StreamKind::Audit => "audit stream at its end",
+            StreamKind::Changes => "event stream at its end",
         });
         let call = Call::begin(self, caller, streamed.action(), subject, deadline).await?;
-        call.record_look(Look::Other).await?;
+        call.audit_read(MetadataRead::Other).await?;
         Ok(self.cluster.view().time_ms())
     }
 
     /// Audits the closing of a stream, aggregated with the caller's other recent ones.
-    pub fn record_stream_end(&self, caller: &Caller, streamed: Streamed) {
+    pub fn record_stream_end(&self, caller: &Caller, streamed: StreamKind) {
         let subject = Subject::Other(match streamed {
-            Streamed::Audit => "audit stream closed",
-            Streamed::Changes => "event stream closed",
+            StreamKind::Audit => "audit stream closed",
+            StreamKind::Changes => "event stream closed",
         });
-        if let Err(error) = self.shared.share_look(caller, streamed.action(), subject) {
+        if let Err(error) = self.shared.aggregate_read(caller, streamed.action(), subject) {
             tracing::warn!(target: LOG_TARGET, %error, "failed to audit the closing of a stream");
         }
     }

@@ -8,7 +8,7 @@ use super::{Caller, OperationError, Operations, call::Call};
 use conclave_audit::Subject;
 use conclave_cluster::{
     apply::CHANGED_VERSIONS_MAX,
-    command::{Expected, Operation, Precondition, VersionChange},
+    command::{Operation, Precondition, SecretRef, VersionChange},
     model::{Action, SecretId, Version, VersionState},
     node::Cluster,
     state::StateView,
@@ -25,27 +25,27 @@ use tokio::{
 const LOG_TARGET: &str = "conclave::operations::sweep";
 
 /// The interval between runs.
-pub const PAUSE: Duration = Duration::from_secs(600);
+pub const RUN_INTERVAL: Duration = Duration::from_secs(600);
 /// The pause after a batch of deletions.
-pub const BREATH: Duration = Duration::from_millis(100);
+pub const BATCH_PAUSE: Duration = Duration::from_millis(100);
 /// The pause after scanning a page. There may be 100,000 secrets with many versions each.
 const SCAN_PAUSE: Duration = Duration::from_millis(10);
 /// The timeout of one command.
-pub const PATIENCE: Duration = Duration::from_secs(10);
+pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timing of clean-up jobs. Nothing in them is urgent, so other nodes leave them to the leader for a day.
-pub(crate) const CLEAN_UP: JobSchedule = JobSchedule {
-    interval: PAUSE,
+pub(crate) const CLEAN_UP_TIMING: JobSchedule = JobSchedule {
+    interval: RUN_INTERVAL,
     takeover_delay: Duration::from_secs(24 * 60 * 60),
 };
 /// The number of secrets per scanned page, and per batch of deletions.
 const SCAN_PAGE_SIZE: usize = 512;
 const BATCH_SIZE: usize = 32;
 /// The detail text of the audit entries.
-const OVERDUE: &str = "it could no longer be restored";
+const AUDIT_DETAIL: &str = "it could no longer be restored";
 
 /// How long this node waits after something is due before destroying it. The leader does not wait.
-pub fn patience(cluster: &Cluster) -> Duration {
-    CLEAN_UP.delay(cluster.status().borrow().raft.role == Role::Leader)
+pub fn grace_period(cluster: &Cluster) -> Duration {
+    CLEAN_UP_TIMING.delay(cluster.status().borrow().raft.role == Role::Leader)
 }
 
 impl JobOwner for Operations {
@@ -60,7 +60,7 @@ impl JobOwner for Operations {
 
 /// Runs the job while this node is unsealed, until [`Operations`] is dropped.
 pub async fn sweep(operations: Weak<Operations>) {
-    let mut runner = JobRunner::new(operations, CLEAN_UP);
+    let mut runner = JobRunner::new(operations, CLEAN_UP_TIMING);
     while let Some(run) = runner.next_run().await {
         if let Err(error) = run.owner.destroy_overdue(run.delay).await {
             tracing::warn!(target: LOG_TARGET, %error, "failed to destroy soft-deleted data after its recovery period; will retry");
@@ -72,7 +72,7 @@ pub async fn sweep(operations: Weak<Operations>) {
 struct OverdueSecret {
     secret: SecretId,
     revision: u64,
-    at: Expected,
+    at: SecretRef,
     /// `None`: the whole secret.
     versions: Option<Vec<Version>>,
 }
@@ -84,7 +84,7 @@ impl Operations {
         let caller = Caller::node_itself(self.cluster.name(), &self.node_name);
         let now_ms = self
             .cluster
-            .read_barrier(Instant::now() + PATIENCE)
+            .read_barrier(Instant::now() + COMMAND_TIMEOUT)
             .await?
             .now_ms();
         let patience_ms = u64::try_from(patience.as_millis()).unwrap_or(u64::MAX);
@@ -92,7 +92,7 @@ impl Operations {
         let (mut after, mut destroyed, mut failed) = (None, 0, None);
         loop {
             let view = self.cluster.view();
-            let looking = spawn_blocking(move || overdue(&view, after, due_ms));
+            let looking = spawn_blocking(move || scan_overdue(&view, after, due_ms));
             let looked = looking.await.map_err(|_| OperationError::Stopping)?;
             let (page, last) = looked?;
             for overdue in page {
@@ -108,7 +108,7 @@ impl Operations {
                     Err(error) => return Err(error),
                 }
                 if destroyed % BATCH_SIZE == 0 {
-                    sleep(BREATH).await;
+                    sleep(BATCH_PAUSE).await;
                 }
             }
             match last {
@@ -123,7 +123,7 @@ impl Operations {
         let OverdueSecret {
             secret, revision, at, ..
         } = *overdue;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + COMMAND_TIMEOUT;
         let Some(name) = self.name_of(secret, deadline).await? else {
             return Err(OperationError::NotFound);
         };
@@ -132,7 +132,7 @@ impl Operations {
             None => Action::Delete,
         };
         let mut call = Call::begin(self, caller, action, Subject::Secret(&name), deadline).await?;
-        call.detail = Some(OVERDUE.to_owned());
+        call.detail = Some(AUDIT_DETAIL.to_owned());
         call.based_on = Some(Precondition::Unchanged { secret, revision });
         let operation = match &overdue.versions {
             None => Operation::Delete {
@@ -145,7 +145,7 @@ impl Operations {
                 change: VersionChange::Destroy,
             },
         };
-        call.carry_out(operation).await.map(drop)
+        call.execute(operation).await.map(drop)
     }
 
     async fn name_of(&self, secret: SecretId, deadline: Instant) -> Result<Option<FullName>, OperationError> {
@@ -153,7 +153,7 @@ impl Operations {
         let Some(record) = self.cluster.view().secret(&secret)? else {
             return Ok(None);
         };
-        let opened = keyring.open_name(secret, &record.name);
+        let opened = keyring.decrypt_name(secret, &record.name);
         Ok(Some(
             opened.map_err(|error| OperationError::Damaged(error.to_string()))?,
         ))
@@ -161,7 +161,7 @@ impl Operations {
 }
 
 /// Scans one page of secrets after `after`. Returns what is due, and the last ID, or `None` at the end.
-fn overdue(
+fn scan_overdue(
     view: &StateView,
     after: Option<SecretId>,
     due_ms: u64,
@@ -170,7 +170,7 @@ fn overdue(
     let last = secrets.last().map(|(secret, _)| *secret);
     let mut all = Vec::new();
     for (secret, record) in secrets {
-        let at = record.place.map_or(Expected::Id(secret), Expected::At);
+        let at = record.place.map_or(SecretRef::Id(secret), SecretRef::At);
         let versions = match record.deleted {
             Some(deletion) if deletion.until_ms <= due_ms => None,
             Some(_) => continue,

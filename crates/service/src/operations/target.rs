@@ -11,7 +11,7 @@ use super::{
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
-    command::{Expected, Look, Operation},
+    command::{MetadataRead, Operation, SecretRef},
     model::{Action, SecretId},
 };
 use conclave_types::name::{FullName, StorePath};
@@ -48,7 +48,7 @@ pub(super) struct TargetResolver<'a> {
 }
 
 impl<'a> TargetResolver<'a> {
-    pub(super) fn at(
+    pub(super) fn new(
         operations: &'a Operations,
         caller: &'a Caller,
         target: Target<'a>,
@@ -68,14 +68,16 @@ impl<'a> TargetResolver<'a> {
         let is_again = self.tries.is_some();
         match &mut self.tries {
             None => self.tries = Some(Backoff::default()),
-            Some(tries) => tries.again(self.deadline).await?,
+            Some(tries) => tries.wait(self.deadline).await?,
         }
         let (name, found) = match self.target {
             Target::Named(name) => (Cow::Borrowed(name), None),
             Target::Id { secret, store } => {
                 // Boxed to keep the future small: most requests use names.
                 let (caller, deadline) = (self.caller, self.deadline);
-                let finding = self.operations.find(caller, secret, store, is_again, deadline);
+                let finding = self
+                    .operations
+                    .find_by_id(caller, secret, store, is_again, deadline);
                 let (name, found) = Box::pin(finding).await?;
                 (Cow::Owned(name), Some(found))
             }
@@ -84,7 +86,7 @@ impl<'a> TargetResolver<'a> {
     }
 
     /// Whether the attempt failed because the target changed concurrently, and must be retried.
-    pub(super) fn missed<T>(answer: &Result<T, OperationError>) -> bool {
+    pub(super) fn must_retry<T>(answer: &Result<T, OperationError>) -> bool {
         matches!(answer, Err(OperationError::Changing))
     }
 }
@@ -92,7 +94,7 @@ impl<'a> TargetResolver<'a> {
 impl Operations {
     /// Looks up a secret by ID. A hit may come from stale local state, because the command verifies it. A
     /// miss needs a read barrier and is audited, as for a name.
-    async fn find(
+    async fn find_by_id(
         &self,
         caller: &Caller,
         secret: SecretId,
@@ -101,29 +103,29 @@ impl Operations {
         deadline: Instant,
     ) -> Result<(FullName, SecretById), OperationError> {
         let call = Call::begin(self, caller, Action::Info, Subject::Store(store), deadline).await?;
-        if !is_again && let Ok(found) = self.find_here(&call, secret, store).await? {
+        if !is_again && let Ok(found) = self.find_by_id_local(&call, secret, store).await? {
             return Ok(found);
         }
         self.cluster.read_barrier(deadline).await?;
-        match self.find_here(&call, secret, store).await? {
+        match self.find_by_id_local(&call, secret, store).await? {
             Ok(found) => Ok(found),
             Err(MissReason::Nowhere) => {
-                let look = Operation::Look(Look::Secret(Expected::Id(secret)));
-                Err(match call.carry_out(look).await {
+                let look = Operation::Look(MetadataRead::Secret(SecretRef::Id(secret)));
+                Err(match call.execute(look).await {
                     // It was just created.
                     Ok(_) => OperationError::Changing,
                     Err(error) => error,
                 })
             }
             // The secret is in another store. Audit a denial, but do not reveal that it exists.
-            Err(MissReason::Here) => Err(match call.refuse(None).await {
+            Err(MissReason::Here) => Err(match call.deny(None).await {
                 Err(OperationError::Denied) | Ok(()) => OperationError::NotFound,
                 Err(error) => error,
             }),
         }
     }
 
-    async fn find_here(
+    async fn find_by_id_local(
         &self,
         call: &Call<'_>,
         secret: SecretId,
@@ -136,10 +138,10 @@ impl Operations {
             return Ok(Err(MissReason::Nowhere));
         };
         let index = view.applied_index().unwrap_or(0);
-        let opening = call.with_keys(index, |keyring| keyring.open_name(secret, &record.name));
+        let opening = call.with_keys(index, |keyring| keyring.decrypt_name(secret, &record.name));
         // Internal records have no valid name in the store, and the name must match the name key.
         let name = opening.await.ok().filter(|name| store.contains(name));
-        let name = name.filter(|name| call.keyring.place(name) == found.place);
+        let name = name.filter(|name| call.keyring.name_key(name) == found.place);
         Ok(name.map(|name| (name, found)).ok_or(MissReason::Here))
     }
 }
@@ -153,8 +155,8 @@ enum MissReason {
 }
 
 /// How audit entries write the source or destination of a move or copy.
-pub(super) fn told(name: &FullName) -> String {
-    let store = name.store_path().told();
+pub(super) fn audit_name(name: &FullName) -> String {
+    let store = name.store_path().store_field();
     let name = name.name.as_str();
     store.map_or_else(|| name.to_owned(), |store| format!("{store}: {name}"))
 }

@@ -2,15 +2,15 @@
 
 use super::{OperationError, Operations};
 use conclave_cluster::{
-    apply::{first_rules, first_rules_of_command},
+    apply::{min_version_of_command, min_version_of_operation},
     command::{Command, Operation},
-    node::{Answer, Cluster},
+    node::{Cluster, CommandResponse},
 };
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// How often the state machine version is checked.
-const PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The short wait. A new cluster reaches the latest version within seconds of its first start.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -20,41 +20,45 @@ pub(super) async fn propose(
     cluster: &Cluster,
     command: Command,
     deadline: Instant,
-) -> Result<Answer, OperationError> {
-    wait_briefly(cluster, first_rules_of_command(&command), deadline).await?;
+) -> Result<CommandResponse, OperationError> {
+    wait_briefly(cluster, min_version_of_command(&command), deadline).await?;
     Ok(cluster.propose(command, deadline).await?)
 }
 
 impl Operations {
     /// Waits until the state machine version supports an operation. The version rises within seconds of the
     /// first start, and of the last node's upgrade.
-    pub(super) async fn wait_until_known(
+    pub(super) async fn wait_until_supported(
         &self,
         operation: &Operation,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        wait(&self.cluster, first_rules(operation), deadline).await
+        wait(&self.cluster, min_version_of_operation(operation), deadline).await
     }
 
-    /// As [`Self::wait_until_known`], for frequent requests: during an upgrade they fail after a few seconds.
-    pub async fn wait_briefly_for_rules(&self, rules: u32, deadline: Instant) -> Result<(), OperationError> {
+    /// As [`Self::wait_until_supported`], for frequent requests: during an upgrade they fail after a few seconds.
+    pub async fn wait_briefly_for_version(
+        &self,
+        rules: u32,
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
         wait_briefly(&self.cluster, rules, deadline).await
     }
 }
 
 async fn wait_briefly(cluster: &Cluster, rules: u32, deadline: Instant) -> Result<(), OperationError> {
-    if cluster.rules_in_force() >= rules {
+    if cluster.state_machine_version() >= rules {
         return Ok(());
     }
     wait(cluster, rules, deadline.min(Instant::now() + TIMEOUT)).await
 }
 
 async fn wait(cluster: &Cluster, rules: u32, deadline: Instant) -> Result<(), OperationError> {
-    while cluster.rules_in_force() < rules {
-        if Instant::now() + PAUSE >= deadline {
+    while cluster.state_machine_version() < rules {
+        if Instant::now() + POLL_INTERVAL >= deadline {
             return Err(OperationError::NeedsUpgrade);
         }
-        sleep(PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }

@@ -1,10 +1,10 @@
 //! Lists revoked and recently presented certificates, and revokes certificates.
 
 use super::{Operator, OperatorError};
-use crate::operations::{Caller, OperationError, Recording};
-use conclave_identity::{RevokeError, Revoked};
+use crate::operations::{AuditMode, Caller, OperationError};
+use conclave_identity::{RevokeError, RevokedCertificate};
 use conclave_process::telemetry::in_current_span;
-use conclave_raft::transport::certificates::{Fingerprint, ShownBy, ShownCertificate};
+use conclave_raft::transport::certificates::{CertificatePresenter, Fingerprint, SeenCertificate};
 use rustls_pki_types::CertificateDer;
 use std::collections::BTreeMap;
 
@@ -13,12 +13,12 @@ const LOG_TARGET: &str = "conclave::api::conclave::certificates";
 
 /// The certificates that this node knows.
 pub struct KnownCertificates {
-    pub revoked: Vec<Revoked>,
-    pub shown: BTreeMap<Fingerprint, ShownCertificate>,
+    pub revoked: Vec<RevokedCertificate>,
+    pub shown: BTreeMap<Fingerprint, SeenCertificate>,
 }
 
 /// A request to revoke a certificate.
-pub struct Revoking<'a> {
+pub struct RevocationRequest<'a> {
     pub fingerprint: Fingerprint,
     /// Its subject, if known.
     pub name: Option<String>,
@@ -33,7 +33,7 @@ pub struct Revoking<'a> {
 impl Operator {
     /// Lists the revoked certificates and those presented to this node.
     pub async fn certificates(&self, caller: &Caller) -> Result<KnownCertificates, OperationError> {
-        self.record(caller, "certificates list", Recording::WhenPossible)
+        self.audit_operation(caller, "certificates list", AuditMode::WhenPossible)
             .await?;
         let revocations = self.revocations.clone();
         let reading = tokio::task::spawn_blocking(in_current_span(move || revocations.all())).await;
@@ -48,9 +48,9 @@ impl Operator {
     pub async fn revoke(
         &self,
         caller: &Caller,
-        revoking: Revoking<'_>,
+        revoking: RevocationRequest<'_>,
     ) -> Result<(Option<String>, bool), OperatorError> {
-        let Revoking {
+        let RevocationRequest {
             fingerprint,
             name,
             chain,
@@ -60,7 +60,7 @@ impl Operator {
         let certificates = self.revocations.certificates();
         let shown = certificates.find_shown(&fingerprint);
         let is_own = own == Some(&fingerprint);
-        let held_back = in_use(is_own, shown.as_ref())
+        let held_back = in_use_reason(is_own, shown.as_ref())
             .filter(|_| !although_in_use && !certificates.is_revoked(&fingerprint));
         let name = name.or_else(|| shown.map(|shown| shown.name));
         let named = name
@@ -69,13 +69,13 @@ impl Operator {
         let what = format!("certificate revoke {fingerprint}{named}");
         if let Some(reason) = held_back {
             // Even the fact that it is in use requires `operate`.
-            self.record(caller, &format!("{what}, held back"), Recording::Required)
+            self.audit_operation(caller, &format!("{what}, held back"), AuditMode::Required)
                 .await?;
             return Err(OperatorError::Conflict(format!(
                 "{reason}. Nothing was done; repeat it with --yes to revoke it anyway"
             )));
         }
-        self.record(caller, &what, Recording::Required).await?;
+        self.audit_operation(caller, &what, AuditMode::Required).await?;
         let revoked = self.revocations.revoke(fingerprint, &chain, self.deadline());
         let newly = revoked.await.map_err(|error| match error {
             RevokeError::Propose(error) => OperationError::from(error).into(),
@@ -88,11 +88,12 @@ impl Operator {
 }
 
 /// The reason to hold back a revocation, if the certificate is in use.
-fn in_use(is_own: bool, shown: Option<&ShownCertificate>) -> Option<&'static str> {
+fn in_use_reason(is_own: bool, shown: Option<&SeenCertificate>) -> Option<&'static str> {
     if is_own {
         return Some("this is the certificate that you call with: revoking it locks you out");
     }
-    let is_nodes = shown.is_some_and(|shown| shown.open > 0 && !matches!(shown.by, ShownBy::Client(_)));
+    let is_nodes =
+        shown.is_some_and(|shown| shown.open > 0 && !matches!(shown.by, CertificatePresenter::Client(_)));
     is_nodes.then_some(
         "a node uses this certificate now: give it a new one first, or it will lose its connections to the \
          other nodes",

@@ -1,8 +1,8 @@
 //! Lists and changes cluster membership, transfers leadership and verifies replicas.
 
 use super::{Operator, OperatorError};
-use crate::operations::{Caller, OperationError, Recording};
-use conclave_cluster::node::{MemberStanding, OperateError, Verification};
+use crate::operations::{AuditMode, Caller, OperationError};
+use conclave_cluster::node::{MemberStatus, OperateError, Verification};
 use conclave_raft::{
     identity::RaftId,
     node::{Member, MemberDisk, RaftStatus, SnapshotProgress},
@@ -29,19 +29,19 @@ pub struct Members {
 }
 
 /// The members, with their health as the leader reports it.
-pub struct StandingMembers {
+pub struct MemberHealth {
     pub raft: RaftStatus,
-    pub standing: BTreeMap<RaftId, MemberStanding>,
+    pub standing: BTreeMap<RaftId, MemberStatus>,
 }
 
 impl Operator {
     /// Lists the members and their health. Every node gives the same result.
-    pub async fn standing_members(&self, caller: &Caller) -> Result<StandingMembers, OperatorError> {
-        self.record(caller, "cluster list", Recording::WhenPossible)
+    pub async fn member_health(&self, caller: &Caller) -> Result<MemberHealth, OperatorError> {
+        self.audit_operation(caller, "cluster list", AuditMode::WhenPossible)
             .await?;
         let deadline = Instant::now() + LEADER_TIMEOUT;
-        let standing = self.cluster.members_standing(deadline).await?;
-        Ok(StandingMembers {
+        let standing = self.cluster.member_status(deadline).await?;
+        Ok(MemberHealth {
             raft: self.raft_status(deadline).await,
             standing: standing.into_iter().map(|one| (one.raft_id, one)).collect(),
         })
@@ -49,7 +49,7 @@ impl Operator {
 
     /// Lists the members.
     pub async fn members(&self, caller: &Caller) -> Result<Members, OperationError> {
-        self.record(caller, "cluster list", Recording::WhenPossible)
+        self.audit_operation(caller, "cluster list", AuditMode::WhenPossible)
             .await?;
         // The barrier lets a CLI command see the previous one's change, whichever node served that.
         let deadline = Instant::now() + STATUS_TIMEOUT;
@@ -81,11 +81,11 @@ impl Operator {
         &self,
         caller: &Caller,
     ) -> Result<Vec<(String, Option<u32>)>, OperationError> {
-        self.record(caller, "cluster versions", Recording::WhenPossible)
+        self.audit_operation(caller, "cluster versions", AuditMode::WhenPossible)
             .await?;
         Ok(self
             .cluster
-            .supported_rules(Instant::now() + STATUS_TIMEOUT)
+            .supported_versions(Instant::now() + STATUS_TIMEOUT)
             .await)
     }
 
@@ -202,18 +202,25 @@ impl Operator {
         let deadline = self.deadline();
         let barrier = self.cluster.read_barrier(deadline).await;
         barrier.map_err(OperationError::from)?;
-        meant(&self.cluster.raft_status_now(deadline).await.members, called)
+        find_member(&self.cluster.raft_status_now(deadline).await.members, called)
     }
 
     /// Has every node verify its stored data.
     pub async fn verify(&self, caller: &Caller, patience: Duration) -> Result<Verification, OperatorError> {
-        self.record(caller, "cluster verify", Recording::Required).await?;
+        self.audit_operation(caller, "cluster verify", AuditMode::Required)
+            .await?;
         Ok(self.cluster.verify(Instant::now() + patience).await?)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `member_health`")]
+    pub async fn standing_members(&self, caller: &Caller) -> Result<MemberHealth, OperatorError> {
+        self.member_health(caller).await
     }
 }
 
 /// The only member with this name or ID.
-fn meant(members: &BTreeMap<RaftId, Member>, called: &str) -> Result<RaftId, OperatorError> {
+fn find_member(members: &BTreeMap<RaftId, Member>, called: &str) -> Result<RaftId, OperatorError> {
     let of_id = called.parse().ok().map(RaftId);
     let is_meant = |(id, member): &(&RaftId, &Member)| member.record.name == called || of_id == Some(**id);
     let meant: Vec<RaftId> = members.iter().filter(is_meant).map(|(&id, _)| id).collect();
@@ -260,7 +267,11 @@ mod tests {
             ("6", None),
             ("", None),
         ] {
-            assert_eq!(meant(&members, called).ok(), expected.map(RaftId), "{called}");
+            assert_eq!(
+                find_member(&members, called).ok(),
+                expected.map(RaftId),
+                "{called}"
+            );
         }
     }
 }

@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout_at};
 /// The status must be available without a quorum too, so the search gives up early.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Further rules are only counted.
-const NAMED_RULES_MAX: usize = 20;
+const LISTED_RULES_MAX: usize = 20;
 
 impl Operator {
     /// A warning that names the rules which match no secret. `None` if there are none, or if this node cannot confirm it.
@@ -24,8 +24,8 @@ impl Operator {
             self.unmatched_rules(grants, deadline).await.ok()
         };
         let mut rules = timeout_at(deadline, search).await.ok()??;
-        if rules.len() > NAMED_RULES_MAX {
-            let others = rules.split_off(NAMED_RULES_MAX).len();
+        if rules.len() > LISTED_RULES_MAX {
+            let others = rules.split_off(LISTED_RULES_MAX).len();
             rules.push(format!("and {others} more"));
         }
         (!rules.is_empty()).then(|| format!("grants that match nothing: {}", rules.join("; ")))

@@ -2,8 +2,11 @@
 
 use super::Operator;
 use crate::{
-    leases::{Allowed, ApiKey, By, Granted, Lease, Names, NewLease, ProjectRights, Reminder},
-    operations::{Caller, OperationError, Recording},
+    leases::{
+        ApiKey, ExpiredKeyMarker, GrantedLease, KeyPermissions, Lease, LeaseIdentifiers, LeaseSelector,
+        NewLease, ProjectPermissions,
+    },
+    operations::{AuditMode, Caller, OperationError},
 };
 use conclave_audit::Subject;
 use conclave_cluster::model::{Action, LeaseId};
@@ -35,7 +38,7 @@ pub struct NewTailnetKey {
     /// A free-form description.
     pub description: String,
     /// Whether it enrolls devices or calls APIs, and with which permissions.
-    pub allows: Allowed,
+    pub allows: KeyPermissions,
     /// Its TTL. `None`: the maximum.
     pub lifetime: Option<Duration>,
 }
@@ -58,8 +61,9 @@ impl Operator {
         &self,
         caller: &Caller,
         new: NewScalewayKey,
-    ) -> Result<(Granted<ApiKey>, Uuid), OperationError> {
-        self.record(caller, CREATE_SCALEWAY, Recording::Required).await?;
+    ) -> Result<(GrantedLease<ApiKey>, Uuid), OperationError> {
+        self.audit_operation(caller, CREATE_SCALEWAY, AuditMode::Required)
+            .await?;
         let deadline = self.deadline();
         let invalid = |reason: &str| OperationError::Invalid(reason.to_owned());
         if new.folder.pattern().is_none() {
@@ -86,9 +90,13 @@ impl Operator {
         // The key is revoked when its namespace is deleted.
         let mut parent = found.namespace.anchor;
         if let Some(lifetime) = new.lifetime {
-            let reminder = ending(parent, Some(lifetime + Reminder::OUTLIVES), Reminder {});
-            let its_names = Names {
-                bearer: Reminder::bearer(&names.bearer),
+            let reminder = lease_with_ttl(
+                parent,
+                Some(lifetime + ExpiredKeyMarker::OUTLIVES),
+                ExpiredKeyMarker {},
+            );
+            let its_names = LeaseIdentifiers {
+                bearer: ExpiredKeyMarker::bearer(&names.bearer),
                 handle: names.handle.clone(),
             };
             let granted = self
@@ -97,13 +105,13 @@ impl Operator {
                 .await?;
             parent = Some(granted.lease.id);
         }
-        let key = ending(
+        let key = lease_with_ttl(
             parent,
             new.lifetime,
             ApiKey {
                 owner: Some(caller.principal.to_string()),
                 description: String::new(),
-                allows: Allowed::Project(ProjectRights {
+                allows: KeyPermissions::Project(ProjectPermissions {
                     project,
                     namespace,
                     permission: new.permission,
@@ -129,7 +137,7 @@ impl Operator {
         permission: Permission,
         deadline: Instant,
     ) -> Result<Option<Vec<StoreName>>, OperationError> {
-        let (grants, actions) = (caller.rights(), permission.actions());
+        let (grants, actions) = (caller.current_grants(), permission.actions());
         if grants.is_administrator() {
             return Ok(None);
         }
@@ -173,11 +181,12 @@ impl Operator {
         &self,
         caller: &Caller,
         new: NewTailnetKey,
-    ) -> Result<Granted<ApiKey>, OperationError> {
-        const WHAT: &str = "keys create";
-        self.record(caller, WHAT, Recording::Required).await?;
+    ) -> Result<GrantedLease<ApiKey>, OperationError> {
+        const AUDIT_SUBJECT: &str = "keys create";
+        self.audit_operation(caller, AUDIT_SUBJECT, AuditMode::Required)
+            .await?;
         if new.allows.may_open_secrets() {
-            self.require_every_secret(caller, WHAT).await?;
+            self.require_every_secret(caller, AUDIT_SUBJECT).await?;
         }
         let invalid = |reason: String| Err(OperationError::Invalid(reason));
         let lifetime = new.lifetime.unwrap_or(ApiKey::TAILNET_LIFETIME_MAX);
@@ -197,11 +206,12 @@ impl Operator {
 
     /// Lists the valid keys.
     pub async fn api_keys(&self, caller: &Caller) -> Result<ApiKeys, OperationError> {
-        self.record(caller, "keys list", Recording::Required).await?;
+        self.audit_operation(caller, "keys list", AuditMode::Required)
+            .await?;
         let (root, deadline) = (NamespacePath::root(), self.deadline());
         let (keys, has_more) = self
             .leases
-            .some::<ApiKey>(&root, None, Self::API_KEYS_LISTED, deadline)
+            .list_page::<ApiKey>(&root, None, Self::API_KEYS_LISTED, deadline)
             .await?;
         Ok(ApiKeys { keys, has_more })
     }
@@ -217,7 +227,8 @@ impl Operator {
         id: &str,
         with_devices: bool,
     ) -> Result<usize, OperationError> {
-        self.record(caller, "keys delete", Recording::Required).await?;
+        self.audit_operation(caller, "keys delete", AuditMode::Required)
+            .await?;
         let deadline = self.deadline();
         let Some(known) = self.leases.known_key(id, deadline).await? else {
             return match self.delete_scaleway_key(caller, id, deadline).await {
@@ -250,12 +261,16 @@ impl Operator {
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let root = NamespacePath::root();
-        let found = self.leases.find::<ApiKey>(&root, By::Handle(id), 0, deadline);
+        let found = self
+            .leases
+            .find::<ApiKey>(&root, LeaseSelector::Handle(id), 0, deadline);
         let key = found.await?.ok_or(OperationError::NotFound)?;
         // The parent is a reminder or a namespace's anchor. The lookup by kind tells them apart.
         let reminder = match key.parent {
             Some(parent) => {
-                let found = self.leases.find::<Reminder>(&root, By::Id(parent), 0, deadline);
+                let found =
+                    self.leases
+                        .find::<ExpiredKeyMarker>(&root, LeaseSelector::Id(parent), 0, deadline);
                 found.await?
             }
             None => None,
@@ -268,7 +283,7 @@ impl Operator {
 }
 
 /// A lease with a fixed TTL, or without an expiry.
-fn ending<T>(parent: Option<LeaseId>, lifetime: Option<Duration>, content: T) -> NewLease<T> {
+fn lease_with_ttl<T>(parent: Option<LeaseId>, lifetime: Option<Duration>, content: T) -> NewLease<T> {
     let lifetime_ms = lifetime.map(|lifetime| u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX));
     NewLease {
         parent,

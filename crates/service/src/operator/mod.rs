@@ -23,18 +23,18 @@ mod root_token;
 mod seal;
 mod shares;
 
-pub use certificates::{KnownCertificates, Revoking};
-pub use cluster::{Members, StandingMembers};
+pub use certificates::{KnownCertificates, RevocationRequest};
+pub use cluster::{MemberHealth, Members};
 pub use error::OperatorError;
 pub use keys::{ApiKeys, NewScalewayKey, NewTailnetKey};
-pub use seal::SealStanding;
-pub use shares::{Initialised, RootToken, SharesError};
+pub use seal::SealReport;
+pub use shares::{InitResult, RootTokenProgress, SharesError};
 
 use crate::{
     devices::Devices,
     leases::Leases,
     mounts::Mounts,
-    operations::{Caller, OperationError, Operations, Recording},
+    operations::{AuditMode, Caller, OperationError, Operations},
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
@@ -66,10 +66,16 @@ impl Operator {
     /// Authorizes and audits a read of the full node status. The entry may be written later, because the
     /// status is needed most when there is no quorum.
     pub async fn look_at_status(&self, caller: &Caller) -> Result<(), OperationError> {
-        self.record(caller, "status", Recording::WhenPossible).await
+        self.audit_operation(caller, "status", AuditMode::WhenPossible)
+            .await
     }
 
-    async fn record(&self, caller: &Caller, what: &str, recording: Recording) -> Result<(), OperationError> {
+    async fn audit_operation(
+        &self,
+        caller: &Caller,
+        what: &str,
+        recording: AuditMode,
+    ) -> Result<(), OperationError> {
         self.operations
             .record_operate(caller, what, recording, self.deadline())
             .await
@@ -77,7 +83,7 @@ impl Operator {
 
     /// Requires all permissions on all secrets, for actions that can give access to any of them.
     async fn require_every_secret(&self, caller: &Caller, what: &str) -> Result<(), OperationError> {
-        if caller.rights().allows_every_secret() {
+        if caller.current_grants().allows_every_secret() {
             return Ok(());
         }
         let subject = Subject::Other(what);

@@ -2,16 +2,16 @@
 
 use super::Operator;
 use crate::{
-    leases::{Granted, NewLease, Token},
-    operations::{Caller, OperationError, Recording},
+    leases::{GrantedLease, NewLease, Token},
+    operations::{AuditMode, Caller, OperationError},
 };
 use conclave_types::name::NamespacePath;
 
 impl Operator {
     /// Creates a root token without an expiry. Besides `operate`, the caller needs all permissions on all
     /// secrets, because the token has them.
-    pub async fn make_root_token(&self, caller: &Caller) -> Result<Granted<Token>, OperationError> {
-        self.record(caller, "vault root-token", Recording::Required)
+    pub async fn make_root_token(&self, caller: &Caller) -> Result<GrantedLease<Token>, OperationError> {
+        self.audit_operation(caller, "vault root-token", AuditMode::Required)
             .await?;
         self.require_every_secret(caller, "vault root-token").await?;
         let (namespace, deadline) = (NamespacePath::root(), self.deadline());

@@ -6,46 +6,46 @@
 
 use super::{Operator, root_token};
 use crate::{
-    leases::{Kept, Names, Token, random_characters},
-    operations::{Caller, OperationError, Recording},
+    leases::{LeaseContent, LeaseIdentifiers, Token, random_characters},
+    operations::{AuditMode, Caller, OperationError},
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
     apply::FETCH,
-    command::{Look, Operation},
+    command::{MetadataRead, Operation},
     model::Action,
 };
 use conclave_seal::{
-    Dealing, Encrypted, Gathering, Given, Keyring, NewRekey, NewRootToken, PgpKey, Rekeyed, Rekeying, Share,
-    ShareError, SharedSeal, Verified,
+    Delivery, Keyring, PgpKey, PgpMessage, RekeyRequest, RekeyResult, RekeyStatus, RootTokenRequest,
+    ShamirSealState, Share, ShareError, ShareProgress, SplitRequest, VerificationResult,
 };
 use conclave_types::name::NamespacePath;
 use zeroize::Zeroizing;
 
 /// The minimum length of a root token. All but the two characters of its prefix are random.
-const CHARACTERS_MIN: usize = 26;
-const CHARACTERS_MAX: usize = 256;
-const LETTERS: &[u8] = b"abcdefghijklmnopqrstuvwxyz";
+const TOKEN_LENGTH_MIN: usize = 26;
+const TOKEN_LENGTH_MAX: usize = 256;
+const ALPHABET: &[u8] = b"abcdefghijklmnopqrstuvwxyz";
 
 /// The result of initializing a cluster.
-pub struct Initialised {
+pub struct InitResult {
     /// The shares of its seal key. They are not stored.
-    pub shares: Vec<Given<Share>>,
+    pub shares: Vec<Delivery<Share>>,
     /// The initial root token, which does not expire.
-    pub root_token: Given<Zeroizing<String>>,
+    pub root_token: Delivery<Zeroizing<String>>,
 }
 
 /// The result of entering a share to generate a root token.
-pub enum RootToken {
+pub enum RootTokenProgress {
     /// More shares are needed.
-    Progress(Gathering),
+    Progress(ShareProgress),
     /// The token, and the one-time password of the same length with which to encode it.
     HiddenBy {
         token: Zeroizing<String>,
         password: Zeroizing<String>,
     },
     /// The token, encrypted with a PGP key.
-    Encrypted(Encrypted),
+    Encrypted(PgpMessage),
 }
 
 /// Why an operation with shares failed.
@@ -61,7 +61,7 @@ pub enum SharesError {
 
 impl Operator {
     /// The node's Shamir seal status. `None`: it uses a key file.
-    pub fn shared_seal(&self) -> Option<SharedSeal> {
+    pub fn shared_seal(&self) -> Option<ShamirSealState> {
         self.sealer.shared_seal()
     }
 
@@ -71,22 +71,22 @@ impl Operator {
     pub async fn initialise(
         &self,
         caller: &Caller,
-        dealing: &Dealing,
+        dealing: &SplitRequest,
         token_for: Option<&PgpKey>,
-    ) -> Result<Initialised, SharesError> {
+    ) -> Result<InitResult, SharesError> {
         if self.shared_seal().is_none() {
             return Err(ShareError::NotShared.into());
         }
         let deadline = self.deadline();
         // A new cluster reaches a state machine version with tokens within seconds.
-        self.operations.wait_briefly_for_rules(FETCH, deadline).await?;
+        self.operations.wait_briefly_for_version(FETCH, deadline).await?;
         let (what, names) = (
             format!("seal init, {} shares", dealing.sharing()),
-            Names::random(Token::PREFIX),
+            LeaseIdentifiers::random(Token::PREFIX),
         );
         let root_token = match token_for {
-            None => Given::InClear(names.bearer.clone()),
-            Some(key) => Given::Encrypted(key.encrypt(&names.bearer).map_err(ShareError::from)?),
+            None => Delivery::InClear(names.bearer.clone()),
+            Some(key) => Delivery::Encrypted(key.encrypt(&names.bearer).map_err(ShareError::from)?),
         };
         let about = format!("{} {}", Token::KIND, names.handle.as_str());
         let and_a_root_token = |keyring: &Keyring| {
@@ -94,7 +94,7 @@ impl Operator {
             let (_, grant) = self
                 .leases
                 .granting(keyring, &root, &names, &root_token::root_token_lease());
-            let looked = Operation::Look(Look::Other);
+            let looked = Operation::Look(MetadataRead::Other);
             let step = |action, what: &str, operation| {
                 self.operations
                     .step_under(keyring, (caller, action), Subject::Other(what), operation)
@@ -108,12 +108,12 @@ impl Operator {
             .sealer
             .initialise(dealing, and_a_root_token, deadline)
             .await?;
-        Ok(Initialised { shares, root_token })
+        Ok(InitResult { shares, root_token })
     }
 
     /// Enters a share to unseal this node.
-    pub async fn enter_share(&self, caller: &Caller, share: Share) -> Result<SharedSeal, SharesError> {
-        let was_open = matches!(self.shared_seal(), Some(SharedSeal::Open(_)));
+    pub async fn enter_share(&self, caller: &Caller, share: Share) -> Result<ShamirSealState, SharesError> {
+        let was_open = matches!(self.shared_seal(), Some(ShamirSealState::Open(_)));
         let entered = self.sealer.enter_share(share, caller.remote.ip()).await;
         let entered = entered.inspect_err(|error| self.audit_wrong_share(caller, error))?;
         if !was_open {
@@ -128,14 +128,14 @@ impl Operator {
     }
 
     /// Starts a rekey, which completes when enough current shares are entered.
-    pub async fn begin_rekey(&self, caller: &Caller, new: NewRekey) -> Result<Rekeying, SharesError> {
+    pub async fn begin_rekey(&self, caller: &Caller, new: RekeyRequest) -> Result<RekeyStatus, SharesError> {
         let what = format!("seal rekey to {} shares", new.dealing.sharing());
-        self.record(caller, &what, Recording::Required).await?;
+        self.audit_operation(caller, &what, AuditMode::Required).await?;
         Ok(self.sealer.begin_rekey(new, self.deadline()).await?)
     }
 
     /// The progress of a rekey that was started at this node.
-    pub fn rekeying(&self) -> Option<Rekeying> {
+    pub fn rekeying(&self) -> Option<RekeyStatus> {
         self.sealer.rekeying()
     }
 
@@ -145,19 +145,19 @@ impl Operator {
         caller: &Caller,
         nonce: &str,
         share: Share,
-    ) -> Result<Rekeyed, SharesError> {
+    ) -> Result<RekeyResult, SharesError> {
         let (from, deadline) = (caller.remote.ip(), self.deadline());
         let rekeyed = self.sealer.rekey_with(nonce, share, from, deadline).await;
         let rekeyed = rekeyed.inspect_err(|error| self.audit_wrong_share(caller, error))?;
         self.operations.record_own(
             caller,
             match &rekeyed {
-                Rekeyed::Progress(_) => "seal rekey, a share",
-                Rekeyed::Dealt {
+                RekeyResult::Progress(_) => "seal rekey, a share",
+                RekeyResult::Dealt {
                     verification_nonce: Some(_),
                     ..
                 } => "seal rekey, the last share: new ones are given out, and to be verified",
-                Rekeyed::Dealt { .. } => "seal rekey, the last share: new ones are in force",
+                RekeyResult::Dealt { .. } => "seal rekey, the last share: new ones are in force",
             },
         );
         Ok(rekeyed)
@@ -169,30 +169,30 @@ impl Operator {
         caller: &Caller,
         nonce: &str,
         share: Share,
-    ) -> Result<Verified, SharesError> {
+    ) -> Result<VerificationResult, SharesError> {
         let (from, deadline) = (caller.remote.ip(), self.deadline());
         let verified = self.sealer.verify_rekey(nonce, share, from, deadline).await;
         let verified = verified.inspect_err(|error| self.audit_wrong_share(caller, error))?;
         self.operations.record_own(
             caller,
             match &verified {
-                Verified::Progress(_) => "seal rekey, a new share",
-                Verified::InForce => "seal rekey, the last new share: they are in force",
+                VerificationResult::Progress(_) => "seal rekey, a new share",
+                VerificationResult::InForce => "seal rekey, the last new share: they are in force",
             },
         );
         Ok(verified)
     }
 
     /// Restarts the verification of the new shares.
-    pub async fn restart_verification(&self, caller: &Caller) -> Result<Gathering, SharesError> {
-        self.record(caller, "seal rekey, verified anew", Recording::Required)
+    pub async fn restart_verification(&self, caller: &Caller) -> Result<ShareProgress, SharesError> {
+        self.audit_operation(caller, "seal rekey, verified anew", AuditMode::Required)
             .await?;
         Ok(self.sealer.restart_verification()?)
     }
 
     /// Cancels a rekey.
     pub async fn cancel_rekey(&self, caller: &Caller) -> Result<(), SharesError> {
-        self.record(caller, "seal rekey, cancelled", Recording::Required)
+        self.audit_operation(caller, "seal rekey, cancelled", AuditMode::Required)
             .await?;
         Ok(self.sealer.cancel_rekey(self.deadline()).await?)
     }
@@ -201,22 +201,22 @@ impl Operator {
     pub async fn begin_root_token(
         &self,
         caller: &Caller,
-        new: NewRootToken,
-    ) -> Result<Gathering, SharesError> {
-        if let NewRootToken::HiddenBy(password) = &new
-            && !(CHARACTERS_MIN..=CHARACTERS_MAX).contains(&password.len())
+        new: RootTokenRequest,
+    ) -> Result<ShareProgress, SharesError> {
+        if let RootTokenRequest::HiddenBy(password) = &new
+            && !(TOKEN_LENGTH_MIN..=TOKEN_LENGTH_MAX).contains(&password.len())
         {
-            let reason = format!("a root token has {CHARACTERS_MIN} to {CHARACTERS_MAX} characters");
+            let reason = format!("a root token has {TOKEN_LENGTH_MIN} to {TOKEN_LENGTH_MAX} characters");
             return Err(OperationError::Invalid(reason).into());
         }
-        self.record(caller, "vault root-token by shares", Recording::Required)
+        self.audit_operation(caller, "vault root-token by shares", AuditMode::Required)
             .await?;
-        Ok(self.sealer.begin_proof(new, self.deadline()).await?)
+        Ok(self.sealer.begin_root_generation(new, self.deadline()).await?)
     }
 
     /// The progress of a root token generation that was started at this node.
-    pub fn making_root_token(&self) -> Option<(Gathering, NewRootToken)> {
-        self.sealer.proof()
+    pub fn making_root_token(&self) -> Option<(ShareProgress, RootTokenRequest)> {
+        self.sealer.root_generation()
     }
 
     /// Enters a share to generate a root token.
@@ -225,46 +225,46 @@ impl Operator {
         caller: &Caller,
         nonce: &str,
         share: Share,
-    ) -> Result<RootToken, SharesError> {
+    ) -> Result<RootTokenProgress, SharesError> {
         let (from, deadline) = (caller.remote.ip(), self.deadline());
-        let proven = self.sealer.prove_with(nonce, share, from, deadline).await;
+        let proven = self.sealer.submit_root_share(nonce, share, from, deadline).await;
         let Some(new) = proven.inspect_err(|error| self.audit_wrong_share(caller, error))? else {
             self.operations
                 .record_own(caller, "vault root-token by shares, a share");
-            let (gathering, _) = self.sealer.proof().ok_or(ShareError::NotBegun)?;
-            return Ok(RootToken::Progress(gathering));
+            let (gathering, _) = self.sealer.root_generation().ok_or(ShareError::NotBegun)?;
+            return Ok(RootTokenProgress::Progress(gathering));
         };
         // Prepare the response first, so that no token is created that cannot be delivered.
         let (names, made) = match new {
-            NewRootToken::HiddenBy(password) => {
-                let longer = random_characters(LETTERS, password.len() - CHARACTERS_MIN);
-                let names = Names::random_within(Token::PREFIX, &longer);
+            RootTokenRequest::HiddenBy(password) => {
+                let longer = random_characters(ALPHABET, password.len() - TOKEN_LENGTH_MIN);
+                let names = LeaseIdentifiers::random_within(Token::PREFIX, &longer);
                 let token = names.bearer.clone();
-                (names, RootToken::HiddenBy { token, password })
+                (names, RootTokenProgress::HiddenBy { token, password })
             }
-            NewRootToken::EncryptedFor(key) => {
-                let names = Names::random(Token::PREFIX);
+            RootTokenRequest::EncryptedFor(key) => {
+                let names = LeaseIdentifiers::random(Token::PREFIX);
                 let encrypted = key.encrypt(&names.bearer).map_err(ShareError::from)?;
-                (names, RootToken::Encrypted(encrypted))
+                (names, RootTokenProgress::Encrypted(encrypted))
             }
         };
         let (root, token) = (NamespacePath::root(), root_token::root_token_lease());
         self.leases
             .grant_as(caller, Action::Grant, &root, names, token, deadline)
             .await?;
-        self.sealer.end_proof();
+        self.sealer.end_root_generation();
         Ok(made)
     }
 
     /// Cancels a root token generation.
     pub async fn cancel_root_token(&self, caller: &Caller) -> Result<(), SharesError> {
-        self.record(
+        self.audit_operation(
             caller,
             "vault root-token by shares, cancelled",
-            Recording::Required,
+            AuditMode::Required,
         )
         .await?;
-        self.sealer.end_proof();
+        self.sealer.end_root_generation();
         Ok(())
     }
 

@@ -5,8 +5,8 @@
 
 use crate::operations::OperationError;
 use conclave_audit::{
-    ARCHIVED, Archive, ArchiveSource, Archived, AuditExport, Checkpoint, Cosigned, Log, PlainRecord,
-    SignedCheckpoint, Subject, VerifierKeys,
+    ARCHIVED_DETAIL_PREFIX, Archive, ArchiveProgress, ArchiveSource, AuditExport, Checkpoint,
+    CheckpointSignatures, Log, PlainRecord, SignedCheckpoint, Subject, VerifierKeys,
 };
 use conclave_cluster::{
     command::{Command, Operation, Outcome},
@@ -38,14 +38,14 @@ pub struct Archiver {
 }
 
 /// This node's audit log, as the source of an archive.
-struct OwnAudit {
+struct LocalAuditLog {
     archiver: Arc<Archiver>,
     keyring: Arc<Keyring>,
     runtime: Handle,
 }
 
 /// The most unarchived entries that count as idle. Several nodes may audit the same archiving.
-const IDLE_RECORDS_MAX: usize = 16;
+const IDLE_ENTRIES_MAX: usize = 16;
 /// The timeout of one cluster operation.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -113,7 +113,7 @@ impl Archiver {
     /// The number of archived entries, if further signed ones are worth a bundle.
     fn unarchived_after(&self, keyring: &Keyring) -> io::Result<Option<u64>> {
         let view = self.cluster.view();
-        let archived = view.audit_keeping()?.unwrap_or_default().archived;
+        let archived = view.audit_retention_state()?.unwrap_or_default().archived;
         let signed = view.newest_roots(1)?.pop().map_or(0, |(_, roots)| roots.size);
         let has_more = signed > archived && !self.is_idle(&view, keyring, archived)?;
         Ok(has_more.then_some(archived))
@@ -122,7 +122,7 @@ impl Archiver {
     /// Whether the unarchived entries are only about archiving and pruning. Archiving those would create more
     /// of them forever, so they wait until they are halfway to being pruned by age.
     fn is_idle(&self, view: &StateView, keyring: &Keyring, archived: u64) -> io::Result<bool> {
-        let keep_ms = view.audit_keeping()?.unwrap_or_default().keep_ms;
+        let keep_ms = view.audit_retention_state()?.unwrap_or_default().keep_ms;
         let wall_ms = SystemClocks::default().wall_ms();
         let is_young = |record: &AuditRecord| {
             keep_ms.is_none_or(|keep_ms| record.time_ms.saturating_add(keep_ms / 2) > wall_ms)
@@ -132,27 +132,27 @@ impl Archiver {
             let detail = |plain: PlainRecord| plain.detail.unwrap_or_default();
             record.action == Action::Prune
                 || record.action == Action::AuditRead
-                    && opened().is_some_and(|plain| detail(plain).starts_with(ARCHIVED))
+                    && opened().is_some_and(|plain| detail(plain).starts_with(ARCHIVED_DETAIL_PREFIX))
         };
         let Some(first) = view.audit_tree()?.record_of(archived)? else {
             return Ok(false);
         };
-        let left = view.audit(&AuditFilter::default(), Some(first), IDLE_RECORDS_MAX + 1, false)?;
+        let left = view.audit(&AuditFilter::default(), Some(first), IDLE_ENTRIES_MAX + 1, false)?;
         let left = left.records;
-        Ok(left.len() <= IDLE_RECORDS_MAX
+        Ok(left.len() <= IDLE_ENTRIES_MAX
             && left.iter().all(|(_, record)| is_own(record) && is_young(record)))
     }
 
     /// Archives everything that is signed.
     async fn archive(self: &Arc<Self>, keyring: Arc<Keyring>) {
-        let own = OwnAudit {
+        let own = LocalAuditLog {
             archiver: self.clone(),
             keyring,
             runtime: Handle::current(),
         };
         let archive = self.archive.clone();
         match spawn_blocking(move || archive.catch_up(&own)).await {
-            Ok(Ok(Archived {
+            Ok(Ok(ArchiveProgress {
                 missing: Some(missing),
                 ..
             })) => {
@@ -171,7 +171,7 @@ impl Archiver {
     }
 }
 
-impl ArchiveSource for OwnAudit {
+impl ArchiveSource for LocalAuditLog {
     type Error = OperationError;
 
     fn keys(&self) -> Result<VerifierKeys, OperationError> {
@@ -202,7 +202,7 @@ impl ArchiveSource for OwnAudit {
             None => None,
         };
         let checkpoint = Checkpoint::new(&Log::of(&view, &self.keyring)?, entry, roots);
-        let cosigned = Cosigned::collect(cluster, &self.keyring, &checkpoint, deadline);
+        let cosigned = CheckpointSignatures::collect(cluster, &self.keyring, &checkpoint, deadline);
         let cosigned = self.runtime.block_on(cosigned)?;
         Ok(SignedCheckpoint {
             note: cosigned.note(&self.keyring, &checkpoint),
@@ -229,7 +229,11 @@ impl ArchiveSource for OwnAudit {
         let cluster = &self.archiver.cluster;
         let now = cluster.read_barrier(Instant::now() + TIMEOUT);
         self.runtime.block_on(now)?;
-        Ok(cluster.view().audit_keeping()?.unwrap_or_default().archived)
+        Ok(cluster
+            .view()
+            .audit_retention_state()?
+            .unwrap_or_default()
+            .archived)
     }
 
     fn note_archived(&self, records: u64) -> Result<(), OperationError> {
@@ -239,7 +243,7 @@ impl ArchiveSource for OwnAudit {
             itself,
             ..
         } = &*self.archiver;
-        let what = format!("{ARCHIVED}, {records} records");
+        let what = format!("{ARCHIVED_DETAIL_PREFIX}, {records} records");
         let record = PlainRecord::new(itself, node_name, Subject::Other(&what));
         let (note, node) = (Operation::NoteArchived { records }, cluster.raft_id());
         let step = record.step(&self.keyring, itself, Action::AuditRead, note, node);

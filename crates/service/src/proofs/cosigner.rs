@@ -5,9 +5,11 @@
 //! only that node's signature.
 
 use crate::{metric_definitions as metrics, operations::OperationError};
-use conclave_audit::{Checkpoint, Cosigned, Log, NodeKey, NodeSignatures, PlainRecord, SignError, Subject};
+use conclave_audit::{
+    Checkpoint, CheckpointSignatures, Log, NodeKey, NodeSignatures, PlainRecord, SignError, Subject,
+};
 use conclave_cluster::{
-    command::{Command, Look, Operation, Outcome, Step},
+    command::{Command, MetadataRead, Operation, Outcome, Step},
     model::Action,
     node::Cluster,
 };
@@ -126,7 +128,7 @@ impl Cosigner {
         let mut key = NodeKey::open(&self.data_dir, &log, &self.node_name, keyring)?;
         let stored = NodeSignatures::read(&view, keyring, &self.node_name)?;
         let stored = stored.filter(|stored| stored.key == key.verifier_key());
-        let introduction = stored.is_none().then(|| self.introduce(&key, keyring));
+        let introduction = stored.is_none().then(|| self.announce_key_step(&key, keyring));
         let mut signed = stored.unwrap_or_else(|| NodeSignatures {
             key: key.verifier_key(),
             signatures: Vec::new(),
@@ -158,10 +160,10 @@ impl Cosigner {
     }
 
     /// The audit entry that announces a new key. It goes into the tree that the other nodes sign.
-    fn introduce(&self, key: &NodeKey, keyring: &Keyring) -> Step {
+    fn announce_key_step(&self, key: &NodeKey, keyring: &Keyring) -> Step {
         let what = format!("new audit key {}", key.verifier_key());
         let record = PlainRecord::new(&self.itself, &self.node_name, Subject::Other(&what));
-        let (look, node) = (Operation::Look(Look::Other), self.cluster.raft_id());
+        let (look, node) = (Operation::Look(MetadataRead::Other), self.cluster.raft_id());
         record.step(keyring, &self.itself, Action::Operate, look, node)
     }
 
@@ -175,7 +177,7 @@ impl Cosigner {
         let keyring = self.sealer.keyring()?;
         let checkpoint = Checkpoint::new(&Log::of(&view, &keyring)?, entry, roots);
         let deadline = Instant::now() + TIMEOUT;
-        let cosigned = Cosigned::collect(&self.cluster, &keyring, &checkpoint, deadline).await?;
+        let cosigned = CheckpointSignatures::collect(&self.cluster, &keyring, &checkpoint, deadline).await?;
         for node in cosigned.contradicted_by {
             tracing::error!(
                 target: LOG_TARGET,

@@ -2,11 +2,11 @@
 
 use super::{
     event::{self, EntryPosition},
-    numbering::Numbering,
+    numbering::EventNumbering,
 };
-use crate::operations::Streamed;
+use crate::operations::StreamKind;
 use bytes::Bytes;
-use conclave_audit::{AuditEntry, Commitments, log_name};
+use conclave_audit::{AuditEntry, CommitmentCache, log_name};
 use conclave_cluster::state::{AuditFilter, StateView};
 use conclave_seal::Keyring;
 use conclave_types::name::FullName;
@@ -16,7 +16,7 @@ use std::{io, ops::Range};
 pub(super) struct Batch {
     /// The number of entries before the first.
     pub(super) after: u64,
-    pub(super) records: Vec<Record>,
+    pub(super) records: Vec<BatchEntry>,
     /// Whether no more entries followed when it was read.
     pub(super) is_all: bool,
     /// The newest data key term among the entries.
@@ -27,7 +27,7 @@ pub(super) struct Batch {
 }
 
 /// One decrypted audit entry.
-pub(super) struct Record {
+pub(super) struct BatchEntry {
     pub(super) entry: AuditEntry,
     /// The secret that it is about, if any.
     pub(super) name: Option<FullName>,
@@ -39,7 +39,7 @@ pub(super) struct Record {
 
 impl Batch {
     /// An empty batch that only marks a position.
-    pub(super) fn nothing_after(position: u64) -> Self {
+    pub(super) fn empty_at(position: u64) -> Self {
         Self {
             after: position,
             records: Vec::new(),
@@ -51,15 +51,15 @@ impl Batch {
     }
 
     /// The concatenated events for one kind of stream.
-    pub(super) fn events(&self, streamed: Streamed) -> &Bytes {
+    pub(super) fn events(&self, streamed: StreamKind) -> &Bytes {
         match streamed {
-            Streamed::Audit => &self.audit_events,
-            Streamed::Changes => &self.change_events,
+            StreamKind::Audit => &self.audit_events,
+            StreamKind::Changes => &self.change_events,
         }
     }
 
     /// The number of entries up to and including the last.
-    pub(super) fn through(&self) -> u64 {
+    pub(super) fn end_position(&self) -> u64 {
         self.after + self.records.len() as u64
     }
 
@@ -67,13 +67,13 @@ impl Batch {
     /// remaining entry.
     pub(super) fn read(
         view: &StateView,
-        (keyring, commitments): (&Keyring, &Commitments),
+        (keyring, commitments): (&Keyring, &CommitmentCache),
         after: u64,
         most: usize,
     ) -> io::Result<Self> {
         let tree = view.audit_tree()?;
         if after >= tree.size() {
-            return Ok(Self::nothing_after(after));
+            return Ok(Self::empty_at(after));
         }
         let everything = AuditFilter::default();
         let (after, first) = match tree.record_of(after)? {
@@ -86,7 +86,7 @@ impl Batch {
             }
         };
         let page = view.audit(&everything, Some(first), most, false)?;
-        let (log, numbering) = (log_name(keyring), Numbering::of(view)?);
+        let (log, numbering) = (log_name(keyring), EventNumbering::from_state(view)?);
         let key_terms = page.records.iter().map(|(_, record)| record.sealed.key_term);
         let key_term = key_terms.max().unwrap_or(0);
         let mut records = Vec::with_capacity(page.records.len());
@@ -96,11 +96,11 @@ impl Batch {
             let place = EntryPosition {
                 log: &log,
                 leaf,
-                number: numbering.number(leaf + 1),
+                number: numbering.event_id(leaf + 1),
             };
-            let audit_event = event::of_record(place, &entry);
-            let change_event = event::of_change(place, &entry);
-            records.push(Record {
+            let audit_event = event::render_audit_event(place, &entry);
+            let change_event = event::render_change_event(place, &entry);
+            records.push(BatchEntry {
                 name: name(&entry),
                 audit_event: append(&mut audit_events, &audit_event),
                 change_event: change_event.map(|event| append(&mut change_events, &event)),

@@ -1,7 +1,7 @@
 //! Renders audit entries and control messages as server-sent events that contain CloudEvents.
 
 use super::vault_entries;
-use conclave_audit::{AuditEntry, action_word};
+use conclave_audit::{AuditEntry, action_name};
 use conclave_cluster::model::{Action, OutcomeKind, Version};
 use conclave_proto::events::{AuditEvent, ChangeEvent, ClosingEvent, ClosingReason, CloudEvent, PrunedEvent};
 use conclave_seal::Keyring;
@@ -11,7 +11,7 @@ use serde::Serialize;
 use std::{ops::RangeInclusive, time::Duration};
 
 /// The reconnection delay that is suggested to clients.
-const RETRY: Duration = Duration::from_secs(1);
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
 /// The position of an audit entry.
 #[derive(Clone, Copy)]
@@ -25,7 +25,7 @@ pub(super) struct EntryPosition<'l> {
 }
 
 /// The audit event for an entry.
-pub(super) fn of_record(
+pub(super) fn render_audit_event(
     EntryPosition { log, leaf, number }: EntryPosition<'_>,
     entry: &AuditEntry,
 ) -> String {
@@ -33,16 +33,16 @@ pub(super) fn of_record(
     let mut event = CloudEvent::new(
         number.to_string(),
         format!("{log}/audit"),
-        format!("dev.conclave.audit.{}", action_word(entry.action)),
+        format!("dev.conclave.audit.{}", action_name(entry.action)),
         saturating_timestamp(entry.time_ms),
         AuditEvent { leaf, record },
     );
     event.subject = event.data.record.secret.clone();
-    numbered(number, &event)
+    with_event_id(number, &event)
 }
 
 /// The audit event for an entry, in the format of Vault's audit devices.
-pub(super) fn of_record_for_vault(
+pub(super) fn render_vault_audit_event(
     EntryPosition { log, number, .. }: EntryPosition<'_>,
     keyring: &Keyring,
     entry: &AuditEntry,
@@ -50,19 +50,19 @@ pub(super) fn of_record_for_vault(
     let event = CloudEvent::new(
         number.to_string(),
         format!("{log}/audit"),
-        format!("dev.conclave.audit.{}", action_word(entry.action)),
+        format!("dev.conclave.audit.{}", action_name(entry.action)),
         saturating_timestamp(entry.time_ms),
-        vault_entries::of_record(keyring, entry),
+        vault_entries::lines_for_entry(keyring, entry),
     );
-    numbered(number, &event)
+    with_event_id(number, &event)
 }
 
 /// The change event for an entry, if it changed a secret.
-pub(super) fn of_change(
+pub(super) fn render_change_event(
     EntryPosition { log, number, .. }: EntryPosition<'_>,
     entry: &AuditEntry,
 ) -> Option<String> {
-    let became = became(entry.action).filter(|_| entry.outcome == OutcomeKind::Done)?;
+    let became = change_type(entry.action).filter(|_| entry.outcome == OutcomeKind::Done)?;
     // Creating a secret without a version is audited as a write, but no value was stored.
     if matches!(entry.action, Action::Put | Action::CreateVersion) && entry.version.is_none() {
         return None;
@@ -78,16 +78,16 @@ pub(super) fn of_change(
         saturating_timestamp(entry.time_ms),
         ChangeEvent {
             secret: secret.clone(),
-            store: record.store_path().and_then(|store| store.told()),
+            store: record.store_path().and_then(|store| store.store_field()),
             version: entry.version.map(Version::get),
         },
     );
     event.subject = Some(secret);
-    Some(numbered(number, &event))
+    Some(with_event_id(number, &event))
 }
 
 /// The change event type of an action, if it changes a secret.
-fn became(action: Action) -> Option<&'static str> {
+fn change_type(action: Action) -> Option<&'static str> {
     match action {
         Action::Put => Some("put"),
         Action::CreateVersion => Some("version-created"),
@@ -114,7 +114,7 @@ fn became(action: Action) -> Option<&'static str> {
 }
 
 /// The event that reports pruned entries.
-pub(super) fn pruned(source: &str, numbers: RangeInclusive<u64>) -> String {
+pub(super) fn pruned_event(source: &str, numbers: RangeInclusive<u64>) -> String {
     let (first, last) = numbers.into_inner();
     let event = CloudEvent::new(
         format!("pruned-{first}-{last}"),
@@ -123,11 +123,11 @@ pub(super) fn pruned(source: &str, numbers: RangeInclusive<u64>) -> String {
         Timestamp::now(),
         PrunedEvent { first, last },
     );
-    numbered(last, &event)
+    with_event_id(last, &event)
 }
 
 /// The last event of a stream. It has no ID, so that the client resumes from its previous position.
-pub(super) fn closing(source: &str, request_id: &str, reason: ClosingReason) -> String {
+pub(super) fn closing_event(source: &str, request_id: &str, reason: ClosingReason) -> String {
     let event = CloudEvent::new(
         format!("closing-{request_id}"),
         source.to_owned(),
@@ -139,8 +139,8 @@ pub(super) fn closing(source: &str, request_id: &str, reason: ClosingReason) -> 
 }
 
 /// The first message of a stream.
-pub(super) fn opening(position: u64) -> String {
-    format!("retry: {}\n{}", RETRY.as_millis(), heartbeat(position))
+pub(super) fn opening_message(position: u64) -> String {
+    format!("retry: {}\n{}", RECONNECT_DELAY.as_millis(), heartbeat(position))
 }
 
 /// A keep-alive with the current position, so that a client with few matching events does not resume far
@@ -149,7 +149,7 @@ pub(super) fn heartbeat(position: u64) -> String {
     format!(": \nid: {position}\n\n")
 }
 
-fn numbered(number: u64, event: &impl Serialize) -> String {
+fn with_event_id(number: u64, event: &impl Serialize) -> String {
     format!("id: {number}\ndata: {}\n\n", json(event))
 }
 

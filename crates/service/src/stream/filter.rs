@@ -1,7 +1,7 @@
 //! Selects the events of a stream, by the caller's filter and permissions.
 
-use super::batch::Record;
-use crate::operations::{Dialect, Streamed};
+use super::batch::BatchEntry;
+use crate::operations::{ApiKind, StreamKind};
 use conclave_audit::AccessFilter;
 use conclave_cluster::model::{Action, OutcomeKind};
 use conclave_types::{
@@ -14,7 +14,7 @@ use std::ops::Range;
 #[derive(Clone)]
 pub struct Filter {
     /// Audit entries or changes of secrets.
-    pub streamed: Streamed,
+    pub streamed: StreamKind,
     /// Only events before this time, in milliseconds since 1970.
     pub until_ms: Option<u64>,
     /// Only secrets of the default mount whose names match.
@@ -26,7 +26,7 @@ pub struct Filter {
     /// Only this principal, as audit entries name it.
     pub principal: Option<String>,
     /// Only this API.
-    pub api: Option<Dialect>,
+    pub api: Option<ApiKind>,
     /// Only these kinds of access.
     pub access: AccessFilter,
     /// Whether entries use the format of Vault's audit devices.
@@ -35,7 +35,7 @@ pub struct Filter {
 
 impl Filter {
     /// A filter that matches everything.
-    pub fn of(streamed: Streamed) -> Self {
+    pub fn of(streamed: StreamKind) -> Self {
         Self {
             streamed,
             until_ms: None,
@@ -50,19 +50,19 @@ impl Filter {
     }
 
     /// Whether an entry is at or after the end time. All later ones are too, because state time is monotonic.
-    pub(super) fn ends_before(&self, record: &Record) -> bool {
+    pub(super) fn ends_before(&self, record: &BatchEntry) -> bool {
         self.until_ms
             .is_some_and(|until_ms| record.entry.time_ms >= until_ms)
     }
 
     /// The range of an entry's event in its batch, if it matches and the caller may see it.
-    pub(super) fn event(&self, record: &Record, grants: &Grants) -> Option<Range<usize>> {
-        if !self.wants(record) {
+    pub(super) fn event(&self, record: &BatchEntry, grants: &Grants) -> Option<Range<usize>> {
+        if !self.matches(record) {
             return None;
         }
         match self.streamed {
-            Streamed::Audit => Some(record.audit_event.clone()),
-            Streamed::Changes => {
+            StreamKind::Audit => Some(record.audit_event.clone()),
+            StreamKind::Changes => {
                 let name = record.name.as_ref()?;
                 let event = record.change_event.clone()?;
                 grants.allows(Right::Info, name).then_some(event)
@@ -71,14 +71,14 @@ impl Filter {
     }
 
     /// Whether an entry matches, regardless of permissions.
-    pub(super) fn wants(&self, record: &Record) -> bool {
+    pub(super) fn matches(&self, record: &BatchEntry) -> bool {
         let entry = &record.entry;
         let plain = entry.plain.as_ref().ok().and_then(Option::as_ref);
         self.action.is_none_or(|action| entry.action == action)
             && self.outcome.is_none_or(|outcome| entry.outcome == outcome)
             && self.secret.as_ref().is_none_or(|pattern| {
                 let name = record.name.as_ref();
-                name.is_some_and(|name| means(pattern, name))
+                name.is_some_and(|name| pattern_matches(pattern, name))
             })
             && self
                 .principal
@@ -87,12 +87,12 @@ impl Filter {
             && self
                 .api
                 .is_none_or(|api| plain.is_some_and(|plain| plain.api == api.as_str()))
-            && self.access.wants(entry)
+            && self.access.matches(entry)
     }
 }
 
 /// Whether a pattern matches a secret. As in audit queries, a name without a store is in the default mount.
-fn means(pattern: &Pattern, name: &FullName) -> bool {
+fn pattern_matches(pattern: &Pattern, name: &FullName) -> bool {
     pattern.matches(name.name.as_str()) && StorePath::setec().contains(name)
 }
 
@@ -105,10 +105,13 @@ mod tests {
     fn patterns_match_only_the_default_mount() {
         let of = |store: StorePath| store.secret(SecretName::new("prod/db").unwrap());
         let pattern = Pattern::new("prod/*");
-        assert!(means(&pattern, &of(StorePath::setec())));
-        assert!(!means(&Pattern::new("dev/*"), &of(StorePath::setec())));
+        assert!(pattern_matches(&pattern, &of(StorePath::setec())));
+        assert!(!pattern_matches(&Pattern::new("dev/*"), &of(StorePath::setec())));
         for other in ["kv_1a2b", "team/secret"] {
-            assert!(!means(&pattern, &of(StorePath::of_told(other).unwrap())));
+            assert!(!pattern_matches(
+                &pattern,
+                &of(StorePath::from_store_field(other).unwrap())
+            ));
         }
     }
 }

@@ -29,33 +29,33 @@ mod source;
 mod vault_entries;
 
 pub use filter::Filter;
-pub use open_streams::{OpenStream, TooManyStreams};
-pub use session::Telling;
-pub use source::Beginning;
+pub use open_streams::{OpenStream, StreamLimitError};
+pub use session::StreamSession;
+pub use source::StreamStart;
 pub use vault_entries::hashed;
 
 use crate::operations::{OperationError, Operations};
 use conclave_cluster::node::Cluster;
 use conclave_config::LimitsSection;
-use conclave_identity::Identifier;
+use conclave_identity::Authenticator;
 use conclave_seal::Sealer;
 use conclave_types::grants::Principal;
 use feed::Feed;
 use open_streams::OpenStreams;
 use reader::Reader;
-use source::Source;
+use source::EntrySource;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 /// The streams of one node.
 pub struct Streams {
-    source: Source,
+    source: EntrySource,
     feed: Arc<Feed>,
     open: Arc<OpenStreams>,
     /// Audits the closing of streams.
     operations: Arc<Operations>,
     /// Reauthenticates the callers of open streams.
-    identifier: Arc<Identifier>,
+    identifier: Arc<Authenticator>,
     sealer: Arc<Sealer>,
     stop: CancellationToken,
 }
@@ -66,12 +66,12 @@ impl Streams {
         cluster: Cluster,
         sealer: Arc<Sealer>,
         operations: Arc<Operations>,
-        identifier: Arc<Identifier>,
+        identifier: Arc<Authenticator>,
         limits: &LimitsSection,
         stop: CancellationToken,
     ) -> Arc<Self> {
-        session::count_ends();
-        let source = Source::new(cluster, sealer.clone());
+        session::init_closed_counters();
+        let source = EntrySource::new(cluster, sealer.clone());
         Arc::new(Self {
             feed: Arc::new(Feed::new(source.clone())),
             source,
@@ -84,17 +84,17 @@ impl Streams {
     }
 
     /// Takes a stream slot for a principal, unless a limit is reached.
-    pub fn open(&self, principal: &Principal) -> Result<OpenStream, TooManyStreams> {
+    pub fn open(&self, principal: &Principal) -> Result<OpenStream, StreamLimitError> {
         self.open.open(principal)
     }
 
     /// The position at which a stream starts, in this node's applied state.
-    pub fn position(&self, beginning: Beginning) -> Result<u64, OperationError> {
+    pub fn position(&self, beginning: StreamStart) -> Result<u64, OperationError> {
         self.source.position(beginning)
     }
 
     /// Whether no entry between `beginning` and `until_ms` exists or ever will.
-    pub fn is_over(&self, beginning: Beginning, until_ms: u64) -> Result<bool, OperationError> {
+    pub fn is_over(&self, beginning: StreamStart, until_ms: u64) -> Result<bool, OperationError> {
         self.source.is_over(beginning, until_ms)
     }
 

@@ -4,27 +4,27 @@
 //! increase, are the same on every node, and a client that resumes from a lost ID gets everything since the
 //! restore.
 
-use conclave_cluster::state::{FoundedOn, StateView};
+use conclave_cluster::state::{RestorePoint, StateView};
 use std::io;
 
 /// The mapping between positions and event IDs.
 #[derive(Clone, Debug, Default)]
-pub struct Numbering(Vec<FoundedOn>);
+pub struct EventNumbering(Vec<RestorePoint>);
 
-impl Numbering {
+impl EventNumbering {
     /// The mapping of a state.
-    pub fn of(view: &StateView) -> io::Result<Self> {
-        view.foundings().map(Self)
+    pub fn from_state(view: &StateView) -> io::Result<Self> {
+        view.restore_points().map(Self)
     }
 
     /// The event ID of the entry at this position, counted from 1.
-    pub fn number(&self, records: u64) -> u64 {
+    pub fn event_id(&self, records: u64) -> u64 {
         let founded = self.0.iter().rfind(|founded| founded.records < records);
         founded.map_or(records, |founded| founded.time_us + (records - founded.records))
     }
 
     /// The position at which a client resumes that last saw this ID.
-    pub fn records(&self, number: u64) -> u64 {
+    pub fn position_of(&self, number: u64) -> u64 {
         let next = self.0.partition_point(|founded| founded.time_us < number);
         let records = match next.checked_sub(1).map(|last| self.0[last]) {
             Some(founded) => founded.records + (number - founded.time_us),
@@ -42,22 +42,22 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn founded_on(records: u64, time_us: u64) -> FoundedOn {
-        FoundedOn { records, time_us }
+    fn restore_point(records: u64, time_us: u64) -> RestorePoint {
+        RestorePoint { records, time_us }
     }
 
     #[test]
     fn ids_jump_where_entries_were_lost() {
-        assert_eq!(Numbering::default().number(7), 7);
-        assert_eq!(Numbering::default().records(7), 7);
-        let restored = Numbering(vec![founded_on(5, 1_000)]);
+        assert_eq!(EventNumbering::default().event_id(7), 7);
+        assert_eq!(EventNumbering::default().position_of(7), 7);
+        let restored = EventNumbering(vec![restore_point(5, 1_000)]);
         assert_eq!(
-            [4, 5, 6, 7].map(|records| restored.number(records)),
+            [4, 5, 6, 7].map(|records| restored.event_id(records)),
             [4, 5, 1_001, 1_002]
         );
         // Entries 6 to 8 were lost.
         assert_eq!(
-            [4, 5, 6, 8, 1_000, 1_001].map(|number| restored.records(number)),
+            [4, 5, 6, 8, 1_000, 1_001].map(|number| restored.position_of(number)),
             [4, 5, 5, 5, 5, 6]
         );
     }
@@ -71,11 +71,11 @@ mod tests {
             for (more, later) in foundings {
                 last += more;
                 time_us += 1_000 + later;
-                known.push(founded_on(last, time_us));
+                known.push(restore_point(last, time_us));
             }
-            let numbering = Numbering(known);
-            prop_assert_eq!(numbering.records(numbering.number(records)), records);
-            prop_assert!(numbering.number(records) < numbering.number(records + 1));
+            let numbering = EventNumbering(known);
+            prop_assert_eq!(numbering.position_of(numbering.event_id(records)), records);
+            prop_assert!(numbering.event_id(records) < numbering.event_id(records + 1));
         }
     }
 }

@@ -35,7 +35,7 @@ pub struct OpenStream {
 /// A stream limit is reached.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("too many streams are open (limits.streams)")]
-pub struct TooManyStreams;
+pub struct StreamLimitError;
 
 impl OpenStreams {
     pub(super) fn new(limit: usize) -> Arc<Self> {
@@ -45,11 +45,11 @@ impl OpenStreams {
         })
     }
 
-    pub(super) fn open(self: &Arc<Self>, principal: &Principal) -> Result<OpenStream, TooManyStreams> {
+    pub(super) fn open(self: &Arc<Self>, principal: &Principal) -> Result<OpenStream, StreamLimitError> {
         let mut open = self.state();
         let own = open.by_principal.get(principal).copied().unwrap_or(0);
         if open.positions.len() >= self.limit || own >= (self.limit / 4).max(1) {
-            return Err(TooManyStreams);
+            return Err(StreamLimitError);
         }
         // A stream that has not started has no lag.
         let position = Arc::new(AtomicU64::new(u64::MAX));
@@ -82,7 +82,7 @@ impl OpenStreams {
 
 impl OpenStream {
     /// Records the stream's position.
-    pub(super) fn reached(&self, position: u64) {
+    pub(super) fn set_position(&self, position: u64) {
         self.position.store(position, Ordering::Relaxed);
     }
 }
@@ -111,12 +111,12 @@ mod tests {
         let open = |name: &str| streams.open(&format!("cn:{name}").parse().unwrap());
         let first = open("a").unwrap();
         let _second = open("a").unwrap();
-        assert_eq!(open("a").err(), Some(TooManyStreams));
+        assert_eq!(open("a").err(), Some(StreamLimitError));
         let mut others = Vec::new();
         for name in ["b", "c", "d"] {
             others.extend([open(name).unwrap(), open(name).unwrap()]);
         }
-        assert_eq!(open("e").err(), Some(TooManyStreams));
+        assert_eq!(open("e").err(), Some(StreamLimitError));
         drop(first);
         let _fifth = open("e").unwrap();
         drop(others);
@@ -135,8 +135,8 @@ mod tests {
         let open = || streams.open(&"cn:a".parse().unwrap()).unwrap();
         let (slow, fast) = (open(), open());
         assert_eq!((streams.count(), streams.lag_records(9)), (2, 0));
-        slow.reached(3);
-        fast.reached(9);
+        slow.set_position(3);
+        fast.set_position(9);
         assert_eq!(streams.lag_records(9), 6);
         drop(slow);
         assert_eq!((streams.count(), streams.lag_records(9)), (1, 0));

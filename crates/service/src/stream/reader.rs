@@ -5,11 +5,11 @@
 //! which it reports.
 
 use super::{
-    batch::{Batch, Record},
+    batch::{Batch, BatchEntry},
     feed::Feed,
-    source::Source,
+    source::EntrySource,
 };
-use crate::operations::{OperationError, Streamed};
+use crate::operations::{OperationError, StreamKind};
 use bytes::Bytes;
 use std::sync::Arc;
 use tokio::{
@@ -19,7 +19,7 @@ use tokio::{
 
 /// Reads every audit entry after a position.
 pub(super) struct Reader {
-    source: Source,
+    source: EntrySource,
     feed: Arc<Feed>,
     /// The number of entries returned or skipped, from the start of the log.
     position: u64,
@@ -38,10 +38,10 @@ pub(super) struct NextEntries {
 }
 
 /// The number of entries that are read from the state together.
-const PAGE: usize = 128;
+const PAGE_SIZE: usize = 128;
 
 impl Reader {
-    pub(super) fn new(source: Source, feed: Arc<Feed>, position: u64) -> Self {
+    pub(super) fn new(source: EntrySource, feed: Arc<Feed>, position: u64) -> Self {
         Self {
             live: feed.subscribe(),
             source,
@@ -57,7 +57,7 @@ impl Reader {
     }
 
     /// Makes the next call read the state instead of waiting for the feed.
-    pub(super) fn look_again(&mut self) {
+    pub(super) fn force_state_read(&mut self) {
         self.is_behind = true;
     }
 
@@ -65,7 +65,7 @@ impl Reader {
     pub(super) async fn next(&mut self, until: Instant) -> Result<Option<NextEntries>, OperationError> {
         loop {
             if self.is_behind {
-                let batch = self.source.catch_up(self.position, PAGE).await?;
+                let batch = self.source.catch_up(self.position, PAGE_SIZE).await?;
                 self.is_behind = !batch.is_all;
                 if !batch.records.is_empty() {
                     return Ok(Some(self.take(Arc::new(batch))));
@@ -74,7 +74,7 @@ impl Reader {
             }
             match timeout_at(until, self.live.recv()).await {
                 Err(_) => return Ok(None),
-                Ok(Ok(batch)) => match batch.continues(self.position) {
+                Ok(Ok(batch)) => match batch.continuity_at(self.position) {
                     Continuity::Later => self.is_behind = true,
                     Continuity::Known => {}
                     Continuity::Here => return Ok(Some(self.take(batch))),
@@ -94,23 +94,23 @@ impl Reader {
             known: self.position.saturating_sub(batch.after) as usize,
             batch,
         };
-        self.position = following.batch.through();
+        self.position = following.batch.end_position();
         following
     }
 }
 
 impl NextEntries {
     /// The number of entries before the first.
-    pub(super) fn after(&self) -> u64 {
+    pub(super) fn start_position(&self) -> u64 {
         self.batch.after + self.known as u64
     }
 
-    pub(super) fn records(&self) -> &[Record] {
+    pub(super) fn entries(&self) -> &[BatchEntry] {
         &self.batch.records[self.known..]
     }
 
     /// The batch's concatenated events, into which the entries' ranges point.
-    pub(super) fn events(&self, streamed: Streamed) -> &Bytes {
+    pub(super) fn events(&self, streamed: StreamKind) -> &Bytes {
         self.batch.events(streamed)
     }
 }
@@ -127,10 +127,10 @@ enum Continuity {
 }
 
 impl Batch {
-    fn continues(&self, position: u64) -> Continuity {
+    fn continuity_at(&self, position: u64) -> Continuity {
         if self.after > position {
             Continuity::Later
-        } else if self.through() > position {
+        } else if self.end_position() > position {
             Continuity::Here
         } else {
             Continuity::Known

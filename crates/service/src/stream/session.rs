@@ -6,9 +6,9 @@
 
 use super::{
     Filter, OpenStream, Reader, Streams,
-    batch::Record,
+    batch::BatchEntry,
     event::{self, EntryPosition},
-    numbering::Numbering,
+    numbering::EventNumbering,
     reader::NextEntries,
 };
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
 };
 use bytes::Bytes;
 use conclave_audit::log_name;
-use conclave_identity::{By, ConnectionIdentity, Recognised, Unidentified};
+use conclave_identity::{AuthenticatedCaller, CallerAuthError, ConnectionIdentity, PreconditionGranularity};
 use conclave_proto::events::ClosingReason;
 use conclave_seal::SealedReason;
 use conclave_types::grants::{Grants, PrincipalKind};
@@ -34,7 +34,7 @@ use tokio::time::Instant;
 const LOG_TARGET: &str = "conclave::stream::telling";
 
 /// An open stream. Dropping it audits the closing.
-pub struct Telling {
+pub struct StreamSession {
     streams: Arc<Streams>,
     connection: Arc<ConnectionIdentity>,
     /// The caller, with its permissions as of the last check.
@@ -45,7 +45,7 @@ pub struct Telling {
     /// The `source` attribute of its events.
     source: String,
     reader: Reader,
-    numbering: Numbering,
+    numbering: EventNumbering,
     /// When to check whether `until_ms` has been reached, if the stream has an end time.
     asks_time: Option<Instant>,
     phase: Phase,
@@ -62,14 +62,14 @@ enum Phase {
 }
 
 /// The longest time without a message.
-const HEARTBEAT: Duration = Duration::from_secs(15);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 /// How often the caller is checked again.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-const A_YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+const ONE_YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// The timeout for writing an audit entry, and the delay before a retry.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Telling {
+impl StreamSession {
     /// Creates a stream of the entries after `position`. Its opening must already be audited.
     pub fn new(
         streams: &Arc<Streams>,
@@ -81,26 +81,26 @@ impl Telling {
     ) -> Result<Self, OperationError> {
         let keyring = streams.sealer.keyring()?;
         let now = Instant::now();
-        open.reached(position);
+        open.set_position(position);
         Ok(Self {
             source: format!("{}/{}", log_name(&keyring), filter.streamed.as_str()),
             reader: streams.read_after(position),
-            numbering: Numbering::of(&streams.source.view())?,
-            asks_time: filter.until_ms.map(|until_ms| now + until(until_ms)),
+            numbering: EventNumbering::from_state(&streams.source.view())?,
+            asks_time: filter.until_ms.map(|until_ms| now + time_until(until_ms)),
             streams: streams.clone(),
             connection,
             caller,
             mounts: None,
             filter,
             phase: Phase::Beginning,
-            heartbeat_due: now + HEARTBEAT,
+            heartbeat_due: now + HEARTBEAT_INTERVAL,
             look_due: now + CHECK_INTERVAL,
             open,
         })
     }
 
     /// Makes the caller's `mount` rules follow their paths while the stream is open.
-    pub fn following_mounts(mut self, mounts: Arc<Mounts>) -> Self {
+    pub fn with_mounts(mut self, mounts: Arc<Mounts>) -> Self {
         self.mounts = Some(mounts);
         self
     }
@@ -108,17 +108,17 @@ impl Telling {
     /// The chunks of the response body.
     pub fn parts(self) -> BoxStream<'static, Bytes> {
         let parts = stream::unfold(self, |mut telling| async move {
-            let part = telling.part().await?;
+            let part = telling.next_chunk().await?;
             Some((part, telling))
         });
         parts.boxed()
     }
 
-    async fn part(&mut self) -> Option<Bytes> {
+    async fn next_chunk(&mut self) -> Option<Bytes> {
         match self.phase {
             Phase::Beginning => {
                 self.phase = Phase::Going;
-                return Some(event::opening(self.number()).into());
+                return Some(event::opening_message(self.last_event_id()).into());
             }
             Phase::Going => {}
             Phase::Ended(_) => return None,
@@ -128,15 +128,15 @@ impl Telling {
             let following = tokio::select! {
                 biased;
                 () = streams.stop.cancelled() => Err(ClosingReason::Stopping),
-                following = self.following() => following.map_err(|error| reason(&error)),
+                following = self.next_entries() => following.map_err(|error| closing_reason(&error)),
             };
-            self.open.reached(self.reader.position());
+            self.open.set_position(self.reader.position());
             let following = match following {
-                Ok(following) => self.look().await.map(|()| following),
+                Ok(following) => self.refresh_permissions().await.map(|()| following),
                 Err(reason) => Err(reason),
             };
             let mut part = match following {
-                Ok(Some(following)) => self.told(&following),
+                Ok(Some(following)) => self.chunk_for_caller(&following),
                 Ok(None) => Bytes::new(),
                 Err(reason) => self.close(reason).into(),
             };
@@ -145,15 +145,15 @@ impl Telling {
                 if now < self.heartbeat_due {
                     continue;
                 }
-                part = event::heartbeat(self.number()).into();
+                part = event::heartbeat(self.last_event_id()).into();
             }
-            self.heartbeat_due = now + HEARTBEAT;
+            self.heartbeat_due = now + HEARTBEAT_INTERVAL;
             return Some(part);
         }
     }
 
     /// The next entries, or `None` if a heartbeat or another check is due.
-    async fn following(&mut self) -> Result<Option<NextEntries>, OperationError> {
+    async fn next_entries(&mut self) -> Result<Option<NextEntries>, OperationError> {
         let due = self
             .asks_time
             .map_or(self.heartbeat_due, |asks| asks.min(self.heartbeat_due));
@@ -177,24 +177,24 @@ impl Telling {
                 TIMEOUT
             }
         };
-        self.asks_time = Some(Instant::now() + left.clamp(CHECK_INTERVAL, A_YEAR));
-        self.reader.look_again();
+        self.asks_time = Some(Instant::now() + left.clamp(CHECK_INTERVAL, ONE_YEAR));
+        self.reader.force_state_read();
         self.reader.next(due).await
     }
 
     /// The ID of the last entry that was sent or skipped.
-    fn number(&self) -> u64 {
-        self.numbering.number(self.reader.position())
+    fn last_event_id(&self) -> u64 {
+        self.numbering.event_id(self.reader.position())
     }
 
     /// The chunk for this caller. If it is one range with at least half of the batch, it shares the batch's
     /// buffer. Less is copied, so that a slow client does not keep the whole batch in memory.
-    fn told(&mut self, following: &NextEntries) -> Bytes {
+    fn chunk_for_caller(&mut self, following: &NextEntries) -> Bytes {
         let ends_at = following
-            .records()
+            .entries()
             .iter()
             .position(|record| self.filter.ends_before(record));
-        let wanted = ends_at.unwrap_or(following.records().len());
+        let wanted = ends_at.unwrap_or(following.entries().len());
         let (events, pieces) = if self.filter.is_for_vault {
             let Ok(events) = self.events_for_vault(following, wanted) else {
                 return self.close(ClosingReason::Sealed).into();
@@ -202,7 +202,7 @@ impl Telling {
             let whole = 0..events.len();
             (events, vec![whole])
         } else {
-            let pieces = self.pieces(&following.records()[..wanted]);
+            let pieces = self.visible_ranges(&following.entries()[..wanted]);
             (following.events(self.filter.streamed).clone(), pieces)
         };
         if let [piece] = &pieces[..]
@@ -214,17 +214,19 @@ impl Telling {
         }
         let mut part = Vec::new();
         if following.pruned > 0 {
-            let last = following.after();
+            let last = following.start_position();
             let [first, last] =
-                [last + 1 - following.pruned, last].map(|records| self.numbering.number(records));
-            part.extend(event::pruned(&self.source, first..=last).into_bytes());
+                [last + 1 - following.pruned, last].map(|records| self.numbering.event_id(records));
+            part.extend(event::pruned_event(&self.source, first..=last).into_bytes());
         }
         for piece in pieces {
             part.extend_from_slice(&events[piece]);
         }
         if ends_at.is_some() {
             // A client that resumes from this ID is told that the stream is finished.
-            let last = self.numbering.number(following.after() + wanted as u64);
+            let last = self
+                .numbering
+                .event_id(following.start_position() + wanted as u64);
             part.extend(event::heartbeat(last).into_bytes());
             part.extend(self.close(ClosingReason::Finished).into_bytes());
         }
@@ -232,7 +234,7 @@ impl Telling {
     }
 
     /// The ranges of the shared events that this caller gets.
-    fn pieces(&self, records: &[Record]) -> Vec<Range<usize>> {
+    fn visible_ranges(&self, records: &[BatchEntry]) -> Vec<Range<usize>> {
         let mut pieces = Vec::<Range<usize>>::new();
         for record in records {
             let Some(event) = self.filter.event(record, &self.caller.grants) else {
@@ -250,35 +252,38 @@ impl Telling {
     fn events_for_vault(&self, following: &NextEntries, wanted: usize) -> Result<Bytes, SealedReason> {
         let keyring = self.streams.sealer.keyring()?;
         let (log, mut events) = (log_name(&keyring), String::new());
-        for (record, leaf) in following.records()[..wanted].iter().zip(following.after()..) {
-            if self.filter.wants(record) {
+        for (record, leaf) in following.entries()[..wanted]
+            .iter()
+            .zip(following.start_position()..)
+        {
+            if self.filter.matches(record) {
                 let place = EntryPosition {
                     log: &log,
                     leaf,
-                    number: self.numbering.number(leaf + 1),
+                    number: self.numbering.event_id(leaf + 1),
                 };
-                events += &event::of_record_for_vault(place, &keyring, &record.entry);
+                events += &event::render_vault_audit_event(place, &keyring, &record.entry);
             }
         }
         Ok(events.into())
     }
 
     /// Brings the caller's permissions up to date before a batch is filtered.
-    async fn look(&mut self) -> Result<(), ClosingReason> {
-        self.look_at_caller().await?;
+    async fn refresh_permissions(&mut self) -> Result<(), ClosingReason> {
+        self.recheck_caller().await?;
         // For every batch: it may hold the first change in a new mount.
         let names_mounts = self.caller.grants.mount_paths().next().is_some();
         if let Some(mounts) = self.mounts.clone().filter(|_| names_mounts) {
             let grants = self.caller.grants.clone();
             let resolved = mounts.resolve_grants(&grants, Instant::now() + TIMEOUT).await;
-            self.caller.grants = resolved.map_err(|error| reason(&error))?;
+            self.caller.grants = resolved.map_err(|error| closing_reason(&error))?;
         }
         Ok(())
     }
 
-    async fn look_at_caller(&mut self) -> Result<(), ClosingReason> {
+    async fn recheck_caller(&mut self) -> Result<(), ClosingReason> {
         let now = Instant::now();
-        if now < self.look_due && self.streams.operations.still_stands(&self.caller) {
+        if now < self.look_due && self.streams.operations.is_still_authorized(&self.caller) {
             return Ok(());
         }
         self.look_due = now + CHECK_INTERVAL;
@@ -286,10 +291,10 @@ impl Telling {
             return Err(ClosingReason::Sealed);
         }
         let grants = match self.caller.basis.grants_now() {
-            Some(grants) => self.still_known(now + CHECK_INTERVAL).await.map(|()| grants),
+            Some(grants) => self.check_credential(now + CHECK_INTERVAL).await.map(|()| grants),
             // The connection does not identify a JWT caller. Its stream closes when the JWT expires.
             None if self.caller.principal.kind() == PrincipalKind::Jwt => Ok(self.caller.grants.clone()),
-            None => self.recognised(now + CHECK_INTERVAL).await,
+            None => self.reauthenticate(now + CHECK_INTERVAL).await,
         }?;
         if !self.filter.streamed.is_allowed(&grants) {
             return Err(ClosingReason::Denied);
@@ -299,8 +304,13 @@ impl Telling {
     }
 
     /// Checks that the caller's credential is still valid.
-    async fn still_known(&self, deadline: Instant) -> Result<(), ClosingReason> {
-        match self.caller.basis.judge_again(By::Records, deadline).await {
+    async fn check_credential(&self, deadline: Instant) -> Result<(), ClosingReason> {
+        match self
+            .caller
+            .basis
+            .reauthorize(PreconditionGranularity::Records, deadline)
+            .await
+        {
             Ok(true) => Ok(()),
             Ok(false) => Err(ClosingReason::Denied),
             // The client can retry at a node that can check it.
@@ -309,42 +319,42 @@ impl Telling {
     }
 
     /// Authenticates the connection again and returns the caller's grants.
-    async fn recognised(&mut self, deadline: Instant) -> Result<Arc<Grants>, ClosingReason> {
+    async fn reauthenticate(&mut self, deadline: Instant) -> Result<Arc<Grants>, ClosingReason> {
         match self
             .streams
             .identifier
-            .recognise(&self.connection, deadline)
+            .authenticate(&self.connection, deadline)
             .await
         {
-            Ok(Recognised { identity, basis }) if identity.principal == self.caller.principal => {
+            Ok(AuthenticatedCaller { identity, basis }) if identity.principal == self.caller.principal => {
                 self.caller.basis = basis;
                 Ok(identity.grants)
             }
-            Err(Unidentified::Unjudged(_)) => Err(ClosingReason::Unavailable),
+            Err(CallerAuthError::Unjudged(_)) => Err(ClosingReason::Unavailable),
             Ok(_) | Err(_) => Err(ClosingReason::Denied),
         }
     }
 
     fn close(&mut self, reason: ClosingReason) -> String {
         self.phase = Phase::Ended(reason);
-        event::closing(&self.source, &self.caller.request_id, reason)
+        event::closing_event(&self.source, &self.caller.request_id, reason)
     }
 }
 
-impl Drop for Telling {
+impl Drop for StreamSession {
     fn drop(&mut self) {
         let reason = match self.phase {
             Phase::Ended(reason) => Some(reason),
             Phase::Beginning | Phase::Going => None,
         };
-        ended(reason).increment(1);
+        closed_counter(reason).increment(1);
         let operations = &self.streams.operations;
         operations.record_stream_end(&self.caller, self.filter.streamed);
     }
 }
 
 /// Exports the counters from zero, so that the first closing for each reason shows as an increase.
-pub(super) fn count_ends() {
+pub(super) fn init_closed_counters() {
     for reason in [
         None,
         Some(ClosingReason::Stopping),
@@ -353,13 +363,13 @@ pub(super) fn count_ends() {
         Some(ClosingReason::Denied),
         Some(ClosingReason::Finished),
     ] {
-        ended(reason).increment(0);
+        closed_counter(reason).increment(0);
     }
 }
 
 /// The counter of streams that closed for this reason. `None`: the client disconnected or stopped reading.
-fn ended(reason: Option<ClosingReason>) -> Counter {
-    metric_definitions::ended_streams(match reason {
+fn closed_counter(reason: Option<ClosingReason>) -> Counter {
+    metric_definitions::closed_streams_counter(match reason {
         None => "disconnected",
         Some(ClosingReason::Stopping) => "stopping",
         Some(ClosingReason::Sealed) => "sealed",
@@ -370,15 +380,15 @@ fn ended(reason: Option<ClosingReason>) -> Counter {
 }
 
 /// The time left until a moment in milliseconds since 1970.
-fn until(time_ms: u64) -> Duration {
+fn time_until(time_ms: u64) -> Duration {
     let time = UNIX_EPOCH.checked_add(Duration::from_millis(time_ms));
     let left = time.and_then(|time| time.duration_since(SystemTime::now()).ok());
     // A distant time need not be exact.
-    left.unwrap_or_default().min(A_YEAR)
+    left.unwrap_or_default().min(ONE_YEAR)
 }
 
 /// The closing reason for a read error.
-fn reason(error: &OperationError) -> ClosingReason {
+fn closing_reason(error: &OperationError) -> ClosingReason {
     match error {
         OperationError::Sealed { .. } => ClosingReason::Sealed,
         OperationError::Stopping => ClosingReason::Stopping,

@@ -1,8 +1,8 @@
 //! Reads and decrypts audit entries from this node's state.
 
-use super::{batch::Batch, numbering::Numbering};
+use super::{batch::Batch, numbering::EventNumbering};
 use crate::operations::OperationError;
-use conclave_audit::Commitments;
+use conclave_audit::CommitmentCache;
 use conclave_cluster::{
     node::Cluster,
     state::{AuditFilter, StateView},
@@ -17,17 +17,17 @@ use tokio::{
 
 /// The source of audit entries. Clones share the concurrency limit.
 #[derive(Clone)]
-pub(super) struct Source {
+pub(super) struct EntrySource {
     cluster: Cluster,
     sealer: Arc<Sealer>,
     /// Limits catch-up reads, which share blocking threads with the state machine.
     readings: Arc<Semaphore>,
-    commitments: Commitments,
+    commitments: CommitmentCache,
 }
 
 /// Where a stream starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Beginning {
+pub enum StreamStart {
     /// With the next new entry.
     Now,
     /// After the event with this ID. 0: with the first entry.
@@ -37,17 +37,17 @@ pub enum Beginning {
 }
 
 /// The maximum number of concurrent catch-up reads. Further ones wait.
-const READINGS: usize = 4;
+const CATCH_UP_READS_MAX: usize = 4;
 /// How long a stream waits for such a read before it is closed.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Source {
+impl EntrySource {
     pub(super) fn new(cluster: Cluster, sealer: Arc<Sealer>) -> Self {
         Self {
             cluster,
             sealer,
-            readings: Arc::new(Semaphore::new(READINGS)),
-            commitments: Commitments::default(),
+            readings: Arc::new(Semaphore::new(CATCH_UP_READS_MAX)),
+            commitments: CommitmentCache::default(),
         }
     }
 
@@ -63,15 +63,15 @@ impl Source {
     }
 
     /// The number of entries before a stream's start.
-    pub(super) fn position(&self, beginning: Beginning) -> Result<u64, OperationError> {
+    pub(super) fn position(&self, beginning: StreamStart) -> Result<u64, OperationError> {
         position(&self.view(), beginning)
     }
 
     /// Whether no entry between `beginning` and `until_ms` exists or ever will. State time is monotonic.
-    pub(super) fn is_over(&self, beginning: Beginning, until_ms: u64) -> Result<bool, OperationError> {
+    pub(super) fn is_over(&self, beginning: StreamStart, until_ms: u64) -> Result<bool, OperationError> {
         let view = self.view();
         let is_past = view.time_ms() >= until_ms;
-        Ok(is_past && position(&view, beginning)? >= position(&view, Beginning::Since(until_ms))?)
+        Ok(is_past && position(&view, beginning)? >= position(&view, StreamStart::Since(until_ms))?)
     }
 
     /// Reads the entries after a position, for a lagging stream.
@@ -93,7 +93,7 @@ impl Source {
         most: usize,
     ) -> Result<Batch, OperationError> {
         let keyring = self.sealer.keyring()?;
-        let batch = self.opened(view, &keyring, after, most).await?;
+        let batch = self.decrypt_batch(view, &keyring, after, most).await?;
         if batch.key_term <= keyring.key_term() {
             return Ok(batch);
         }
@@ -101,10 +101,10 @@ impl Source {
         let index = view.applied_index().unwrap_or(0);
         let deadline = Instant::now() + TIMEOUT;
         let keyring = self.sealer.keyring_as_of(index, deadline).await?;
-        self.opened(view, &keyring, after, most).await
+        self.decrypt_batch(view, &keyring, after, most).await
     }
 
-    async fn opened(
+    async fn decrypt_batch(
         &self,
         view: &Arc<StateView>,
         keyring: &Arc<Keyring>,
@@ -120,21 +120,21 @@ impl Source {
 }
 
 /// The number of entries before a stream's start.
-fn position(view: &StateView, beginning: Beginning) -> Result<u64, OperationError> {
+fn position(view: &StateView, beginning: StreamStart) -> Result<u64, OperationError> {
     let tree = view.audit_tree()?;
-    let (newest, numbering) = (tree.size(), Numbering::of(view)?);
+    let (newest, numbering) = (tree.size(), EventNumbering::from_state(view)?);
     match beginning {
-        Beginning::Now => Ok(newest),
-        Beginning::After(number) if numbering.records(number) > newest => {
+        StreamStart::Now => Ok(newest),
+        StreamStart::After(number) if numbering.position_of(number) > newest => {
             Err(OperationError::Invalid(format!(
                 "after: the last event has the number {}",
-                numbering.number(newest)
+                numbering.event_id(newest)
             )))
         }
         #[cfg(feature = "planted-faults")]
-        Beginning::After(1..) if conclave_raft::planted::is_planted("forgetful-streams") => Ok(newest),
-        Beginning::After(number) => Ok(numbering.records(number)),
-        Beginning::Since(since_ms) => {
+        StreamStart::After(1..) if conclave_raft::planted::is_planted("forgetful-streams") => Ok(newest),
+        StreamStart::After(number) => Ok(numbering.position_of(number)),
+        StreamStart::Since(since_ms) => {
             let filter = AuditFilter {
                 since_ms: Some(since_ms),
                 ..AuditFilter::default()

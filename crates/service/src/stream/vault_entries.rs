@@ -10,10 +10,10 @@ use std::{borrow::Cow, net::SocketAddr};
 
 /// The HMAC that represents a text in these lines. A user who knows the text can search for it.
 pub fn hashed(keyring: &Keyring, text: &str) -> String {
-    written(keyring.audit_hash(text.as_bytes()))
+    format_hmac(keyring.audit_hash(text.as_bytes()))
 }
 
-fn written(hash: [u8; 32]) -> String {
+fn format_hmac(hash: [u8; 32]) -> String {
     format!("hmac-sha256:{}", hex::encode(hash))
 }
 
@@ -113,7 +113,7 @@ const DENIED: [&str; 2] = [
 
 /// The request and response lines of an entry. An entry without a request has one line. So does one that
 /// cannot be decrypted or appears forged, with the reason.
-pub(super) fn of_record<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Entry<'e>> {
+pub(super) fn lines_for_entry<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Entry<'e>> {
     let line = |kind| Entry {
         time: saturating_timestamp(entry.time_ms).to_string(),
         kind,
@@ -140,8 +140,8 @@ pub(super) fn of_record<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Ent
             }];
         }
     };
-    let auth = who(keyring, entry, plain);
-    let request = what(entry, plain, &auth);
+    let auth = caller_auth(keyring, entry, plain);
+    let request = request_fields(entry, plain, &auth);
     let [refused, answered] = match entry.outcome {
         // Vault does not log a missing secret as an error.
         OutcomeKind::Done | OutcomeKind::NotFound => [None; 2],
@@ -177,7 +177,7 @@ pub(super) fn of_record<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Ent
 }
 
 /// The caller. A token's principal consists of its display name and accessor.
-fn who<'e>(keyring: &Keyring, entry: &AuditEntry, plain: &'e PlainRecord) -> Auth<'e> {
+fn caller_auth<'e>(keyring: &Keyring, entry: &AuditEntry, plain: &'e PlainRecord) -> Auth<'e> {
     let (kind, name) = plain.principal.split_once(':').unwrap_or(("", &plain.principal));
     // A caller who logs in has no token yet, and can choose any name.
     let has_token = kind == "token" && entry.action != Action::Login;
@@ -190,7 +190,7 @@ fn who<'e>(keyring: &Keyring, entry: &AuditEntry, plain: &'e PlainRecord) -> Aut
     let token = token.and_then(|id| u128::from_str_radix(id, 16).ok());
     let policies = asked.map_or(&[][..], |asked| &asked.policies);
     Auth {
-        client_token: token.map(|id| written(keyring.audit_hash_of_lease(id.to_be_bytes()))),
+        client_token: token.map(|id| format_hmac(keyring.audit_hash_of_lease(id.to_be_bytes()))),
         accessor: accessor.map(|accessor| hashed(keyring, accessor)),
         display_name: Some(display_name),
         policies,
@@ -215,7 +215,7 @@ fn new_token<'e>(
     is_given.then(|| Auth {
         client_token: entry
             .lease
-            .map(|LeaseId(id)| written(keyring.audit_hash_of_lease(id))),
+            .map(|LeaseId(id)| format_hmac(keyring.audit_hash_of_lease(id))),
         accessor: Some(hashed(keyring, accessor)),
         // The display name is known only for a login. A created token can have any.
         display_name: auth.display_name.filter(|_| entry.action == Action::Login),
@@ -225,7 +225,7 @@ fn new_token<'e>(
 }
 
 /// The request. One made through another API is shown as its Vault equivalent.
-fn what<'e>(entry: &AuditEntry, plain: &'e PlainRecord, auth: &Auth<'e>) -> Request<'e> {
+fn request_fields<'e>(entry: &AuditEntry, plain: &'e PlainRecord, auth: &Auth<'e>) -> Request<'e> {
     let remote = plain.remote.parse::<SocketAddr>().ok();
     let asked = plain.asked.as_ref();
     Request {
@@ -238,8 +238,8 @@ fn what<'e>(entry: &AuditEntry, plain: &'e PlainRecord, auth: &Auth<'e>) -> Requ
         client_token: auth.client_token.clone(),
         client_token_accessor: auth.accessor.clone(),
         namespace: match asked {
-            Some(asked) => Some(Namespace::at(asked.namespace.as_deref())),
-            None => plain.namespace.as_deref().map(Namespace::stored_at),
+            Some(asked) => Some(Namespace::from_path(asked.namespace.as_deref())),
+            None => plain.namespace.as_deref().map(Namespace::from_storage_path),
         },
         path: match asked {
             Some(asked) => Some(asked.path.as_str().into()),
@@ -275,7 +275,7 @@ fn operation(action: Action) -> Option<&'static str> {
 
 /// The Vault path of a secret, whichever API was used. It is known only for the default mount.
 fn path(action: Action, plain: &PlainRecord) -> Option<String> {
-    let name = plain.name.as_ref().filter(|_| is_setecs(plain))?;
+    let name = plain.name.as_ref().filter(|_| is_default_mount(plain))?;
     let part = match action {
         Action::Get
         | Action::Put
@@ -285,12 +285,12 @@ fn path(action: Action, plain: &PlainRecord) -> Option<String> {
         | Action::Restore => "data",
         _ => "metadata",
     };
-    Some(format!("{SECRET}{part}/{name}"))
+    Some(format!("{DEFAULT_MOUNT_PATH}{part}/{name}"))
 }
 
-const SECRET: &str = "secret/";
+const DEFAULT_MOUNT_PATH: &str = "secret/";
 /// The built-in mounts, which have the same path in every namespace.
-const FIXED: [(&str, &str); 4] = [
+const BUILT_IN_MOUNTS: [(&str, &str); 4] = [
     ("auth/token/", "token"),
     ("cubbyhole/", "cubbyhole"),
     ("identity/", "identity"),
@@ -302,11 +302,12 @@ fn mount(plain: &PlainRecord) -> Mount<'_> {
     let fixed = asked.and_then(|asked| {
         // The request may name the mount itself.
         let path = format!("{}/", asked.path);
-        FIXED.iter().find(|(mount, _)| path.starts_with(mount))
+        BUILT_IN_MOUNTS.iter().find(|(mount, _)| path.starts_with(mount))
     });
     // The default mount may have been moved.
-    let is_secret = is_setecs(plain) && asked.is_none_or(|asked| asked.path.starts_with(SECRET));
-    let known = fixed.copied().or(is_secret.then_some((SECRET, "kv")));
+    let is_secret =
+        is_default_mount(plain) && asked.is_none_or(|asked| asked.path.starts_with(DEFAULT_MOUNT_PATH));
+    let known = fixed.copied().or(is_secret.then_some((DEFAULT_MOUNT_PATH, "kv")));
     if let Some((path, kind)) = known {
         return Mount {
             mount_point: Some(path),
@@ -323,7 +324,7 @@ fn mount(plain: &PlainRecord) -> Mount<'_> {
     }
 }
 
-fn is_setecs(plain: &PlainRecord) -> bool {
+fn is_default_mount(plain: &PlainRecord) -> bool {
     plain
         .store_path()
         .is_some_and(|store| store == StorePath::setec())
@@ -331,7 +332,7 @@ fn is_setecs(plain: &PlainRecord) -> bool {
 
 impl Namespace {
     /// The namespace with this path. `None`: the root namespace.
-    fn at(path: Option<&str>) -> Self {
+    fn from_path(path: Option<&str>) -> Self {
         Self {
             id: path.is_none().then_some("root"),
             path: path.map(|path| format!("{path}/")),
@@ -339,8 +340,8 @@ impl Namespace {
     }
 
     /// The namespace with this storage path, such as `team/app~UUID`.
-    fn stored_at(home: &str) -> Self {
-        Self::at(home.split_once('~').map(|(path, _)| path))
+    fn from_storage_path(home: &str) -> Self {
+        Self::from_path(home.split_once('~').map(|(path, _)| path))
     }
 }
 
@@ -351,7 +352,7 @@ mod tests {
     use serde_json::{Value, json};
 
     /// The lines for an entry with these fields.
-    fn written_of(keyring: &Keyring, action: Action, outcome: OutcomeKind, fields: Value) -> Vec<Value> {
+    fn render_lines(keyring: &Keyring, action: Action, outcome: OutcomeKind, fields: Value) -> Vec<Value> {
         let mut plain = json!({
             "api": "vault", "format": 2, "node": "n1", "principal": "token:ci/acc1", "remote": "[::ffff:192.0.2.7]:4711",
             "request_id": "r-1",
@@ -374,12 +375,12 @@ mod tests {
             plain: Ok(Some(serde_json::from_value(plain).expect("a record"))),
             doubt: None,
         };
-        let lines = of_record(keyring, &entry);
+        let lines = lines_for_entry(keyring, &entry);
         let lines = lines.iter().map(|line| serde_json::to_value(line).expect("JSON"));
         lines.collect()
     }
 
-    fn asked(path: &str, by: &Keyring) -> Value {
+    fn request_at(path: &str, by: &Keyring) -> Value {
         let token = u128::from_be_bytes(by.lease_id(b"s.own"));
         let token = format!("{token:032x}");
         json!({ "asked": { "operation": "update", "path": path, "policies": ["root"], "token": token } })
@@ -388,8 +389,8 @@ mod tests {
     #[test]
     fn request_and_response_lines_name_the_caller_and_path() {
         let keyring = Keyring::generate();
-        let asked = asked("sys/policies/acl/app", &keyring);
-        let lines = written_of(&keyring, Action::Put, OutcomeKind::Done, asked);
+        let asked = request_at("sys/policies/acl/app", &keyring);
+        let lines = render_lines(&keyring, Action::Put, OutcomeKind::Done, asked);
         let (token, accessor) = (hashed(&keyring, "s.own"), hashed(&keyring, "acc1"));
         let auth = json!({
             "client_token": token, "accessor": accessor, "display_name": "ci", "policies": ["root"],
@@ -416,13 +417,13 @@ mod tests {
     fn an_issued_token_appears_in_the_response_line() {
         let keyring = Keyring::generate();
         for (action, of_asker) in [(Action::Grant, "s.own"), (Action::Login, "s.new")] {
-            let mut fields = asked("auth/token/create", &keyring);
+            let mut fields = request_at("auth/token/create", &keyring);
             fields["detail"] = "token acc2".into();
             if action == Action::Login {
                 fields["asked"] = json!({ "operation": "update", "path": "auth/userpass/login/ci" });
                 fields["principal"] = "token:ci".into();
             }
-            let lines = written_of(&keyring, action, OutcomeKind::Done, fields.clone());
+            let lines = render_lines(&keyring, action, OutcomeKind::Done, fields.clone());
             let [request, response] = &lines[..] else {
                 panic!("{lines:?}")
             };
@@ -437,7 +438,7 @@ mod tests {
             assert_eq!(response["auth"]["client_token"], hashed(&keyring, of_asker));
             assert_eq!(response["auth"]["display_name"], "ci");
             assert!(request["response"].is_null(), "{request}");
-            let refused = written_of(&keyring, action, OutcomeKind::Denied, fields);
+            let refused = render_lines(&keyring, action, OutcomeKind::Denied, fields);
             assert!(refused[1]["response"]["auth"].is_null(), "{refused:?}");
             assert_eq!(refused[1]["error"], DENIED[1]);
         }
@@ -467,7 +468,7 @@ mod tests {
                 Value::Null,
             ),
         ] {
-            let lines = written_of(&keyring, action, OutcomeKind::NotFound, fields);
+            let lines = render_lines(&keyring, action, OutcomeKind::NotFound, fields);
             let request = &lines[0]["request"];
             assert_eq!((&request["path"], &request["mount_point"]), (&path, &mount));
             assert_eq!(request["mount_type"], "kv");

@@ -1,9 +1,9 @@
 //! Tests of the nodes' stored checkpoint signatures.
 
 use super::fixture::{OneNode, deadline};
-use conclave_audit::{Checkpoint, CheckpointKey, Cosigned, Log, NodeSignatures};
+use conclave_audit::{Checkpoint, CheckpointKey, CheckpointSignatures, Log, NodeSignatures};
 use conclave_cluster::{
-    audit::KeptRoots,
+    audit::SavedRoots,
     command::{Command, Outcome, Step},
 };
 use conclave_seal::Key;
@@ -28,7 +28,7 @@ async fn a_node_that_signs_another_history_is_detected() {
     let real = Checkpoint::new(&log, entry, roots);
     let key = CheckpointKey::new(format!("{}/n1", log.name), &Key::random());
     let tree = [7; 32];
-    let made_up = Checkpoint::new(&log, entry, KeptRoots { tree, ..roots });
+    let made_up = Checkpoint::new(&log, entry, SavedRoots { tree, ..roots });
     for (signed, is_real) in [(&made_up, false), (&real, true)] {
         let signature = key.sign(signed).signature().to_vec();
         let stored = NodeSignatures {
@@ -53,7 +53,7 @@ async fn a_node_that_signs_another_history_is_detected() {
         assert!(matches!(answer.outcome, Outcome::Done(_)), "{answer:?}");
         assert!(node.cluster.wait_applied(answer.index, deadline()).await);
 
-        let cosigned = Cosigned::collect(&node.cluster, &keyring, &real, Instant::now()).await;
+        let cosigned = CheckpointSignatures::collect(&node.cluster, &keyring, &real, Instant::now()).await;
         let cosigned = cosigned.expect("the state can be read");
         assert_eq!(cosigned.signatures.len(), usize::from(is_real));
         let contradicted_by: &[&str] = if is_real { &[] } else { &["n1"] };

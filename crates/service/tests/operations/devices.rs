@@ -1,23 +1,23 @@
 //! Tests of devices: joining, approval, expiry and deletion.
 
-use super::fixture::{Edge, OneNode, audit, caller, deadline, root};
+use super::fixture::{OneNode, ServiceLayer, audit, caller, deadline, root};
 use crate::lone_node;
 use conclave_audit::{AuditEntry, AuditQuery};
 use conclave_cluster::{
     model::{Action, OutcomeKind},
     time::{Clocks, SystemClocks},
 };
-use conclave_pki::RequestedKey;
-use conclave_proto::{Approval, tailnet_rights::EnrolsMachines};
+use conclave_pki::CsrPublicKey;
+use conclave_proto::{Approval, tailnet_permissions::AuthKeyCapabilities};
 use conclave_service::{
     devices::{
-        Device, DeviceAuthority, DeviceCertificate, DeviceSettings, Devices, Joined, Joining, KnownDevice,
-        NotJoined,
+        Device, DeviceCa, DeviceCertificate, DeviceSettings, Devices, JoinError, JoinOutcome, JoinRequest,
+        KnownDevice,
     },
-    leases::{Allowed, ApiKey, KnownKey, Leases},
+    leases::{ApiKey, KeyPermissions, KnownKey, Leases},
     operations::{Caller, OperationError},
 };
-use conclave_testkit::{PATIENCE, eventually};
+use conclave_testkit::{TIMEOUT, eventually};
 use conclave_types::name::Tags;
 use futures::{StreamExt, future::join_all, stream};
 use rcgen::{CertificateParams, KeyPair};
@@ -35,13 +35,13 @@ use x509_parser::pem::parse_x509_pem;
 const HOUR: Duration = Duration::from_secs(60 * 60);
 
 /// One node's device operations.
-pub(super) struct Joins {
-    pub(super) edge: Edge,
+pub(super) struct DeviceFixture {
+    pub(super) edge: ServiceLayer,
     leases: Arc<Leases>,
     pub(super) devices: Arc<Devices>,
 }
 
-impl Joins {
+impl DeviceFixture {
     pub(super) async fn of(node: &OneNode, settings: DeviceSettings) -> Self {
         let key_file = node.folder.path().join("seal.key");
         let key_file = if key_file.exists() {
@@ -49,12 +49,12 @@ impl Joins {
         } else {
             node.key_file("seal.key")
         };
-        let edge = node.edge(&key_file);
+        let edge = node.service_layer(&key_file);
         edge.wait(|status| status.sealed.is_none()).await;
         let (cluster, sealer, operations) = (&node.cluster, &edge.sealer, &edge.operations);
         let leases = Leases::new(cluster.clone(), sealer.clone(), operations.clone(), 1_000);
         let leases = Arc::new(leases);
-        let authority = DeviceAuthority::new("test".to_owned(), Arc::default());
+        let authority = DeviceCa::new("test".to_owned(), Arc::default());
         let devices = Devices::new(
             cluster.clone(),
             sealer.clone(),
@@ -71,11 +71,11 @@ impl Joins {
     }
 
     /// Creates an auth key, and returns it with its ID.
-    pub(super) async fn key(&self, enrols: EnrolsMachines) -> (String, String) {
+    pub(super) async fn create_key(&self, enrols: AuthKeyCapabilities) -> (String, String) {
         let key = ApiKey {
             owner: Some("cn:root".to_owned()),
             description: String::new(),
-            allows: Allowed::Machines(enrols),
+            allows: KeyPermissions::Machines(enrols),
         };
         let made = self
             .leases
@@ -85,65 +85,68 @@ impl Joins {
         (made.bearer.to_string(), made.lease.handle.to_string())
     }
 
-    async fn join(&self, key: &str, public_key: &RequestedKey, name: &str) -> Result<Joined, NotJoined> {
-        let joining = Joining {
+    async fn join(&self, key: &str, public_key: &CsrPublicKey, name: &str) -> Result<JoinOutcome, JoinError> {
+        let joining = JoinRequest {
             key,
             public_key,
             name,
             kind: "linux",
         };
-        self.devices.join(&somebody(), joining, deadline()).await
+        self.devices.join(&anonymous(), joining, deadline()).await
     }
 
-    pub(super) async fn admitted(
-        &self,
-        key: &str,
-        public_key: &RequestedKey,
-        name: &str,
-    ) -> DeviceCertificate {
+    pub(super) async fn enroll(&self, key: &str, public_key: &CsrPublicKey, name: &str) -> DeviceCertificate {
         match self.join(key, public_key, name).await {
-            Ok(Joined::Admitted(certificate)) => certificate,
+            Ok(JoinOutcome::Admitted(certificate)) => certificate,
             other => panic!("{name} was not admitted: {other:?}"),
         }
     }
 
-    async fn refuses_withdrawn(&self, key: &str, public_key: &RequestedKey, name: &str) {
+    async fn assert_rejects_withdrawn(&self, key: &str, public_key: &CsrPublicKey, name: &str) {
         let refused = self.join(key, public_key, name).await;
-        let is_withdrawn = matches!(refused, Err(NotJoined::Operation(OperationError::Denied)));
+        let is_withdrawn = matches!(refused, Err(JoinError::Operation(OperationError::Denied)));
         assert!(is_withdrawn, "{refused:?}");
     }
 
     async fn all(&self) -> Vec<KnownDevice> {
         let all = |_: &str, _: &Device| true;
-        let page = self.devices.some(None, 1_000, all, deadline()).await.unwrap();
+        let page = self
+            .devices
+            .list_page(None, 1_000, all, deadline())
+            .await
+            .unwrap();
         assert!(!page.has_more);
         page.devices
     }
 
-    async fn may_do_something(&self, id: &str) -> bool {
-        self.devices.standing(id, deadline()).await.unwrap().is_some()
+    async fn is_authorized(&self, id: &str) -> bool {
+        self.devices
+            .find_authorized(id, deadline())
+            .await
+            .unwrap()
+            .is_some()
     }
 }
 
 /// An unauthenticated caller.
-fn somebody() -> Caller {
+fn anonymous() -> Caller {
     caller("address:192.0.2.7", json!([]))
 }
 
 /// A new public key, with proof of possession.
-pub(super) fn key_pair() -> RequestedKey {
+pub(super) fn key_pair() -> CsrPublicKey {
     let request = CertificateParams::default().serialize_request(&KeyPair::generate().unwrap());
-    RequestedKey::of_request(&request.unwrap().pem().unwrap()).unwrap()
+    CsrPublicKey::of_request(&request.unwrap().pem().unwrap()).unwrap()
 }
 
-fn once() -> EnrolsMachines {
-    EnrolsMachines::default()
+fn single_use_key() -> AuthKeyCapabilities {
+    AuthKeyCapabilities::default()
 }
 
-pub(super) fn often() -> EnrolsMachines {
-    EnrolsMachines {
+pub(super) fn reusable_key() -> AuthKeyCapabilities {
+    AuthKeyCapabilities {
         reusable: true,
-        ..once()
+        ..single_use_key()
     }
 }
 
@@ -151,11 +154,11 @@ pub(super) fn often() -> EnrolsMachines {
 async fn a_single_use_key_enrolls_one_device_and_retries_succeed_on_every_node() {
     let node = OneNode::start().await;
     let edges = [
-        Joins::of(&node, DeviceSettings::default()).await,
-        Joins::of(&node, DeviceSettings::default()).await,
+        DeviceFixture::of(&node, DeviceSettings::default()).await,
+        DeviceFixture::of(&node, DeviceSettings::default()).await,
     ];
-    let (key, key_id) = edges[0].key(once()).await;
-    let machines: Vec<RequestedKey> = (0..16).map(|_| key_pair()).collect();
+    let (key, key_id) = edges[0].create_key(single_use_key()).await;
+    let machines: Vec<CsrPublicKey> = (0..16).map(|_| key_pair()).collect();
     let joining = machines.iter().enumerate().map(async |(number, machine)| {
         let name = format!("m{number}");
         edges[number % 2].join(&key, machine, &name).await
@@ -163,8 +166,8 @@ async fn a_single_use_key_enrolls_one_device_and_retries_succeed_on_every_node()
     let (mut let_in, mut in_vain) = (Vec::new(), 0);
     for (number, joined) in join_all(joining).await.into_iter().enumerate() {
         match joined {
-            Ok(Joined::Admitted(certificate)) => let_in.push((number, certificate)),
-            Err(NotJoined::Used) => in_vain += 1,
+            Ok(JoinOutcome::Admitted(certificate)) => let_in.push((number, certificate)),
+            Err(JoinError::Used) => in_vain += 1,
             other => panic!("{other:?}"),
         }
     }
@@ -174,12 +177,9 @@ async fn a_single_use_key_enrolls_one_device_and_retries_succeed_on_every_node()
     assert_eq!(in_vain, 15);
     for edge in &edges {
         // The device is found by auth key and public key, whatever name it requests now.
-        assert_eq!(
-            edge.admitted(&key, &machines[*winner], "other").await,
-            *certificate
-        );
+        assert_eq!(edge.enroll(&key, &machines[*winner], "other").await, *certificate);
         assert_eq!(edge.all().await.len(), 1);
-        assert!(edge.may_do_something(&certificate.device).await);
+        assert!(edge.is_authorized(&certificate.device).await);
     }
 
     // The audit entries name the key and the device.
@@ -198,8 +198,8 @@ async fn a_single_use_key_enrolls_one_device_and_retries_succeed_on_every_node()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_gets_the_same_certificate_for_an_hour() {
     /// Clocks that run ahead.
-    struct Ahead(Arc<AtomicU64>);
-    impl Clocks for Ahead {
+    struct SkewedClocks(Arc<AtomicU64>);
+    impl Clocks for SkewedClocks {
         fn wall_ms(&self) -> u64 {
             SystemClocks::default().wall_ms() + self.0.load(Ordering::SeqCst)
         }
@@ -208,11 +208,11 @@ async fn a_retry_gets_the_same_certificate_for_an_hour() {
         }
     }
     let (folder, ahead_ms) = (tempfile::tempdir().unwrap(), Arc::new(AtomicU64::new(0)));
-    let clocks = Ahead(ahead_ms.clone());
+    let clocks = SkewedClocks(ahead_ms.clone());
     let cluster = lone_node::start_with(folder.path(), |parts| parts.clocks = Arc::new(clocks)).await;
-    let joins = Joins::of(&OneNode { cluster, folder }, DeviceSettings::default()).await;
-    let ((key, _), machine) = (joins.key(once()).await, key_pair());
-    let first = joins.admitted(&key, &machine, "a").await;
+    let joins = DeviceFixture::of(&OneNode { cluster, folder }, DeviceSettings::default()).await;
+    let ((key, _), machine) = (joins.create_key(single_use_key()).await, key_pair());
+    let first = joins.enroll(&key, &machine, "a").await;
     let pass = async |minutes: u64| {
         ahead_ms.store(minutes * 60_000, Ordering::SeqCst);
         // State time advances with writes.
@@ -223,16 +223,16 @@ async fn a_retry_gets_the_same_certificate_for_an_hour() {
             .unwrap();
     };
     pass(59).await;
-    assert_eq!(joins.admitted(&key, &machine, "a").await, first);
+    assert_eq!(joins.enroll(&key, &machine, "a").await, first);
     pass(61).await;
-    let next = joins.admitted(&key, &machine, "a").await;
+    let next = joins.enroll(&key, &machine, "a").await;
     assert_eq!(next.device, first.device);
     let serial = |certificate: &DeviceCertificate| {
         let (_, read) = parse_x509_pem(certificate.certificate_pem.as_bytes()).unwrap();
         read.parse_x509().unwrap().raw_serial().to_vec()
     };
     assert_ne!(serial(&next), serial(&first), "either can be revoked alone");
-    assert_eq!(joins.admitted(&key, &machine, "a").await, next);
+    assert_eq!(joins.enroll(&key, &machine, "a").await, next);
     assert!(joins.join(&key, &key_pair(), "b").await.is_err());
     assert_eq!(joins.all().await.len(), 1);
 }
@@ -240,19 +240,22 @@ async fn a_retry_gets_the_same_certificate_for_an_hour() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_name_conflict_does_not_spend_the_key() {
     let node = OneNode::start().await;
-    let joins = Joins::of(&node, DeviceSettings::default()).await;
-    let ((first, _), (second, second_id)) = (joins.key(once()).await, joins.key(once()).await);
-    let there = joins.admitted(&first, &key_pair(), "Build-1").await;
+    let joins = DeviceFixture::of(&node, DeviceSettings::default()).await;
+    let ((first, _), (second, second_id)) = (
+        joins.create_key(single_use_key()).await,
+        joins.create_key(single_use_key()).await,
+    );
+    let there = joins.enroll(&first, &key_pair(), "Build-1").await;
     assert_eq!(there.name, "build-1");
     let machine = key_pair();
     for name in ["build-1", "BUILD-1."] {
         let refused = joins.join(&second, &machine, name).await;
-        let is_taken = matches!(refused, Err(NotJoined::Operation(OperationError::AlreadyExists)));
+        let is_taken = matches!(refused, Err(JoinError::Operation(OperationError::AlreadyExists)));
         assert!(is_taken, "{refused:?}");
     }
     for name in ["", "a b", "a/b"] {
         let refused = joins.join(&second, &machine, name).await;
-        let is_wrong = matches!(refused, Err(NotJoined::Operation(OperationError::Invalid(_))));
+        let is_wrong = matches!(refused, Err(JoinError::Operation(OperationError::Invalid(_))));
         assert!(is_wrong, "{refused:?}");
     }
     let known = joins.leases.known_key(&second_id, deadline()).await.unwrap();
@@ -264,20 +267,20 @@ async fn a_name_conflict_does_not_spend_the_key() {
         .delete(&root(), &there.device, deadline())
         .await
         .unwrap();
-    assert!(!joins.may_do_something(&there.device).await);
+    assert!(!joins.is_authorized(&there.device).await);
     let again = joins.devices.delete(&root(), &there.device, deadline()).await;
     assert!(matches!(again, Err(OperationError::NotFound)), "{again:?}");
-    joins.admitted(&second, &machine, "build-1").await;
+    joins.enroll(&second, &machine, "build-1").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_device_rejoins_as_a_new_one() {
     let node = OneNode::start().await;
-    let joins = Joins::of(&node, DeviceSettings::default()).await;
-    let ((key, key_id), machine) = (joins.key(often()).await, key_pair());
+    let joins = DeviceFixture::of(&node, DeviceSettings::default()).await;
+    let ((key, key_id), machine) = (joins.create_key(reusable_key()).await, key_pair());
     let mut ids = Vec::new();
     for _ in 0..3 {
-        let joined = joins.admitted(&key, &machine, "a").await;
+        let joined = joins.enroll(&key, &machine, "a").await;
         assert!(!ids.contains(&joined.device));
         joins
             .devices
@@ -287,10 +290,10 @@ async fn a_deleted_device_rejoins_as_a_new_one() {
         ids.push(joined.device);
     }
     for name in ["a", "b", "c"] {
-        joins.admitted(&key, &key_pair(), name).await;
+        joins.enroll(&key, &key_pair(), name).await;
     }
-    let (other, _) = joins.key(once()).await;
-    let stays = joins.admitted(&other, &key_pair(), "d").await;
+    let (other, _) = joins.create_key(single_use_key()).await;
+    let stays = joins.enroll(&other, &key_pair(), "d").await;
     let known = joins
         .leases
         .known_key(&key_id, deadline())
@@ -316,31 +319,31 @@ async fn a_device_has_no_permissions_until_approved() {
         needs_approval: true,
         ..DeviceSettings::default()
     };
-    let joins = Joins::of(&node, settings).await;
-    let ((key, key_id), machine) = (joins.key(once()).await, key_pair());
-    let Ok(Joined::Waiting { device }) = joins.join(&key, &machine, "a").await else {
+    let joins = DeviceFixture::of(&node, settings).await;
+    let ((key, key_id), machine) = (joins.create_key(single_use_key()).await, key_pair());
+    let Ok(JoinOutcome::Waiting { device }) = joins.join(&key, &machine, "a").await else {
         panic!("it was admitted without approval");
     };
-    assert!(!joins.may_do_something(&device).await);
+    assert!(!joins.is_authorized(&device).await);
     let polled = joins.join(&key, &machine, "a").await.unwrap();
     assert_eq!(
         polled,
-        Joined::Waiting {
+        JoinOutcome::Waiting {
             device: device.clone()
         }
     );
     let used = joins.join(&key, &key_pair(), "b").await;
-    assert!(matches!(used, Err(NotJoined::Used)), "{used:?}");
+    assert!(matches!(used, Err(JoinError::Used)), "{used:?}");
 
     joins
         .devices
         .approve(&root(), &device, true, deadline())
         .await
         .unwrap();
-    let certificate = joins.admitted(&key, &machine, "a").await;
+    let certificate = joins.enroll(&key, &machine, "a").await;
     assert_eq!(certificate.device, device);
-    assert_eq!(joins.admitted(&key, &machine, "a").await, certificate);
-    assert!(joins.may_do_something(&device).await);
+    assert_eq!(joins.enroll(&key, &machine, "a").await, certificate);
+    assert!(joins.is_authorized(&device).await);
     let tags: Tags = serde_json::from_value(json!(["tag:ci"])).unwrap();
     let tagged = joins
         .devices
@@ -359,43 +362,43 @@ async fn a_device_has_no_permissions_until_approved() {
         .await
         .unwrap();
     assert_eq!(withdrawn.device.approval, Approval::Withdrawn);
-    assert!(!joins.may_do_something(&device).await);
+    assert!(!joins.is_authorized(&device).await);
     // It cannot rejoin as a new device, whichever key it presents.
-    let preauthorized = EnrolsMachines {
+    let preauthorized = AuthKeyCapabilities {
         preauthorized: true,
-        ..once()
+        ..single_use_key()
     };
-    let (unused, _) = joins.key(preauthorized).await;
+    let (unused, _) = joins.create_key(preauthorized).await;
     for (key, public_key) in [(&key, &machine), (&unused, &machine), (&unused, &key_pair())] {
-        joins.refuses_withdrawn(key, public_key, "a").await;
+        joins.assert_rejects_withdrawn(key, public_key, "a").await;
     }
     joins.devices.delete(&root(), &device, deadline()).await.unwrap();
-    each_has_a_record_of_its_own(&joins, &device, &key_id).await;
+    assert_events_audited(&joins, &device, &key_id).await;
 
     // A preauthorized key needs no approval. A device that is never approved is removed, and its key stays
     // used.
-    joins.admitted(&unused, &key_pair(), "b").await;
+    joins.enroll(&unused, &key_pair(), "b").await;
     let impatient = DeviceSettings {
         awaited_ms: 500,
         ..settings
     };
-    let joins = Joins::of(&node, impatient).await;
-    let (key, machine) = (joins.key(once()).await.0, key_pair());
+    let joins = DeviceFixture::of(&node, impatient).await;
+    let (key, machine) = (joins.create_key(single_use_key()).await.0, key_pair());
     assert!(matches!(
         joins.join(&key, &machine, "c").await,
-        Ok(Joined::Waiting { .. })
+        Ok(JoinOutcome::Waiting { .. })
     ));
-    until(async || joins.devices.remove_ended(&root()).await.unwrap() == 1).await;
+    wait_until(async || joins.devices.remove_ended(&root()).await.unwrap() == 1).await;
     assert!(matches!(
         joins.join(&key, &machine, "c").await,
-        Err(NotJoined::Used)
+        Err(JoinError::Used)
     ));
     assert_eq!(joins.all().await.len(), 1);
 }
 
 /// Checks that the device's events, and the rejection of `b` with the same key, each have an audit entry with
 /// the IDs.
-async fn each_has_a_record_of_its_own(joins: &Joins, device: &str, key_id: &str) {
+async fn assert_events_audited(joins: &DeviceFixture, device: &str, key_id: &str) {
     let records = audit(&joins.edge, AuditQuery::default()).await;
     let count = |action: Action, outcome: OutcomeKind, told: &str| {
         let is_it = |record: &&AuditEntry| {
@@ -431,17 +434,17 @@ async fn an_ephemeral_device_stays_valid_while_it_makes_requests() {
         ephemeral_ms: 8_000,
         ..DeviceSettings::default()
     };
-    let joins = Joins::of(&node, settings).await;
-    let ephemeral = EnrolsMachines {
+    let joins = DeviceFixture::of(&node, settings).await;
+    let ephemeral = AuthKeyCapabilities {
         ephemeral: true,
-        ..often()
+        ..reusable_key()
     };
-    let (key, _) = joins.key(ephemeral).await;
-    let calls = joins.admitted(&key, &key_pair(), "calls").await;
+    let (key, _) = joins.create_key(ephemeral).await;
+    let calls = joins.enroll(&key, &key_pair(), "calls").await;
     let machine = key_pair();
-    let silent = joins.admitted(&key, &machine, "silent").await;
-    joins.admitted(&key, &key_pair(), "gone").await;
-    let withdrawn = joins.admitted(&key, &key_pair(), "withdrawn").await.device;
+    let silent = joins.enroll(&key, &machine, "silent").await;
+    joins.enroll(&key, &key_pair(), "gone").await;
+    let withdrawn = joins.enroll(&key, &key_pair(), "withdrawn").await.device;
     let approve = async |is_approved| {
         let root = root();
         let approved = joins.devices.approve(&root, &withdrawn, is_approved, deadline());
@@ -449,27 +452,29 @@ async fn an_ephemeral_device_stays_valid_while_it_makes_requests() {
     };
     approve(false).await;
     assert_eq!(joins.all().await.len(), 4);
-    until(async || {
-        assert!(joins.may_do_something(&calls.device).await, "it has just called");
-        joins.devices.renew_called(&root(), deadline()).await;
+    wait_until(async || {
+        assert!(joins.is_authorized(&calls.device).await, "it has just called");
+        joins.devices.renew_active(&root(), deadline()).await;
         // Do not look up the others, because that would count as their request.
         joins.all().await.len() == 2
     })
     .await;
-    assert!(!joins.may_do_something(&silent.device).await);
+    assert!(!joins.is_authorized(&silent.device).await);
     // An unapproved device cannot renew its lease, so it stays until an operator decides.
-    joins.refuses_withdrawn(&key, &key_pair(), "withdrawn").await;
+    joins
+        .assert_rejects_withdrawn(&key, &key_pair(), "withdrawn")
+        .await;
     approve(true).await;
-    assert!(joins.may_do_something(&withdrawn).await);
+    assert!(joins.is_authorized(&withdrawn).await);
     let deleted = joins.devices.delete(&root(), &withdrawn, deadline()).await;
     deleted.unwrap();
     // It can rejoin, even with the same key pair, as a new device that gets the name immediately.
-    let back = joins.admitted(&key, &machine, "silent").await;
+    let back = joins.enroll(&key, &machine, "silent").await;
     assert!(back.name == "silent" && back.device != silent.device);
-    assert!(joins.may_do_something(&back.device).await);
+    assert!(joins.is_authorized(&back.device).await);
     // While the previous device of a name is valid, the next one gets another name.
-    let second = joins.admitted(&key, &key_pair(), "calls.example").await;
-    let third = joins.admitted(&key, &key_pair(), "calls.example").await;
+    let second = joins.enroll(&key, &key_pair(), "calls.example").await;
+    let third = joins.enroll(&key, &key_pair(), "calls.example").await;
     assert_eq!(second.name, "calls.example");
     assert!(
         third.name.starts_with("calls-") && third.name.ends_with(".example"),
@@ -497,20 +502,20 @@ async fn the_number_of_devices_is_limited() {
         most: 2,
         ..DeviceSettings::default()
     };
-    let joins = Joins::of(&node, settings).await;
-    let (key, _) = joins.key(often()).await;
-    let first = joins.admitted(&key, &key_pair(), "a").await;
-    joins.admitted(&key, &key_pair(), "b").await;
+    let joins = DeviceFixture::of(&node, settings).await;
+    let (key, _) = joins.create_key(reusable_key()).await;
+    let first = joins.enroll(&key, &key_pair(), "a").await;
+    joins.enroll(&key, &key_pair(), "b").await;
     let machine = key_pair();
     let refused = joins.join(&key, &machine, "c").await;
-    assert!(matches!(refused, Err(NotJoined::Full)), "{refused:?}");
+    assert!(matches!(refused, Err(JoinError::Full)), "{refused:?}");
     joins
         .devices
         .delete(&root(), &first.device, deadline())
         .await
         .unwrap();
     // The devices are soon counted again.
-    until(async || joins.join(&key, &machine, "c").await.is_ok()).await;
+    wait_until(async || joins.join(&key, &machine, "c").await.is_ok()).await;
 }
 
 /// Devices are not cached, so only the duration of a listing grows with their number.
@@ -523,11 +528,11 @@ async fn each_page_of_a_hundred_thousand_devices_is_listed_within_the_timeout() 
         most: 2 * DEVICES,
         ..DeviceSettings::default()
     };
-    let joins = Joins::of(&node, settings).await;
-    let (key, _) = joins.key(often()).await;
+    let joins = DeviceFixture::of(&node, settings).await;
+    let (key, _) = joins.create_key(reusable_key()).await;
     let joining = stream::iter(0..DEVICES).map(async |number| {
         let name = format!("machine-{number}.example.com");
-        joins.admitted(&key, &key_pair(), &name).await.device
+        joins.enroll(&key, &key_pair(), &name).await.device
     });
     let ids: Vec<String> = joining.buffer_unordered(256).collect().await;
     let (began, mut after, mut listed) = (Instant::now(), None::<String>, 0);
@@ -536,7 +541,7 @@ async fn each_page_of_a_hundred_thousand_devices_is_listed_within_the_timeout() 
         let (page_began, all) = (Instant::now(), |_: &str, _: &Device| true);
         let page = joins
             .devices
-            .some(after.as_deref(), 1_024, all, deadline())
+            .list_page(after.as_deref(), 1_024, all, deadline())
             .await
             .unwrap();
         slowest = slowest.max(page_began.elapsed());
@@ -549,7 +554,7 @@ async fn each_page_of_a_hundred_thousand_devices_is_listed_within_the_timeout() 
     let listing = began.elapsed();
     let began = Instant::now();
     for id in ids.iter().step_by(100) {
-        assert!(joins.may_do_something(id).await);
+        assert!(joins.is_authorized(id).await);
     }
     let finding = began.elapsed() / 1_000;
     eprintln!(
@@ -567,7 +572,7 @@ fn detail(record: &AuditEntry) -> &str {
         .unwrap_or_default()
 }
 
-async fn until(mut is_so: impl AsyncFnMut() -> bool) {
+async fn wait_until(mut is_so: impl AsyncFnMut() -> bool) {
     let met = async || is_so().await.then_some(()).ok_or_else(|| "not yet".to_owned());
-    eventually("it is so", PATIENCE, met).await;
+    eventually("it is so", TIMEOUT, met).await;
 }

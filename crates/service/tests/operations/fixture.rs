@@ -1,11 +1,11 @@
-//! The test fixture: a one-node cluster, and service layers (`Edge`) on top of it.
+//! The test fixture: a one-node cluster, and service layers (`ServiceLayer`) on top of it.
 
 use crate::lone_node;
 use conclave_audit::{AuditEntry, AuditQuery};
-use conclave_cluster::{command::Which, model::Version, node::Cluster};
+use conclave_cluster::{command::VersionRef, model::Version, node::Cluster};
 use conclave_seal::{KeyFile, KeyFiles, SealError, SealOptions, SealSource, SealStatus, Sealer};
 use conclave_service::operations::{
-    Caller, Dialect, OperationError, OperationLimits, Operations, PutVersion,
+    ApiKind, Caller, OperationError, OperationLimits, Operations, PutVersion,
 };
 use conclave_types::{
     grants::{Grants, Principal, WrittenGrant},
@@ -24,17 +24,17 @@ pub struct OneNode {
     pub folder: tempfile::TempDir,
 }
 
-pub struct Edge {
+pub struct ServiceLayer {
     pub operations: Arc<Operations>,
     pub sealer: Arc<Sealer>,
     pub key_files: Arc<KeyFiles>,
 }
 
 /// Long enough that only a hang reaches it.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub fn deadline() -> Instant {
-    Instant::now() + PATIENCE
+    Instant::now() + TEST_TIMEOUT
 }
 
 impl OneNode {
@@ -45,7 +45,7 @@ impl OneNode {
     }
 
     /// Wraps one node of a larger cluster, whose data is stored elsewhere.
-    pub fn of(cluster: Cluster) -> Self {
+    pub fn from_cluster(cluster: Cluster) -> Self {
         let folder = tempfile::tempdir().unwrap();
         Self { cluster, folder }
     }
@@ -58,14 +58,14 @@ impl OneNode {
     }
 
     /// A service layer with the seal key in this file, whether or not that unlocks the keyring.
-    pub fn edge(&self, key_file: &Path) -> Edge {
-        self.edge_with(key_file, OperationLimits::default())
+    pub fn service_layer(&self, key_file: &Path) -> ServiceLayer {
+        self.service_layer_with_limits(key_file, OperationLimits::default())
     }
 
-    pub fn edge_with(&self, key_file: &Path, limits: OperationLimits) -> Edge {
+    pub fn service_layer_with_limits(&self, key_file: &Path, limits: OperationLimits) -> ServiceLayer {
         let key_files = Arc::new(KeyFiles::new(Some(key_file.to_owned())));
-        let (operations, sealer) = self.edge_of(key_files.clone(), limits);
-        Edge {
+        let (operations, sealer) = self.service_parts(key_files.clone(), limits);
+        ServiceLayer {
             operations,
             sealer,
             key_files,
@@ -73,7 +73,7 @@ impl OneNode {
     }
 
     /// The parts of a service layer that gets its seal key from `source`.
-    pub fn edge_of(
+    pub fn service_parts(
         &self,
         source: Arc<dyn SealSource>,
         limits: OperationLimits,
@@ -88,17 +88,17 @@ impl OneNode {
     }
 
     /// An unsealed service layer.
-    pub async fn unsealed(&self) -> Edge {
-        let edge = self.edge(&self.key_file("seal.key"));
+    pub async fn unsealed(&self) -> ServiceLayer {
+        let edge = self.service_layer(&self.key_file("seal.key"));
         edge.wait(|status| status.sealed.is_none()).await;
         edge
     }
 }
 
-impl Edge {
+impl ServiceLayer {
     pub async fn wait(&self, condition: impl Fn(&SealStatus) -> bool) -> SealStatus {
         let mut status = self.sealer.status();
-        let found = timeout(PATIENCE, status.wait_for(|status| condition(status))).await;
+        let found = timeout(TEST_TIMEOUT, status.wait_for(|status| condition(status))).await;
         found
             .expect("the seal never reached the expected status")
             .unwrap()
@@ -107,7 +107,7 @@ impl Edge {
 
     /// Wraps the keyring with the key in this file, and returns that key's ID.
     pub async fn rekey(&self, file: PathBuf) -> Result<String, SealError> {
-        let provider = self.key_files.bring(file, None).expect("a key file");
+        let provider = self.key_files.add_rekey_file(file, None).expect("a key file");
         self.sealer.rekey(&*provider, deadline()).await?;
         Ok(provider.id().to_owned())
     }
@@ -123,7 +123,7 @@ impl Edge {
         &self,
         caller: &Caller,
         name: &str,
-        which: Which,
+        which: VersionRef,
     ) -> Result<(u32, String), OperationError> {
         let value = self
             .operations
@@ -156,7 +156,7 @@ pub fn caller(principal: &str, rules: serde_json::Value) -> Caller {
         decision: None,
         asked: None,
         remote: "192.0.2.7:4711".parse().unwrap(),
-        api: Dialect::Setec,
+        api: ApiKind::Setec,
         request_id: "r-1".into(),
     }
 }
@@ -170,7 +170,7 @@ pub fn root() -> Caller {
 }
 
 /// Queries the audit log.
-pub async fn audit(edge: &Edge, query: AuditQuery) -> Vec<AuditEntry> {
+pub async fn audit(edge: &ServiceLayer, query: AuditQuery) -> Vec<AuditEntry> {
     let query = AuditQuery { limit: 1000, ..query };
     edge.operations
         .audit_list(&root(), &query, deadline())

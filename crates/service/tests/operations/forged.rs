@@ -2,13 +2,13 @@
 //! another user's encrypted audit details, copied from the log, to their own commands.
 
 use super::fixture::{OneNode, audit, caller, deadline, full_name, root};
-use conclave_audit::{AuditExport, AuditQuery, BundleWriter, Doubt, Fault, verify_bundles};
+use conclave_audit::{AuditExport, AuditQuery, BundleWriter, Fault, ForgeryEvidence, verify_bundles};
 use conclave_cluster::{
-    command::{Command, Expected, Look, Operation, Step, Which},
+    command::{Command, MetadataRead, Operation, SecretRef, Step, VersionRef},
     model::{Action, AuditKey, AuditRecord, AuditStub},
     state::AuditFilter,
 };
-use conclave_proto::bundle::Beginning;
+use conclave_proto::bundle::BundleHeader;
 use conclave_types::name::FullName;
 use serde_json::json;
 use std::{fs::File, path::Path, process, time::Duration};
@@ -23,12 +23,12 @@ async fn forged_audit_entries_are_flagged() {
     }
     let rules = json!([{"action": ["get", "info"], "secret": ["*"]}]);
     let alice = caller("email:alice@example.org", rules);
-    edge.get(&alice, "app", Which::Active).await.unwrap();
+    edge.get(&alice, "app", VersionRef::Active).await.unwrap();
     let name = full_name("app");
     edge.operations.info(&alice, &name, deadline()).await.unwrap();
 
     let keyring = edge.sealer.keyring().unwrap();
-    let at = |name: &FullName| Expected::At(keyring.place(name));
+    let at = |name: &FullName| SecretRef::At(keyring.name_key(name));
     let (app, other) = (at(&name), at(&full_name("other")));
     let of_alice = |action| {
         let filter = AuditFilter {
@@ -42,7 +42,7 @@ async fn forged_audit_entries_are_flagged() {
     let (got, looked) = (of_alice(Action::Get), of_alice(Action::Info));
     let disclose = |at| Operation::Disclose {
         at,
-        which: Which::Active,
+        which: VersionRef::Active,
         unless_active_is: None,
     };
     let delete = |at| Operation::Delete {
@@ -54,7 +54,7 @@ async fn forged_audit_entries_are_flagged() {
         (&got, delete(other), Action::Delete),
         (&got, disclose(app), Action::Get),
         (&got, disclose(other), Action::Get),
-        (&looked, Operation::Look(Look::Secret(app)), Action::Info),
+        (&looked, Operation::Look(MetadataRead::Secret(app)), Action::Info),
     ] {
         forged.push(propose(&node, recorded, operation, action).await);
     }
@@ -68,10 +68,10 @@ async fn forged_audit_entries_are_flagged() {
     assert_eq!(
         doubts,
         [
-            (forged[0], Doubt::OtherAction("get".to_owned())),
-            (forged[1], Doubt::Repeated(got)),
-            (forged[2], Doubt::OtherRequest),
-            (forged[3], Doubt::Repeated(looked)),
+            (forged[0], ForgeryEvidence::OtherAction("get".to_owned())),
+            (forged[1], ForgeryEvidence::Repeated(got)),
+            (forged[2], ForgeryEvidence::OtherRequest),
+            (forged[3], ForgeryEvidence::Repeated(looked)),
         ]
     );
 
@@ -91,7 +91,7 @@ async fn forged_audit_entries_are_flagged() {
     let exported = edge.operations.audit_export(&root, None, everything, deadline());
     let records = exported.await.unwrap().records;
     let path = node.folder.path().join("bundle");
-    let beginning = Beginning {
+    let beginning = BundleHeader {
         conclave_audit_bundle: 1,
         checkpoint: made.note,
         secret: None,
@@ -111,7 +111,7 @@ async fn forged_audit_entries_are_flagged() {
     let is_forged = |fault: &Fault| matches!(fault, Fault::Forged { .. });
     assert_eq!(faults.len(), forged.len(), "{faults:?}");
     assert!(faults.iter().all(is_forged), "{faults:?}");
-    if let Some(said) = in_python(&path, &key) {
+    if let Some(said) = run_python_verifier(&path, &key) {
         assert_eq!(said.matches(" is forged").count(), forged.len(), "{said}");
     }
 }
@@ -144,7 +144,7 @@ async fn propose(
 }
 
 /// The output of the independent Python verifier, if it can run.
-fn in_python(bundle: &Path, key: &str) -> Option<String> {
+fn run_python_verifier(bundle: &Path, key: &str) -> Option<String> {
     let program = conclave_testkit::repository().join("docs/verify_audit.py");
     let mut python = process::Command::new("python3");
     let python = python.arg(program).arg(bundle).arg(key).arg("--allow-pruned");

@@ -1,23 +1,23 @@
 //! Tests of the service layer on an in-process cluster with a real log, state and keys. Several service
-//! layers (`Edge`) on one node represent those of several nodes.
+//! layers (`ServiceLayer`) on one node represent those of several nodes.
 
+mod audit_limits;
 mod checkpoints;
-mod device_rights;
+mod device_permissions;
 mod devices;
 mod fixture;
 mod forged;
 #[path = "../../../../tests/support/lone_node.rs"]
 mod lone_node;
 mod mounts;
-mod records;
+mod permissions;
 mod registry;
-mod rights;
 mod seal_source;
 mod sealing;
+mod secrets_by_id;
 mod shares;
 mod sweep;
 mod transfers;
 mod values;
-mod whole_secrets;
+mod version_gate;
 mod writes;
-mod young_cluster;

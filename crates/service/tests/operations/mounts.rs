@@ -1,14 +1,14 @@
 //! Tests that the data of removed mounts and namespaces can be restored and is destroyed later, and that no
 //! other data is.
 
-use super::fixture::{Edge, OneNode, deadline, root};
+use super::fixture::{OneNode, ServiceLayer, deadline, root};
 use conclave_catalog::registry::{Draft, Record};
-use conclave_cluster::command::Which;
-use conclave_identity::KnowsRoles;
+use conclave_cluster::command::VersionRef;
+use conclave_identity::CertRoleLookup;
 use conclave_service::{
     leases::Leases,
-    mounts::{Engine, Mount, Mounts, Namespace, RESTORABLE, RoleCertificates},
-    operations::{Caller, Change, Configuration, New, OperationError, Rules, SecretFacts},
+    mounts::{Engine, Mount, Mounts, Namespace, RECOVERY_PERIOD, RoleCertificates},
+    operations::{Caller, Change, NewValue, OperationError, SecretConfiguration, SecretFacts, WriteRules},
 };
 use conclave_types::{
     name::{FullName, SecretName},
@@ -17,13 +17,13 @@ use conclave_types::{
 use rustls_pki_types::CertificateDer;
 use std::{sync::Arc, time::Duration};
 
-struct Places {
+struct MountFixture {
     caller: Caller,
-    edge: Edge,
+    edge: ServiceLayer,
     mounts: Mounts,
 }
 
-impl Places {
+impl MountFixture {
     async fn of(node: &OneNode) -> Self {
         let edge = node.unsealed().await;
         let (cluster, sealer, operations) = (&node.cluster, &edge.sealer, &edge.operations);
@@ -51,11 +51,11 @@ impl Places {
 
     async fn write(&self, path: &str) -> FullName {
         let secret = self.secret(path).await;
-        let (value, rules) = (Plaintext::new(path.into()), Rules::activating(Some(10)));
+        let (value, rules) = (Plaintext::new(path.into()), WriteRules::activating(Some(10)));
         let writing =
             self.edge
                 .operations
-                .write(&self.caller, &secret, New::Value(value), &rules, deadline());
+                .write(&self.caller, &secret, NewValue::Value(value), &rules, deadline());
         writing.await.unwrap();
         secret
     }
@@ -63,7 +63,7 @@ impl Places {
     /// Protects a secret from individual deletion.
     async fn protect(&self, secret: &FullName) {
         let configure = |facts: Option<&SecretFacts>| {
-            let mut configuration = Configuration::of(facts.ok_or(OperationError::NotFound)?);
+            let mut configuration = SecretConfiguration::of(facts.ok_or(OperationError::NotFound)?);
             configuration.settings.protected = true;
             Ok(configuration)
         };
@@ -76,7 +76,7 @@ impl Places {
     }
 
     /// Makes a role of the mount trust a certificate, which then passes handshakes.
-    async fn name(&self, namespace: &Namespace, path: &str) -> CertificateDer<'static> {
+    async fn trust_certificate(&self, namespace: &Namespace, path: &str) -> CertificateDer<'static> {
         let found = self.mounts.find("", path, deadline()).await.unwrap().unwrap();
         let accessor = found
             .mounted
@@ -96,16 +96,16 @@ impl Places {
     }
 
     /// Whether some role trusts the certificate.
-    fn speaks(&self, certificate: &CertificateDer<'static>) -> bool {
+    fn is_trusted(&self, certificate: &CertificateDer<'static>) -> bool {
         let speaks = self.mounts.speak_for(std::slice::from_ref(certificate));
         speaks.expect("the node can tell")
     }
 
-    async fn is_there(&self, secret: &FullName) -> bool {
+    async fn exists(&self, secret: &FullName) -> bool {
         let fetching = self
             .edge
             .operations
-            .fetch(&self.caller, secret, Which::Active, deadline());
+            .fetch(&self.caller, secret, VersionRef::Active, deadline());
         fetching.await.is_ok()
     }
 }
@@ -113,7 +113,7 @@ impl Places {
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_mounts_are_destroyed_after_their_recovery_period() {
     let node = OneNode::start().await;
-    let places = Places::of(&node).await;
+    let places = MountFixture::of(&node).await;
     let (mounts, here) = (&places.mounts, Namespace::root());
     let said = |_: Option<&_>| Ok(Default::default());
     let team = mounts
@@ -136,7 +136,7 @@ async fn removed_mounts_are_destroyed_after_their_recovery_period() {
         (&here, "auth/kept/", "auth/kept/"),
     ] {
         places.enable(namespace, path, Engine::Cert).await;
-        holders.push(places.name(namespace, full_path).await);
+        holders.push(places.trust_certificate(namespace, full_path).await);
     }
 
     // A restored mount has all its data.
@@ -144,10 +144,10 @@ async fn removed_mounts_are_destroyed_after_their_recovery_period() {
         mounts.disable(&root(), &here, "kv/", deadline()).await.unwrap();
         let removed = mounts.restorable(&root(), None, deadline()).await.unwrap();
         let accessor = &removed[0].mount.accessor;
-        mounts.destroy_due(&root(), RESTORABLE).await.unwrap();
+        mounts.destroy_due(&root(), RECOVERY_PERIOD).await.unwrap();
         let restored = mounts.restore(&root(), accessor, deadline()).await.unwrap();
         assert_eq!(restored.full_path(), "kv/");
-        assert!(places.is_there(&places.secret("kv/").await).await);
+        assert!(places.exists(&places.secret("kv/").await).await);
     }
 
     mounts.disable(&root(), &here, "kv/", deadline()).await.unwrap();
@@ -165,7 +165,7 @@ async fn removed_mounts_are_destroyed_after_their_recovery_period() {
         .disable(&root(), &here, "auth/cert/", deadline())
         .await
         .unwrap();
-    assert!(holders.iter().all(|holder| places.speaks(holder)));
+    assert!(holders.iter().all(|holder| places.is_trusted(holder)));
     // Another mount takes the default mount's path, and is removed too.
     places.enable(&here, "secret/", Engine::KvV2).await;
     let later = places.write("secret/").await;
@@ -177,13 +177,13 @@ async fn removed_mounts_are_destroyed_after_their_recovery_period() {
     let removed = mounts.restorable(&root(), None, deadline()).await.unwrap();
     assert_eq!(removed.len(), 4);
     mounts.destroy_due(&root(), Duration::ZERO).await.unwrap();
-    let speaking: Vec<_> = holders.iter().map(|holder| places.speaks(holder)).collect();
+    let speaking: Vec<_> = holders.iter().map(|holder| places.is_trusted(holder)).collect();
     assert_eq!(speaking, [false, false, true]);
     for secret in [&ours, &theirs, &later] {
-        assert!(!places.is_there(secret).await);
+        assert!(!places.exists(secret).await);
     }
     for secret in [&kept, &shared] {
-        assert!(places.is_there(secret).await);
+        assert!(places.exists(secret).await);
     }
     // The default mount's store is shared with other APIs, so it can always be restored.
     for removed in &removed {
@@ -215,7 +215,7 @@ impl Record for RawMount {
 async fn an_unknown_engine_fails_only_its_own_mount() {
     const RECORD: &[u8] = br#"{"uuid":"u","engine":"transit","accessor":"transit_1","keys":{"a":1}}"#;
     let node = OneNode::start().await;
-    let places = Places::of(&node).await;
+    let places = MountFixture::of(&node).await;
     let (mounts, caller, here) = (&places.mounts, &places.caller, Namespace::root());
     let store = |draft: &mut Draft<'_>| Ok(draft.put(&here.home, "transit/", &RawMount(RECORD.to_vec()))?);
     let storing = places
@@ -225,7 +225,7 @@ async fn an_unknown_engine_fails_only_its_own_mount() {
     storing.await.unwrap();
 
     places.enable(&here, "kv/", Engine::KvV2).await;
-    assert!(places.is_there(&places.write("kv/").await).await);
+    assert!(places.exists(&places.write("kv/").await).await);
     let found = mounts
         .find("", "transit/keys/a", deadline())
         .await

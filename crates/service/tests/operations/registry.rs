@@ -1,18 +1,19 @@
 //! Tests of authorization records: consistency across nodes, replay protection, re-encryption and
 //! reauthorization.
 
-use super::fixture::{Edge, OneNode, audit, caller, deadline, full_name, root, version};
+use super::fixture::{OneNode, ServiceLayer, audit, caller, deadline, full_name, root, version};
 use conclave_audit::{AuditEntry, AuditQuery};
-use conclave_catalog::registry::{DamagedRecord, Draft, Record, Records, Registry};
+use conclave_catalog::registry::{CorruptRecordError, Draft, Record, Records, Registry};
 use conclave_cluster::{
-    command::{Command, Grant, Operation, Outcome, Precondition, SealedPart, Step, Which},
-    model::{Action, AuditStub, LeaseId, OutcomeKind, SecretId, Token},
+    command::{CiphertextPart, Command, Grant, Operation, Outcome, Precondition, Step, VersionRef},
+    model::{Action, AuditStub, LeaseId, NameHmac, OutcomeKind, SecretId},
     node::Cluster,
     state::StateView,
 };
 use conclave_seal::SYSTEM_NAMESPACE;
 use conclave_service::operations::{
-    Basis, By, Caller, Follows, Judge, Judgement, New, OperationError, Rules, Unjudged,
+    Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, Caller, CasCondition, NewValue,
+    OperationError, PreconditionGranularity, WriteRules,
 };
 use conclave_types::{
     name::{NamespacePath, StorePath},
@@ -46,7 +47,12 @@ impl Record for Rule {
     }
 }
 
-async fn set(edge: &Edge, caller: &Caller, name: &str, rule: Option<&str>) -> Result<(), OperationError> {
+async fn set(
+    edge: &ServiceLayer,
+    caller: &Caller,
+    name: &str,
+    rule: Option<&str>,
+) -> Result<(), OperationError> {
     let (namespace, rule) = (NamespacePath::root(), rule.map(|rule| Rule(rule.to_owned())));
     let change = |_| Ok(rule.clone());
     edge.operations
@@ -61,7 +67,7 @@ async fn records(registry: &Registry) -> Arc<Records> {
         .unwrap()
 }
 
-async fn rule(edge: &Edge, name: &str) -> Option<String> {
+async fn rule(edge: &ServiceLayer, name: &str) -> Option<String> {
     let found = records(edge.operations.registry())
         .await
         .get::<Rule>(name)
@@ -70,9 +76,9 @@ async fn rule(edge: &Edge, name: &str) -> Option<String> {
 }
 
 /// Two service layers on one node.
-async fn two_edges(node: &OneNode) -> (Edge, Edge) {
+async fn two_service_layers(node: &OneNode) -> (ServiceLayer, ServiceLayer) {
     let edge = node.unsealed().await;
-    let other = node.edge(&node.folder.path().join("seal.key"));
+    let other = node.service_layer(&node.folder.path().join("seal.key"));
     other.wait(|status| status.sealed.is_none()).await;
     (edge, other)
 }
@@ -82,8 +88,9 @@ async fn two_edges(node: &OneNode) -> (Edge, Edge) {
 fn stored(view: &StateView) -> Vec<(SecretId, Option<u32>)> {
     let all = view.secrets(None, 1000).unwrap().into_iter();
     let ours = all.filter(|(_, record)| {
-        let is_ours =
-            |token: Token| token != Token(*b"seal............") && token != Token(*b"audit-signatures");
+        let is_ours = |token: NameHmac| {
+            token != NameHmac(*b"seal............") && token != NameHmac(*b"audit-signatures")
+        };
         record
             .place
             .is_some_and(|place| place.namespace == SYSTEM_NAMESPACE && is_ours(place.store))
@@ -91,7 +98,7 @@ fn stored(view: &StateView) -> Vec<(SecretId, Option<u32>)> {
     let with_term = ours.map(|(secret, record)| {
         let value = record
             .active
-            .map(|active| view.sealed_value(&secret, active).unwrap().unwrap());
+            .map(|active| view.encrypted_value(&secret, active).unwrap().unwrap());
         (secret, value.map(|value| value.key_term))
     });
     with_term.collect()
@@ -100,7 +107,7 @@ fn stored(view: &StateView) -> Vec<(SecretId, Option<u32>)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_sees_acknowledged_changes() {
     let node = OneNode::start().await;
-    let (edge, other) = two_edges(&node).await;
+    let (edge, other) = two_service_layers(&node).await;
     assert_eq!(rule(&other, "a").await, None);
     for value in [Some("one"), Some("two"), None, Some("three")] {
         set(&edge, &root(), "a", value).await.unwrap();
@@ -126,7 +133,7 @@ async fn every_node_sees_acknowledged_changes() {
         actions: vec![Action::Put, Action::Delete],
         ..AuditQuery::default()
     };
-    let told: Vec<_> = audit(&edge, query).await.iter().map(told).collect();
+    let told: Vec<_> = audit(&edge, query).await.iter().map(summarize).collect();
     let done = |action, detail: &str| (action, OutcomeKind::Done, "cn:root".to_owned(), detail.to_owned());
     for expected in [
         done(Action::Put, "test rule a"),
@@ -148,7 +155,7 @@ async fn every_node_sees_acknowledged_changes() {
     }
 }
 
-fn told(entry: &AuditEntry) -> (Action, OutcomeKind, String, String) {
+fn summarize(entry: &AuditEntry) -> (Action, OutcomeKind, String, String) {
     let plain = entry.plain.as_ref().unwrap().as_ref().unwrap();
     let detail = plain.detail.clone().unwrap_or_default();
     (entry.action, entry.outcome, plain.principal.clone(), detail)
@@ -157,10 +164,10 @@ fn told(entry: &AuditEntry) -> (Action, OutcomeKind, String, String) {
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_changes_are_all_applied() {
     let node = OneNode::start().await;
-    let (edge, other) = two_edges(&node).await;
+    let (edge, other) = two_service_layers(&node).await;
     let namespace = NamespacePath::root();
-    let count = async |edge: &Edge| {
-        let change = |present: Result<Option<Arc<Rule>>, DamagedRecord>| {
+    let count = async |edge: &ServiceLayer| {
+        let change = |present: Result<Option<Arc<Rule>>, CorruptRecordError>| {
             let before = present?.map_or(0, |rule| rule.0.parse::<u32>().unwrap());
             Ok(Some(Rule((before + 1).to_string())))
         };
@@ -177,7 +184,7 @@ async fn concurrent_changes_are_all_applied() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_record_cannot_be_replayed_without_keys() {
     let node = OneNode::start().await;
-    let (edge, other) = two_edges(&node).await;
+    let (edge, other) = two_service_layers(&node).await;
     set(&edge, &root(), "a", Some("all")).await.unwrap();
     let (secret, number, old) = {
         let view = node.cluster.view();
@@ -187,22 +194,22 @@ async fn an_old_record_cannot_be_replayed_without_keys() {
         (
             secret,
             number,
-            view.sealed_value(&secret, number).unwrap().unwrap(),
+            view.encrypted_value(&secret, number).unwrap().unwrap(),
         )
     };
     set(&edge, &root(), "a", Some("nothing")).await.unwrap();
     assert_eq!(rule(&edge, "a").await.as_deref(), Some("nothing"));
     let view = node.cluster.view();
     let active = view.secret(&secret).unwrap().unwrap().active.unwrap();
-    assert!(active > number && view.sealed_value(&secret, number).unwrap().is_none());
+    assert!(active > number && view.encrypted_value(&secret, number).unwrap().is_none());
     let replay = Operation::Reseal {
         secret,
-        part: SealedPart::Value(active),
+        part: CiphertextPart::Value(active),
         replacement: old,
     };
     assert!(matches!(propose(&node, replay, None).await, Outcome::Done(_)));
     // A node that reads the replayed record rejects it.
-    let third = node.edge(&node.folder.path().join("seal.key"));
+    let third = node.service_layer(&node.folder.path().join("seal.key"));
     third.wait(|status| status.sealed.is_none()).await;
     let read = records(third.operations.registry()).await;
     assert!(read.get::<Rule>("a").is_err());
@@ -216,7 +223,7 @@ async fn an_old_record_cannot_be_replayed_without_keys() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rotation_reencrypts_records() {
     let node = OneNode::start().await;
-    let (edge, other) = two_edges(&node).await;
+    let (edge, other) = two_service_layers(&node).await;
     for name in ["a", "b", "c"] {
         set(&edge, &root(), name, Some(name)).await.unwrap();
     }
@@ -236,7 +243,7 @@ async fn a_rotation_reencrypts_records() {
     assert!(!terms.contains(&Some(1)), "{terms:?}");
     // Re-encryption does not force reauthorization.
     assert_eq!(records(other.operations.registry()).await.unchanged(), unchanged);
-    let third = node.edge(&node.folder.path().join("seal.key"));
+    let third = node.service_layer(&node.folder.path().join("seal.key"));
     third.wait(|status| status.sealed.is_none()).await;
     for edge in [&edge, &other, &third] {
         assert_eq!(rule(edge, "b").await.as_deref(), Some("b"));
@@ -248,27 +255,27 @@ async fn a_rotation_reencrypts_records() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rotation_reencrypts_lease_content() {
     let node = OneNode::start().await;
-    let (edge, _) = two_edges(&node).await;
+    let (edge, _) = two_service_layers(&node).await;
     // After this write, the state machine version supports leases.
     set(&edge, &root(), "a", Some("a")).await.unwrap();
-    let (lease, store) = (LeaseId([1; 16]), Token([2; 16]));
+    let (lease, store) = (LeaseId([1; 16]), NameHmac([2; 16]));
     let keyring = edge.sealer.keyring().unwrap();
     let grant = Operation::Grant(Grant {
         lease,
         store,
-        handle: Token([3; 16]),
+        handle: NameHmac([3; 16]),
         parent: None,
         lifetime_ms: None,
         last_ms: None,
         uses: None,
-        content: keyring.seal_lease(lease.0, store, b"held"),
+        content: keyring.encrypt_lease(lease.0, store, b"held"),
         sealed_at_index: node.cluster.view().applied_index().unwrap(),
     });
     let stub = AuditStub {
         action: Action::Grant,
-        principal: Token([4; 16]),
+        principal: NameHmac([4; 16]),
         commitment: [5; 32],
-        sealed: keyring.seal_lease(lease.0, store, b"record"),
+        sealed: keyring.encrypt_lease(lease.0, store, b"record"),
     };
     let answer = propose(&node, grant, Some(stub)).await;
     assert!(matches!(answer, Outcome::Done(_)), "{answer:?}");
@@ -281,7 +288,7 @@ async fn a_rotation_reencrypts_lease_content() {
         .sealer
         .keyring()
         .unwrap()
-        .open_lease(lease.0, store, &held.content);
+        .decrypt_lease(lease.0, store, &held.content);
     assert_eq!(opened.unwrap().as_slice(), b"held");
 }
 
@@ -302,35 +309,39 @@ async fn propose(node: &OneNode, operation: Operation, audit: Option<AuditStub>)
 }
 
 /// Authorizes by the rule "all".
-struct RuleJudge {
+struct RuleAuthorizer {
     cluster: Cluster,
-    edge: Arc<Edge>,
+    edge: Arc<ServiceLayer>,
     asked: AtomicUsize,
 }
 
-impl RuleJudge {
-    async fn decide(&self, by: By) -> Judgement {
+impl RuleAuthorizer {
+    async fn decide(&self, by: PreconditionGranularity) -> AuthzDecision {
         let (registry, namespace) = (self.edge.operations.registry(), NamespacePath::root());
         let (rule, unchanged) = match by {
-            By::Namespaces => {
+            PreconditionGranularity::Namespaces => {
                 let records = registry.records(&namespace, deadline()).await.unwrap();
                 (records.get::<Rule>("all").unwrap(), records.unchanged())
             }
-            By::Records => {
-                let seen = registry.look::<Rule>(&namespace, "all", deadline()).await;
+            PreconditionGranularity::Records => {
+                let seen = registry.lookup::<Rule>(&namespace, "all", deadline()).await;
                 let seen = seen.unwrap();
                 (seen.record, seen.unchanged)
             }
         };
-        Judgement {
+        AuthzDecision {
             is_allowed: rule.is_some_and(|rule| rule.0 == "yes"),
             by: vec![unchanged],
         }
     }
 }
 
-impl Judge for RuleJudge {
-    fn judge(&self, by: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
+impl Authorizer for RuleAuthorizer {
+    fn judge(
+        &self,
+        by: PreconditionGranularity,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
             self.asked.fetch_add(1, Ordering::Relaxed);
             self.cluster.read_barrier(deadline).await?;
@@ -340,11 +351,11 @@ impl Judge for RuleJudge {
 }
 
 /// A caller who was authorized from its node's current state.
-async fn judged(judge: &Arc<RuleJudge>) -> Caller {
-    let Judgement { is_allowed, by } = judge.decide(By::Namespaces).await;
+async fn authorized_caller(judge: &Arc<RuleAuthorizer>) -> Caller {
+    let AuthzDecision { is_allowed, by } = judge.decide(PreconditionGranularity::Namespaces).await;
     assert!(is_allowed);
     Caller {
-        basis: Basis::new(judge.clone(), by),
+        basis: AuthzPreconditions::new(judge.clone(), by),
         ..root()
     }
 }
@@ -352,11 +363,11 @@ async fn judged(judge: &Arc<RuleJudge>) -> Caller {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_applies_only_while_it_is_authorized() {
     let node = OneNode::start().await;
-    let (edge, other) = two_edges(&node).await;
+    let (edge, other) = two_service_layers(&node).await;
     let edge = Arc::new(edge);
     edge.put(&root(), "app", "v").await.unwrap();
     set(&other, &root(), "all", Some("yes")).await.unwrap();
-    let judge = Arc::new(RuleJudge {
+    let judge = Arc::new(RuleAuthorizer {
         cluster: node.cluster.clone(),
         edge: edge.clone(),
         asked: AtomicUsize::new(0),
@@ -370,19 +381,19 @@ async fn a_call_applies_only_while_it_is_authorized() {
             .map(drop)
     };
 
-    let caller = judged(&judge).await;
-    assert_eq!(edge.get(&caller, "app", Which::Active).await.unwrap().1, "v");
+    let caller = authorized_caller(&judge).await;
+    assert_eq!(edge.get(&caller, "app", VersionRef::Active).await.unwrap().1, "v");
     polls(&caller).await.unwrap();
     assert_eq!(asked(), 0);
     // After an unrelated change, the call is reauthorized and continues.
     set(&other, &root(), "other", Some("x")).await.unwrap();
-    assert_eq!(edge.get(&caller, "app", Which::Active).await.unwrap().1, "v");
+    assert_eq!(edge.get(&caller, "app", VersionRef::Active).await.unwrap().1, "v");
     assert_eq!(asked(), 1);
     edge.put(&caller, "app", "w").await.unwrap();
     assert_eq!(asked(), 1);
     // The operation's own preconditions are distinguished from those of authorization.
-    let follows = Rules::activating(None).following(Follows::Version(version(2)));
-    let value = New::Value(Plaintext::new(b"x".to_vec()));
+    let follows = WriteRules::activating(None).following(CasCondition::Version(version(2)));
+    let value = NewValue::Value(Plaintext::new(b"x".to_vec()));
     let name = full_name("app");
     let refused = edge
         .operations
@@ -391,9 +402,13 @@ async fn a_call_applies_only_while_it_is_authorized() {
     assert!(matches!(refused, Err(OperationError::CheckAndSet)));
     assert_eq!(asked(), 1);
 
-    let (by_get, by_poll, by_list) = (judged(&judge).await, judged(&judge).await, judged(&judge).await);
+    let (by_get, by_poll, by_list) = (
+        authorized_caller(&judge).await,
+        authorized_caller(&judge).await,
+        authorized_caller(&judge).await,
+    );
     set(&other, &root(), "all", Some("no")).await.unwrap();
-    let refused = edge.get(&by_get, "app", Which::Active).await;
+    let refused = edge.get(&by_get, "app", VersionRef::Active).await;
     assert!(matches!(refused, Err(OperationError::Denied)), "{refused:?}");
     let refused = polls(&by_poll).await;
     assert!(matches!(refused, Err(OperationError::Denied)), "{refused:?}");
@@ -405,11 +420,11 @@ async fn a_call_applies_only_while_it_is_authorized() {
 #[tokio::test(flavor = "multi_thread")]
 async fn constant_changes_of_other_records_do_not_starve_calls() {
     let node = OneNode::start().await;
-    let (edge, other) = two_edges(&node).await;
+    let (edge, other) = two_service_layers(&node).await;
     let edge = Arc::new(edge);
     edge.put(&root(), "app", "v").await.unwrap();
     set(&other, &root(), "all", Some("yes")).await.unwrap();
-    let judge = Arc::new(RuleJudge {
+    let judge = Arc::new(RuleAuthorizer {
         cluster: node.cluster.clone(),
         edge: edge.clone(),
         asked: AtomicUsize::new(0),
@@ -423,9 +438,9 @@ async fn constant_changes_of_other_records_do_not_starve_calls() {
     };
     let reading = async {
         for _ in 0..100 {
-            let caller = judged(&judge).await;
+            let caller = authorized_caller(&judge).await;
             sleep(Duration::from_millis(1)).await;
-            assert_eq!(edge.get(&caller, "app", Which::Active).await.unwrap().1, "v");
+            assert_eq!(edge.get(&caller, "app", VersionRef::Active).await.unwrap().1, "v");
         }
     };
     tokio::select! {
@@ -452,14 +467,17 @@ impl Record for User {
     }
 }
 
-async fn user(edge: &Edge, name: &str) -> (Option<String>, Precondition) {
+async fn user(edge: &ServiceLayer, name: &str) -> (Option<String>, Precondition) {
     let (registry, namespace) = (edge.operations.registry(), NamespacePath::root());
-    let seen = registry.look::<User>(&namespace, name, deadline()).await.unwrap();
+    let seen = registry
+        .lookup::<User>(&namespace, name, deadline())
+        .await
+        .unwrap();
     (seen.record.map(|user| user.0.clone()), seen.unchanged)
 }
 
 /// The names in a directory, read in pages of `limit`.
-async fn users(edge: &Edge, folder: &str, limit: usize) -> Vec<String> {
+async fn users(edge: &ServiceLayer, folder: &str, limit: usize) -> Vec<String> {
     let (registry, namespace) = (edge.operations.registry(), NamespacePath::root());
     let (mut names, mut after) = (Vec::new(), None);
     loop {
@@ -479,7 +497,7 @@ async fn users(edge: &Edge, folder: &str, limit: usize) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn uncached_records_change_independently() {
     let node = OneNode::start().await;
-    let (edge, other) = two_edges(&node).await;
+    let (edge, other) = two_service_layers(&node).await;
     let namespace = NamespacePath::root();
     set(&edge, &root(), "a", Some("a")).await.unwrap();
     let unchanged = records(edge.operations.registry()).await.unchanged();
@@ -535,9 +553,9 @@ async fn uncached_records_change_independently() {
 #[tokio::test(flavor = "multi_thread")]
 async fn several_records_change_together_or_not_at_all() {
     let node = OneNode::start().await;
-    let (edge, other) = two_edges(&node).await;
+    let (edge, other) = two_service_layers(&node).await;
     let namespace = NamespacePath::root();
-    let take = async |edge: &Edge, name: String| {
+    let take = async |edge: &ServiceLayer, name: String| {
         let change = |draft: &mut Draft<'_>| {
             let owner = draft.get::<User>(&namespace, "owner")?;
             if owner.is_some() {

@@ -1,8 +1,8 @@
 //! Tests of the seal interface with a mock key service instead of key files. The service is sometimes
 //! unavailable.
 
-use super::fixture::{Edge, OneNode, deadline, root};
-use conclave_cluster::command::Which;
+use super::fixture::{OneNode, ServiceLayer, deadline, root};
+use conclave_cluster::command::VersionRef;
 use conclave_seal::{Key, KeyFiles, ProviderError, SealProvider, SealSource, SealedReason};
 use conclave_service::operations::OperationLimits;
 use futures::future::{BoxFuture, FutureExt};
@@ -13,13 +13,13 @@ use std::sync::{
 use tokio::sync::Notify;
 
 /// Wraps a key by storing it, with its context, under a number.
-struct Service {
+struct MockKeyService {
     id: &'static str,
     answers: AtomicBool,
     kept: Mutex<Vec<(Vec<u8>, Key)>>,
 }
 
-impl Service {
+impl MockKeyService {
     fn new(id: &'static str) -> Arc<Self> {
         Arc::new(Self {
             id,
@@ -37,7 +37,7 @@ impl Service {
     }
 }
 
-impl SealProvider for Service {
+impl SealProvider for MockKeyService {
     fn id(&self) -> &str {
         self.id
     }
@@ -72,9 +72,9 @@ impl SealProvider for Service {
 }
 
 /// Several services. The first is the configured one.
-struct Services(Vec<Arc<Service>>);
+struct MockKeyServices(Vec<Arc<MockKeyService>>);
 
-impl SealSource for Services {
+impl SealSource for MockKeyServices {
     fn configured(&self) -> Result<Arc<dyn SealProvider>, SealedReason> {
         Ok(self.0[0].clone())
     }
@@ -93,11 +93,11 @@ impl SealSource for Services {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_service_works_like_a_key_file() {
     let node = OneNode::start().await;
-    let (first, second) = (Service::new("service-1"), Service::new("service-2"));
-    let start = |services: &[&Arc<Service>]| {
-        let source = Services(services.iter().map(|&service| service.clone()).collect());
-        let (operations, sealer) = node.edge_of(Arc::new(source), OperationLimits::default());
-        Edge {
+    let (first, second) = (MockKeyService::new("service-1"), MockKeyService::new("service-2"));
+    let start = |services: &[&Arc<MockKeyService>]| {
+        let source = MockKeyServices(services.iter().map(|&service| service.clone()).collect());
+        let (operations, sealer) = node.service_parts(Arc::new(source), OperationLimits::default());
+        ServiceLayer {
             operations,
             sealer,
             key_files: Arc::new(KeyFiles::new(None)),
@@ -122,7 +122,10 @@ async fn a_key_service_works_like_a_key_file() {
     other.wait(|status| status.sealed.is_none()).await;
     first.answers.store(false, Ordering::SeqCst);
     other.sealer.retry_and_wait(deadline()).await.unwrap();
-    assert_eq!(other.get(&root(), "app", Which::Active).await.unwrap().1, "v");
+    assert_eq!(
+        other.get(&root(), "app", VersionRef::Active).await.unwrap().1,
+        "v"
+    );
     assert!(other.sealer.status().borrow().warning.is_some());
     let late = start(&[&first]);
     late.wait(|status| status.sealed.as_ref() == Some(&away)).await;
@@ -135,14 +138,17 @@ async fn a_key_service_works_like_a_key_file() {
     let fresh = start(&[&second]);
     let status = fresh.wait(|status| status.sealed.is_none()).await;
     assert_eq!(status.seal_key_id.as_deref(), Some("service-2"));
-    assert_eq!(fresh.get(&root(), "app", Which::Active).await.unwrap().1, "v");
+    assert_eq!(
+        fresh.get(&root(), "app", VersionRef::Active).await.unwrap().1,
+        "v"
+    );
     let old = start(&[&first]);
     old.wait(|status| matches!(status.sealed, Some(SealedReason::WrongSealKey { .. })))
         .await;
 }
 
 /// Panics on its first call.
-struct PanicsOnce(Services, AtomicBool);
+struct PanicsOnce(MockKeyServices, AtomicBool);
 
 impl SealSource for PanicsOnce {
     fn configured(&self) -> Result<Arc<dyn SealProvider>, SealedReason> {
@@ -158,9 +164,12 @@ impl SealSource for PanicsOnce {
 #[tokio::test(flavor = "multi_thread")]
 async fn unsealing_is_retried_after_a_panic() {
     let node = OneNode::start().await;
-    let source = PanicsOnce(Services(vec![Service::new("service")]), AtomicBool::new(false));
-    let (operations, sealer) = node.edge_of(Arc::new(source), OperationLimits::default());
-    let edge = Edge {
+    let source = PanicsOnce(
+        MockKeyServices(vec![MockKeyService::new("service")]),
+        AtomicBool::new(false),
+    );
+    let (operations, sealer) = node.service_parts(Arc::new(source), OperationLimits::default());
+    let edge = ServiceLayer {
         operations,
         sealer,
         key_files: Arc::new(KeyFiles::new(None)),
@@ -170,14 +179,14 @@ async fn unsealing_is_retried_after_a_panic() {
 
 /// A service whose responses can be delayed.
 #[derive(Clone)]
-struct HeldUp {
-    service: Arc<Service>,
+struct DelayedService {
+    service: Arc<MockKeyService>,
     gate: Arc<tokio::sync::Mutex<()>>,
     /// Notified when a call waits at the closed gate.
     waits: Arc<Notify>,
 }
 
-impl SealProvider for HeldUp {
+impl SealProvider for DelayedService {
     fn id(&self) -> &str {
         self.service.id
     }
@@ -202,13 +211,13 @@ impl SealProvider for HeldUp {
     }
 }
 
-impl SealSource for HeldUp {
+impl SealSource for DelayedService {
     fn configured(&self) -> Result<Arc<dyn SealProvider>, SealedReason> {
         Ok(Arc::new(self.clone()))
     }
 
     fn with_id(&self, id: &str) -> Result<Arc<dyn SealProvider>, SealedReason> {
-        Services(vec![self.service.clone()]).with_id(id)?;
+        MockKeyServices(vec![self.service.clone()]).with_id(id)?;
         self.configured()
     }
 }
@@ -216,18 +225,18 @@ impl SealSource for HeldUp {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lagging_node_does_not_restore_leaked_keys() {
     let node = OneNode::start().await;
-    let (leaked, new) = (Service::new("leaked"), Service::new("new"));
+    let (leaked, new) = (MockKeyService::new("leaked"), MockKeyService::new("new"));
     let start = |source: Arc<dyn SealSource>| {
-        let (operations, sealer) = node.edge_of(source, OperationLimits::default());
-        Edge {
+        let (operations, sealer) = node.service_parts(source, OperationLimits::default());
+        ServiceLayer {
             operations,
             sealer,
             key_files: Arc::new(KeyFiles::new(None)),
         }
     };
-    let edge = start(Arc::new(Services(vec![leaked.clone(), new.clone()])));
+    let edge = start(Arc::new(MockKeyServices(vec![leaked.clone(), new.clone()])));
     edge.wait(|status| status.sealed.is_none()).await;
-    let held_up = HeldUp {
+    let held_up = DelayedService {
         service: leaked,
         gate: Arc::default(),
         waits: Arc::default(),

@@ -1,15 +1,16 @@
 //! Tests of the seal: wrong, missing and exposed keys, rotation, rekeying, and a deleted keyring.
 
-use super::fixture::{Edge, OneNode, caller, deadline, full_name, root};
+use super::fixture::{OneNode, ServiceLayer, caller, deadline, full_name, root};
 use conclave_audit::AuditQuery;
 use conclave_cluster::{
     command::{
-        Activation, Command, Expected, NumberChoice, Operation, Outcome, Put, Refusal, SameValue, Step, Which,
+        Activation, Command, NumberChoice, Operation, Outcome, Put, SameValue, SecretRef, Step,
+        StepRejection, VersionRef,
     },
-    model::{Action, OutcomeKind, Place, SecretSettings, Version},
+    model::{Action, NameKey, OutcomeKind, SecretSettings, Version},
 };
 use conclave_seal::{KeyFile, SYSTEM_NAMESPACE, SealProvider, SealedReason};
-use conclave_service::operations::{OperationError, Recording};
+use conclave_service::operations::{AuditMode, OperationError};
 use serde_json::json;
 use std::{fs, os::unix::fs::PermissionsExt, sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -18,10 +19,10 @@ use tokio::time::Instant;
 async fn a_node_stays_sealed_until_its_key_is_available() {
     let node = OneNode::start().await;
     let path = node.folder.path().join("late.key");
-    let edge = node.edge(&path);
+    let edge = node.service_layer(&path);
     edge.wait(|status| matches!(status.sealed, Some(SealedReason::SealKey(_))))
         .await;
-    let refused = edge.get(&root(), "app", Which::Active).await;
+    let refused = edge.get(&root(), "app", VersionRef::Active).await;
     assert!(matches!(refused, Err(OperationError::Sealed { .. })));
 
     let exposed = node.key_file("exposed.key");
@@ -44,7 +45,7 @@ async fn a_node_stays_sealed_until_its_key_is_available() {
 async fn a_transient_error_is_retried_automatically() {
     let node = OneNode::start().await;
     let path = node.folder.path().join("late.key");
-    let edge = node.edge(&path);
+    let edge = node.service_layer(&path);
     edge.wait(|status| matches!(status.sealed, Some(SealedReason::SealKey(_))))
         .await;
     KeyFile::generate(&path).unwrap();
@@ -52,7 +53,7 @@ async fn a_transient_error_is_retried_automatically() {
 
     // The same applies after an explicit retry, when the attempt before it had no reason to repeat.
     let missing = node.folder.path().join("missing.key");
-    let other = node.edge(&node.key_file("other.key"));
+    let other = node.service_layer(&node.key_file("other.key"));
     other
         .wait(|status| matches!(status.sealed, Some(SealedReason::WrongSealKey { .. })))
         .await;
@@ -67,7 +68,7 @@ async fn a_transient_error_is_retried_automatically() {
 async fn a_sealed_node_rejects_operations_and_audits_status_reads_later() {
     let node = OneNode::start().await;
     let path = node.folder.path().join("late.key");
-    let edge = node.edge(&path);
+    let edge = node.service_layer(&path);
     edge.wait(|status| matches!(status.sealed, Some(SealedReason::SealKey(_))))
         .await;
     let operate = async |caller, what, recording| {
@@ -75,19 +76,19 @@ async fn a_sealed_node_rejects_operations_and_audits_status_reads_later() {
             .record_operate(&caller, what, recording, deadline())
             .await
     };
-    match operate(root(), "cluster transfer", Recording::Required).await {
+    match operate(root(), "cluster transfer", AuditMode::Required).await {
         Err(error @ OperationError::Sealed { .. }) => {
             assert!(error.to_string().contains("ask an unsealed node"), "{error}");
         }
         other => panic!("{other:?}"),
     }
     let mallory = caller("cn:mallory", json!([]));
-    for recording in [Recording::Required, Recording::WhenPossible] {
+    for recording in [AuditMode::Required, AuditMode::WhenPossible] {
         let refused = operate(mallory.clone(), "seal retry", recording).await;
         assert!(matches!(refused, Err(OperationError::Denied)), "{refused:?}");
     }
     for _ in 0..2 {
-        operate(root(), "seal retry", Recording::WhenPossible)
+        operate(root(), "seal retry", AuditMode::WhenPossible)
             .await
             .expect("trying again goes on");
     }
@@ -141,7 +142,7 @@ async fn a_wrong_key_is_reported_with_the_expected_one() {
     let right = edge.sealer.status().borrow().seal_key_id.clone().unwrap();
     let other_path = node.key_file("other.key");
     let other_id = KeyFile::load(&other_path).unwrap().id().to_owned();
-    let other = node.edge(&other_path);
+    let other = node.service_layer(&other_path);
     let status = other
         .wait(|status| matches!(status.sealed, Some(SealedReason::WrongSealKey { .. })))
         .await;
@@ -156,7 +157,11 @@ async fn a_wrong_key_is_reported_with_the_expected_one() {
 async fn nodes_that_start_concurrently_agree_on_one_keyring() {
     let node = OneNode::start().await;
     let key = node.key_file("seal.key");
-    let edges = [node.edge(&key), node.edge(&key), node.edge(&key)];
+    let edges = [
+        node.service_layer(&key),
+        node.service_layer(&key),
+        node.service_layer(&key),
+    ];
     let mut ids = Vec::new();
     for edge in &edges {
         ids.push(
@@ -168,14 +173,17 @@ async fn nodes_that_start_concurrently_agree_on_one_keyring() {
     }
     assert!(ids.iter().all(|id| *id == ids[0]));
     edges[0].put(&root(), "app", "v").await.unwrap();
-    assert_eq!(edges[2].get(&root(), "app", Which::Active).await.unwrap().1, "v");
+    assert_eq!(
+        edges[2].get(&root(), "app", VersionRef::Active).await.unwrap().1,
+        "v"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rotation_reencrypts_everything_under_load_and_changes_nothing_else() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
-    let other = node.edge(&node.folder.path().join("seal.key"));
+    let other = node.service_layer(&node.folder.path().join("seal.key"));
     other.wait(|status| status.sealed.is_none()).await;
     for number in 0..60 {
         edge.put(&root(), &format!("s{number}"), &format!("one {number}"))
@@ -193,7 +201,7 @@ async fn a_rotation_reencrypts_everything_under_load_and_changes_nothing_else() 
                 .await
                 .unwrap();
             let value = edge
-                .get(&root(), &format!("s{number}"), Which::Active)
+                .get(&root(), &format!("s{number}"), VersionRef::Active)
                 .await
                 .unwrap();
             assert_eq!(value, (1, format!("one {number}")));
@@ -220,7 +228,7 @@ async fn a_rotation_reencrypts_everything_under_load_and_changes_nothing_else() 
         assert!(!put.stored, "digests outlive a rotation");
         assert_eq!(
             other
-                .get(&root(), &format!("s{number}"), Which::Active)
+                .get(&root(), &format!("s{number}"), VersionRef::Active)
                 .await
                 .unwrap()
                 .1,
@@ -233,15 +241,15 @@ async fn a_rotation_reencrypts_everything_under_load_and_changes_nothing_else() 
 async fn a_call_waits_for_loading_keys_but_not_for_a_missing_key() {
     let node = OneNode::start().await;
     // These are the first calls, made without waiting for the seal status.
-    let edge = node.edge(&node.key_file("seal.key"));
+    let edge = node.service_layer(&node.key_file("seal.key"));
     edge.put(&root(), "app", "v")
         .await
         .expect("it waits for its keys");
-    let late = node.edge(&node.folder.path().join("seal.key"));
-    assert_eq!(late.get(&root(), "app", Which::Active).await.unwrap().1, "v");
-    let without = node.edge(&node.folder.path().join("missing.key"));
+    let late = node.service_layer(&node.folder.path().join("seal.key"));
+    assert_eq!(late.get(&root(), "app", VersionRef::Active).await.unwrap().1, "v");
+    let without = node.service_layer(&node.folder.path().join("missing.key"));
     let began = Instant::now();
-    let refused = without.get(&root(), "app", Which::Active).await;
+    let refused = without.get(&root(), "app", VersionRef::Active).await;
     assert!(matches!(refused, Err(OperationError::Sealed { .. })));
     assert!(began.elapsed() < Duration::from_secs(10), "it waited for a file");
 }
@@ -250,7 +258,7 @@ async fn a_call_waits_for_loading_keys_but_not_for_a_missing_key() {
 async fn leaked_keys_are_replaced_on_every_node() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
-    let other = node.edge(&node.folder.path().join("seal.key"));
+    let other = node.service_layer(&node.folder.path().join("seal.key"));
     other.wait(|status| status.sealed.is_none()).await;
     edge.put(&root(), "app", "v").await.unwrap();
     let leaked = edge.sealer.keyring().unwrap();
@@ -259,7 +267,7 @@ async fn leaked_keys_are_replaced_on_every_node() {
     for edge in [&edge, &other] {
         let keyring = edge.sealer.keyring().unwrap();
         assert!(keyring.former_checkpoint_seeds() == [leaked.checkpoint_seed()]);
-        assert_eq!(edge.get(&root(), "app", Which::Active).await.unwrap().1, "v");
+        assert_eq!(edge.get(&root(), "app", VersionRef::Active).await.unwrap().1, "v");
     }
     // Existing values get digests under the new key, so duplicates are recognized again.
     let old_key = leaked.digest_key();
@@ -304,7 +312,7 @@ fn under_an_older_term(node: &OneNode, term: u32, expected_values: usize) -> Opt
         }
         terms.push(record.name.key_term);
         for version in view.secret_view(&secret).unwrap().unwrap().versions {
-            let value = view.sealed_value(&secret, version.version).unwrap().unwrap();
+            let value = view.encrypted_value(&secret, version.version).unwrap().unwrap();
             terms.push(value.key_term);
             values += 1;
         }
@@ -318,7 +326,7 @@ async fn after_a_rekey_the_new_file_is_needed_only_at_the_next_start() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let old_path = node.folder.path().join("seal.key");
-    let other = node.edge(&old_path);
+    let other = node.service_layer(&old_path);
     other.wait(|status| status.sealed.is_none()).await;
     edge.put(&root(), "app", "v").await.unwrap();
 
@@ -334,15 +342,21 @@ async fn after_a_rekey_the_new_file_is_needed_only_at_the_next_start() {
     );
     let status = other.wait(|status| status.warning.is_some()).await;
     assert_eq!(status.sealed, None, "it still holds all keys");
-    assert_eq!(other.get(&root(), "app", Which::Active).await.unwrap().1, "v");
+    assert_eq!(
+        other.get(&root(), "app", VersionRef::Active).await.unwrap().1,
+        "v"
+    );
 
-    let with_old = node.edge(&old_path);
+    let with_old = node.service_layer(&old_path);
     with_old
         .wait(|status| matches!(status.sealed, Some(SealedReason::WrongSealKey { .. })))
         .await;
-    let with_new = node.edge(&new_path);
+    let with_new = node.service_layer(&new_path);
     with_new.wait(|status| status.sealed.is_none()).await;
-    assert_eq!(with_new.get(&root(), "app", Which::Active).await.unwrap().1, "v");
+    assert_eq!(
+        with_new.get(&root(), "app", VersionRef::Active).await.unwrap().1,
+        "v"
+    );
 
     // Once keys are added that it cannot read, the node with the old file must seal itself.
     with_new.sealer.rotate(deadline()).await.unwrap();
@@ -377,7 +391,7 @@ async fn a_node_rekeys_repeatedly_and_follows_its_configuration() {
         .await;
     }
     // The configuration still names the old file.
-    let old = node.edge(&node.folder.path().join("seal.key"));
+    let old = node.service_layer(&node.folder.path().join("seal.key"));
     old.wait(|status| matches!(status.sealed, Some(SealedReason::WrongSealKey { .. })))
         .await;
     // SIGHUP loads the changed configuration.
@@ -385,7 +399,7 @@ async fn a_node_rekeys_repeatedly_and_follows_its_configuration() {
     old.sealer.retry();
     let status = old.wait(|status| status.sealed.is_none()).await;
     assert_eq!(status.seal_key_id, Some(id));
-    assert_eq!(old.get(&root(), "app", Which::Active).await.unwrap().1, "v");
+    assert_eq!(old.get(&root(), "app", VersionRef::Active).await.unwrap().1, "v");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -397,9 +411,9 @@ async fn a_deleted_keyring_is_restored_by_an_unsealed_node() {
     let key = node.folder.path().join("seal.key");
 
     // It cannot be deleted by accident.
-    let place = keyring_place(&node);
+    let place = keyring_name_key(&node);
     let delete = Operation::Delete {
-        at: Expected::At(place),
+        at: SecretRef::At(place),
         recoverable_ms: None,
     };
     let refused = propose(&node, vec![delete.clone()]).await;
@@ -407,7 +421,7 @@ async fn a_deleted_keyring_is_restored_by_an_unsealed_node() {
         matches!(
             refused,
             Outcome::Refused {
-                refusal: Refusal::Protected,
+                refusal: StepRejection::Protected,
                 ..
             }
         ),
@@ -417,22 +431,25 @@ async fn a_deleted_keyring_is_restored_by_an_unsealed_node() {
     // An attacker with a node certificate can delete it, permanently or recoverably.
     for recoverable_ms in [None, Some(1_000_000)] {
         let delete = Operation::Delete {
-            at: Expected::At(place),
+            at: SecretRef::At(place),
             recoverable_ms,
         };
         let deleted = propose(&node, vec![unprotect(place), delete]).await;
         assert!(matches!(deleted, Outcome::Done(_)), "{deleted:?}");
         // A node that starts now creates no new keyring, and unseals once the old one is back.
-        let fresh = node.edge(&key);
+        let fresh = node.service_layer(&key);
         let status = fresh.wait(|status| status.sealed.is_none()).await;
         assert_eq!(status.keyring_id, keyring);
-        assert_eq!(fresh.get(&root(), "app", Which::Active).await.unwrap().1, "v");
+        assert_eq!(
+            fresh.get(&root(), "app", VersionRef::Active).await.unwrap().1,
+            "v"
+        );
         edge.wait(|status| status.warning.is_none()).await;
     }
 
     // Overwrite it with garbage that names the right seal key, or none.
     edge.put(&root(), "app", "w").await.unwrap();
-    let mut garbage = put_once_more(&node, place);
+    let mut garbage = repeat_put(&node, place);
     garbage.value.ciphertext = b"no keyring"[..].into();
     let written = propose(&node, vec![Operation::Put(garbage)]).await;
     assert!(matches!(written, Outcome::Done(_)), "{written:?}");
@@ -443,8 +460,8 @@ async fn a_deleted_keyring_is_restored_by_an_unsealed_node() {
             .is_some_and(|warning| warning.contains("gone"))
     })
     .await;
-    assert_eq!(edge.get(&root(), "app", Which::Active).await.unwrap().1, "v");
-    let fresh = node.edge(&key);
+    assert_eq!(edge.get(&root(), "app", VersionRef::Active).await.unwrap().1, "v");
+    let fresh = node.service_layer(&key);
     let status = fresh.wait(|status| status.sealed.is_none()).await;
     assert_eq!(status.keyring_id, keyring);
     edge.wait(|status| status.warning.is_none()).await;
@@ -457,11 +474,11 @@ async fn an_envelope_that_names_another_seal_key_does_not_seal_the_node() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     edge.put(&root(), "app", "v").await.unwrap();
-    let place = keyring_place(&node);
+    let place = keyring_name_key(&node);
     let before = edge.sealer.status().borrow().clone();
     let seal_key = before.seal_key_id.clone().unwrap();
     for generation in [1, 2] {
-        let mut forged = put_once_more(&node, place);
+        let mut forged = repeat_put(&node, place);
         let mut envelope = forged.value.ciphertext.to_vec();
         let at = envelope
             .windows(seal_key.len())
@@ -482,11 +499,11 @@ async fn an_envelope_that_names_another_seal_key_does_not_seal_the_node() {
             })
             .await;
         assert_eq!(status.sealed, None);
-        assert_eq!(edge.get(&root(), "app", Which::Active).await.unwrap().1, "v");
+        assert_eq!(edge.get(&root(), "app", VersionRef::Active).await.unwrap().1, "v");
         edge.wait(|status| status.warning.is_none() && status.seal_key_id == before.seal_key_id)
             .await;
     }
-    let fresh = node.edge(&node.folder.path().join("seal.key"));
+    let fresh = node.service_layer(&node.folder.path().join("seal.key"));
     let status = fresh.wait(|status| status.sealed.is_none()).await;
     assert_eq!(status.keyring_id, before.keyring_id);
 }
@@ -496,31 +513,39 @@ async fn a_lost_keyring_is_not_replaced_by_a_new_one() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     edge.put(&root(), "app", "v").await.unwrap();
-    ended(edge).await;
-    let place = keyring_place(&node);
+    shut_down(edge).await;
+    let place = keyring_name_key(&node);
     delete_keyring(&node).await;
 
-    let fresh = node.edge(&node.folder.path().join("seal.key"));
+    let fresh = node.service_layer(&node.folder.path().join("seal.key"));
     fresh
         .wait(|status| status.sealed == Some(SealedReason::KeyringGone))
         .await;
     let again = fresh.sealer.retry_and_wait(deadline()).await;
     assert_eq!(again, Err(SealedReason::KeyringGone));
-    assert_eq!(node.cluster.view().place(&place).unwrap().unwrap().secret, None);
+    assert_eq!(
+        node.cluster
+            .view()
+            .name_key_record(&place)
+            .unwrap()
+            .unwrap()
+            .secret,
+        None
+    );
 }
 
 /// Deletes the stored keyring, as an attacker with a node certificate could.
 pub async fn delete_keyring(node: &OneNode) {
-    let place = keyring_place(node);
+    let place = keyring_name_key(node);
     let delete = Operation::Delete {
-        at: Expected::At(place),
+        at: SecretRef::At(place),
         recoverable_ms: None,
     };
     let deleted = propose(node, vec![unprotect(place), delete]).await;
     assert!(matches!(deleted, Outcome::Done(_)), "{deleted:?}");
 }
 
-fn keyring_place(node: &OneNode) -> Place {
+fn keyring_name_key(node: &OneNode) -> NameKey {
     let secrets = node.cluster.view().secrets(None, 1000).unwrap();
     let mut places = secrets.into_iter().filter_map(|(_, record)| record.place);
     places
@@ -529,9 +554,9 @@ fn keyring_place(node: &OneNode) -> Place {
 }
 
 /// A put of the value that is already stored, for the test to modify.
-fn put_once_more(node: &OneNode, place: Place) -> Put {
+fn repeat_put(node: &OneNode, place: NameKey) -> Put {
     let view = node.cluster.view();
-    let secret = view.place(&place).unwrap().unwrap().secret.unwrap();
+    let secret = view.name_key_record(&place).unwrap().unwrap().secret.unwrap();
     let number = view.secret(&secret).unwrap().unwrap().active.unwrap();
     let version = view.version(&secret, number).unwrap().unwrap();
     Put {
@@ -542,7 +567,7 @@ fn put_once_more(node: &OneNode, place: Place) -> Put {
         activation: Activation::Always,
         same_value: SameValue::Store,
         check_and_set: None,
-        value: view.sealed_value(&secret, number).unwrap().unwrap(),
+        value: view.encrypted_value(&secret, number).unwrap().unwrap(),
         digest: version.digest.unwrap(),
         metadata: version.metadata,
         lifetime_ms: None,
@@ -551,9 +576,9 @@ fn put_once_more(node: &OneNode, place: Place) -> Put {
     }
 }
 
-fn unprotect(place: Place) -> Operation {
+fn unprotect(place: NameKey) -> Operation {
     Operation::Configure {
-        at: Expected::At(place),
+        at: SecretRef::At(place),
         metadata: None,
         settings: Some(SecretSettings::default()),
     }
@@ -574,7 +599,7 @@ async fn propose(node: &OneNode, operations: Vec<Operation>) -> Outcome {
 }
 
 /// Stops a service layer, including its background tasks.
-pub async fn ended(edge: Edge) {
+pub async fn shut_down(edge: ServiceLayer) {
     let sealer = Arc::downgrade(&edge.sealer);
     drop(edge);
     let patience = deadline();
@@ -591,7 +616,7 @@ async fn the_stored_keyring_decrypts_with_its_seal_key_after_every_kind_of_write
     for term in 2..5 {
         assert_eq!(edge.sealer.rotate(deadline()).await.unwrap(), term);
     }
-    let fresh = node.edge(&node.folder.path().join("seal.key"));
+    let fresh = node.service_layer(&node.folder.path().join("seal.key"));
     let status = fresh.wait(|status| status.sealed.is_none()).await;
     assert_eq!(status.key_term, Some(4));
     assert!(

@@ -1,14 +1,15 @@
 //! Tests of the Shamir seal: initialization, unsealing, and how other nodes follow a rekey.
 
 use super::{
-    fixture::{Edge, OneNode, caller, deadline, root},
-    sealing::{delete_keyring, ended},
+    fixture::{OneNode, ServiceLayer, caller, deadline, root},
+    sealing::{delete_keyring, shut_down},
 };
 use crate::lone_node;
-use conclave_cluster::command::Which;
+use conclave_cluster::command::VersionRef;
 use conclave_seal::{
-    Dealing, Gathering, Given, HeldByPeople, KeyFiles, Keyring, NewRekey, NewRootToken, Rekeyed, Replacing,
-    SealError, SealedReason, Share, ShareError, SharedSeal, Sharing, Verified,
+    Delivery, KeyFiles, Keyring, RekeyMode, RekeyRequest, RekeyResult, RootTokenRequest, SealError,
+    SealedReason, ShamirParameters, ShamirSealSource, ShamirSealState, Share, ShareError, ShareProgress,
+    SplitRequest, VerificationResult,
 };
 use conclave_service::operations::{OperationError, OperationLimits};
 use serde_json::json;
@@ -22,88 +23,91 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+const CLIENT_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 /// A service layer that is unsealed only by shares.
-fn edge(node: &OneNode) -> Edge {
-    let (operations, sealer) = node.edge_of(Arc::new(HeldByPeople), OperationLimits::default());
-    Edge {
+fn shamir_layer(node: &OneNode) -> ServiceLayer {
+    let (operations, sealer) = node.service_parts(Arc::new(ShamirSealSource), OperationLimits::default());
+    ServiceLayer {
         operations,
         sealer,
         key_files: Arc::new(KeyFiles::new(None)),
     }
 }
 
-fn sharing(shares: u64, threshold: u64) -> Sharing {
-    Sharing::new(shares, threshold).unwrap()
+fn shamir_parameters(shares: u64, threshold: u64) -> ShamirParameters {
+    ShamirParameters::new(shares, threshold).unwrap()
 }
 
-async fn initialise(edge: &Edge, sharing: Sharing) -> Result<Vec<Share>, ShareError> {
-    let dealing = Dealing::in_clear(sharing);
+async fn initialise(edge: &ServiceLayer, sharing: ShamirParameters) -> Result<Vec<Share>, ShareError> {
+    let dealing = SplitRequest::in_clear(sharing);
     let given = edge.sealer.initialise(&dealing, |_| Vec::new(), deadline()).await;
-    given.map(|given| given.iter().map(in_clear).collect())
+    given.map(|given| given.iter().map(plaintext_share).collect())
 }
 
-fn in_clear(given: &Given<Share>) -> Share {
+fn plaintext_share(given: &Delivery<Share>) -> Share {
     match given {
-        Given::InClear(share) => typed(share),
-        Given::Encrypted(_) => panic!("for whom?"),
+        Delivery::InClear(share) => copy_share(share),
+        Delivery::Encrypted(_) => panic!("for whom?"),
     }
 }
 
 /// A copy of a share, as its holder would enter it.
-fn typed(share: &Share) -> Share {
+fn copy_share(share: &Share) -> Share {
     Share::read(share.as_bytes()).unwrap()
 }
 
-async fn enter(edge: &Edge, share: &Share) -> Result<SharedSeal, ShareError> {
-    edge.sealer.enter_share(typed(share), HERE).await
+async fn enter(edge: &ServiceLayer, share: &Share) -> Result<ShamirSealState, ShareError> {
+    edge.sealer.enter_share(copy_share(share), CLIENT_ADDRESS).await
 }
 
 /// Unseals a service layer with these shares.
-async fn open(edge: &Edge, shares: &[&Share]) {
+async fn unseal(edge: &ServiceLayer, shares: &[&Share]) {
     edge.wait(|status| matches!(status.sealed, Some(SealedReason::AwaitsShares(_))))
         .await;
     for share in shares {
         enter(edge, share).await.unwrap();
     }
-    assert!(matches!(edge.sealer.shared_seal(), Some(SharedSeal::Open(_))));
+    assert!(matches!(
+        edge.sealer.shared_seal(),
+        Some(ShamirSealState::Open(_))
+    ));
 }
 
-fn progress(seal: &SharedSeal) -> u8 {
+fn progress(seal: &ShamirSealState) -> u8 {
     match seal {
-        SharedSeal::Sealed(Gathering { progress, .. }) => *progress,
+        ShamirSealState::Sealed(ShareProgress { progress, .. }) => *progress,
         other => panic!("{other:?}"),
     }
 }
 
-fn rekey_to(sharing: Sharing, replacing: Replacing) -> NewRekey {
-    let dealing = Dealing::in_clear(sharing);
-    NewRekey { dealing, replacing }
+fn rekey_to(sharing: ShamirParameters, replacing: RekeyMode) -> RekeyRequest {
+    let dealing = SplitRequest::in_clear(sharing);
+    RekeyRequest { dealing, replacing }
 }
 
 /// Rekeys, and returns the new shares with the verification nonce.
-async fn rekey(edge: &Edge, new: NewRekey, present: &[&Share]) -> (Vec<Share>, Option<String>) {
+async fn rekey(edge: &ServiceLayer, new: RekeyRequest, present: &[&Share]) -> (Vec<Share>, Option<String>) {
     let begun = edge.sealer.begin_rekey(new, deadline()).await.unwrap();
     assert_eq!((usize::from(begun.required), begun.progress), (present.len(), 0));
     for (entered, share) in (1..).zip(present) {
         let rekeyed = edge
             .sealer
-            .rekey_with(&begun.nonce, typed(share), HERE, deadline())
+            .rekey_with(&begun.nonce, copy_share(share), CLIENT_ADDRESS, deadline())
             .await;
         match rekeyed.unwrap() {
-            Rekeyed::Progress(rekeying) => assert_eq!(rekeying.progress, entered),
-            Rekeyed::Dealt {
+            RekeyResult::Progress(rekeying) => assert_eq!(rekeying.progress, entered),
+            RekeyResult::Dealt {
                 shares,
                 verification_nonce,
-            } => return (shares.iter().map(in_clear).collect(), verification_nonce),
+            } => return (shares.iter().map(plaintext_share).collect(), verification_nonce),
         }
     }
     panic!("so many shares were needed")
 }
 
 /// Waits until the keyring has been dropped from memory.
-async fn gone(keyring: Weak<Keyring>) {
+async fn wait_until_dropped(keyring: Weak<Keyring>) {
     let patience = deadline();
     while keyring.strong_count() > 0 {
         assert!(Instant::now() < patience, "the keys stay in memory");
@@ -115,8 +119,8 @@ async fn gone(keyring: Weak<Keyring>) {
 async fn three_nodes_are_unsealed_sealed_and_rekeyed() {
     let folder = tempfile::tempdir().unwrap();
     let nodes = lone_node::start_three(folder.path()).await;
-    let nodes: Vec<OneNode> = nodes.into_iter().map(OneNode::of).collect();
-    let edges: Vec<Edge> = nodes.iter().map(edge).collect();
+    let nodes: Vec<OneNode> = nodes.into_iter().map(OneNode::from_cluster).collect();
+    let edges: Vec<ServiceLayer> = nodes.iter().map(shamir_layer).collect();
     for edge in &edges {
         edge.wait(|status| status.sealed == Some(SealedReason::NotInitialised))
             .await;
@@ -124,8 +128,8 @@ async fn three_nodes_are_unsealed_sealed_and_rekeyed() {
 
     // Two nodes initialize concurrently. One creates the keys, and the other returns no shares.
     let (one, other) = tokio::join!(
-        initialise(&edges[0], sharing(3, 2)),
-        initialise(&edges[1], sharing(3, 2))
+        initialise(&edges[0], shamir_parameters(3, 2)),
+        initialise(&edges[1], shamir_parameters(3, 2))
     );
     let (shares, refused) = match (one, other) {
         (Ok(shares), Err(refused)) | (Err(refused), Ok(shares)) => (shares, refused),
@@ -133,40 +137,49 @@ async fn three_nodes_are_unsealed_sealed_and_rekeyed() {
         (Err(one), Err(other)) => panic!("{one}; {other}"),
     };
     assert!(matches!(refused, ShareError::AlreadyInitialised), "{refused:?}");
-    let again = initialise(&edges[2], sharing(1, 1)).await;
+    let again = initialise(&edges[2], shamir_parameters(1, 1)).await;
     assert!(matches!(again, Err(ShareError::AlreadyInitialised)));
 
     // Each node is unsealed separately, with any of the shares.
-    open(&edges[0], &[&shares[0], &shares[1]]).await;
-    open(&edges[1], &[&shares[2], &shares[0]]).await;
-    open(&edges[2], &[&shares[1], &shares[2]]).await;
+    unseal(&edges[0], &[&shares[0], &shares[1]]).await;
+    unseal(&edges[1], &[&shares[2], &shares[0]]).await;
+    unseal(&edges[2], &[&shares[1], &shares[2]]).await;
     edges[0].put(&root(), "app", "v").await.unwrap();
 
     // One node is sealed. It drops its keys and names, and the others keep serving.
     let held = Arc::downgrade(&edges[0].sealer.keyring().unwrap());
-    edges[0].sealer.close().await;
-    gone(held).await;
-    let refused = edges[0].get(&root(), "app", Which::Active).await;
+    edges[0].sealer.seal_node().await;
+    wait_until_dropped(held).await;
+    let refused = edges[0].get(&root(), "app", VersionRef::Active).await;
     assert!(matches!(refused, Err(OperationError::Sealed { .. })));
-    assert_eq!(edges[1].get(&root(), "app", Which::Active).await.unwrap().1, "v");
+    assert_eq!(
+        edges[1].get(&root(), "app", VersionRef::Active).await.unwrap().1,
+        "v"
+    );
 
     // A new seal key takes effect after verification. The unsealed nodes follow and rewrap the keyring.
-    let new = rekey_to(sharing(5, 3), Replacing::OnceVerified);
+    let new = rekey_to(shamir_parameters(5, 3), RekeyMode::OnceVerified);
     let (new, nonce) = rekey(&edges[1], new, &[&shares[0], &shares[2]]).await;
     let nonce = nonce.expect("they are to be verified");
     let verify = |share: &Share| {
         edges[1]
             .sealer
-            .verify_rekey(&nonce, typed(share), HERE, deadline())
+            .verify_rekey(&nonce, copy_share(share), CLIENT_ADDRESS, deadline())
     };
-    assert!(matches!(verify(&new[4]).await, Ok(Verified::Progress(_))));
+    assert!(matches!(
+        verify(&new[4]).await,
+        Ok(VerificationResult::Progress(_))
+    ));
     assert!(matches!(verify(&shares[1]).await, Err(ShareError::WrongShare)));
-    assert!(matches!(verify(&new[0]).await, Ok(Verified::Progress(_))));
+    assert!(matches!(
+        verify(&new[0]).await,
+        Ok(VerificationResult::Progress(_))
+    ));
     assert_eq!(
         edges[1].sealer.shared_seal(),
-        Some(SharedSeal::Open(sharing(3, 2)))
+        Some(ShamirSealState::Open(shamir_parameters(3, 2)))
     );
-    assert!(matches!(verify(&new[1]).await, Ok(Verified::InForce)));
+    assert!(matches!(verify(&new[1]).await, Ok(VerificationResult::InForce)));
     // The new shares are accepted immediately, even while another node lags.
     assert_eq!(progress(&enter(&edges[0], &new[3]).await.unwrap()), 1);
     for edge in &edges[1..] {
@@ -190,32 +203,34 @@ async fn three_nodes_are_unsealed_sealed_and_rekeyed() {
 
     // Only the new shares unseal the sealed node, and every node after a restart.
     edges[0]
-        .wait(|status| status.sealed == Some(SealedReason::AwaitsShares(sharing(5, 3))))
+        .wait(|status| status.sealed == Some(SealedReason::AwaitsShares(shamir_parameters(5, 3))))
         .await;
     assert!(matches!(
         enter(&edges[0], &shares[0]).await,
         Err(ShareError::WrongShare)
     ));
-    open(&edges[0], &[&new[0], &new[1]]).await;
+    unseal(&edges[0], &[&new[0], &new[1]]).await;
     for edge in edges {
-        ended(edge).await;
+        shut_down(edge).await;
     }
-    let edges: Vec<Edge> = nodes.iter().map(edge).collect();
+    let edges: Vec<ServiceLayer> = nodes.iter().map(shamir_layer).collect();
     for edge in &edges {
-        open(edge, &[&new[4], &new[2], &new[3]]).await;
-        assert_eq!(edge.get(&root(), "app", Which::Active).await.unwrap().1, "v");
+        unseal(edge, &[&new[4], &new[2], &new[3]]).await;
+        assert_eq!(edge.get(&root(), "app", VersionRef::Active).await.unwrap().1, "v");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_enough_valid_shares_unseal_a_node() {
     let (node, elsewhere) = tokio::join!(OneNode::start(), OneNode::start());
-    let foreign = initialise(&edge(&elsewhere), sharing(3, 3)).await.unwrap();
-    let first = edge(&node);
+    let foreign = initialise(&shamir_layer(&elsewhere), shamir_parameters(3, 3))
+        .await
+        .unwrap();
+    let first = shamir_layer(&node);
     // All these parameters are rejected.
     for (shares, threshold) in [(3, 5), (0, 0), (3, 1), (300, 2)] {
         assert!(matches!(
-            Sharing::new(shares, threshold),
+            ShamirParameters::new(shares, threshold),
             Err(ShareError::Sharing(_))
         ));
     }
@@ -226,7 +241,7 @@ async fn only_enough_valid_shares_unseal_a_node() {
         enter(&first, &foreign[0]).await,
         Err(ShareError::NotInitialised)
     ));
-    let shares = initialise(&first, sharing(3, 3)).await.unwrap();
+    let shares = initialise(&first, shamir_parameters(3, 3)).await.unwrap();
 
     let mut changed = *shares[1].as_bytes();
     changed[7] ^= 1;
@@ -249,43 +264,57 @@ async fn only_enough_valid_shares_unseal_a_node() {
     assert_eq!(progress(&enter(&first, &shares[1]).await.unwrap()), 2);
 
     // After a reset or a restart, all shares are needed again.
-    first.sealer.forget_shares(HERE);
+    first.sealer.forget_shares(CLIENT_ADDRESS);
     assert_eq!(progress(&enter(&first, &shares[2]).await.unwrap()), 1);
-    ended(first).await;
-    let second = edge(&node);
-    open(&second, &[&shares[2], &shares[0], &shares[1]]).await;
+    shut_down(first).await;
+    let second = shamir_layer(&node);
+    unseal(&second, &[&shares[2], &shares[0], &shares[1]]).await;
     // An unsealed node ignores shares.
     assert!(matches!(
         enter(&second, &foreign[0]).await,
-        Ok(SharedSeal::Open(_))
+        Ok(ShamirSealState::Open(_))
     ));
     second.put(&root(), "app", "v").await.unwrap();
 
     // The shares still work after the keyring was deleted.
     delete_keyring(&node).await;
-    let third = edge(&node);
-    open(&third, &[&shares[0], &shares[1], &shares[2]]).await;
-    assert_eq!(third.get(&root(), "app", Which::Active).await.unwrap().1, "v");
+    let third = shamir_layer(&node);
+    unseal(&third, &[&shares[0], &shares[1], &shares[2]]).await;
+    assert_eq!(
+        third.get(&root(), "app", VersionRef::Active).await.unwrap().1,
+        "v"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leaked_shares_are_useless_after_a_rekey() {
     let node = OneNode::start().await;
-    let (edges, stranger) = ([edge(&node), edge(&node)], caller("cn:mallory", json!([])));
-    let leaked = initialise(&edges[0], sharing(3, 2)).await.unwrap();
+    let (edges, stranger) = (
+        [shamir_layer(&node), shamir_layer(&node)],
+        caller("cn:mallory", json!([])),
+    );
+    let leaked = initialise(&edges[0], shamir_parameters(3, 2)).await.unwrap();
     for edge in &edges {
-        open(edge, &[&leaked[0], &leaked[1]]).await;
+        unseal(edge, &[&leaked[0], &leaked[1]]).await;
     }
     edges[0].put(&root(), "app", "v").await.unwrap();
-    assert!(edges[0].get(&stranger, "app", Which::Active).await.is_err());
+    assert!(edges[0].get(&stranger, "app", VersionRef::Active).await.is_err());
 
     // A root token generation that began before a rekey is no longer valid.
-    let to = NewRootToken::HiddenBy("a one-time password".to_owned().into());
-    let begun = edges[1].sealer.begin_proof(to.clone(), deadline()).await.unwrap();
+    let to = RootTokenRequest::HiddenBy("a one-time password".to_owned().into());
+    let begun = edges[1]
+        .sealer
+        .begin_root_generation(to.clone(), deadline())
+        .await
+        .unwrap();
     let prove = |nonce: &str, share: &Share| {
-        let (nonce, share) = (nonce.to_owned(), typed(share));
+        let (nonce, share) = (nonce.to_owned(), copy_share(share));
         let sealer = edges[1].sealer.clone();
-        async move { sealer.prove_with(&nonce, share, HERE, deadline()).await }
+        async move {
+            sealer
+                .submit_root_share(&nonce, share, CLIENT_ADDRESS, deadline())
+                .await
+        }
     };
     assert!(matches!(
         prove("another", &leaked[0]).await,
@@ -295,39 +324,49 @@ async fn leaked_shares_are_useless_after_a_rekey() {
 
     let alone = edges[0].sealer.rotate_after_leak(deadline()).await;
     assert!(matches!(alone, Err(SealError::NeedsNewShares)), "{alone:?}");
-    let new = rekey_to(sharing(2, 2), Replacing::AfterLeak);
+    let new = rekey_to(shamir_parameters(2, 2), RekeyMode::AfterLeak);
     let (new, nonce) = rekey(&edges[0], new, &[&leaked[1], &leaked[2]]).await;
     let nonce = nonce.expect("they are to be verified");
     for share in &new {
         let verified = edges[0]
             .sealer
-            .verify_rekey(&nonce, typed(share), HERE, deadline());
+            .verify_rekey(&nonce, copy_share(share), CLIENT_ADDRESS, deadline());
         verified.await.unwrap();
     }
-    assert_eq!(edges[0].get(&root(), "app", Which::Active).await.unwrap().1, "v");
+    assert_eq!(
+        edges[0].get(&root(), "app", VersionRef::Active).await.unwrap().1,
+        "v"
+    );
 
     // The other node had the leaked keys, and needs the new shares.
     edges[1]
-        .wait(|status| status.sealed == Some(SealedReason::AwaitsShares(sharing(2, 2))))
+        .wait(|status| status.sealed == Some(SealedReason::AwaitsShares(shamir_parameters(2, 2))))
         .await;
     assert!(matches!(
         enter(&edges[1], &leaked[0]).await,
         Err(ShareError::WrongShare)
     ));
-    open(&edges[1], &[&new[0], &new[1]]).await;
-    assert_eq!(edges[1].get(&root(), "app", Which::Active).await.unwrap().1, "v");
+    unseal(&edges[1], &[&new[0], &new[1]]).await;
+    assert_eq!(
+        edges[1].get(&root(), "app", VersionRef::Active).await.unwrap().1,
+        "v"
+    );
     assert!(prove(&begun.nonce, &leaked[1]).await.is_err());
 
-    edges[1].sealer.end_proof();
-    let begun = edges[1].sealer.begin_proof(to, deadline()).await.unwrap();
+    edges[1].sealer.end_root_generation();
+    let begun = edges[1]
+        .sealer
+        .begin_root_generation(to, deadline())
+        .await
+        .unwrap();
     assert!(matches!(prove(&begun.nonce, &new[0]).await, Ok(None)));
     assert!(matches!(prove(&begun.nonce, &new[1]).await, Ok(Some(_))));
 }
 
 /// Each delay is twice the previous one, so that some fall into every slow step.
-const MOMENTS: std::ops::Range<u32> = 0..16;
+const DELAY_STEPS: std::ops::Range<u32> = 0..16;
 
-async fn come(moment: u32) {
+async fn yield_for_step(moment: u32) {
     for _ in 0..1 << moment {
         yield_now().await;
     }
@@ -336,38 +375,41 @@ async fn come(moment: u32) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_sealed_during_a_rekey_stays_sealed() {
     let node = OneNode::start().await;
-    let edge = edge(&node);
-    let mut present = initialise(&edge, sharing(1, 1)).await.unwrap();
-    open(&edge, &[&present[0]]).await;
+    let edge = shamir_layer(&node);
+    let mut present = initialise(&edge, shamir_parameters(1, 1)).await.unwrap();
+    unseal(&edge, &[&present[0]]).await;
     // Seal the node after each delay. Some fall into the write.
-    for moment in MOMENTS {
-        let new = rekey_to(sharing(1, 1), Replacing::AtOnce);
+    for moment in DELAY_STEPS {
+        let new = rekey_to(shamir_parameters(1, 1), RekeyMode::AtOnce);
         let nonce = edge.sealer.begin_rekey(new, deadline()).await.unwrap().nonce;
         let enter_last = || {
             edge.sealer
-                .rekey_with(&nonce, typed(&present[0]), HERE, deadline())
+                .rekey_with(&nonce, copy_share(&present[0]), CLIENT_ADDRESS, deadline())
         };
         let close = async {
-            come(moment).await;
-            edge.sealer.close().await;
+            yield_for_step(moment).await;
+            edge.sealer.seal_node().await;
         };
         let (replaced, ()) = tokio::join!(enter_last(), close);
-        assert!(matches!(edge.sealer.shared_seal(), Some(SharedSeal::Sealed(_))));
+        assert!(matches!(
+            edge.sealer.shared_seal(),
+            Some(ShamirSealState::Sealed(_))
+        ));
         let replaced = match replaced {
             Ok(replaced) => replaced,
             // Nothing was written. The current share unseals the node, and the rekey continues.
             Err(error) => {
                 assert!(matches!(error, ShareError::Seal(SealError::Sealed(_))), "{error}");
-                open(&edge, &[&present[0]]).await;
+                unseal(&edge, &[&present[0]]).await;
                 enter_last().await.unwrap()
             }
         };
-        let Rekeyed::Dealt { shares, .. } = replaced else {
+        let RekeyResult::Dealt { shares, .. } = replaced else {
             panic!("one share is enough");
         };
-        present = shares.iter().map(in_clear).collect();
-        if !matches!(edge.sealer.shared_seal(), Some(SharedSeal::Open(_))) {
-            open(&edge, &[&present[0]]).await;
+        present = shares.iter().map(plaintext_share).collect();
+        if !matches!(edge.sealer.shared_seal(), Some(ShamirSealState::Open(_))) {
+            unseal(&edge, &[&present[0]]).await;
         }
     }
 }
@@ -375,49 +417,52 @@ async fn a_node_that_is_sealed_during_a_rekey_stays_sealed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_new_shares_can_be_fetched_again() {
     let node = OneNode::start().await;
-    let edge = edge(&node);
-    let mut present = initialise(&edge, sharing(1, 1)).await.unwrap();
-    open(&edge, &[&present[0]]).await;
+    let edge = shamir_layer(&node);
+    let mut present = initialise(&edge, shamir_parameters(1, 1)).await.unwrap();
+    unseal(&edge, &[&present[0]]).await;
     // Abandon the request after each delay: before, while and after the new key takes effect.
-    for moment in MOMENTS {
-        let new = rekey_to(sharing(1, 1), Replacing::AtOnce);
+    for moment in DELAY_STEPS {
+        let new = rekey_to(shamir_parameters(1, 1), RekeyMode::AtOnce);
         let nonce = edge.sealer.begin_rekey(new, deadline()).await.unwrap().nonce;
         let enter = async || {
             edge.sealer
-                .rekey_with(&nonce, typed(&present[0]), HERE, deadline())
+                .rekey_with(&nonce, copy_share(&present[0]), CLIENT_ADDRESS, deadline())
                 .await
         };
         let is_done = tokio::select! {
             biased;
             rekeyed = enter() => rekeyed.is_ok(),
-            () = come(moment) => false,
+            () = yield_for_step(moment) => false,
         };
         if !is_done {
             assert!(edge.sealer.cancel_rekey(deadline()).await.is_err());
             if moment % 2 == 0 {
                 // The operators have only the old share.
-                edge.sealer.close().await;
-                open(&edge, &[&present[0]]).await;
+                edge.sealer.seal_node().await;
+                unseal(&edge, &[&present[0]]).await;
             }
         }
         let [first, second] = [enter().await, enter().await].map(|rekeyed| match rekeyed {
-            Ok(Rekeyed::Dealt { shares, .. }) => in_clear(&shares[0]),
+            Ok(RekeyResult::Dealt { shares, .. }) => plaintext_share(&shares[0]),
             Ok(_) => panic!("one share is enough"),
             Err(error) => panic!("after {moment}: {error}"),
         });
         assert_eq!(first.as_bytes(), second.as_bytes());
         assert!(edge.sealer.rekeying().is_none(), "it is over");
-        edge.sealer.close().await;
-        open(&edge, &[&first]).await;
+        edge.sealer.seal_node().await;
+        unseal(&edge, &[&first]).await;
         assert!(matches!(enter().await, Err(ShareError::NotBegun)));
         present = vec![first];
     }
 
     // A rekey whose shares were verified cannot be cancelled, because it may have taken effect.
-    let new = rekey_to(sharing(1, 1), Replacing::OnceVerified);
+    let new = rekey_to(shamir_parameters(1, 1), RekeyMode::OnceVerified);
     let (new, nonce) = rekey(&edge, new, &[&present[0]]).await;
     let nonce = nonce.expect("they are to be verified");
-    let verify = || edge.sealer.verify_rekey(&nonce, typed(&new[0]), HERE, deadline());
+    let verify = || {
+        edge.sealer
+            .verify_rekey(&nonce, copy_share(&new[0]), CLIENT_ADDRESS, deadline())
+    };
     let verified = tokio::select! {
         biased;
         // This happens only if the thread was descheduled for the whole verification.
@@ -428,7 +473,7 @@ async fn lost_new_shares_can_be_fetched_again() {
             verify().await
         }
     };
-    assert!(matches!(verified, Ok(Verified::InForce)));
-    edge.sealer.close().await;
-    open(&edge, &[&new[0]]).await;
+    assert!(matches!(verified, Ok(VerificationResult::InForce)));
+    edge.sealer.seal_node().await;
+    unseal(&edge, &[&new[0]]).await;
 }

@@ -1,10 +1,10 @@
 //! Tests that expired soft-deleted data is destroyed, even if the node that is doing it fails.
 
-use super::fixture::{Edge, OneNode, deadline, full_name, root};
+use super::fixture::{OneNode, ServiceLayer, deadline, full_name, root};
 use crate::lone_node;
 use conclave_cluster::{model::SecretId, node::Cluster};
 use conclave_raft::node::Role;
-use conclave_service::operations::{Change, New, Operations, Rules, sweep::patience};
+use conclave_service::operations::{Change, NewValue, Operations, WriteRules, sweep::grace_period};
 use conclave_types::plaintext::Plaintext;
 use std::time::Duration;
 
@@ -23,17 +23,17 @@ async fn leader(nodes: &[OneNode]) -> usize {
     futures::future::select_all(waiting).await.0
 }
 
-fn left(cluster: &Cluster, secrets: &[SecretId]) -> usize {
+fn count_remaining(cluster: &Cluster, secrets: &[SecretId]) -> usize {
     let view = cluster.view();
     let is_there = |secret: &&SecretId| view.secret(secret).unwrap().is_some();
     secrets.iter().filter(is_there).count()
 }
 
-async fn removed(operations: &Operations, name: &str, recoverable_ms: u64) -> SecretId {
+async fn create_and_soft_delete(operations: &Operations, name: &str, recoverable_ms: u64) -> SecretId {
     let (caller, name) = (root(), full_name(name));
     let (value, rules) = (
-        New::Value(Plaintext::new(b"one".to_vec())),
-        Rules::activating(None),
+        NewValue::Value(Plaintext::new(b"one".to_vec())),
+        WriteRules::activating(None),
     );
     let written = operations.write(&caller, &name, value, &rules, deadline()).await;
     let change = Change::Remove { recoverable_ms };
@@ -48,9 +48,9 @@ async fn removed(operations: &Operations, name: &str, recoverable_ms: u64) -> Se
 async fn a_new_leader_finishes_the_sweep() {
     let folder = tempfile::tempdir().unwrap();
     let clusters = lone_node::start_three(folder.path()).await;
-    let mut nodes: Vec<OneNode> = clusters.into_iter().map(OneNode::of).collect();
+    let mut nodes: Vec<OneNode> = clusters.into_iter().map(OneNode::from_cluster).collect();
     let key_file = nodes[0].key_file("seal.key");
-    let mut edges: Vec<Edge> = nodes.iter().map(|node| node.edge(&key_file)).collect();
+    let mut edges: Vec<ServiceLayer> = nodes.iter().map(|node| node.service_layer(&key_file)).collect();
     for edge in &edges {
         edge.wait(|status| status.sealed.is_none()).await;
     }
@@ -58,14 +58,14 @@ async fn a_new_leader_finishes_the_sweep() {
     let operations = edges[first].operations.clone();
     let removing = (0..SECRETS).map(|number| {
         let operations = &operations;
-        async move { removed(operations, &format!("gone/{number}"), 0).await }
+        async move { create_and_soft_delete(operations, &format!("gone/{number}"), 0).await }
     });
     let gone = futures::future::join_all(removing).await;
-    let kept = removed(&operations, "kept", 3_600_000).await;
+    let kept = create_and_soft_delete(&operations, "kept", 3_600_000).await;
 
     let sweeping = tokio::spawn(async move { operations.destroy_overdue(Duration::ZERO).await });
     let mut status = nodes[first].cluster.status();
-    while left(&nodes[first].cluster, &gone) > SECRETS / 2 {
+    while count_remaining(&nodes[first].cluster, &gone) > SECRETS / 2 {
         status.changed().await.unwrap();
     }
     nodes[first].cluster.crash().await;
@@ -74,8 +74,11 @@ async fn a_new_leader_finishes_the_sweep() {
 
     let next = leader(&nodes).await;
     let (cluster, operations) = (&nodes[next].cluster, &edges[next].operations);
-    assert_eq!(patience(cluster), Duration::ZERO, "the leader does not wait");
-    let destroyed = operations.destroy_overdue(patience(cluster)).await.unwrap();
+    assert_eq!(grace_period(cluster), Duration::ZERO, "the leader does not wait");
+    let destroyed = operations.destroy_overdue(grace_period(cluster)).await.unwrap();
     assert!(destroyed > 0 && destroyed < SECRETS, "{destroyed}");
-    assert_eq!((left(cluster, &gone), left(cluster, &[kept])), (0, 1));
+    assert_eq!(
+        (count_remaining(cluster, &gone), count_remaining(cluster, &[kept])),
+        (0, 1)
+    );
 }

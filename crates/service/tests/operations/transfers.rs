@@ -1,20 +1,20 @@
 //! Tests of copying and moving values between secrets.
 
-use super::fixture::{Edge, OneNode, audit, caller, deadline, full_name, root, version};
+use super::fixture::{OneNode, ServiceLayer, audit, caller, deadline, full_name, root, version};
 use conclave_audit::AuditQuery;
 use conclave_cluster::{
-    command::Which,
+    command::VersionRef,
     model::{Action, OutcomeKind, SecretSettings},
 };
 use conclave_service::operations::{
-    Caller, Change, Configuration, New, NewVersion, OperationError, Rules, SecretMetadata, StoreSettings,
-    Transfer, Versions, Written,
+    Caller, Change, NewValue, NewVersion, OperationError, SecretConfiguration, SecretMetadata, StoreSettings,
+    Transfer, VersionSelection, WriteResult, WriteRules,
 };
 use conclave_types::{name::StorePath, plaintext::Plaintext};
 use serde_json::json;
 
 struct Transfers<'e> {
-    edge: &'e Edge,
+    edge: &'e ServiceLayer,
     caller: Caller,
 }
 
@@ -24,7 +24,7 @@ impl Transfers<'_> {
         from: &str,
         to: &str,
         transfer: Transfer<'_>,
-    ) -> Result<Written, OperationError> {
+    ) -> Result<WriteResult, OperationError> {
         let (from, to, caller) = (full_name(from), full_name(to), &self.caller);
         let operations = &self.edge.operations;
         operations
@@ -32,7 +32,7 @@ impl Transfers<'_> {
             .await
     }
 
-    fn moving(&self) -> Transfer<'_> {
+    fn as_move(&self) -> Transfer<'_> {
         Transfer::Move {
             deleter: &self.caller,
         }
@@ -40,18 +40,18 @@ impl Transfers<'_> {
 
     async fn write(&self, name: &str, value: &str) {
         let (operations, name) = (&self.edge.operations, full_name(name));
-        let value = New::Value(Plaintext::new(value.into()));
-        let rules = Rules::activating(None);
+        let value = NewValue::Value(Plaintext::new(value.into()));
+        let rules = WriteRules::activating(None);
         let writing = operations.write(&self.caller, &name, value, &rules, deadline());
         writing.await.ok().unwrap();
     }
 
     /// Creates a secret with these settings and one version.
-    async fn with(&self, name: &str, settings: SecretSettings) {
+    async fn create_with(&self, name: &str, settings: SecretSettings) {
         let (operations, full) = (&self.edge.operations, full_name(name));
-        let configuration = Configuration {
+        let configuration = SecretConfiguration {
             settings,
-            ..Configuration::default()
+            ..SecretConfiguration::default()
         };
         let creating = operations.create(&self.caller, &full, configuration, deadline());
         creating.await.ok().unwrap();
@@ -60,13 +60,13 @@ impl Transfers<'_> {
 
     async fn read(&self, name: &str) -> Result<String, OperationError> {
         self.edge
-            .get(&self.caller, name, Which::Active)
+            .get(&self.caller, name, VersionRef::Active)
             .await
             .map(|(_, value)| value)
     }
 
     /// The action, version and outcome of each audit entry of a secret.
-    async fn recorded(&self, name: &str) -> Vec<(Action, Option<u32>, OutcomeKind)> {
+    async fn audit_trail(&self, name: &str) -> Vec<(Action, Option<u32>, OutcomeKind)> {
         let query = AuditQuery {
             name: Some(full_name(name)),
             ..AuditQuery::default()
@@ -93,18 +93,18 @@ async fn a_copy_is_audited_under_both_secrets_and_a_move_can_be_undone() {
     };
     api.write("a", "one").await;
     api.write("b", "other").await;
-    let (before_a, before_b) = (api.recorded("a").await.len(), api.recorded("b").await.len());
+    let (before_a, before_b) = (api.audit_trail("a").await.len(), api.audit_trail("b").await.len());
     let copied = api.transfer("a", "b", Transfer::Copy).await.ok().unwrap();
     assert_eq!(
         (copied.version.version, copied.secret.active),
         (version(2), Some(version(2)))
     );
     assert_eq!(
-        api.recorded("a").await[before_a..],
+        api.audit_trail("a").await[before_a..],
         [(Action::Get, Some(1), OutcomeKind::Done)]
     );
     assert_eq!(
-        api.recorded("b").await[before_b..],
+        api.audit_trail("b").await[before_b..],
         [(Action::Put, Some(2), OutcomeKind::Done)]
     );
     assert_eq!(
@@ -112,7 +112,7 @@ async fn a_copy_is_audited_under_both_secrets_and_a_move_can_be_undone() {
         ("one".to_owned(), "one".to_owned())
     );
 
-    let moved = api.transfer("a", "c", api.moving()).await.ok().unwrap();
+    let moved = api.transfer("a", "c", api.as_move()).await.ok().unwrap();
     assert_eq!(moved.version.version, version(1), "it is made");
     assert!(api.read("a").await.is_err());
     let back = Change::Undelete(vec![version(1)]);
@@ -125,7 +125,7 @@ async fn a_copy_is_audited_under_both_secrets_and_a_move_can_be_undone() {
         ("one".to_owned(), "one".to_owned())
     );
 
-    let itself = api.transfer("a", "a", api.moving()).await;
+    let itself = api.transfer("a", "a", api.as_move()).await;
     assert!(matches!(itself, Err(OperationError::Invalid(_))));
     let missing = api.transfer("none", "b", Transfer::Copy).await;
     assert!(matches!(missing, Err(OperationError::NotFound)));
@@ -143,8 +143,8 @@ async fn a_failed_transfer_leaves_the_source_unchanged() {
         default_disclosures: Some(1),
         ..SecretSettings::default()
     };
-    api.with("once", once).await;
-    api.with(
+    api.create_with("once", once).await;
+    api.create_with(
         "protected",
         SecretSettings {
             protected: true,
@@ -158,12 +158,12 @@ async fn a_failed_transfer_leaves_the_source_unchanged() {
         default_lifetime_ms: Some(60_000),
         ..SecretSettings::default()
     };
-    api.with("brief", brief).await;
+    api.create_with("brief", brief).await;
     let outliving = api.transfer("brief", "new", Transfer::Copy).await;
     assert!(matches!(outliving, Err(OperationError::Invalid(_))));
 
     // A protected secret keeps its last version, so the move writes nothing.
-    let kept = api.transfer("protected", "new", api.moving()).await;
+    let kept = api.transfer("protected", "new", api.as_move()).await;
     assert!(matches!(kept, Err(OperationError::Protected)));
     assert!(matches!(api.read("new").await, Err(OperationError::NotFound)));
     assert_eq!(api.read("protected").await.unwrap(), "protected");
@@ -180,7 +180,7 @@ async fn a_failed_transfer_leaves_the_source_unchanged() {
     for (from, to, transfer) in [
         ("protected", "mine", Transfer::Copy),
         ("once", "new", Transfer::Copy),
-        ("once", "mine", some.moving()),
+        ("once", "mine", some.as_move()),
     ] {
         let denied = some.transfer(from, to, transfer).await;
         assert!(matches!(denied, Err(OperationError::Denied)));
@@ -229,7 +229,12 @@ async fn the_owner_lookup_for_authorization_is_not_audited() {
         caller: root(),
     };
     let name = full_name("a");
-    let said = async || edge.operations.said_of(&name, deadline()).await.unwrap();
+    let said = async || {
+        edge.operations
+            .metadata_for_authorization(&name, deadline())
+            .await
+            .unwrap()
+    };
     assert!(said().await.is_none());
     let owner = |said: &mut SecretMetadata| {
         said.custom.insert("owner".to_owned(), "ada".to_owned());
@@ -237,15 +242,15 @@ async fn the_owner_lookup_for_authorization_is_not_audited() {
     };
     let new = NewVersion {
         about: Some(&owner),
-        ..New::Value(Plaintext::new(b"one".to_vec())).into()
+        ..NewValue::Value(Plaintext::new(b"one".to_vec())).into()
     };
-    let (caller, rules) = (root(), Rules::activating(None));
+    let (caller, rules) = (root(), WriteRules::activating(None));
     let writing = edge.operations.write(&caller, &name, new, &rules, deadline());
     writing.await.ok().unwrap();
-    let records = api.recorded("a").await.len();
+    let records = api.audit_trail("a").await.len();
     assert_eq!(said().await.unwrap().custom["owner"], "ada");
-    assert_eq!(api.recorded("a").await.len(), records);
-    let deleted = Change::Delete(Versions::Active);
+    assert_eq!(api.audit_trail("a").await.len(), records);
+    let deleted = Change::Delete(VersionSelection::Active);
     edge.operations
         .change(&root(), &name, deleted, deadline())
         .await

@@ -3,10 +3,10 @@
 use super::fixture::{OneNode, caller, deadline, full_name, root, version};
 use conclave_audit::AuditQuery;
 use conclave_cluster::{
-    command::{Command, Expected, Operation, Outcome, Step, VersionChange, Which},
-    model::{Action, AuditStub, OutcomeKind, Place, Sealed, Token},
+    command::{Command, Operation, Outcome, SecretRef, Step, VersionChange, VersionRef},
+    model::{Action, AuditStub, Ciphertext, NameHmac, NameKey, OutcomeKind},
 };
-use conclave_service::operations::{Caller, OperationError, Polled};
+use conclave_service::operations::{Caller, OperationError, PollResult};
 use conclave_types::{name::StorePath, plaintext::Plaintext};
 use serde_json::json;
 use std::time::Duration;
@@ -29,14 +29,16 @@ async fn puts_number_and_activate_as_setec_does() {
     );
     assert_eq!(put("two").await, (2, false, false), "the latest has it already");
     assert_eq!(
-        edge.get(&root, "app", Which::Active).await.unwrap(),
+        edge.get(&root, "app", VersionRef::Active).await.unwrap(),
         (1, "one".to_owned())
     );
     assert_eq!(
-        edge.get(&root, "app", Which::Number(version(2))).await.unwrap(),
+        edge.get(&root, "app", VersionRef::Number(version(2)))
+            .await
+            .unwrap(),
         (2, "two".to_owned())
     );
-    let missing = edge.get(&root, "app", Which::Number(version(3))).await;
+    let missing = edge.get(&root, "app", VersionRef::Number(version(3))).await;
     assert!(matches!(missing, Err(OperationError::VersionNotFound)));
 
     let (operations, app) = (&edge.operations, full_name("app"));
@@ -56,12 +58,12 @@ async fn puts_number_and_activate_as_setec_does() {
         .delete_version(&root, &app, version(1), deadline())
         .await
         .unwrap();
-    let destroyed = edge.get(&root, "app", Which::Number(version(1))).await;
+    let destroyed = edge.get(&root, "app", VersionRef::Number(version(1))).await;
     assert!(matches!(destroyed, Err(OperationError::VersionNotFound)));
 
     operations.delete(&root, &app, deadline()).await.unwrap();
     assert!(matches!(
-        edge.get(&root, "app", Which::Active).await,
+        edge.get(&root, "app", VersionRef::Active).await,
         Err(OperationError::NotFound)
     ));
     operations
@@ -88,7 +90,7 @@ async fn a_chosen_version_is_created_and_activated_once() {
     assert!(create(10, "ten").await.unwrap().active);
     assert!(create(4, "four").await.unwrap().active);
     assert_eq!(
-        edge.get(&root, "app", Which::Active).await.unwrap(),
+        edge.get(&root, "app", VersionRef::Active).await.unwrap(),
         (4, "four".to_owned())
     );
     assert!(matches!(
@@ -130,15 +132,15 @@ async fn a_poll_returns_and_audits_only_changed_values() {
     };
     let before = records().await;
     for _ in 0..10 {
-        assert!(matches!(poll(1).await, Polled::NotModified));
+        assert!(matches!(poll(1).await, PollResult::NotModified));
     }
     assert_eq!(records().await, before);
-    assert!(matches!(poll(2).await, Polled::Changed(value) if value.version == version(1)));
+    assert!(matches!(poll(2).await, PollResult::Changed(value) if value.version == version(1)));
     assert_eq!(records().await, before + 1);
 }
 
 /// The encrypted name of some user's secret. The keyring's name is empty.
-fn stored_name(node: &OneNode) -> Sealed {
+fn stored_name(node: &OneNode) -> Ciphertext {
     let secrets = node.cluster.view().secrets(None, 100).unwrap();
     let mut names = secrets.into_iter().map(|(_, secret)| secret.name);
     names.find(|name| !name.ciphertext.is_empty()).expect("a secret")
@@ -154,7 +156,7 @@ async fn a_poll_is_unchanged_only_while_the_version_is_available_and_permitted()
             .await
     };
     let keyring = edge.sealer.keyring().unwrap();
-    let at = |name: &str| Expected::At(keyring.place(&full_name(name)));
+    let at = |name: &str| SecretRef::At(keyring.name_key(&full_name(name)));
     // setec's API can neither disable nor expire a version, so propose the commands directly.
     let change = async |operation: Operation| {
         let sealed = stored_name(&node);
@@ -163,7 +165,7 @@ async fn a_poll_is_unchanged_only_while_the_version_is_available_and_permitted()
             operation,
             audit: Some(AuditStub {
                 action: Action::Configure,
-                principal: Token([7; 16]),
+                principal: NameHmac([7; 16]),
                 commitment: [0; 32],
                 sealed,
             }),
@@ -177,7 +179,7 @@ async fn a_poll_is_unchanged_only_while_the_version_is_available_and_permitted()
     };
     for name in ["disabled", "expired", "withdrawn"] {
         edge.put(&root, name, "v").await.unwrap();
-        assert!(matches!(poll(&root, name).await, Ok(Polled::NotModified)));
+        assert!(matches!(poll(&root, name).await, Ok(PollResult::NotModified)));
     }
 
     change(Operation::ChangeVersions {
@@ -207,8 +209,8 @@ async fn a_poll_is_unchanged_only_while_the_version_is_available_and_permitted()
     loop {
         match poll(&root, "expired").await {
             Err(OperationError::NotAvailable) => break,
-            Ok(Polled::NotModified) => assert!(Instant::now() < patience, "it never expires"),
-            Ok(Polled::Changed(_)) => panic!("it was disclosed"),
+            Ok(PollResult::NotModified) => assert!(Instant::now() < patience, "it never expires"),
+            Ok(PollResult::Changed(_)) => panic!("it was disclosed"),
             Err(error) => panic!("{error}"),
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -217,7 +219,7 @@ async fn a_poll_is_unchanged_only_while_the_version_is_available_and_permitted()
     let poller = |right: &str| caller("cn:poller", json!([{"action": [right], "secret": ["*"]}]));
     assert!(matches!(
         poll(&poller("get"), "withdrawn").await,
-        Ok(Polled::NotModified)
+        Ok(PollResult::NotModified)
     ));
     assert!(matches!(
         poll(&poller("info"), "withdrawn").await,
@@ -255,7 +257,7 @@ async fn listings_are_ordered_and_follow_every_change() {
         .unwrap();
     assert_eq!(listed().await, ["a", "b", "ä"]);
     // A service layer that starts later loads the existing names.
-    let later = node.edge(&node.folder.path().join("seal.key"));
+    let later = node.service_layer(&node.folder.path().join("seal.key"));
     later.wait(|status| status.sealed.is_none()).await;
     let infos = later
         .operations
@@ -273,8 +275,8 @@ async fn a_secret_that_was_moved_without_keys_is_not_served_under_another_name()
     edge.put(&root, "low", "pebble").await.unwrap();
     let keyring = edge.sealer.keyring().unwrap();
     let (high, low) = (
-        keyring.place(&full_name("high")),
-        keyring.place(&full_name("low")),
+        keyring.name_key(&full_name("high")),
+        keyring.name_key(&full_name("low")),
     );
     let name = stored_name(&node);
     // With a stolen node certificate, an attacker can propose any command about the name keys that they have
@@ -285,7 +287,7 @@ async fn a_secret_that_was_moved_without_keys_is_not_served_under_another_name()
             operation,
             audit: Some(AuditStub {
                 action: Action::Move,
-                principal: Token([7; 16]),
+                principal: NameHmac([7; 16]),
                 commitment: [0; 32],
                 sealed: name.clone(),
             }),
@@ -297,25 +299,25 @@ async fn a_secret_that_was_moved_without_keys_is_not_served_under_another_name()
         let answer = node.cluster.propose(command, deadline()).await.unwrap();
         assert!(matches!(answer.outcome, Outcome::Done(_)), "{:?}", answer.outcome);
     };
-    let unused = keyring.place(&full_name("unused"));
+    let unused = keyring.name_key(&full_name("unused"));
     for (from, to) in [
         (
             low,
-            Place {
-                name: Token([9; 16]),
+            NameKey {
+                name: NameHmac([9; 16]),
                 ..low
             },
         ),
         (high, unused),
     ] {
         propose(Operation::Move {
-            at: Expected::At(from),
+            at: SecretRef::At(from),
             to,
             name: name.clone(),
         })
         .await;
     }
-    let asked = edge.get(&root, "unused", Which::Active).await;
+    let asked = edge.get(&root, "unused", VersionRef::Active).await;
     assert!(matches!(asked, Err(OperationError::Damaged(_))));
     let asked = edge
         .operations
@@ -337,7 +339,7 @@ async fn a_secret_that_was_moved_without_keys_is_not_served_under_another_name()
 async fn concurrent_puts_at_two_nodes_agree() {
     let node = OneNode::start().await;
     let (edge, root) = (node.unsealed().await, root());
-    let other = node.edge(&node.folder.path().join("seal.key"));
+    let other = node.service_layer(&node.folder.path().join("seal.key"));
     other.wait(|status| status.sealed.is_none()).await;
     let puts = (0..40).map(|number| {
         let (edge, root) = (if number % 2 == 0 { &edge } else { &other }, root.clone());
@@ -387,7 +389,7 @@ async fn an_oversized_value_is_rejected_without_an_audit_entry() {
         .unwrap();
     let got = edge
         .operations
-        .get(&root, &full_name("app"), Which::Active, deadline())
+        .get(&root, &full_name("app"), VersionRef::Active, deadline())
         .await
         .unwrap();
     assert!(got.value == Plaintext::new(vec![7; 1 << 20]));

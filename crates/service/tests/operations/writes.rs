@@ -1,15 +1,15 @@
 //! Tests of the write features beyond setec's: check-and-set, patches, soft deletion and metadata.
 
-use super::fixture::{Edge, OneNode, audit, caller, deadline, full_name, root, version};
+use super::fixture::{OneNode, ServiceLayer, audit, caller, deadline, full_name, root, version};
 use crate::lone_node;
 use conclave_audit::AuditQuery;
 use conclave_cluster::{
-    command::Which,
+    command::VersionRef,
     model::{Action, EndAction, OutcomeKind, Version, VersionState},
 };
 use conclave_service::operations::{
-    Caller, Change, Configuration, Depth, Fetched, Follows, New, OperationError, Rules, SecretFacts, Section,
-    StoreSettings, Versions, Written,
+    Caller, CasCondition, Change, Depth, FetchedVersion, FolderQuery, NewValue, OperationError,
+    SecretConfiguration, SecretFacts, StoreSettings, VersionSelection, WriteResult, WriteRules,
 };
 use conclave_types::{
     name::{StoreName, StorePath},
@@ -23,25 +23,29 @@ fn text(value: &str) -> Plaintext {
 }
 
 /// One caller of an API whose writes activate the new version.
-struct Activating<'e> {
-    edge: &'e Edge,
+struct ActivatingClient<'e> {
+    edge: &'e ServiceLayer,
     caller: Caller,
 }
 
-impl Activating<'_> {
-    async fn write(&self, value: &str, follows: Follows) -> Result<Written, OperationError> {
-        self.write_new(New::Value(text(value)), follows).await
+impl ActivatingClient<'_> {
+    async fn write(&self, value: &str, follows: CasCondition) -> Result<WriteResult, OperationError> {
+        self.write_new(NewValue::Value(text(value)), follows).await
     }
 
-    async fn write_new(&self, new: New<'_>, follows: Follows) -> Result<Written, OperationError> {
-        let rules = Rules::activating(Some(10)).following(follows);
+    async fn write_new(
+        &self,
+        new: NewValue<'_>,
+        follows: CasCondition,
+    ) -> Result<WriteResult, OperationError> {
+        let rules = WriteRules::activating(Some(10)).following(follows);
         let (operations, app) = (&self.edge.operations, full_name("app"));
         operations
             .write(&self.caller, &app, new, &rules, deadline())
             .await
     }
 
-    async fn fetch(&self, which: Which) -> Result<Fetched, OperationError> {
+    async fn fetch(&self, which: VersionRef) -> Result<FetchedVersion, OperationError> {
         let (operations, app) = (&self.edge.operations, full_name("app"));
         operations.fetch(&self.caller, &app, which, deadline()).await
     }
@@ -53,10 +57,10 @@ impl Activating<'_> {
 
     async fn configure(
         &self,
-        change: impl Fn(&mut Configuration) + Send + Sync,
+        change: impl Fn(&mut SecretConfiguration) + Send + Sync,
     ) -> Result<(), OperationError> {
         let configure = |facts: Option<&SecretFacts>| {
-            let mut configuration = facts.map(Configuration::of).unwrap_or_default();
+            let mut configuration = facts.map(SecretConfiguration::of).unwrap_or_default();
             change(&mut configuration);
             Ok(configuration)
         };
@@ -66,67 +70,67 @@ impl Activating<'_> {
     /// The numbers and states of all versions.
     async fn states(&self) -> Vec<(u32, VersionState)> {
         let (operations, app) = (&self.edge.operations, full_name("app"));
-        let seen = operations.look(&self.caller, &app, deadline()).await.unwrap();
+        let seen = operations.describe(&self.caller, &app, deadline()).await.unwrap();
         let versions = seen.versions.iter();
         versions.map(|seen| (seen.version.get(), seen.state)).collect()
     }
 }
 
-fn followed(number: u32) -> Follows {
-    Follows::Version(version(number))
+fn cas_version(number: u32) -> CasCondition {
+    CasCondition::Version(version(number))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn check_and_set_compares_with_the_active_version() {
     let node = OneNode::start().await;
     let (edge, root) = (node.unsealed().await, root());
-    let kv = Activating {
+    let kv = ActivatingClient {
         edge: &edge,
         caller: root.clone(),
     };
-    let written = kv.write("one", Follows::Nothing).await.ok().unwrap();
+    let written = kv.write("one", CasCondition::Nothing).await.ok().unwrap();
     assert_eq!(
         (written.version.version, written.secret.active),
         (version(1), Some(version(1)))
     );
-    let again = kv.write("one", Follows::Nothing).await;
+    let again = kv.write("one", CasCondition::Nothing).await;
     assert!(matches!(again, Err(OperationError::CheckAndSet)));
     // setec stages a version, and leaves the first active.
     let staged = edge.put(&root, "app", "staged").await.unwrap();
     assert_eq!((staged.version, staged.active), (version(2), false));
-    let written = kv.write("staged", followed(1)).await.ok().unwrap();
+    let written = kv.write("staged", cas_version(1)).await.ok().unwrap();
     assert_eq!(
         (written.version.version, written.stored),
         (version(3), true),
         "an equal value is never there already"
     );
     assert!(matches!(
-        kv.write("late", followed(1)).await,
+        kv.write("late", cas_version(1)).await,
         Err(OperationError::CheckAndSet)
     ));
 
     // Check-and-set still names the active version after it is deleted.
-    kv.change(Change::Delete(Versions::Active)).await.unwrap();
-    let fetched = kv.fetch(Which::Active).await.ok().unwrap();
+    kv.change(Change::Delete(VersionSelection::Active)).await.unwrap();
+    let fetched = kv.fetch(VersionRef::Active).await.ok().unwrap();
     assert!(fetched.value.is_none() && fetched.version.hidden_ms.is_some());
     assert_eq!(fetched.secret.active, Some(version(3)));
     assert!(matches!(
-        kv.write("again", Follows::Nothing).await,
+        kv.write("again", CasCondition::Nothing).await,
         Err(OperationError::CheckAndSet)
     ));
-    assert!(kv.write("four", followed(3)).await.is_ok());
+    assert!(kv.write("four", cas_version(3)).await.is_ok());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn setec_treats_deleted_versions_as_absent() {
     let node = OneNode::start().await;
     let (edge, root) = (node.unsealed().await, root());
-    let kv = Activating {
+    let kv = ActivatingClient {
         edge: &edge,
         caller: root.clone(),
     };
-    assert!(kv.write("one", Follows::Anything).await.is_ok());
-    kv.change(Change::Delete(Versions::Active)).await.unwrap();
+    assert!(kv.write("one", CasCondition::Anything).await.is_ok());
+    kv.change(Change::Delete(VersionSelection::Active)).await.unwrap();
     let info = edge
         .operations
         .info(&root, &full_name("app"), deadline())
@@ -145,7 +149,7 @@ async fn setec_treats_deleted_versions_as_absent() {
     let put = edge.put(&root, "app", "two").await.unwrap();
     assert_eq!((put.version, put.active), (version(2), true));
     assert_eq!(
-        edge.get(&root, "app", Which::Active).await.unwrap(),
+        edge.get(&root, "app", VersionRef::Active).await.unwrap(),
         (2, "two".to_owned())
     );
 }
@@ -154,28 +158,28 @@ async fn setec_treats_deleted_versions_as_absent() {
 async fn concurrent_patches_lose_no_update() {
     let node = OneNode::start().await;
     let (edge, root) = (node.unsealed().await, root());
-    let kv = Activating {
+    let kv = ActivatingClient {
         edge: &edge,
         caller: root.clone(),
     };
     let append = |value: Plaintext| Ok(Plaintext::new([value.as_bytes(), b"+"].concat()));
-    let missing = kv.write_new(New::Of(&append), Follows::Anything).await;
+    let missing = kv.write_new(NewValue::Of(&append), CasCondition::Anything).await;
     assert!(matches!(missing, Err(OperationError::NotFound)));
-    assert!(kv.write("", Follows::Anything).await.is_ok());
-    let appended = (0..20).map(|_| kv.write_new(New::Of(&append), Follows::Anything));
+    assert!(kv.write("", CasCondition::Anything).await.is_ok());
+    let appended = (0..20).map(|_| kv.write_new(NewValue::Of(&append), CasCondition::Anything));
     let appended = futures::future::join_all(appended).await;
     assert!(appended.iter().all(Result::is_ok));
     assert_eq!(
-        edge.get(&root, "app", Which::Active).await.unwrap(),
+        edge.get(&root, "app", VersionRef::Active).await.unwrap(),
         (21, "+".repeat(20))
     );
-    let late = kv.write_new(New::Of(&append), followed(20)).await;
+    let late = kv.write_new(NewValue::Of(&append), cas_version(20)).await;
     assert!(matches!(late, Err(OperationError::CheckAndSet)));
     let refused = |_| Err(OperationError::Invalid("no".to_owned()));
-    let refused = kv.write_new(New::Of(&refused), Follows::Anything).await;
+    let refused = kv.write_new(NewValue::Of(&refused), CasCondition::Anything).await;
     assert!(matches!(refused, Err(OperationError::Invalid(_))));
-    kv.change(Change::Delete(Versions::Active)).await.unwrap();
-    let deleted = kv.write_new(New::Of(&append), Follows::Anything).await;
+    kv.change(Change::Delete(VersionSelection::Active)).await.unwrap();
+    let deleted = kv.write_new(NewValue::Of(&append), CasCondition::Anything).await;
     assert!(matches!(deleted, Err(OperationError::NotAvailable)));
 
     let records = audit(&edge, AuditQuery::default()).await;
@@ -190,21 +194,21 @@ async fn concurrent_patches_lose_no_update() {
 async fn versions_are_deleted_undeleted_and_destroyed() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
-    let kv = Activating {
+    let kv = ActivatingClient {
         edge: &edge,
         caller: root(),
     };
     let absent = kv.change(Change::Destroy(vec![version(1)])).await;
     assert!(matches!(absent, Err(OperationError::NotFound)));
     for value in ["one", "two", "three"] {
-        assert!(kv.write(value, Follows::Anything).await.is_ok());
+        assert!(kv.write(value, CasCondition::Anything).await.is_ok());
     }
     let numbered = |numbers: &[u32]| numbers.iter().copied().map(version).collect::<Vec<Version>>();
     let deleted = VersionState::Deleted {
         until_ms: Some(u64::MAX),
     };
     use VersionState::{Destroyed, Enabled};
-    kv.change(Change::Delete(Versions::Numbered(numbered(&[1, 2, 9]))))
+    kv.change(Change::Delete(VersionSelection::Numbered(numbered(&[1, 2, 9]))))
         .await
         .unwrap();
     assert_eq!(kv.states().await, [(1, deleted), (2, deleted), (3, Enabled)]);
@@ -212,17 +216,17 @@ async fn versions_are_deleted_undeleted_and_destroyed() {
     kv.change(Change::Destroy(numbered(&[1, 9]))).await.unwrap();
     kv.change(Change::Undelete(numbered(&[1]))).await.unwrap();
     assert_eq!(kv.states().await, [(1, Destroyed), (2, Enabled), (3, Enabled)]);
-    let fetched = kv.fetch(Which::Number(version(1))).await.ok().unwrap();
+    let fetched = kv.fetch(VersionRef::Number(version(1))).await.ok().unwrap();
     assert!(fetched.value.is_none() && fetched.version.state == Destroyed);
     assert!(
-        kv.fetch(Which::Number(version(2)))
+        kv.fetch(VersionRef::Number(version(2)))
             .await
             .ok()
             .unwrap()
             .value
             .is_some()
     );
-    let unknown = kv.fetch(Which::Number(version(9))).await;
+    let unknown = kv.fetch(VersionRef::Number(version(9))).await;
     assert!(matches!(unknown, Err(OperationError::VersionNotFound)));
 
     let records = audit(&edge, AuditQuery::default()).await;
@@ -241,7 +245,7 @@ async fn versions_are_deleted_undeleted_and_destroyed() {
 async fn a_secrets_settings_are_stored_and_enforced() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
-    let kv = Activating {
+    let kv = ActivatingClient {
         edge: &edge,
         caller: root(),
     };
@@ -255,11 +259,11 @@ async fn a_secrets_settings_are_stored_and_enforced() {
     });
     configured.await.unwrap();
     assert!(matches!(
-        kv.fetch(Which::Active).await,
+        kv.fetch(VersionRef::Active).await,
         Err(OperationError::VersionNotFound)
     ));
     for value in ["one", "two", "three"] {
-        let written = kv.write(value, Follows::Anything).await.ok().unwrap();
+        let written = kv.write(value, CasCondition::Anything).await.ok().unwrap();
         assert_eq!(written.secret.metadata.custom["owner"], "alice");
     }
     assert_eq!(kv.states().await.len(), 2);
@@ -270,13 +274,13 @@ async fn a_secrets_settings_are_stored_and_enforced() {
     });
     configured.await.unwrap();
     assert!(matches!(
-        kv.write("four", Follows::Anything).await,
+        kv.write("four", CasCondition::Anything).await,
         Err(OperationError::CheckAndSetRequired)
     ));
-    let written = kv.write("four", followed(3)).await.ok().unwrap();
+    let written = kv.write("four", cas_version(3)).await.ok().unwrap();
     assert_eq!(written.version.hidden_ms, Some(written.version.made_ms + 1));
     let patience = deadline();
-    while kv.fetch(Which::Active).await.ok().unwrap().value.is_some() {
+    while kv.fetch(VersionRef::Active).await.ok().unwrap().value.is_some() {
         assert!(tokio::time::Instant::now() < patience, "it never expires");
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
@@ -284,7 +288,7 @@ async fn a_secrets_settings_are_stored_and_enforced() {
     let configured = kv.configure(|configuration| configuration.settings.default_lifetime_ms = Some(60_000));
     configured.await.unwrap();
     kv.change(Change::Undelete(vec![version(4)])).await.unwrap();
-    let fetched = kv.fetch(Which::Active).await.ok().unwrap();
+    let fetched = kv.fetch(VersionRef::Active).await.ok().unwrap();
     assert!(fetched.value.is_some() && fetched.version.hidden_ms > Some(written.version.made_ms + 60_000));
     assert_eq!(fetched.secret.metadata.custom["owner"], "alice");
 }
@@ -293,7 +297,7 @@ async fn a_secrets_settings_are_stored_and_enforced() {
 async fn store_settings_apply_to_secrets_without_their_own() {
     let node = OneNode::start().await;
     let (edge, root) = (node.unsealed().await, root());
-    let kv = Activating {
+    let kv = ActivatingClient {
         edge: &edge,
         caller: root.clone(),
     };
@@ -315,7 +319,7 @@ async fn store_settings_apply_to_secrets_without_their_own() {
         ..Default::default()
     })
     .await;
-    let of_nothing = kv.write("one", Follows::Anything).await;
+    let of_nothing = kv.write("one", CasCondition::Anything).await;
     assert!(matches!(of_nothing, Err(OperationError::CheckAndSetRequired)));
     configure(StoreSettings {
         keep_versions: Some(2),
@@ -323,7 +327,7 @@ async fn store_settings_apply_to_secrets_without_their_own() {
     })
     .await;
     for value in ["one", "two", "three", "four"] {
-        assert!(kv.write(value, Follows::Anything).await.is_ok());
+        assert!(kv.write(value, CasCondition::Anything).await.is_ok());
     }
     let held = kv
         .states()
@@ -335,7 +339,7 @@ async fn store_settings_apply_to_secrets_without_their_own() {
     kv.configure(|configuration| configuration.metadata.keep_versions = Some(1))
         .await
         .unwrap();
-    let seen = kv.fetch(Which::Active).await.ok().unwrap().secret;
+    let seen = kv.fetch(VersionRef::Active).await.ok().unwrap().secret;
     assert_eq!(
         (seen.metadata.keep_versions, seen.settings.keep_versions),
         (Some(1), Some(2))
@@ -347,10 +351,10 @@ async fn store_settings_apply_to_secrets_without_their_own() {
     })
     .await;
     assert!(matches!(
-        kv.write("five", Follows::Anything).await,
+        kv.write("five", CasCondition::Anything).await,
         Err(OperationError::CheckAndSetRequired)
     ));
-    let written = kv.write("five", followed(4)).await.ok().unwrap();
+    let written = kv.write("five", cas_version(4)).await.ok().unwrap();
     assert_eq!(written.version.hidden_ms, Some(written.version.made_ms + 60_000));
     // setec's writes ignore it.
     assert!(edge.put(&root, "app", "six").await.is_ok());
@@ -368,13 +372,13 @@ async fn store_settings_apply_to_secrets_without_their_own() {
 async fn writes_respect_a_raised_store_version_limit() {
     let node = OneNode::start().await;
     let (edge, root) = (node.unsealed().await, root());
-    let kv = Activating {
+    let kv = ActivatingClient {
         edge: &edge,
         caller: root.clone(),
     };
     for number in 1..=10 {
         let value = number.to_string();
-        assert!(kv.write(&value, Follows::Anything).await.is_ok());
+        assert!(kv.write(&value, CasCondition::Anything).await.is_ok());
     }
     let raise = |settings: StoreSettings| {
         Ok(StoreSettings {
@@ -398,7 +402,7 @@ async fn writes_respect_a_raised_store_version_limit() {
 async fn writes_ignore_a_removed_version_limit() {
     let node = OneNode::start().await;
     let (edge, root) = (node.unsealed().await, root());
-    let kv = Activating {
+    let kv = ActivatingClient {
         edge: &edge,
         caller: root.clone(),
     };
@@ -420,7 +424,7 @@ async fn writes_ignore_a_removed_version_limit() {
     };
     store_keeps(Some(2)).await;
     for value in ["one", "two", "three"] {
-        assert!(kv.write(value, Follows::Anything).await.is_ok());
+        assert!(kv.write(value, CasCondition::Anything).await.is_ok());
     }
     assert_eq!(kept().await, 2);
     store_keeps(None).await;
@@ -444,7 +448,7 @@ async fn a_page_shows_what_its_reader_may_see() {
         edge.put(&root, name, "v").await.unwrap();
     }
     let looked = async |caller: &Caller, folder: &str, depth: Depth, after: &str, limit: usize| {
-        let section = Section {
+        let section = FolderQuery {
             folder: folder.to_owned(),
             depth,
             after: after.to_owned(),
@@ -484,15 +488,18 @@ async fn each_kind_of_write_requires_its_permissions() {
     let node = OneNode::start().await;
     let (edge, root) = (node.unsealed().await, root());
     edge.put(&root, "app", "v").await.unwrap();
-    let may = |actions: &[&str]| Activating {
+    let may = |actions: &[&str]| ActivatingClient {
         edge: &edge,
         caller: caller("cn:one", json!([{"action": actions, "secret": ["*"]}])),
     };
     let putting = may(&["put"]);
     let denied = [
-        putting.write("w", Follows::Anything).await.err(),
-        putting.fetch(Which::Active).await.err(),
-        putting.change(Change::Delete(Versions::Active)).await.err(),
+        putting.write("w", CasCondition::Anything).await.err(),
+        putting.fetch(VersionRef::Active).await.err(),
+        putting
+            .change(Change::Delete(VersionSelection::Active))
+            .await
+            .err(),
         putting
             .configure(|wanted| wanted.settings.keep_versions = Some(1))
             .await
@@ -507,13 +514,17 @@ async fn each_kind_of_write_requires_its_permissions() {
             .await
             .is_ok()
     );
-    let reader = may(&["get"]).fetch(Which::Active).await.ok().unwrap();
+    let reader = may(&["get"]).fetch(VersionRef::Active).await.ok().unwrap();
     assert!(reader.value.is_some() && reader.secret.metadata.description.is_empty());
-    let seeing = may(&["get", "info"]).fetch(Which::Active).await.ok().unwrap();
+    let seeing = may(&["get", "info"])
+        .fetch(VersionRef::Active)
+        .await
+        .ok()
+        .unwrap();
     assert_eq!(seeing.secret.metadata.description, "d");
     assert!(
         may(&["put", "activate"])
-            .write("w", Follows::Anything)
+            .write("w", CasCondition::Anything)
             .await
             .is_ok()
     );
@@ -559,9 +570,10 @@ async fn setting_version_rules_requires_delete_on_what_they_cover() {
             json!([{ "action": ["put", "activate"], "secret": ["*"] }]),
         ),
     ]
-    .map(|caller| Activating { edge: &edge, caller });
-    let keep =
-        |versions: Option<u32>| move |wanted: &mut Configuration| wanted.metadata.keep_versions = versions;
+    .map(|caller| ActivatingClient { edge: &edge, caller });
+    let keep = |versions: Option<u32>| {
+        move |wanted: &mut SecretConfiguration| wanted.metadata.keep_versions = versions
+    };
     assert!(matches!(
         writer.configure(keep(Some(50))).await,
         Err(OperationError::Denied)
@@ -577,9 +589,9 @@ async fn setting_version_rules_requires_delete_on_what_they_cover() {
 async fn a_setec_put_obeys_an_opt_in_made_at_another_node() {
     let folder = tempfile::tempdir().unwrap();
     let clusters = lone_node::start_three(folder.path()).await;
-    let nodes: Vec<OneNode> = clusters.into_iter().map(OneNode::of).collect();
+    let nodes: Vec<OneNode> = clusters.into_iter().map(OneNode::from_cluster).collect();
     let key_file = nodes[0].key_file("seal.key");
-    let edges: Vec<Edge> = nodes.iter().map(|node| node.edge(&key_file)).collect();
+    let edges: Vec<ServiceLayer> = nodes.iter().map(|node| node.service_layer(&key_file)).collect();
     for edge in &edges {
         edge.wait(|status| status.sealed.is_none()).await;
     }

@@ -54,7 +54,7 @@ impl Action {
         Self::ALL.into_iter().find(|action| action.as_str() == text)
     }
 
-    pub(super) fn is_about_the_cluster(self) -> bool {
+    pub(super) fn is_cluster_wide(self) -> bool {
         matches!(self, Self::Audit | Self::Operate)
     }
 }

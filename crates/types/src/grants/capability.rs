@@ -8,7 +8,7 @@
 //!
 //! Rules only add permissions, so an invalid one is skipped and the others still apply.
 
-use super::{GrantError, WrittenGrant, without_quoted};
+use super::{GrantError, WrittenGrant, redact_quoted};
 use crate::go_json::{is_key, starts_with_field};
 use serde::{
     Deserialize, Deserializer,
@@ -19,7 +19,7 @@ use std::fmt;
 /// An invalid rule that was skipped.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("rule {position}: {error}")]
-pub struct UnusableRule {
+pub struct InvalidRuleError {
     /// 1-based, among the values of the capability.
     pub position: usize,
     /// Why it is invalid. The message does not quote the rule.
@@ -29,7 +29,7 @@ pub struct UnusableRule {
 /// Parses one JSON value of the capability.
 pub(super) fn read(json: &str) -> Result<WrittenGrant, GrantError> {
     let rule: Option<Rule> = serde_json::from_str(json)
-        .map_err(|error| GrantError::Malformed(without_quoted(&error.to_string())))?;
+        .map_err(|error| GrantError::Malformed(redact_quoted(&error.to_string())))?;
     let Rule {
         action,
         secret,
@@ -122,7 +122,7 @@ mod tests {
         name::FullName,
     };
 
-    fn allowed(rules: &[&str]) -> (Vec<Action>, Vec<UnusableRule>) {
+    fn allowed(rules: &[&str]) -> (Vec<Action>, Vec<InvalidRuleError>) {
         let (grants, unusable) = Grants::from_capability(rules.iter().copied());
         let name = FullName::setec("dev/x").unwrap();
         let mut allowed: Vec<Action> = [Action::Get, Action::Info, Action::Put, Action::Delete]

@@ -3,9 +3,9 @@
 //! If the new table is invalid or would lock everyone out (`lockout`), the old one stays active and the
 //! status shows the error. The digest shows whether two nodes have the same table.
 
-use super::{Action, Grants, Principal, WrittenGrant, capability::KEYS, lockout, without_quoted};
+use super::{Action, Grants, Principal, WrittenGrant, capability::KEYS, lockout, redact_quoted};
 use crate::name::{Tags, misleading_character};
-use conclave_files::Fault;
+use conclave_files::FileContentError;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::{
@@ -39,7 +39,7 @@ pub struct GrantsStatus {
 /// Why a grants table is invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{reason}")]
-pub struct UnusableTable {
+pub struct GrantsTableError {
     /// The offending key. Log messages give its line number instead, because log readers must not learn who
     /// has which permissions, and an invalid key may be a misplaced secret name.
     key: String,
@@ -61,14 +61,14 @@ impl GrantsTable {
 
     /// Parses and validates TOML. The error gives a line number and quotes nothing, because it is logged and
     /// the line names secrets.
-    pub fn from_toml(text: &str) -> Result<Self, Fault> {
+    pub fn from_toml(text: &str) -> Result<Self, FileContentError> {
         let table: Self = toml::from_str(text).map_err(|error| {
             let before = error.span().map_or(0, |span| span.start);
-            Fault::at(line_at(text, before), parse_error(error.message()))
+            FileContentError::at(line_at(text, before), parse_error(error.message()))
         })?;
         match table.check() {
             Ok(()) => Ok(table),
-            Err(unusable) => Err(Fault {
+            Err(unusable) => Err(FileContentError {
                 line: unusable.line_in_toml(text, &[]),
                 reason: unusable.reason,
             }),
@@ -76,16 +76,16 @@ impl GrantsTable {
     }
 
     /// Parses and validates JSON. The error gives a line number and quotes nothing.
-    pub fn from_json(text: &str) -> Result<Self, Fault> {
+    pub fn from_json(text: &str) -> Result<Self, FileContentError> {
         let table: Self = serde_json::from_str(text).map_err(|error| {
             // serde_json puts the line number at the end of its message. Move it to the front.
             let message = parse_error(&error.to_string());
             let reason = message.split(" at line ").next().unwrap_or_default();
-            Fault::at(error.line().max(1), reason)
+            FileContentError::at(error.line().max(1), reason)
         })?;
         match table.check() {
             Ok(()) => Ok(table),
-            Err(unusable) => Err(Fault {
+            Err(unusable) => Err(FileContentError {
                 line: line_in_json(&unusable.key, text),
                 reason: unusable.reason,
             }),
@@ -93,12 +93,12 @@ impl GrantsTable {
     }
 
     /// Checks every rule.
-    pub fn check(&self) -> Result<(), UnusableTable> {
+    pub fn check(&self) -> Result<(), GrantsTableError> {
         self.resolve().map(drop)
     }
 
     /// Whether any principal has any permission, and whether any has `operate`. The table must be valid.
-    pub fn gives_rights(&self) -> (bool, bool) {
+    pub fn permission_summary(&self) -> (bool, bool) {
         let grants = self.resolve().unwrap_or_default();
         let gives = |right: fn(&Grants) -> bool| grants.values().any(|grants| right(grants));
         (
@@ -109,11 +109,11 @@ impl GrantsTable {
 
     /// Warnings about principals whose names could be mistaken for others, with their lines in `text`. Such a
     /// name may be intended. The warnings do not quote it, because they are logged.
-    pub fn misleading_names(&self, text: &str) -> Vec<Fault> {
+    pub fn misleading_names(&self, text: &str) -> Vec<FileContentError> {
         let fault = |key: &String| {
             let (_, name) = key.split_once(':')?;
             let character = u32::from(misleading_character(name)?);
-            Some(Fault {
+            Some(FileContentError {
                 line: line_in_toml(key, text, &[]).or_else(|| line_in_json(key, text)),
                 reason: format!(
                     "a principal's name is misleading, because it contains U+{character:04X}; a caller \
@@ -124,9 +124,9 @@ impl GrantsTable {
         self.0.keys().filter_map(fault).collect()
     }
 
-    fn resolve(&self) -> Result<BTreeMap<Principal, Arc<Grants>>, UnusableTable> {
+    fn resolve(&self) -> Result<BTreeMap<Principal, Arc<Grants>>, GrantsTableError> {
         let resolved = self.0.iter().map(|(key, rules)| {
-            let unusable = |reason: String| UnusableTable {
+            let unusable = |reason: String| GrantsTableError {
                 key: key.clone(),
                 reason,
             };
@@ -146,7 +146,7 @@ impl GrantsTable {
     }
 }
 
-impl UnusableTable {
+impl GrantsTableError {
     /// The 1-based line of the offending key in `text`, where the table is nested under the keys `below`.
     pub fn line_in_toml(&self, text: &str, below: &[&str]) -> Option<usize> {
         line_in_toml(&self.key, text, below)
@@ -219,7 +219,7 @@ impl ConfiguredGrants {
         });
         match allowed {
             Ok((grants, digest)) => {
-                let lost = lockout::lost(&state.grants, &state.lost, &grants);
+                let lost = lockout::lost_permissions(&state.grants, &state.lost, &grants);
                 let status = GrantsStatus {
                     digest,
                     load_error: None,
@@ -285,7 +285,7 @@ fn parse_error(message: &str) -> String {
     const TYPO_BYTES_MAX: usize = 12;
     const COMMON_PREFIX_BYTES: usize = 3;
     let Some(rest) = message.strip_prefix("unknown field `") else {
-        return without_quoted(message);
+        return redact_quoted(message);
     };
     let key = rest.split('`').next().unwrap_or_default();
     let resembles = |known: &&str| {

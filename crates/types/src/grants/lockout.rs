@@ -31,7 +31,7 @@ pub(super) fn check(before: &Table, after: &Table) -> Result<(), String> {
 
 /// The cluster-wide permissions that no principal has any more. `lost_before` were removed by previous
 /// reloads.
-pub(super) fn lost(before: &Table, lost_before: &[Action], after: &Table) -> Vec<Action> {
+pub(super) fn lost_permissions(before: &Table, lost_before: &[Action], after: &Table) -> Vec<Action> {
     let is_given = |table: &Table, action| table.values().any(|grants| grants.allows_cluster(action));
     let mut rights = vec![Action::Operate, Action::Audit];
     rights.retain(|action| {
@@ -61,7 +61,7 @@ mod tests {
     "#;
 
     /// The error of loading `after` while `before` is active.
-    fn refusal(before: &str, after: &str) -> Option<String> {
+    fn rejection(before: &str, after: &str) -> Option<String> {
         let read = |text| GrantsTable::from_toml(text).map_err(|fault| fault.to_string());
         let grants = ConfiguredGrants::new(read(before));
         assert_eq!(grants.status().load_error, None);
@@ -76,7 +76,7 @@ mod tests {
             ("\"cn:app\" = []", "every principal"),
             ("\"cn:other\" = [{ secret = [\"*\"] }]", "every principal"),
         ] {
-            let refused = refusal(BEFORE, after).expect(after);
+            let refused = rejection(BEFORE, after).expect(after);
             assert!(refused.contains(named), "{after}: {refused}");
         }
     }
@@ -89,12 +89,12 @@ mod tests {
             // The operator gets a new name because their certificate was stolen.
             "\"cn:operator-2\" = [{ action = [\"operate\"] }]",
         ] {
-            assert_eq!(refusal(BEFORE, after), None, "{after}");
+            assert_eq!(rejection(BEFORE, after), None, "{after}");
         }
         // If there were no permissions, none are lost.
-        assert_eq!(refusal("", ""), None);
+        assert_eq!(rejection("", ""), None);
         assert_eq!(
-            refusal(
+            rejection(
                 "\"cn:app\" = [{ action = [\"get\"] }]",
                 "\"cn:b\" = [{ action = [\"get\"] }]"
             ),

@@ -17,10 +17,10 @@ mod scope;
 mod written;
 
 pub use action::Action;
-pub use capability::UnusableRule;
-pub use configured::{ConfiguredGrants, GrantsStatus, GrantsTable, UnusableTable};
+pub use capability::InvalidRuleError;
+pub use configured::{ConfiguredGrants, GrantsStatus, GrantsTable, GrantsTableError};
 pub use principal::{Principal, PrincipalError, PrincipalKind};
-pub use redact::without_quoted;
-pub use rules::{Grant, Grants, Reach};
+pub use redact::redact_quoted;
+pub use rules::{Grant, Grants, SecretCoverage};
 pub use scope::{MountPath, RuleScope, names_store, path_of_stored_namespace};
 pub use written::{GrantError, WrittenGrant};

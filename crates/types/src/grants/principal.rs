@@ -1,7 +1,7 @@
 //! The names of authenticated callers. A principal includes its type, so `email:a@b` and `cn:a@b` are
 //! different.
 
-use crate::name::{NoTag, Tag};
+use crate::name::{InvalidTagError, Tag};
 use std::{fmt, str::FromStr, sync::Arc};
 
 /// Where a principal's name comes from.
@@ -62,7 +62,7 @@ pub enum PrincipalError {
     ControlCharacter,
     /// The name of a `tag:` principal is not a valid tag.
     #[error(transparent)]
-    Tag(#[from] NoTag),
+    Tag(#[from] InvalidTagError),
 }
 
 impl PrincipalKind {
@@ -218,7 +218,10 @@ mod tests {
             );
         }
         assert_eq!("cn:".parse::<Principal>(), Err(PrincipalError::Empty));
-        assert_eq!("tag:7".parse::<Principal>(), Err(PrincipalError::Tag(NoTag)));
+        assert_eq!(
+            "tag:7".parse::<Principal>(),
+            Err(PrincipalError::Tag(InvalidTagError))
+        );
         let tag = "tag:ci".parse().unwrap();
         assert_eq!("tag:ci".parse(), Ok(Principal::tagged(&tag)));
         assert_eq!(

@@ -1,7 +1,7 @@
 //! Keeps the names of secrets out of error messages.
 
 /// Redacts the input that a parser's message quotes: everything from the first to the last quotation mark.
-pub fn without_quoted(message: &str) -> String {
+pub fn redact_quoted(message: &str) -> String {
     let is_mark = |c: char| matches!(c, '"' | '`' | '\'');
     match (message.find(is_mark), message.rfind(is_mark)) {
         (Some(first), Some(last)) => format!("{}…{}", &message[..first], &message[last + 1..]),

@@ -10,9 +10,9 @@
 
 use super::{
     Action,
-    capability::{self, UnusableRule},
+    capability::{self, InvalidRuleError},
     scope::{MountPath, RuleScope, names_store},
-    written::{GrantError, LIMIT, WrittenGrant},
+    written::{GrantError, ITEMS_MAX, WrittenGrant},
 };
 use crate::name::{FullName, NamespacePath, Pattern, StoreName, StorePath};
 use std::{collections::BTreeMap, sync::Arc};
@@ -35,7 +35,7 @@ pub struct Grants {
 
 /// The secrets of a store on which an action is allowed.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Reach {
+pub enum SecretCoverage {
     /// All secrets.
     All,
     /// The secrets whose names start with this prefix, which ends in `/`.
@@ -45,7 +45,7 @@ pub enum Reach {
 }
 
 impl Grants {
-    fn of(rules: Vec<Grant>) -> Self {
+    fn from_rules(rules: Vec<Grant>) -> Self {
         Self {
             rules: rules.into(),
             mounts: BTreeMap::new(),
@@ -60,7 +60,7 @@ impl Grants {
     /// Every permission in every store and on the cluster. For `dev`, and for callers that an API authorizes
     /// by its own rules.
     pub fn all() -> Self {
-        Self::of(vec![Grant {
+        Self::from_rules(vec![Grant {
             actions: Action::ALL.to_vec(),
             patterns: vec![Pattern::new(Pattern::EVERYTHING)],
             scope: RuleScope::Everywhere,
@@ -70,19 +70,19 @@ impl Grants {
     /// These grants plus every action on every secret in every store. For callers whose access to secrets a
     /// policy decision point authorizes.
     pub fn with_every_secret(&self) -> Self {
-        let about_secrets = |action: &Action| !action.is_about_the_cluster();
+        let about_secrets = |action: &Action| !action.is_cluster_wide();
         let mut grants = self.rules.to_vec();
         grants.push(Grant {
             actions: Action::ALL.into_iter().filter(about_secrets).collect(),
             patterns: vec![Pattern::new(Pattern::EVERYTHING)],
             scope: RuleScope::Everywhere,
         });
-        Self::of(grants)
+        Self::from_rules(grants)
     }
 
     /// The union of several grants.
     pub fn together<'a>(several: impl IntoIterator<Item = &'a Self>) -> Self {
-        Self::of(
+        Self::from_rules(
             several
                 .into_iter()
                 .flat_map(|grants| grants.rules.iter())
@@ -93,10 +93,10 @@ impl Grants {
 
     /// Builds grants from the JSON values of Tailscale's capability `tailscale.com/cap/secrets`, and returns
     /// the skipped rules too. As in setec, unknown actions grant nothing.
-    pub fn from_capability<'a>(values: impl IntoIterator<Item = &'a str>) -> (Self, Vec<UnusableRule>) {
+    pub fn from_capability<'a>(values: impl IntoIterator<Item = &'a str>) -> (Self, Vec<InvalidRuleError>) {
         let (mut grants, mut unusable) = (Vec::new(), Vec::new());
         for (value, position) in values.into_iter().zip(1..) {
-            let is_beyond = position > LIMIT;
+            let is_beyond = position > ITEMS_MAX;
             let grant = if is_beyond {
                 Err(GrantError::TooMany)
             } else {
@@ -104,13 +104,13 @@ impl Grants {
             };
             match grant {
                 Ok(grant) => grants.push(grant),
-                Err(error) => unusable.push(UnusableRule { position, error }),
+                Err(error) => unusable.push(InvalidRuleError { position, error }),
             }
             if is_beyond {
                 break;
             }
         }
-        (Self::of(grants), unusable)
+        (Self::from_rules(grants), unusable)
     }
 
     /// Builds grants from the grants file's rules. Rejects unknown actions, and cluster-wide actions next to
@@ -121,7 +121,7 @@ impl Grants {
 
     /// Whether an action on this secret is allowed. Always false for `audit` and `operate`.
     pub fn allows(&self, action: Action, name: &FullName) -> bool {
-        !action.is_about_the_cluster()
+        !action.is_cluster_wide()
             && self.rules.iter().any(|grant| {
                 grant.actions.contains(&action)
                     && self.applies(grant, &name.namespace, &name.store)
@@ -133,7 +133,7 @@ impl Grants {
     }
 
     /// The secrets of a store on which an action is allowed, if that has a simple form.
-    pub fn reach(&self, action: Action, store: &StorePath) -> Reach {
+    pub fn reach(&self, action: Action, store: &StorePath) -> SecretCoverage {
         let is_about = |grant: &&Grant| {
             grant.actions.contains(&action) && self.applies(grant, &store.namespace, &store.store)
         };
@@ -144,15 +144,15 @@ impl Grants {
                 .flat_map(|grant| &grant.patterns)
         };
         if patterns().any(|pattern| pattern.as_str() == Pattern::EVERYTHING) {
-            return Reach::All;
+            return SecretCoverage::All;
         }
         let first = patterns().next();
         let folder = first.and_then(|pattern| pattern.as_str().strip_suffix(Pattern::EVERYTHING));
         match folder.filter(|folder| folder.ends_with('/') && !folder.contains(Pattern::EVERYTHING)) {
             Some(folder) if patterns().all(|pattern| Some(pattern) == first) => {
-                Reach::Below(folder.to_owned())
+                SecretCoverage::Below(folder.to_owned())
             }
-            _ => Reach::Some,
+            _ => SecretCoverage::Some,
         }
     }
 
@@ -160,7 +160,7 @@ impl Grants {
     pub fn reach_into(&self, store: &StorePath) -> bool {
         let is_about_secrets = |grant: &Grant| {
             let mut actions = grant.actions.iter();
-            actions.any(|action| !action.is_about_the_cluster())
+            actions.any(|action| !action.is_cluster_wide())
         };
         let mut grants = self.rules.iter();
         grants.any(|grant| self.applies(grant, &store.namespace, &store.store) && is_about_secrets(grant))
@@ -168,7 +168,7 @@ impl Grants {
 
     /// Whether `audit` or `operate` is allowed. Always false for other actions.
     pub fn allows_cluster(&self, action: Action) -> bool {
-        action.is_about_the_cluster()
+        action.is_cluster_wide()
             && self
                 .rules
                 .iter()
@@ -178,9 +178,7 @@ impl Grants {
     /// Whether every action is allowed on every secret of the default mount.
     pub fn allows_every_secret(&self) -> bool {
         let about_secrets = Action::ALL.into_iter();
-        let about_secrets: Vec<_> = about_secrets
-            .filter(|action| !action.is_about_the_cluster())
-            .collect();
+        let about_secrets: Vec<_> = about_secrets.filter(|action| !action.is_cluster_wide()).collect();
         self.allow_on_every_secret(&about_secrets)
     }
 
@@ -260,7 +258,7 @@ impl Grants {
     pub fn secret_rules(&self) -> impl Iterator<Item = (usize, Option<&RuleScope>)> {
         let numbered = (1_usize..).zip(self.rules.iter());
         numbered
-            .filter(|(_, grant)| grant.actions.iter().any(|action| !action.is_about_the_cluster()))
+            .filter(|(_, grant)| grant.actions.iter().any(|action| !action.is_cluster_wide()))
             .map(|(position, grant)| (position, (!grant.patterns.is_empty()).then_some(&grant.scope)))
     }
 
@@ -270,14 +268,14 @@ impl Grants {
     }
 
     fn build(written: &[WrittenGrant], strictness: Strictness) -> Result<Self, GrantError> {
-        if written.len() > LIMIT {
+        if written.len() > ITEMS_MAX {
             return Err(GrantError::TooMany);
         }
         written
             .iter()
             .map(|rule| Grant::build(rule, strictness))
             .collect::<Result<_, _>>()
-            .map(Self::of)
+            .map(Self::from_rules)
     }
 }
 
@@ -289,7 +287,7 @@ enum Strictness {
 
 impl Grant {
     fn build(written: &WrittenGrant, strictness: Strictness) -> Result<Self, GrantError> {
-        if written.action.len().max(written.secret.len()) > LIMIT {
+        if written.action.len().max(written.secret.len()) > ITEMS_MAX {
             return Err(GrantError::TooMany);
         }
         let mut actions = Vec::new();
@@ -300,23 +298,23 @@ impl Grant {
                 None => return Err(GrantError::UnknownAction),
             }
         }
-        if written.mount.is_some() && actions.iter().any(|action| action.is_about_the_cluster()) {
+        if written.mount.is_some() && actions.iter().any(|action| action.is_cluster_wide()) {
             if strictness == Strictness::Refuse {
                 return Err(GrantError::Malformed(
                     "audit and operate apply to the whole cluster: grant them in a rule without `mount`"
                         .to_owned(),
                 ));
             }
-            actions.retain(|action| !action.is_about_the_cluster());
+            actions.retain(|action| !action.is_cluster_wide());
         }
         let grant = Self {
             actions,
             patterns: written.secret.iter().map(Pattern::new).collect(),
-            scope: RuleScope::of(written)?,
+            scope: RuleScope::from_written(written)?,
         };
         if strictness == Strictness::Refuse
             && grant.is_limited()
-            && grant.actions.iter().any(|action| action.is_about_the_cluster())
+            && grant.actions.iter().any(|action| action.is_cluster_wide())
         {
             return Err(GrantError::LimitedClusterAction);
         }
@@ -409,7 +407,7 @@ mod tests {
 
     #[test]
     fn a_namespace_is_named_by_its_path_or_its_storage_name() {
-        let secret = |store: &str| StorePath::of_told(store).unwrap().secret(name("a").name);
+        let secret = |store: &str| StorePath::from_store_field(store).unwrap().secret(name("a").name);
         for namespace in ["team", "team~1"] {
             let rule = json!({"action": ["get"], "secret": ["*"], "namespace": namespace, "store": "kv_1"});
             let grants = grants(json!([rule])).unwrap();
@@ -423,7 +421,7 @@ mod tests {
     #[test]
     fn a_mount_rule_matches_only_the_store_that_its_path_resolved_to() {
         let unresolved = grants(json!([{"action": ["get"], "secret": ["*"], "mount": "/apps/kv/"}])).unwrap();
-        let store = StorePath::of_told("kv_1").unwrap();
+        let store = StorePath::from_store_field("kv_1").unwrap();
         let secret = store.secret(name("a").name);
         assert!(!unresolved.allows(Action::Get, &secret) && !unresolved.allows(Action::Get, &name("a")));
         let path = MountPath::new(NamespacePath::root(), "apps/kv").unwrap();

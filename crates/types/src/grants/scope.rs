@@ -23,7 +23,7 @@ pub struct MountPath {
 }
 
 impl RuleScope {
-    pub(super) fn of(written: &WrittenGrant) -> Result<Self, GrantError> {
+    pub(super) fn from_written(written: &WrittenGrant) -> Result<Self, GrantError> {
         let malformed = |error: NameError| GrantError::Malformed(error.to_string());
         let namespace = NamespacePath::new(written.namespace.as_str()).map_err(malformed)?;
         match (written.store.as_deref(), written.mount.as_deref()) {

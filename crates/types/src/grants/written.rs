@@ -37,9 +37,9 @@ pub enum GrantError {
     #[error("audit and operate apply to the whole cluster: grant them in a rule without `secret`")]
     LimitedClusterAction,
     /// Too many rules, actions or patterns.
-    #[error("a principal may have at most {limit} rules, each with at most {limit} actions and patterns", limit = LIMIT)]
+    #[error("a principal may have at most {limit} rules, each with at most {limit} actions and patterns", limit = ITEMS_MAX)]
     TooMany,
 }
 
 /// The maximum number of rules per caller, and of actions or patterns per rule.
-pub(super) const LIMIT: usize = 1000;
+pub(super) const ITEMS_MAX: usize = 1000;

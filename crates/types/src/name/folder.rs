@@ -16,7 +16,7 @@ pub struct Folder {
 
 /// An invalid path or name. The messages are sent to callers and do not quote it.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Unsayable {
+pub enum SecretPathError {
     /// The path is invalid.
     #[error("{0}")]
     Path(String),
@@ -27,37 +27,37 @@ pub enum Unsayable {
 
 impl Folder {
     /// Parses a path. A trailing slash is ignored, and the empty path is the root.
-    pub fn new(path: &str) -> Result<Self, Unsayable> {
+    pub fn new(path: &str) -> Result<Self, SecretPathError> {
         let path = path.strip_suffix('/').unwrap_or(path);
         let Some(parts) = path.strip_prefix('/') else {
             return if path.is_empty() {
                 Ok(Self::default())
             } else {
-                Err(Unsayable::Path(
+                Err(SecretPathError::Path(
                     "a path must begin with a slash, as in /a/b".to_owned(),
                 ))
             };
         };
-        if !parts.split('/').all(is_part) {
+        if !parts.split('/').all(is_valid_segment) {
             let reason = "a path segment must not be empty, `.` or `..`";
-            return Err(Unsayable::Path(reason.to_owned()));
+            return Err(SecretPathError::Path(reason.to_owned()));
         }
-        SecretName::new(parts).map_err(|error| Unsayable::Path(of_path(error)))?;
+        SecretName::new(parts).map_err(|error| SecretPathError::Path(path_error_text(error)))?;
         Ok(Self {
             prefix: format!("{parts}/"),
         })
     }
 
     /// The full name of the secret `name` in this directory.
-    pub fn secret(&self, name: &str) -> Result<SecretName, Unsayable> {
+    pub fn secret(&self, name: &str) -> Result<SecretName, SecretPathError> {
         if name.contains('/') {
             let reason = "a name must not contain a slash; put directories in the path";
-            return Err(Unsayable::Name(reason.to_owned()));
+            return Err(SecretPathError::Name(reason.to_owned()));
         }
         if matches!(name, "." | "..") {
-            return Err(Unsayable::Name("a name must not be `.` or `..`".to_owned()));
+            return Err(SecretPathError::Name("a name must not be `.` or `..`".to_owned()));
         }
-        let said = |error: NameError| Unsayable::Name(error.to_string());
+        let said = |error: NameError| SecretPathError::Name(error.to_string());
         SecretName::new(name).map_err(said)?;
         SecretName::new(format!("{}{name}", self.prefix)).map_err(said)
     }
@@ -68,7 +68,8 @@ impl Folder {
             Some((folder, name)) => (Some(folder), name),
             None => (None, secret.as_str()),
         };
-        let is_said = is_part(name) && folder.is_none_or(|folder| folder.split('/').all(is_part));
+        let is_said =
+            is_valid_segment(name) && folder.is_none_or(|folder| folder.split('/').all(is_valid_segment));
         let prefix = folder.map_or_else(String::new, |folder| format!("{folder}/"));
         is_said.then_some((Self { prefix }, name))
     }
@@ -85,12 +86,12 @@ impl Folder {
     }
 }
 
-fn is_part(part: &str) -> bool {
+fn is_valid_segment(part: &str) -> bool {
     !matches!(part, "" | "." | "..")
 }
 
 /// Rewords a name error for a path, which follows the same rules.
-fn of_path(error: NameError) -> String {
+fn path_error_text(error: NameError) -> String {
     error.to_string().replace("secret name", "path")
 }
 
@@ -114,9 +115,9 @@ impl From<Folder> for String {
 }
 
 impl TryFrom<String> for Folder {
-    type Error = Unsayable;
+    type Error = SecretPathError;
 
-    fn try_from(path: String) -> Result<Self, Unsayable> {
+    fn try_from(path: String) -> Result<Self, SecretPathError> {
         Self::new(&path)
     }
 }
@@ -126,7 +127,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn name(path: &str, name: &str) -> Result<String, Unsayable> {
+    fn name(path: &str, name: &str) -> Result<String, SecretPathError> {
         let secret = Folder::new(path)?.secret(name)?;
         Ok(secret.as_str().to_owned())
     }
@@ -144,14 +145,14 @@ mod tests {
             assert_eq!(name(path, of).unwrap(), whole, "{path} {of}");
         }
         for path in ["a", "//", "/a//b", "/a//", "/.", "/a/../b", "/a\0"] {
-            assert!(matches!(name(path, "c"), Err(Unsayable::Path(_))), "{path}");
+            assert!(matches!(name(path, "c"), Err(SecretPathError::Path(_))), "{path}");
         }
         for of in ["", ".", "..", "a/b", "/a", "a/", "a\nb", &"a".repeat(1025)] {
-            assert!(matches!(name("/", of), Err(Unsayable::Name(_))), "{of}");
+            assert!(matches!(name("/", of), Err(SecretPathError::Name(_))), "{of}");
         }
         assert!(matches!(
             name(&format!("/{}", "a".repeat(1000)), &"a".repeat(30)),
-            Err(Unsayable::Name(_))
+            Err(SecretPathError::Name(_))
         ));
     }
 

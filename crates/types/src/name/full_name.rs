@@ -68,7 +68,7 @@ pub struct FullName {
 impl SecretName {
     /// Validates a name.
     pub fn new(name: impl Into<String>) -> Result<Self, NameError> {
-        checked("secret name", name.into()).map(|name| Self(name.into()))
+        validate_name("secret name", name.into()).map(|name| Self(name.into()))
     }
 
     /// The name.
@@ -90,7 +90,7 @@ impl StoreName {
 
     /// Validates a name.
     pub fn new(name: impl Into<String>) -> Result<Self, NameError> {
-        checked("store name", name.into()).map(Self)
+        validate_name("store name", name.into()).map(Self)
     }
 
     /// The name.
@@ -114,7 +114,7 @@ impl NamespacePath {
         if path.split('/').any(str::is_empty) {
             return Err(NameError::EmptyPart);
         }
-        checked("namespace", path).map(Self)
+        validate_name("namespace", path).map(Self)
     }
 
     /// The path.
@@ -142,7 +142,7 @@ impl StorePath {
     }
 
     /// The `store` field of audit entries and events. `None` for the default mount.
-    pub fn told(&self) -> Option<String> {
+    pub fn store_field(&self) -> Option<String> {
         let (namespace, store) = (self.namespace.as_str(), self.store.as_str());
         match namespace {
             _ if *self == Self::setec() => None,
@@ -151,8 +151,8 @@ impl StorePath {
         }
     }
 
-    /// Parses the result of [`Self::told`].
-    pub fn of_told(told: &str) -> Result<Self, NameError> {
+    /// Parses the result of [`Self::store_field`].
+    pub fn from_store_field(told: &str) -> Result<Self, NameError> {
         let (namespace, store) = told.rsplit_once('/').unwrap_or(("", told));
         Ok(Self {
             namespace: NamespacePath::new(namespace)?,
@@ -163,6 +163,18 @@ impl StorePath {
     /// Whether a secret is in this store.
     pub fn contains(&self, name: &FullName) -> bool {
         name.namespace == self.namespace && name.store == self.store
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `store_field`")]
+    pub fn told(&self) -> Option<String> {
+        self.store_field()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `from_store_field`")]
+    pub fn of_told(told: &str) -> Result<Self, NameError> {
+        Self::from_store_field(told)
     }
 }
 
@@ -202,7 +214,7 @@ impl FullName {
     }
 }
 
-fn checked(what: &'static str, name: String) -> Result<String, NameError> {
+fn validate_name(what: &'static str, name: String) -> Result<String, NameError> {
     if name.is_empty() {
         return Err(NameError::Empty { what });
     }
@@ -322,13 +334,13 @@ mod tests {
 
     #[test]
     fn the_store_field_is_omitted_for_the_default_mount() {
-        assert_eq!(StorePath::setec().told(), None);
+        assert_eq!(StorePath::setec().store_field(), None);
         for told in ["kv_1a", "team/app~x7/kv_1a", "team/secret"] {
-            let store = StorePath::of_told(told).unwrap();
-            assert_eq!(store.told().as_deref(), Some(told));
+            let store = StorePath::from_store_field(told).unwrap();
+            assert_eq!(store.store_field().as_deref(), Some(told));
         }
         for told in ["", "team/", "a//kv"] {
-            assert!(StorePath::of_told(told).is_err(), "{told}");
+            assert!(StorePath::from_store_field(told).is_err(), "{told}");
         }
     }
 

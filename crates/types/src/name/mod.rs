@@ -9,15 +9,15 @@ mod format_character;
 mod full_name;
 #[cfg(test)]
 mod fuzz;
-mod look_alike;
+mod homograph;
 mod pattern;
 mod tag;
 mod uuid;
 
-pub use folder::{Folder, Unsayable};
+pub use folder::{Folder, SecretPathError};
 pub use format_character::is_format_character;
 pub use full_name::{FullName, NameError, NamespacePath, SecretName, StoreName, StorePath};
-pub use look_alike::misleading_character;
+pub use homograph::misleading_character;
 pub use pattern::{Pattern, matches_glob};
-pub use tag::{NoTag, Tag, Tags, TooManyTags};
-pub use uuid::{NoUuid, Uuid};
+pub use tag::{InvalidTagError, Tag, Tags, TooManyTagsError};
+pub use uuid::{InvalidUuidError, Uuid};

@@ -20,12 +20,12 @@ pub struct Tags(BTreeSet<Tag>);
      after the colon",
     Tag::NAME_MAX
 )]
-pub struct NoTag;
+pub struct InvalidTagError;
 
 /// There are more than [`Tags::MAX`] tags.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("at most {} tags are allowed", Tags::MAX)]
-pub struct TooManyTags;
+pub struct TooManyTagsError;
 
 impl Tag {
     /// The prefix of every tag.
@@ -44,12 +44,12 @@ impl Tags {
     pub const MAX: usize = 32;
 
     /// Builds a set. Duplicates count once.
-    pub fn new(tags: impl IntoIterator<Item = Tag>) -> Result<Self, TooManyTags> {
+    pub fn new(tags: impl IntoIterator<Item = Tag>) -> Result<Self, TooManyTagsError> {
         let mut set = BTreeSet::new();
         for tag in tags {
             set.insert(tag);
             if set.len() > Self::MAX {
-                return Err(TooManyTags);
+                return Err(TooManyTagsError);
             }
         }
         Ok(Self(set))
@@ -77,16 +77,16 @@ impl Tags {
 }
 
 impl FromStr for Tag {
-    type Err = NoTag;
+    type Err = InvalidTagError;
 
-    fn from_str(text: &str) -> Result<Self, NoTag> {
-        let name = text.strip_prefix(Self::PREFIX).ok_or(NoTag)?;
+    fn from_str(text: &str) -> Result<Self, InvalidTagError> {
+        let name = text.strip_prefix(Self::PREFIX).ok_or(InvalidTagError)?;
         let is_tag = name.len() <= Self::NAME_MAX
             && name.starts_with(|first: char| first.is_ascii_alphabetic())
             && name
                 .bytes()
                 .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-        is_tag.then(|| Self(text.into())).ok_or(NoTag)
+        is_tag.then(|| Self(text.into())).ok_or(InvalidTagError)
     }
 }
 
@@ -103,17 +103,17 @@ impl From<Tag> for String {
 }
 
 impl TryFrom<String> for Tag {
-    type Error = NoTag;
+    type Error = InvalidTagError;
 
-    fn try_from(text: String) -> Result<Self, NoTag> {
+    fn try_from(text: String) -> Result<Self, InvalidTagError> {
         text.parse()
     }
 }
 
 impl TryFrom<Vec<Tag>> for Tags {
-    type Error = TooManyTags;
+    type Error = TooManyTagsError;
 
-    fn try_from(tags: Vec<Tag>) -> Result<Self, TooManyTags> {
+    fn try_from(tags: Vec<Tag>) -> Result<Self, TooManyTagsError> {
         Self::new(tags)
     }
 }
@@ -138,7 +138,7 @@ mod tests {
             "", "ci", "tag:", "tag:1a", "tag:-a", "tag:a_b", "tag:a b", "tag:é", "Tag:a", " tag:a",
             "tag:a\n", &longer,
         ] {
-            assert_eq!(text.parse::<Tag>(), Err(NoTag), "{text:?}");
+            assert_eq!(text.parse::<Tag>(), Err(InvalidTagError), "{text:?}");
         }
     }
 
@@ -150,7 +150,7 @@ mod tests {
         assert!(Tags::default().is_within(&Tags::default()));
         let many = |count: usize| (0..count).map(|number| format!("tag:t{number}").parse().expect("a tag"));
         assert!(Tags::new(many(Tags::MAX)).is_ok());
-        assert_eq!(Tags::new(many(Tags::MAX + 1)), Err(TooManyTags));
+        assert_eq!(Tags::new(many(Tags::MAX + 1)), Err(TooManyTagsError));
     }
 
     #[test]

@@ -11,7 +11,7 @@ pub struct Uuid([u8; 16]);
 /// An invalid UUID. The message does not quote it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a UUID must have 32 hexadecimal digits in groups of 8-4-4-4-12")]
-pub struct NoUuid;
+pub struct InvalidUuidError;
 
 impl Uuid {
     /// The length of the text form.
@@ -37,7 +37,7 @@ impl Uuid {
     }
 
     /// Whether the text is a UUID, in either case.
-    pub fn is_one(text: &[u8]) -> bool {
+    pub fn is_valid(text: &[u8]) -> bool {
         let mut groups = text.split(|byte| *byte == b'-');
         let fits = Self::GROUPS.iter().all(|digits| {
             groups
@@ -45,6 +45,12 @@ impl Uuid {
                 .is_some_and(|group| group.len() == *digits && group.iter().all(u8::is_ascii_hexdigit))
         });
         fits && groups.next().is_none()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `is_valid`")]
+    pub fn is_one(text: &[u8]) -> bool {
+        Self::is_valid(text)
     }
 }
 
@@ -61,13 +67,13 @@ impl fmt::Display for Uuid {
 }
 
 impl FromStr for Uuid {
-    type Err = NoUuid;
+    type Err = InvalidUuidError;
 
-    fn from_str(text: &str) -> Result<Self, NoUuid> {
-        if !Self::is_one(text.as_bytes()) {
-            return Err(NoUuid);
+    fn from_str(text: &str) -> Result<Self, InvalidUuidError> {
+        if !Self::is_valid(text.as_bytes()) {
+            return Err(InvalidUuidError);
         }
-        let number = u128::from_str_radix(&text.replace('-', ""), 16).map_err(|_| NoUuid)?;
+        let number = u128::from_str_radix(&text.replace('-', ""), 16).map_err(|_| InvalidUuidError)?;
         Ok(Self(number.to_be_bytes()))
     }
 }
@@ -79,9 +85,9 @@ impl From<Uuid> for String {
 }
 
 impl TryFrom<String> for Uuid {
-    type Error = NoUuid;
+    type Error = InvalidUuidError;
 
-    fn try_from(text: String) -> Result<Self, NoUuid> {
+    fn try_from(text: String) -> Result<Self, InvalidUuidError> {
         text.parse()
     }
 }
@@ -113,7 +119,7 @@ mod tests {
             "{6170692d-7363-616c-6577-61792e636f6d}",
             " 6170692d-7363-616c-6577-61792e636f6d",
         ] {
-            assert_eq!(text.parse::<Uuid>(), Err(NoUuid), "{text}");
+            assert_eq!(text.parse::<Uuid>(), Err(InvalidUuidError), "{text}");
         }
     }
 

@@ -54,7 +54,7 @@ pub enum ObjectError {
 }
 
 /// Decodes a raw JSON string. `None` for any other kind of value.
-pub fn text_of(value: &str) -> Option<Zeroizing<String>> {
+pub fn decode_json_string(value: &str) -> Option<Zeroizing<String>> {
     string::unquoted(value)
 }
 
@@ -85,7 +85,7 @@ impl Object {
     }
 
     /// An object whose values are all strings.
-    pub fn of_strings(fields: &BTreeMap<&str, &str>) -> Self {
+    pub fn from_strings(fields: &BTreeMap<&str, &str>) -> Self {
         let field_bytes = fields
             .iter()
             .map(|(name, value)| string::quoted_bytes(name) + string::quoted_bytes(value) + 2);
@@ -127,10 +127,10 @@ impl Object {
             return object;
         }
         match std::str::from_utf8(value.as_bytes()) {
-            Ok(text) => Self::of_one_field(TEXT, text),
+            Ok(text) => Self::from_single_field(TEXT, text),
             Err(_) => {
                 let encoded = Zeroizing::new(STANDARD.encode(value.as_bytes()));
-                Self::of_one_field(BASE64, &encoded)
+                Self::from_single_field(BASE64, &encoded)
             }
         }
     }
@@ -181,7 +181,7 @@ impl Object {
 
     /// This object with a merge patch applied to it (RFC 7396).
     pub fn patched(&self, patch: &Self) -> Self {
-        Self::written(&merge_patch::merged(self.tree(), patch.tree()))
+        Self::from_node(&merge_patch::merged(self.tree(), patch.tree()))
     }
 
     /// A copy with the field `name` set to the raw JSON `value`. A new field is appended.
@@ -195,11 +195,11 @@ impl Object {
         match fields.iter_mut().find(|(known, _)| known.as_str() == name) {
             Some((_, present)) => *present = Node::Other(value),
             None => fields.push((
-                string::Key::of(key).expect("the key was just quoted"),
+                string::Key::parse(key).expect("the key was just quoted"),
                 Node::Other(value),
             )),
         }
-        Self::written(&Node::Object(fields))
+        Self::from_node(&Node::Object(fields))
     }
 
     /// A copy without the field `name`. `None` if there is no such field.
@@ -209,13 +209,13 @@ impl Object {
         };
         let position = fields.iter().position(|(known, _)| known.as_str() == name)?;
         fields.remove(position);
-        Some(Self::written(&Node::Object(fields)))
+        Some(Self::from_node(&Node::Object(fields)))
     }
 
     /// A copy with only the keys, down to `levels` deep (`None` for all). Every other value, including an
     /// empty or deeper object, becomes `null`.
     pub fn keys_alone(&self, levels: Option<usize>) -> Self {
-        Self::written(&self.tree().keys_alone(levels.unwrap_or(usize::MAX)))
+        Self::from_node(&self.tree().subkeys(levels.unwrap_or(usize::MAX)))
     }
 
     /// A field's raw JSON.
@@ -242,17 +242,17 @@ impl Object {
     }
 
     fn tree(&self) -> Node<'_> {
-        Node::of(self.as_str())
+        Node::parse(self.as_str())
     }
 
-    fn written(node: &Node<'_>) -> Self {
+    fn from_node(node: &Node<'_>) -> Self {
         let mut text = Zeroizing::new(Vec::with_capacity(node.size_bytes()));
         node.write(&mut text);
         Self(text)
     }
 
-    fn of_one_field(name: &str, text: &str) -> Self {
-        Self::of_strings(&BTreeMap::from([(name, text)]))
+    fn from_single_field(name: &str, text: &str) -> Self {
+        Self::from_strings(&BTreeMap::from([(name, text)]))
     }
 }
 
@@ -272,7 +272,7 @@ mod tests {
         assert_eq!(without("c"), None);
     }
 
-    fn shown(bytes: &[u8]) -> String {
+    fn as_object_text(bytes: &[u8]) -> String {
         Object::of_value(&Plaintext::new(bytes.to_vec()))
             .as_str()
             .to_owned()
@@ -299,15 +299,15 @@ mod tests {
             (b"\xff\x00", r#"{"value_base64":"/wA="}"#),
             (b"{}", "{}"),
         ] {
-            assert_eq!(shown(bytes), object);
-            assert_eq!(shown(&stored(object)), object);
+            assert_eq!(as_object_text(bytes), object);
+            assert_eq!(as_object_text(&stored(object)), object);
         }
         assert_eq!(stored(r#"{"value":"hunter2"}"#), b"hunter2");
         assert_eq!(stored(r#"{"value_base64":"/wA="}"#), b"\xff\x00");
     }
 
     #[test]
-    fn what_only_looks_like_a_whole_value_is_kept_as_an_object() {
+    fn a_near_wrapper_is_stored_as_an_object() {
         for object in [
             r#"{"value":"{\"a\":1}"}"#,
             r#"{"value":" {} "}"#,
@@ -320,26 +320,26 @@ mod tests {
             r#"{"value_base64":""}"#,
         ] {
             assert_eq!(stored(object), object.as_bytes());
-            assert_eq!(shown(object.as_bytes()), object);
+            assert_eq!(as_object_text(object.as_bytes()), object);
         }
     }
 
     #[test]
     fn no_number_is_rounded() {
         let object = r#"{"a":123456789012345678901234567890,"b":0.1000,"c":1E+400,"d":-0}"#;
-        assert_eq!(shown(&stored(object)), object);
+        assert_eq!(as_object_text(&stored(object)), object);
     }
 
     #[test]
-    fn nesting_has_a_bound_and_text_beyond_it_is_text() {
+    fn nesting_is_bounded_and_deeper_json_is_text() {
         let nested = |levels: usize| format!("{}1{}", "{\"a\":".repeat(levels), "}".repeat(levels));
         assert!(Object::parse(nested(DEPTH_MAX).as_bytes()).is_ok());
         let error = ObjectError::TooDeep { limit: DEPTH_MAX };
         assert_eq!(Object::parse(nested(DEPTH_MAX + 1).as_bytes()).err(), Some(error));
         assert!(Object::parse_around(1, nested(DEPTH_MAX + 1).as_bytes()).is_ok());
         let deep = nested(100_000);
-        assert!(shown(deep.as_bytes()).starts_with(r#"{"value":""#));
-        assert_eq!(stored(&shown(deep.as_bytes())), deep.as_bytes());
+        assert!(as_object_text(deep.as_bytes()).starts_with(r#"{"value":""#));
+        assert_eq!(stored(&as_object_text(deep.as_bytes())), deep.as_bytes());
     }
 
     #[test]
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_alone_are_cut_at_their_depth() {
+    fn subkeys_are_cut_at_their_depth() {
         let object = Object::parse(br#"{"a":1,"b":{"c":{"d":"secret"},"e":{}},"f":[{"g":1}]}"#).unwrap();
         for (levels, keys) in [
             (None, r#"{"a":null,"b":{"c":{"d":null},"e":null},"f":null}"#),
@@ -400,7 +400,7 @@ mod tests {
         /// An object that is written reads back exactly.
         #[test]
         fn every_object_round_trips(object in object_of(json())) {
-            prop_assert_eq!(shown(&stored(&object)), object);
+            prop_assert_eq!(as_object_text(&stored(&object)), object);
         }
 
         /// Writing back what was read changes nothing but white space. The exception is a wrapper object,
@@ -408,10 +408,10 @@ mod tests {
         #[test]
         fn every_value_round_trips(bytes: Vec<u8>, text: String, object in object_of(json())) {
             for value in [bytes.as_slice(), text.as_bytes(), object.as_bytes()] {
-                let stored = stored(&shown(value));
+                let stored = stored(&as_object_text(value));
                 let wrapped_bytes = Object::parse(value).ok().and_then(|object| object.wrapped_bytes());
                 prop_assert_eq!(&stored, &wrapped_bytes.map_or(value.to_vec(), |bytes| bytes.to_vec()));
-                prop_assert_eq!(shown(&stored), shown(value));
+                prop_assert_eq!(as_object_text(&stored), as_object_text(value));
             }
         }
 

@@ -17,13 +17,13 @@ pub fn object(text: &str, depth_max: usize, values_max: usize) -> Result<Zeroizi
         compact: Zeroizing::new(Vec::with_capacity(text.len())),
     };
     scanner.skip_white_space();
-    let is_object = match scanner.next() {
+    let is_object = match scanner.peek() {
         None => return Err(ObjectError::Empty),
         Some(first) => first == b'{',
     };
     scanner.value(0)?;
     scanner.skip_white_space();
-    if scanner.next().is_some() {
+    if scanner.peek().is_some() {
         return Err(scanner.malformed());
     }
     if is_object {
@@ -52,14 +52,14 @@ impl<'a> Scanner<'a> {
             });
         }
         self.values += 1;
-        match self.next() {
+        match self.peek() {
             Some(b'{' | b'[') if depth == self.depth_max => Err(ObjectError::TooDeep {
                 limit: self.depth_max,
             }),
             Some(b'{') => self.fields(depth),
             Some(b'[') => self.list(depth),
             Some(b'"') => self.string().map(drop),
-            _ => self.word(),
+            _ => self.literal(),
         }
     }
 
@@ -72,7 +72,7 @@ impl<'a> Scanner<'a> {
         loop {
             self.skip_white_space();
             let at = self.at;
-            let key = string::Key::of(self.string()?).ok_or(ObjectError::Malformed { at })?;
+            let key = string::Key::parse(self.string()?).ok_or(ObjectError::Malformed { at })?;
             if !keys.insert(key) {
                 return Err(ObjectError::DuplicateKey { at });
             }
@@ -115,7 +115,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Scans a number, `true`, `false` or `null`.
-    fn word(&mut self) -> Result<(), ObjectError> {
+    fn literal(&mut self) -> Result<(), ObjectError> {
         let rest = &self.text[self.at..];
         let ends = |byte: u8| !(byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'+' | b'.'));
         let length = rest.bytes().position(ends).unwrap_or(rest.len());
@@ -127,18 +127,18 @@ impl<'a> Scanner<'a> {
         Ok(())
     }
 
-    fn next(&self) -> Option<u8> {
+    fn peek(&self) -> Option<u8> {
         self.text.as_bytes().get(self.at).copied()
     }
 
     fn skip_white_space(&mut self) {
-        while let Some(b' ' | b'\t' | b'\n' | b'\r') = self.next() {
+        while let Some(b' ' | b'\t' | b'\n' | b'\r') = self.peek() {
             self.at += 1;
         }
     }
 
     fn take(&mut self, byte: u8) -> Result<(), ObjectError> {
-        if self.next() != Some(byte) {
+        if self.peek() != Some(byte) {
             return Err(self.malformed());
         }
         self.keep(1);

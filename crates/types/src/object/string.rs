@@ -71,7 +71,7 @@ pub(super) enum Key<'a> {
 
 impl<'a> Key<'a> {
     /// Parses a quoted key.
-    pub(super) fn of(raw: &'a str) -> Option<Self> {
+    pub(super) fn parse(raw: &'a str) -> Option<Self> {
         if raw.contains('\\') {
             let text = unquoted(raw)?;
             return Some(Self::Unescaped { raw, text });
@@ -154,24 +154,24 @@ fn unescaped(text: &str) -> Option<(char, &str)> {
         b'n' => '\n',
         b'r' => '\r',
         b't' => '\t',
-        b'u' => return by_number(&text[1..]),
+        b'u' => return decode_unicode_escape(&text[1..]),
         _ => return None,
     };
     Some((character, &text[1..]))
 }
 
 /// Decodes the four digits of a `\u` escape, or a surrogate pair.
-fn by_number(text: &str) -> Option<(char, &str)> {
-    let (first, after) = unit(text)?;
+fn decode_unicode_escape(text: &str) -> Option<(char, &str)> {
+    let (first, after) = utf16_unit(text)?;
     if let Some(character) = char::from_u32(first.into()) {
         return Some((character, after));
     }
-    let (second, after) = unit(after.strip_prefix("\\u")?)?;
+    let (second, after) = utf16_unit(after.strip_prefix("\\u")?)?;
     let character = char::decode_utf16([first, second]).next()?.ok()?;
     Some((character, after))
 }
 
-fn unit(text: &str) -> Option<(u16, &str)> {
+fn utf16_unit(text: &str) -> Option<(u16, &str)> {
     let digits = text.get(..4)?;
     let is_number = digits.bytes().all(|digit| digit.is_ascii_hexdigit());
     let unit = u16::from_str_radix(digits, 16).ok().filter(|_| is_number)?;

@@ -16,7 +16,7 @@ pub(super) fn fields(object: &str) -> impl Iterator<Item = (Key<'_>, &str)> {
         let value = &rest[key.len() + 1..];
         let length = length(value);
         rest = value[length..].strip_prefix(',').unwrap_or_default();
-        Some((Key::of(key)?, &value[..length]))
+        Some((Key::parse(key)?, &value[..length]))
     })
 }
 
@@ -41,7 +41,7 @@ fn length(text: &str) -> usize {
 
 impl<'a> Node<'a> {
     /// Parses a value. The text must be valid JSON without white space and of bounded depth.
-    pub(super) fn of(text: &'a str) -> Self {
+    pub(super) fn parse(text: &'a str) -> Self {
         let mut rest = text;
         Self::take(&mut rest)
     }
@@ -61,7 +61,7 @@ impl<'a> Node<'a> {
             inner = &value[1..];
             let value = Self::take(&mut inner);
             fields.push((
-                Key::of(key).expect("the key was validated when the object was parsed"),
+                Key::parse(key).expect("the key was validated when the object was parsed"),
                 value,
             ));
             inner = inner.strip_prefix(',').unwrap_or(inner);
@@ -71,7 +71,7 @@ impl<'a> Node<'a> {
     }
 
     /// Replaces with `null` every value that is not an object, is empty, or is deeper than `levels`.
-    pub(super) fn keys_alone(self, levels: usize) -> Self {
+    pub(super) fn subkeys(self, levels: usize) -> Self {
         match self {
             Self::Other(_) => Self::Other(NULL),
             Self::Object(fields) => Self::Object(
@@ -79,7 +79,7 @@ impl<'a> Node<'a> {
                     .into_iter()
                     .map(|(key, value)| match value {
                         Self::Object(inner) if levels > 1 && !inner.is_empty() => {
-                            (key, Self::Object(inner).keys_alone(levels - 1))
+                            (key, Self::Object(inner).subkeys(levels - 1))
                         }
                         _ => (key, Self::Other(NULL)),
                     })

@@ -5,19 +5,19 @@ use super::{
     state::{LoginFlow, LoginState, NAMESPACE},
 };
 use crate::{
-    login::{configured, provider_error, role_name},
+    login::{provider_error, read_config, role_name},
     role::Role,
-    role_codecs::Callback,
+    role_codecs::CallbackMode,
 };
-use conclave_api::{Answer, Edge};
-use conclave_identity::jwt::{Attempt, Client, FlowError};
+use conclave_api::{ApiResponse, AppState};
+use conclave_identity::jwt::{Client, FlowError, OidcLoginAttempt};
 use conclave_service::operations::Caller;
 use conclave_vault::{
-    address::Address,
+    address::MountAddress,
     body::Body,
     call::{Call, PublicCall},
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
     logins::{login_preconditions, names},
 };
@@ -36,7 +36,7 @@ struct AuthUrlResponse {
     poll_interval: Option<String>,
 }
 
-pub(super) async fn auth_url(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn auth_url(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> {
     let Call {
         edge,
         caller,
@@ -44,17 +44,24 @@ pub(super) async fn auth_url(call: PublicCall, body: Body) -> Result<Answer, Ref
         ..
     } = call;
     let (fields, deadline) = (Fields::read(&body)?, edge.deadline());
-    let (role, redirect_uri) = (text(&fields, "role")?, text(&fields, "redirect_uri")?);
-    let client_nonce = text(&fields, "client_nonce")?;
-    let config = configured(&edge, &address, deadline).await?;
-    let at = config.published()?;
+    let (role, redirect_uri) = (
+        bounded_text(&fields, "role")?,
+        bounded_text(&fields, "redirect_uri")?,
+    );
+    let client_nonce = bounded_text(&fields, "client_nonce")?;
+    let config = read_config(&edge, &address, deadline).await?;
+    let at = config.key_source()?;
     let client = config
         .client(&at)
         .ok_or_else(|| invalid("OIDC login is not configured for this mount"))?;
     let name = role_name(Some(&role), &config)?;
-    let role =
-        login_preconditions::find::<Role>(&edge, address.home(), names::record(&address, &name), deadline)
-            .await?;
+    let role = login_preconditions::find::<Role>(
+        &edge,
+        address.namespace_path(),
+        names::record_name(&address, &name),
+        deadline,
+    )
+    .await?;
     let role = role
         .ok_or_else(|| invalid(format!("role {name:?} could not be found")))?
         .record;
@@ -65,23 +72,23 @@ pub(super) async fn auth_url(call: PublicCall, body: Body) -> Result<Answer, Ref
         way,
     };
     let payload = match role.callback {
-        Callback::Device => {
+        CallbackMode::Device => {
             if lacks_client_nonce(&fields)? {
                 return Err(invalid("missing client_nonce"));
             }
-            device(&edge, &caller, &address, &role, client, begun, deadline).await?
+            begin_device_flow(&edge, &caller, &address, &role, client, begun, deadline).await?
         }
-        Callback::Client if redirect_uri.is_empty() => return Err(invalid("missing redirect_uri")),
-        Callback::Client => {
+        CallbackMode::Client if redirect_uri.is_empty() => return Err(invalid("missing redirect_uri")),
+        CallbackMode::Client => {
             let (redirect_uri, namespace) = match config.namespace_in_state {
-                true => without_namespace(redirect_uri),
+                true => split_namespace(redirect_uri),
                 false => (redirect_uri, None),
             };
             if !is_allowed(&redirect_uri, &role.redirect_uris) {
                 // Vault's clients expect an empty `auth_url` in this case.
-                return Ok(envelope::answer(&caller, &AuthUrlResponse::default()));
+                return Ok(envelope::ok(&caller, &AuthUrlResponse::default()));
             }
-            let attempt = Attempt::new(redirect_uri, role.max_age_s);
+            let attempt = OidcLoginAttempt::new(redirect_uri, role.max_age_s);
             let login = NewLogin::new(
                 &edge,
                 &address,
@@ -103,7 +110,7 @@ pub(super) async fn auth_url(call: PublicCall, body: Body) -> Result<Answer, Ref
             }
         }
     };
-    Ok(envelope::answer(&caller, &payload))
+    Ok(envelope::ok(&caller, &payload))
 }
 
 /// The maximum length of a request field.
@@ -111,31 +118,31 @@ const TEXT_BYTES_MAX: usize = 2_048;
 
 /// Reads a field, or an empty string. Its length is limited because anyone can have it stored with a pending
 /// login.
-fn text(fields: &Fields, name: &'static str) -> Result<String, Refusal> {
+fn bounded_text(fields: &Fields, name: &'static str) -> Result<String, VaultError> {
     let text = fields.string(name)?;
     let text = text.map(|text| text.to_string()).unwrap_or_default();
     if text.len() > TEXT_BYTES_MAX {
         let reason = format!("it has more than {TEXT_BYTES_MAX} bytes");
-        return Err(Refusal::field(name, reason));
+        return Err(VaultError::field(name, reason));
     }
     Ok(text)
 }
 
-fn lacks_client_nonce(fields: &Fields) -> Result<bool, Refusal> {
+fn lacks_client_nonce(fields: &Fields) -> Result<bool, VaultError> {
     Ok(fields
         .string("client_nonce")?
         .is_none_or(|nonce| nonce.is_empty()))
 }
 
-async fn device(
-    edge: &Edge,
+async fn begin_device_flow(
+    edge: &AppState,
     caller: &Caller,
-    address: &Address,
+    address: &MountAddress,
     role: &Role,
     client: Client<'_>,
     begun: impl FnOnce(LoginFlow) -> LoginState,
     deadline: Instant,
-) -> Result<AuthUrlResponse, Refusal> {
+) -> Result<AuthUrlResponse, VaultError> {
     let providers = edge.identifier.providers();
     let login = client.begin_device(providers, &role.scopes, deadline).await;
     let login = login.map_err(|error| match error {
@@ -169,7 +176,7 @@ async fn device(
 const INTERVAL_S: u32 = 5;
 
 /// Removes the `namespace` parameter from a redirect URI, and returns both.
-fn without_namespace(address: String) -> (String, Option<String>) {
+fn split_namespace(address: String) -> (String, Option<String>) {
     let Ok(mut url) = Url::parse(&address) else {
         return (address, None);
     };
@@ -239,7 +246,7 @@ mod tests {
     fn stored_request_fields_are_limited_in_length() {
         let supplied = |length| {
             let body = format!(r#"{{"client_nonce":"{}"}}"#, "n".repeat(length));
-            text(&Fields::read(body.as_bytes()).unwrap(), "client_nonce")
+            bounded_text(&Fields::read(body.as_bytes()).unwrap(), "client_nonce")
         };
         assert_eq!(supplied(TEXT_BYTES_MAX).unwrap().len(), TEXT_BYTES_MAX);
         assert!(supplied(TEXT_BYTES_MAX + 1).is_err());
@@ -247,7 +254,7 @@ mod tests {
 
     #[test]
     fn the_namespace_is_split_from_the_redirect_uri() {
-        let split = |address: &str| without_namespace(address.to_owned());
+        let split = |address: &str| split_namespace(address.to_owned());
         let other = "https://a.example/cb".to_owned();
         assert_eq!(split("https://a.example/cb"), (other.clone(), None));
         assert_eq!(

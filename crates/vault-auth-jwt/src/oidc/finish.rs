@@ -5,20 +5,20 @@ use super::{
     super::{
         claim_mapping::map_claims,
         config::Config,
-        login::{configured, provider_error},
+        login::{provider_error, read_config},
         role::Role,
     },
     pending::PendingLogin,
     state::{LoginFlow, NAMESPACE},
 };
-use conclave_api::{Answer, Edge};
-use conclave_identity::jwt::{Attempt, Client, FlowError, Tokens};
+use conclave_api::{ApiResponse, AppState};
+use conclave_identity::jwt::{Client, FlowError, OidcLoginAttempt, TokenEndpointResponse};
 use conclave_service::operations::{Caller, OperationError};
 use conclave_vault::{
-    address::Address,
+    address::MountAddress,
     body::Body,
     call::{Call, PublicCall},
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
     logins::{AuthResult, issue, login_preconditions, names, networks, reject_login},
     query,
@@ -29,31 +29,31 @@ use tokio::time::Instant;
 
 const LOG_TARGET: &str = "conclave::api::vault::logins::jwt::oidc::finish";
 
-pub(super) async fn callback(call: PublicCall) -> Result<Answer, Refusal> {
+pub(super) async fn callback(call: PublicCall) -> Result<ApiResponse, VaultError> {
     let query = call.query().map(str::to_owned);
     let supplied = |name| query::parameter(query.as_deref(), name).unwrap_or_default();
-    let login = Login::find(call.edge, call.caller, call.address, &supplied("state")).await?;
+    let login = LoginCompletion::find(call.edge, call.caller, call.address, &supplied("state")).await?;
     let LoginFlow::Browser(attempt) = &login.begun.content.way else {
-        return Err(expired());
+        return Err(expired_state_error());
     };
-    login.end().await?;
+    login.revoke_lease().await?;
     let error = supplied("error");
     if !error.is_empty() {
-        let known = ERRORS
+        let known = PROVIDER_ERROR_CODES
             .into_iter()
             .find(|known| *known == error.trim().to_lowercase());
         let error = known.unwrap_or("an unknown error occurred at the issuer");
-        return Err(login.reject_login(failed(error)).await);
+        return Err(login.reject_login(login_error(error)).await);
     }
     login.check_nonce(&supplied("client_nonce")).await?;
     let code = supplied("code");
     if code.is_empty() {
-        return Err(failed("No code or id_token received."));
+        return Err(login_error("No code or id_token received."));
     }
     login.finish(Some((attempt, &code)), None).await
 }
 
-pub(super) async fn poll(call: PublicCall, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn poll(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> {
     let Call {
         edge,
         caller,
@@ -62,23 +62,23 @@ pub(super) async fn poll(call: PublicCall, body: Body) -> Result<Answer, Refusal
     } = call;
     let fields = Fields::read(&body)?;
     let text = |name| {
-        Ok::<_, Refusal>(
+        Ok::<_, VaultError>(
             fields
                 .string(name)?
                 .map(|text| text.to_string())
                 .unwrap_or_default(),
         )
     };
-    let mut login = Login::find(edge, caller, address, &text("state")?).await?;
+    let mut login = LoginCompletion::find(edge, caller, address, &text("state")?).await?;
     let LoginFlow::Device(code) = &login.begun.content.way else {
-        return Err(expired());
+        return Err(expired_state_error());
     };
     if let Err(refusal) = login.check_nonce(&text("client_nonce")?).await {
-        login.end().await?;
+        login.revoke_lease().await?;
         return Err(refusal);
     }
-    let config = configured(&login.edge, &login.address, login.deadline).await?;
-    let at = config.published()?;
+    let config = read_config(&login.edge, &login.address, login.deadline).await?;
+    let at = config.key_source()?;
     let client = client(&config, &at)?;
     let providers = login.edge.identifier.providers();
     let exchanged = client.exchange_device(providers, code, login.deadline).await;
@@ -89,20 +89,20 @@ pub(super) async fn poll(call: PublicCall, body: Body) -> Result<Answer, Refusal
         Err(FlowError::Refused(pending @ ("authorization_pending" | "slow_down"))) => Err(invalid(pending)),
         Err(FlowError::Provider(_)) => Err(provider_error()),
         Err(error) => {
-            login.end().await?;
+            login.revoke_lease().await?;
             Err(login
                 .reject_login(invalid(format!("authorization failed: {error}")))
                 .await)
         }
         Ok(tokens) => {
-            login.end().await?;
+            login.revoke_lease().await?;
             login.finish(None, Some(tokens)).await
         }
     }
 }
 
 /// The error codes with which a provider redirects after a failed login.
-const ERRORS: [&str; 7] = [
+const PROVIDER_ERROR_CODES: [&str; 7] = [
     "access_denied",
     "invalid_request",
     "invalid_scope",
@@ -113,22 +113,27 @@ const ERRORS: [&str; 7] = [
 ];
 
 /// A request that completes a pending login.
-struct Login {
-    edge: Arc<Edge>,
+struct LoginCompletion {
+    edge: Arc<AppState>,
     caller: Caller,
-    address: Address,
+    address: MountAddress,
     deadline: Instant,
     begun: PendingLogin,
 }
 
-impl Login {
-    async fn find(edge: Arc<Edge>, caller: Caller, address: Address, state: &str) -> Result<Self, Refusal> {
+impl LoginCompletion {
+    async fn find(
+        edge: Arc<AppState>,
+        caller: Caller,
+        address: MountAddress,
+        state: &str,
+    ) -> Result<Self, VaultError> {
         let deadline = edge.deadline();
         let state = state.split_once(NAMESPACE).map_or(state, |(state, _)| state);
         let found = PendingLogin::find(&edge, &address, state, deadline).await?;
         let is_here = |begun: &PendingLogin| begun.content.mount == address.mounted.mount.accessor;
         Ok(Self {
-            begun: found.filter(is_here).ok_or_else(expired)?,
+            begun: found.filter(is_here).ok_or_else(expired_state_error)?,
             edge,
             caller,
             address,
@@ -137,12 +142,12 @@ impl Login {
     }
 
     /// Revokes the login's lease, so that no other request can use it.
-    async fn end(&self) -> Result<(), Refusal> {
+    async fn revoke_lease(&self) -> Result<(), VaultError> {
         let revoking = self.begun.revoke_lease(&self.edge, &self.caller, self.deadline);
-        revoking.await?.then_some(()).ok_or_else(expired)
+        revoking.await?.then_some(()).ok_or_else(expired_state_error)
     }
 
-    async fn check_nonce(&self, supplied: &str) -> Result<(), Refusal> {
+    async fn check_nonce(&self, supplied: &str) -> Result<(), VaultError> {
         let expected = &self.begun.content.client_nonce;
         if expected.is_empty() || expected == supplied {
             return Ok(());
@@ -150,7 +155,7 @@ impl Login {
         Err(self.reject_login(invalid("invalid client_nonce")).await)
     }
 
-    async fn reject_login(&self, refusal: Refusal) -> Refusal {
+    async fn reject_login(&self, refusal: VaultError) -> VaultError {
         let role = &self.begun.content.role;
         reject_login(&self.edge, &self.caller, &self.address, role, refusal).await
     }
@@ -159,27 +164,31 @@ impl Login {
     /// obtained.
     async fn finish(
         &self,
-        code: Option<(&Attempt, &str)>,
-        tokens: Option<Tokens>,
-    ) -> Result<Answer, Refusal> {
-        let (edge, home, name) = (&self.edge, self.address.home(), &self.begun.content.role);
-        let config = configured(edge, &self.address, self.deadline).await?;
-        let record = names::record(&self.address, name);
+        code: Option<(&OidcLoginAttempt, &str)>,
+        tokens: Option<TokenEndpointResponse>,
+    ) -> Result<ApiResponse, VaultError> {
+        let (edge, home, name) = (
+            &self.edge,
+            self.address.namespace_path(),
+            &self.begun.content.role,
+        );
+        let config = read_config(edge, &self.address, self.deadline).await?;
+        let record = names::record_name(&self.address, name);
         let role = login_preconditions::find::<Role>(edge, home, record, self.deadline).await?;
-        let role = role.ok_or_else(|| failed("Role could not be found"))?;
+        let role = role.ok_or_else(|| login_error("Role could not be found"))?;
         match self.map_claims(&config, &role.record, code, tokens).await {
             Ok(who) => {
                 let marking = self
                     .begun
                     .mark_completed(edge, &self.caller, &self.address, self.deadline);
                 if !marking.await? {
-                    return Err(expired());
+                    return Err(expired_state_error());
                 }
                 let mut caller = self.caller.clone();
-                caller.basis = role.basis(edge, home, None);
+                caller.basis = role.into_preconditions(edge, home, None);
                 issue(edge, &caller, &self.address, who).await
             }
-            Err(refusal @ Refusal::Provider(_)) => Err(refusal),
+            Err(refusal @ VaultError::Provider(_)) => Err(refusal),
             Err(refusal) => Err(self.reject_login(refusal).await),
         }
     }
@@ -188,26 +197,26 @@ impl Login {
         &self,
         config: &Config,
         role: &Role,
-        code: Option<(&Attempt, &str)>,
-        tokens: Option<Tokens>,
-    ) -> Result<AuthResult, Refusal> {
-        if !networks::include(&role.parameters.bound_cidrs, self.caller.remote.ip()) {
+        code: Option<(&OidcLoginAttempt, &str)>,
+        tokens: Option<TokenEndpointResponse>,
+    ) -> Result<AuthResult, VaultError> {
+        if !networks::allows(&role.parameters.bound_cidrs, self.caller.remote.ip()) {
             return Err(OperationError::Denied.into());
         }
         let (providers, deadline) = (self.edge.identifier.providers(), self.deadline);
-        let at = config.published()?;
+        let at = config.key_source()?;
         let client = client(config, &at)?;
         let wrong = |error: FlowError| match error {
             FlowError::Provider(_) => provider_error(),
-            FlowError::Refused(_) => failed(&format!("Error exchanging oidc code: {error}")),
-            FlowError::Token(_) => failed(&error.to_string()),
+            FlowError::Refused(_) => login_error(&format!("Error exchanging oidc code: {error}")),
+            FlowError::Token(_) => login_error(&error.to_string()),
         };
         let tokens = match (code, tokens) {
             (Some((attempt, code)), None) => client
                 .exchange(providers, attempt, code, deadline)
                 .await
                 .map_err(wrong)?,
-            (_, tokens) => tokens.ok_or_else(expired)?,
+            (_, tokens) => tokens.ok_or_else(expired_state_error)?,
         };
         let attempt = code.map(|(attempt, _)| attempt);
         // The token endpoint may have used up the request's time.
@@ -219,7 +228,7 @@ impl Login {
         let mut claims = verified.map_err(wrong)?;
         let subject = claims.text("sub").unwrap_or_default().to_owned();
         if !role.bound_subject.is_empty() && role.bound_subject != subject {
-            return Err(failed("sub claim does not match bound subject"));
+            return Err(login_error("sub claim does not match bound subject"));
         }
         claims.remove("nonce");
         // UserInfo is optional. If it fails, the ID token's claims either suffice or fail the role's checks.
@@ -254,16 +263,19 @@ impl Login {
     }
 }
 
-fn client<'a>(config: &'a Config, at: &'a conclave_identity::jwt::Published) -> Result<Client<'a>, Refusal> {
+fn client<'a>(
+    config: &'a Config,
+    at: &'a conclave_identity::jwt::KeySource,
+) -> Result<Client<'a>, VaultError> {
     config
         .client(at)
-        .ok_or_else(|| failed("OIDC login is not configured for this mount"))
+        .ok_or_else(|| login_error("OIDC login is not configured for this mount"))
 }
 
-fn expired() -> Refusal {
-    failed("Expired or missing OAuth state.")
+fn expired_state_error() -> VaultError {
+    login_error("Expired or missing OAuth state.")
 }
 
-fn failed(why: &str) -> Refusal {
+fn login_error(why: &str) -> VaultError {
     invalid(format!("login failed. {why}"))
 }

@@ -11,9 +11,9 @@ mod pending;
 mod state;
 
 use conclave_cluster::model::Action;
-use conclave_vault::routes::{At, Kind, RouteOptions, field};
+use conclave_vault::routes::{Kind, RouteOptions, RouteSpec, field};
 
-pub(super) fn routes() -> [(&'static str, At); 3] {
+pub(super) fn routes() -> [(&'static str, RouteSpec); 3] {
     let state = field(
         "state",
         Kind::Text,
@@ -24,7 +24,7 @@ pub(super) fn routes() -> [(&'static str, At); 3] {
         Kind::Text,
         "The nonce that the client sent to `auth_url`.",
     );
-    let begin = At::new("Starts an OIDC login and returns the provider's URL for the user.")
+    let begin = RouteSpec::new("Starts an OIDC login and returns the provider's URL for the user.")
         .write(Action::Login, begin::auth_url)
         .fields(&[
             field(
@@ -44,7 +44,7 @@ pub(super) fn routes() -> [(&'static str, At); 3] {
             ),
         ])
         .with_options(RouteOptions::LOGIN);
-    let callback = At::new(
+    let callback = RouteSpec::new(
         "Completes an OIDC login with the `state` and `code` from the provider's redirect, and the \
          `client_nonce`.",
     )
@@ -68,7 +68,7 @@ pub(super) fn routes() -> [(&'static str, At); 3] {
         .in_query(),
     ])
     .with_options(RouteOptions::LOGIN);
-    let poll = At::new("Completes a device flow login once the user has approved it.")
+    let poll = RouteSpec::new("Completes a device flow login once the user has approved it.")
         .write(Action::Login, finish::poll)
         .fields(&[state, client_nonce])
         .with_options(RouteOptions::LOGIN);

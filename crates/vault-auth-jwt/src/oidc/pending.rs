@@ -6,19 +6,19 @@
 
 use super::state::{LOGIN_TTL_MS, LoginState, PREFIX};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_cluster::{
     apply::CHECKED_RETENTION,
-    model::{Action, Sealed, Token},
+    model::{Action, Ciphertext, NameHmac},
 };
 use conclave_raft::{codec, identity::ClusterId};
 use conclave_seal::Keyring;
 use conclave_service::{
-    leases::{By, Kept, Lease, Names, NewLease},
+    leases::{Lease, LeaseContent, LeaseIdentifiers, LeaseSelector, NewLease},
     operations::{Caller, OperationError},
 };
 use conclave_types::{name::NamespacePath, plaintext};
-use conclave_vault::address::Address;
+use conclave_vault::address::MountAddress;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -35,7 +35,7 @@ const AUDIT_ENTRIES_PER_LEASE: u32 = 2;
 pub(super) struct NewLogin {
     pub(super) state: String,
     /// `None` if `state` holds the login.
-    lease: Option<(Names, LoginState)>,
+    lease: Option<(LeaseIdentifiers, LoginState)>,
 }
 
 /// A login that can be completed.
@@ -63,20 +63,20 @@ struct EncryptedLogin {
 #[derive(Serialize, Deserialize)]
 struct CompletedLogin {}
 
-impl Kept for CompletedLogin {
+impl LeaseContent for CompletedLogin {
     const KIND: &'static str = "completed oidc login";
 }
 
 impl NewLogin {
     pub(super) async fn new(
-        edge: &Edge,
-        address: &Address,
+        edge: &AppState,
+        address: &MountAddress,
         login: LoginState,
         deadline: Instant,
     ) -> Result<Self, OperationError> {
-        let names = Names::random(PREFIX);
+        let names = LeaseIdentifiers::random(PREFIX);
         // Nodes of earlier versions cannot complete an encrypted login.
-        if edge.cluster.rules_in_force() < CHECKED_RETENTION
+        if edge.cluster.state_machine_version() < CHECKED_RETENTION
             || edge.operations.take_anonymous_entries(AUDIT_ENTRIES_PER_LEASE)
         {
             return Ok(Self {
@@ -92,7 +92,7 @@ impl NewLogin {
         };
         let keyring = edge.sealer.keyring()?;
         Ok(Self {
-            state: login.encrypt(&keyring, address.home()),
+            state: login.encrypt(&keyring, address.namespace_path()),
             lease: None,
         })
     }
@@ -100,9 +100,9 @@ impl NewLogin {
     /// Grants the lease, or counts the request in an aggregated audit entry.
     pub(super) async fn store(
         self,
-        edge: &Edge,
+        edge: &AppState,
         caller: &Caller,
-        address: &Address,
+        address: &MountAddress,
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let Some((names, login)) = self.lease else {
@@ -110,21 +110,22 @@ impl NewLogin {
             edge.operations.count_anonymous(caller, Action::Login, &detail);
             return Ok(());
         };
-        grant(edge, caller, address, names, login, deadline).await
+        grant_lease(edge, caller, address, names, login, deadline).await
     }
 }
 
 impl PendingLogin {
     /// Returns `None` if the login is unknown, has expired or was completed.
     pub(super) async fn find(
-        edge: &Edge,
-        address: &Address,
+        edge: &AppState,
+        address: &MountAddress,
         state: &str,
         deadline: Instant,
     ) -> Result<Option<Self>, OperationError> {
-        let (leases, home) = (&edge.leases, address.home());
+        let (leases, home) = (&edge.leases, address.namespace_path());
         if !state.starts_with(ENCRYPTED_PREFIX) {
-            let lease = leases.find_now::<LoginState>(home, By::Bearer(state.as_bytes()), deadline);
+            let lease =
+                leases.find_now::<LoginState>(home, LeaseSelector::Bearer(state.as_bytes()), deadline);
             return Ok(lease.await?.map(|lease| Self {
                 content: lease.content.clone(),
                 storage: Storage::Lease(lease),
@@ -140,7 +141,7 @@ impl PendingLogin {
             return Ok(None);
         };
         let completed = leases
-            .find_now::<CompletedLogin>(home, By::Handle(&id), deadline)
+            .find_now::<CompletedLogin>(home, LeaseSelector::Handle(&id), deadline)
             .await?;
         Ok(completed.is_none().then(|| Self {
             content: Arc::new(login),
@@ -151,7 +152,7 @@ impl PendingLogin {
     /// Revokes the lease, if there is one, before the caller is authenticated. Returns false if it was gone.
     pub(super) async fn revoke_lease(
         &self,
-        edge: &Edge,
+        edge: &AppState,
         caller: &Caller,
         deadline: Instant,
     ) -> Result<bool, OperationError> {
@@ -167,19 +168,19 @@ impl PendingLogin {
     /// Uses up an encrypted login after the caller is authenticated. Returns false if another request was first.
     pub(super) async fn mark_completed(
         &self,
-        edge: &Edge,
+        edge: &AppState,
         caller: &Caller,
-        address: &Address,
+        address: &MountAddress,
         deadline: Instant,
     ) -> Result<bool, OperationError> {
         let Storage::Encrypted { id } = &self.storage else {
             return Ok(true);
         };
-        let names = Names {
+        let names = LeaseIdentifiers {
             handle: Zeroizing::new(id.clone()),
-            ..Names::random("")
+            ..LeaseIdentifiers::random("")
         };
-        match grant(edge, caller, address, names, CompletedLogin {}, deadline).await {
+        match grant_lease(edge, caller, address, names, CompletedLogin {}, deadline).await {
             Err(OperationError::AlreadyExists) => Ok(false),
             granted => granted.map(|()| true),
         }
@@ -188,7 +189,7 @@ impl PendingLogin {
 
 impl EncryptedLogin {
     fn encrypt(&self, keyring: &Keyring, home: &NamespacePath) -> String {
-        let sealed = keyring.seal_lease(NO_LEASE, Self::domain(keyring, home), &plaintext::json(self));
+        let sealed = keyring.encrypt_lease(NO_LEASE, Self::domain(keyring, home), &plaintext::json(self));
         format!(
             "{ENCRYPTED_PREFIX}{}",
             URL_SAFE_NO_PAD.encode(codec::encode(&sealed))
@@ -199,8 +200,8 @@ impl EncryptedLogin {
         let bytes = URL_SAFE_NO_PAD
             .decode(state.strip_prefix(ENCRYPTED_PREFIX)?)
             .ok()?;
-        let sealed: Sealed = codec::decode(&bytes).ok()?;
-        let json = keyring.open_lease(NO_LEASE, Self::domain(keyring, home), &sealed);
+        let sealed: Ciphertext = codec::decode(&bytes).ok()?;
+        let json = keyring.decrypt_lease(NO_LEASE, Self::domain(keyring, home), &sealed);
         serde_json::from_slice(&json.ok()?).ok()
     }
 
@@ -209,16 +210,16 @@ impl EncryptedLogin {
     }
 
     /// Separates these ciphertexts from all leases, and from those of other namespaces.
-    fn domain(keyring: &Keyring, home: &NamespacePath) -> Token {
+    fn domain(keyring: &Keyring, home: &NamespacePath) -> NameHmac {
         keyring.lease_store("encrypted oidc login", home)
     }
 }
 
-async fn grant<T: Kept>(
-    edge: &Edge,
+async fn grant_lease<T: LeaseContent>(
+    edge: &AppState,
     caller: &Caller,
-    address: &Address,
-    names: Names,
+    address: &MountAddress,
+    names: LeaseIdentifiers,
     content: T,
     deadline: Instant,
 ) -> Result<(), OperationError> {
@@ -229,9 +230,14 @@ async fn grant<T: Kept>(
         uses: None,
         content,
     };
-    let granting = edge
-        .leases
-        .grant_as(caller, Action::Grant, address.home(), names, new, deadline);
+    let granting = edge.leases.grant_as(
+        caller,
+        Action::Grant,
+        address.namespace_path(),
+        names,
+        new,
+        deadline,
+    );
     granting.await.map(drop)
 }
 

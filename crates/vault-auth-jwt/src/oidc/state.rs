@@ -1,7 +1,7 @@
 //! What is stored of an OIDC login in progress, and the form of its `state` parameter.
 
-use conclave_identity::jwt::Attempt;
-use conclave_service::leases::Kept;
+use conclave_identity::jwt::OidcLoginAttempt;
+use conclave_service::leases::LeaseContent;
 use serde::{Deserialize, Serialize};
 
 /// An OIDC login that was started and is not complete.
@@ -15,14 +15,14 @@ pub(super) struct LoginState {
     pub(super) way: LoginFlow,
 }
 
-impl Kept for LoginState {
+impl LeaseContent for LoginState {
     const KIND: &'static str = "oidc login";
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum LoginFlow {
-    Browser(Attempt),
+    Browser(OidcLoginAttempt),
     /// The provider's device code.
     Device(String),
 }

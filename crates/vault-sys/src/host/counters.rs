@@ -1,17 +1,17 @@
 //! `sys/internal/counters`: counts the tokens and entities of a namespace and its descendants.
 
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_service::{leases::Token, mounts::Namespace, operations::OperationError};
 use conclave_vault::{
     call::Call,
     envelope,
-    errors::{self, Refusal},
+    errors::{self, VaultError},
     identity,
 };
 use hyper::StatusCode;
 use serde_json::json;
 
-pub(super) async fn tokens(call: Call) -> Result<Answer, Refusal> {
+pub(super) async fn tokens(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("how many tokens live").await?;
     let (mut total, leases) = (0_usize, &call.edge.leases);
     for namespace in namespaces(&call).await? {
@@ -20,22 +20,22 @@ pub(super) async fn tokens(call: Call) -> Result<Answer, Refusal> {
             .await?;
     }
     let counters = json!({ "service_tokens": { "total": total } });
-    Ok(envelope::answer(&call.caller, &json!({ "counters": counters })))
+    Ok(envelope::ok(&call.caller, &json!({ "counters": counters })))
 }
 
-pub(super) async fn entities(call: Call) -> Result<Answer, Refusal> {
+pub(super) async fn entities(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("how many entities there are").await?;
     let mut total = 0;
     for namespace in namespaces(&call).await? {
         total += identity::count_entities(&call.edge, &namespace.home, call.deadline()).await?;
     }
     let counters = json!({ "entities": { "total": total } });
-    Ok(envelope::answer(&call.caller, &json!({ "counters": counters })))
+    Ok(envelope::ok(&call.caller, &json!({ "counters": counters })))
 }
 
 /// Rejects Vault's other counters, such as `requests` and `activity`.
-pub(super) async fn nothing_else() -> Answer {
-    errors::refuse(
+pub(super) async fn unsupported_counter() -> ApiResponse {
+    errors::error_response(
         StatusCode::NOT_FOUND,
         "only tokens and entities are counted; see sys/metrics for request counts",
     )

@@ -1,10 +1,10 @@
 //! `sys/host-info`: the host's CPUs, memory, disks and operating system, as Linux reports them to any user.
 //! Permanent identifiers such as `/etc/machine-id` are left out.
 
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_process::telemetry::in_current_span;
 use conclave_service::operations::OperationError;
-use conclave_vault::{call::Call, envelope, errors::Refusal, times};
+use conclave_vault::{call::Call, envelope, errors::VaultError, times};
 use procfs::{CpuInfo, CpuTime, Current, CurrentSI, KernelStats, Meminfo, ProcError, process::Process};
 use rustix::{fs::statvfs, system};
 use serde_json::{Map, Value, json};
@@ -15,32 +15,35 @@ use std::{
 };
 use tokio::task::spawn_blocking;
 
-pub(super) async fn show(call: Call) -> Result<Answer, Refusal> {
+pub(super) async fn show(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("the machine that a node runs on").await?;
     // File system calls may block.
-    let looked = spawn_blocking(in_current_span(look)).await;
+    let looked = spawn_blocking(in_current_span(collect_sections)).await;
     let (shown, warnings) = looked
         .map_err(|error| OperationError::Damaged(format!("cannot read the host information: {error}")))?;
-    Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
+    Ok(envelope::ok_with_warnings(&call.caller, &shown, &warnings))
 }
 
 /// The start time of this process, in RFC 3339.
-pub(super) fn running_since() -> Option<String> {
+pub(super) fn process_start_time() -> Option<String> {
     let stat = Process::myself().and_then(|process| process.stat()).ok()?;
     let booted_s = procfs::boot_time_secs().ok()?;
     let started_s = booted_s + stat.starttime / procfs::ticks_per_second();
-    Some(times::time(started_s * 1_000))
+    Some(times::format_time(started_s * 1_000))
 }
 
 /// Collects the sections that can be read, and a warning for each of the others.
-fn look() -> (Map<String, Value>, Vec<String>) {
+fn collect_sections() -> (Map<String, Value>, Vec<String>) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut found = Map::new();
-    found.insert("timestamp".to_owned(), times::time(now.as_millis() as u64).into());
+    found.insert(
+        "timestamp".to_owned(),
+        times::format_time(now.as_millis() as u64).into(),
+    );
     let mut warnings = Vec::new();
     let parts = [
-        ("cpu", processors()),
-        ("cpu_times", processor_times()),
+        ("cpu", cpus()),
+        ("cpu_times", cpu_times()),
         ("disk", disks()),
         ("host", host(now.as_secs())),
         ("memory", memory()),
@@ -54,7 +57,7 @@ fn look() -> (Map<String, Value>, Vec<String>) {
     (found, warnings)
 }
 
-fn processors() -> Result<Value, ProcError> {
+fn cpus() -> Result<Value, ProcError> {
     let info = CpuInfo::current()?;
     let processor = |number: usize| {
         let text = |field| info.get_field(number, field).unwrap_or_default();
@@ -82,7 +85,7 @@ fn processors() -> Result<Value, ProcError> {
 }
 
 /// CPU times in seconds since boot.
-fn processor_times() -> Result<Value, ProcError> {
+fn cpu_times() -> Result<Value, ProcError> {
     let ticks_per_s = procfs::ticks_per_second() as f64;
     let seconds = |ticks: u64| ticks as f64 / ticks_per_s;
     let maybe = |ticks: Option<u64>| seconds(ticks.unwrap_or(0));

@@ -1,10 +1,10 @@
 //! `sys/metrics`: this node's metrics, for callers with a token. Prometheus should scrape `metrics.listen`
 //! instead, which is not audited.
 
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_vault::{
     call::Call,
-    errors::{self, Refusal, invalid},
+    errors::{self, VaultError, invalid},
     query, wrapping,
 };
 use hyper::{
@@ -15,7 +15,7 @@ use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-pub(super) async fn show(headers: HeaderMap, call: Call) -> Result<Answer, Refusal> {
+pub(super) async fn show(headers: HeaderMap, call: Call) -> Result<ApiResponse, VaultError> {
     let wants_text = match query::parameter(call.query(), "format").as_deref() {
         None | Some("") => accepts_text(&headers),
         Some("prometheus") => true,
@@ -26,16 +26,16 @@ pub(super) async fn show(headers: HeaderMap, call: Call) -> Result<Answer, Refus
     }
     call.audit_lookup("metrics").await?;
     let Some(text) = call.edge.metrics().await else {
-        return Ok(errors::refuse(
+        return Ok(errors::error_response(
             StatusCode::INTERNAL_SERVER_ERROR,
             "the metrics cannot be read",
         ));
     };
     if wants_text {
         let plain = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-        return Ok(Answer::bytes(text.into_bytes()).with_header(CONTENT_TYPE, plain));
+        return Ok(ApiResponse::bytes(text.into_bytes()).with_header(CONTENT_TYPE, plain));
     }
-    Ok(Answer::json(StatusCode::OK, &summary(&text)))
+    Ok(ApiResponse::json(StatusCode::OK, &to_vault_json(&text)))
 }
 
 /// Scrapers that send no `format` select the text format with `Accept`.
@@ -50,7 +50,7 @@ fn accepts_text(headers: &HeaderMap) -> bool {
 }
 
 /// Converts Prometheus text to Vault's JSON format. Counters and samples are totals since the node started.
-fn summary(text: &str) -> Value {
+fn to_vault_json(text: &str) -> Value {
     let mut kinds: BTreeMap<&str, &str> = BTreeMap::new();
     let (mut gauges, mut counters) = (Vec::new(), Vec::new());
     let mut samples: BTreeMap<(&str, String), Sample> = BTreeMap::new();
@@ -59,7 +59,7 @@ fn summary(text: &str) -> Value {
             kinds.extend(described.split_once(' '));
             continue;
         }
-        let Some((name, labels, value)) = measured(line) else {
+        let Some((name, labels, value)) = parse_sample(line) else {
             continue;
         };
         let (of, part) = match name.rsplit_once('_') {
@@ -105,7 +105,7 @@ struct Sample {
 }
 
 /// Parses a sample line: `name{label="text",…} value`.
-fn measured(line: &str) -> Option<(&str, Map<String, Value>, f64)> {
+fn parse_sample(line: &str) -> Option<(&str, Map<String, Value>, f64)> {
     let end = line.find(['{', ' '])?;
     let (name, mut rest) = line.split_at(end);
     let mut labels = Map::new();
@@ -113,7 +113,7 @@ fn measured(line: &str) -> Option<(&str, Map<String, Value>, f64)> {
         rest = inside;
         while !rest.starts_with('}') {
             let (label, quoted) = rest.trim_start_matches(',').split_once("=\"")?;
-            let (text, after) = unquoted(quoted)?;
+            let (text, after) = unescape_label(quoted)?;
             labels.insert(label.to_owned(), text.into());
             rest = after;
         }
@@ -123,7 +123,7 @@ fn measured(line: &str) -> Option<(&str, Map<String, Value>, f64)> {
 }
 
 /// Unescapes a label value up to its closing quotation mark, and returns the rest too.
-fn unquoted(quoted: &str) -> Option<(String, &str)> {
+fn unescape_label(quoted: &str) -> Option<(String, &str)> {
     let (mut text, mut is_escaped) = (String::new(), false);
     for (at, character) in quoted.char_indices() {
         match (is_escaped, character) {
@@ -155,7 +155,7 @@ conclave_request_seconds_bucket{api="vault",le="+Inf"} 4
 conclave_request_seconds_sum{api="vault"} 6
 conclave_request_seconds_count{api="vault"} 4
 "#;
-        let summary = summary(text);
+        let summary = to_vault_json(text);
         assert_eq!(
             summary["Gauges"],
             json!([{ "Name": "conclave_term", "Value": 7.0, "Labels": {} }])

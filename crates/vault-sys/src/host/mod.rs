@@ -10,33 +10,34 @@ mod counters;
 mod host_info;
 mod metrics;
 
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::Action::{Info, List};
 use conclave_vault::{
     call::Call,
     envelope,
-    errors::Refusal,
-    routes::{At, Kind, RouteOptions, field},
+    errors::VaultError,
+    routes::{Kind, RouteOptions, RouteSpec, field},
     tokens::MAX_TTL,
     version::VERSION,
 };
 use serde_json::json;
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     let versions = || {
-        At::new("The version that this node reports, and when the node started.").list(List, list_versions)
+        RouteSpec::new("The version that this node reports, and when the node started.")
+            .list(List, list_versions)
     };
     vec![
         (
             "/sys/host-info",
-            At::new("The CPUs, memory, disks and operating system of this node's host.")
+            RouteSpec::new("The CPUs, memory, disks and operating system of this node's host.")
                 .read(Info, host_info::show)
                 .with_options(RouteOptions::REQUIRES_SUDO)
                 .only_in_root(),
         ),
         (
             "/sys/metrics",
-            At::new(
+            RouteSpec::new(
                 "This node's metrics, in JSON or, with format=prometheus, in the Prometheus text format.",
             )
             .read(Info, metrics::show)
@@ -52,30 +53,30 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ("/sys/version-history/", versions()),
         (
             "/sys/config/state/sanitized",
-            At::new("The settings of Vault's server configuration that apply to Conclave.")
+            RouteSpec::new("The settings of Vault's server configuration that apply to Conclave.")
                 .read(Info, show_configuration)
                 .only_in_root(),
         ),
         (
             "/sys/internal/counters/tokens",
-            At::new("The number of valid tokens in this namespace and its descendants.")
+            RouteSpec::new("The number of valid tokens in this namespace and its descendants.")
                 .read(Info, counters::tokens),
         ),
         (
             "/sys/internal/counters/entities",
-            At::new("The number of entities in this namespace and its descendants.")
+            RouteSpec::new("The number of entities in this namespace and its descendants.")
                 .read(Info, counters::entities),
         ),
         (
             "/sys/internal/counters/{counted}",
-            At::new("Not supported: see `sys/metrics` for request counts.")
-                .read(Info, counters::nothing_else)
+            RouteSpec::new("Not supported: see `sys/metrics` for request counts.")
+                .read(Info, counters::unsupported_counter)
                 .with_options(RouteOptions::UNAUDITED),
         ),
     ]
 }
 
-async fn show_configuration(call: Call) -> Result<Answer, Refusal> {
+async fn show_configuration(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("the configuration").await?;
     let shown = json!({
         "cluster_name": call.edge.cluster_name,
@@ -86,18 +87,18 @@ async fn show_configuration(call: Call) -> Result<Answer, Refusal> {
         "raw_storage_endpoint": false,
         "storage": { "type": "raft" },
     });
-    Ok(envelope::answer(&call.caller, &shown))
+    Ok(envelope::ok(&call.caller, &shown))
 }
 
 /// Lists only the running version, because no history is stored.
-async fn list_versions(call: Call) -> Result<Answer, Refusal> {
+async fn list_versions(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("since when a node runs its version").await?;
     let about = json!({
-        "timestamp_installed": host_info::running_since(),
+        "timestamp_installed": host_info::process_start_time(),
         "build_date": "",
         "commit_date": "",
         "previous_version": null,
     });
     let versions = json!({ "keys": [VERSION], "key_info": { VERSION: about } });
-    Ok(envelope::answer(&call.caller, &versions))
+    Ok(envelope::ok(&call.caller, &versions))
 }

@@ -3,13 +3,13 @@
 //! | module | purpose |
 //! |---|---|
 //! | `rules` | parses a password policy |
-//! | `draw` | generates a uniformly random password that satisfies it |
+//! | `generator` | generates a uniformly random password that satisfies it |
 
-mod draw;
+mod generator;
 mod rules;
 
-use conclave_api::Answer;
-use conclave_catalog::registry::{DamagedRecord, Record};
+use conclave_api::ApiResponse;
+use conclave_catalog::registry::{CorruptRecordError, Record};
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
 use conclave_types::plaintext;
@@ -17,12 +17,12 @@ use conclave_vault::{
     body::Body,
     call::Call,
     envelope,
-    errors::{self, Refusal, invalid},
+    errors::{self, VaultError, invalid},
     fields::Fields,
     listing,
-    paths::Rest,
+    paths::PathParameter,
     policies,
-    routes::{At, Kind, field},
+    routes::{Kind, RouteSpec, field},
 };
 use hyper::StatusCode;
 use rules::PasswordRules;
@@ -31,15 +31,15 @@ use serde_json::json;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
-    let all = || At::new("Lists the password policies.").list(List, list);
+    let all = || RouteSpec::new("Lists the password policies.").list(List, list);
     vec![
         ("/sys/policies/password", all()),
         ("/sys/policies/password/", all()),
         (
             "/sys/policies/password/{*name}",
-            At::new("A password policy. With /generate after its name, generates a password from it.")
+            RouteSpec::new("A password policy. With /generate after its name, generates a password from it.")
                 .read(Info, read)
                 .write(Put, write)
                 .delete(Delete, delete)
@@ -85,31 +85,34 @@ impl Record for PasswordPolicy {
     }
 }
 
-async fn list(call: Call) -> Result<Answer, Refusal> {
+async fn list(call: Call) -> Result<ApiResponse, VaultError> {
     let operations = &call.edge.operations;
     let what = "the names of vault password policies";
-    let records = operations.see_records(&call.caller, call.home(), what, call.deadline());
-    listing::answer(&call, records.await?.names::<PasswordPolicy>())
+    let records = operations.see_records(&call.caller, call.namespace_path(), what, call.deadline());
+    listing::list_response(&call, records.await?.names::<PasswordPolicy>())
 }
 
 /// Reads a policy, or generates a password from it.
-async fn read(call: Call, path: Rest) -> Result<Answer, Refusal> {
+async fn read(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
     let (name, is_to_generate) = match path.as_str().strip_suffix(GENERATE) {
         Some(name) => (name, true),
         None => (path.as_str(), false),
     };
     let operations = &call.edge.operations;
     let what = format!("{} {name}", PasswordPolicy::KIND);
-    let records = operations.see_records(&call.caller, call.home(), &what, call.deadline());
+    let records = operations.see_records(&call.caller, call.namespace_path(), &what, call.deadline());
     let kept = records
         .await?
         .get::<PasswordPolicy>(name)
         .map_err(OperationError::from)?;
     let Some(kept) = kept else {
-        return Ok(errors::refuse(StatusCode::NOT_FOUND, "policy does not exist"));
+        return Ok(errors::error_response(
+            StatusCode::NOT_FOUND,
+            "policy does not exist",
+        ));
     };
     if !is_to_generate {
-        return Ok(envelope::answer(&call.caller, &json!({ "policy": kept.text })));
+        return Ok(envelope::ok(&call.caller, &json!({ "policy": kept.text })));
     }
     #[derive(Serialize)]
     struct GeneratedPassword<'a> {
@@ -120,13 +123,13 @@ async fn read(call: Call, path: Rest) -> Result<Answer, Refusal> {
             "a stored password policy cannot be parsed by this version of Conclave".to_owned(),
         )
     };
-    let rules = PasswordRules::read(&kept.text).map_err(later)?;
-    let password = rules.password().ok_or_else(too_intricate)?;
+    let rules = PasswordRules::parse(&kept.text).map_err(later)?;
+    let password = rules.generate().ok_or_else(too_many_overlaps_error)?;
     let generated = GeneratedPassword { password: &password };
-    Ok(envelope::answer(&call.caller, &generated))
+    Ok(envelope::ok(&call.caller, &generated))
 }
 
-async fn write(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
+async fn write(call: Call, path: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let name = name_to_change(&path)?;
     if name.len() > NAME_BYTES_MAX {
         let reason = format!("a password policy's name can have at most {NAME_BYTES_MAX} bytes");
@@ -134,29 +137,29 @@ async fn write(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
     }
     let supplied = Fields::read(&body)?.string("policy")?;
     let supplied = supplied.filter(|text| !text.is_empty());
-    let text = policies::plain(&supplied.ok_or_else(|| invalid("missing policy"))?)?;
+    let text = policies::decode_policy_text(&supplied.ok_or_else(|| invalid("missing policy"))?)?;
     if text.len() > TEXT_BYTES_MAX {
         let reason = format!("a password policy can have at most {} KiB", TEXT_BYTES_MAX / 1024);
         return Err(invalid(reason));
     }
-    let rules = PasswordRules::read(&text);
+    let rules = PasswordRules::parse(&text);
     let rules = rules.map_err(|error| invalid(format!("invalid password policy: {error}")))?;
-    if rules.password().is_none() {
-        return Err(too_intricate());
+    if rules.generate().is_none() {
+        return Err(too_many_overlaps_error());
     }
     change(&call, name, || Some(PasswordPolicy { text: text.clone() })).await?;
-    Ok(envelope::done(&call.caller, &rules.warnings()))
+    Ok(envelope::no_content(&call.caller, &rules.warnings()))
 }
 
-async fn delete(call: Call, path: Rest) -> Result<Answer, Refusal> {
+async fn delete(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
     change(&call, name_to_change(&path)?, || None).await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
 /// The policy name in the path of a write or delete. The `generate` path supports neither.
-fn name_to_change(path: &Rest) -> Result<&str, Refusal> {
+fn name_to_change(path: &PathParameter) -> Result<&str, VaultError> {
     match path.as_str() {
-        path if path.ends_with(GENERATE) => Err(Refusal::UnsupportedOperation),
+        path if path.ends_with(GENERATE) => Err(VaultError::UnsupportedOperation),
         name => Ok(name),
     }
 }
@@ -166,13 +169,19 @@ async fn change(
     name: &str,
     next: impl Fn() -> Option<PasswordPolicy> + Send + Sync,
 ) -> Result<(), OperationError> {
-    let change = |_: Result<Option<Arc<PasswordPolicy>>, DamagedRecord>| Ok(next());
+    let change = |_: Result<Option<Arc<PasswordPolicy>>, CorruptRecordError>| Ok(next());
     let operations = &call.edge.operations;
     operations
-        .change_record::<PasswordPolicy>(&call.caller, call.home(), name, &change, call.deadline())
+        .change_record::<PasswordPolicy>(
+            &call.caller,
+            call.namespace_path(),
+            name,
+            &change,
+            call.deadline(),
+        )
         .await
 }
 
-fn too_intricate() -> Refusal {
+fn too_many_overlaps_error() -> VaultError {
     invalid("invalid password policy: its character sets overlap in too many ways")
 }

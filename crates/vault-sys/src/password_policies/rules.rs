@@ -1,8 +1,8 @@
 //! Parses a password policy: the length, the character sets, and the minimum number of characters from each.
 
-use super::draw::{self, Group};
+use super::generator::{self, CharacterGroup};
 use conclave_types::name::is_format_character;
-use conclave_vault_policy::{self as policy, Fault, Field, Node, Number, PolicyError, Value};
+use conclave_vault_policy::{self as policy, Field, Node, Number, PolicyError, SyntaxError, Value};
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
@@ -32,14 +32,14 @@ const SETS_MAX: usize = 32;
 
 impl PasswordRules {
     /// Parses HCL or JSON.
-    pub(super) fn read(text: &str) -> Result<Self, PolicyError> {
-        policy::read_as(text, read)
+    pub(super) fn parse(text: &str) -> Result<Self, PolicyError> {
+        policy::parse_with(text, parse_rules)
     }
 
     /// Generates a password. Returns `None` if the sets overlap in too many ways.
-    pub(super) fn password(&self) -> Option<Zeroizing<String>> {
+    pub(super) fn generate(&self) -> Option<Zeroizing<String>> {
         let wanted = self.sets.iter().map(|set| set.at_least).collect();
-        draw::password(self.length, &self.groups(), wanted)
+        generator::generate_password(self.length, &self.groups(), wanted)
     }
 
     /// A warning about unknown keys, if there are any.
@@ -54,7 +54,7 @@ impl PasswordRules {
     }
 
     /// Groups the characters by the sets that contain them.
-    fn groups(&self) -> Vec<Group> {
+    fn groups(&self) -> Vec<CharacterGroup> {
         let mut groups = BTreeMap::<Vec<usize>, Vec<char>>::new();
         for character in self.characters() {
             let sets = self.sets.iter().enumerate();
@@ -64,7 +64,7 @@ impl PasswordRules {
         }
         let groups = groups.into_iter();
         groups
-            .map(|(sets, characters)| Group { sets, characters })
+            .map(|(sets, characters)| CharacterGroup { sets, characters })
             .collect()
     }
 
@@ -76,7 +76,7 @@ impl PasswordRules {
     }
 }
 
-fn read(fields: Vec<Field>) -> Result<PasswordRules, Fault> {
+fn parse_rules(fields: Vec<Field>) -> Result<PasswordRules, SyntaxError> {
     let mut rules = PasswordRules {
         length: 0,
         sets: Vec::new(),
@@ -87,11 +87,11 @@ fn read(fields: Vec<Field>) -> Result<PasswordRules, Fault> {
         match name.to_ascii_lowercase().as_str() {
             "length" => {
                 length_at = node.at;
-                rules.length = whole(node)?;
+                rules.length = parse_count(node)?;
             }
             "rule" => {
                 for rule in policy::objects(node)?.into_iter().flatten() {
-                    rules.add(rule)?;
+                    rules.add_rule(rule)?;
                 }
             }
             _ => rules.unknown.push(quoted_key(&name)),
@@ -103,18 +103,18 @@ fn read(fields: Vec<Field>) -> Result<PasswordRules, Fault> {
             LENGTHS.start(),
             LENGTHS.end()
         );
-        return Err(Fault::at(length_at, reason));
+        return Err(SyntaxError::at(length_at, reason));
     }
     let least: usize = rules.sets.iter().map(|set| set.at_least).sum();
     if least > rules.length {
         let length = rules.length;
         let reason = format!("specified rules require at least {least} characters but {length} is specified");
-        return Err(Fault::at(length_at, reason));
+        return Err(SyntaxError::at(length_at, reason));
     }
     match rules.characters().len() {
-        0 => Err(Fault::at(0, "no charset specified")),
+        0 => Err(SyntaxError::at(0, "no charset specified")),
         1..=CHARACTERS_MAX => Ok(rules),
-        _ => Err(Fault::at(
+        _ => Err(SyntaxError::at(
             0,
             format!("charset is too long: limited to {CHARACTERS_MAX} characters"),
         )),
@@ -123,9 +123,9 @@ fn read(fields: Vec<Field>) -> Result<PasswordRules, Fault> {
 
 impl PasswordRules {
     /// Adds a `rule` block, whose label is its type.
-    fn add(&mut self, rule: Field) -> Result<(), Fault> {
+    fn add_rule(&mut self, rule: Field) -> Result<(), SyntaxError> {
         if !rule.name.eq_ignore_ascii_case("charset") {
-            return Err(Fault::at(
+            return Err(SyntaxError::at(
                 rule.at,
                 "unrecognized rule type: only charset is known",
             ));
@@ -134,18 +134,18 @@ impl PasswordRules {
             let (mut characters, mut at_least) = (BTreeSet::new(), 0);
             for Field { name, node, .. } in fields {
                 match name.to_ascii_lowercase().as_str() {
-                    "charset" => characters = printable(node)?,
-                    "min-chars" => at_least = whole(node)?,
+                    "charset" => characters = parse_charset(node)?,
+                    "min-chars" => at_least = parse_count(node)?,
                     _ => self.unknown.push(quoted_key(&name)),
                 }
             }
             if characters.is_empty() && at_least > 0 {
                 let reason = "no password satisfies this rule: it has min-chars, but its charset is empty";
-                return Err(Fault::at(rule.at, reason));
+                return Err(SyntaxError::at(rule.at, reason));
             }
             if self.sets.len() == SETS_MAX {
                 let reason = format!("a password policy can have at most {SETS_MAX} rules");
-                return Err(Fault::at(rule.at, reason));
+                return Err(SyntaxError::at(rule.at, reason));
             }
             self.sets.push(CharacterSet { characters, at_least });
         }
@@ -154,8 +154,8 @@ impl PasswordRules {
 }
 
 /// Parses a number of characters. A negative one counts as 0.
-fn whole(node: Node) -> Result<usize, Fault> {
-    let expected = || Fault::at(node.at, "expected a whole number");
+fn parse_count(node: Node) -> Result<usize, SyntaxError> {
+    let expected = || SyntaxError::at(node.at, "expected a whole number");
     match node.value {
         Value::Number(Number::Whole(number)) if number < 0 => Ok(0),
         Value::Number(Number::Whole(number)) => usize::try_from(number).map_err(|_| expected()),
@@ -163,9 +163,9 @@ fn whole(node: Node) -> Result<usize, Fault> {
     }
 }
 
-fn printable(node: Node) -> Result<BTreeSet<char>, Fault> {
+fn parse_charset(node: Node) -> Result<BTreeSet<char>, SyntaxError> {
     let Value::Text(text) = node.value else {
-        return Err(Fault::at(
+        return Err(SyntaxError::at(
             node.at,
             "expected a string that contains the characters",
         ));
@@ -176,7 +176,7 @@ fn printable(node: Node) -> Result<BTreeSet<char>, Fault> {
     };
     match text.chars().all(is_seen) {
         true => Ok(text.chars().collect()),
-        false => Err(Fault::at(node.at, "non-printable character in charset")),
+        false => Err(SyntaxError::at(node.at, "non-printable character in charset")),
     }
 }
 
@@ -203,12 +203,12 @@ mod tests {
     #[test]
     fn hcl_and_json_give_the_same_rules() {
         for text in [HCL, JSON[0], JSON[1]] {
-            let rules = PasswordRules::read(text).unwrap_or_else(|error| panic!("{text}: {error}"));
+            let rules = PasswordRules::parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
             let sets = rules.sets.iter();
             let sets: Vec<_> = sets.map(|set| (set.characters.len(), set.at_least)).collect();
             assert_eq!((rules.length, &*sets), (20, &[(10, 1), (10, 2)][..]), "{text}");
             assert!(rules.warnings().is_empty());
-            let password = rules.password().unwrap();
+            let password = rules.generate().unwrap();
             let digits = password.chars().filter(char::is_ascii_digit).count();
             assert!(password.len() == 20 && (2..20).contains(&digits));
         }
@@ -238,7 +238,7 @@ mod tests {
             ),
             ("length = 8 rule \"charset\" {".to_owned(), "expected a name"),
         ] {
-            let error = PasswordRules::read(&text)
+            let error = PasswordRules::parse(&text)
                 .err()
                 .unwrap_or_else(|| panic!("{text}"));
             assert!(error.to_string().contains(reason), "{text}: {error}");
@@ -247,7 +247,7 @@ mod tests {
 
     #[test]
     fn an_unknown_key_causes_a_warning() {
-        let rules = PasswordRules::read(&HCL.replace("min-chars = 2", "min_chars = 2")).unwrap();
+        let rules = PasswordRules::parse(&HCL.replace("min-chars = 2", "min_chars = 2")).unwrap();
         assert!(rules.warnings()[0].ends_with("are ignored: \"min_chars\""));
     }
 }

@@ -9,17 +9,17 @@
 //! | `settings` | the settings for all quotas |
 //! | `table` | selects the quota for a request |
 //! | `counts` | the request counters |
-//! | `limiting` | the middleware that enforces quotas |
+//! | `rate_limiter` | the middleware that enforces quotas |
 
-mod counts;
-mod limiting;
+mod counters;
 mod quota;
+mod rate_limiter;
 mod settings;
 mod table;
 
-pub(crate) use limiting::limited;
+pub(crate) use rate_limiter::with_rate_limits;
 
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_catalog::registry::Record;
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
@@ -28,12 +28,12 @@ use conclave_vault::{
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
     listing,
     logins::names,
-    paths::Rest,
-    routes::{At, Field, Kind, field},
+    paths::PathParameter,
+    routes::{Field, Kind, RouteSpec, field},
 };
 use quota::{Quota, SETTINGS, Scope};
 use serde_json::json;
@@ -60,19 +60,20 @@ fn request_fields() -> Vec<Field> {
     fields
 }
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
     let all = || {
-        At::new("Lists the rate limit quotas.")
+        RouteSpec::new("Lists the rate limit quotas.")
             .list(List, list)
             .only_in_root()
     };
-    let one = At::new("A rate limit quota: how many requests one client address may make per interval.")
-        .read(Info, read)
-        .write(Put, write)
-        .delete(Delete, delete)
-        .fields(&request_fields())
-        .only_in_root();
+    let one =
+        RouteSpec::new("A rate limit quota: how many requests one client address may make per interval.")
+            .read(Info, read)
+            .write(Put, write)
+            .delete(Delete, delete)
+            .fields(&request_fields())
+            .only_in_root();
     vec![
         settings::route(),
         ("/sys/quotas/rate-limit", all()),
@@ -82,27 +83,29 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
 }
 
 /// Lists the quotas whose namespace and mount exist. The others reappear if those are restored.
-async fn list(call: Call) -> Result<Answer, Refusal> {
+async fn list(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("the names of vault quotas").await?;
     let registry = call.edge.operations.registry();
-    let records = registry.records(call.home(), call.deadline()).await;
+    let records = registry.records(call.namespace_path(), call.deadline()).await;
     let records = records.map_err(OperationError::from)?;
     let mut names = Vec::new();
     for name in records.names::<Quota>() {
         if let Some(quota) = records.get::<Quota>(&name).map_err(OperationError::from)?
-            && path(&call, &quota.scope).await?.is_some()
+            && scope_path(&call, &quota.scope).await?.is_some()
         {
             names.push(name);
         }
     }
-    listing::answer(&call, names)
+    listing::list_response(&call, names)
 }
 
-async fn read(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let name = named(&name)?;
+async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    let name = quota_name(&name)?;
     call.audit_lookup(&audit_description(name)).await?;
-    let quota = present(&call, name).await?.ok_or(Refusal::Nothing)?;
-    let path = path(&call, &quota.scope).await?.ok_or(Refusal::Nothing)?;
+    let quota = find_quota(&call, name).await?.ok_or(VaultError::Nothing)?;
+    let path = scope_path(&call, &quota.scope)
+        .await?
+        .ok_or(VaultError::Nothing)?;
     let mut shown = SETTINGS.render(&quota);
     shown.extend([
         ("type", json!("rate-limit")),
@@ -110,14 +113,14 @@ async fn read(call: Call, name: Rest) -> Result<Answer, Refusal> {
         (PATH, json!(path)),
         (ROLE, json!(quota.scope.role)),
     ]);
-    Ok(envelope::answer(&call.caller, &shown))
+    Ok(envelope::ok(&call.caller, &shown))
 }
 
-async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
-    let name = named(&name)?;
+async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
+    let name = quota_name(&name)?;
     let fields = Fields::read(&body)?;
-    let scope = scope(&call, &fields).await?;
-    let quota = Quota::read(scope, &fields)?;
+    let scope = resolve_scope(&call, &fields).await?;
+    let quota = Quota::parse(scope, &fields)?;
     let (root, what) = (NamespacePath::root(), audit_description(name));
     let putting = call.change(&what, |draft| {
         let records = draft.records(&root)?;
@@ -133,15 +136,18 @@ async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
         Ok(draft.put(&root, name, &quota)?)
     });
     putting.await?;
-    Ok(envelope::done(&call.caller, &fields.warnings(&request_fields())))
+    Ok(envelope::no_content(
+        &call.caller,
+        &fields.warnings(&request_fields()),
+    ))
 }
 
-async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let (name, root) = (named(&name)?, NamespacePath::root());
+async fn delete(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    let (name, root) = (quota_name(&name)?, NamespacePath::root());
     let what = audit_description(name);
     let deleting = call.change(&what, |draft| Ok(draft.delete::<Quota>(&root, name)?));
     deleting.await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
 /// Describes a quota for the audit log.
@@ -149,24 +155,24 @@ fn audit_description(name: &str) -> String {
     format!("{} {name}", Quota::KIND)
 }
 
-fn named(name: &Rest) -> Result<&str, Refusal> {
-    let name = Some(name.as_str()).filter(|name| names::is_name(name));
-    name.ok_or(Refusal::UnsupportedPath)
+fn quota_name(name: &PathParameter) -> Result<&str, VaultError> {
+    let name = Some(name.as_str()).filter(|name| names::is_valid_name(name));
+    name.ok_or(VaultError::UnsupportedPath)
 }
 
-async fn present(call: &Call, name: &str) -> Result<Option<Arc<Quota>>, OperationError> {
+async fn find_quota(call: &Call, name: &str) -> Result<Option<Arc<Quota>>, OperationError> {
     let registry = call.edge.operations.registry();
-    let records = registry.records(call.home(), call.deadline()).await?;
+    let records = registry.records(call.namespace_path(), call.deadline()).await?;
     Ok(records.get(name)?)
 }
 
 /// Resolves the request's `path` and `role` to a scope.
-async fn scope(call: &Call, fields: &Fields) -> Result<Scope, Refusal> {
+async fn resolve_scope(call: &Call, fields: &Fields) -> Result<Scope, VaultError> {
     let supplied = fields.string(PATH)?.unwrap_or_default();
     let supplied = supplied.strip_prefix('/').unwrap_or(&supplied);
     let role = fields.string(ROLE)?.unwrap_or_default().to_string();
     let found = call.edge.mounts.find("", supplied, call.deadline()).await?;
-    let found = found.ok_or(Refusal::NoSuchNamespace)?;
+    let found = found.ok_or(VaultError::NoSuchNamespace)?;
     let (namespace, path) = (found.namespace.id().to_owned(), found.path.trim_end_matches('/'));
     if path.is_empty() {
         if !role.is_empty() {
@@ -197,7 +203,7 @@ async fn scope(call: &Call, fields: &Fields) -> Result<Scope, Refusal> {
                 "is not a valid auth method and therefore unsuitable for use with role-based quotas",
             );
         }
-        let auth = call.address.backends.of(mounted.mount.engine).auth;
+        let auth = call.address.backends.for_engine(mounted.mount.engine).auth;
         if auth.is_none_or(|auth| auth.login_role.is_none()) {
             return refuse("does not support use with role-based quotas");
         }
@@ -211,7 +217,7 @@ async fn scope(call: &Call, fields: &Fields) -> Result<Scope, Refusal> {
 }
 
 /// The current path of a scope. `None` if its namespace or mount was deleted.
-async fn path(call: &Call, scope: &Scope) -> Result<Option<String>, OperationError> {
+async fn scope_path(call: &Call, scope: &Scope) -> Result<Option<String>, OperationError> {
     let (mounts, deadline) = (&call.edge.mounts, call.deadline());
     let Some(namespace) = mounts.namespace_by_id(&scope.namespace, deadline).await? else {
         return Ok(None);

@@ -3,7 +3,7 @@
 use conclave_catalog::registry::Record;
 use conclave_types::{plaintext, random::random_bytes};
 use conclave_vault::{
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::{
         Fields, Kind, Setting, Table,
         codec::{Codec, Flag},
@@ -43,7 +43,7 @@ pub(super) struct Scope {
 }
 
 /// The maximum of `interval` and `block_interval`.
-const LONGEST_S: u64 = 366 * 24 * 60 * 60;
+const INTERVAL_S_MAX: u64 = 366 * 24 * 60 * 60;
 
 impl Record for Quota {
     const KIND: &'static str = "vault quota";
@@ -103,9 +103,9 @@ impl Codec for Seconds {
 
     const KIND: Kind = Kind::Duration;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<u64>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<u64>, VaultError> {
         match fields.lifetime(name)?.as_secs() {
-            seconds if seconds > LONGEST_S => Err(Refusal::field(name, "it is longer than a year")),
+            seconds if seconds > INTERVAL_S_MAX => Err(VaultError::field(name, "it is longer than a year")),
             seconds => Ok(fields.has(name).then_some(seconds)),
         }
     }
@@ -117,7 +117,7 @@ impl Codec for Seconds {
 
 impl Quota {
     /// The quota that a request describes. A write replaces all settings, as in Vault.
-    pub(super) fn read(scope: Scope, fields: &Fields) -> Result<Self, Refusal> {
+    pub(super) fn parse(scope: Scope, fields: &Fields) -> Result<Self, VaultError> {
         let mut quota = Self {
             id: u64::from_be_bytes(random_bytes()),
             rate: 0.0,
@@ -131,7 +131,7 @@ impl Quota {
         Ok(quota)
     }
 
-    fn set_rate(&mut self, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+    fn set_rate(&mut self, fields: &Fields, name: &'static str) -> Result<(), VaultError> {
         let rate = fields.string(name)?.and_then(|text| text.parse::<f64>().ok());
         let rate = rate.filter(|rate| rate.is_finite() && *rate > 0.0);
         self.rate = rate.ok_or_else(|| invalid("'rate' is invalid: it must be a number above 0"))?;
@@ -139,7 +139,7 @@ impl Quota {
     }
 
     /// How many requests are served in an interval.
-    pub(super) fn requests(&self) -> u64 {
+    pub(super) fn requests_per_interval(&self) -> u64 {
         // The cast saturates.
         (self.rate.round() as u64).max(1)
     }
@@ -179,15 +179,22 @@ pub(super) mod tests {
     fn rates_are_numbers_above_zero() {
         for (rate, requests, shown) in [(7.7, 8, "7.7"), (100.0, 100, "100"), (0.2, 1, "0.2")] {
             let quota = quota(rate, 1, 0);
-            assert_eq!((quota.requests(), &*quota.rate().to_string()), (requests, shown));
+            assert_eq!(
+                (quota.requests_per_interval(), &*quota.rate().to_string()),
+                (requests, shown)
+            );
         }
         let read = |body: &str| {
             let fields = Fields::read(body.as_bytes()).unwrap_or_else(|refusal| panic!("{refusal:?}"));
-            Quota::read(quota(1.0, 1, 0).scope, &fields).ok()
+            Quota::parse(quota(1.0, 1, 0).scope, &fields).ok()
         };
         let supplied = read(r#"{"rate": "2.5", "interval": "1m"}"#).unwrap();
         assert_eq!(
-            (supplied.requests(), supplied.interval_s, supplied.is_inheritable),
+            (
+                supplied.requests_per_interval(),
+                supplied.interval_s,
+                supplied.is_inheritable
+            ),
             (3, 60, true)
         );
         for body in [

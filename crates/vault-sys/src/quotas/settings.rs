@@ -1,7 +1,7 @@
 //! `sys/quotas/config`: the settings for all quotas.
 
-use conclave_api::Answer;
-use conclave_catalog::registry::{DamagedRecord, Record, Records};
+use conclave_api::ApiResponse;
+use conclave_catalog::registry::{CorruptRecordError, Record, Records};
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
 use conclave_types::{name::NamespacePath, plaintext};
@@ -9,13 +9,13 @@ use conclave_vault::{
     body::Body,
     call::Call,
     envelope,
-    errors::Refusal,
+    errors::VaultError,
     fields::{
         Fields, Table,
         codec::{Flag, Texts},
         setting,
     },
-    routes::At,
+    routes::RouteSpec,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -73,7 +73,7 @@ impl Settings {
     const NAME: &'static str = "all";
 
     /// Reads the settings from the root namespace's records.
-    pub(super) fn of(records: &Records) -> Result<Arc<Self>, DamagedRecord> {
+    pub(super) fn load(records: &Records) -> Result<Arc<Self>, CorruptRecordError> {
         Ok(records.get::<Self>(Self::NAME)?.unwrap_or_default())
     }
 }
@@ -113,8 +113,8 @@ const SETTINGS: Table<Settings> = Table::new(&[
 const PATHS_MAX: usize = 1_024;
 const PATH_BYTES_MAX: usize = 64 * 1024;
 
-pub(super) fn route() -> (&'static str, At) {
-    let at = At::new("The settings for all quotas.")
+pub(super) fn route() -> (&'static str, RouteSpec) {
+    let at = RouteSpec::new("The settings for all quotas.")
         .read(Action::Info, read)
         .write(Action::Put, write)
         .fields(&SETTINGS.fields())
@@ -122,14 +122,19 @@ pub(super) fn route() -> (&'static str, At) {
     ("/sys/quotas/config", at)
 }
 
-async fn read(call: Call) -> Result<Answer, Refusal> {
+async fn read(call: Call) -> Result<ApiResponse, VaultError> {
     let operations = &call.edge.operations;
-    let records = operations.see_records(&call.caller, call.home(), Settings::KIND, call.deadline());
-    let settings = Settings::of(&*records.await?).map_err(OperationError::from)?;
-    Ok(envelope::answer(&call.caller, &SETTINGS.render(&settings)))
+    let records = operations.see_records(
+        &call.caller,
+        call.namespace_path(),
+        Settings::KIND,
+        call.deadline(),
+    );
+    let settings = Settings::load(&*records.await?).map_err(OperationError::from)?;
+    Ok(envelope::ok(&call.caller, &SETTINGS.render(&settings)))
 }
 
-async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
+async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     // A write replaces all settings, as in Vault.
     let mut settings = Settings {
@@ -147,7 +152,7 @@ async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
                 "it has more than {PATHS_MAX} paths, or more than {} KiB",
                 PATH_BYTES_MAX / 1024
             );
-            return Err(Refusal::field(name, reason));
+            return Err(VaultError::field(name, reason));
         }
     }
     let root = NamespacePath::root();
@@ -155,5 +160,8 @@ async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
         Ok(draft.put(&root, Settings::NAME, &settings)?)
     });
     putting.await?;
-    Ok(envelope::done(&call.caller, &fields.warnings(&SETTINGS.fields())))
+    Ok(envelope::no_content(
+        &call.caller,
+        &fields.warnings(&SETTINGS.fields()),
+    ))
 }

@@ -1,7 +1,7 @@
 //! Selects the quota for a request. Only the most specific one applies.
 
 use super::{quota::Quota, settings::Settings};
-use conclave_catalog::registry::{DamagedRecord, Record, Records};
+use conclave_catalog::registry::{CorruptRecordError, Record, Records};
 use conclave_vault::address::RequestTarget;
 use std::{
     collections::{BTreeMap, HashMap},
@@ -9,7 +9,7 @@ use std::{
 };
 
 /// All quotas as of one log index.
-pub(super) struct Table {
+pub(super) struct QuotaTable {
     pub(super) settings: Arc<Settings>,
     exempt: Exemptions,
     absolute_exempt: Exemptions,
@@ -34,7 +34,7 @@ impl Exemptions {
         Self(prefixes.filter(|(path, _)| !path.is_empty()).collect())
     }
 
-    fn contain(&self, path: &str) -> bool {
+    fn contains(&self, path: &str) -> bool {
         let matching = self.0.iter().filter(|(prefix, _)| path.starts_with(*prefix));
         let longest = matching.max_by_key(|(prefix, _)| prefix.len());
         longest.is_some_and(|(_, is_exempt)| *is_exempt)
@@ -52,14 +52,14 @@ struct MountQuotas {
     roles: BTreeMap<String, Arc<Quota>>,
 }
 
-impl Table {
+impl QuotaTable {
     /// Builds the table from the root namespace's records, or returns the cached one.
-    pub(super) fn of(records: &Records) -> Result<Arc<Self>, DamagedRecord> {
-        records.index_of(&[Quota::KIND, Settings::KIND], || Self::read(records))
+    pub(super) fn load(records: &Records) -> Result<Arc<Self>, CorruptRecordError> {
+        records.index_of(&[Quota::KIND, Settings::KIND], || Self::build(records))
     }
 
-    fn read(records: &Records) -> Result<Self, DamagedRecord> {
-        let settings = Settings::of(records)?;
+    fn build(records: &Records) -> Result<Self, CorruptRecordError> {
+        let settings = Settings::load(records)?;
         let mut table = Self {
             exempt: Exemptions::new(&settings.exempt_paths),
             absolute_exempt: Exemptions::new(&settings.absolute_exempt_paths),
@@ -100,22 +100,22 @@ impl Table {
     /// Whether a path is exempt, by its form within the namespace or by its full form.
     pub(super) fn exempts(&self, target: &RequestTarget) -> bool {
         let absolute = target.namespace.path_of(&target.path);
-        self.exempt.contain(&target.path)
-            || self.exempt.contain(&absolute)
-            || self.absolute_exempt.contain(&absolute)
+        self.exempt.contains(&target.path)
+            || self.exempt.contains(&absolute)
+            || self.absolute_exempt.contains(&absolute)
     }
 
     /// Whether this is a login at a mount that has role-based quotas.
-    pub(super) fn asks_role(&self, target: &RequestTarget) -> bool {
+    pub(super) fn needs_role(&self, target: &RequestTarget) -> bool {
         target.rest() == Some("login")
             && self
-                .of_mount(target)
+                .for_mount(target)
                 .is_some_and(|quotas| !quotas.roles.is_empty())
     }
 
     /// The most specific quota for a path and, for a login, a role.
     pub(super) fn quota(&self, target: &RequestTarget, role: Option<&str>) -> Option<&Arc<Quota>> {
-        let of_mount = self.of_mount(target).and_then(|quotas| {
+        let of_mount = self.for_mount(target).and_then(|quotas| {
             let path = target.rest().unwrap_or_default().trim_end_matches('/');
             let begins = |end| quotas.beginnings.get(path.get(..end)?);
             role.and_then(|role| quotas.roles.get(&role.to_lowercase()))
@@ -133,7 +133,7 @@ impl Table {
             .or_else(above)
     }
 
-    fn of_mount(&self, target: &RequestTarget) -> Option<&MountQuotas> {
+    fn for_mount(&self, target: &RequestTarget) -> Option<&MountQuotas> {
         self.of_mounts.get(&target.mounted.as_ref()?.mount.accessor)
     }
 }

@@ -28,8 +28,8 @@ pub(super) struct Archive<I> {
     now: Duration,
 }
 
-const STATE: &str = "state.bin";
-const ABOUT: &str = "meta.json";
+const STATE_FILE: &str = "state.bin";
+const META_FILE: &str = "meta.json";
 
 impl<I> Archive<I> {
     pub(super) fn new(parts: I) -> Self {
@@ -44,15 +44,15 @@ impl<I> Archive<I> {
 
     fn pack(&mut self, part: &[u8]) -> Bytes {
         if self.position.is_none() {
-            self.position = backup::begins_as(part).map(|header| header.position);
+            self.position = backup::parse_header(part).map(|header| header.position);
         }
-        let entry = entry(part);
+        let entry = encode_state_entry(part);
         self.state.update(&entry);
         self.state_bytes += entry.len();
-        zipped(&self.file(STATE, &entry)).into()
+        gzip_member(&self.file(STATE_FILE, &entry)).into()
     }
 
-    fn end(&mut self) -> Bytes {
+    fn finish(&mut self) -> Bytes {
         let LogPosition { term, index } = self.position.take().unwrap_or_default();
         let about = json!({
             "Version": 1,
@@ -63,19 +63,19 @@ impl<I> Archive<I> {
         })
         .to_string();
         let state = self.state.finalize_reset();
-        let sums = [(ABOUT, Sha256::digest(&about)), (STATE, state)]
+        let sums = [(META_FILE, Sha256::digest(&about)), (STATE_FILE, state)]
             .map(|(name, sum)| format!("{sum:x}  {name}\n"))
             .concat();
-        let mut end = self.file(ABOUT, about.as_bytes());
+        let mut end = self.file(META_FILE, about.as_bytes());
         for name in ["SHA256SUMS", "SHA256SUMS.sealed"] {
             end.extend(self.file(name, sums.as_bytes()));
         }
         end.extend([0; 2 * BLOCK_BYTES]);
-        zipped(&end).into()
+        gzip_member(&end).into()
     }
 
     fn file(&self, name: &str, content: &[u8]) -> Vec<u8> {
-        file(name, content, self.now.as_secs())
+        tar_entry(name, content, self.now.as_secs())
     }
 }
 
@@ -88,7 +88,7 @@ impl<I: Iterator<Item = io::Result<Bytes>>> Iterator for Archive<I> {
             Some(Ok(part)) => Ok(self.pack(&part)),
             None => {
                 self.parts = None;
-                Ok(self.end())
+                Ok(self.finish())
             }
             Some(Err(error)) => {
                 // Stop here, because the trailer would make the archive look complete.
@@ -101,19 +101,19 @@ impl<I: Iterator<Item = io::Result<Bytes>>> Iterator for Archive<I> {
 
 /// Encodes a state entry with this value and no key: the message length, the field tag, the value's length
 /// and the value.
-fn entry(value: &[u8]) -> Vec<u8> {
+fn encode_state_entry(value: &[u8]) -> Vec<u8> {
     const VALUE: u8 = (2 << 3) | 2;
     let mut field = vec![VALUE];
-    write_length(value.len(), &mut field);
+    write_varint(value.len(), &mut field);
     let mut entry = Vec::with_capacity(value.len() + 16);
-    write_length(field.len() + value.len(), &mut entry);
+    write_varint(field.len() + value.len(), &mut entry);
     entry.extend(field);
     entry.extend(value);
     entry
 }
 
 /// Writes a Protocol Buffers varint.
-fn write_length(mut length: usize, to: &mut Vec<u8>) {
+fn write_varint(mut length: usize, to: &mut Vec<u8>) {
     while length >= 0x80 {
         to.push(length as u8 | 0x80);
         length >>= 7;
@@ -125,7 +125,7 @@ fn write_length(mut length: usize, to: &mut Vec<u8>) {
 const BLOCK_BYTES: usize = 512;
 
 /// Encodes a file in the ustar format: its header, its content and padding to a whole block.
-fn file(name: &str, content: &[u8], modified_s: u64) -> Vec<u8> {
+fn tar_entry(name: &str, content: &[u8], modified_s: u64) -> Vec<u8> {
     let mut header = [0; BLOCK_BYTES];
     let mut set = |at: usize, field: &str| header[at..at + field.len()].copy_from_slice(field.as_bytes());
     set(0, name);
@@ -147,7 +147,7 @@ fn file(name: &str, content: &[u8], modified_s: u64) -> Vec<u8> {
 }
 
 /// Encodes bytes as an uncompressed gzip member. gzip concatenates consecutive members.
-fn zipped(bytes: &[u8]) -> Vec<u8> {
+fn gzip_member(bytes: &[u8]) -> Vec<u8> {
     const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
     let mut zipped = Vec::with_capacity(bytes.len() + bytes.len() / 4_096 + 64);
     zipped.extend(HEADER);

@@ -1,14 +1,14 @@
 //! `sys/storage/raft/autopilot`: the health of the members. Every node gets it from the leader.
 
 use super::members::name;
-use conclave_api::Answer;
-use conclave_cluster::node::MemberStanding;
+use conclave_api::ApiResponse;
+use conclave_cluster::node::MemberStatus;
 use conclave_raft::{identity::RaftId, node::Member};
-use conclave_service::operator::StandingMembers;
+use conclave_service::operator::MemberHealth;
 use conclave_vault::{
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     times,
     version::VERSION,
 };
@@ -16,41 +16,41 @@ use serde_json::{Map, Value, json};
 use std::{collections::BTreeSet, time::Duration};
 
 /// A member is unhealthy if the leader has not heard from it for longer than this.
-const LAST_CONTACT: Duration = Duration::from_secs(10);
+const LAST_CONTACT_THRESHOLD: Duration = Duration::from_secs(10);
 /// A member is unhealthy if it is more entries behind than this.
-const TRAILING_ENTRIES: u64 = 1_000;
+const TRAILING_ENTRIES_MAX: u64 = 1_000;
 
-pub(super) async fn state(call: Call) -> Result<Answer, Refusal> {
-    let members = call.edge.operator.standing_members(&call.caller).await?;
-    Ok(envelope::answer(&call.caller, &shown(&members)))
+pub(super) async fn state(call: Call) -> Result<ApiResponse, VaultError> {
+    let members = call.edge.operator.member_health(&call.caller).await?;
+    Ok(envelope::ok(&call.caller, &render_state(&members)))
 }
 
-pub(super) async fn configuration(call: Call) -> Result<Answer, Refusal> {
+pub(super) async fn configuration(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("by what members are told to be healthy")
         .await?;
-    let never = times::written(Duration::ZERO);
+    let never = times::format_duration(Duration::ZERO);
     let shown = json!({
         "cleanup_dead_servers": false,
-        "last_contact_threshold": times::written(LAST_CONTACT),
+        "last_contact_threshold": times::format_duration(LAST_CONTACT_THRESHOLD),
         "dead_server_last_contact_threshold": never,
-        "max_trailing_logs": TRAILING_ENTRIES,
+        "max_trailing_logs": TRAILING_ENTRIES_MAX,
         "min_quorum": 0,
         "server_stabilization_time": never,
     });
-    Ok(envelope::answer(&call.caller, &shown))
+    Ok(envelope::ok(&call.caller, &shown))
 }
 
-pub async fn refuse() -> Refusal {
+pub async fn reject_configuration_write() -> VaultError {
     invalid(
         "the autopilot configuration cannot be changed: its health thresholds are fixed, and members \
          are never removed automatically",
     )
 }
 
-fn shown(StandingMembers { raft, standing }: &StandingMembers) -> Value {
+fn render_state(MemberHealth { raft, standing }: &MemberHealth) -> Value {
     let furthest = standing.values().filter_map(|one| one.matched_index).max();
     let furthest = furthest.unwrap_or(0);
-    let health = |id: &RaftId| Health::of(standing.get(id), furthest);
+    let health = |id: &RaftId| Health::evaluate(standing.get(id), furthest);
     let healthy = |id: &&RaftId| health(id).is_healthy();
     // During a membership change, both voter sets need a quorum.
     let tolerated = raft.voter_sets.iter().map(|voters: &BTreeSet<RaftId>| {
@@ -70,7 +70,7 @@ fn shown(StandingMembers { raft, standing }: &StandingMembers) -> Value {
             "name": member.record.name,
             "address": member.record.address,
             "node_status": if health.is_heard { "alive" } else { "failed" },
-            "last_contact": health.last_contact.map(times::written),
+            "last_contact": health.last_contact.map(times::format_duration),
             "last_term": if health.is_heard { raft.term } else { 0 },
             "last_index": health.last_index,
             "healthy": health.is_healthy(),
@@ -102,15 +102,15 @@ struct Health {
 
 impl Health {
     /// Evaluates the leader's view of a member. `furthest` is the leader's last log index.
-    fn of(standing: Option<&MemberStanding>, furthest: u64) -> Self {
+    fn evaluate(standing: Option<&MemberStatus>, furthest: u64) -> Self {
         let last_contact = standing.and_then(|one| one.last_acknowledged_ms);
         let last_contact = last_contact.map(Duration::from_millis);
         let last_index = standing.and_then(|one| one.matched_index).unwrap_or(0);
         Self {
             last_contact,
             last_index,
-            is_heard: last_contact.is_some_and(|ago| ago <= LAST_CONTACT),
-            keeps_up: furthest.saturating_sub(last_index) <= TRAILING_ENTRIES,
+            is_heard: last_contact.is_some_and(|ago| ago <= LAST_CONTACT_THRESHOLD),
+            keeps_up: furthest.saturating_sub(last_index) <= TRAILING_ENTRIES_MAX,
             has_space: standing.and_then(|one| one.below_reserve) != Some(true),
         }
     }
@@ -142,7 +142,7 @@ mod tests {
             (RaftId(id), member)
         };
         let standing = |id: u64, matched: u64, heard_ms: u64| {
-            let standing = MemberStanding {
+            let standing = MemberStatus {
                 raft_id: RaftId(id),
                 matched_index: Some(matched),
                 last_acknowledged_ms: Some(heard_ms),
@@ -168,7 +168,7 @@ mod tests {
             let known = (1..)
                 .zip(known)
                 .map(|(id, (index, heard_ms))| standing(id, index, heard_ms));
-            let shown = shown(&StandingMembers {
+            let shown = render_state(&MemberHealth {
                 raft: raft.clone(),
                 standing: known.collect(),
             });

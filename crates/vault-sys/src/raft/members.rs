@@ -1,13 +1,13 @@
 //! Lists, removes and promotes Raft members by node name. While a wiped node replaces its old member, both
 //! have the same name and are identified by Raft ID.
 
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_raft::{identity::RaftId, node::Member};
 use conclave_vault::{
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
 };
 use hyper::StatusCode;
@@ -31,7 +31,7 @@ pub(super) fn name(members: &BTreeMap<RaftId, Member>, id: RaftId) -> String {
     if is_shared { id.0.to_string() } else { name }
 }
 
-pub(super) async fn list(call: Call) -> Result<Answer, Refusal> {
+pub(super) async fn list(call: Call) -> Result<ApiResponse, VaultError> {
     let members = call.edge.operator.members(&call.caller).await?;
     let raft = &members.raft;
     let shown = |(id, member): (&RaftId, &Member)| -> Value {
@@ -48,37 +48,37 @@ pub(super) async fn list(call: Call) -> Result<Answer, Refusal> {
     let unsure = (!members.are_confirmed)
         .then(|| "this node may not have the latest membership change yet".to_owned());
     let warnings: Vec<String> = unsure.into_iter().collect();
-    Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
+    Ok(envelope::ok_with_warnings(&call.caller, &shown, &warnings))
 }
 
-pub(super) async fn remove(call: Call, body: Body) -> Result<Answer, Refusal> {
-    let (operator, member) = (&call.edge.operator, meant(&body)?);
+pub(super) async fn remove(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
+    let (operator, member) = (&call.edge.operator, requested_server_id(&body)?);
     operator
         .remove_member_called(&call.caller, &member, CHANGE_TIMEOUT)
         .await?;
-    Ok(Answer::empty(StatusCode::NO_CONTENT))
+    Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 
-pub(super) async fn promote(call: Call, body: Body) -> Result<Answer, Refusal> {
-    let (operator, member) = (&call.edge.operator, meant(&body)?);
+pub(super) async fn promote(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
+    let (operator, member) = (&call.edge.operator, requested_server_id(&body)?);
     operator
         .promote_member_called(&call.caller, &member, CHANGE_TIMEOUT)
         .await?;
-    Ok(Answer::empty(StatusCode::NO_CONTENT))
+    Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 
-pub(super) async fn refuse_to_demote() -> Refusal {
+pub(super) async fn reject_demote() -> VaultError {
     invalid("a voter cannot be demoted: remove it, and add it again with an empty data directory")
 }
 
-fn meant(body: &Body) -> Result<Zeroizing<String>, Refusal> {
+fn requested_server_id(body: &Body) -> Result<Zeroizing<String>, VaultError> {
     let supplied = Fields::read(body)?.string("server_id")?;
     let supplied = supplied.filter(|supplied| !supplied.is_empty());
     supplied.ok_or_else(|| invalid("no server id provided"))
 }
 
 /// Explains how to add a node. It needs no token, because a joining node has none.
-pub(crate) async fn join() -> Refusal {
+pub(crate) async fn join() -> VaultError {
     invalid(
         "nodes do not join through this endpoint: start the node with an empty data directory and a \
          configuration that lists the cluster's nodes, then run `conclave cluster add NAME` and \

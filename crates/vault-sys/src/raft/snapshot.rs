@@ -2,11 +2,11 @@
 //! cluster, which a running node cannot do.
 
 use super::archive::Archive;
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_service::operations::OperationError;
 use conclave_vault::{
     call::Call,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     wrapping,
 };
 use hyper::{
@@ -14,7 +14,7 @@ use hyper::{
     header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderValue},
 };
 
-pub(super) async fn save(headers: HeaderMap, call: Call) -> Result<Answer, Refusal> {
+pub(super) async fn save(headers: HeaderMap, call: Call) -> Result<ApiResponse, VaultError> {
     if wrapping::requested_ttl(&headers)?.is_some() {
         return Err(invalid("a snapshot is too large to be wrapped"));
     }
@@ -22,12 +22,12 @@ pub(super) async fn save(headers: HeaderMap, call: Call) -> Result<Answer, Refus
     let open = edge.streams.open(&call.caller.principal);
     let open = open.map_err(|_| OperationError::Overloaded)?;
     let backup = edge.operations.backup(&call.caller, call.deadline()).await?;
-    Ok(Answer::file(Archive::new(backup), open)
+    Ok(ApiResponse::file(Archive::new(backup), open)
         .with_header(CONTENT_TYPE, HeaderValue::from_static("application/gzip"))
         .with_header(CONTENT_DISPOSITION, HeaderValue::from_static("attachment")))
 }
 
-pub async fn refuse() -> Refusal {
+pub async fn reject_restore() -> VaultError {
     invalid(
         "a running cluster cannot be restored: stop all nodes, and run `conclave restore SNAPSHOT` on \
          the first node's host",

@@ -1,30 +1,30 @@
 //! `sys/key-status` and `sys/rotate`: reports and rotates the data key that encrypts secrets.
 
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
 use conclave_vault::{
     body::Body,
     call::Call,
     envelope,
-    errors::Refusal,
+    errors::VaultError,
     fields::Fields,
-    routes::{At, Field, Kind, RouteOptions, field},
+    routes::{Field, Kind, RouteOptions, RouteSpec, field},
     times,
 };
 use hyper::StatusCode;
 use serde_json::json;
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::Operate;
     let rotated = |about| {
-        At::new(about)
+        RouteSpec::new(about)
             .write(Operate, rotate)
             .with_options(RouteOptions::REQUIRES_SUDO)
             .only_in_root()
     };
     let next = "Rotates the data key, and re-encrypts all secrets with it in the background.";
     let configured = || {
-        At::new("The settings for automatic key rotation, which is not supported.")
+        RouteSpec::new("The settings for automatic key rotation, which is not supported.")
             .read(Operate, config)
             .write(Operate, configure)
             .fields(&CONFIG)
@@ -34,7 +34,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     vec![
         (
             "/sys/key-status",
-            At::new("The term and installation time of the current data key.")
+            RouteSpec::new("The term and installation time of the current data key.")
                 .read(Operate, status)
                 .only_in_root(),
         ),
@@ -75,28 +75,28 @@ const CONFIG: [Field; 3] = [
 
 /// `encryptions` is always 0. Vault counts them to rotate a key before its nonces may repeat; the 192-bit nonces used here
 /// need no such count.
-async fn status(call: Call) -> Result<Answer, Refusal> {
-    let standing = call.edge.operator.seal(&call.caller).await?;
+async fn status(call: Call) -> Result<ApiResponse, VaultError> {
+    let standing = call.edge.operator.seal_status(&call.caller).await?;
     let payload = json!({
         "term": standing.seal.key_term,
         "encryptions": 0,
-        "install_time": times::time_or_nothing(call.edge.sealer.data_key_made_ms()),
+        "install_time": times::format_time_or_empty(call.edge.sealer.data_key_made_ms()),
     });
-    Ok(envelope::answer_flattened(&call.caller, &payload))
+    Ok(envelope::ok_flattened(&call.caller, &payload))
 }
 
-async fn rotate(call: Call) -> Result<Answer, Refusal> {
+async fn rotate(call: Call) -> Result<ApiResponse, VaultError> {
     call.edge.operator.rotate_keys(&call.caller).await?;
-    Ok(Answer::empty(StatusCode::NO_CONTENT))
+    Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 
-async fn config(call: Call) -> Answer {
+async fn config(call: Call) -> ApiResponse {
     let payload = json!({ "enabled": false, "interval": 0, "max_operations": 0 });
-    envelope::answer(&call.caller, &payload)
+    envelope::ok(&call.caller, &payload)
 }
 
 /// Accepts only the default settings, because automatic rotation is not supported.
-async fn configure(body: Body) -> Result<Answer, Refusal> {
+async fn configure(body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     let asked = [
         ("enabled", fields.flag("enabled")?.unwrap_or(false)),
@@ -107,8 +107,8 @@ async fn configure(body: Body) -> Result<Answer, Refusal> {
         ),
     ];
     match asked.iter().find(|(_, is_asked)| *is_asked) {
-        None => Ok(Answer::empty(StatusCode::NO_CONTENT)),
-        Some((name, _)) => Err(Refusal::field(
+        None => Ok(ApiResponse::empty(StatusCode::NO_CONTENT)),
+        Some((name, _)) => Err(VaultError::field(
             name,
             "automatic key rotation is not supported: run `vault operator rotate`, for example from a timer",
         )),

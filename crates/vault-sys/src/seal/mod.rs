@@ -20,11 +20,11 @@ mod share;
 mod share_holder;
 mod unseal;
 
-pub(super) use unseal::{INIT_FIELDS, UNSEAL_FIELDS, init_status, initialise, status, unseal};
+pub(super) use unseal::{INIT_FIELDS, UNSEAL_FIELDS, init_status, initialize, status, unseal};
 
-use conclave_vault::routes::At;
+use conclave_vault::routes::RouteSpec;
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     let mut paths = unseal::routes();
     paths.extend(rekey::routes());
     paths.extend(root_token::routes());

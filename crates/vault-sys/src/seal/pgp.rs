@@ -3,9 +3,9 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use conclave_process::telemetry::in_current_span;
-use conclave_seal::{Dealing, PgpKey, Sharing};
+use conclave_seal::{PgpKey, ShamirParameters, SplitRequest};
 use conclave_vault::{
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
     routes::{Field, Kind, field},
 };
@@ -20,10 +20,13 @@ pub(super) const PGP_KEYS: Field = field(
 );
 
 /// How to split the seal key, and the PGP keys to encrypt the shares for, if any.
-pub(super) async fn dealing(fields: &Fields, sharing: Sharing) -> Result<Dealing, Refusal> {
+pub(super) async fn split_options(
+    fields: &Fields,
+    sharing: ShamirParameters,
+) -> Result<SplitRequest, VaultError> {
     let supplied = fields.strings(PGP_KEYS.name)?.unwrap_or_default();
     if supplied.is_empty() {
-        return Ok(Dealing::in_clear(sharing));
+        return Ok(SplitRequest::in_clear(sharing));
     }
     // Check the count first, because parsing a key is slow.
     if supplied.len() != usize::from(sharing.shares()) {
@@ -32,26 +35,27 @@ pub(super) async fn dealing(fields: &Fields, sharing: Sharing) -> Result<Dealing
             sharing.shares(),
             supplied.len()
         );
-        return Err(Refusal::field(PGP_KEYS.name, reason));
+        return Err(VaultError::field(PGP_KEYS.name, reason));
     }
-    let holders = read(PGP_KEYS.name, supplied).await?;
-    Dealing::encrypted(sharing, holders).map_err(|error| Refusal::field(PGP_KEYS.name, error))
+    let holders = parse_keys(PGP_KEYS.name, supplied).await?;
+    SplitRequest::encrypted(sharing, holders).map_err(|error| VaultError::field(PGP_KEYS.name, error))
 }
 
 /// Parses the single PGP key in a field, if it is set.
-pub(super) async fn key(fields: &Fields, name: &'static str) -> Result<Option<PgpKey>, Refusal> {
+pub(super) async fn key(fields: &Fields, name: &'static str) -> Result<Option<PgpKey>, VaultError> {
     match fields.string(name)?.filter(|supplied| !supplied.is_empty()) {
-        Some(supplied) => Ok(read(name, vec![supplied.to_string()]).await?.pop()),
+        Some(supplied) => Ok(parse_keys(name, vec![supplied.to_string()]).await?.pop()),
         None => Ok(None),
     }
 }
 
 /// Parses keys on a blocking thread, because verifying their signatures takes CPU time.
-async fn read(name: &'static str, supplied: Vec<String>) -> Result<Vec<PgpKey>, Refusal> {
+async fn parse_keys(name: &'static str, supplied: Vec<String>) -> Result<Vec<PgpKey>, VaultError> {
     let reading = spawn_blocking(in_current_span(move || {
         let keys = supplied.iter().enumerate().map(|(at, supplied)| {
-            let refused = |reason: String| Refusal::field(name, format!("key {}: {reason}", at + 1));
-            let bytes = bytes_of(supplied).ok_or_else(|| refused("it is not valid base64".to_owned()))?;
+            let refused = |reason: String| VaultError::field(name, format!("key {}: {reason}", at + 1));
+            let bytes =
+                decode_base64(supplied).ok_or_else(|| refused("it is not valid base64".to_owned()))?;
             PgpKey::read(&bytes).map_err(|error| refused(error.to_string()))
         });
         keys.collect()
@@ -61,7 +65,7 @@ async fn read(name: &'static str, supplied: Vec<String>) -> Result<Vec<PgpKey>, 
 }
 
 /// Ignores white space, because the `base64` command wraps lines.
-fn bytes_of(supplied: &str) -> Option<Vec<u8>> {
+fn decode_base64(supplied: &str) -> Option<Vec<u8>> {
     let whole: String = supplied.split_ascii_whitespace().collect();
     STANDARD.decode(whole).ok()
 }

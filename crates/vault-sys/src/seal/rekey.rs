@@ -6,21 +6,21 @@ use super::{
     share::{self, KEY, SECRET_SHARES, SECRET_THRESHOLD, UnsealKeys},
     share_holder::{ATTEMPT_OPTIONS, ShareHolder, UPDATE_OPTIONS},
 };
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
-use conclave_seal::{NewRekey, Rekeyed, Rekeying, Replacing, SharedSeal, Verified};
+use conclave_seal::{RekeyMode, RekeyRequest, RekeyResult, RekeyStatus, ShamirSealState, VerificationResult};
 use conclave_vault::{
     body::Body,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
-    routes::{At, Field, Kind, RouteOptions, field},
+    routes::{Field, Kind, RouteOptions, RouteSpec, field},
 };
 use hyper::StatusCode;
 use serde::Serialize;
 use serde_json::json;
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::Operate;
     const NONCE: Field = field(
         "nonce",
@@ -28,7 +28,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         "The nonce that was returned when the attempt was started.",
     );
     let begun = || {
-        At::new("The progress of a rekey. A write starts one, and a delete cancels it.")
+        RouteSpec::new("The progress of a rekey. A write starts one, and a delete cancels it.")
             .read(Operate, status)
             .write(Operate, begin)
             .delete(Operate, cancel)
@@ -65,14 +65,14 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
             .only_in_root()
     };
     let updated = || {
-        At::new("Submits a current unseal key. The response to the last one has the new unseal keys.")
+        RouteSpec::new("Submits a current unseal key. The response to the last one has the new unseal keys.")
             .write(Operate, update)
             .fields(&[KEY, NONCE])
             .with_options(UPDATE_OPTIONS)
             .only_in_root()
     };
     let verified = || {
-        At::new(
+        RouteSpec::new(
             "Submits a new unseal key for verification. The last one puts them into effect, and a \
              delete restarts the verification.",
         )
@@ -84,7 +84,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         .only_in_root()
     };
     let backed_up = || {
-        At::new("Not supported: unseal keys are never stored.")
+        RouteSpec::new("Not supported: unseal keys are never stored.")
             .read(Operate, backup)
             .delete(Operate, delete_backup)
             .with_options(RouteOptions::UNAUDITED)
@@ -92,7 +92,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     };
     let recovery = || {
         let about = "Not supported: there are no recovery keys.";
-        At::anything(about, Operate, no_recovery_keys).with_options(RouteOptions::UNAUDITED)
+        RouteSpec::for_all_operations(about, Operate, no_recovery_keys).with_options(RouteOptions::UNAUDITED)
     };
     vec![
         ("/sys/rekey/init", begun()),
@@ -111,16 +111,19 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
 
 const AFTER_LEAK: &str = "after_leak";
 
-async fn status(holder: ShareHolder) -> Result<Answer, Refusal> {
+async fn status(holder: ShareHolder) -> Result<ApiResponse, VaultError> {
     let rekeying = holder.edge.operator.rekeying();
     progress_response(&holder, rekeying.as_ref())
 }
 
 /// Responds with the progress of the rekey at this node.
-fn progress_response(holder: &ShareHolder, rekeying: Option<&Rekeying>) -> Result<Answer, Refusal> {
+fn progress_response(
+    holder: &ShareHolder,
+    rekeying: Option<&RekeyStatus>,
+) -> Result<ApiResponse, VaultError> {
     let required = match holder.edge.operator.shared_seal() {
-        None => return Err(not_shared()),
-        Some(SharedSeal::Open(sharing)) => sharing.threshold(),
+        None => return Err(no_shares_error()),
+        Some(ShamirSealState::Open(sharing)) => sharing.threshold(),
         Some(_) => 0,
     };
     let wanted = rekeying.map(|rekeying| rekeying.wanted);
@@ -138,17 +141,17 @@ fn progress_response(holder: &ShareHolder, rekeying: Option<&Rekeying>) -> Resul
         "verification_required": rekeying.is_some_and(|rekeying| rekeying.is_verified),
         "verification_nonce": verifying.map_or("", |verifying| &verifying.nonce),
     });
-    Ok(envelope::answer_flattened(&holder.caller, &payload))
+    Ok(envelope::ok_flattened(&holder.caller, &payload))
 }
 
-async fn begin(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
+async fn begin(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
     let operator = &holder.edge.operator;
     if operator.shared_seal().is_none() {
-        return Err(not_shared());
+        return Err(no_shares_error());
     }
     let fields = Fields::read(&body)?;
     if fields.flag("backup")?.unwrap_or(false) {
-        return Err(Refusal::field(
+        return Err(VaultError::field(
             "backup",
             "unseal keys are never stored, not even encrypted; use `require_verification` so that the \
              new keys take effect only after they were submitted once",
@@ -156,42 +159,42 @@ async fn begin(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
     }
     let is_verified = fields.flag("require_verification")?.unwrap_or(false);
     let replacing = match (is_verified, fields.flag(AFTER_LEAK)?.unwrap_or(false)) {
-        (false, false) => Replacing::AtOnce,
-        (true, false) => Replacing::OnceVerified,
-        (true, true) => Replacing::AfterLeak,
+        (false, false) => RekeyMode::AtOnce,
+        (true, false) => RekeyMode::OnceVerified,
+        (true, true) => RekeyMode::AfterLeak,
         (false, true) => {
-            return Err(Refusal::field(
+            return Err(VaultError::field(
                 AFTER_LEAK,
                 "it requires `require_verification`: afterwards only the new unseal keys unseal the \
                  nodes, so their holders must have them first",
             ));
         }
     };
-    let dealing = pgp::dealing(&fields, share::sharing(&fields)?).await?;
-    let new = NewRekey { dealing, replacing };
+    let dealing = pgp::split_options(&fields, share::parse_share_counts(&fields)?).await?;
+    let new = RekeyRequest { dealing, replacing };
     let begun = operator.begin_rekey(&holder.caller, new).await;
-    let begun = begun.map_err(|error| share::refused(&holder.edge, &holder.caller, error))?;
+    let begun = begun.map_err(|error| share::share_error(&holder.edge, &holder.caller, error))?;
     progress_response(&holder, Some(&begun))
 }
 
-async fn cancel(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
+async fn cancel(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
     let nonce = Fields::read(&body)?
         .string("nonce")?
         .filter(|nonce| !nonce.is_empty());
     if let (Some(nonce), Some(rekeying)) = (nonce, holder.edge.operator.rekeying())
         && rekeying.nonce != *nonce
     {
-        return Err(Refusal::field(
+        return Err(VaultError::field(
             "nonce",
             "the rekey in progress has a different nonce",
         ));
     }
     let cancelled = holder.edge.operator.cancel_rekey(&holder.caller).await;
-    cancelled.map_err(|error| share::refused(&holder.edge, &holder.caller, error))?;
-    Ok(Answer::empty(StatusCode::NO_CONTENT))
+    cancelled.map_err(|error| share::share_error(&holder.edge, &holder.caller, error))?;
+    Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 
-async fn update(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
+async fn update(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
     #[derive(Serialize)]
     struct RekeyResponse<'a> {
         nonce: &'a str,
@@ -210,28 +213,28 @@ async fn update(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
         .operator
         .rekey_with(caller, &nonce, share::from_request(&fields)?)
         .await;
-    match rekeyed.map_err(|error| share::refused(edge, caller, error))? {
-        Rekeyed::Progress(rekeying) => progress_response(&holder, Some(&rekeying)),
-        Rekeyed::Dealt {
+    match rekeyed.map_err(|error| share::share_error(edge, caller, error))? {
+        RekeyResult::Progress(rekeying) => progress_response(&holder, Some(&rekeying)),
+        RekeyResult::Dealt {
             shares,
             verification_nonce,
         } => {
             let complete = RekeyResponse {
                 nonce: &nonce,
                 complete: true,
-                shares: UnsealKeys::of(&shares),
+                shares: UnsealKeys::from_shares(&shares),
                 pgp_fingerprints: share::fingerprints(&shares),
                 backup: false,
                 verification_required: verification_nonce.is_some(),
                 verification_nonce: verification_nonce.as_deref().unwrap_or_default(),
             };
-            Ok(envelope::answer_flattened(caller, &complete))
+            Ok(envelope::ok_flattened(caller, &complete))
         }
     }
 }
 
 /// Responds with the number of new shares that were submitted for verification.
-async fn verification(holder: ShareHolder) -> Result<Answer, Refusal> {
+async fn verification(holder: ShareHolder) -> Result<ApiResponse, VaultError> {
     let rekeying = holder.edge.operator.rekeying();
     let rekeying = rekeying.ok_or_else(|| invalid("no rekey configuration found"))?;
     let verifying = rekeying.verifying.as_ref();
@@ -242,10 +245,10 @@ async fn verification(holder: ShareHolder) -> Result<Answer, Refusal> {
         "n": rekeying.wanted.shares(),
         "progress": verifying.map_or(0, |verifying| verifying.progress),
     });
-    Ok(envelope::answer_flattened(&holder.caller, &payload))
+    Ok(envelope::ok_flattened(&holder.caller, &payload))
 }
 
-async fn verify(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
+async fn verify(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
     let ShareHolder { edge, caller } = &holder;
     let fields = Fields::read(&body)?;
     let nonce = fields.string("nonce")?.unwrap_or_default();
@@ -253,36 +256,36 @@ async fn verify(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
         .operator
         .verify_rekey(caller, &nonce, share::from_request(&fields)?)
         .await;
-    match verified.map_err(|error| share::refused(edge, caller, error))? {
-        Verified::Progress(_) => verification(holder).await,
-        Verified::InForce => {
+    match verified.map_err(|error| share::share_error(edge, caller, error))? {
+        VerificationResult::Progress(_) => verification(holder).await,
+        VerificationResult::InForce => {
             let payload = json!({ "nonce": nonce.as_str(), "complete": true });
-            Ok(envelope::answer_flattened(caller, &payload))
+            Ok(envelope::ok_flattened(caller, &payload))
         }
     }
 }
 
-async fn restart_verification(holder: ShareHolder) -> Result<Answer, Refusal> {
+async fn restart_verification(holder: ShareHolder) -> Result<ApiResponse, VaultError> {
     let restarted = holder.edge.operator.restart_verification(&holder.caller).await;
-    restarted.map_err(|error| share::refused(&holder.edge, &holder.caller, error))?;
+    restarted.map_err(|error| share::share_error(&holder.edge, &holder.caller, error))?;
     verification(holder).await
 }
 
-async fn backup() -> Refusal {
+async fn backup() -> VaultError {
     invalid("no backed-up keys found")
 }
 
-async fn delete_backup() -> Answer {
-    Answer::empty(StatusCode::NO_CONTENT)
+async fn delete_backup() -> ApiResponse {
+    ApiResponse::empty(StatusCode::NO_CONTENT)
 }
 
-fn not_shared() -> Refusal {
+fn no_shares_error() -> VaultError {
     invalid(
         "this cluster is unsealed by a key file, not by shares; use `conclave seal rekey` to replace its key",
     )
 }
 
 /// Recovery keys belong to auto-unseal, which is not supported.
-async fn no_recovery_keys() -> Refusal {
+async fn no_recovery_keys() -> VaultError {
     invalid("recovery keys are not supported: a cluster is unsealed by Shamir shares or by a key file")
 }

@@ -13,23 +13,23 @@ use base64::{
     Engine as _,
     engine::general_purpose::{STANDARD, STANDARD_NO_PAD},
 };
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
-use conclave_seal::{NewRootToken, SharedSeal};
-use conclave_service::{leases::random_characters, operator::RootToken};
+use conclave_seal::{RootTokenRequest, ShamirSealState};
+use conclave_service::{leases::random_characters, operator::RootTokenProgress};
 use conclave_vault::{
     body::Body,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
-    routes::{At, Field, Kind, field},
+    routes::{Field, Kind, RouteSpec, field},
 };
 use hyper::StatusCode;
 use serde::Serialize;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::Operate;
     const OTP: Field = field(
         "otp",
@@ -37,7 +37,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         "The one-time password that encodes the token, at least 26 characters. By default, one is \
          generated and returned.",
     );
-    const FOR_KEY: Field = field(
+    const PGP_KEY_FIELD: Field = field(
         PGP_KEY,
         Kind::Text,
         "Instead of `otp`: the PGP key to encrypt the token for, as `gpg --export` writes it, in base64.",
@@ -48,16 +48,18 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         "The nonce that was returned when the attempt was started.",
     );
     let begun = || {
-        At::new("The progress of a root token generation. A write starts one, and a delete cancels it.")
-            .read(Operate, attempt)
-            .write(Operate, begin)
-            .delete(Operate, cancel)
-            .fields(&[OTP, FOR_KEY])
-            .with_options(ATTEMPT_OPTIONS)
-            .only_in_root()
+        RouteSpec::new(
+            "The progress of a root token generation. A write starts one, and a delete cancels it.",
+        )
+        .read(Operate, status)
+        .write(Operate, begin)
+        .delete(Operate, cancel)
+        .fields(&[OTP, PGP_KEY_FIELD])
+        .with_options(ATTEMPT_OPTIONS)
+        .only_in_root()
     };
     let updated = || {
-        At::new(
+        RouteSpec::new(
             "Submits an unseal key. The response to the last one has the token, encoded with the \
              one-time password or encrypted.",
         )
@@ -73,7 +75,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ("/sys/generate-root-token/update", updated()),
         (
             "/sys/decode-token",
-            At::new("Decodes a root token with its one-time password.")
+            RouteSpec::new("Decodes a root token with its one-time password.")
                 .write(Action::Info, decode)
                 .fields(&[
                     field("encoded_token", Kind::Text, "The encoded token."),
@@ -105,16 +107,19 @@ struct Attempt {
     otp_length: usize,
 }
 
-async fn attempt(holder: ShareHolder) -> Result<Answer, Refusal> {
+async fn status(holder: ShareHolder) -> Result<ApiResponse, VaultError> {
     progress_response(&holder, None)
 }
 
 /// Responds with the progress. `otp` is a one-time password that was just generated for the caller.
-fn progress_response(holder: &ShareHolder, otp: Option<Zeroizing<String>>) -> Result<Answer, Refusal> {
+fn progress_response(
+    holder: &ShareHolder,
+    otp: Option<Zeroizing<String>>,
+) -> Result<ApiResponse, VaultError> {
     let operator = &holder.edge.operator;
     let required = match operator.shared_seal() {
-        None => return Err(not_shared()),
-        Some(SharedSeal::Open(sharing)) => sharing.threshold(),
+        None => return Err(no_shares_error()),
+        Some(ShamirSealState::Open(sharing)) => sharing.threshold(),
         Some(_) => 0,
     };
     let mut payload = Attempt {
@@ -132,55 +137,60 @@ fn progress_response(holder: &ShareHolder, otp: Option<Zeroizing<String>>) -> Re
             ..payload
         };
         match new {
-            NewRootToken::HiddenBy(password) => payload.otp_length = password.len(),
-            NewRootToken::EncryptedFor(key) => payload.pgp_fingerprint = key.fingerprint().to_owned(),
+            RootTokenRequest::HiddenBy(password) => payload.otp_length = password.len(),
+            RootTokenRequest::EncryptedFor(key) => payload.pgp_fingerprint = key.fingerprint().to_owned(),
         }
     }
-    Ok(envelope::answer_flattened(&holder.caller, &payload))
+    Ok(envelope::ok_flattened(&holder.caller, &payload))
 }
 
-async fn begin(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
+async fn begin(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
     let ShareHolder { edge, caller } = &holder;
     if edge.operator.shared_seal().is_none() {
-        return Err(not_shared());
+        return Err(no_shares_error());
     }
     let fields = Fields::read(&body)?;
-    let (new, made) = wanted(&fields).await?;
+    let (new, made) = parse_token_protection(&fields).await?;
     let begun = edge.operator.begin_root_token(caller, new).await;
-    begun.map_err(|error| share::refused(edge, caller, error))?;
+    begun.map_err(|error| share::share_error(edge, caller, error))?;
     progress_response(&holder, made)
 }
 
 /// Parses how the token is to be protected. Also returns the one-time password if it was generated here.
-async fn wanted(fields: &Fields) -> Result<(NewRootToken, Option<Zeroizing<String>>), Refusal> {
+async fn parse_token_protection(
+    fields: &Fields,
+) -> Result<(RootTokenRequest, Option<Zeroizing<String>>), VaultError> {
     let otp = fields.string("otp")?.filter(|otp| !otp.is_empty());
     if let Some(key) = pgp::key(fields, PGP_KEY).await? {
         return match otp {
-            None => Ok((NewRootToken::EncryptedFor(Arc::new(key)), None)),
-            Some(_) => Err(Refusal::field(PGP_KEY, "specify either this or `otp`, not both")),
+            None => Ok((RootTokenRequest::EncryptedFor(Arc::new(key)), None)),
+            Some(_) => Err(VaultError::field(
+                PGP_KEY,
+                "specify either this or `otp`, not both",
+            )),
         };
     }
     match otp {
         Some(otp) if otp.len() < OTP_CHARACTERS => {
             let reason =
                 format!("OTP string has incorrect length: it must have {OTP_CHARACTERS} characters or more");
-            Err(Refusal::field("otp", reason))
+            Err(VaultError::field("otp", reason))
         }
-        Some(otp) => Ok((NewRootToken::HiddenBy(otp), None)),
+        Some(otp) => Ok((RootTokenRequest::HiddenBy(otp), None)),
         None => {
             let otp = random_characters(OTP_ALPHABET, OTP_CHARACTERS);
-            Ok((NewRootToken::HiddenBy(otp.clone()), Some(otp)))
+            Ok((RootTokenRequest::HiddenBy(otp.clone()), Some(otp)))
         }
     }
 }
 
-async fn cancel(holder: ShareHolder) -> Result<Answer, Refusal> {
+async fn cancel(holder: ShareHolder) -> Result<ApiResponse, VaultError> {
     let cancelled = holder.edge.operator.cancel_root_token(&holder.caller).await;
-    cancelled.map_err(|error| share::refused(&holder.edge, &holder.caller, error))?;
-    Ok(Answer::empty(StatusCode::NO_CONTENT))
+    cancelled.map_err(|error| share::share_error(&holder.edge, &holder.caller, error))?;
+    Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 
-async fn update(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
+async fn update(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
     let ShareHolder { edge, caller } = &holder;
     let fields = Fields::read(&body)?;
     let nonce = fields.string("nonce")?.unwrap_or_default();
@@ -197,27 +207,27 @@ async fn update(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
         otp_length: OTP_CHARACTERS,
         ..Attempt::default()
     };
-    made.encoded_token = match entered.map_err(|error| share::refused(edge, caller, error))? {
-        RootToken::Progress(_) => return progress_response(&holder, None),
-        RootToken::HiddenBy { token, password } => {
+    made.encoded_token = match entered.map_err(|error| share::share_error(edge, caller, error))? {
+        RootTokenProgress::Progress(_) => return progress_response(&holder, None),
+        RootTokenProgress::HiddenBy { token, password } => {
             made.otp_length = password.len();
-            STANDARD_NO_PAD.encode(hidden(token.as_bytes(), password.as_bytes()))
+            STANDARD_NO_PAD.encode(xor_with_otp(token.as_bytes(), password.as_bytes()))
         }
-        RootToken::Encrypted(encrypted) => {
+        RootTokenProgress::Encrypted(encrypted) => {
             made.pgp_fingerprint = encrypted.fingerprint;
             STANDARD.encode(encrypted.message)
         }
     };
     made.encoded_root_token.clone_from(&made.encoded_token);
-    Ok(envelope::answer_flattened(caller, &made))
+    Ok(envelope::ok_flattened(caller, &made))
 }
 
 /// XORs a text with a one-time password of the same length, which both encodes and decodes it.
-fn hidden(text: &[u8], otp: &[u8]) -> Zeroizing<Vec<u8>> {
+fn xor_with_otp(text: &[u8], otp: &[u8]) -> Zeroizing<Vec<u8>> {
     Zeroizing::new(text.iter().zip(otp).map(|(byte, other)| byte ^ other).collect())
 }
 
-async fn decode(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
+async fn decode(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
     #[derive(Serialize)]
     struct DecodedToken<'a> {
         token: &'a str,
@@ -233,19 +243,20 @@ async fn decode(holder: ShareHolder, body: Body) -> Result<Answer, Refusal> {
         .filter(|encoded| encoded.len() == otp.len())
         .map(Zeroizing::new);
     let encoded = encoded.ok_or_else(|| {
-        Refusal::field(
+        VaultError::field(
             "encoded_token",
             "it is not valid base64, or its length does not match the one-time password",
         )
     })?;
-    let token = hidden(&encoded, otp.as_bytes());
+    let token = xor_with_otp(&encoded, otp.as_bytes());
     let token = str::from_utf8(&token).ok().filter(|token| token.is_ascii());
-    let token = token
-        .ok_or_else(|| Refusal::field("otp", "the token was encoded with a different one-time password"))?;
-    Ok(envelope::answer(&holder.caller, &DecodedToken { token }))
+    let token = token.ok_or_else(|| {
+        VaultError::field("otp", "the token was encoded with a different one-time password")
+    })?;
+    Ok(envelope::ok(&holder.caller, &DecodedToken { token }))
 }
 
-fn not_shared() -> Refusal {
+fn no_shares_error() -> VaultError {
     invalid(
         "this cluster is unsealed by a key file, not by shares; use `conclave vault root-token` to \
          create a root token",
@@ -261,9 +272,9 @@ mod tests {
         // `bao operator generate-root -decode`, by OpenBao's `sdk/helper/roottoken`.
         let (token, otp) = ("s.0123456789abcdefghijklmn", "BMjzW3wAsEzINXCM05Wbas3u9zSl");
         let otp = &otp[..token.len()];
-        let encoded = STANDARD_NO_PAD.encode(hidden(token.as_bytes(), otp.as_bytes()));
+        let encoded = STANDARD_NO_PAD.encode(xor_with_otp(token.as_bytes(), otp.as_bytes()));
         assert_eq!(encoded, "MWNaS2UAQ3RFckJwLzogKVVTMAoIGVgZVBQ");
-        let shown = hidden(&STANDARD_NO_PAD.decode(encoded).unwrap(), otp.as_bytes());
+        let shown = xor_with_otp(&STANDARD_NO_PAD.decode(encoded).unwrap(), otp.as_bytes());
         assert_eq!(&shown[..], token.as_bytes());
     }
 }

@@ -1,11 +1,11 @@
 //! Unseal keys (Shamir shares) in requests and responses.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use conclave_api::Edge;
-use conclave_seal::{Encrypted, Given, Share, ShareError, Sharing};
+use conclave_api::AppState;
+use conclave_seal::{Delivery, PgpMessage, ShamirParameters, Share, ShareError};
 use conclave_service::{operations::Caller, operator::SharesError};
 use conclave_vault::{
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
     routes::{Field, Kind, field},
 };
@@ -29,24 +29,24 @@ pub(super) const SECRET_THRESHOLD: Field = field(
 );
 
 /// Parses the unseal key in a request.
-pub(super) fn from_request(fields: &Fields) -> Result<Share, Refusal> {
+pub(super) fn from_request(fields: &Fields) -> Result<Share, VaultError> {
     let key = fields.string(KEY.name)?.filter(|key| !key.trim().is_empty());
     let key = key.ok_or_else(|| invalid("'key' must be specified in request body as JSON"))?;
-    read(&key)
+    parse(&key)
 }
 
 /// Parses an unseal key in hexadecimal or base64.
-fn read(text: &str) -> Result<Share, Refusal> {
+fn parse(text: &str) -> Result<Share, VaultError> {
     let share = Share::from_text(conclave_types::credential::trim(text))
         .ok_or_else(|| invalid("'key' must be a valid hex or base64 string"))?;
-    share.map_err(|error| Refusal::field(KEY.name, error))
+    share.map_err(|error| VaultError::field(KEY.name, error))
 }
 
 /// Parses the number of shares and the threshold.
-pub(super) fn sharing(fields: &Fields) -> Result<Sharing, Refusal> {
+pub(super) fn parse_share_counts(fields: &Fields) -> Result<ShamirParameters, VaultError> {
     let count = |field: Field| {
         let count = fields.integer(field.name)?.unwrap_or(0);
-        Ok::<_, Refusal>(u64::try_from(count).unwrap_or(0))
+        Ok::<_, VaultError>(u64::try_from(count).unwrap_or(0))
     };
     let (shares, threshold) = (count(SECRET_SHARES)?, count(SECRET_THRESHOLD)?);
     let wrong = if (1..=255).contains(&shares) {
@@ -54,7 +54,7 @@ pub(super) fn sharing(fields: &Fields) -> Result<Sharing, Refusal> {
     } else {
         SECRET_SHARES
     };
-    Sharing::new(shares, threshold).map_err(|error| Refusal::field(wrong.name, error))
+    ShamirParameters::new(shares, threshold).map_err(|error| VaultError::field(wrong.name, error))
 }
 
 /// New unseal keys in a response. They are returned once and never stored.
@@ -66,34 +66,34 @@ pub(super) struct UnsealKeys {
 }
 
 impl UnsealKeys {
-    pub(super) fn of(shares: &[Given<Share>]) -> Self {
-        let each = |write: fn(&Given<Share>) -> Zeroizing<String>| {
+    pub(super) fn from_shares(shares: &[Delivery<Share>]) -> Self {
+        let each = |write: fn(&Delivery<Share>) -> Zeroizing<String>| {
             let shown = shares.iter().map(|share| SecretText(write(share)));
             shown.collect()
         };
         Self {
             keys: each(|share| match share {
-                Given::InClear(share) => share.to_digits(),
-                Given::Encrypted(encrypted) => digits(&encrypted.message),
+                Delivery::InClear(share) => share.to_digits(),
+                Delivery::Encrypted(encrypted) => to_hex(&encrypted.message),
             }),
             keys_base64: each(|share| match share {
-                Given::InClear(share) => in_base64(share.as_bytes()),
-                Given::Encrypted(encrypted) => in_base64(&encrypted.message),
+                Delivery::InClear(share) => to_base64(share.as_bytes()),
+                Delivery::Encrypted(encrypted) => to_base64(&encrypted.message),
             }),
         }
     }
 }
 
 /// The fingerprints of the PGP keys that the shares are encrypted for. `None` if they are in plaintext.
-pub(super) fn fingerprints(shares: &[Given<Share>]) -> Option<Vec<&str>> {
+pub(super) fn fingerprints(shares: &[Delivery<Share>]) -> Option<Vec<&str>> {
     let fingerprint = |share| match share {
-        &Given::InClear(_) => None,
-        Given::Encrypted(Encrypted { fingerprint, .. }) => Some(fingerprint.as_str()),
+        &Delivery::InClear(_) => None,
+        Delivery::Encrypted(PgpMessage { fingerprint, .. }) => Some(fingerprint.as_str()),
     };
     shares.iter().map(fingerprint).collect()
 }
 
-fn digits(bytes: &[u8]) -> Zeroizing<String> {
+fn to_hex(bytes: &[u8]) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::with_capacity(2 * bytes.len()));
     for byte in bytes {
         write!(text, "{byte:02x}").expect("writing to a string never fails");
@@ -101,7 +101,7 @@ fn digits(bytes: &[u8]) -> Zeroizing<String> {
     text
 }
 
-pub(super) fn in_base64(bytes: &[u8]) -> Zeroizing<String> {
+pub(super) fn to_base64(bytes: &[u8]) -> Zeroizing<String> {
     // Reserve the full length, because a reallocation would leave a copy in freed memory.
     let mut text = Zeroizing::new(String::with_capacity(bytes.len().div_ceil(3) * 4));
     STANDARD.encode_string(bytes, &mut text);
@@ -120,7 +120,7 @@ impl Serialize for SecretText {
 
 /// Converts an error of a share operation. Repeated wrong keys from one address are rate limited. A correct
 /// key is always accepted, so an attacker at the same address cannot lock out its holder.
-pub(super) fn refused(edge: &Edge, caller: &Caller, error: SharesError) -> Refusal {
+pub(super) fn share_error(edge: &AppState, caller: &Caller, error: SharesError) -> VaultError {
     let error = match error {
         SharesError::Operation(error) => return error.into(),
         SharesError::Share(error) => error,
@@ -132,7 +132,7 @@ pub(super) fn refused(edge: &Edge, caller: &Caller, error: SharesError) -> Refus
                 return limited.into();
             }
             edge.guesses.count(from);
-            Refusal::field(KEY.name, error)
+            VaultError::field(KEY.name, error)
         }
         ShareError::Seal(error) => error.into(),
         ShareError::NotInitialised => invalid("Vault is not initialized: run `vault operator init`"),
@@ -146,9 +146,9 @@ mod tests {
     use super::*;
 
     /// The field that an error is about.
-    fn named(refusal: Refusal) -> &'static str {
+    fn invalid_field(refusal: VaultError) -> &'static str {
         match refusal {
-            Refusal::Field { name, .. } => name,
+            VaultError::Field { name, .. } => name,
             other => panic!("{other:?}"),
         }
     }
@@ -161,10 +161,10 @@ mod tests {
     fn a_share_is_read_back_from_both_of_its_forms() {
         let bytes: Vec<u8> = (200..233).collect();
         let share = Share::read(&bytes).unwrap();
-        let given_out = UnsealKeys::of(&[Given::InClear(share)]);
+        let given_out = UnsealKeys::from_shares(&[Delivery::InClear(share)]);
         let [digits, base64] = [&given_out.keys, &given_out.keys_base64].map(|keys| keys[0].0.as_str());
         for text in [digits, &digits.to_uppercase(), base64, &format!(" {base64}\n")] {
-            let read = read(text).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+            let read = parse(text).unwrap_or_else(|refusal| panic!("{refusal:?}"));
             assert_eq!(&read.as_bytes()[..], &bytes[..], "{text}");
         }
         let digits = |count: usize| "ab".repeat(count);
@@ -175,7 +175,7 @@ mod tests {
             ("no share".to_owned(), "valid hex or base64"),
             (digits(33).replace('a', "+"), ""),
         ] {
-            let refusal = format!("{:?}", read(&text).err());
+            let refusal = format!("{:?}", parse(&text).err());
             assert!(
                 refusal.starts_with("Some") && refusal.contains(why),
                 "{text}: {refusal}"
@@ -193,9 +193,13 @@ mod tests {
             (r#"{"secret_shares":3,"secret_threshold":1}"#, "secret_threshold"),
             (r#"{"secret_shares":3}"#, "secret_threshold"),
         ] {
-            assert_eq!(named(sharing(&fields(body)).unwrap_err()), wrong, "{body}");
+            assert_eq!(
+                invalid_field(parse_share_counts(&fields(body)).unwrap_err()),
+                wrong,
+                "{body}"
+            );
         }
-        let wanted = sharing(&fields(r#"{"secret_shares":5,"secret_threshold":"3"}"#));
+        let wanted = parse_share_counts(&fields(r#"{"secret_shares":5,"secret_threshold":"3"}"#));
         assert!(wanted.is_ok_and(|wanted| (wanted.shares(), wanted.threshold()) == (5, 3)));
     }
 }

@@ -4,12 +4,12 @@
 //! all key holders, so it needs a token that allows it. Otherwise anyone could block the operators.
 
 use axum::extract::FromRequestParts;
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_service::operations::Caller;
 use conclave_vault::{
     call::PublicCall,
-    errors::Refusal,
-    routes::{Callers, RouteOptions},
+    errors::VaultError,
+    routes::{AllowedCallers, RouteOptions},
 };
 use conclave_vault_policy::Operation;
 use hyper::http::request::Parts;
@@ -23,7 +23,7 @@ pub(super) const UPDATE_OPTIONS: RouteOptions =
 
 const fn for_share_holders(theirs: &'static [Operation]) -> RouteOptions {
     RouteOptions {
-        callers: Callers::ShareHolders(theirs),
+        callers: AllowedCallers::ShareHolders(theirs),
         ignores_field_case: true,
         ..RouteOptions::UNAUDITED
     }
@@ -31,14 +31,14 @@ const fn for_share_holders(theirs: &'static [Operation]) -> RouteOptions {
 
 /// Extracts the caller of such a route, who may have no token.
 pub(super) struct ShareHolder {
-    pub(super) edge: Arc<Edge>,
+    pub(super) edge: Arc<AppState>,
     pub(super) caller: Caller,
 }
 
-impl FromRequestParts<Arc<Edge>> for ShareHolder {
-    type Rejection = Refusal;
+impl FromRequestParts<Arc<AppState>> for ShareHolder {
+    type Rejection = VaultError;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<Edge>) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, edge: &Arc<AppState>) -> Result<Self, VaultError> {
         let Ok(call) = PublicCall::from_request_parts(parts, edge).await;
         Ok(Self {
             edge: call.edge,

@@ -2,21 +2,21 @@
 //! and seals a node.
 
 use super::{
-    super::node_state::{AnonymousCaller, NodeStatus, name_cluster},
+    super::node_state::{AnonymousCaller, NodeStatus, add_cluster_identity},
     pgp::{self, PGP_KEYS},
     share::{self, KEY, SECRET_SHARES, SECRET_THRESHOLD, SecretText, UnsealKeys},
 };
 use axum::extract::State;
-use conclave_api::{Answer, Edge};
+use conclave_api::{ApiResponse, AppState};
 use conclave_cluster::model::Action;
-use conclave_seal::{Given, ShareError, SharedSeal};
+use conclave_seal::{Delivery, ShamirSealState, ShareError};
 use conclave_types::plaintext;
 use conclave_vault::{
     body::Body,
     call::Call,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
-    routes::{At, Field, Kind, RouteOptions, field},
+    routes::{Field, Kind, RouteOptions, RouteSpec, field},
     version::VERSION,
 };
 use hyper::StatusCode;
@@ -25,10 +25,10 @@ use serde_json::json;
 use std::sync::Arc;
 
 /// The routes that a sealed node serves are in the crate's `status` module.
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     vec![(
         "/sys/seal",
-        At::new("Seals this node. It discards its keys and serves no secrets until it is unsealed.")
+        RouteSpec::new("Seals this node. It discards its keys and serves no secrets until it is unsealed.")
             .write(Action::Operate, seal)
             .with_options(RouteOptions::REQUIRES_SUDO)
             .only_in_root(),
@@ -69,17 +69,17 @@ pub(crate) const INIT_FIELDS: [Field; 8] = [
 const TOKEN_PGP_KEY: &str = "root_token_pgp_key";
 
 /// Reports whether the cluster is initialized.
-pub(crate) async fn init_status(State(edge): State<Arc<Edge>>) -> Answer {
-    let is_initialised = NodeStatus::of(&edge).is_initialised;
-    Answer::json(StatusCode::OK, &json!({ "initialized": is_initialised }))
+pub(crate) async fn init_status(State(edge): State<Arc<AppState>>) -> ApiResponse {
+    let is_initialised = NodeStatus::current(&edge).is_initialised;
+    ApiResponse::json(StatusCode::OK, &json!({ "initialized": is_initialised }))
 }
 
 /// Creates a cluster's first keys, and returns the unseal keys and the first root token.
-pub(crate) async fn initialise(
-    State(edge): State<Arc<Edge>>,
+pub(crate) async fn initialize(
+    State(edge): State<Arc<AppState>>,
     AnonymousCaller(caller): AnonymousCaller,
     body: Body,
-) -> Result<Answer, Refusal> {
+) -> Result<ApiResponse, VaultError> {
     #[derive(Serialize)]
     struct InitResponse {
         #[serde(flatten)]
@@ -96,34 +96,34 @@ pub(crate) async fn initialise(
             ));
         }
         // Reject early, so that anonymous callers cannot make an initialized node parse PGP keys.
-        Some(SharedSeal::Sealed(_) | SharedSeal::Open(_)) => {
-            return Err(share::refused(
+        Some(ShamirSealState::Sealed(_) | ShamirSealState::Open(_)) => {
+            return Err(share::share_error(
                 &edge,
                 &caller,
                 ShareError::AlreadyInitialised.into(),
             ));
         }
-        Some(SharedSeal::NotInitialised | SharedSeal::Unknown) => {}
+        Some(ShamirSealState::NotInitialised | ShamirSealState::Unknown) => {}
     }
-    refuse_recovery(&fields)?;
-    let dealing = pgp::dealing(&fields, share::sharing(&fields)?).await?;
+    reject_recovery_fields(&fields)?;
+    let dealing = pgp::split_options(&fields, share::parse_share_counts(&fields)?).await?;
     let token_for = pgp::key(&fields, TOKEN_PGP_KEY).await?;
     let made = edge
         .operator
         .initialise(&caller, &dealing, token_for.as_ref())
         .await;
-    let made = made.map_err(|error| share::refused(&edge, &caller, error))?;
+    let made = made.map_err(|error| share::share_error(&edge, &caller, error))?;
     let answer = InitResponse {
-        shares: UnsealKeys::of(&made.shares),
+        shares: UnsealKeys::from_shares(&made.shares),
         root_token: SecretText(match made.root_token {
-            Given::InClear(token) => token,
-            Given::Encrypted(encrypted) => share::in_base64(&encrypted.message),
+            Delivery::InClear(token) => token,
+            Delivery::Encrypted(encrypted) => share::to_base64(&encrypted.message),
         }),
     };
-    Ok(Answer::json_bytes(StatusCode::OK, plaintext::json(&answer)))
+    Ok(ApiResponse::json_bytes(StatusCode::OK, plaintext::json(&answer)))
 }
 
-fn refuse_recovery(fields: &Fields) -> Result<(), Refusal> {
+fn reject_recovery_fields(fields: &Fields) -> Result<(), VaultError> {
     let mut supplied = Vec::new();
     for name in ["recovery_shares", "recovery_threshold"] {
         if fields.integer(name)?.unwrap_or(0) != 0 {
@@ -164,10 +164,10 @@ pub(crate) const UNSEAL_FIELDS: [Field; 3] = [
 
 /// Accepts an unseal key, or with `reset` discards those that came from the same address.
 pub(crate) async fn unseal(
-    State(edge): State<Arc<Edge>>,
+    State(edge): State<Arc<AppState>>,
     AnonymousCaller(caller): AnonymousCaller,
     body: Body,
-) -> Result<Answer, Refusal> {
+) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     fields.check(&UNSEAL_FIELDS)?;
     if edge.operator.shared_seal().is_none() {
@@ -181,7 +181,7 @@ pub(crate) async fn unseal(
         return Err(invalid("can't perform a seal migration, no migration seal found"));
     }
     if fields.flag("reset")?.unwrap_or(false) {
-        if !NodeStatus::of(&edge).is_sealed {
+        if !NodeStatus::current(&edge).is_sealed {
             return Err(invalid("vault is unsealed"));
         }
         edge.operator.forget_shares(&caller);
@@ -191,24 +191,24 @@ pub(crate) async fn unseal(
         .operator
         .enter_share(&caller, share::from_request(&fields)?)
         .await;
-    entered.map_err(|error| share::refused(&edge, &caller, error))?;
+    entered.map_err(|error| share::share_error(&edge, &caller, error))?;
     Ok(seal_status_response(&edge))
 }
 
 /// Reports whether the node is sealed, and the progress of unsealing.
-pub(crate) async fn status(State(edge): State<Arc<Edge>>) -> Answer {
+pub(crate) async fn status(State(edge): State<Arc<AppState>>) -> ApiResponse {
     seal_status_response(&edge)
 }
 
 const SHAMIR: &str = "shamir";
 
-fn seal_status_response(edge: &Edge) -> Answer {
-    let standing = NodeStatus::of(edge);
+fn seal_status_response(edge: &AppState) -> ApiResponse {
+    let standing = NodeStatus::current(edge);
     let shared = &standing.shared;
     let (gathering, sharing) = match shared {
-        Some(SharedSeal::Sealed(gathering)) => (Some(gathering), Some(gathering.sharing)),
-        Some(SharedSeal::Open(sharing)) => (None, Some(*sharing)),
-        Some(SharedSeal::NotInitialised | SharedSeal::Unknown) | None => (None, None),
+        Some(ShamirSealState::Sealed(gathering)) => (Some(gathering), Some(gathering.sharing)),
+        Some(ShamirSealState::Open(sharing)) => (None, Some(*sharing)),
+        Some(ShamirSealState::NotInitialised | ShamirSealState::Unknown) | None => (None, None),
     };
     // A key file is reported as one share with a threshold of one.
     let alone = u8::from(shared.is_none());
@@ -225,12 +225,12 @@ fn seal_status_response(edge: &Edge) -> Answer {
         "recovery_seal": shared.is_none(),
         "storage_type": "raft",
     });
-    name_cluster(&mut body, edge, &standing);
-    Answer::json(StatusCode::OK, &body)
+    add_cluster_identity(&mut body, edge, &standing);
+    ApiResponse::json(StatusCode::OK, &body)
 }
 
 /// Seals only this node. The others keep serving.
-async fn seal(call: Call) -> Result<Answer, Refusal> {
-    call.edge.operator.close(&call.caller).await?;
-    Ok(Answer::empty(StatusCode::NO_CONTENT))
+async fn seal(call: Call) -> Result<ApiResponse, VaultError> {
+    call.edge.operator.seal_node(&call.caller).await?;
+    Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }

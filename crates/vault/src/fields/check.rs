@@ -1,11 +1,11 @@
 //! Validates a request against the fields of its route, before the handler runs.
 
-use super::{Class, Field, Fields, Kind, Location, Refusal};
+use super::{Class, Field, Fields, Kind, Location, VaultError};
 use serde_json::{Map, Value};
 
 impl Fields {
     /// Rejects a body in which a field has the wrong type, or a rejected field has a value.
-    pub fn check(&self, known: &[Field]) -> Result<(), Refusal> {
+    pub fn check(&self, known: &[Field]) -> Result<(), VaultError> {
         let in_body = || known.iter().filter(|field| field.location == Location::Body);
         // Types come first, so that the error names a malformed field whatever else the body holds.
         in_body().try_for_each(|field| self.check_type(field))?;
@@ -13,7 +13,7 @@ impl Fields {
     }
 
     /// Rejects a query string in which a rejected parameter has a value. Handlers parse the other parameters.
-    pub(crate) fn check_query(query: Option<&str>, known: &[Field]) -> Result<(), Refusal> {
+    pub(crate) fn check_query(query: Option<&str>, known: &[Field]) -> Result<(), VaultError> {
         let is_rejected = |field: &&Field| {
             field.location == Location::Query && matches!(field.class, Class::Rejected { .. })
         };
@@ -35,19 +35,19 @@ impl Fields {
             .filter_map(|field| field.warning.and_then(|warning| warning(self, field)))
             .collect();
         let names: Vec<&str> = in_body().map(|field| field.name).collect();
-        warnings.extend(self.unknown(&names));
+        warnings.extend(self.unknown_field_warnings(&names));
         warnings
     }
 
     /// Whether the request has the field, with a value other than `null`.
     pub fn has(&self, name: &str) -> bool {
-        self.text(name).is_some_and(|text| text != "null")
+        self.raw_json(name).is_some_and(|text| text != "null")
     }
 
     /// Whether the field has a value other than the empty value of its type. A malformed value counts as set.
     pub(super) fn is_set(&self, field: &Field) -> bool {
         let name = field.name;
-        let Some(text) = self.text(name) else {
+        let Some(text) = self.raw_json(name) else {
             return false;
         };
         let is_empty = match field.kind {
@@ -62,7 +62,7 @@ impl Fields {
         !is_empty
     }
 
-    fn check_type(&self, field: &Field) -> Result<(), Refusal> {
+    fn check_type(&self, field: &Field) -> Result<(), VaultError> {
         let name = field.name;
         match field.kind {
             Kind::Text => self.string(name).map(drop),
@@ -74,14 +74,14 @@ impl Fields {
             Kind::KeyValues => self.key_values(name).map(drop),
             Kind::Object => self.object(name).map(drop),
             Kind::Versions => match self.versions() {
-                Ok(_) | Err(Refusal::NoVersions) => Ok(()),
+                Ok(_) | Err(VaultError::NoVersions) => Ok(()),
                 Err(refusal) => Err(refusal),
             },
             Kind::Any => Ok(()),
         }
     }
 
-    pub(super) fn check_class(&self, field: &Field) -> Result<(), Refusal> {
+    pub(super) fn check_class(&self, field: &Field) -> Result<(), VaultError> {
         let Class::Rejected { accepted } = field.class else {
             return Ok(());
         };
@@ -119,7 +119,7 @@ mod tests {
             }
             for value in set {
                 let checked = body(value).check(&known);
-                let is_rejected = matches!(checked, Err(Refusal::Field { name: "x", .. }));
+                let is_rejected = matches!(checked, Err(VaultError::Field { name: "x", .. }));
                 assert!(is_rejected, "{kind:?} {value}");
             }
         }

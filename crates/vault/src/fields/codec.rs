@@ -1,6 +1,6 @@
 //! Conversions between a request field and the Rust value that a record stores.
 
-use super::{Fields, Kind, Refusal};
+use super::{Fields, Kind, VaultError};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ pub trait Codec {
     const KIND: Kind;
 
     /// Returns `None` if the request does not set the field.
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, Refusal>;
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, VaultError>;
 
     fn render(stored: &Self::Stored) -> Value;
 }
@@ -25,7 +25,7 @@ impl Codec for Text {
 
     const KIND: Kind = Kind::Text;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<String>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<String>, VaultError> {
         Ok(fields.string(name)?.map(|text| text.to_string()))
     }
 
@@ -42,7 +42,7 @@ impl Codec for Texts {
 
     const KIND: Kind = Kind::Texts;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<String>>, VaultError> {
         fields.strings(name)
     }
 
@@ -59,7 +59,7 @@ impl Codec for Flag {
 
     const KIND: Kind = Kind::Flag;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<bool>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<bool>, VaultError> {
         fields.flag(name)
     }
 
@@ -76,9 +76,9 @@ impl Codec for Count {
 
     const KIND: Kind = Kind::Integer;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<u32>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<u32>, VaultError> {
         let out_of_range =
-            |_| Refusal::field(name, format!("{name:?} cannot be negative or above 4294967295"));
+            |_| VaultError::field(name, format!("{name:?} cannot be negative or above 4294967295"));
         let count = fields.integer(name)?;
         count
             .map(|count| u32::try_from(count).map_err(out_of_range))
@@ -98,7 +98,7 @@ impl Codec for Millis {
 
     const KIND: Kind = Kind::Duration;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<u64>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<u64>, VaultError> {
         if fields.duration(name)?.is_none() {
             return Ok(None);
         }
@@ -138,9 +138,9 @@ impl Codec for Metadata {
 
     const KIND: Kind = Kind::KeyValues;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, VaultError> {
         match fields.key_values(name)? {
-            Some(pairs) if !Self::is_valid(&pairs) => Err(Refusal::field(name, Self::LIMITS)),
+            Some(pairs) if !Self::is_valid(&pairs) => Err(VaultError::field(name, Self::LIMITS)),
             pairs => Ok(pairs),
         }
     }

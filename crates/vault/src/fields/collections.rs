@@ -1,7 +1,7 @@
 //! Parses list and map fields.
 
-use super::{Fields, integer, plain, version};
-use crate::{body::VALUES_MAX, errors::Refusal};
+use super::{Fields, parse_integer, scalar_text, version};
+use crate::{body::VALUES_MAX, errors::VaultError};
 use conclave_cluster::model::Version;
 use conclave_types::object;
 use serde::de::DeserializeOwned;
@@ -17,18 +17,18 @@ const VERSIONS_MAX: usize = 4_096;
 
 impl Fields {
     /// Parses a list of strings, or one comma-separated string.
-    pub fn strings(&self, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
-        let wrong = || Refusal::field(name, "it must be a list of strings");
-        let text = match self.text(name) {
+    pub fn strings(&self, name: &'static str) -> Result<Option<Vec<String>>, VaultError> {
+        let wrong = || VaultError::field(name, "it must be a list of strings");
+        let text = match self.raw_json(name) {
             None | Some("null") => return Ok(None),
             Some(text) => text,
         };
         if !text.starts_with('[') {
-            let text = plain(text).ok_or_else(wrong)?;
+            let text = scalar_text(text).ok_or_else(wrong)?;
             let texts = text.split(',').map(|text| text.trim().to_owned());
             let texts: Vec<String> = texts.take(VALUES_MAX + 1).collect();
             if texts.len() > VALUES_MAX {
-                return Err(Refusal::field(
+                return Err(VaultError::field(
                     name,
                     format!("it has more than {VALUES_MAX} items"),
                 ));
@@ -38,33 +38,36 @@ impl Fields {
         let list: Vec<&RawValue> = serde_json::from_str(text).map_err(|_| wrong())?;
         let texts = list
             .iter()
-            .map(|text| plain(text.get()).map(|text| text.to_string()));
+            .map(|text| scalar_text(text.get()).map(|text| text.to_string()));
         texts.collect::<Option<_>>().map(Some).ok_or_else(wrong)
     }
 
     /// Parses `versions`, a list or a comma-separated string. Numbers that are out of range are dropped.
-    pub fn versions(&self) -> Result<Vec<Version>, Refusal> {
+    pub fn versions(&self) -> Result<Vec<Version>, VaultError> {
         const NAME: &str = "versions";
-        let wrong = || Refusal::field(NAME, "it must be a list of whole numbers");
-        let text = self.text(NAME).ok_or(Refusal::NoVersions)?;
+        let wrong = || VaultError::field(NAME, "it must be a list of whole numbers");
+        let text = self.raw_json(NAME).ok_or(VaultError::NoVersions)?;
         let numbers: Option<Vec<i64>> = match serde_json::from_str(text) {
             Err(_) => None,
-            Ok(Value::Array(list)) => list.iter().map(|number| integer(&number.to_string())).collect(),
+            Ok(Value::Array(list)) => list
+                .iter()
+                .map(|number| parse_integer(&number.to_string()))
+                .collect(),
             Ok(Value::Null) => Some(Vec::new()),
             Ok(Value::String(list)) if list.is_empty() => Some(Vec::new()),
             Ok(Value::String(list)) => list.split(',').map(|number| number.trim().parse().ok()).collect(),
-            Ok(number) => integer(&number.to_string()).map(|number| vec![number]),
+            Ok(number) => parse_integer(&number.to_string()).map(|number| vec![number]),
         };
         let numbers = numbers.ok_or_else(wrong)?;
         if numbers.is_empty() {
-            return Err(Refusal::NoVersions);
+            return Err(VaultError::NoVersions);
         }
         let mut versions: Vec<Version> = numbers.into_iter().filter_map(version).collect();
         versions.sort_unstable();
         versions.dedup();
         if versions.len() > VERSIONS_MAX {
             let reason = format!("it has more than {VERSIONS_MAX} numbers");
-            return Err(Refusal::field(NAME, reason));
+            return Err(VaultError::field(NAME, reason));
         }
         Ok(versions)
     }
@@ -74,15 +77,18 @@ impl Fields {
         &self,
         name: &'static str,
         expected: &str,
-    ) -> Result<Option<T>, Refusal> {
+    ) -> Result<Option<T>, VaultError> {
         // serde's message is dropped because it can quote the value.
-        let wrong = |_| Refusal::field(name, format!("it must be {expected}"));
-        serde_json::from_str(self.text(name).unwrap_or("null")).map_err(wrong)
+        let wrong = |_| VaultError::field(name, format!("it must be {expected}"));
+        serde_json::from_str(self.raw_json(name).unwrap_or("null")).map_err(wrong)
     }
 
     /// A map of strings: an object, one `key=value` string, or a list of them.
-    pub(crate) fn key_values(&self, name: &'static str) -> Result<Option<BTreeMap<String, String>>, Refusal> {
-        let texts = match self.text(name) {
+    pub(crate) fn key_values(
+        &self,
+        name: &'static str,
+    ) -> Result<Option<BTreeMap<String, String>>, VaultError> {
+        let texts = match self.raw_json(name) {
             None | Some("null") => return Ok(None),
             Some(text) if text.starts_with('{') => {
                 let pairs = self.pairs(name)?.flatten().unwrap_or_default().into_iter();
@@ -95,14 +101,14 @@ impl Fields {
             let (key, value) = text.split_once('=')?;
             Some((key.trim().to_owned(), value.trim().to_owned()))
         };
-        let wrong = || Refusal::field(name, "it must be an object of strings, or strings like key=value");
+        let wrong = || VaultError::field(name, "it must be an object of strings, or strings like key=value");
         let pairs: Option<BTreeMap<String, String>> = texts.iter().map(pair).collect();
         pairs.map(Some).ok_or_else(wrong)
     }
 
     /// Parses a map of strings. `null` removes the whole map, or the key that has it as its value.
-    pub fn pairs(&self, name: &'static str) -> Result<Option<Pairs>, Refusal> {
-        if self.text(name).is_none() {
+    pub fn pairs(&self, name: &'static str) -> Result<Option<Pairs>, VaultError> {
+        if self.raw_json(name).is_none() {
             return Ok(None);
         }
         let Some(object) = self.object(name)? else {
@@ -114,12 +120,13 @@ impl Fields {
                 "true" => Some("1".to_owned()),
                 "false" => Some("0".to_owned()),
                 value if value.starts_with(['{', '[']) => {
-                    return Err(Refusal::field(name, "each value must be a string"));
+                    return Err(VaultError::field(name, "each value must be a string"));
                 }
                 // A number is taken as written.
-                value => {
-                    Some(object::text_of(value).map_or_else(|| value.to_owned(), |text| text.to_string()))
-                }
+                value => Some(
+                    object::decode_json_string(value)
+                        .map_or_else(|| value.to_owned(), |text| text.to_string()),
+                ),
             };
             Ok((key.to_string(), text))
         };
@@ -140,7 +147,7 @@ mod tests {
 
     #[test]
     fn versions_are_a_list_in_any_of_its_forms() {
-        let numbers = |text: &str| -> Result<Vec<u32>, Refusal> {
+        let numbers = |text: &str| -> Result<Vec<u32>, VaultError> {
             let versions = fields(&format!("{{\"versions\":{text}}}")).versions()?;
             Ok(versions.into_iter().map(Version::get).collect())
         };
@@ -154,12 +161,12 @@ mod tests {
             assert_eq!(numbers(text).unwrap(), expected, "{text}");
         }
         for none in ["[]", "null", "\"\""] {
-            assert!(matches!(numbers(none), Err(Refusal::NoVersions)), "{none}");
+            assert!(matches!(numbers(none), Err(VaultError::NoVersions)), "{none}");
         }
         for wrong in ["[\"a\"]", "{}", "[[1]]", "\"1,b\""] {
             assert_eq!(invalid_field(numbers(wrong).unwrap_err()), "versions", "{wrong}");
         }
-        assert!(matches!(fields("").versions(), Err(Refusal::NoVersions)));
+        assert!(matches!(fields("").versions(), Err(VaultError::NoVersions)));
     }
 
     #[test]

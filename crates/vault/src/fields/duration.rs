@@ -1,21 +1,21 @@
 //! Parses duration fields.
 
 use super::Fields;
-use crate::{errors::Refusal, times};
+use crate::{errors::VaultError, times};
 use conclave_types::object;
 use std::time::Duration;
 
 impl Fields {
     /// Returns whether the duration is negative, and its magnitude. `null` counts as missing.
-    pub fn duration(&self, name: &'static str) -> Result<Option<(bool, Duration)>, Refusal> {
-        let text = match self.text(name) {
+    pub fn duration(&self, name: &'static str) -> Result<Option<(bool, Duration)>, VaultError> {
+        let text = match self.raw_json(name) {
             None | Some("null") => return Ok(None),
             Some(text) => text,
         };
-        let supplied = object::text_of(text);
+        let supplied = object::decode_json_string(text);
         let supplied = supplied.as_ref().map_or(text, |supplied| supplied.as_str());
-        times::duration(supplied).map(Some).ok_or_else(|| {
-            Refusal::field(
+        times::parse_duration(supplied).map(Some).ok_or_else(|| {
+            VaultError::field(
                 name,
                 "it must be a duration like 90s, 12h or 30d, or a number of seconds",
             )
@@ -23,13 +23,13 @@ impl Fields {
     }
 
     /// Parses a TTL, which must not be negative. A missing one is zero.
-    pub fn lifetime(&self, name: &'static str) -> Result<Duration, Refusal> {
+    pub fn lifetime(&self, name: &'static str) -> Result<Duration, VaultError> {
         match self.duration(name)? {
             None => Ok(Duration::ZERO),
-            Some((true, _)) => Err(Refusal::field(name, format!("{name} must be positive"))),
+            Some((true, _)) => Err(VaultError::field(name, format!("{name} must be positive"))),
             // The range of Go's `time.Duration`.
             Some((false, lifetime)) if i64::try_from(lifetime.as_nanos()).is_err() => {
-                Err(Refusal::field(name, "it is longer than 292 years"))
+                Err(VaultError::field(name, "it is longer than 292 years"))
             }
             Some((false, lifetime)) => Ok(lifetime),
         }

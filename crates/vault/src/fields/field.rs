@@ -4,7 +4,7 @@
 //! OpenAPI document are generated from it.
 
 use super::{Fields, Kind};
-use crate::errors::Refusal;
+use crate::errors::VaultError;
 
 /// One field of a request.
 #[derive(Clone, Copy)]
@@ -77,7 +77,7 @@ impl Field {
 
     /// Marks an informational field that changes Vault's behaviour. Setting it returns a warning.
     pub const fn without_effect(self) -> Self {
-        self.informational().warns(|fields, field| {
+        self.informational().with_warning(|fields, field| {
             let warning = format!("{} has no effect. {}", field.name, field.about);
             fields.is_set(field).then_some(warning)
         })
@@ -107,14 +107,14 @@ impl Field {
     }
 
     /// Adds a warning, which [`Fields::warnings`] returns.
-    pub(crate) const fn warns(mut self, warning: Warning) -> Self {
+    pub(crate) const fn with_warning(mut self, warning: Warning) -> Self {
         self.warning = Some(warning);
         self
     }
 
     /// The error for a rejected field that has a value.
-    pub(super) fn unsupported(&self) -> Refusal {
-        Refusal::field(self.name, format!("it is not supported. {}", self.about))
+    pub(super) fn unsupported(&self) -> VaultError {
+        VaultError::field(self.name, format!("it is not supported. {}", self.about))
     }
 }
 

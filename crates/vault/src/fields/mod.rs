@@ -20,18 +20,18 @@ mod field;
 mod table;
 
 pub use collections::Pairs;
-pub use conclave_vault_policy::field_types::{Kind, flag, integer, plain};
+pub use conclave_vault_policy::field_types::{Kind, parse_flag, parse_integer, scalar_text};
 pub use field::{Class, Field, Location, SNAPSHOT_FIELDS, field};
 pub use table::{Setting, Table, setting};
 
-use super::errors::{Refusal, invalid};
+use super::errors::{VaultError, invalid};
 use conclave_cluster::model::Version;
 use conclave_types::object::{Object, ObjectError};
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// The nesting depth at which a body contains a secret's value.
-const LEVELS: usize = 1;
+const VALUE_NESTING_DEPTH: usize = 1;
 
 /// The top-level fields of a request body.
 pub struct Fields(Option<Arc<Object>>);
@@ -45,27 +45,27 @@ impl From<Object> for Fields {
 /// What [`Fields`] are read from: a request's [`Body`](super::body::Body), which is already parsed, or JSON text.
 pub trait FieldSource {
     /// `None`: there are no fields.
-    fn to_object(&self) -> Result<Option<Arc<Object>>, Refusal>;
+    fn to_object(&self) -> Result<Option<Arc<Object>>, VaultError>;
 
     /// The whole object as a value to store. It must have a field.
-    fn to_data(&self) -> Result<Object, Refusal> {
+    fn to_data(&self) -> Result<Object, VaultError> {
         let object = self
             .to_object()?
             .filter(|object| object.fields().next().is_some());
         let object = object.ok_or_else(|| invalid("missing data fields"))?;
-        object.copy_as_value().map_err(Refusal::Json)
+        object.copy_as_value().map_err(VaultError::Json)
     }
 }
 
 impl FieldSource for [u8] {
-    fn to_object(&self) -> Result<Option<Arc<Object>>, Refusal> {
-        let object = parse_json(self, usize::MAX).map_err(Refusal::Json)?;
+    fn to_object(&self) -> Result<Option<Arc<Object>>, VaultError> {
+        let object = parse_json(self, usize::MAX).map_err(VaultError::Json)?;
         Ok(object.map(Arc::new))
     }
 }
 
 impl<const LENGTH: usize> FieldSource for [u8; LENGTH] {
-    fn to_object(&self) -> Result<Option<Arc<Object>>, Refusal> {
+    fn to_object(&self) -> Result<Option<Arc<Object>>, VaultError> {
         self.as_slice().to_object()
     }
 }
@@ -81,20 +81,20 @@ pub(super) fn parse_json(body: &[u8], values_max: usize) -> Result<Option<Object
     if matches!(body.trim_ascii(), b"" | b"null") {
         return Ok(None);
     }
-    Object::parse_limited(LEVELS, values_max, body).map(Some)
+    Object::parse_limited(VALUE_NESTING_DEPTH, values_max, body).map(Some)
 }
 
 impl Fields {
     /// An empty body has no fields.
-    pub fn read(body: &(impl FieldSource + ?Sized)) -> Result<Self, Refusal> {
+    pub fn read(body: &(impl FieldSource + ?Sized)) -> Result<Self, VaultError> {
         body.to_object().map(Self)
     }
 
     /// Selects the named fields. Returns `None` if the body has none of them.
-    pub fn only(&self, names: &[&str]) -> Option<Self> {
+    pub fn select(&self, names: &[&str]) -> Option<Self> {
         let mut selected: Option<Object> = None;
         for name in names {
-            if let Some(value) = self.text(name) {
+            if let Some(value) = self.raw_json(name) {
                 selected = Some(selected.unwrap_or_else(empty_object).with(name, value));
             }
         }
@@ -102,12 +102,12 @@ impl Fields {
     }
 
     /// The raw JSON of a field.
-    fn text(&self, name: &str) -> Option<&str> {
+    fn raw_json(&self, name: &str) -> Option<&str> {
         self.0.as_ref()?.field(name)
     }
 
     /// Parses an object field. `null` counts as missing.
-    pub fn object(&self, name: &'static str) -> Result<Option<Object>, Refusal> {
+    pub fn object(&self, name: &'static str) -> Result<Option<Object>, VaultError> {
         let Some(object) = self.0.as_ref() else {
             return Ok(None);
         };
@@ -115,44 +115,44 @@ impl Fields {
             None | Some("null") => Ok(None),
             Some(_) => match object.object_in(name) {
                 Some(object) => Ok(Some(object)),
-                None => Err(Refusal::field(name, "it must be an object")),
+                None => Err(VaultError::field(name, "it must be an object")),
             },
         }
     }
 
     /// The fields of a nested object that Vault decodes into a Go struct, which matches names case-insensitively.
-    pub fn nested_ignoring_case(&self, name: &'static str) -> Result<Option<Self>, Refusal> {
+    pub fn nested_ignoring_case(&self, name: &'static str) -> Result<Option<Self>, VaultError> {
         let Some(object) = self.object(name)? else {
             return Ok(None);
         };
         let object = object.with_lowercase_keys();
-        let object = object.map_err(|_| Refusal::field(name, "two of its keys differ only in case"))?;
+        let object = object.map_err(|_| VaultError::field(name, "two of its keys differ only in case"))?;
         Ok(Some(object.into()))
     }
 
     /// Parses a string field. A number is taken as written, and `null` counts as missing.
-    pub fn string(&self, name: &'static str) -> Result<Option<Zeroizing<String>>, Refusal> {
-        match self.text(name) {
+    pub fn string(&self, name: &'static str) -> Result<Option<Zeroizing<String>>, VaultError> {
+        match self.raw_json(name) {
             None | Some("null") => Ok(None),
-            Some(text) => plain(text)
+            Some(text) => scalar_text(text)
                 .map(Some)
-                .ok_or_else(|| Refusal::field(name, "it must be a string")),
+                .ok_or_else(|| VaultError::field(name, "it must be a string")),
         }
     }
 
     /// Parses an integer field.
-    pub fn integer(&self, name: &'static str) -> Result<Option<i64>, Refusal> {
-        let Some(text) = self.text(name) else {
+    pub fn integer(&self, name: &'static str) -> Result<Option<i64>, VaultError> {
+        let Some(text) = self.raw_json(name) else {
             return Ok(None);
         };
-        integer(text)
+        parse_integer(text)
             .map(Some)
-            .ok_or_else(|| Refusal::field(name, "it must be a whole number"))
+            .ok_or_else(|| VaultError::field(name, "it must be a whole number"))
     }
 
     /// Parses a boolean field.
-    pub fn flag(&self, name: &'static str) -> Result<Option<bool>, Refusal> {
-        let Some(text) = self.text(name) else {
+    pub fn flag(&self, name: &'static str) -> Result<Option<bool>, VaultError> {
+        let Some(text) = self.raw_json(name) else {
             return Ok(None);
         };
         let text = if text == "null" {
@@ -160,19 +160,19 @@ impl Fields {
         } else {
             text.trim_matches('"')
         };
-        flag(text)
+        parse_flag(text)
             .map(Some)
-            .ok_or_else(|| Refusal::field(name, "it must be true or false"))
+            .ok_or_else(|| VaultError::field(name, "it must be true or false"))
     }
 
     /// Whether a field is present and not `null`, `false` or an empty string.
     pub fn is_truthy(&self, name: &str) -> bool {
-        let supplied = self.text(name).unwrap_or("null");
+        let supplied = self.raw_json(name).unwrap_or("null");
         !matches!(supplied.trim_matches('"'), "null" | "false" | "")
     }
 
     /// Returns a warning that names the fields that are not in `known`, if there are any.
-    pub fn unknown(&self, known: &[&str]) -> Vec<String> {
+    pub fn unknown_field_warnings(&self, known: &[&str]) -> Vec<String> {
         let names = self
             .0
             .iter()
@@ -205,9 +205,9 @@ pub(super) mod tests {
         Fields::read(body.as_bytes()).unwrap_or_else(|refusal| panic!("{refusal:?}"))
     }
 
-    pub(crate) fn invalid_field(refusal: Refusal) -> &'static str {
+    pub(crate) fn invalid_field(refusal: VaultError) -> &'static str {
         match refusal {
-            Refusal::Field { name, .. } => name,
+            VaultError::Field { name, .. } => name,
             other => panic!("{other:?}"),
         }
     }
@@ -220,10 +220,13 @@ pub(super) mod tests {
             r#"{"data":{"a":1.50}}"#
         );
         for nothing in ["", " ", "{}", "null"] {
-            assert!(matches!(data(nothing), Err(Refusal::Operation(_))), "{nothing:?}");
+            assert!(
+                matches!(data(nothing), Err(VaultError::Operation(_))),
+                "{nothing:?}"
+            );
         }
         for malformed in ["[]", "\"a\"", "{", r#"{"a":1,"a":2}"#] {
-            assert!(matches!(data(malformed), Err(Refusal::Json(_))), "{malformed}");
+            assert!(matches!(data(malformed), Err(VaultError::Json(_))), "{malformed}");
         }
     }
 
@@ -242,12 +245,12 @@ pub(super) mod tests {
     #[test]
     fn only_the_named_fields_are_selected() {
         let all = fields(r#"{"a":"x","b":[1, 2],"c":null}"#);
-        let selected = all.only(&["b", "c", "d"]).unwrap();
+        let selected = all.select(&["b", "c", "d"]).unwrap();
         assert_eq!(
-            ["a", "b", "c", "d"].map(|name| selected.text(name)),
+            ["a", "b", "c", "d"].map(|name| selected.raw_json(name)),
             [None, Some("[1,2]"), Some("null"), None]
         );
-        assert!(all.only(&["d"]).is_none());
+        assert!(all.select(&["d"]).is_none());
     }
 
     #[test]
@@ -274,7 +277,7 @@ pub(super) mod tests {
         for nothing in ["", " ", "null", "{}", "{\"a\":null}"] {
             assert!(fields(nothing).string("a").unwrap().is_none(), "{nothing:?}");
         }
-        assert!(matches!(Fields::read(b"[]"), Err(Refusal::Json(_))));
+        assert!(matches!(Fields::read(b"[]"), Err(VaultError::Json(_))));
     }
 
     #[test]
@@ -301,10 +304,10 @@ pub(super) mod tests {
     fn unknown_fields_cause_a_warning() {
         let fields = fields(r#"{"data":{},"ttl":1,"a":2}"#);
         assert_eq!(
-            fields.unknown(&["data"]),
+            fields.unknown_field_warnings(&["data"]),
             ["Endpoint ignored these unrecognized parameters: [a ttl]"]
         );
-        assert!(fields.unknown(&["data", "ttl", "a"]).is_empty());
+        assert!(fields.unknown_field_warnings(&["data", "ttl", "a"]).is_empty());
     }
 
     #[test]

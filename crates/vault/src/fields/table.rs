@@ -10,7 +10,7 @@
 //!
 //! An enforced row cannot be declared without the code that stores its value.
 
-use super::{Class, Field, Fields, Refusal};
+use super::{Class, Field, Fields, VaultError};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub struct Setting<R> {
 }
 
 /// Stores the request's value for the named field in the record, if the request sets it.
-type Parse<R> = fn(&mut R, &Fields, &'static str) -> Result<(), Refusal>;
+type Parse<R> = fn(&mut R, &Fields, &'static str) -> Result<(), VaultError>;
 
 /// How an empty string, list or object is rendered. Vault differs from field to field.
 #[derive(Clone, Copy)]
@@ -113,7 +113,7 @@ impl<R> Setting<R> {
         self
     }
 
-    fn rendered(&self, record: &R) -> Option<(&'static str, Value)> {
+    fn render_entry(&self, record: &R) -> Option<(&'static str, Value)> {
         let value = self.render?(record);
         let is_empty = match &value {
             Value::String(text) => text.is_empty(),
@@ -140,7 +140,7 @@ impl<R: 'static> Table<R> {
     }
 
     /// Stores what the request sets, in the order of the rows, and leaves the other settings unchanged.
-    pub fn update(&self, record: &mut R, fields: &Fields) -> Result<(), Refusal> {
+    pub fn update(&self, record: &mut R, fields: &Fields) -> Result<(), VaultError> {
         self.0.iter().try_for_each(|row| {
             fields.check_class(&row.field)?;
             (row.parse)(record, fields, row.field.name)
@@ -154,14 +154,14 @@ impl<R: 'static> Table<R> {
         setting: &str,
         fields: &Fields,
         source: &'static str,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), VaultError> {
         let mut rows = self.0.iter().filter(|row| row.field.name == setting);
         rows.try_for_each(|row| (row.parse)(record, fields, source))
     }
 
     /// The record as a read returns it.
     pub fn render(&self, record: &R) -> BTreeMap<&'static str, Value> {
-        self.0.iter().filter_map(|row| row.rendered(record)).collect()
+        self.0.iter().filter_map(|row| row.render_entry(record)).collect()
     }
 }
 
@@ -205,7 +205,7 @@ mod tests {
         Setting::unstored(field("ocsp", Kind::Flag, "").rejected()),
     ]);
 
-    fn update(example: &mut Example, body: &Value) -> Result<(), Refusal> {
+    fn apply_update(example: &mut Example, body: &Value) -> Result<(), VaultError> {
         SETTINGS.update(example, &Fields::read(body.to_string().as_bytes())?)
     }
 
@@ -215,8 +215,8 @@ mod tests {
         let empty = json!({"names": null, "verbose": false, "uses": 0, "ttl": 0, "metadata": {}});
         assert_eq!(json!(SETTINGS.render(&example)), empty);
         let body = json!({"label": "a", "names": "b,c", "uses": "3", "lease": "1h", "metadata": ["k=v,w"]});
-        update(&mut example, &body).unwrap();
-        update(&mut example, &json!({"verbose": true, "ocsp": false})).unwrap();
+        apply_update(&mut example, &body).unwrap();
+        apply_update(&mut example, &json!({"verbose": true, "ocsp": false})).unwrap();
         let expected = json!({
             "label": "a", "names": ["b", "c"], "verbose": true, "uses": 3, "ttl": 3600, "metadata": {"k": "v,w"},
         });
@@ -226,7 +226,7 @@ mod tests {
     #[test]
     fn the_later_of_two_rows_for_one_member_wins() {
         let mut example = Example::default();
-        update(&mut example, &json!({"ttl": 1, "lease": 2})).unwrap();
+        apply_update(&mut example, &json!({"ttl": 1, "lease": 2})).unwrap();
         assert_eq!(example.limits.ttl_ms, 1_000);
     }
 
@@ -238,8 +238,8 @@ mod tests {
             ("metadata", json!({"": "a"})),
             ("ocsp", json!(true)),
         ] {
-            let updated = update(&mut Example::default(), &json!({ name: value }));
-            assert!(matches!(updated, Err(Refusal::Field { name: named, .. }) if named == name));
+            let updated = apply_update(&mut Example::default(), &json!({ name: value }));
+            assert!(matches!(updated, Err(VaultError::Field { name: named, .. }) if named == name));
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Removes the entity aliases of an auth mount that was destroyed.
 
-use super::entity::{Entity, EntityKey, FOLDER, drafted, replace};
+use super::entity::{DIRECTORY, Entity, EntityKey, find_in_draft, replace};
 use conclave_catalog::registry::Draft;
 use conclave_service::{
-    mounts::Forget,
+    mounts::AuthCleanUpHook,
     operations::{Caller, OperationError, Operations},
 };
 use conclave_types::name::NamespacePath;
@@ -16,7 +16,7 @@ const BATCH_SIZE: usize = 64;
 const PAGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The clean-up that removes a destroyed auth mount's entity aliases, for `Mounts::forget_also`.
-pub fn alias_clean_up(operations: Arc<Operations>) -> Box<Forget> {
+pub fn alias_cleanup_hook(operations: Arc<Operations>) -> Box<AuthCleanUpHook> {
     Box::new(move |caller, home, accessor| {
         Box::pin(remove_aliases(operations.clone(), caller, home, accessor))
     })
@@ -40,7 +40,7 @@ async fn remove_aliases(
             .registry()
             .page::<Entity, _>(
                 &home,
-                FOLDER,
+                DIRECTORY,
                 after.as_deref(),
                 BATCH_SIZE,
                 called_by_it,
@@ -53,7 +53,7 @@ async fn remove_aliases(
         after = Some(last.clone());
         let forget = |draft: &mut Draft<'_>| {
             for (_, id) in &page.picked {
-                let Some(entity) = drafted(draft, &home, EntityKey::Id(id))? else {
+                let Some(entity) = find_in_draft(draft, &home, EntityKey::Id(id))? else {
                     continue;
                 };
                 let mut left = Entity::clone(&entity);

@@ -5,21 +5,21 @@ use super::{
         body::Body,
         call::Call,
         envelope,
-        errors::{Refusal, invalid},
+        errors::{VaultError, invalid},
         fields::{
             Fields,
             codec::{Codec, Metadata},
         },
-        paths::Rest,
-        policies::present_ms,
-        routes::{At, Field, Kind, field},
+        paths::PathParameter,
+        policies::expiry_clock_ms,
+        routes::{Field, Kind, RouteSpec, field},
     },
     common::ListItem,
-    entity::{Alias, Entity, EntityKey, audit_absent, drafted, replace},
+    entity::{Alias, Entity, EntityKey, audit_absent, find_in_draft, replace},
     validation,
     views::MountPaths,
 };
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_catalog::registry::Draft;
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
@@ -50,13 +50,13 @@ const FIELDS: [Field; 8] = [
     .without_effect(),
 ];
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
-    let ids = || At::new("Lists the IDs of all entity aliases.").list(List, list);
+    let ids = || RouteSpec::new("Lists the IDs of all entity aliases.").list(List, list);
     vec![
         (
             "/identity/entity-alias",
-            At::new("Creates or updates an entity alias.")
+            RouteSpec::new("Creates or updates an entity alias.")
                 .write(Put, write)
                 .fields(&FIELDS),
         ),
@@ -64,7 +64,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ("/identity/entity-alias/id/", ids()),
         (
             "/identity/entity-alias/id/{id}",
-            At::new("An entity alias: an entity's name at one auth mount.")
+            RouteSpec::new("An entity alias: an entity's name at one auth mount.")
                 .read(Info, read)
                 .write(Put, write_by_id)
                 .delete(Delete, delete)
@@ -73,22 +73,22 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     ]
 }
 
-async fn read(call: Call, id: Rest) -> Result<Answer, Refusal> {
+async fn read(call: Call, id: PathParameter) -> Result<ApiResponse, VaultError> {
     call.audit_lookup(&EntityKey::AliasId(id.as_str()).audit_description())
         .await?;
     let entity = call
         .entity(EntityKey::AliasId(id.as_str()))
         .await?
-        .ok_or(Refusal::Nothing)?;
+        .ok_or(VaultError::Nothing)?;
     let alias = entity.aliases.iter().find(|alias| alias.id == id.as_str());
     let mut shown = MountPaths::find(&call)
         .await?
-        .alias(&entity, alias.ok_or(Refusal::Nothing)?);
-    shown["namespace_id"] = super::views::id_of(&call.address.namespace).into();
-    Ok(envelope::answer(&call.caller, &shown))
+        .alias(&entity, alias.ok_or(VaultError::Nothing)?);
+    shown["namespace_id"] = super::views::namespace_id(&call.address.namespace).into();
+    Ok(envelope::ok(&call.caller, &shown))
 }
 
-async fn list(call: Call) -> Result<Answer, Refusal> {
+async fn list(call: Call) -> Result<ApiResponse, VaultError> {
     let places = MountPaths::find(&call).await?;
     let pick = move |entity: Arc<Entity>| {
         let listed = |alias: &Alias| -> ListItem {
@@ -107,14 +107,14 @@ async fn list(call: Call) -> Result<Answer, Refusal> {
         .await
 }
 
-async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
+async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
-    let id = validation::text(&fields, "id")?;
-    store(&call, id, &fields).await
+    let id = validation::parse_name(&fields, "id")?;
+    upsert(&call, id, &fields).await
 }
 
-async fn write_by_id(call: Call, id: Rest, body: Body) -> Result<Answer, Refusal> {
-    store(&call, Some(id.as_str().to_owned()), &Fields::read(&body)?).await
+async fn write_by_id(call: Call, id: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
+    upsert(&call, Some(id.as_str().to_owned()), &Fields::read(&body)?).await
 }
 
 /// A request to create or update an alias.
@@ -126,13 +126,13 @@ struct AliasRequest {
     custom_metadata: Option<BTreeMap<String, String>>,
 }
 
-async fn store(call: &Call, id: Option<String>, fields: &Fields) -> Result<Answer, Refusal> {
-    let entity = validation::text(fields, "canonical_id")?;
+async fn upsert(call: &Call, id: Option<String>, fields: &Fields) -> Result<ApiResponse, VaultError> {
+    let entity = validation::parse_name(fields, "canonical_id")?;
     let wanted = AliasRequest {
         id,
-        entity: entity.or(validation::text(fields, "entity_id")?),
-        mount_accessor: validation::text(fields, "mount_accessor")?,
-        name: validation::text(fields, "name")?,
+        entity: entity.or(validation::parse_name(fields, "entity_id")?),
+        mount_accessor: validation::parse_name(fields, "mount_accessor")?,
+        name: validation::parse_name(fields, "name")?,
         custom_metadata: Metadata::parse(fields, "custom_metadata")?,
     };
     if wanted.id.is_none() && (wanted.mount_accessor.is_none() || wanted.name.is_none()) {
@@ -141,14 +141,14 @@ async fn store(call: &Call, id: Option<String>, fields: &Fields) -> Result<Answe
     if let Some(accessor) = &wanted.mount_accessor {
         call.check_accessor(accessor).await?;
     }
-    let now_ms = present_ms(&call.edge);
+    let now_ms = expiry_clock_ms(&call.edge);
     let change = |draft: &mut Draft<'_>| wanted.apply(draft, call, now_ms);
     let warnings = fields.warnings(&FIELDS);
     let Some((alias, entity)) = call.change("an alias of a vault entity", change).await? else {
-        return Ok(envelope::done(&call.caller, &warnings));
+        return Ok(envelope::no_content(&call.caller, &warnings));
     };
     let shown = json!({ "id": alias, "canonical_id": entity });
-    Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
+    Ok(envelope::ok_with_warnings(&call.caller, &shown, &warnings))
 }
 
 impl AliasRequest {
@@ -160,7 +160,7 @@ impl AliasRequest {
         now_ms: u64,
     ) -> Result<Option<(String, String)>, OperationError> {
         let invalid = |reason: &str| OperationError::Invalid(reason.to_owned());
-        let (holder, mut alias) = match self.present(draft, call)? {
+        let (holder, mut alias) = match self.find_existing(draft, call)? {
             Some((holder, alias)) => (Some(holder), alias),
             None if self.id.is_some() => return Err(invalid("invalid alias ID provided")),
             None => {
@@ -187,7 +187,7 @@ impl AliasRequest {
         let mut entity = match moves_to {
             None => holder.map_or_else(|| Entity::new(now_ms), |holder| Entity::clone(&holder)),
             Some(id) => {
-                let next = drafted(draft, call.home(), EntityKey::Id(id))?;
+                let next = find_in_draft(draft, call.namespace_path(), EntityKey::Id(id))?;
                 let next = next.ok_or_else(|| invalid("invalid canonical ID"))?;
                 if let Some(holder) = holder {
                     // Remove the alias from the old entity first, or the new one would collide with its index
@@ -195,7 +195,7 @@ impl AliasRequest {
                     let mut left = Entity::clone(&holder);
                     left.aliases.retain(|own| own.id != alias.id);
                     left.changed_ms = now_ms;
-                    replace(draft, call.home(), Some(&holder), Some(&left))?;
+                    replace(draft, call.namespace_path(), Some(&holder), Some(&left))?;
                 }
                 before = Some(next.clone());
                 Entity::clone(&next)
@@ -210,12 +210,12 @@ impl AliasRequest {
         entity.changed_ms = now_ms;
         let ids = (alias.id.clone(), entity.id.clone());
         entity.aliases.push(alias);
-        replace(draft, call.home(), before.as_deref(), Some(&entity))?;
+        replace(draft, call.namespace_path(), before.as_deref(), Some(&entity))?;
         Ok(Some(ids))
     }
 
     /// Finds the existing alias that the request refers to, and its entity.
-    fn present(
+    fn find_existing(
         &self,
         draft: &mut Draft<'_>,
         call: &Call,
@@ -225,7 +225,7 @@ impl AliasRequest {
             (None, Some(mount_accessor), Some(name)) => EntityKey::Alias { mount_accessor, name },
             _ => return Ok(None),
         };
-        let Some(entity) = drafted(draft, call.home(), by)? else {
+        let Some(entity) = find_in_draft(draft, call.namespace_path(), by)? else {
             return Ok(None);
         };
         let alias = entity.aliases.iter().find(|alias| match by {
@@ -236,17 +236,17 @@ impl AliasRequest {
     }
 }
 
-async fn delete(call: Call, id: Rest) -> Result<Answer, Refusal> {
+async fn delete(call: Call, id: PathParameter) -> Result<ApiResponse, VaultError> {
     let by = EntityKey::AliasId(id.as_str());
     let change = |draft: &mut Draft<'_>| {
-        let Some(entity) = drafted(draft, call.home(), by)? else {
-            return audit_absent(draft, call.home(), by);
+        let Some(entity) = find_in_draft(draft, call.namespace_path(), by)? else {
+            return audit_absent(draft, call.namespace_path(), by);
         };
         let mut left = Entity::clone(&entity);
         left.aliases.retain(|alias| alias.id != id.as_str());
-        left.changed_ms = present_ms(&call.edge);
-        replace(draft, call.home(), Some(&entity), Some(&left))
+        left.changed_ms = expiry_clock_ms(&call.edge);
+        replace(draft, call.namespace_path(), Some(&entity), Some(&left))
     };
     call.change("an alias of a vault entity", change).await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }

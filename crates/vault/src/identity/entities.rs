@@ -5,23 +5,23 @@ use super::{
         body::Body,
         call::Call,
         envelope,
-        errors::{Refusal, invalid},
+        errors::{VaultError, invalid},
         fields::{
             Fields, Setting, Table,
             codec::{Flag, Metadata},
             setting,
         },
         logins::into_operation_error,
-        paths::Rest,
-        policies::present_ms,
-        routes::{At, Field, Kind, field},
+        paths::PathParameter,
+        policies::expiry_clock_ms,
+        routes::{Field, Kind, RouteSpec, field},
     },
-    entity::{self, Entity, EntityKey, drafted},
+    entity::{self, Entity, EntityKey, find_in_draft},
     group::{self, Groups},
     validation,
     views::MountPaths,
 };
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_catalog::registry::Draft;
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
@@ -61,15 +61,15 @@ fn request_fields() -> Vec<Field> {
     fields
 }
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
-    const ONE: &str = "An entity: a user or application, across all auth methods.";
-    let ids = || At::new("Lists the IDs of all entities.").list(List, list_ids);
-    let names = || At::new("Lists the names of all entities.").list(List, list_names);
+    const DESCRIPTION: &str = "An entity: a user or application, across all auth methods.";
+    let ids = || RouteSpec::new("Lists the IDs of all entities.").list(List, list_ids);
+    let names = || RouteSpec::new("Lists the names of all entities.").list(List, list_names);
     vec![
         (
             "/identity/entity",
-            At::new("Creates or updates an entity.")
+            RouteSpec::new("Creates or updates an entity.")
                 .write(Put, write)
                 .fields(&request_fields()),
         ),
@@ -77,7 +77,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ("/identity/entity/id/", ids()),
         (
             "/identity/entity/id/{id}",
-            At::new(ONE)
+            RouteSpec::new(DESCRIPTION)
                 .read(Info, read)
                 .write(Put, write_by_id)
                 .delete(Delete, delete)
@@ -87,7 +87,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ("/identity/entity/name/", names()),
         (
             "/identity/entity/name/{*name}",
-            At::new(ONE)
+            RouteSpec::new(DESCRIPTION)
                 .read(Info, read_by_name)
                 .write(Put, write_by_name)
                 .delete(Delete, delete_by_name)
@@ -95,31 +95,31 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/identity/entity/batch-delete",
-            At::new("Deletes several entities.")
-                .write(Delete, delete_several)
+            RouteSpec::new("Deletes several entities.")
+                .write(Delete, batch_delete)
                 .fields(&[field("entity_ids", Kind::Texts, "The IDs of the entities.")]),
         ),
     ]
 }
 
-async fn read(call: Call, id: Rest) -> Result<Answer, Refusal> {
+async fn read(call: Call, id: PathParameter) -> Result<ApiResponse, VaultError> {
     show(&call, EntityKey::Id(id.as_str())).await
 }
 
-async fn read_by_name(call: Call, name: Rest) -> Result<Answer, Refusal> {
+async fn read_by_name(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
     show(&call, EntityKey::Name(name.as_str())).await
 }
 
 /// Audits the lookup and responds with the entity.
-pub(super) async fn show(call: &Call, by: EntityKey<'_>) -> Result<Answer, Refusal> {
+pub(super) async fn show(call: &Call, by: EntityKey<'_>) -> Result<ApiResponse, VaultError> {
     call.audit_lookup(&by.audit_description()).await?;
-    let entity = call.entity(by).await?.ok_or(Refusal::Nothing)?;
+    let entity = call.entity(by).await?.ok_or(VaultError::Nothing)?;
     let (places, groups) = (MountPaths::find(call).await?, call.groups().await?);
     let shown = places.entity(&call.address.namespace, &entity, &groups);
-    Ok(envelope::answer(&call.caller, &shown))
+    Ok(envelope::ok(&call.caller, &shown))
 }
 
-async fn list_ids(call: Call) -> Result<Answer, Refusal> {
+async fn list_ids(call: Call) -> Result<ApiResponse, VaultError> {
     list(
         &call,
         async |id| call.entity(EntityKey::Id(&id)).await,
@@ -128,7 +128,7 @@ async fn list_ids(call: Call) -> Result<Answer, Refusal> {
     .await
 }
 
-async fn list_names(call: Call) -> Result<Answer, Refusal> {
+async fn list_names(call: Call) -> Result<ApiResponse, VaultError> {
     list(
         &call,
         async |name| call.entity(EntityKey::Name(&name)).await,
@@ -141,7 +141,7 @@ async fn list(
     call: &Call,
     after: impl AsyncFnOnce(String) -> Result<Option<Arc<Entity>>, OperationError>,
     key: fn(&Entity) -> String,
-) -> Result<Answer, Refusal> {
+) -> Result<ApiResponse, VaultError> {
     let places = MountPaths::find(call).await?;
     let pick = move |entity: Arc<Entity>| {
         let aliases = entity.aliases.iter();
@@ -157,20 +157,20 @@ async fn list(
     call.list_entities("all vault entities", after, pick).await
 }
 
-async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
+async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     let (id, name) = (
-        validation::text(&fields, "id")?,
-        validation::text(&fields, "name")?,
+        validation::parse_name(&fields, "id")?,
+        validation::parse_name(&fields, "name")?,
     );
-    let created = store(&call, id, name, Rename::Allowed, &fields).await?;
-    Ok(written(&call, created, &fields))
+    let created = upsert(&call, id, name, Rename::Allowed, &fields).await?;
+    Ok(write_response(&call, created, &fields))
 }
 
-async fn write_by_id(call: Call, id: Rest, body: Body) -> Result<Answer, Refusal> {
+async fn write_by_id(call: Call, id: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
-    let name = validation::text(&fields, "name")?;
-    let created = store(
+    let name = validation::parse_name(&fields, "name")?;
+    let created = upsert(
         &call,
         Some(id.as_str().to_owned()),
         name,
@@ -178,16 +178,16 @@ async fn write_by_id(call: Call, id: Rest, body: Body) -> Result<Answer, Refusal
         &fields,
     )
     .await?;
-    Ok(written(&call, created, &fields))
+    Ok(write_response(&call, created, &fields))
 }
 
-async fn write_by_name(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+async fn write_by_name(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
-    if !validation::is_name(name.as_str()) {
-        return Err(Refusal::field("name", "it is too long"));
+    if !validation::is_valid_name(name.as_str()) {
+        return Err(VaultError::field("name", "it is too long"));
     }
-    let id = validation::text(&fields, "id")?;
-    let created = store(
+    let id = validation::parse_name(&fields, "id")?;
+    let created = upsert(
         &call,
         id,
         Some(name.as_str().to_owned()),
@@ -195,16 +195,16 @@ async fn write_by_name(call: Call, name: Rest, body: Body) -> Result<Answer, Ref
         &fields,
     )
     .await?;
-    Ok(written(&call, created, &fields))
+    Ok(write_response(&call, created, &fields))
 }
 
-fn written(call: &Call, created: Option<Entity>, fields: &Fields) -> Answer {
+fn write_response(call: &Call, created: Option<Entity>, fields: &Fields) -> ApiResponse {
     let warnings = fields.warnings(&request_fields());
     let Some(created) = created else {
-        return envelope::done(&call.caller, &warnings);
+        return envelope::no_content(&call.caller, &warnings);
     };
     let shown = json!({ "id": created.id, "name": created.name, "aliases": null });
-    envelope::answer_with_warnings(&call.caller, &shown, &warnings)
+    envelope::ok_with_warnings(&call.caller, &shown, &warnings)
 }
 
 /// Whether an ID may select an entity that does not have the given name yet.
@@ -216,24 +216,24 @@ enum Rename {
 }
 
 /// Creates or updates an entity, and returns it if it is new.
-async fn store(
+async fn upsert(
     call: &Call,
     id: Option<String>,
     name: Option<String>,
     rename: Rename,
     fields: &Fields,
-) -> Result<Option<Entity>, Refusal> {
+) -> Result<Option<Entity>, VaultError> {
     SETTINGS.update(&mut Entity::default(), fields)?;
     let change = |draft: &mut Draft<'_>| {
         let mut before = None;
         if let Some(id) = &id {
-            before = drafted(draft, call.home(), EntityKey::Id(id))?;
+            before = find_in_draft(draft, call.namespace_path(), EntityKey::Id(id))?;
             if before.is_none() {
                 return Err(OperationError::Invalid("entity not found from id".to_owned()));
             }
         }
         if let Some(name) = &name {
-            let of_name = drafted(draft, call.home(), EntityKey::Name(name))?;
+            let of_name = find_in_draft(draft, call.namespace_path(), EntityKey::Name(name))?;
             match (&before, &of_name) {
                 (None, _) => before = of_name,
                 (Some(meant), Some(other)) if meant.id != other.id => {
@@ -248,71 +248,71 @@ async fn store(
                 _ => {}
             }
         }
-        let now_ms = present_ms(&call.edge);
+        let now_ms = expiry_clock_ms(&call.edge);
         let mut entity = before.as_deref().cloned().unwrap_or_else(|| Entity::new(now_ms));
         entity.name = name.clone().unwrap_or(entity.name);
         SETTINGS
             .update(&mut entity, fields)
             .map_err(into_operation_error)?;
         entity.changed_ms = now_ms;
-        entity::replace(draft, call.home(), before.as_deref(), Some(&entity))?;
+        entity::replace(draft, call.namespace_path(), before.as_deref(), Some(&entity))?;
         Ok(before.is_none().then_some(entity))
     };
     let meant = id.as_ref().or(name.as_ref()).map_or("", String::as_str);
     Ok(call.change(&format!("vault entity {meant}"), change).await?)
 }
 
-async fn delete(call: Call, id: Rest) -> Result<Answer, Refusal> {
+async fn delete(call: Call, id: PathParameter) -> Result<ApiResponse, VaultError> {
     delete_matching(&call, &[EntityKey::Id(id.as_str())]).await
 }
 
-async fn delete_by_name(call: Call, name: Rest) -> Result<Answer, Refusal> {
+async fn delete_by_name(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
     delete_matching(&call, &[EntityKey::Name(name.as_str())]).await
 }
 
 /// The number of entities deleted in one command. Each has several records, including two per alias.
 const DELETE_BATCH: usize = 16;
 /// The maximum number of entities in a batch delete.
-const NAMED_MAX: usize = 16_384;
+const BATCH_DELETE_MAX: usize = 16_384;
 
-async fn delete_several(call: Call, body: Body) -> Result<Answer, Refusal> {
+async fn batch_delete(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     let ids = fields.strings("entity_ids")?.unwrap_or_default();
     if ids.is_empty() {
         return Err(invalid("missing entity ids to delete"));
     }
-    if ids.iter().any(|id| !validation::is_name(id)) {
-        return Err(Refusal::field("entity_ids", "it contains an invalid ID"));
+    if ids.iter().any(|id| !validation::is_valid_name(id)) {
+        return Err(VaultError::field("entity_ids", "it contains an invalid ID"));
     }
-    if ids.len() > NAMED_MAX {
-        return Err(Refusal::field(
+    if ids.len() > BATCH_DELETE_MAX {
+        return Err(VaultError::field(
             "entity_ids",
-            format!("there are more than {NAMED_MAX}"),
+            format!("there are more than {BATCH_DELETE_MAX}"),
         ));
     }
     for ids in ids.chunks(DELETE_BATCH) {
         let ids: Vec<EntityKey<'_>> = ids.iter().map(|id| EntityKey::Id(id)).collect();
         delete_matching(&call, &ids).await?;
     }
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
-async fn delete_matching(call: &Call, those: &[EntityKey<'_>]) -> Result<Answer, Refusal> {
+async fn delete_matching(call: &Call, those: &[EntityKey<'_>]) -> Result<ApiResponse, VaultError> {
     let change = |draft: &mut Draft<'_>| {
         let mut gone = BTreeMap::new();
         for by in those {
-            match drafted(draft, call.home(), *by)? {
+            match find_in_draft(draft, call.namespace_path(), *by)? {
                 Some(entity) => {
-                    entity::replace(draft, call.home(), Some(&entity), None)?;
+                    entity::replace(draft, call.namespace_path(), Some(&entity), None)?;
                     gone.insert(entity.id.clone(), None);
                 }
-                None => entity::audit_absent(draft, call.home(), *by)?,
+                None => entity::audit_absent(draft, call.namespace_path(), *by)?,
             }
         }
         replace_members(draft, call, &gone)
     };
     call.change("vault entities", change).await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
 /// Removes entities from all groups. `gone` maps each ID to the entity that replaces it, if any.
@@ -321,7 +321,7 @@ pub(super) fn replace_members(
     call: &Call,
     gone: &BTreeMap<String, Option<&str>>,
 ) -> Result<(), OperationError> {
-    let groups = Groups::of(&*draft.records(call.home())?)?;
+    let groups = Groups::load(&*draft.records(call.namespace_path())?)?;
     for group in groups.all() {
         let held: Vec<&String> = group
             .entities
@@ -337,7 +337,7 @@ pub(super) fn replace_members(
             changed.entities.extend(gone[id].map(str::to_owned));
         }
         changed.changes += 1;
-        group::replace(draft, call.home(), &group.id, Some(&changed))?;
+        group::replace(draft, call.namespace_path(), &group.id, Some(&changed))?;
     }
     Ok(())
 }

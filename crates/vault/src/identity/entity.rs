@@ -1,8 +1,8 @@
 //! The stored form of an entity: one record under its ID, and small index records for its name, aliases and
 //! merged IDs.
 
-use conclave_api::Edge;
-use conclave_catalog::registry::{Draft, Page, Record, Seen};
+use conclave_api::AppState;
+use conclave_catalog::registry::{Draft, Page, Record, RecordLookup};
 use conclave_service::{mounts::Engine, operations::OperationError};
 use conclave_types::{name::NamespacePath, plaintext};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 /// The registry directory of entities and their index records.
-pub(super) const FOLDER: &str = "identity";
+pub(super) const DIRECTORY: &str = "identity";
 
 /// A user or application, across all auth methods. Fields added later need a default.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -91,12 +91,12 @@ impl EntityKey<'_> {
     /// The name of the entity's record, or of the index record that points to it.
     fn path(self) -> String {
         match self {
-            Self::Id(id) => format!("{FOLDER}/{id}"),
-            Self::FormerId(id) => format!("{FOLDER}/former/{id}"),
-            Self::Name(name) => format!("{FOLDER}/name/{}", folded(name)),
-            Self::AliasId(id) => format!("{FOLDER}/alias-id/{id}"),
+            Self::Id(id) => format!("{DIRECTORY}/{id}"),
+            Self::FormerId(id) => format!("{DIRECTORY}/former/{id}"),
+            Self::Name(name) => format!("{DIRECTORY}/name/{}", fold_case(name)),
+            Self::AliasId(id) => format!("{DIRECTORY}/alias-id/{id}"),
             Self::Alias { mount_accessor, name } => {
-                format!("{FOLDER}/alias/{mount_accessor}/{}", folded(name))
+                format!("{DIRECTORY}/alias/{mount_accessor}/{}", fold_case(name))
             }
         }
     }
@@ -126,7 +126,7 @@ pub fn audit_alias<'a>(mount_accessor: &str, name: &'a str) -> &'a str {
 }
 
 /// Folds case, because names are case-insensitive.
-pub(super) fn folded(name: &str) -> String {
+pub(super) fn fold_case(name: &str) -> String {
     name.to_lowercase()
 }
 
@@ -142,8 +142,8 @@ impl Record for EntityIndex {
 
     fn audit_name(name: &str) -> Cow<'_, str> {
         match name.splitn(4, '/').collect::<Vec<_>>()[..] {
-            [FOLDER, "alias", accessor, alias] => {
-                format!("{FOLDER}/alias/{accessor}/{}", audit_alias(accessor, alias)).into()
+            [DIRECTORY, "alias", accessor, alias] => {
+                format!("{DIRECTORY}/alias/{accessor}/{}", audit_alias(accessor, alias)).into()
             }
             _ => name.into(),
         }
@@ -163,36 +163,38 @@ pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 }
 
 /// Reads an entity by ID from this node's applied state, with a precondition that it is unchanged.
-pub(super) async fn look(
-    edge: &Edge,
+pub(super) async fn read_with_precondition(
+    edge: &AppState,
     home: &NamespacePath,
     id: &str,
     deadline: Instant,
-) -> Result<Seen<Entity>, OperationError> {
+) -> Result<RecordLookup<Entity>, OperationError> {
     let registry = edge.operations.registry();
-    Ok(registry.look(home, &EntityKey::Id(id).path(), deadline).await?)
+    Ok(registry.lookup(home, &EntityKey::Id(id).path(), deadline).await?)
 }
 
 /// Finds an entity in this node's applied state.
 pub(super) async fn find(
-    edge: &Edge,
+    edge: &AppState,
     home: &NamespacePath,
     by: EntityKey<'_>,
     deadline: Instant,
 ) -> Result<Option<Arc<Entity>>, OperationError> {
     if let EntityKey::Id(id) = by {
-        return Ok(look(edge, home, id, deadline).await?.record);
+        return Ok(read_with_precondition(edge, home, id, deadline).await?.record);
     }
     let registry = edge.operations.registry();
-    let found = registry.look::<EntityIndex>(home, &by.path(), deadline).await?;
+    let found = registry.lookup::<EntityIndex>(home, &by.path(), deadline).await?;
     match found.record {
-        Some(found) => Ok(look(edge, home, &found.entity, deadline).await?.record),
+        Some(found) => Ok(read_with_precondition(edge, home, &found.entity, deadline)
+            .await?
+            .record),
         None => Ok(None),
     }
 }
 
 /// Like [`find`], within a change.
-pub(super) fn drafted(
+pub(super) fn find_in_draft(
     draft: &mut Draft<'_>,
     home: &NamespacePath,
     by: EntityKey<'_>,
@@ -264,7 +266,11 @@ fn index_keys(entity: Option<&Entity>) -> BTreeSet<String> {
 }
 
 /// Counts a namespace's entities in this node's applied state.
-pub async fn count(edge: &Edge, home: &NamespacePath, deadline: Instant) -> Result<usize, OperationError> {
+pub async fn count(
+    edge: &AppState,
+    home: &NamespacePath,
+    deadline: Instant,
+) -> Result<usize, OperationError> {
     let all = page(edge, home, None, usize::MAX, |_| Some(()), deadline);
     Ok(all.await?.picked.len())
 }
@@ -272,7 +278,7 @@ pub async fn count(edge: &Edge, home: &NamespacePath, deadline: Instant) -> Resu
 /// Maps a page of a namespace's entities with `pick`. It reads this node's applied state, in an arbitrary but
 /// stable order.
 pub(super) async fn page<T: Send + 'static>(
-    edge: &Edge,
+    edge: &AppState,
     home: &NamespacePath,
     after: Option<&str>,
     limit: usize,
@@ -282,6 +288,6 @@ pub(super) async fn page<T: Send + 'static>(
     let after = after.map(|id| EntityKey::Id(id).path());
     let registry = edge.operations.registry();
     let pick = move |_: &str, entity| pick(entity);
-    let page = registry.page::<Entity, _>(home, FOLDER, after.as_deref(), limit, pick, deadline);
+    let page = registry.page::<Entity, _>(home, DIRECTORY, after.as_deref(), limit, pick, deadline);
     Ok(page.await?)
 }

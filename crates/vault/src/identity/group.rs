@@ -1,8 +1,8 @@
 //! The stored form of a group, and the index of group membership. Groups are few, so every node keeps them in
 //! memory.
 
-use super::entity::{Entity, folded, read};
-use conclave_catalog::registry::{DamagedRecord, Draft, Record, Records};
+use super::entity::{Entity, fold_case, read};
+use conclave_catalog::registry::{CorruptRecordError, Draft, Record, Records};
 use conclave_service::operations::OperationError;
 use conclave_types::{name::NamespacePath, plaintext};
 use serde::{Deserialize, Serialize};
@@ -95,14 +95,14 @@ pub(super) struct Groups {
 
 impl Groups {
     /// Builds the index for these records, or returns the cached one.
-    pub(super) fn of(records: &Records) -> Result<Arc<Self>, DamagedRecord> {
+    pub(super) fn load(records: &Records) -> Result<Arc<Self>, CorruptRecordError> {
         static NEXT_GENERATION: AtomicU64 = AtomicU64::new(0);
         records.index_of(&[Group::KIND], || {
             let ids = records.names::<Group>();
             let groups = ids.iter().filter_map(|id| records.get::<Group>(id).transpose());
             Ok(Self {
                 generation: NEXT_GENERATION.fetch_add(1, Ordering::Relaxed),
-                ..groups.collect::<Result<Self, DamagedRecord>>()?
+                ..groups.collect::<Result<Self, CorruptRecordError>>()?
             })
         })
     }
@@ -116,7 +116,7 @@ impl Groups {
     }
 
     pub(super) fn by_name(&self, name: &str) -> Option<&Arc<Group>> {
-        self.by_id.get(self.by_name.get(&folded(name))?)
+        self.by_id.get(self.by_name.get(&fold_case(name))?)
     }
 
     pub(super) fn by_alias_id(&self, id: &str) -> Option<&Arc<Group>> {
@@ -124,20 +124,20 @@ impl Groups {
     }
 
     pub(super) fn by_alias(&self, mount_accessor: &str, name: &str) -> Option<&Arc<Group>> {
-        let alias = (mount_accessor.to_owned(), folded(name));
+        let alias = (mount_accessor.to_owned(), fold_case(name));
         self.by_id.get(self.by_alias.get(&alias)?)
     }
 
     /// The groups that have a group as a member.
-    pub(super) fn above(&self, id: &str) -> impl Iterator<Item = &Arc<Group>> {
+    pub(super) fn parents_of(&self, id: &str) -> impl Iterator<Item = &Arc<Group>> {
         let above = self.holding.get(id).into_iter().flatten();
         above.filter_map(|id| self.by_id.get(id))
     }
 
     /// Returns an entity's direct groups (internal and external), then the groups that it inherits through
     /// any number of parents.
-    pub(super) fn with(&self, entity: &Entity) -> [Vec<&Arc<Group>>; 2] {
-        let named = self.above(&entity.id);
+    pub(super) fn memberships(&self, entity: &Entity) -> [Vec<&Arc<Group>>; 2] {
+        let named = self.parents_of(&entity.id);
         let reported = entity.aliases.iter().flat_map(|alias| {
             let groups = alias.groups.iter();
             groups.filter_map(|name| self.by_alias(&alias.mount_accessor, name))
@@ -146,7 +146,7 @@ impl Groups {
             .chain(reported)
             .map(|group| (group.id.as_str(), group))
             .collect();
-        let inherited = self.all_above(direct.keys().copied());
+        let inherited = self.ancestors_of(direct.keys().copied());
         let inherited = inherited.into_iter().filter(|(id, _)| !direct.contains_key(id));
         [
             direct.values().copied().collect(),
@@ -156,13 +156,20 @@ impl Groups {
 
     /// Whether these member groups would create a cycle.
     pub(super) fn would_form_cycle(&self, id: &str, members: &BTreeSet<String>) -> bool {
-        members.contains(id) || self.all_above([id]).keys().any(|above| members.contains(*above))
+        members.contains(id)
+            || self
+                .ancestors_of([id])
+                .keys()
+                .any(|above| members.contains(*above))
     }
 
-    fn all_above<'a>(&'a self, ids: impl IntoIterator<Item = &'a str>) -> BTreeMap<&'a str, &'a Arc<Group>> {
+    fn ancestors_of<'a>(
+        &'a self,
+        ids: impl IntoIterator<Item = &'a str>,
+    ) -> BTreeMap<&'a str, &'a Arc<Group>> {
         let (mut found, mut open) = (BTreeMap::new(), Vec::from_iter(ids));
         while let Some(id) = open.pop() {
-            for group in self.above(id) {
+            for group in self.parents_of(id) {
                 if found.insert(group.id.as_str(), group).is_none() {
                     open.push(&group.id);
                 }
@@ -177,9 +184,9 @@ impl FromIterator<Arc<Group>> for Groups {
         let mut all = Self::default();
         for group in groups {
             let id = || group.id.clone();
-            all.by_name.insert(folded(&group.name), id());
+            all.by_name.insert(fold_case(&group.name), id());
             if let Some(alias) = &group.alias {
-                let name = (alias.mount_accessor.clone(), folded(&alias.name));
+                let name = (alias.mount_accessor.clone(), fold_case(&alias.name));
                 all.by_alias.insert(name, id());
                 all.by_alias_id.insert(alias.id.clone(), id());
             }
@@ -250,7 +257,7 @@ mod tests {
             id: "ada".to_owned(),
             ..Entity::default()
         };
-        let [direct, inherited] = groups.with(&ada);
+        let [direct, inherited] = groups.memberships(&ada);
         assert_eq!(
             (ids(&direct), ids(&inherited)),
             (vec!["g1".into(), "g3".into()], vec!["g2".into()])
@@ -262,7 +269,10 @@ mod tests {
                 groups: ["devs".to_owned(), "unknown".to_owned()].into(),
                 ..Alias::default()
             }];
-            assert_eq!(ids(&groups.with(&ada)[0]).contains(&"g5".to_owned()), is_in);
+            assert_eq!(
+                ids(&groups.memberships(&ada)[0]).contains(&"g5".to_owned()),
+                is_in
+            );
         }
         assert_eq!(
             groups.by_name("NAME OF G4").map(|group| group.id.as_str()),

@@ -6,18 +6,18 @@ use super::{
         body::Body,
         call::Call,
         envelope,
-        errors::{Refusal, invalid},
+        errors::{VaultError, invalid},
         fields::Fields,
-        paths::Rest,
-        policies::present_ms,
-        routes::{At, Field, Kind, field},
+        paths::PathParameter,
+        policies::expiry_clock_ms,
+        routes::{Field, Kind, RouteSpec, field},
     },
     common::ListItem,
     group::{Group, GroupAlias, Groups, replace},
     validation,
-    views::{MountPaths, id_of},
+    views::{MountPaths, namespace_id},
 };
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_catalog::registry::Draft;
 use conclave_cluster::model::Action;
 use conclave_service::{mounts::random_uuid, operations::OperationError};
@@ -34,13 +34,13 @@ const FIELDS: [Field; 4] = [
     field("canonical_id", Kind::Text, "The ID of the group."),
 ];
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
-    let ids = || At::new("Lists the IDs of all group aliases.").list(List, list);
+    let ids = || RouteSpec::new("Lists the IDs of all group aliases.").list(List, list);
     vec![
         (
             "/identity/group-alias",
-            At::new("Creates or updates a group alias.")
+            RouteSpec::new("Creates or updates a group alias.")
                 .write(Put, write)
                 .fields(&FIELDS),
         ),
@@ -48,7 +48,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ("/identity/group-alias/id/", ids()),
         (
             "/identity/group-alias/id/{id}",
-            At::new("A group alias: an external group's name at one auth mount.")
+            RouteSpec::new("A group alias: an external group's name at one auth mount.")
                 .read(Info, read)
                 .write(Put, write_by_id)
                 .delete(Delete, delete)
@@ -57,17 +57,17 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     ]
 }
 
-async fn read(call: Call, id: Rest) -> Result<Answer, Refusal> {
+async fn read(call: Call, id: PathParameter) -> Result<ApiResponse, VaultError> {
     call.audit_lookup(&format!("vault group with the alias {}", id.as_str()))
         .await?;
     let (places, groups) = (MountPaths::find(&call).await?, call.groups().await?);
-    let group = groups.by_alias_id(id.as_str()).ok_or(Refusal::Nothing)?;
-    let mut shown = places.group_alias(group, group.alias.as_ref().ok_or(Refusal::Nothing)?);
-    shown["namespace_id"] = id_of(&call.address.namespace).into();
-    Ok(envelope::answer(&call.caller, &shown))
+    let group = groups.by_alias_id(id.as_str()).ok_or(VaultError::Nothing)?;
+    let mut shown = places.group_alias(group, group.alias.as_ref().ok_or(VaultError::Nothing)?);
+    shown["namespace_id"] = namespace_id(&call.address.namespace).into();
+    Ok(envelope::ok(&call.caller, &shown))
 }
 
-async fn list(call: Call) -> Result<Answer, Refusal> {
+async fn list(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("all aliases of vault groups").await?;
     let (places, groups) = (MountPaths::find(&call).await?, call.groups().await?);
     let listed = groups.all().filter_map(|group| -> Option<ListItem> {
@@ -78,32 +78,32 @@ async fn list(call: Call) -> Result<Answer, Refusal> {
     });
     let mut listed: Vec<ListItem> = listed.collect();
     listed.sort_unstable_by(|one, other| one.0.cmp(&other.0));
-    call.answer_list(listed)
+    call.list_response(listed)
 }
 
-async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
+async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
-    let id = validation::text(&fields, "id")?;
-    store(&call, id, &fields).await
+    let id = validation::parse_name(&fields, "id")?;
+    upsert(&call, id, &fields).await
 }
 
-async fn write_by_id(call: Call, id: Rest, body: Body) -> Result<Answer, Refusal> {
-    store(&call, Some(id.as_str().to_owned()), &Fields::read(&body)?).await
+async fn write_by_id(call: Call, id: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
+    upsert(&call, Some(id.as_str().to_owned()), &Fields::read(&body)?).await
 }
 
-async fn store(call: &Call, id: Option<String>, fields: &Fields) -> Result<Answer, Refusal> {
+async fn upsert(call: &Call, id: Option<String>, fields: &Fields) -> Result<ApiResponse, VaultError> {
     let (name, accessor) = (
-        validation::text(fields, "name")?,
-        validation::text(fields, "mount_accessor")?,
+        validation::parse_name(fields, "name")?,
+        validation::parse_name(fields, "mount_accessor")?,
     );
-    let canonical = validation::text(fields, "canonical_id")?;
+    let canonical = validation::parse_name(fields, "canonical_id")?;
     let name = name.ok_or_else(|| invalid("missing alias name"))?;
     let accessor = accessor.ok_or_else(|| invalid("missing mount_accessor"))?;
     call.check_accessor(&accessor).await?;
-    let now_ms = present_ms(&call.edge);
+    let now_ms = expiry_clock_ms(&call.edge);
     let change = |draft: &mut Draft<'_>| {
         let invalid = |reason: &str| OperationError::Invalid(reason.to_owned());
-        let groups = Groups::of(&*draft.records(call.home())?)?;
+        let groups = Groups::load(&*draft.records(call.namespace_path())?)?;
         let holder = match &id {
             None => None,
             Some(id) => Some(
@@ -149,36 +149,36 @@ async fn store(call: &Call, id: Option<String>, fields: &Fields) -> Result<Answe
         if let Some(holder) = holder.filter(|_| !stays) {
             let left = Group {
                 alias: None,
-                ..holder.changed(now_ms)
+                ..holder.touched(now_ms)
             };
-            replace(draft, call.home(), &left.id, Some(&left))?;
+            replace(draft, call.namespace_path(), &left.id, Some(&left))?;
         }
         let next = next.map_or_else(
             || Group {
                 is_external: true,
                 ..Group::new(now_ms)
             },
-            |next| next.changed(now_ms),
+            |next| next.touched(now_ms),
         );
         let ids = (alias.id.clone(), next.id.clone());
         let next = Group {
             alias: Some(alias),
             ..next
         };
-        replace(draft, call.home(), &next.id, Some(&next))?;
+        replace(draft, call.namespace_path(), &next.id, Some(&next))?;
         Ok(Some(ids))
     };
     let warnings = fields.warnings(&FIELDS);
     let Some((alias, group)) = call.change("an alias of a vault group", change).await? else {
-        return Ok(envelope::done(&call.caller, &warnings));
+        return Ok(envelope::no_content(&call.caller, &warnings));
     };
     let shown = json!({ "id": alias, "canonical_id": group });
-    Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
+    Ok(envelope::ok_with_warnings(&call.caller, &shown, &warnings))
 }
 
 impl Group {
     /// A copy with its modification time and counter advanced.
-    fn changed(&self, now_ms: u64) -> Self {
+    fn touched(&self, now_ms: u64) -> Self {
         Self {
             changed_ms: now_ms,
             changes: self.changes + 1,
@@ -187,18 +187,18 @@ impl Group {
     }
 }
 
-async fn delete(call: Call, id: Rest) -> Result<Answer, Refusal> {
+async fn delete(call: Call, id: PathParameter) -> Result<ApiResponse, VaultError> {
     let change = |draft: &mut Draft<'_>| {
-        let groups = Groups::of(&*draft.records(call.home())?)?;
+        let groups = Groups::load(&*draft.records(call.namespace_path())?)?;
         let Some(group) = groups.by_alias_id(id.as_str()) else {
-            return Ok(draft.delete::<Group>(call.home(), id.as_str())?);
+            return Ok(draft.delete::<Group>(call.namespace_path(), id.as_str())?);
         };
         let left = Group {
             alias: None,
-            ..group.changed(present_ms(&call.edge))
+            ..group.touched(expiry_clock_ms(&call.edge))
         };
-        replace(draft, call.home(), &left.id, Some(&left))
+        replace(draft, call.namespace_path(), &left.id, Some(&left))
     };
     call.change("an alias of a vault group", change).await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }

@@ -5,12 +5,12 @@ use super::{
         body::Body,
         call::Call,
         envelope,
-        errors::{Refusal, invalid},
+        errors::{VaultError, invalid},
         fields::{Fields, Setting, Table, codec::Metadata, setting},
         logins::into_operation_error,
-        paths::Rest,
-        policies::present_ms,
-        routes::{At, Field, Kind, field},
+        paths::PathParameter,
+        policies::expiry_clock_ms,
+        routes::{Field, Kind, RouteSpec, field},
     },
     common::ListItem,
     entity::{EntityKey, page},
@@ -18,7 +18,7 @@ use super::{
     validation,
     views::{MountPaths, kind},
 };
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_catalog::registry::Draft;
 use conclave_cluster::model::Action;
 use conclave_service::{mounts::random_uuid, operations::OperationError};
@@ -67,15 +67,15 @@ fn request_fields() -> Vec<Field> {
     fields
 }
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
-    const ONE: &str = "A group of entities, and the policies that its members have.";
-    let ids = || At::new("Lists the IDs of all groups.").list(List, list_ids);
-    let names = || At::new("Lists the names of all groups.").list(List, list_names);
+    const DESCRIPTION: &str = "A group of entities, and the policies that its members have.";
+    let ids = || RouteSpec::new("Lists the IDs of all groups.").list(List, list_ids);
+    let names = || RouteSpec::new("Lists the names of all groups.").list(List, list_names);
     vec![
         (
             "/identity/group",
-            At::new("Creates or updates a group.")
+            RouteSpec::new("Creates or updates a group.")
                 .write(Put, write)
                 .fields(&request_fields()),
         ),
@@ -83,7 +83,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ("/identity/group/id/", ids()),
         (
             "/identity/group/id/{id}",
-            At::new(ONE)
+            RouteSpec::new(DESCRIPTION)
                 .read(Info, read)
                 .write(Put, write_by_id)
                 .delete(Delete, delete)
@@ -93,7 +93,7 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
         ("/identity/group/name/", names()),
         (
             "/identity/group/name/{*name}",
-            At::new(ONE)
+            RouteSpec::new(DESCRIPTION)
                 .read(Info, read_by_name)
                 .write(Put, write_by_name)
                 .delete(Delete, delete_by_name)
@@ -121,14 +121,14 @@ impl GroupKey<'_> {
     }
 }
 
-async fn read(call: Call, id: Rest) -> Result<Answer, Refusal> {
+async fn read(call: Call, id: PathParameter) -> Result<ApiResponse, VaultError> {
     show(&call, id.as_str(), |groups| {
         GroupKey::Id(id.as_str()).find(groups)
     })
     .await
 }
 
-async fn read_by_name(call: Call, name: Rest) -> Result<Answer, Refusal> {
+async fn read_by_name(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
     show(&call, name.as_str(), |groups| {
         GroupKey::Name(name.as_str()).find(groups)
     })
@@ -143,10 +143,10 @@ pub(super) async fn show(
     call: &Call,
     meant: &str,
     find: impl FnOnce(&Groups) -> Option<&Arc<Group>>,
-) -> Result<Answer, Refusal> {
+) -> Result<ApiResponse, VaultError> {
     call.audit_lookup(&format!("vault group {meant}")).await?;
     let groups = call.groups().await?;
-    let group = find(&groups).ok_or(Refusal::Nothing)?;
+    let group = find(&groups).ok_or(VaultError::Nothing)?;
     let members = match &group.alias {
         Some(alias) if group.is_external => {
             // External membership is stored in the entities' aliases.
@@ -161,7 +161,7 @@ pub(super) async fn show(
             };
             page(
                 &call.edge,
-                call.home(),
+                call.namespace_path(),
                 None,
                 SHOWN_MEMBERS_MAX,
                 is_in,
@@ -174,25 +174,25 @@ pub(super) async fn show(
     };
     let places = MountPaths::find(call).await?;
     let shown = places.group(&call.address.namespace, group, &groups, &members);
-    Ok(envelope::answer(&call.caller, &shown))
+    Ok(envelope::ok(&call.caller, &shown))
 }
 
-async fn list_ids(call: Call) -> Result<Answer, Refusal> {
+async fn list_ids(call: Call) -> Result<ApiResponse, VaultError> {
     list(&call, |group| group.id.clone()).await
 }
 
-async fn list_names(call: Call) -> Result<Answer, Refusal> {
+async fn list_names(call: Call) -> Result<ApiResponse, VaultError> {
     list(&call, |group| group.name.clone()).await
 }
 
-async fn list(call: &Call, key: fn(&Group) -> String) -> Result<Answer, Refusal> {
+async fn list(call: &Call, key: fn(&Group) -> String) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("all vault groups").await?;
     let (places, groups) = (MountPaths::find(call).await?, call.groups().await?);
     let listed = groups.all().map(|group| -> ListItem {
         let mut about = json!({
             "name": group.name,
             "num_member_entities": group.entities.len(),
-            "num_parent_groups": groups.above(&group.id).count(),
+            "num_parent_groups": groups.parents_of(&group.id).count(),
         });
         if let Some(alias) = &group.alias {
             about["alias"] = places.alias_in_list(&alias.id, &alias.mount_accessor, &alias.name);
@@ -201,34 +201,34 @@ async fn list(call: &Call, key: fn(&Group) -> String) -> Result<Answer, Refusal>
     });
     let mut listed: Vec<ListItem> = listed.collect();
     listed.sort_unstable_by(|one, other| one.0.cmp(&other.0));
-    call.answer_list(listed)
+    call.list_response(listed)
 }
 
-async fn write(call: Call, body: Body) -> Result<Answer, Refusal> {
+async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     let (id, name) = (
-        validation::text(&fields, "id")?,
-        validation::text(&fields, "name")?,
+        validation::parse_name(&fields, "id")?,
+        validation::parse_name(&fields, "name")?,
     );
     match (&id, &name) {
-        (Some(id), _) => store(&call, Some(GroupKey::Id(id)), name.clone(), &fields).await,
-        (None, Some(meant)) => store(&call, Some(GroupKey::Name(meant)), name.clone(), &fields).await,
-        (None, None) => store(&call, None, None, &fields).await,
+        (Some(id), _) => upsert(&call, Some(GroupKey::Id(id)), name.clone(), &fields).await,
+        (None, Some(meant)) => upsert(&call, Some(GroupKey::Name(meant)), name.clone(), &fields).await,
+        (None, None) => upsert(&call, None, None, &fields).await,
     }
 }
 
-async fn write_by_id(call: Call, id: Rest, body: Body) -> Result<Answer, Refusal> {
+async fn write_by_id(call: Call, id: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
-    let name = validation::text(&fields, "name")?;
-    store(&call, Some(GroupKey::Id(id.as_str())), name, &fields).await
+    let name = validation::parse_name(&fields, "name")?;
+    upsert(&call, Some(GroupKey::Id(id.as_str())), name, &fields).await
 }
 
-async fn write_by_name(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
-    if !validation::is_name(name.as_str()) {
-        return Err(Refusal::field("name", "it is too long"));
+async fn write_by_name(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
+    if !validation::is_valid_name(name.as_str()) {
+        return Err(VaultError::field("name", "it is too long"));
     }
     let meant = GroupKey::Name(name.as_str());
-    store(
+    upsert(
         &call,
         Some(meant),
         Some(name.as_str().to_owned()),
@@ -248,19 +248,19 @@ struct GroupRequest {
 /// The maximum length of a member list. Every node keeps these lists in memory.
 const MEMBERS_MAX: usize = 16_384;
 
-async fn store(
+async fn upsert(
     call: &Call,
     meant: Option<GroupKey<'_>>,
     name: Option<String>,
     fields: &Fields,
-) -> Result<Answer, Refusal> {
-    let members = |field: &'static str| -> Result<Option<BTreeSet<String>>, Refusal> {
+) -> Result<ApiResponse, VaultError> {
+    let members = |field: &'static str| -> Result<Option<BTreeSet<String>>, VaultError> {
         let members = fields.strings(field)?.map(BTreeSet::from_iter);
         if members
             .as_ref()
             .is_some_and(|members| members.len() > MEMBERS_MAX)
         {
-            return Err(Refusal::field(
+            return Err(VaultError::field(
                 field,
                 format!("there are more than {MEMBERS_MAX}"),
             ));
@@ -269,37 +269,37 @@ async fn store(
     };
     let wanted = GroupRequest {
         name,
-        kind: validation::text(fields, "type")?,
+        kind: validation::parse_name(fields, "type")?,
         entities: members("member_entity_ids")?,
         groups: members("member_group_ids")?,
     };
     SETTINGS.update(&mut Group::default(), fields)?;
     wanted.check_entities(call, meant).await?;
-    let now_ms = present_ms(&call.edge);
+    let now_ms = expiry_clock_ms(&call.edge);
     let change = |draft: &mut Draft<'_>| {
-        let groups = Groups::of(&*draft.records(call.home())?)?;
+        let groups = Groups::load(&*draft.records(call.namespace_path())?)?;
         let present = meant.and_then(|meant| meant.find(&groups));
         if let (None, Some(GroupKey::Id(_))) = (present, meant) {
             return Err(OperationError::Invalid("invalid group ID".to_owned()));
         }
-        let mut group = wanted.of(present, &groups, now_ms)?;
+        let mut group = wanted.build_group(present, &groups, now_ms)?;
         SETTINGS
             .update(&mut group, fields)
             .map_err(into_operation_error)?;
-        replace(draft, call.home(), &group.id, Some(&group))?;
+        replace(draft, call.namespace_path(), &group.id, Some(&group))?;
         Ok(present.is_none().then_some(group))
     };
     let warnings = fields.warnings(&request_fields());
     let Some(created) = call.change("a vault group", change).await? else {
-        return Ok(envelope::done(&call.caller, &warnings));
+        return Ok(envelope::no_content(&call.caller, &warnings));
     };
     let shown = json!({ "id": created.id, "name": created.name });
-    Ok(envelope::answer_with_warnings(&call.caller, &shown, &warnings))
+    Ok(envelope::ok_with_warnings(&call.caller, &shown, &warnings))
 }
 
 impl GroupRequest {
     /// Checks that all newly added entities exist.
-    async fn check_entities(&self, call: &Call, meant: Option<GroupKey<'_>>) -> Result<(), Refusal> {
+    async fn check_entities(&self, call: &Call, meant: Option<GroupKey<'_>>) -> Result<(), VaultError> {
         let Some(entities) = &self.entities else {
             return Ok(());
         };
@@ -321,7 +321,7 @@ impl GroupRequest {
     }
 
     /// Returns the new or updated group.
-    fn of(
+    fn build_group(
         &self,
         present: Option<&Arc<Group>>,
         groups: &Groups,
@@ -380,29 +380,29 @@ impl Group {
     }
 }
 
-async fn delete(call: Call, id: Rest) -> Result<Answer, Refusal> {
+async fn delete(call: Call, id: PathParameter) -> Result<ApiResponse, VaultError> {
     delete_matching(&call, GroupKey::Id(id.as_str())).await
 }
 
-async fn delete_by_name(call: Call, name: Rest) -> Result<Answer, Refusal> {
+async fn delete_by_name(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
     delete_matching(&call, GroupKey::Name(name.as_str())).await
 }
 
-async fn delete_matching(call: &Call, meant: GroupKey<'_>) -> Result<Answer, Refusal> {
+async fn delete_matching(call: &Call, meant: GroupKey<'_>) -> Result<ApiResponse, VaultError> {
     let change = |draft: &mut Draft<'_>| {
-        let groups = Groups::of(&*draft.records(call.home())?)?;
+        let groups = Groups::load(&*draft.records(call.namespace_path())?)?;
         let Some(group) = meant.find(&groups) else {
             let (GroupKey::Id(supplied) | GroupKey::Name(supplied)) = meant;
-            return Ok(draft.delete::<Group>(call.home(), supplied)?);
+            return Ok(draft.delete::<Group>(call.namespace_path(), supplied)?);
         };
-        for above in groups.above(&group.id) {
+        for above in groups.parents_of(&group.id) {
             let mut left = Group::clone(above);
             left.groups.remove(&group.id);
             left.changes += 1;
-            replace(draft, call.home(), &above.id, Some(&left))?;
+            replace(draft, call.namespace_path(), &above.id, Some(&left))?;
         }
-        replace(draft, call.home(), &group.id, None)
+        replace(draft, call.namespace_path(), &group.id, None)
     };
     call.change("a vault group", change).await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }

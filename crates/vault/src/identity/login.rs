@@ -1,11 +1,11 @@
 //! Finds the entity for a login by its alias, and creates it at the first login.
 
-use super::entity::{Alias, Entity, EntityKey, audit_alias, drafted, find, replace};
-use crate::policies::present_ms;
-use conclave_api::Edge;
+use super::entity::{Alias, Entity, EntityKey, audit_alias, find, find_in_draft, replace};
+use crate::policies::expiry_clock_ms;
+use conclave_api::AppState;
 use conclave_service::{
     mounts::random_uuid,
-    operations::{Basis, Caller, OperationError},
+    operations::{AuthzPreconditions, Caller, OperationError},
 };
 use conclave_types::name::NamespacePath;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,8 +31,8 @@ pub(super) const NAME_BYTES_MAX: usize = 1_024;
 ///
 /// # Errors
 /// `Denied` if the entity is disabled.
-pub(crate) async fn entity(
-    edge: &Edge,
+pub(crate) async fn find_or_create_entity(
+    edge: &AppState,
     caller: &Caller,
     home: &NamespacePath,
     met: LoginAlias<'_>,
@@ -47,12 +47,12 @@ pub(crate) async fn entity(
     if let Some(entity) = find(edge, home, by, deadline).await?
         && entity
             .alias(met.mount_accessor)
-            .is_some_and(|alias| met.is_known(alias))
+            .is_some_and(|alias| met.is_up_to_date(alias))
     {
-        return entity.admitted();
+        return entity.id_if_enabled();
     }
     let change = |draft: &mut conclave_catalog::registry::Draft<'_>| {
-        let (before, now_ms) = (drafted(draft, home, by)?, present_ms(edge));
+        let (before, now_ms) = (find_in_draft(draft, home, by)?, expiry_clock_ms(edge));
         let mut entity = before.as_deref().cloned().unwrap_or_else(|| Entity::new(now_ms));
         if entity.is_disabled {
             return Err(OperationError::Denied);
@@ -62,11 +62,11 @@ pub(crate) async fn entity(
             .iter_mut()
             .find(|alias| alias.mount_accessor == met.mount_accessor)
         {
-            Some(alias) if met.is_known(alias) => return Ok(entity.id),
-            Some(alias) => met.tell(alias, now_ms),
+            Some(alias) if met.is_up_to_date(alias) => return Ok(entity.id),
+            Some(alias) => met.apply_to(alias, now_ms),
             None => {
                 let mut alias = Alias::new(met.mount_accessor, met.name, now_ms);
-                met.tell(&mut alias, now_ms);
+                met.apply_to(&mut alias, now_ms);
                 entity.aliases.push(alias);
             }
         }
@@ -76,7 +76,7 @@ pub(crate) async fn entity(
     // This change is independent of the login's preconditions, and must not spend a use of the presented
     // credential.
     let caller = &Caller {
-        basis: Basis::default(),
+        basis: AuthzPreconditions::default(),
         ..caller.clone()
     };
     let name = audit_alias(met.mount_accessor, met.name);
@@ -103,7 +103,7 @@ impl LoginAlias<'_> {
     }
 
     /// Whether the stored alias already has all of this.
-    fn is_known(&self, alias: &Alias) -> bool {
+    fn is_up_to_date(&self, alias: &Alias) -> bool {
         let is_stored = |(key, value): (&String, &String)| alias.custom_metadata.get(key) == Some(value);
         alias.metadata == *self.metadata
             && alias.role_metadata_keys.iter().eq(self.role_metadata.keys())
@@ -114,7 +114,7 @@ impl LoginAlias<'_> {
                 .eq(self.groups.iter().collect::<BTreeSet<_>>())
     }
 
-    fn tell(&self, alias: &mut Alias, now_ms: u64) {
+    fn apply_to(&self, alias: &mut Alias, now_ms: u64) {
         alias.metadata = self.metadata.clone();
         // A pair that the role no longer sets must stop granting access. Administrators' own pairs stay.
         let outdated = &alias.role_metadata_keys;
@@ -145,7 +145,7 @@ impl Entity {
         aliases.find(|alias| alias.mount_accessor == mount_accessor)
     }
 
-    fn admitted(&self) -> Result<String, OperationError> {
+    fn id_if_enabled(&self) -> Result<String, OperationError> {
         if self.is_disabled {
             Err(OperationError::Denied)
         } else {

@@ -5,18 +5,18 @@ use super::{
         body::Body,
         call::Call,
         envelope,
-        errors::{Refusal, invalid},
+        errors::{VaultError, invalid},
         fields::Fields,
-        routes::{At, Field, Kind, field},
+        routes::{Field, Kind, RouteSpec, field},
     },
     entities,
     entity::{EntityKey, audit_alias},
     groups, validation,
 };
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     const FIELDS: [Field; 5] = [
         field("id", Kind::Text, "Its ID."),
         field("name", Kind::Text, "Its name."),
@@ -31,39 +31,42 @@ pub(super) fn routes() -> Vec<(&'static str, At)> {
     vec![
         (
             "/identity/lookup/entity",
-            At::new("Finds an entity by ID, name or alias.")
+            RouteSpec::new("Finds an entity by ID, name or alias.")
                 .write(Action::Info, entity)
                 .fields(&FIELDS),
         ),
         (
             "/identity/lookup/group",
-            At::new("Finds a group by ID, name or alias.")
+            RouteSpec::new("Finds a group by ID, name or alias.")
                 .write(Action::Info, group)
                 .fields(&FIELDS),
         ),
     ]
 }
 
-async fn entity(call: Call, body: Body) -> Result<Answer, Refusal> {
-    let known = LookupKey::read(&Fields::read(&body)?)?;
-    found_or_not(&call, entities::show(&call, known.by()).await)
+async fn entity(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
+    let known = LookupKey::parse(&Fields::read(&body)?)?;
+    no_content_if_missing(&call, entities::show(&call, known.entity_key()).await)
 }
 
-async fn group(call: Call, body: Body) -> Result<Answer, Refusal> {
-    let known = LookupKey::read(&Fields::read(&body)?)?;
-    let show = groups::show(&call, known.audit_name(), |groups| match known.by() {
+async fn group(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
+    let known = LookupKey::parse(&Fields::read(&body)?)?;
+    let show = groups::show(&call, known.audit_name(), |groups| match known.entity_key() {
         EntityKey::Id(id) | EntityKey::FormerId(id) => groups.by_id(id),
         EntityKey::Name(name) => groups.by_name(name),
         EntityKey::AliasId(id) => groups.by_alias_id(id),
         EntityKey::Alias { mount_accessor, name } => groups.by_alias(mount_accessor, name),
     });
-    found_or_not(&call, show.await)
+    no_content_if_missing(&call, show.await)
 }
 
 /// A lookup without a result is a 204, not an error.
-fn found_or_not(call: &Call, answer: Result<Answer, Refusal>) -> Result<Answer, Refusal> {
+fn no_content_if_missing(
+    call: &Call,
+    answer: Result<ApiResponse, VaultError>,
+) -> Result<ApiResponse, VaultError> {
     match answer {
-        Err(Refusal::Nothing) => Ok(envelope::done(&call.caller, &[])),
+        Err(VaultError::Nothing) => Ok(envelope::no_content(&call.caller, &[])),
         answer => answer,
     }
 }
@@ -77,8 +80,8 @@ enum LookupKey {
 }
 
 impl LookupKey {
-    fn read(fields: &Fields) -> Result<Self, Refusal> {
-        let text = |name| validation::text(fields, name);
+    fn parse(fields: &Fields) -> Result<Self, VaultError> {
+        let text = |name| validation::parse_name(fields, name);
         let (id, name, alias_id) = (text("id")?, text("name")?, text("alias_id")?);
         let (alias_name, accessor) = (text("alias_name")?, text("alias_mount_accessor")?);
         match (id, name, alias_id, alias_name, accessor) {
@@ -104,7 +107,7 @@ impl LookupKey {
         }
     }
 
-    fn by(&self) -> EntityKey<'_> {
+    fn entity_key(&self) -> EntityKey<'_> {
         match self {
             Self::Id(id) => EntityKey::Id(id),
             Self::Name(name) => EntityKey::Name(name),

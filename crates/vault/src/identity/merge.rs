@@ -5,23 +5,23 @@ use super::{
         body::Body,
         call::Call,
         envelope,
-        errors::{Refusal, invalid},
+        errors::{VaultError, invalid},
         fields::Fields,
-        policies::present_ms,
-        routes::{At, Kind, field},
+        policies::expiry_clock_ms,
+        routes::{Kind, RouteSpec, field},
     },
     entities::replace_members,
-    entity::{Alias, Entity, EntityKey, drafted, replace},
+    entity::{Alias, Entity, EntityKey, find_in_draft, replace},
     validation,
 };
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_catalog::registry::Draft;
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
 use std::collections::BTreeSet;
 
-pub(super) fn routes() -> Vec<(&'static str, At)> {
-    let at = At::new("Merges several entities into one.")
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
+    let at = RouteSpec::new("Merges several entities into one.")
         .write(Action::Put, merge)
         .fields(&[
             field(
@@ -49,9 +49,9 @@ const KEEP: &str = "conflicting_alias_ids_to_keep";
 /// The maximum number of source entities. All their index records change in one command.
 const MERGED_MAX: usize = 16;
 
-async fn merge(call: Call, body: Body) -> Result<Answer, Refusal> {
+async fn merge(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
-    let to = validation::text(&fields, "to_entity_id")?;
+    let to = validation::parse_name(&fields, "to_entity_id")?;
     let from = fields.strings("from_entity_ids")?.unwrap_or_default();
     let keep = fields.strings(KEEP)?.unwrap_or_default();
     let to = to.ok_or_else(|| invalid("missing entity id to merge to"))?;
@@ -60,7 +60,7 @@ async fn merge(call: Call, body: Body) -> Result<Answer, Refusal> {
     }
     let from = BTreeSet::from_iter(from);
     if from.len() > MERGED_MAX {
-        return Err(Refusal::field(
+        return Err(VaultError::field(
             "from_entity_ids",
             format!("there are more than {MERGED_MAX}"),
         ));
@@ -75,23 +75,23 @@ async fn merge(call: Call, body: Body) -> Result<Answer, Refusal> {
     }
     let change = |draft: &mut Draft<'_>| {
         let find = |draft: &mut Draft<'_>, id: &str, reason: &str| {
-            let entity = drafted(draft, call.home(), EntityKey::Id(id))?;
+            let entity = find_in_draft(draft, call.namespace_path(), EntityKey::Id(id))?;
             entity.ok_or_else(|| OperationError::Invalid(reason.to_owned()))
         };
         let before = find(draft, &to, "entity id to merge to is invalid")?;
         let mut merged = Entity::clone(&before);
-        merged.changed_ms = present_ms(&call.edge);
+        merged.changed_ms = expiry_clock_ms(&call.edge);
         for id in &from {
             let ended = find(draft, id, "entity id to merge from is invalid")?;
             merged.absorb(&ended, &keep)?;
-            replace(draft, call.home(), Some(&ended), None)?;
+            replace(draft, call.namespace_path(), Some(&ended), None)?;
         }
-        replace(draft, call.home(), Some(&before), Some(&merged))?;
+        replace(draft, call.namespace_path(), Some(&before), Some(&merged))?;
         let now = from.iter().map(|id| (id.clone(), Some(to.as_str())));
         replace_members(draft, &call, &now.collect())
     };
     call.change("vault entities", change).await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
 impl Entity {
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_aliases_of_one_mount_the_chosen_one_stays() {
+    fn a_merge_keeps_the_chosen_alias_of_a_mount() {
         assert!(merged(&[]).is_err_and(|error| error.to_string().contains("to-m2 or from-m2")));
         assert_eq!(merged(&["to-m2"]).unwrap(), ["to-m1", "to-m2", "from-m3"]);
         assert_eq!(merged(&["from-m2"]).unwrap(), ["to-m1", "from-m2", "from-m3"]);

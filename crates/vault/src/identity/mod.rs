@@ -28,18 +28,18 @@ mod token_entity;
 mod validation;
 mod views;
 
-pub use alias_cleanup::alias_clean_up;
+pub use alias_cleanup::alias_cleanup_hook;
 pub use entity::{audit_alias, count as count_entities};
-pub(crate) use login::{LoginAlias, entity};
+pub(crate) use login::{LoginAlias, find_or_create_entity};
 pub(crate) use token_entity::{TokenEntity, policies_of};
 
-use crate::{backend::Backend, routes::At};
+use crate::{backend::Backend, routes::RouteSpec};
 use conclave_service::mounts::Engine;
 
 /// The identity engine.
 pub static BACKEND: Backend = Backend::new(Engine::Identity, "identity", routes);
 
-fn routes() -> Vec<(&'static str, At)> {
+fn routes() -> Vec<(&'static str, RouteSpec)> {
     let routes = [
         entities::routes(),
         merge::routes(),

@@ -5,8 +5,8 @@ use super::{
     entity::{self, Entity, EntityKey},
     group::{Group, GroupChangeCount, Groups},
 };
-use conclave_api::Edge;
-use conclave_catalog::registry::{DamagedRecord, Records};
+use conclave_api::AppState;
+use conclave_catalog::registry::{CorruptRecordError, Records};
 use conclave_cluster::command::Precondition;
 use conclave_service::operations::OperationError;
 use conclave_types::name::NamespacePath;
@@ -26,16 +26,16 @@ pub(crate) struct TokenEntity {
 impl TokenEntity {
     /// Finds the entity in this node's applied state, following a merge.
     pub(crate) async fn find(
-        edge: &Edge,
+        edge: &AppState,
         home: &NamespacePath,
         id: &str,
         deadline: Instant,
     ) -> Result<Self, OperationError> {
-        let mut seen = entity::look(edge, home, id, deadline).await?;
+        let mut seen = entity::read_with_precondition(edge, home, id, deadline).await?;
         if seen.record.is_none()
             && let Some(now) = entity::find(edge, home, EntityKey::FormerId(id), deadline).await?
         {
-            seen = entity::look(edge, home, &now.id, deadline).await?;
+            seen = entity::read_with_precondition(edge, home, &now.id, deadline).await?;
         }
         Ok(Self {
             id: id.to_owned(),
@@ -46,20 +46,20 @@ impl TokenEntity {
 
     /// A precondition that no group changed, for a request that is authorized by individual records.
     pub(crate) async fn groups_unchanged(
-        edge: &Edge,
+        edge: &AppState,
         home: &NamespacePath,
         deadline: Instant,
     ) -> Result<Precondition, OperationError> {
         let registry = edge.operations.registry();
         Ok(registry
-            .look::<GroupChangeCount>(home, GroupChangeCount::NAME, deadline)
+            .lookup::<GroupChangeCount>(home, GroupChangeCount::NAME, deadline)
             .await?
             .unchanged)
     }
 
     /// A number that changes whenever any group of these records does.
-    pub(crate) fn groups_generation(records: &Records) -> Result<u64, DamagedRecord> {
-        Ok(Groups::of(records)?.generation)
+    pub(crate) fn groups_generation(records: &Records) -> Result<u64, CorruptRecordError> {
+        Ok(Groups::load(records)?.generation)
     }
 
     /// The entity ID in the token.
@@ -68,17 +68,17 @@ impl TokenEntity {
     }
 
     /// Whether the entity exists and is enabled.
-    pub(crate) fn is_admitted(&self) -> bool {
+    pub(crate) fn is_enabled(&self) -> bool {
         self.entity.is_some()
     }
 
     /// The policies of the entity and all its groups, sorted and deduplicated.
-    pub(crate) fn policies(&self, records: &Records) -> Result<Vec<String>, DamagedRecord> {
+    pub(crate) fn policies(&self, records: &Records) -> Result<Vec<String>, CorruptRecordError> {
         let Some(entity) = &self.entity else {
             return Ok(Vec::new());
         };
-        let groups = Groups::of(records)?;
-        let groups = groups.with(entity).into_iter().flatten();
+        let groups = Groups::load(records)?;
+        let groups = groups.memberships(entity).into_iter().flatten();
         let mut policies = entity.policies.clone();
         policies.extend(groups.flat_map(|group| group.policies.iter().cloned()));
         policies.sort_unstable();
@@ -91,22 +91,22 @@ impl TokenEntity {
         &self,
         records: &Records,
         namespace: &NamespacePath,
-    ) -> Result<policy::Identity, DamagedRecord> {
+    ) -> Result<policy::Identity, CorruptRecordError> {
         let Some(entity) = &self.entity else {
             return Ok(policy::Identity::default());
         };
-        let groups = Groups::of(records)?;
-        let groups = groups.with(entity).into_iter().flatten();
+        let groups = Groups::load(records)?;
+        let groups = groups.memberships(entity).into_iter().flatten();
         Ok(policy::Identity {
-            entity: Some(entity.filled_in()),
-            groups: groups.map(|group| group.filled_in(namespace)).collect(),
+            entity: Some(entity.template_values()),
+            groups: groups.map(|group| group.template_values(namespace)).collect(),
         })
     }
 }
 
 /// An entity's identity policies, from this node's applied state.
 pub(crate) async fn policies_of(
-    edge: &Edge,
+    edge: &AppState,
     home: &NamespacePath,
     entity: &str,
     deadline: Instant,
@@ -117,7 +117,7 @@ pub(crate) async fn policies_of(
 }
 
 impl Entity {
-    fn filled_in(&self) -> policy::Entity {
+    fn template_values(&self) -> policy::Entity {
         let aliases = self.aliases.iter().map(|alias| policy::Alias {
             mount_accessor: alias.mount_accessor.clone(),
             id: alias.id.clone(),
@@ -135,7 +135,7 @@ impl Entity {
 }
 
 impl Group {
-    fn filled_in(&self, namespace: &NamespacePath) -> policy::Group {
+    fn template_values(&self, namespace: &NamespacePath) -> policy::Group {
         policy::Group {
             namespace: namespace.clone(),
             id: self.id.clone(),

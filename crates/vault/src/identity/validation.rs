@@ -2,7 +2,7 @@
 
 use super::{
     super::{
-        errors::{Refusal, invalid},
+        errors::{VaultError, invalid},
         fields::{Field, Fields, Kind, codec::Codec, field},
         policies::ROOT,
         tokens,
@@ -41,18 +41,18 @@ pub(super) fn with_path_parameters(overridden: &[&str], mut fields: Vec<Field>) 
 }
 
 /// Parses a name or ID that is safe to put in an audit entry. An empty one counts as missing.
-pub(super) fn text(fields: &Fields, name: &'static str) -> Result<Option<String>, Refusal> {
+pub(super) fn parse_name(fields: &Fields, name: &'static str) -> Result<Option<String>, VaultError> {
     let text = fields.string(name)?.map(|text| text.to_string());
     let text = text.filter(|text| !text.is_empty());
-    if text.as_deref().is_some_and(|text| !is_name(text)) {
+    if text.as_deref().is_some_and(|text| !is_valid_name(text)) {
         let reason = format!("it has more than {NAME_BYTES_MAX} bytes, or control characters");
-        return Err(Refusal::field(name, reason));
+        return Err(VaultError::field(name, reason));
     }
     Ok(text)
 }
 
 /// Whether this is a valid name for an entity, alias or group.
-pub(super) fn is_name(name: &str) -> bool {
+pub(super) fn is_valid_name(name: &str) -> bool {
     !name.is_empty() && name.len() <= NAME_BYTES_MAX && !name.contains(char::is_control)
 }
 
@@ -64,7 +64,7 @@ impl Codec for Policies {
 
     const KIND: Kind = Kind::Texts;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<String>>, VaultError> {
         let Some(policies) = fields.strings(name)? else {
             return Ok(None);
         };
@@ -74,7 +74,7 @@ impl Codec for Policies {
         }
         if policies.len() > POLICIES_MAX || policies.iter().any(|policy| policy.len() > POLICY_BYTES_MAX) {
             let reason = "it has more than 1024 policies, or a name with more than 512 bytes";
-            return Err(Refusal::field(name, reason));
+            return Err(VaultError::field(name, reason));
         }
         Ok(Some(policies))
     }

@@ -1,7 +1,7 @@
 //! The response bodies for entities, groups and aliases.
 
 use super::{
-    super::{call::Call, errors::Refusal, times},
+    super::{call::Call, errors::VaultError, times},
     entities,
     entity::{Alias, Entity},
     group::{Group, GroupAlias, Groups},
@@ -16,13 +16,13 @@ pub(super) struct MountPaths(BTreeMap<String, (&'static str, String)>);
 
 impl MountPaths {
     /// Reads the mounts from this node's applied state.
-    pub(super) async fn find(call: &Call) -> Result<Self, Refusal> {
+    pub(super) async fn find(call: &Call) -> Result<Self, VaultError> {
         let mounts = call
             .edge
             .mounts
             .all(&call.address.namespace, call.deadline())
             .await?;
-        let place = |mounted: &Arc<conclave_service::mounts::Mounted>| {
+        let place = |mounted: &Arc<conclave_service::mounts::LocatedMount>| {
             let mount = &mounted.mount;
             (
                 mount.accessor.clone(),
@@ -33,7 +33,7 @@ impl MountPaths {
     }
 
     /// Adds the mount's type and path to an alias, if the mount still exists.
-    fn tell(&self, accessor: &str, mut alias: Value) -> Value {
+    fn add_mount_info(&self, accessor: &str, mut alias: Value) -> Value {
         if let Some((engine, path)) = self.0.get(accessor) {
             alias["mount_type"] = (*engine).into();
             alias["mount_path"] = path.as_str().into();
@@ -51,17 +51,17 @@ impl MountPaths {
             "metadata": pairs(&alias.metadata),
             "custom_metadata": pairs(&alias.custom_metadata),
             "merged_from_canonical_ids": list(&alias.merged_from),
-            "creation_time": times::time(alias.made_ms),
-            "last_update_time": times::time(alias.changed_ms),
+            "creation_time": times::format_time(alias.made_ms),
+            "last_update_time": times::format_time(alias.changed_ms),
             "local": false,
         });
-        self.tell(&alias.mount_accessor, shown)
+        self.add_mount_info(&alias.mount_accessor, shown)
     }
 
     /// Renders the short form of an alias, for lists.
     pub(super) fn alias_in_list(&self, id: &str, accessor: &str, name: &str) -> Value {
         let shown = json!({ "id": id, "name": name, "mount_accessor": accessor });
-        self.tell(accessor, shown)
+        self.add_mount_info(accessor, shown)
     }
 
     pub(super) fn group_alias(&self, group: &Group, alias: &GroupAlias) -> Value {
@@ -73,27 +73,27 @@ impl MountPaths {
             "metadata": null,
             "custom_metadata": null,
             "merged_from_canonical_ids": null,
-            "creation_time": times::time(alias.made_ms),
-            "last_update_time": times::time(alias.changed_ms),
+            "creation_time": times::format_time(alias.made_ms),
+            "last_update_time": times::format_time(alias.changed_ms),
             "local": false,
         });
-        self.tell(&alias.mount_accessor, shown)
+        self.add_mount_info(&alias.mount_accessor, shown)
     }
 
     /// Renders an entity with its groups.
     pub(super) fn entity(&self, namespace: &Namespace, entity: &Entity, groups: &Groups) -> Value {
         let ids =
             |groups: &[&Arc<Group>]| -> Vec<String> { groups.iter().map(|group| group.id.clone()).collect() };
-        let [direct, inherited] = groups.with(entity).map(|groups| ids(&groups));
+        let [direct, inherited] = groups.memberships(entity).map(|groups| ids(&groups));
         let all = [&direct[..], &inherited].concat();
         let aliases = entity.aliases.iter().map(|alias| self.alias(entity, alias));
         let shown = json!({
             "id": entity.id,
             "name": entity.name,
             "merged_entity_ids": list(&entity.merged),
-            "namespace_id": id_of(namespace),
-            "creation_time": times::time(entity.made_ms),
-            "last_update_time": times::time(entity.changed_ms),
+            "namespace_id": namespace_id(namespace),
+            "creation_time": times::format_time(entity.made_ms),
+            "last_update_time": times::format_time(entity.changed_ms),
             "aliases": aliases.collect::<Vec<_>>(),
             "group_ids": all,
             "direct_group_ids": direct,
@@ -111,7 +111,7 @@ impl MountPaths {
         members: &[String],
     ) -> Value {
         let alias = group.alias.as_ref().map(|alias| self.group_alias(group, alias));
-        let above = groups.above(&group.id).map(|group| group.id.as_str());
+        let above = groups.parents_of(&group.id).map(|group| group.id.as_str());
         let named: Vec<_> = group.entities.iter().chain(members).collect();
         let shown = json!({
             "id": group.id,
@@ -121,10 +121,10 @@ impl MountPaths {
             "member_group_ids": (!group.groups.is_empty()).then_some(&group.groups),
             "parent_group_ids": above.collect::<Vec<_>>(),
             "alias": alias.unwrap_or_else(|| Map::new().into()),
-            "namespace_id": id_of(namespace),
+            "namespace_id": namespace_id(namespace),
             "modify_index": group.changes,
-            "creation_time": times::time(group.made_ms),
-            "last_update_time": times::time(group.changed_ms),
+            "creation_time": times::format_time(group.made_ms),
+            "last_update_time": times::format_time(group.changed_ms),
         });
         with_settings(shown, groups::SETTINGS.render(group))
     }
@@ -143,7 +143,7 @@ pub(super) fn kind(group: &Group) -> &'static str {
 }
 
 /// The value of `namespace_id`.
-pub(super) fn id_of(namespace: &Namespace) -> &str {
+pub(super) fn namespace_id(namespace: &Namespace) -> &str {
     if namespace.is_root() {
         "root"
     } else {

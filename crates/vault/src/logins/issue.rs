@@ -2,19 +2,19 @@
 
 use super::{AuthResult, TokenParameters};
 use crate::{
-    address::Address,
+    address::MountAddress,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     identity::{self, LoginAlias},
     token_namespace::token_names,
     tokens::{Auth, MountTtls, TtlSettings, cleaned_policies, identity_policies},
 };
-use conclave_api::{Answer, Edge};
+use conclave_api::{ApiResponse, AppState};
 use conclave_audit::Subject;
 use conclave_cluster::model::Action;
 use conclave_service::{
-    leases::{NewLease, Role, Subgroup, Token},
-    operations::{Basis, Caller, OperationError},
+    leases::{IssuingRole, NewLease, Subgroup, Token},
+    operations::{AuthzPreconditions, Caller, OperationError},
 };
 use conclave_types::grants::{Principal, PrincipalKind};
 use futures::future::BoxFuture;
@@ -28,11 +28,11 @@ const NAME_BYTES_MAX: usize = 512;
 
 /// Issues a token for a login. It is a child of the mount's lease, so disabling the mount revokes it.
 pub fn issue<'a>(
-    edge: &'a Edge,
+    edge: &'a AppState,
     caller: &'a Caller,
-    address: &'a Address,
+    address: &'a MountAddress,
     who: AuthResult,
-) -> BoxFuture<'a, Result<Answer, Refusal>> {
+) -> BoxFuture<'a, Result<ApiResponse, VaultError>> {
     Box::pin(async move {
         let mount = &address.mounted.mount;
         let policies = policies(&who.parameters)?;
@@ -47,14 +47,14 @@ pub fn issue<'a>(
         }
         let deadline = edge.deadline();
         let (mount_ttls, _) = MountTtls::current(edge, &address.namespace, Some(&mount.accessor)).await?;
-        let allowed = terms(&who.parameters, mount_ttls);
-        let mut lifetime = allowed.of_new(false);
+        let allowed = ttl_settings(&who.parameters, mount_ttls);
+        let mut lifetime = allowed.for_new_token(false);
         if who.parameters.wants_batch || mount.config.wants_batch_tokens() {
             lifetime.warnings.push(TokenParameters::BATCH_WARNING.to_owned());
         }
-        let ttl_ms = ms(lifetime.ttl.unwrap_or_default());
+        let ttl_ms = to_ms(lifetime.ttl.unwrap_or_default());
         let display_name = display_name(address.mount_path(), &who.display_name);
-        let account = format!("{}/{}", mount.accessor, plain(&who.alias));
+        let account = format!("{}/{}", mount.accessor, sanitize_name(&who.alias));
         let named = |name: &str| {
             let principal = Principal::new(PrincipalKind::Token, name);
             principal.expect("sanitized names are valid principal names")
@@ -72,19 +72,22 @@ pub fn issue<'a>(
             groups: &who.groups,
         };
         // A first login creates the entity even if the token is then not issued.
-        let newcomer = without_basis(&caller);
-        let entity = match identity::entity(edge, &newcomer, address.home(), met, deadline).await {
-            Err(OperationError::Denied) => {
-                let denied = OperationError::Denied.into();
-                let alias = identity::audit_alias(&mount.accessor, &who.alias);
-                return Err(reject_login(edge, &caller, address, alias, denied).await);
-            }
-            entity => entity?,
-        };
+        let newcomer = without_preconditions(&caller);
+        let entity =
+            match identity::find_or_create_entity(edge, &newcomer, address.namespace_path(), met, deadline)
+                .await
+            {
+                Err(OperationError::Denied) => {
+                    let denied = OperationError::Denied.into();
+                    let alias = identity::audit_alias(&mount.accessor, &who.alias);
+                    return Err(reject_login(edge, &caller, address, alias, denied).await);
+                }
+                entity => entity?,
+            };
         let new = NewLease {
             parent: mount.logins,
             lifetime_ms: Some(ttl_ms),
-            last_ms: lifetime.last.map(ms),
+            last_ms: lifetime.last.map(to_ms),
             uses: Some(who.parameters.num_uses).filter(|uses| *uses > 0),
             content: Token {
                 policies,
@@ -96,10 +99,10 @@ pub fn issue<'a>(
                 ttl_ms,
                 period_ms: who.parameters.period_ms,
                 explicit_max_ms: who.parameters.explicit_max_ttl_ms,
-                max_ms: ms(allowed.max()),
+                max_ms: to_ms(allowed.max()),
                 renewal_ttl_ms: None,
-                bound_to: bound_to(&who.parameters, &caller),
-                role: Some(Role {
+                bound_to: token_bound_cidrs(&who.parameters, &caller),
+                role: Some(IssuingRole {
                     method: mount.engine.name().to_owned(),
                     accessor: mount.accessor.clone(),
                     name: who.role,
@@ -108,7 +111,7 @@ pub fn issue<'a>(
                 account: Some(account),
             },
         };
-        let (names, home) = (token_names(&address.namespace), address.home());
+        let (names, home) = (token_names(&address.namespace), address.namespace_path());
         let subgroup = Subgroup::by_segment(&new.content);
         let granting =
             edge.leases
@@ -121,22 +124,22 @@ pub fn issue<'a>(
         let of_identity = identity_policies(edge, home, &granted.lease.content).await;
         let of_identity = of_identity.unwrap_or_default();
         let auth = Auth::new(&granted.lease, &granted.bearer, &of_identity);
-        Ok(envelope::of_token(&caller, &auth, &lifetime.warnings))
+        Ok(envelope::ok_with_auth(&caller, &auth, &lifetime.warnings))
     })
 }
 
 /// Audits a failed login, possibly aggregated with others from the same address. `who` is the name that the
 /// caller tried. Returns `refusal`, or the error that prevented the audit entry.
 pub fn reject_login<'a>(
-    edge: &'a Edge,
+    edge: &'a AppState,
     caller: &'a Caller,
-    address: &'a Address,
+    address: &'a MountAddress,
     who: &'a str,
-    refusal: Refusal,
-) -> BoxFuture<'a, Refusal> {
+    refusal: VaultError,
+) -> BoxFuture<'a, VaultError> {
     Box::pin(async move {
-        let what = format!("{}login as {}", address.mount_path(), plain(who));
-        let caller = without_basis(caller);
+        let what = format!("{}login as {}", address.mount_path(), sanitize_name(who));
+        let caller = without_preconditions(caller);
         let (subject, deadline) = (Subject::Other(&what), edge.deadline());
         match edge
             .operations
@@ -150,15 +153,15 @@ pub fn reject_login<'a>(
 }
 
 /// The caller without the login's preconditions, for commands that must apply even if those fail.
-fn without_basis(caller: &Caller) -> Caller {
+fn without_preconditions(caller: &Caller) -> Caller {
     Caller {
-        basis: Basis::default(),
+        basis: AuthzPreconditions::default(),
         ..caller.clone()
     }
 }
 
 /// The policies of a login's token. `root` and `response-wrapping` are rejected.
-pub(super) fn policies(parameters: &TokenParameters) -> Result<Vec<String>, Refusal> {
+pub(super) fn policies(parameters: &TokenParameters) -> Result<Vec<String>, VaultError> {
     let mut policies = parameters.policies.clone();
     if !parameters.no_default_policy {
         policies.push("default".to_owned());
@@ -175,7 +178,7 @@ pub(super) fn policies(parameters: &TokenParameters) -> Result<Vec<String>, Refu
 }
 
 /// Combines the role's TTL settings with the mount's.
-fn terms(parameters: &TokenParameters, mount: MountTtls) -> TtlSettings {
+fn ttl_settings(parameters: &TokenParameters, mount: MountTtls) -> TtlSettings {
     let ms = Duration::from_millis;
     TtlSettings {
         ttl: ms(parameters.ttl_ms),
@@ -186,7 +189,7 @@ fn terms(parameters: &TokenParameters, mount: MountTtls) -> TtlSettings {
     }
 }
 
-fn bound_to(parameters: &TokenParameters, caller: &Caller) -> Vec<IpNet> {
+fn token_bound_cidrs(parameters: &TokenParameters, caller: &Caller) -> Vec<IpNet> {
     if parameters.strictly_bind_ip {
         vec![caller.remote.ip().to_canonical().into()]
     } else {
@@ -197,14 +200,14 @@ fn bound_to(parameters: &TokenParameters, caller: &Caller) -> Vec<IpNet> {
 /// The token's display name, which the audit log shows: the mount's path, then the login's name, if any.
 fn display_name(mount: &str, name: &str) -> String {
     let mount = mount.strip_prefix("auth/").unwrap_or(mount).replace('/', "-");
-    match plain(&format!("{mount}{name}")).trim_end_matches('-') {
+    match sanitize_name(&format!("{mount}{name}")).trim_end_matches('-') {
         "" => "login".to_owned(),
         name => name.to_owned(),
     }
 }
 
 /// Makes a name fit for the audit log: truncated, and without control characters.
-fn plain(name: &str) -> String {
+fn sanitize_name(name: &str) -> String {
     let plain = |character: char| if character.is_control() { '-' } else { character };
     let mut name: String = name.chars().map(plain).collect();
     let mut ends = (0..=name.len().min(NAME_BYTES_MAX)).rev();
@@ -213,7 +216,7 @@ fn plain(name: &str) -> String {
     name
 }
 
-fn ms(duration: Duration) -> u64 {
+fn to_ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -231,7 +234,7 @@ mod tests {
         ] {
             assert_eq!(display_name(mount, name), expected);
         }
-        assert_eq!(plain(&"ü".repeat(300)).len(), NAME_BYTES_MAX);
+        assert_eq!(sanitize_name(&"ü".repeat(300)).len(), NAME_BYTES_MAX);
     }
 
     #[test]

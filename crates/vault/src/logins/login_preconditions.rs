@@ -1,10 +1,10 @@
 //! The preconditions of a login. The user or role must be unchanged, and the presented credential still
 //! valid, when the token is issued. Another node may change them concurrently.
 
-use conclave_api::Edge;
-use conclave_catalog::registry::{Record, Seen};
+use conclave_api::AppState;
+use conclave_catalog::registry::{Record, RecordLookup};
 use conclave_cluster::{command::Precondition, model::LeaseId, node::ProposeError};
-use conclave_identity::{Basis, By, Judge, Judgement, Unjudged};
+use conclave_identity::{Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, PreconditionGranularity};
 use conclave_service::operations::OperationError;
 use conclave_types::name::NamespacePath;
 use futures::future::BoxFuture;
@@ -24,36 +24,36 @@ pub struct LoginRecord<R> {
 
 /// Finds a record. It reports a missing one only after a read barrier.
 pub async fn find<R: Record>(
-    edge: &Edge,
+    edge: &AppState,
     home: &NamespacePath,
     name: String,
     deadline: Instant,
 ) -> Result<Option<LoginRecord<R>>, OperationError> {
-    match look(edge, home, &name, deadline).await? {
+    match read_local(edge, home, &name, deadline).await? {
         Some(found) => Ok(Some(found)),
-        None => find_now(edge, home, name, deadline).await,
+        None => find_after_barrier(edge, home, name, deadline).await,
     }
 }
 
 /// Finds a record after a read barrier.
-pub async fn find_now<R: Record>(
-    edge: &Edge,
+pub async fn find_after_barrier<R: Record>(
+    edge: &AppState,
     home: &NamespacePath,
     name: String,
     deadline: Instant,
 ) -> Result<Option<LoginRecord<R>>, OperationError> {
     edge.cluster.read_barrier(deadline).await?;
-    look(edge, home, &name, deadline).await
+    read_local(edge, home, &name, deadline).await
 }
 
-async fn look<R: Record>(
-    edge: &Edge,
+async fn read_local<R: Record>(
+    edge: &AppState,
     home: &NamespacePath,
     name: &str,
     deadline: Instant,
 ) -> Result<Option<LoginRecord<R>>, OperationError> {
-    let looking = edge.operations.registry().look(home, name, deadline);
-    let Seen { record, unchanged } = looking.await?;
+    let looking = edge.operations.registry().lookup(home, name, deadline);
+    let RecordLookup { record, unchanged } = looking.await?;
     let name = name.to_owned();
     Ok(record.map(|record| LoginRecord {
         name,
@@ -72,7 +72,12 @@ pub struct PresentedLease {
 
 impl<R: Record + PartialEq> LoginRecord<R> {
     /// The preconditions for the command that issues the token.
-    pub fn basis(self, edge: &Arc<Edge>, home: &NamespacePath, presented: Option<PresentedLease>) -> Basis {
+    pub fn into_preconditions(
+        self,
+        edge: &Arc<AppState>,
+        home: &NamespacePath,
+        presented: Option<PresentedLease>,
+    ) -> AuthzPreconditions {
         let living = presented.map(|PresentedLease { lease, .. }| Precondition::Living { lease });
         let by = living.into_iter().chain([self.unchanged]).collect();
         let judge = LoginAuthorizer {
@@ -82,7 +87,7 @@ impl<R: Record + PartialEq> LoginRecord<R> {
             presented,
             is_use_spent: AtomicBool::new(false),
         };
-        let basis = Basis::new(Arc::new(judge), by);
+        let basis = AuthzPreconditions::new(Arc::new(judge), by);
         match presented {
             Some(PresentedLease {
                 lease,
@@ -94,7 +99,7 @@ impl<R: Record + PartialEq> LoginRecord<R> {
 }
 
 struct LoginAuthorizer<R> {
-    edge: Arc<Edge>,
+    edge: Arc<AppState>,
     home: NamespacePath,
     found: LoginRecord<R>,
     presented: Option<PresentedLease>,
@@ -102,16 +107,20 @@ struct LoginAuthorizer<R> {
     is_use_spent: AtomicBool,
 }
 
-impl<R: Record + PartialEq> Judge for LoginAuthorizer<R> {
-    fn judge(&self, _: By, deadline: Instant) -> BoxFuture<'_, Result<Judgement, Unjudged>> {
+impl<R: Record + PartialEq> Authorizer for LoginAuthorizer<R> {
+    fn judge(
+        &self,
+        _: PreconditionGranularity,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
             let now_ms = self.edge.cluster.read_barrier(deadline).await?.now_ms();
             let seen = self
                 .edge
                 .operations
                 .registry()
-                .look::<R>(&self.home, &self.found.name, deadline);
-            let seen = seen.await.map_err(|error| unjudged(error.into()))?;
+                .lookup::<R>(&self.home, &self.found.name, deadline);
+            let seen = seen.await.map_err(|error| to_authz_error(error.into()))?;
             let is_there = seen.record.is_some();
             let is_same = seen.record.is_some_and(|record| *record == *self.found.record);
             let mut by = vec![seen.unchanged];
@@ -125,10 +134,10 @@ impl<R: Record + PartialEq> Judge for LoginAuthorizer<R> {
             }
             if is_there && !is_same && lives {
                 // This is not a denial: a retry may succeed with the changed record.
-                return Err(Unjudged::Changed);
+                return Err(AuthzError::Changed);
             }
             let is_allowed = is_same && lives;
-            Ok(Judgement { is_allowed, by })
+            Ok(AuthzDecision { is_allowed, by })
         })
     }
 
@@ -138,10 +147,10 @@ impl<R: Record + PartialEq> Judge for LoginAuthorizer<R> {
 }
 
 /// Converts an error that occurred while authorizing a login again.
-pub fn unjudged(error: OperationError) -> Unjudged {
+pub fn to_authz_error(error: OperationError) -> AuthzError {
     match error {
         OperationError::Sealed { reason } => reason.into(),
-        OperationError::Damaged(what) => Unjudged::Damaged(what),
+        OperationError::Damaged(what) => AuthzError::Damaged(what),
         _ => ProposeError::NoLeader.into(),
     }
 }

@@ -5,16 +5,16 @@ use super::{
         body::Body,
         call::Call,
         envelope,
-        errors::Refusal,
+        errors::VaultError,
         fields::Fields,
-        paths::Rest,
-        routes::{At, Field, RouteOptions},
+        paths::PathParameter,
+        routes::{Field, RouteOptions, RouteSpec},
     },
     TokenParameters,
-    names::named,
+    names::name_from_path,
     records,
 };
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_catalog::registry::Record;
 use conclave_cluster::model::Action;
 use serde_json::Value;
@@ -29,17 +29,17 @@ pub trait MethodRole: Record + Clone + Default {
     fn fields() -> Vec<Field>;
 
     /// Stores what the request sets, and returns warnings.
-    fn update(&mut self, fields: &Fields) -> Result<Vec<String>, Refusal>;
+    fn update(&mut self, fields: &Fields) -> Result<Vec<String>, VaultError>;
 
     /// The role as a read returns it.
-    fn shown(&self) -> BTreeMap<&'static str, Value>;
+    fn render(&self) -> BTreeMap<&'static str, Value>;
 }
 
 /// Takes the list path without and with a trailing slash, then the path of one role.
-pub fn routes<R: MethodRole>([all, all_too, one]: [&'static str; 3]) -> Vec<(&'static str, At)> {
+pub fn routes<R: MethodRole>([all, all_too, one]: [&'static str; 3]) -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
-    let of_all = || At::new("Lists the roles.").list(List, records::list::<R>);
-    let of_one = At::new("A role that users or applications log in with.")
+    let of_all = || RouteSpec::new("Lists the roles.").list(List, records::list::<R>);
+    let of_one = RouteSpec::new("A role that users or applications log in with.")
         .read(Info, read::<R>)
         .write(Put, write::<R>)
         .delete(Delete, delete::<R>)
@@ -48,13 +48,17 @@ pub fn routes<R: MethodRole>([all, all_too, one]: [&'static str; 3]) -> Vec<(&'s
     vec![(all, of_all()), (all_too, of_all()), (one, of_one)]
 }
 
-async fn read<R: MethodRole>(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let role = records::look::<R>(&call, &named(&name)?).await?;
-    Ok(envelope::answer(&call.caller, &role.shown()))
+async fn read<R: MethodRole>(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    let role = records::audited_read::<R>(&call, &name_from_path(&name)?).await?;
+    Ok(envelope::ok(&call.caller, &role.render()))
 }
 
-async fn write<R: MethodRole>(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
-    let (name, fields) = (named(&name)?, Fields::read(&body)?);
+async fn write<R: MethodRole>(
+    call: Call,
+    name: PathParameter,
+    body: Body,
+) -> Result<ApiResponse, VaultError> {
+    let (name, fields) = (name_from_path(&name)?, Fields::read(&body)?);
     TokenParameters::require_upgraded_nodes(&call, &fields).await?;
     let collected = Mutex::new(Vec::new());
     let made = |present: Option<&R>| {
@@ -66,9 +70,9 @@ async fn write<R: MethodRole>(call: Call, name: Rest, body: Body) -> Result<Answ
     records::change(&call, &name, made).await?;
     let mut warnings = collected.into_inner().unwrap_or_else(PoisonError::into_inner);
     warnings.extend(fields.warnings(&R::fields()));
-    Ok(envelope::done(&call.caller, &warnings))
+    Ok(envelope::no_content(&call.caller, &warnings))
 }
 
-async fn delete<R: MethodRole>(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    records::delete::<R>(&call, &named(&name)?).await
+async fn delete<R: MethodRole>(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    records::delete::<R>(&call, &name_from_path(&name)?).await
 }

@@ -24,9 +24,9 @@ mod renewal;
 
 pub use issue::{issue, reject_login};
 pub use parameters::{DeprecatedField, TokenParameters};
-pub use renewal::{Renewal, RenewalFuture, renewed_by};
+pub use renewal::{Renewal, RenewalFuture, renewal_limits};
 
-use super::{errors::Refusal, fields::Fields};
+use super::{errors::VaultError, fields::Fields};
 use conclave_service::operations::OperationError;
 use conclave_types::credential;
 use std::collections::BTreeMap;
@@ -61,9 +61,9 @@ pub fn login_field(fields: &Fields, name: &'static str) -> Option<String> {
 
 /// Converts an error for use inside a change of records, where only the service layer's errors can be
 /// returned.
-pub fn into_operation_error(refusal: Refusal) -> OperationError {
+pub fn into_operation_error(refusal: VaultError) -> OperationError {
     match refusal {
-        Refusal::Operation(error) => error,
+        VaultError::Operation(error) => error,
         other => OperationError::Invalid(other.message()),
     }
 }

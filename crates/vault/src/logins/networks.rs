@@ -1,6 +1,6 @@
 //! CIDR restrictions: lists of single addresses and networks such as `10.0.0.0/8`.
 
-use super::super::{errors::Refusal, fields::Fields};
+use super::super::{errors::VaultError, fields::Fields};
 use ipnet::IpNet;
 use std::net::IpAddr;
 
@@ -8,17 +8,17 @@ use std::net::IpAddr;
 const COUNT_MAX: usize = 256;
 
 /// Parses a field that lists networks.
-pub fn read(fields: &Fields, name: &'static str) -> Result<Option<Vec<IpNet>>, Refusal> {
+pub fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<IpNet>>, VaultError> {
     let Some(texts) = fields.strings(name)? else {
         return Ok(None);
     };
     if texts.len() > COUNT_MAX {
         let reason = format!("it has more than {COUNT_MAX} networks");
-        return Err(Refusal::field(name, reason));
+        return Err(VaultError::field(name, reason));
     }
-    let networks = texts.iter().map(|text| network(text));
+    let networks = texts.iter().map(|text| parse_network(text));
     let wrong = || {
-        Refusal::field(
+        VaultError::field(
             name,
             "it must be a list of addresses, or networks like 10.0.0.0/8",
         )
@@ -26,13 +26,13 @@ pub fn read(fields: &Fields, name: &'static str) -> Result<Option<Vec<IpNet>>, R
     networks.collect::<Option<_>>().map(Some).ok_or_else(wrong)
 }
 
-fn network(text: &str) -> Option<IpNet> {
+fn parse_network(text: &str) -> Option<IpNet> {
     let address = || text.parse::<IpAddr>().ok().map(IpNet::from);
     text.parse().ok().or_else(address)
 }
 
 /// Formats networks for a response. A single address has no prefix length.
-pub(crate) fn written(networks: &[IpNet]) -> Vec<String> {
+pub(crate) fn render(networks: &[IpNet]) -> Vec<String> {
     let written = networks.iter().map(|network| {
         if network.prefix_len() == network.max_prefix_len() {
             network.addr().to_string()
@@ -44,7 +44,7 @@ pub(crate) fn written(networks: &[IpNet]) -> Vec<String> {
 }
 
 /// Whether an address is in one of the networks. An empty list allows every address.
-pub fn include(networks: &[IpNet], address: IpAddr) -> bool {
+pub fn allows(networks: &[IpNet], address: IpAddr) -> bool {
     let address = address.to_canonical();
     networks.is_empty() || networks.iter().any(|network| network.contains(&address))
 }
@@ -61,7 +61,7 @@ mod tests {
 
     fn networks(text: &str) -> Vec<IpNet> {
         let fields = Fields::read(format!("{{\"a\":{text:?}}}").as_bytes());
-        let read = fields.and_then(|fields| read(&fields, "a"));
+        let read = fields.and_then(|fields| parse(&fields, "a"));
         read.unwrap_or_else(|refusal| panic!("{text}: {refusal:?}"))
             .unwrap()
     }
@@ -69,13 +69,13 @@ mod tests {
     #[test]
     fn networks_round_trip() {
         for text in ["10.0.0.0/8", "127.0.0.1", "::1", "fd00::/8", "10.1.2.3/8"] {
-            assert_eq!(written(&networks(text)), [text]);
+            assert_eq!(render(&networks(text)), [text]);
         }
-        assert_eq!(written(&networks("127.0.0.1/32")), ["127.0.0.1"]);
+        assert_eq!(render(&networks("127.0.0.1/32")), ["127.0.0.1"]);
         for text in ["10.0.0.0/33", "localhost", "/tmp/socket", "1.2.3"] {
             let fields = Fields::read(format!("{{\"a\":[{text:?}]}}").as_bytes());
-            let read = read(&fields.unwrap_or_else(|refusal| panic!("{refusal:?}")), "a");
-            assert!(matches!(read, Err(Refusal::Field { name: "a", .. })), "{text}");
+            let read = parse(&fields.unwrap_or_else(|refusal| panic!("{refusal:?}")), "a");
+            assert!(matches!(read, Err(VaultError::Field { name: "a", .. })), "{text}");
         }
     }
 

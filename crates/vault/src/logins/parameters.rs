@@ -3,7 +3,7 @@
 use super::{
     super::{
         call::Call,
-        errors::Refusal,
+        errors::VaultError,
         fields::{
             Field, Fields, Kind, Setting, Table,
             codec::{Codec, Count, Flag, Metadata, Millis},
@@ -165,7 +165,7 @@ const SETTINGS: Table<TokenParameters> = Table::new(&[
             "`service` or `default`. `batch` gives service tokens and a warning.",
         )
         .informational()
-        .warns(batch_warning),
+        .with_warning(batch_warning),
         TokenParameters::update_type,
         TokenParameters::render_type,
     ),
@@ -193,7 +193,7 @@ impl TokenParameters {
     pub fn require_upgraded_nodes<'a>(
         call: &'a Call,
         fields: &'a Fields,
-    ) -> BoxFuture<'a, Result<(), Refusal>> {
+    ) -> BoxFuture<'a, Result<(), VaultError>> {
         Box::pin(async move {
             if fields
                 .key_values(ALIAS_METADATA)?
@@ -201,7 +201,7 @@ impl TokenParameters {
             {
                 let operations = &call.edge.operations;
                 operations
-                    .wait_briefly_for_rules(CHECKED_RETENTION, call.deadline())
+                    .wait_briefly_for_version(CHECKED_RETENTION, call.deadline())
                     .await?;
             }
             Ok(())
@@ -209,23 +209,23 @@ impl TokenParameters {
     }
 
     /// Stores what the request sets and leaves the rest unchanged.
-    pub fn update(&mut self, fields: &Fields, known: &[DeprecatedField]) -> Result<(), Refusal> {
+    pub fn update(&mut self, fields: &Fields, known: &[DeprecatedField]) -> Result<(), VaultError> {
         // The deprecated names come first, so that the current name wins if a request has both.
         for former in known {
-            self.update_by(fields, *former)?;
+            self.update_deprecated(fields, *former)?;
         }
         SETTINGS.update(self, fields)?;
         self.check()
     }
 
     /// Like [`Self::update`], for the policies alone.
-    pub fn update_policies(&mut self, fields: &Fields) -> Result<(), Refusal> {
-        self.update_by(fields, DeprecatedField::Policies)?;
+    pub fn update_policies(&mut self, fields: &Fields) -> Result<(), VaultError> {
+        self.update_deprecated(fields, DeprecatedField::Policies)?;
         SETTINGS.update_one(self, POLICIES, fields, POLICIES)
     }
 
     /// Stores a value given under a deprecated name. Reads show that name until the current one is written.
-    fn update_by(&mut self, fields: &Fields, former: DeprecatedField) -> Result<(), Refusal> {
+    fn update_deprecated(&mut self, fields: &Fields, former: DeprecatedField) -> Result<(), VaultError> {
         if fields.has(former.name()) {
             self.former.insert(former);
         } else if fields.has(former.current_name()) {
@@ -234,7 +234,7 @@ impl TokenParameters {
         SETTINGS.update_one(self, former.current_name(), fields, former.name())
     }
 
-    fn update_type(&mut self, fields: &Fields, name: &'static str) -> Result<(), Refusal> {
+    fn update_type(&mut self, fields: &Fields, name: &'static str) -> Result<(), VaultError> {
         let Some(token_type) = fields.string(name)? else {
             return Ok(());
         };
@@ -242,7 +242,7 @@ impl TokenParameters {
             "" | "default" => (false, false),
             "service" | "default-service" => (true, false),
             "batch" | "default-batch" => (false, true),
-            _ => return Err(Refusal::field(name, "invalid 'token_type' value")),
+            _ => return Err(VaultError::field(name, "invalid 'token_type' value")),
         };
         Ok(())
     }
@@ -260,20 +260,20 @@ impl TokenParameters {
         self.wants_batch.then(|| Self::BATCH_WARNING.to_owned())
     }
 
-    fn check(&self) -> Result<(), Refusal> {
+    fn check(&self) -> Result<(), VaultError> {
         if self.max_ttl_ms > 0 && self.ttl_ms > self.max_ttl_ms {
             let reason = "'token_ttl' cannot be greater than 'token_max_ttl'";
-            return Err(Refusal::field(TTL, reason));
+            return Err(VaultError::field(TTL, reason));
         }
         if self.strictly_bind_ip && !self.bound_cidrs.is_empty() {
             let reason = "'token_strictly_bind_ip' conflicts with 'token_bound_cidrs'; set only one";
-            return Err(Refusal::field(STRICTLY_BIND_IP, reason));
+            return Err(VaultError::field(STRICTLY_BIND_IP, reason));
         }
         Ok(())
     }
 
     /// The settings as a read of the role or user returns them.
-    pub fn shown(&self) -> BTreeMap<&'static str, Value> {
+    pub fn render(&self) -> BTreeMap<&'static str, Value> {
         let mut shown = SETTINGS.render(self);
         for former in &self.former {
             let value = shown[former.current_name()].clone();
@@ -297,7 +297,7 @@ impl Codec for PolicyNames {
 
     const KIND: Kind = Kind::Texts;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<String>>, VaultError> {
         let policies = fields.strings(name)?;
         let is_invalid =
             |policy: &String| policy.len() > POLICY_BYTES_MAX || policy.contains(char::is_control);
@@ -305,7 +305,7 @@ impl Codec for PolicyNames {
             Some(policies) if policies.len() > POLICIES_MAX || policies.iter().any(is_invalid) => {
                 let reason = "a token can have at most 256 policies, with names of at most 512 bytes and no \
                      control characters";
-                Err(Refusal::field(name, reason))
+                Err(VaultError::field(name, reason))
             }
             _ => Ok(policies),
         }
@@ -324,12 +324,12 @@ impl Codec for AddressesOrCidrs {
 
     const KIND: Kind = Kind::Texts;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<IpNet>>, Refusal> {
-        networks::read(fields, name)
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<IpNet>>, VaultError> {
+        networks::parse(fields, name)
     }
 
     fn render(stored: &Vec<IpNet>) -> Value {
-        networks::written(stored).into()
+        networks::render(stored).into()
     }
 }
 
@@ -343,7 +343,7 @@ fn batch_warning(fields: &Fields, field: &Field) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn updated(parameters: &mut TokenParameters, body: &str) -> Result<(), Refusal> {
+    fn apply_update(parameters: &mut TokenParameters, body: &str) -> Result<(), VaultError> {
         let known = [DeprecatedField::Ttl, DeprecatedField::Policies];
         parameters.update(&Fields::read(body.as_bytes())?, &known)
     }
@@ -353,9 +353,9 @@ mod tests {
         let mut parameters = TokenParameters::default();
         let body = r#"{"token_ttl":"1h","token_max_ttl":7200,"token_policies":"a, b","token_num_uses":3,
             "token_bound_cidrs":["10.0.0.0/8"],"token_no_default_policy":true}"#;
-        updated(&mut parameters, body).unwrap();
-        updated(&mut parameters, r#"{"token_ttl":"30m","token_policies":null}"#).unwrap();
-        let shown = serde_json::to_value(parameters.shown()).unwrap();
+        apply_update(&mut parameters, body).unwrap();
+        apply_update(&mut parameters, r#"{"token_ttl":"30m","token_policies":null}"#).unwrap();
+        let shown = serde_json::to_value(parameters.render()).unwrap();
         let expected = json!({
             "token_bound_cidrs": ["10.0.0.0/8"], "token_explicit_max_ttl": 0, "token_max_ttl": 7200,
             "token_no_default_policy": true, "token_num_uses": 3, "token_period": 0, "token_policies": ["a", "b"],
@@ -371,16 +371,16 @@ mod tests {
     #[test]
     fn deprecated_names_are_shown_if_they_were_used() {
         let mut parameters = TokenParameters::default();
-        let shows = |parameters: &TokenParameters, name: &str| parameters.shown().get(name).cloned();
-        updated(&mut parameters, r#"{"policies":["a"],"ttl":60,"period":60}"#).unwrap();
+        let shows = |parameters: &TokenParameters, name: &str| parameters.render().get(name).cloned();
+        apply_update(&mut parameters, r#"{"policies":["a"],"ttl":60,"period":60}"#).unwrap();
         assert_eq!(shows(&parameters, "token_policies"), Some(json!(["a"])));
         assert_eq!(shows(&parameters, "policies"), Some(json!(["a"])));
         assert_eq!(shows(&parameters, "ttl"), Some(json!(60)));
         // This auth method does not accept that deprecated name.
         assert_eq!(shows(&parameters, "token_period"), Some(json!(0)));
-        updated(&mut parameters, r#"{"token_policies":["b"]}"#).unwrap();
+        apply_update(&mut parameters, r#"{"token_policies":["b"]}"#).unwrap();
         assert_eq!(shows(&parameters, "policies"), None);
-        updated(&mut parameters, r#"{"token_policies":["c"],"policies":["d"]}"#).unwrap();
+        apply_update(&mut parameters, r#"{"token_policies":["c"],"policies":["d"]}"#).unwrap();
         assert_eq!(shows(&parameters, "policies"), Some(json!(["c"])));
     }
 
@@ -399,9 +399,9 @@ mod tests {
             (TYPE, &["\"x\"", "{}"]),
         ] {
             for value in values {
-                let refused = updated(&mut TokenParameters::default(), &format!("{{{name:?}:{value}}}"));
+                let refused = apply_update(&mut TokenParameters::default(), &format!("{{{name:?}:{value}}}"));
                 assert!(
-                    matches!(refused, Err(Refusal::Field { name: named, .. }) if named == name),
+                    matches!(refused, Err(VaultError::Field { name: named, .. }) if named == name),
                     "{name}: {value}: {refused:?}"
                 );
             }
@@ -410,7 +410,7 @@ mod tests {
             r#"{"token_ttl":61,"token_max_ttl":60}"#,
             r#"{"token_strictly_bind_ip":true,"token_bound_cidrs":["::1"]}"#,
         ] {
-            assert!(updated(&mut TokenParameters::default(), both).is_err());
+            assert!(apply_update(&mut TokenParameters::default(), both).is_err());
         }
     }
 }

@@ -5,17 +5,17 @@ use super::{
         address::RequestTarget,
         call::Call,
         envelope,
-        errors::Refusal,
+        errors::VaultError,
         listing::{self, LISTED_MAX},
     },
     into_operation_error, login_preconditions,
-    names::record,
+    names::record_name,
 };
-use conclave_api::{Answer, Edge};
+use conclave_api::{ApiResponse, AppState};
 use conclave_catalog::registry::Record;
 use conclave_service::{
     mounts::Engine,
-    operations::{ChangeRecord, OperationError},
+    operations::{ChangeRecordFn, OperationError},
 };
 use futures::future::BoxFuture;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 /// The existence check for a record that the second segment of a path names, as in `users/alice`.
 pub fn exists<'a, R: Record>(
-    edge: &'a Edge,
+    edge: &'a AppState,
     target: &'a RequestTarget,
     deadline: Instant,
 ) -> BoxFuture<'a, Result<bool, OperationError>> {
@@ -38,26 +38,31 @@ pub fn exists<'a, R: Record>(
             _ => name.to_lowercase(),
         };
         let record = format!("{}/{name}", mounted.mount.accessor);
-        let found = login_preconditions::find_now::<R>(edge, &target.namespace.home, record, deadline);
+        let found =
+            login_preconditions::find_after_barrier::<R>(edge, &target.namespace.home, record, deadline);
         Ok(found.await?.is_some())
     })
 }
 
 /// Audits the lookup and reads a record.
-pub async fn look<R: Record>(call: &Call, name: &str) -> Result<Arc<R>, Refusal> {
-    let name = record(&call.address, name);
+pub async fn audited_read<R: Record>(call: &Call, name: &str) -> Result<Arc<R>, VaultError> {
+    let name = record_name(&call.address, name);
     call.audit_lookup(&format!("{} {name}", R::KIND)).await?;
     let registry = call.edge.operations.registry();
-    let seen = registry.look::<R>(call.home(), &name, call.deadline()).await;
-    seen.map_err(OperationError::from)?.record.ok_or(Refusal::Nothing)
+    let seen = registry
+        .lookup::<R>(call.namespace_path(), &name, call.deadline())
+        .await;
+    seen.map_err(OperationError::from)?
+        .record
+        .ok_or(VaultError::Nothing)
 }
 
 /// Creates or updates a record. `change` is given the current one, and runs again after a concurrent write.
 pub async fn change<R: Record>(
     call: &Call,
     name: &str,
-    change: impl Fn(Option<&R>) -> Result<R, Refusal> + Send + Sync,
-) -> Result<(), Refusal> {
+    change: impl Fn(Option<&R>) -> Result<R, VaultError> + Send + Sync,
+) -> Result<(), VaultError> {
     let change = |present: Result<Option<Arc<R>>, _>| {
         // A corrupt record can be overwritten.
         let present = present.ok().flatten();
@@ -67,29 +72,42 @@ pub async fn change<R: Record>(
 }
 
 /// Deletes a record, if it exists.
-pub async fn delete<R: Record>(call: &Call, name: &str) -> Result<Answer, Refusal> {
+pub async fn delete<R: Record>(call: &Call, name: &str) -> Result<ApiResponse, VaultError> {
     write::<R>(call, name, &|_| Ok(None)).await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
-async fn write<R: Record>(call: &Call, name: &str, change: &ChangeRecord<'_, R>) -> Result<(), Refusal> {
-    let (name, operations) = (record(&call.address, name), &call.edge.operations);
-    let changing = operations.change_record::<R>(&call.caller, call.home(), &name, change, call.deadline());
+async fn write<R: Record>(call: &Call, name: &str, change: &ChangeRecordFn<'_, R>) -> Result<(), VaultError> {
+    let (name, operations) = (record_name(&call.address, name), &call.edge.operations);
+    let changing = operations.change_record::<R>(
+        &call.caller,
+        call.namespace_path(),
+        &name,
+        change,
+        call.deadline(),
+    );
     Ok(changing.await?)
 }
 
 /// Lists the names of a mount's records of one kind.
-pub async fn list<R: Record>(call: Call) -> Result<Answer, Refusal> {
+pub async fn list<R: Record>(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup(&format!("all {}s", R::KIND)).await?;
     let (mount, registry) = (
         &call.address.mounted.mount.accessor,
         call.edge.operations.registry(),
     );
     let pick = |name: &str, _| Some(name.split_once('/')?.1.to_owned());
-    let page = registry.page::<R, _>(call.home(), mount, None, LISTED_MAX, pick, call.deadline());
+    let page = registry.page::<R, _>(
+        call.namespace_path(),
+        mount,
+        None,
+        LISTED_MAX,
+        pick,
+        call.deadline(),
+    );
     let page = page.await.map_err(OperationError::from)?;
     if page.has_more {
-        return Err(listing::too_many());
+        return Err(listing::too_many_keys_error());
     }
-    listing::answer(&call, page.picked)
+    listing::list_response(&call, page.picked)
 }

@@ -3,11 +3,11 @@
 
 use super::{TokenParameters, issue::policies, login_preconditions};
 use crate::{backend::Backends, tokens::TtlSettings};
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_catalog::registry::Record;
 use conclave_identity::ConnectionIdentity;
 use conclave_service::{
-    leases::{Role, Token},
+    leases::{IssuingRole, Token},
     operations::OperationError,
 };
 use conclave_types::name::NamespacePath;
@@ -18,12 +18,12 @@ use tokio::time::Instant;
 /// A request to renew a token that a user or role issued.
 #[derive(Clone, Copy)]
 pub struct Renewal<'a> {
-    pub edge: &'a Edge,
+    pub edge: &'a AppState,
     /// The storage path of the token's namespace.
     pub home: &'a NamespacePath,
     pub token: &'a Token,
     /// The user or role that issued the token.
-    pub role: &'a Role,
+    pub role: &'a IssuingRole,
     /// The connection of the caller.
     pub connection: &'a Arc<ConnectionIdentity>,
     pub deadline: Instant,
@@ -37,7 +37,9 @@ impl<'a> Renewal<'a> {
     pub fn parameters_of<R: Record>(self, parameters: fn(&R) -> &TokenParameters) -> RenewalFuture<'a> {
         Box::pin(async move {
             let name = format!("{}/{}", self.role.accessor, self.role.name);
-            let found = login_preconditions::find_now::<R>(self.edge, self.home, name, self.deadline).await?;
+            let found =
+                login_preconditions::find_after_barrier::<R>(self.edge, self.home, name, self.deadline)
+                    .await?;
             Ok(found.map(|found| parameters(&found.record).clone()))
         })
     }
@@ -46,13 +48,13 @@ impl<'a> Renewal<'a> {
 /// The limits that a user or role currently sets for one of its tokens, without those of the mount. `None`
 /// forbids the renewal: the record was deleted, or its policies changed and the method requires the same
 /// ones.
-pub async fn renewed_by(
+pub async fn renewal_limits(
     backends: Backends,
     renewal: Renewal<'_>,
 ) -> Result<Option<TtlSettings>, OperationError> {
     let Renewal { token, role, .. } = renewal;
     let method = backends
-        .named(&role.method, true)
+        .by_name(&role.method, true)
         .and_then(|backend| backend.auth);
     let parameters = match method {
         Some(method) => (method.renew)(renewal).await?,

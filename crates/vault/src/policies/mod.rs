@@ -5,22 +5,22 @@ mod stored;
 mod token_acl;
 mod write_request;
 
-pub use stored::{ROOT, missing, present_ms};
+pub use stored::{ROOT, expiry_clock_ms, missing};
 pub use token_acl::acl_for_token;
-pub use write_request::plain;
+pub use write_request::decode_policy_text;
 
 use crate::{
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
-    paths::Rest,
-    routes::At,
+    paths::PathParameter,
+    routes::RouteSpec,
     times,
 };
-use conclave_api::Answer;
-use conclave_catalog::registry::{DamagedRecord, Record};
+use conclave_api::ApiResponse;
+use conclave_catalog::registry::{CorruptRecordError, Record};
 use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
 use conclave_service::operations::{Caller, OperationError};
 use conclave_vault_policy::Policy;
@@ -30,20 +30,24 @@ use stored::{DEFAULT, PolicyFields, RESPONSE_WRAPPING, StoredPolicy};
 use write_request::PolicyWrite;
 
 /// The routes, which the `sys/` backend serves.
-pub fn routes() -> Vec<(&'static str, At)> {
+pub fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
-    const ALL: &str = "Lists the ACL policies.";
-    const ONE: &str = "An ACL policy: what tokens that have it may do.";
-    let all = || At::new(ALL).list(List, list);
-    let legacy_list = || At::new(ALL).read(List, list_legacy).list(List, list_legacy);
+    const LIST_DESCRIPTION: &str = "Lists the ACL policies.";
+    const POLICY_DESCRIPTION: &str = "An ACL policy: what tokens that have it may do.";
+    let all = || RouteSpec::new(LIST_DESCRIPTION).list(List, list);
+    let legacy_list = || {
+        RouteSpec::new(LIST_DESCRIPTION)
+            .read(List, list_legacy)
+            .list(List, list_legacy)
+    };
     vec![
         ("/sys/policies/acl", all()),
         ("/sys/policies/acl/", all()),
         (
             "/sys/policies/acl/{*name}",
-            At::new(ONE)
+            RouteSpec::new(POLICY_DESCRIPTION)
                 .read(Info, read)
-                .list(List, list_from)
+                .list(List, list_prefix)
                 .write(Put, write)
                 .patch(Put, patch)
                 .delete(Delete, delete)
@@ -53,9 +57,9 @@ pub fn routes() -> Vec<(&'static str, At)> {
         ("/sys/policy/", legacy_list()),
         (
             "/sys/policy/{*name}",
-            At::new(ONE)
+            RouteSpec::new(POLICY_DESCRIPTION)
                 .read(Info, read_legacy)
-                .list(List, list_from_legacy)
+                .list(List, list_prefix_legacy)
                 .write(Put, write_legacy)
                 .delete(Delete, delete)
                 .fields(&write_request::FIELDS),
@@ -74,69 +78,73 @@ enum PolicyRoute {
     Legacy,
 }
 
-pub(super) async fn list(call: Call) -> Result<Answer, Refusal> {
+pub(super) async fn list(call: Call) -> Result<ApiResponse, VaultError> {
     PolicyRoute::Current.list(&call, "").await
 }
 
-pub(super) async fn list_legacy(call: Call) -> Result<Answer, Refusal> {
+pub(super) async fn list_legacy(call: Call) -> Result<ApiResponse, VaultError> {
     PolicyRoute::Legacy.list(&call, "").await
 }
 
 /// Lists the policies whose names start with a directory.
-pub(super) async fn list_from(call: Call, path: Rest) -> Result<Answer, Refusal> {
+pub(super) async fn list_prefix(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
     let folder = format!("{}/", path.as_str().trim_end_matches('/'));
     PolicyRoute::Current.list(&call, &folder).await
 }
 
-pub(super) async fn list_from_legacy(call: Call, path: Rest) -> Result<Answer, Refusal> {
+pub(super) async fn list_prefix_legacy(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
     let folder = format!("{}/", path.as_str().trim_end_matches('/'));
     PolicyRoute::Legacy.list(&call, &folder).await
 }
 
-pub(super) async fn read(call: Call, path: Rest) -> Result<Answer, Refusal> {
+pub(super) async fn read(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
     PolicyRoute::Current.read(&call, path.as_str()).await
 }
 
-pub(super) async fn read_legacy(call: Call, path: Rest) -> Result<Answer, Refusal> {
+pub(super) async fn read_legacy(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
     PolicyRoute::Legacy.read(&call, path.as_str()).await
 }
 
-pub(super) async fn write(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn write(call: Call, path: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     PolicyRoute::Current.write(&call, path.as_str(), &body).await
 }
 
-pub(super) async fn write_legacy(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn write_legacy(
+    call: Call,
+    path: PathParameter,
+    body: Body,
+) -> Result<ApiResponse, VaultError> {
     PolicyRoute::Legacy.write(&call, path.as_str(), &body).await
 }
 
 /// Changes only the fields that the request sets.
-pub(super) async fn patch(call: Call, path: Rest, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn patch(call: Call, path: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let mut warnings = Vec::new();
     let name = name_to_write(path.as_str(), &mut warnings)?;
     let fields = Fields::read(&body)?;
-    let wanted = PolicyWrite::read(&fields, fields.string("policy")?)?;
-    let make = |present: Option<&PolicyFields>| wanted.patched(present.ok_or(OperationError::NotFound)?);
-    store(&call, &name, &make).await?;
-    warnings.extend(fields.unknown(&write_request::KNOWN));
-    Ok(envelope::done(&call.caller, &warnings))
+    let wanted = PolicyWrite::parse(&fields, fields.string("policy")?)?;
+    let make = |present: Option<&PolicyFields>| wanted.patch(present.ok_or(OperationError::NotFound)?);
+    upsert(&call, &name, &make).await?;
+    warnings.extend(fields.unknown_field_warnings(&write_request::KNOWN_FIELDS));
+    Ok(envelope::no_content(&call.caller, &warnings))
 }
 
-pub(super) async fn delete(call: Call, path: Rest) -> Result<Answer, Refusal> {
-    let name = cleaned(path.as_str());
+pub(super) async fn delete(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
+    let name = normalize_name(path.as_str());
     match name.as_str() {
         ROOT | RESPONSE_WRAPPING => return Err(invalid(format!("cannot delete {name:?} policy"))),
         DEFAULT => return Err(invalid("cannot delete default policy")),
         _ => {}
     }
-    let (operations, home) = (&call.edge.operations, call.home());
+    let (operations, home) = (&call.edge.operations, call.namespace_path());
     operations
         .change_record::<StoredPolicy>(&call.caller, home, &name, &|_| Ok(None), call.deadline())
         .await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
 impl PolicyRoute {
-    async fn list(self, call: &Call, folder: &str) -> Result<Answer, Refusal> {
+    async fn list(self, call: &Call, folder: &str) -> Result<ApiResponse, VaultError> {
         #[derive(Serialize)]
         struct Names<'a> {
             keys: &'a [String],
@@ -144,44 +152,45 @@ impl PolicyRoute {
             policies: Option<&'a [String]>,
         }
         let what = "the names of vault policies";
-        let (operations, home) = (&call.edge.operations, call.home());
+        let (operations, home) = (&call.edge.operations, call.namespace_path());
         let records = operations
             .see_records(&call.caller, home, what, call.deadline())
             .await?;
-        let mut names = stored::names(&records, stored::present_ms(&call.edge));
+        let mut names = stored::names(&records, stored::expiry_clock_ms(&call.edge));
         names.retain(|name| name.starts_with(folder));
         if folder.is_empty() && call.address.namespace.is_root() {
             names.push(ROOT.to_owned());
         }
         call.bearer.retain_visible(&mut names);
         if names.is_empty() {
-            return Err(Refusal::Nothing);
+            return Err(VaultError::Nothing);
         }
         let names = Names {
             keys: &names,
             policies: (self == Self::Legacy).then_some(&names),
         };
-        Ok(self.answer(&call.caller, &names))
+        Ok(self.respond(&call.caller, &names))
     }
 
-    async fn read(self, call: &Call, name: &str) -> Result<Answer, Refusal> {
-        let name = cleaned(name);
+    async fn read(self, call: &Call, name: &str) -> Result<ApiResponse, VaultError> {
+        let name = normalize_name(name);
         let what = format!("{} {name}", StoredPolicy::KIND);
-        let (operations, home) = (&call.edge.operations, call.home());
+        let (operations, home) = (&call.edge.operations, call.namespace_path());
         let records = operations
             .see_records(&call.caller, home, &what, call.deadline())
             .await?;
         if name == ROOT {
-            return Ok(self.answer(
+            return Ok(self.respond(
                 &call.caller,
                 &PolicyView::new(&name, &PolicyFields::default(), self),
             ));
         }
-        let found = stored::find(&records, &name, stored::present_ms(&call.edge))?.ok_or(Refusal::Nothing)?;
-        Ok(self.answer(&call.caller, &PolicyView::new(&name, found.kept(), self)))
+        let found =
+            stored::find(&records, &name, stored::expiry_clock_ms(&call.edge))?.ok_or(VaultError::Nothing)?;
+        Ok(self.respond(&call.caller, &PolicyView::new(&name, found.fields(), self)))
     }
 
-    async fn write(self, call: &Call, name: &str, body: &Body) -> Result<Answer, Refusal> {
+    async fn write(self, call: &Call, name: &str, body: &Body) -> Result<ApiResponse, VaultError> {
         let mut warnings = Vec::new();
         let name = name_to_write(name, &mut warnings)?;
         let fields = Fields::read(body)?;
@@ -193,36 +202,36 @@ impl PolicyRoute {
         if text.is_none() {
             return Err(invalid("'policy' parameter not supplied or empty"));
         }
-        let wanted = PolicyWrite::read(&fields, text)?;
-        store(call, &name, &|present| wanted.made(present)).await?;
+        let wanted = PolicyWrite::parse(&fields, text)?;
+        upsert(call, &name, &|present| wanted.replace(present)).await?;
         // Clients expect a 204, so unknown fields are reported only if there are other warnings.
         if !warnings.is_empty() {
-            warnings.extend(fields.unknown(&write_request::KNOWN));
+            warnings.extend(fields.unknown_field_warnings(&write_request::KNOWN_FIELDS));
         }
-        Ok(envelope::done(&call.caller, &warnings))
+        Ok(envelope::no_content(&call.caller, &warnings))
     }
 
-    fn answer(self, caller: &Caller, data: &impl Serialize) -> Answer {
+    fn respond(self, caller: &Caller, data: &impl Serialize) -> ApiResponse {
         match self {
-            Self::Current => envelope::answer(caller, data),
-            Self::Legacy => envelope::answer_flattened(caller, data),
+            Self::Current => envelope::ok(caller, data),
+            Self::Legacy => envelope::ok_flattened(caller, data),
         }
     }
 }
 
-async fn store(
+async fn upsert(
     call: &Call,
     name: &str,
     make: &(dyn Fn(Option<&PolicyFields>) -> Result<PolicyFields, OperationError> + Send + Sync),
 ) -> Result<(), OperationError> {
     let built_in = stored::built_in(name);
-    let (operations, home) = (&call.edge.operations, call.home());
+    let (operations, home) = (&call.edge.operations, call.namespace_path());
     let is_upgrading = call.edge.cluster.view().meta().rules_version < CHECKED_RETENTION;
-    let change = |present: Result<Option<Arc<StoredPolicy>>, DamagedRecord>| {
+    let change = |present: Result<Option<Arc<StoredPolicy>>, CorruptRecordError>| {
         // A corrupt record can be overwritten.
         let present = present.ok().flatten();
         let present = present.as_ref().or(built_in.as_ref());
-        let kept = make(present.map(|present| present.kept()))?;
+        let kept = make(present.map(|present| present.fields()))?;
         // An older node could not parse it, and would fail every request of the tokens that have it.
         if is_upgrading && Policy::parse(&kept.text).is_ok_and(|policy| policy.has_unsupported_grants()) {
             return Err(OperationError::NeedsUpgrade);
@@ -235,12 +244,12 @@ async fn store(
 }
 
 /// Lowercases and trims a policy name. Requests are authorized for this normalized name.
-pub(super) fn cleaned(name: &str) -> String {
+pub(super) fn normalize_name(name: &str) -> String {
     name.to_lowercase().trim().to_owned()
 }
 
-fn name_to_write(supplied: &str, warnings: &mut Vec<String>) -> Result<String, Refusal> {
-    let name = cleaned(supplied);
+fn name_to_write(supplied: &str, warnings: &mut Vec<String>) -> Result<String, VaultError> {
+    let name = normalize_name(supplied);
     if name.is_empty() {
         return Err(invalid("policy name must be provided in the URL"));
     }
@@ -283,8 +292,8 @@ impl<'a> PolicyView<'a> {
             allow_slashes_in_identity_templates: kept.allows_slashes,
             allow_wildcards_in_identity_templates: kept.allows_wildcards,
             cas_required: kept.cas_required,
-            expiration: kept.expires_ms.map(times::time),
-            modified: kept.modified_ms.map(times::time),
+            expiration: kept.expires_ms.map(times::format_time),
+            modified: kept.modified_ms.map(times::format_time),
             name,
             policy: (route == PolicyRoute::Current).then_some(text),
             rules: (route == PolicyRoute::Legacy).then_some(text),
@@ -298,7 +307,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_cleaned_and_some_cannot_be_written() {
+    fn names_are_normalized_and_some_cannot_be_written() {
         let mut warnings = Vec::new();
         assert_eq!(name_to_write("team/app", &mut warnings).unwrap(), "team/app");
         assert!(warnings.is_empty());

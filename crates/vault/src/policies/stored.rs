@@ -2,11 +2,11 @@
 //!
 //! `default` and `response-wrapping` are built in, and `default` can be overwritten. `root` has no text.
 
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_catalog::registry::{Record, Records};
 use conclave_service::operations::OperationError;
 use conclave_types::{name::NamespacePath, plaintext};
-use conclave_vault_policy::{self as policy, Filling, Granted, Policy};
+use conclave_vault_policy::{self as policy, GrantedPolicy, Policy, TemplateOptions};
 use serde::{Deserialize, Serialize};
 use std::{
     sync::{
@@ -74,19 +74,22 @@ impl Record for StoredPolicy {
 }
 
 impl StoredPolicy {
-    pub(super) fn kept(&self) -> &PolicyFields {
+    pub(super) fn fields(&self) -> &PolicyFields {
         &self.kept
     }
 
-    pub(super) fn granted<'a>(&'a self, namespace: &'a NamespacePath) -> Result<Granted<'a>, OperationError> {
+    pub(super) fn to_granted_policy<'a>(
+        &'a self,
+        namespace: &'a NamespacePath,
+    ) -> Result<GrantedPolicy<'a>, OperationError> {
         let policy = self.policy.get_or_init(|| Policy::parse(&self.kept.text).ok());
         let later = || {
             OperationError::Damaged("a stored policy cannot be parsed by this version of Conclave".to_owned())
         };
-        Ok(Granted {
+        Ok(GrantedPolicy {
             policy: policy.as_ref().ok_or_else(later)?,
             namespace,
-            filling: Filling {
+            filling: TemplateOptions {
                 slashes: self.kept.allows_slashes,
                 wildcards: self.kept.allows_wildcards,
             },
@@ -150,19 +153,19 @@ pub(super) fn names(records: &Records, now_ms: u64) -> Vec<String> {
 
 /// Returns those of `names` for which no policy exists. `root` always exists.
 pub async fn missing(
-    edge: &Edge,
+    edge: &AppState,
     namespace: &NamespacePath,
     names: &[String],
     deadline: Instant,
 ) -> Result<Vec<String>, OperationError> {
     let records = edge.operations.registry().records(namespace, deadline).await?;
-    let now_ms = present_ms(edge);
+    let now_ms = expiry_clock_ms(edge);
     let is_missing = |name: &&String| *name != ROOT && matches!(find(&records, name, now_ms), Ok(None));
     Ok(names.iter().filter(is_missing).cloned().collect())
 }
 
 /// The time by which policies expire: this node's clock, or the state time if that is later.
-pub fn present_ms(edge: &Edge) -> u64 {
+pub fn expiry_clock_ms(edge: &AppState) -> u64 {
     now_ms().max(edge.cluster.view().time_ms())
 }
 

@@ -2,12 +2,12 @@
 
 use super::{
     super::identity::TokenEntity,
-    stored::{StoredPolicy, effective, find, present_ms},
+    stored::{StoredPolicy, effective, expiry_clock_ms, find},
 };
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_catalog::registry::{ComputedCache, Records};
 use conclave_cluster::command::Precondition;
-use conclave_identity::By;
+use conclave_identity::PreconditionGranularity;
 use conclave_service::{leases::Token, mounts::Namespace, operations::OperationError};
 use conclave_vault_policy::{Acl, Identity};
 use std::sync::Arc;
@@ -24,29 +24,29 @@ const TEMPLATE_GROWTH: usize = 16;
 /// Returns a token's ACL, and preconditions on the records that it was built from. The caller must handle
 /// `root` itself.
 pub async fn acl_for_token(
-    edge: &Edge,
+    edge: &AppState,
     namespace: &Namespace,
     token: &Token,
-    by: By,
+    by: PreconditionGranularity,
     deadline: Instant,
 ) -> Result<(Arc<Acl>, Vec<Precondition>), OperationError> {
-    let (registry, home, now_ms) = (edge.operations.registry(), &namespace.home, present_ms(edge));
+    let (registry, home, now_ms) = (edge.operations.registry(), &namespace.home, expiry_clock_ms(edge));
     let (mut holder, mut unchanged) = (None, Vec::new());
     if let Some(id) = &token.entity {
         let known = TokenEntity::find(edge, home, id, deadline).await?;
         unchanged.push(known.unchanged);
-        if by == By::Records {
+        if by == PreconditionGranularity::Records {
             unchanged.push(TokenEntity::groups_unchanged(edge, home, deadline).await?);
         }
-        if !known.is_admitted() {
-            let nothing = Acl::of([], &Identity::default(), now_ms);
+        if !known.is_enabled() {
+            let nothing = Acl::from_policies([], &Identity::default(), now_ms);
             return Ok((nothing.into(), unchanged));
         }
         holder = Some(known);
     }
     let records = registry.records(home, deadline).await?;
     let holder_version = match &holder {
-        Some(holder) => Some(HolderVersion {
+        Some(holder) => Some(IdentityVersion {
             entity: holder.unchanged,
             groups: TokenEntity::groups_generation(&records)?,
         }),
@@ -60,10 +60,10 @@ pub async fn acl_for_token(
         now_ms,
     };
     let names = compiler.names(token)?;
-    if by == By::Records && names.len() <= PRECONDITIONS_MAX {
+    if by == PreconditionGranularity::Records && names.len() <= PRECONDITIONS_MAX {
         let mut found = Vec::new();
         for name in names.iter() {
-            let seen = registry.look::<StoredPolicy>(home, name, deadline).await?;
+            let seen = registry.lookup::<StoredPolicy>(home, name, deadline).await?;
             unchanged.push(seen.unchanged);
             found.extend(effective(seen.record, name, now_ms));
         }
@@ -80,13 +80,13 @@ struct Compiler<'a> {
     cache: &'a ComputedCache,
     records: &'a Records,
     namespace: &'a Namespace,
-    holder: Option<(&'a TokenEntity, HolderVersion)>,
+    holder: Option<(&'a TokenEntity, IdentityVersion)>,
     now_ms: u64,
 }
 
 /// Changes whenever an entity or any group of its namespace does.
 #[derive(Clone, Copy, PartialEq)]
-struct HolderVersion {
+struct IdentityVersion {
     entity: Precondition,
     groups: u64,
 }
@@ -94,14 +94,14 @@ struct HolderVersion {
 /// The policies of a token, its entity and the entity's groups.
 struct PolicyNames {
     names: Arc<[String]>,
-    holder: HolderVersion,
+    holder: IdentityVersion,
 }
 
 struct CompiledPolicies {
     acl: Arc<Acl>,
     is_templated: bool,
     /// The entity that the templates were filled in for.
-    holder: Option<HolderVersion>,
+    holder: Option<IdentityVersion>,
 }
 
 impl Compiler<'_> {
@@ -143,14 +143,14 @@ impl Compiler<'_> {
         &self,
         key: &str,
         policies: &[Arc<StoredPolicy>],
-        holder: Option<(&TokenEntity, HolderVersion)>,
+        holder: Option<(&TokenEntity, IdentityVersion)>,
     ) -> Result<Arc<CompiledPolicies>, OperationError> {
         let version = holder.map(|(_, version)| version);
         let is_current = |compiled: &CompiledPolicies| {
             let until_ms = compiled.acl.valid_until_ms();
             compiled.holder == version && until_ms.is_none_or(|until_ms| self.now_ms < until_ms)
         };
-        let text_bytes: usize = policies.iter().map(|policy| policy.kept().text.len()).sum();
+        let text_bytes: usize = policies.iter().map(|policy| policy.fields().text.len()).sum();
         let build = || {
             let namespace = &self.namespace.path;
             let (identity, filled_bytes) = match holder {
@@ -160,14 +160,14 @@ impl Compiler<'_> {
                 ),
                 None => (Identity::default(), text_bytes),
             };
-            let granted = policies.iter().map(|policy| policy.granted(namespace));
+            let granted = policies.iter().map(|policy| policy.to_granted_policy(namespace));
             let granted = granted.collect::<Result<Vec<_>, _>>()?;
             let rules: usize = granted.iter().map(|granted| granted.policy.rule_count()).sum();
             // An ACL can hold each rule twice: as written, and with lowercase names.
             let bytes = 2 * (filled_bytes + rules * (RULE_BYTES + namespace.as_str().len()));
             let compiled = CompiledPolicies {
                 is_templated: granted.iter().any(|granted| granted.policy.is_templated()),
-                acl: Arc::new(Acl::of(granted, &identity, self.now_ms)),
+                acl: Arc::new(Acl::from_policies(granted, &identity, self.now_ms)),
                 holder: version,
             };
             Ok::<_, OperationError>((compiled, bytes))

@@ -2,7 +2,7 @@
 
 use super::{
     super::{
-        errors::Refusal,
+        errors::VaultError,
         fields::Fields,
         routes::{Field, Kind, field},
     },
@@ -16,7 +16,7 @@ use jiff::Timestamp;
 use zeroize::Zeroizing;
 
 /// The fields that do not cause an "unrecognized parameters" warning.
-pub(super) const KNOWN: [&str; 9] = [
+pub(super) const KNOWN_FIELDS: [&str; 9] = [
     "name",
     "policy",
     "rules",
@@ -84,8 +84,8 @@ pub(super) struct PolicyWrite {
 
 impl PolicyWrite {
     /// Parses the other fields, and checks that `text` is a valid policy.
-    pub(super) fn read(fields: &Fields, text: Option<Zeroizing<String>>) -> Result<Self, Refusal> {
-        let text = text.map(|text| plain(&text)).transpose()?;
+    pub(super) fn parse(fields: &Fields, text: Option<Zeroizing<String>>) -> Result<Self, VaultError> {
+        let text = text.map(|text| decode_policy_text(&text)).transpose()?;
         if let Some(text) = &text {
             Policy::parse(text).map_err(|error| invalid(format!("failed to parse policy: {error}")))?;
         }
@@ -95,13 +95,13 @@ impl PolicyWrite {
             cas_required: fields.flag(CAS_REQUIRED)?,
             allows_slashes: fields.flag(ALLOWS_SLASHES)?,
             allows_wildcards: fields.flag(ALLOWS_WILDCARDS)?,
-            expires_ms: end(fields)?,
+            expires_ms: parse_expiry_ms(fields)?,
         })
     }
 
     /// Replaces the policy. Fields that are not set get their defaults.
-    pub(super) fn made(&self, present: Option<&PolicyFields>) -> Result<PolicyFields, OperationError> {
-        let kept = self.said_of(
+    pub(super) fn replace(&self, present: Option<&PolicyFields>) -> Result<PolicyFields, OperationError> {
+        let kept = self.apply_to(
             &PolicyFields::default(),
             present.map_or(0, |present| present.version),
         );
@@ -109,19 +109,19 @@ impl PolicyWrite {
         match self.cas {
             None if is_required => Err(OperationError::CheckAndSetRequired),
             None => Ok(kept),
-            Some(cas) => self.check(cas, present).map(|()| kept),
+            Some(cas) => self.check_cas(cas, present).map(|()| kept),
         }
     }
 
     /// Patches the policy. Fields that are not set keep their values.
-    pub(super) fn patched(&self, present: &PolicyFields) -> Result<PolicyFields, OperationError> {
+    pub(super) fn patch(&self, present: &PolicyFields) -> Result<PolicyFields, OperationError> {
         if let Some(cas) = self.cas {
-            self.check(cas, Some(present))?;
+            self.check_cas(cas, Some(present))?;
         }
-        Ok(self.said_of(present, present.version))
+        Ok(self.apply_to(present, present.version))
     }
 
-    fn said_of(&self, before: &PolicyFields, version: i64) -> PolicyFields {
+    fn apply_to(&self, before: &PolicyFields, version: i64) -> PolicyFields {
         PolicyFields {
             text: self.text.clone().unwrap_or_else(|| before.text.clone()),
             version: version.saturating_add(1),
@@ -133,7 +133,7 @@ impl PolicyWrite {
         }
     }
 
-    fn check(&self, cas: i64, present: Option<&PolicyFields>) -> Result<(), OperationError> {
+    fn check_cas(&self, cas: i64, present: Option<&PolicyFields>) -> Result<(), OperationError> {
         match present {
             None if cas == CAS_ABSENT => Ok(()),
             Some(_) if cas == CAS_ABSENT => Err(OperationError::Invalid(
@@ -146,7 +146,7 @@ impl PolicyWrite {
 }
 
 /// Returns a policy's text, decoding it if it is base64.
-pub fn plain(text: &str) -> Result<String, Refusal> {
+pub fn decode_policy_text(text: &str) -> Result<String, VaultError> {
     let encoded: Zeroizing<String> = text
         .chars()
         .filter(|at| !matches!(at, '\r' | '\n'))
@@ -161,14 +161,14 @@ pub fn plain(text: &str) -> Result<String, Refusal> {
 }
 
 /// The expiry, from `expiration` or `ttl`.
-fn end(fields: &Fields) -> Result<Option<u64>, Refusal> {
+fn parse_expiry_ms(fields: &Fields) -> Result<Option<u64>, VaultError> {
     let now_ms = now_ms();
     let ends_ms = match (fields.string(EXPIRATION)?, fields.duration(TTL)?) {
         (Some(_), Some(_)) => {
             return Err(invalid("cannot supply both 'expiration' and 'ttl' for policies"));
         }
         (Some(time), None) => time_ms(&time).ok_or_else(|| {
-            Refusal::field(
+            VaultError::field(
                 EXPIRATION,
                 "it must be a time like 2030-01-31T12:00:00Z, or one in seconds since 1970",
             )
@@ -202,29 +202,29 @@ mod tests {
 
     const TEXT: &str = "path \"secret/data/app\" {\n  capabilities = [\"read\"]\n}\n";
 
-    fn wanted(body: &str) -> Result<PolicyWrite, Refusal> {
+    fn parse_request(body: &str) -> Result<PolicyWrite, VaultError> {
         let fields = Fields::read(body.as_bytes())?;
         let text = fields.string("policy")?;
-        PolicyWrite::read(&fields, text)
+        PolicyWrite::parse(&fields, text)
     }
 
-    fn made(body: &str, present: Option<&PolicyFields>) -> Result<PolicyFields, OperationError> {
-        let wanted = wanted(body).unwrap_or_else(|refusal| panic!("{refusal:?}"));
-        wanted.made(present)
+    fn write_policy(body: &str, present: Option<&PolicyFields>) -> Result<PolicyFields, OperationError> {
+        let wanted = parse_request(body).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        wanted.replace(present)
     }
 
     #[test]
     fn policy_text_is_stored_verbatim_or_decoded_from_base64() {
         let supplied = serde_json::json!({ "policy": TEXT }).to_string();
-        assert_eq!(made(&supplied, None).unwrap().text, TEXT);
+        assert_eq!(write_policy(&supplied, None).unwrap().text, TEXT);
         let supplied = serde_json::json!({ "policy": STANDARD.encode(TEXT) }).to_string();
-        assert_eq!(made(&supplied, None).unwrap().text, TEXT);
+        assert_eq!(write_policy(&supplied, None).unwrap().text, TEXT);
     }
 
     #[test]
     fn a_syntax_error_is_rejected_with_its_position() {
-        let refused = wanted(r#"{"policy":"path \"a\" {\n  capabilities = [\"fly\"]\n}"}"#);
-        let Err(Refusal::Operation(OperationError::Invalid(supplied))) = refused else {
+        let refused = parse_request(r#"{"policy":"path \"a\" {\n  capabilities = [\"fly\"]\n}"}"#);
+        let Err(VaultError::Operation(OperationError::Invalid(supplied))) = refused else {
             panic!("an invalid policy was accepted");
         };
         assert!(
@@ -247,29 +247,29 @@ mod tests {
             (2, Some(&present), false),
             (-1, Some(&present), false),
         ] {
-            let made = made(&format!("{{\"cas\":{cas}}}"), present);
+            let made = write_policy(&format!("{{\"cas\":{cas}}}"), present);
             assert_eq!(made.is_ok(), is_allowed, "{cas}");
         }
-        assert_eq!(made("{}", Some(&present)).unwrap().version, 4);
+        assert_eq!(write_policy("{}", Some(&present)).unwrap().version, 4);
         let strict = PolicyFields {
             cas_required: true,
             ..present
         };
         assert!(matches!(
-            made("{}", Some(&strict)),
+            write_policy("{}", Some(&strict)),
             Err(OperationError::CheckAndSetRequired)
         ));
         assert!(matches!(
-            made(r#"{"cas_required":true}"#, None),
+            write_policy(r#"{"cas_required":true}"#, None),
             Err(OperationError::CheckAndSetRequired)
         ));
         // A patch builds on the current version, so it needs no `cas`.
-        assert!(wanted("{}").unwrap().patched(&strict).unwrap().cas_required);
+        assert!(parse_request("{}").unwrap().patch(&strict).unwrap().cas_required);
     }
 
     #[test]
     fn expiry_is_a_future_time_or_a_ttl() {
-        let ends = |body: &str| wanted(body).map(|wanted| wanted.expires_ms);
+        let ends = |body: &str| parse_request(body).map(|wanted| wanted.expires_ms);
         assert_eq!(
             ends(r#"{"expiration":"2999-01-01T00:00:00Z"}"#).unwrap(),
             Some(32_472_144_000_000)

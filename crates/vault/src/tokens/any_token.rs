@@ -2,13 +2,13 @@
 //! both through the same paths.
 
 use super::super::{
-    address::Address,
-    errors::Refusal,
+    address::MountAddress,
+    errors::VaultError,
     wrapping::{self, WrappedResponse},
 };
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_service::{
-    leases::{By, Kept, Lease, Token},
+    leases::{Lease, LeaseContent, LeaseSelector, Token},
     operations::{Caller, OperationError},
 };
 
@@ -19,8 +19,12 @@ pub enum AnyToken {
 
 impl AnyToken {
     /// Finds a valid token in the request's namespace, after a read barrier.
-    pub async fn find(edge: &Edge, address: &Address, by: By<'_>) -> Result<Option<Self>, Refusal> {
-        if let Some(token) = super::named::find(edge, address, by).await? {
+    pub async fn find(
+        edge: &AppState,
+        address: &MountAddress,
+        by: LeaseSelector<'_>,
+    ) -> Result<Option<Self>, VaultError> {
+        if let Some(token) = super::target_token::find(edge, address, by).await? {
             return Ok(Some(Self::Service(token)));
         }
         let wrapped = wrapping::find_in(edge, &address.namespace, by).await?;
@@ -28,7 +32,7 @@ impl AnyToken {
     }
 
     /// The token as a lookup describes it.
-    pub fn description(&self) -> Lease<Token> {
+    pub fn describe(&self) -> Lease<Token> {
         match self {
             Self::Service(token) => token.clone(),
             Self::Wrapping(wrapped) => wrapping::describe(wrapped),
@@ -36,7 +40,7 @@ impl AnyToken {
     }
 
     /// Writes the audit entry for a lookup.
-    pub async fn record_lookup(&self, edge: &Edge, caller: &Caller) -> Result<(), Refusal> {
+    pub async fn audit_lookup(&self, edge: &AppState, caller: &Caller) -> Result<(), VaultError> {
         let (leases, deadline) = (&edge.leases, edge.deadline());
         Ok(match self {
             Self::Service(token) => leases.record_look(caller, token, deadline).await,
@@ -45,7 +49,7 @@ impl AnyToken {
     }
 
     /// Revokes the token and its children.
-    pub async fn revoke(&self, edge: &Edge, caller: &Caller) -> Result<(), Refusal> {
+    pub async fn revoke(&self, edge: &AppState, caller: &Caller) -> Result<(), VaultError> {
         match self {
             Self::Service(token) => revoke_lease(edge, caller, token, false).await,
             Self::Wrapping(wrapped) => revoke_lease(edge, caller, wrapped, false).await,
@@ -54,12 +58,12 @@ impl AnyToken {
 }
 
 /// Revokes a lease. It is no error if the lease expired or was revoked after it was found.
-pub async fn revoke_lease<T: Kept>(
-    edge: &Edge,
+pub async fn revoke_lease<T: LeaseContent>(
+    edge: &AppState,
     caller: &Caller,
     lease: &Lease<T>,
     keep_children: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), VaultError> {
     let revocation = edge.leases.revoke(caller, lease, keep_children, edge.deadline());
     match revocation.await {
         Ok(()) | Err(OperationError::NotFound) => Ok(()),

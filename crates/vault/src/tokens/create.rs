@@ -12,45 +12,54 @@ use crate::{
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
     identity::{self, LoginAlias},
     logins::login_preconditions,
-    paths::Rest,
+    paths::PathParameter,
     policies as registered,
     token_namespace::token_names,
 };
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
-use conclave_service::leases::{Role, Subgroup};
+use conclave_service::leases::{IssuingRole, Subgroup};
 use std::collections::BTreeMap;
 
-pub(crate) async fn child(call: Call, body: Body) -> Result<Answer, Refusal> {
-    create(&call, &body, TokenOrigin::of(&call.address)).await
+pub(crate) async fn create_child(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
+    create(&call, &body, TokenOrigin::from_address(&call.address)).await
 }
 
-pub(crate) async fn orphan(call: Call, body: Body) -> Result<Answer, Refusal> {
+pub(crate) async fn create_orphan(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let origin = TokenOrigin {
         is_orphan: true,
-        ..TokenOrigin::of(&call.address)
+        ..TokenOrigin::from_address(&call.address)
     };
     create(&call, &body, origin).await
 }
 
-pub(crate) async fn by_role(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
+pub(crate) async fn create_with_role(
+    call: Call,
+    name: PathParameter,
+    body: Body,
+) -> Result<ApiResponse, VaultError> {
     new_token::check(&Fields::read(&body)?)?;
-    let record = roles::record(&call.address, &name)?;
-    let role =
-        login_preconditions::find_now::<TokenRole>(&call.edge, call.home(), record, call.deadline()).await?;
+    let record = roles::role_record_name(&call.address, &name)?;
+    let role = login_preconditions::find_after_barrier::<TokenRole>(
+        &call.edge,
+        call.namespace_path(),
+        record,
+        call.deadline(),
+    )
+    .await?;
     let role = role
         .ok_or_else(|| invalid(format!("unknown role {}", name.as_str())))?
         .record;
-    let mut origin = TokenOrigin::of(&call.address);
+    let mut origin = TokenOrigin::from_address(&call.address);
     origin.is_orphan = role.are_orphans;
     if !role.path_suffix.is_empty() {
         origin.path = format!("{}/{}", origin.path, role.path_suffix);
     }
-    let kept = Role {
+    let kept = IssuingRole {
         method: call.address.mounted.mount.engine.name().to_owned(),
         accessor: call.address.mounted.mount.accessor.clone(),
         name: name.as_str().to_owned(),
@@ -59,16 +68,16 @@ pub(crate) async fn by_role(call: Call, name: Rest, body: Body) -> Result<Answer
     create(&call, &body, origin).await
 }
 
-async fn create(call: &Call, body: &Body, origin: TokenOrigin) -> Result<Answer, Refusal> {
+async fn create(call: &Call, body: &Body, origin: TokenOrigin) -> Result<ApiResponse, VaultError> {
     let (edge, caller, address, bearer) = (&*call.edge, &call.caller, &call.address, &call.bearer);
     let (mount_ttls, _) = MountTtls::current(edge, &address.namespace, None).await?;
     let origin = TokenOrigin {
         mount_ttls,
-        is_from_ancestor: bearer.namespace.home != *address.home(),
+        is_from_ancestor: bearer.namespace.home != *address.namespace_path(),
         ..origin
     };
     let fields = Fields::read(body)?;
-    let (home, deadline) = (address.home(), edge.deadline());
+    let (home, deadline) = (address.namespace_path(), edge.deadline());
     let alias = new_token::alias(&fields, origin.role.as_ref().map(|(_, role)| &**role))?;
     let (mut new, mut warnings) = new_token(&fields, bearer, origin)?;
     if let Some(alias) = alias {
@@ -79,7 +88,7 @@ async fn create(call: &Call, body: &Body, origin: TokenOrigin) -> Result<Answer,
             role_metadata: &BTreeMap::new(),
             groups: &[],
         };
-        new.content.entity = Some(identity::entity(edge, caller, home, met, deadline).await?);
+        new.content.entity = Some(identity::find_or_create_entity(edge, caller, home, met, deadline).await?);
     }
     let names = token_names(&address.namespace);
     let subgroup = Subgroup::by_segment(&new.content);
@@ -101,5 +110,5 @@ async fn create(call: &Call, body: &Body, origin: TokenOrigin) -> Result<Answer,
         .await
         .unwrap_or_default();
     let auth = Auth::new(token, &granted.bearer, &of_identity);
-    Ok(envelope::of_token(caller, &auth, &warnings))
+    Ok(envelope::ok_with_auth(caller, &auth, &warnings))
 }

@@ -33,7 +33,7 @@ pub(super) struct MaxTtlError;
 
 impl TtlSettings {
     /// The lifetime of a new token. Only a root token can have no expiry.
-    pub(crate) fn of_new(&self, is_root: bool) -> Lifetime {
+    pub(crate) fn for_new_token(&self, is_root: bool) -> Lifetime {
         let has_no_end = is_root && self.ttl.is_zero() && self.period.is_zero();
         if has_no_end && self.explicit_max.is_zero() {
             return Lifetime {
@@ -44,27 +44,27 @@ impl TtlSettings {
         }
         let wanted = if has_no_end { self.explicit_max } else { self.ttl };
         let mut warnings = Vec::new();
-        let ttl = self.within(wanted, Duration::ZERO, &mut warnings);
+        let ttl = self.cap_ttl(wanted, Duration::ZERO, &mut warnings);
         Lifetime {
             ttl: Some(ttl.unwrap_or_default()),
-            last: self.last(),
+            last: self.hard_limit(),
             warnings,
         }
     }
 
     /// The lifetime after a renewal at this `age`. `increment` is the requested TTL.
-    pub(super) fn renewed(&self, increment: Duration, age: Duration) -> Result<Lifetime, MaxTtlError> {
+    pub(super) fn for_renewal(&self, increment: Duration, age: Duration) -> Result<Lifetime, MaxTtlError> {
         let wanted = if increment.is_zero() { self.ttl } else { increment };
         let mut warnings = Vec::new();
-        let ttl = self.within(wanted, age, &mut warnings).ok_or(MaxTtlError)?;
+        let ttl = self.cap_ttl(wanted, age, &mut warnings).ok_or(MaxTtlError)?;
         Ok(Lifetime {
             ttl: Some(ttl),
-            last: self.last(),
+            last: self.hard_limit(),
             warnings,
         })
     }
 
-    fn last(&self) -> Option<Duration> {
+    fn hard_limit(&self) -> Option<Duration> {
         if self.period.is_zero() {
             Some(self.max())
         } else {
@@ -81,7 +81,7 @@ impl TtlSettings {
     }
 
     /// Caps a requested TTL. Returns `None` if no time is left.
-    fn within(&self, wanted: Duration, age: Duration, warnings: &mut Vec<String>) -> Option<Duration> {
+    fn cap_ttl(&self, wanted: Duration, age: Duration, warnings: &mut Vec<String>) -> Option<Duration> {
         let max = self.max();
         let mut ttl = match wanted {
             Duration::ZERO => self.mount.default,
@@ -98,7 +98,7 @@ impl TtlSettings {
                 ttl = max;
             }
         }
-        let Some(last) = self.last() else {
+        let Some(last) = self.hard_limit() else {
             return Some(ttl);
         };
         let left = last.checked_sub(age).filter(|left| !left.is_zero())?;
@@ -115,7 +115,7 @@ impl TtlSettings {
 
 /// Formats a duration without trailing zero units: `768h`, `1m30s`.
 fn short_duration(duration: Duration) -> String {
-    let mut text = times::written(duration);
+    let mut text = times::format_duration(duration);
     if text.ends_with("m0s") {
         text.truncate(text.len() - 2);
     }
@@ -130,7 +130,7 @@ mod tests {
         Duration::from_secs(hours * 3_600)
     }
 
-    fn terms(ttl: u64, period: u64, explicit_max: u64) -> TtlSettings {
+    fn ttl_settings(ttl: u64, period: u64, explicit_max: u64) -> TtlSettings {
         TtlSettings {
             ttl: hours(ttl),
             period: hours(period),
@@ -142,29 +142,29 @@ mod tests {
     #[test]
     fn new_tokens_get_the_requested_ttl_up_to_the_maximum() {
         for (terms, is_root, ttl, last, warnings) in [
-            (terms(0, 0, 0), false, Some(768), Some(768), 0),
-            (terms(1, 0, 0), false, Some(1), Some(768), 0),
-            (terms(9_999, 0, 0), false, Some(768), Some(768), 1),
-            (terms(2, 0, 1), false, Some(1), Some(1), 1),
-            (terms(0, 0, 1), false, Some(1), Some(1), 1),
+            (ttl_settings(0, 0, 0), false, Some(768), Some(768), 0),
+            (ttl_settings(1, 0, 0), false, Some(1), Some(768), 0),
+            (ttl_settings(9_999, 0, 0), false, Some(768), Some(768), 1),
+            (ttl_settings(2, 0, 1), false, Some(1), Some(1), 1),
+            (ttl_settings(0, 0, 1), false, Some(1), Some(1), 1),
             // Periodic tokens have no maximum, unless it is explicit.
-            (terms(0, 24, 0), false, Some(24), None, 0),
-            (terms(1, 24, 0), false, Some(24), None, 0),
-            (terms(0, 9_999, 0), false, Some(768), None, 1),
-            (terms(0, 24, 48), false, Some(24), Some(48), 0),
-            (terms(0, 24, 12), false, Some(12), Some(12), 1),
+            (ttl_settings(0, 24, 0), false, Some(24), None, 0),
+            (ttl_settings(1, 24, 0), false, Some(24), None, 0),
+            (ttl_settings(0, 9_999, 0), false, Some(768), None, 1),
+            (ttl_settings(0, 24, 48), false, Some(24), Some(48), 0),
+            (ttl_settings(0, 24, 12), false, Some(12), Some(12), 1),
             // A root token does not expire by default.
-            (terms(0, 0, 0), true, None, None, 0),
-            (terms(1, 0, 0), true, Some(1), Some(768), 0),
-            (terms(0, 0, 5), true, Some(5), Some(5), 0),
+            (ttl_settings(0, 0, 0), true, None, None, 0),
+            (ttl_settings(1, 0, 0), true, Some(1), Some(768), 0),
+            (ttl_settings(0, 0, 5), true, Some(5), Some(5), 0),
         ] {
-            let lifetime = terms.of_new(is_root);
+            let lifetime = terms.for_new_token(is_root);
             let expected = (ttl.map(hours), last.map(hours), warnings);
             let got = (lifetime.ttl, lifetime.last, lifetime.warnings.len());
             assert_eq!(got, expected, "{terms:?}");
         }
         assert_eq!(
-            terms(9_999, 0, 0).of_new(false).warnings,
+            ttl_settings(9_999, 0, 0).for_new_token(false).warnings,
             [r#"TTL of "9999h" exceeded the effective max_ttl of "768h"; TTL value is capped accordingly"#]
         );
     }
@@ -173,7 +173,7 @@ mod tests {
     fn the_role_maximum_also_applies() {
         let terms = |ttl, period, max| TtlSettings {
             max: hours(max),
-            ..terms(ttl, period, 0)
+            ..ttl_settings(ttl, period, 0)
         };
         for (terms, ttl, last, warnings) in [
             (terms(0, 0, 2), 2, Some(2), 1),
@@ -181,11 +181,14 @@ mod tests {
             (terms(0, 0, 9_999), 768, Some(768), 0),
             (terms(0, 24, 12), 12, None, 1),
         ] {
-            let lifetime = terms.of_new(false);
+            let lifetime = terms.for_new_token(false);
             let got = (lifetime.ttl, lifetime.last, lifetime.warnings.len());
             assert_eq!(got, (Some(hours(ttl)), last.map(hours), warnings), "{terms:?}");
         }
-        assert_eq!(terms(2, 0, 4).renewed(Duration::ZERO, hours(4)), Err(MaxTtlError));
+        assert_eq!(
+            terms(2, 0, 4).for_renewal(Duration::ZERO, hours(4)),
+            Err(MaxTtlError)
+        );
     }
 
     #[test]
@@ -206,9 +209,9 @@ mod tests {
                     default: hours(default),
                     max: hours(max),
                 },
-                ..terms(ttl, period, 0)
+                ..ttl_settings(ttl, period, 0)
             };
-            let lifetime = terms.of_new(false);
+            let lifetime = terms.for_new_token(false);
             let expected = (Some(hours(expected.0)), expected.1.map(hours));
             assert_eq!((lifetime.ttl, lifetime.last), expected, "{terms:?}");
         }
@@ -217,17 +220,17 @@ mod tests {
     #[test]
     fn renewals_end_at_the_maximum() {
         let renewed = |terms: TtlSettings, increment, age| {
-            let renewed = terms.renewed(hours(increment), hours(age));
+            let renewed = terms.for_renewal(hours(increment), hours(age));
             renewed.map(|lifetime| (lifetime.ttl.unwrap().as_secs() / 3_600, lifetime.warnings.len()))
         };
-        assert_eq!(renewed(terms(2, 0, 0), 0, 1), Ok((2, 0)));
-        assert_eq!(renewed(terms(2, 0, 0), 5, 1), Ok((5, 0)));
-        assert_eq!(renewed(terms(2, 0, 0), 5, 766), Ok((2, 1)));
-        assert_eq!(renewed(terms(2, 0, 0), 5, 768), Err(MaxTtlError));
-        assert_eq!(renewed(terms(2, 0, 4), 5, 1), Ok((3, 1)));
+        assert_eq!(renewed(ttl_settings(2, 0, 0), 0, 1), Ok((2, 0)));
+        assert_eq!(renewed(ttl_settings(2, 0, 0), 5, 1), Ok((5, 0)));
+        assert_eq!(renewed(ttl_settings(2, 0, 0), 5, 766), Ok((2, 1)));
+        assert_eq!(renewed(ttl_settings(2, 0, 0), 5, 768), Err(MaxTtlError));
+        assert_eq!(renewed(ttl_settings(2, 0, 4), 5, 1), Ok((3, 1)));
         // The increment does not change a period.
-        assert_eq!(renewed(terms(0, 24, 0), 5, 9_000), Ok((24, 0)));
-        assert_eq!(renewed(terms(0, 24, 48), 5, 40), Ok((8, 1)));
+        assert_eq!(renewed(ttl_settings(0, 24, 0), 5, 9_000), Ok((24, 0)));
+        assert_eq!(renewed(ttl_settings(0, 24, 48), 5, 40), Ok((8, 1)));
     }
 
     #[test]

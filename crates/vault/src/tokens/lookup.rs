@@ -7,26 +7,26 @@ use super::{
         body::Body,
         call::Call,
         envelope,
-        errors::{Refusal, invalid},
+        errors::{VaultError, invalid},
         fields::Fields,
         listing::{self, LISTED_MAX},
         query, wrapping,
     },
     AnyToken,
-    named::{named, required},
+    target_token::{parse_token_field, require_token_field},
     views::{TokenView, identity_policies},
 };
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_service::{
-    leases::{By, Lease, Page, Token},
+    leases::{Lease, LeasePage, LeaseSelector, Token},
     mounts::Namespace,
 };
 use hyper::HeaderMap;
 use zeroize::Zeroizing;
 
 /// `lookup-self`.
-pub(crate) async fn own(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
-    let presented = authenticate::token(&headers).unwrap_or_default();
+pub(crate) async fn lookup_self(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultError> {
+    let presented = authenticate::token_from_headers(&headers).unwrap_or_default();
     let presented = str::from_utf8(presented).unwrap_or_default();
     show(
         &call,
@@ -38,13 +38,13 @@ pub(crate) async fn own(call: Call, headers: HeaderMap) -> Result<Answer, Refusa
 }
 
 /// `lookup`, for the token in the body, or the caller's own if the body names none.
-pub(crate) async fn by_token(call: Call, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
-    let token = named(&Fields::read(&body)?, "token")?;
+pub(crate) async fn by_token(call: Call, headers: HeaderMap, body: Body) -> Result<ApiResponse, VaultError> {
+    let token = parse_token_field(&Fields::read(&body)?, "token")?;
     look_up(call, headers, token).await
 }
 
 /// Like [`by_token`], for a `GET`, which names the token in its query.
-pub(crate) async fn by_query(call: Call, headers: HeaderMap) -> Result<Answer, Refusal> {
+pub(crate) async fn by_query(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultError> {
     let token = query::parameter(call.query(), "token").filter(|token| !token.is_empty());
     look_up(call, headers, token.map(Zeroizing::new)).await
 }
@@ -53,31 +53,31 @@ async fn look_up(
     call: Call,
     headers: HeaderMap,
     token: Option<Zeroizing<String>>,
-) -> Result<Answer, Refusal> {
+) -> Result<ApiResponse, VaultError> {
     let Some(token) = token else {
-        return own(call, headers).await;
+        return lookup_self(call, headers).await;
     };
     let (edge, caller, address) = (&call.edge, &call.caller, &call.address);
     if authenticate::is_dev_root_token(edge, &call.arrival, &token) {
         return show(&call, None, &Namespace::root(), &token).await;
     }
-    let found = AnyToken::find(edge, address, By::Bearer(token.as_bytes())).await?;
-    let found = found.ok_or(Refusal::BadToken)?;
-    found.record_lookup(edge, caller).await?;
-    show(&call, Some(&found.description()), &address.namespace, &token).await
+    let found = AnyToken::find(edge, address, LeaseSelector::Bearer(token.as_bytes())).await?;
+    let found = found.ok_or(VaultError::BadToken)?;
+    found.audit_lookup(edge, caller).await?;
+    show(&call, Some(&found.describe()), &address.namespace, &token).await
 }
 
 /// `lookup-accessor`. The response does not include the token itself.
-pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<Answer, Refusal> {
-    let accessor = required(&Fields::read(&body)?, "accessor", "missing accessor")?;
-    let found = AnyToken::find(&call.edge, &call.address, By::Handle(&accessor)).await?;
+pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
+    let accessor = require_token_field(&Fields::read(&body)?, "accessor", "missing accessor")?;
+    let found = AnyToken::find(&call.edge, &call.address, LeaseSelector::Handle(&accessor)).await?;
     let found = found.ok_or_else(|| invalid("invalid accessor"))?;
-    found.record_lookup(&call.edge, &call.caller).await?;
-    show(&call, Some(&found.description()), &call.address.namespace, "").await
+    found.audit_lookup(&call.edge, &call.caller).await?;
+    show(&call, Some(&found.describe()), &call.address.namespace, "").await
 }
 
 /// Lists the accessors of service tokens, then those of wrapping tokens.
-pub(crate) async fn accessors(call: Call) -> Result<Answer, Refusal> {
+pub(crate) async fn accessors(call: Call) -> Result<ApiResponse, VaultError> {
     let (edge, namespace) = (&call.edge, &call.address.namespace);
     let after = query::parameter(call.query(), "after").filter(|after| !after.is_empty());
     let requested = listing::limit(&call)?;
@@ -87,21 +87,21 @@ pub(crate) async fn accessors(call: Call) -> Result<Answer, Refusal> {
         .await?;
     let mut wrapping_tokens = wrapping::scan(edge, namespace, "").await?;
     let last_wrapping_token = match &after {
-        Some(after) => wrapping::find_in(edge, namespace, By::Handle(after)).await?,
+        Some(after) => wrapping::find_in(edge, namespace, LeaseSelector::Handle(after)).await?,
         None => None,
     };
     let mut page = match last_wrapping_token {
         Some(last) => {
             wrapping_tokens.seek_past(&last.handle)?;
-            Page {
+            LeasePage {
                 handles: Vec::new(),
                 has_more: false,
             }
         }
         None => {
-            let page = edge
-                .leases
-                .page::<Token>(call.home(), after.as_deref(), limit, call.deadline());
+            let page =
+                edge.leases
+                    .page::<Token>(call.namespace_path(), after.as_deref(), limit, call.deadline());
             page.await?
         }
     };
@@ -114,13 +114,13 @@ pub(crate) async fn accessors(call: Call) -> Result<Answer, Refusal> {
         }
     }
     if page.has_more && requested.is_none() {
-        return Err(listing::too_many());
+        return Err(listing::too_many_keys_error());
     }
-    listing::answer_in_order(&call, page.handles)
+    listing::list_response_in_order(&call, page.handles)
 }
 
 /// Does nothing, because expired tokens are removed automatically.
-pub(super) async fn tidy(call: Call) -> Answer {
+pub(super) async fn tidy(call: Call) -> ApiResponse {
     envelope::accepted(
         &call.caller,
         "There is nothing to tidy: expired tokens are removed automatically.",
@@ -132,11 +132,11 @@ async fn show(
     token: Option<&Lease<Token>>,
     namespace: &Namespace,
     id: &str,
-) -> Result<Answer, Refusal> {
+) -> Result<ApiResponse, VaultError> {
     let Some(token) = token else {
-        return Ok(envelope::answer(&call.caller, &TokenView::of_development(id)));
+        return Ok(envelope::ok(&call.caller, &TokenView::for_dev_root_token(id)));
     };
     let of_identity = identity_policies(&call.edge, &namespace.home, &token.content).await?;
     let shown = TokenView::new(token, namespace, id, &of_identity);
-    Ok(envelope::answer(&call.caller, &shown))
+    Ok(envelope::ok(&call.caller, &shown))
 }

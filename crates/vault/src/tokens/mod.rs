@@ -17,25 +17,25 @@ pub(super) mod create;
 mod lifetime;
 pub(super) mod lookup;
 mod mount_ttls;
-mod named;
 mod new_token;
 mod policies;
 pub(super) mod renew;
 pub(super) mod revoke;
 mod role;
 mod roles;
+mod target_token;
 mod views;
 
 pub use any_token::{AnyToken, revoke_lease};
 pub use lifetime::TtlSettings;
 pub use mount_ttls::{MAX as MAX_TTL, MountTtls};
-pub(super) use policies::cleaned as cleaned_policies;
+pub(super) use policies::normalize_policies as cleaned_policies;
 pub(super) use views::{Auth, identity_policies};
 
 use crate::{
     backend::{AuthMethod, Backend},
     logins::records,
-    routes::{self, At, Field, Kind, field},
+    routes::{self, Field, Kind, RouteSpec, field},
 };
 use conclave_cluster::model::Action;
 use conclave_service::mounts::Engine;
@@ -50,9 +50,9 @@ pub static BACKEND: Backend = Backend {
     ..Backend::new(Engine::Token, "token", routes)
 };
 
-fn routes() -> Vec<(&'static str, At)> {
+fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Grant, Info, List, Put, Renew, Revoke};
-    let all_roles = || At::new("Lists the token roles.").list(List, records::list::<TokenRole>);
+    let all_roles = || RouteSpec::new("Lists the token roles.").list(List, records::list::<TokenRole>);
     const TOKEN: Field = field("token", Kind::Text, "The token.");
     const OWN_TOKEN: Field = field(
         "token",
@@ -67,34 +67,34 @@ fn routes() -> Vec<(&'static str, At)> {
         "The requested TTL, counted from now.",
     );
     let accessors = || {
-        At::new("Lists the accessors of all tokens.")
+        RouteSpec::new("Lists the accessors of all tokens.")
             .list(List, lookup::accessors)
             .with_options(routes::RouteOptions::REQUIRES_SUDO)
     };
     vec![
         (
             "/token/create",
-            At::new("Creates a child of the caller's token.")
-                .write(Grant, create::child)
+            RouteSpec::new("Creates a child of the caller's token.")
+                .write(Grant, create::create_child)
                 .fields(&new_token::FIELDS),
         ),
         (
             "/token/create-orphan",
-            At::new("Creates an orphan token, which has no parent.")
-                .write(Grant, create::orphan)
+            RouteSpec::new("Creates an orphan token, which has no parent.")
+                .write(Grant, create::create_orphan)
                 .fields(&new_token::FIELDS),
         ),
         (
             "/token/create/{role}",
-            At::new("Creates a token from a role.")
-                .write(Grant, create::by_role)
+            RouteSpec::new("Creates a token from a role.")
+                .write(Grant, create::create_with_role)
                 .fields(&new_token::FIELDS),
         ),
         ("/token/roles", all_roles()),
         ("/token/roles/", all_roles()),
         (
             "/token/roles/{name}",
-            At::new("A token role, from which tokens are created.")
+            RouteSpec::new("A token role, from which tokens are created.")
                 .read(Info, roles::read)
                 .write(Put, roles::write)
                 .delete(Delete, roles::delete)
@@ -105,19 +105,20 @@ fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/token/tidy",
-            At::new("Does nothing: expired tokens are removed automatically.").write(Info, lookup::tidy),
+            RouteSpec::new("Does nothing: expired tokens are removed automatically.")
+                .write(Info, lookup::tidy),
         ),
         (
             "/token/lookup-self",
-            At::new("Looks up the caller's token.")
-                .read(Info, lookup::own)
-                .write(Info, lookup::own)
+            RouteSpec::new("Looks up the caller's token.")
+                .read(Info, lookup::lookup_self)
+                .write(Info, lookup::lookup_self)
                 .fields(&[OWN_TOKEN])
                 .with_options(routes::RouteOptions::UNAUDITED),
         ),
         (
             "/token/lookup",
-            At::new("Looks up a token.")
+            RouteSpec::new("Looks up a token.")
                 .read(Info, lookup::by_query)
                 .write(Info, lookup::by_token)
                 .fields(&[TOKEN])
@@ -125,7 +126,7 @@ fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/token/lookup-accessor",
-            At::new("Looks up a token by its accessor.")
+            RouteSpec::new("Looks up a token by its accessor.")
                 .write(Info, lookup::by_accessor)
                 .fields(&[ACCESSOR]),
         ),
@@ -133,42 +134,42 @@ fn routes() -> Vec<(&'static str, At)> {
         ("/token/accessors/", accessors()),
         (
             "/token/renew-self",
-            At::new("Renews the caller's token.")
-                .write(Renew, renew::own)
+            RouteSpec::new("Renews the caller's token.")
+                .write(Renew, renew::renew_self)
                 .fields(&[OWN_TOKEN, INCREMENT]),
         ),
         (
             "/token/renew",
-            At::new("Renews a token.")
+            RouteSpec::new("Renews a token.")
                 .write(Renew, renew::by_token)
                 .fields(&[TOKEN, INCREMENT]),
         ),
         (
             "/token/renew-accessor",
-            At::new("Renews a token by its accessor.")
+            RouteSpec::new("Renews a token by its accessor.")
                 .write(Renew, renew::by_accessor)
                 .fields(&[ACCESSOR, INCREMENT]),
         ),
         (
             "/token/revoke-self",
-            At::new("Revokes the caller's token and its children.").write(Revoke, revoke::own),
+            RouteSpec::new("Revokes the caller's token and its children.").write(Revoke, revoke::revoke_self),
         ),
         (
             "/token/revoke",
-            At::new("Revokes a token and its children.")
+            RouteSpec::new("Revokes a token and its children.")
                 .write(Revoke, revoke::by_token)
                 .fields(&[TOKEN]),
         ),
         (
             "/token/revoke-accessor",
-            At::new("Revokes a token, identified by its accessor, and its children.")
+            RouteSpec::new("Revokes a token, identified by its accessor, and its children.")
                 .write(Revoke, revoke::by_accessor)
                 .fields(&[ACCESSOR]),
         ),
         (
             "/token/revoke-orphan",
-            At::new("Revokes a token. Its children become orphans.")
-                .write(Revoke, revoke::alone)
+            RouteSpec::new("Revokes a token. Its children become orphans.")
+                .write(Revoke, revoke::revoke_orphan)
                 .fields(&[TOKEN]),
         ),
     ]

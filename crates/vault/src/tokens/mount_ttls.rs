@@ -1,8 +1,8 @@
 //! The TTL limits that an auth mount sets for its tokens.
 
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_service::{
-    mounts::{Config, Engine, Mount, Namespace},
+    mounts::{Engine, Mount, MountSettings, Namespace},
     operations::OperationError,
 };
 use std::time::Duration;
@@ -24,7 +24,7 @@ impl Default for MountTtls {
 }
 
 impl MountTtls {
-    pub fn of(config: &Config) -> Self {
+    pub fn from_config(config: &MountSettings) -> Self {
         let or_system = |ttl_s| {
             if ttl_s == 0 {
                 MAX
@@ -47,7 +47,7 @@ impl MountTtls {
     ///
     /// The mount that a request was routed to may be stale. A read barrier makes every acknowledged tune apply.
     pub async fn current(
-        edge: &Edge,
+        edge: &AppState,
         namespace: &Namespace,
         accessor: Option<&str>,
     ) -> Result<(Self, u64), OperationError> {
@@ -57,11 +57,11 @@ impl MountTtls {
             Some(accessor) => mount.accessor == accessor,
             None => mount.engine == Engine::Token,
         };
-        let mounted = edge.mounts.first(namespace, is_wanted, deadline).await?;
+        let mounted = edge.mounts.first_matching(namespace, is_wanted, deadline).await?;
         // The mount was disabled after the request was authorized. A retry gets the proper error.
         let mounted = mounted.ok_or(OperationError::JudgedAnew)?;
         mounted.mount.check_supported()?;
-        Ok((Self::of(&mounted.mount.config), now_ms))
+        Ok((Self::from_config(&mounted.mount.config), now_ms))
     }
 }
 
@@ -75,13 +75,13 @@ mod tests {
     #[test]
     fn a_long_maximum_stored_by_an_earlier_version_stays_capped() {
         let year = Duration::from_secs(8_760 * 3_600);
-        let mut config: Config = serde_json::from_str(r#"{"max_lease_ttl":31536000}"#).unwrap();
-        assert_eq!(MountTtls::of(&config), MountTtls::default());
+        let mut config: MountSettings = serde_json::from_str(r#"{"max_lease_ttl":31536000}"#).unwrap();
+        assert_eq!(MountTtls::from_config(&config), MountTtls::default());
         config.overrides_system_max = true;
         let expected = MountTtls {
             default: MAX,
             max: year,
         };
-        assert_eq!(MountTtls::of(&config), expected);
+        assert_eq!(MountTtls::from_config(&config), expected);
     }
 }

@@ -2,9 +2,9 @@
 
 use super::{
     super::{
-        address::Address,
+        address::MountAddress,
         authorize::Bearer,
-        errors::{Refusal, invalid},
+        errors::{VaultError, invalid},
         fields::Fields,
         routes::{Field, Kind, field},
     },
@@ -14,7 +14,7 @@ use super::{
     role::{TokenRole, matches_any},
 };
 use conclave_cluster::model::{LeaseId, LeaseRecord};
-use conclave_service::leases::{NewLease, Role, Token};
+use conclave_service::leases::{IssuingRole, NewLease, Token};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The maximum total size of a token's metadata.
@@ -25,7 +25,7 @@ const METADATA_BYTES_MAX: usize = 16 * 1024;
 pub(super) struct TokenOrigin {
     pub(super) path: String,
     pub(super) is_orphan: bool,
-    pub(super) role: Option<(Role, Arc<TokenRole>)>,
+    pub(super) role: Option<(IssuingRole, Arc<TokenRole>)>,
     /// The parent lease of orphan tokens.
     pub(super) anchor: Option<LeaseId>,
     /// Whether the creating token is from an ancestor namespace, where policy names mean different policies.
@@ -35,7 +35,7 @@ pub(super) struct TokenOrigin {
 }
 
 impl TokenOrigin {
-    pub(super) fn of(address: &Address) -> Self {
+    pub(super) fn from_address(address: &MountAddress) -> Self {
         Self {
             path: address.path.to_string(),
             anchor: address.namespace.anchor,
@@ -101,7 +101,7 @@ pub(super) fn new_token(
     fields: &Fields,
     bearer: &Bearer,
     origin: TokenOrigin,
-) -> Result<(NewLease<Token>, Vec<String>), Refusal> {
+) -> Result<(NewLease<Token>, Vec<String>), VaultError> {
     let creator = bearer.token.as_ref();
     if creator.is_some_and(|creator| creator.uses_left.is_some()) {
         // Children would let it make more requests than it has uses.
@@ -109,7 +109,7 @@ pub(super) fn new_token(
     }
     let role = origin.role.as_ref().map(|(_, role)| &**role);
     let batch_warning = role.and_then(|role| role.parameters.token_type_warning());
-    refuse_unsupported(fields, batch_warning.is_some())?;
+    reject_unsupported(fields, batch_warning.is_some())?;
     let needs_sudo = |what: &str| match bearer.has_sudo {
         true => Ok(()),
         false => Err(invalid(format!("root or sudo privileges required to {what}"))),
@@ -122,16 +122,16 @@ pub(super) fn new_token(
     if no_parent && role.is_none() {
         needs_sudo("create orphan token")?;
     }
-    let (mut terms, mut warnings) = (terms(fields)?, Vec::from_iter(batch_warning));
+    let (mut terms, mut warnings) = (parse_ttl_settings(fields)?, Vec::from_iter(batch_warning));
     terms.mount = origin.mount_ttls;
     if !terms.period.is_zero() {
         needs_sudo("create periodic token")?;
     }
     let policies = policies(fields, bearer, role, origin.is_from_ancestor)?;
     if let Some(role) = role {
-        limit(&mut terms, role, &mut warnings);
+        apply_role_limits(&mut terms, role, &mut warnings);
     }
-    let lifetime = terms.of_new(policies::is_root(&policies));
+    let lifetime = terms.for_new_token(policies::is_root(&policies));
     warnings.extend(lifetime.warnings);
     if lifetime.ttl.is_none() && creator.is_some_and(|creator| creator.content.ttl_ms > 0) {
         return Err(invalid(
@@ -153,10 +153,13 @@ pub(super) fn new_token(
         (None, None) => Vec::new(),
     };
     let (display_name, meta) = name_and_metadata(fields)?;
-    let ttl_ms = lifetime.ttl.map(ms);
+    let ttl_ms = lifetime.ttl.map(to_ms);
     let is_renewable =
         fields.flag("renewable")?.unwrap_or(true) && role.is_none_or(|role| role.are_renewable);
-    let uses = fewer(uses(fields)?, role.map_or(0, |role| role.parameters.num_uses));
+    let uses = lower_use_limit(
+        parse_num_uses(fields)?,
+        role.map_or(0, |role| role.parameters.num_uses),
+    );
     let parent_id = parent.map(|parent| parent.id).or(origin.anchor);
     let token = Token {
         policies,
@@ -166,12 +169,12 @@ pub(super) fn new_token(
         is_orphan,
         is_renewable: is_renewable && ttl_ms.is_some(),
         ttl_ms: ttl_ms.unwrap_or(0),
-        period_ms: ms(terms.period),
-        explicit_max_ms: ms(terms.explicit_max),
+        period_ms: to_ms(terms.period),
+        explicit_max_ms: to_ms(terms.explicit_max),
         entity: parent
             .filter(|_| !origin.is_from_ancestor)
             .and_then(|parent| parent.content.entity.clone()),
-        max_ms: ms(terms.max()),
+        max_ms: to_ms(terms.max()),
         renewal_ttl_ms: None,
         bound_to,
         role: origin.role.map(|(kept, _)| kept),
@@ -183,7 +186,7 @@ pub(super) fn new_token(
     let lease = NewLease {
         parent: parent_id,
         lifetime_ms: ttl_ms,
-        last_ms: lifetime.last.map(ms),
+        last_ms: lifetime.last.map(to_ms),
         uses,
         content: token,
     };
@@ -195,7 +198,7 @@ fn policies(
     bearer: &Bearer,
     role: Option<&TokenRole>,
     is_from_ancestor: bool,
-) -> Result<Vec<String>, Refusal> {
+) -> Result<Vec<String>, VaultError> {
     let mut wanted = RequestedPolicies {
         policies: fields.strings("policies")?.unwrap_or_default(),
         no_default: fields.flag("no_default_policy")?.unwrap_or(false),
@@ -209,13 +212,13 @@ fn policies(
         }
     }
     match role {
-        Some(role) => wanted.given_by_role(role, &creator_policies, bearer.has_sudo),
-        None => wanted.given_by(&creator_policies, bearer.has_sudo),
+        Some(role) => wanted.resolve_with_role(role, &creator_policies, bearer.has_sudo),
+        None => wanted.resolve(&creator_policies, bearer.has_sudo),
     }
 }
 
 /// Applies the role's period and explicit maximum where they are shorter than the requested ones.
-fn limit(terms: &mut TtlSettings, role: &TokenRole, warnings: &mut Vec<String>) {
+fn apply_role_limits(terms: &mut TtlSettings, role: &TokenRole, warnings: &mut Vec<String>) {
     let parameters = &role.parameters;
     for (what, supplied, by_role) in [
         (
@@ -242,38 +245,38 @@ fn limit(terms: &mut TtlSettings, role: &TokenRole, warnings: &mut Vec<String>) 
 }
 
 /// The lower of two use limits. 0 and `None` mean unlimited.
-fn fewer(uses: Option<u32>, others: u32) -> Option<u32> {
+fn lower_use_limit(uses: Option<u32>, others: u32) -> Option<u32> {
     let others = Some(others).filter(|others| *others > 0);
     uses.into_iter().chain(others).min()
 }
 
 /// Validates the fields that do not depend on the role or the creating token.
-pub(super) fn check(fields: &Fields) -> Result<(), Refusal> {
-    refuse_unsupported(fields, true)?;
+pub(super) fn check(fields: &Fields) -> Result<(), VaultError> {
+    reject_unsupported(fields, true)?;
     for flag in ["no_default_policy", "no_parent", "renewable"] {
         fields.flag(flag)?;
     }
     fields.strings("policies")?;
     fields.string("entity_alias")?;
-    terms(fields)
-        .and(uses(fields))
+    parse_ttl_settings(fields)
+        .and(parse_num_uses(fields))
         .and(name_and_metadata(fields))
         .map(drop)
 }
 
 /// Rejects unsupported fields, which would otherwise be ignored silently.
-fn refuse_unsupported(fields: &Fields, role_wants_batch: bool) -> Result<(), Refusal> {
+fn reject_unsupported(fields: &Fields, role_wants_batch: bool) -> Result<(), VaultError> {
     let supplied = |name| fields.string(name).map(Option::unwrap_or_default);
     match supplied("type")?.as_str() {
         "" | "service" => {}
         "batch" if role_wants_batch => {}
-        "batch" => return Err(Refusal::field("type", "batch tokens are not supported")),
-        _ => return Err(Refusal::field("type", "invalid 'token_type' value")),
+        "batch" => return Err(VaultError::field("type", "batch tokens are not supported")),
+        _ => return Err(VaultError::field("type", "invalid 'token_type' value")),
     }
     if supplied("id")?.is_empty() {
         Ok(())
     } else {
-        Err(Refusal::field(
+        Err(VaultError::field(
             "id",
             "custom token IDs are not supported; tokens are always random",
         ))
@@ -281,12 +284,12 @@ fn refuse_unsupported(fields: &Fields, role_wants_batch: bool) -> Result<(), Ref
 }
 
 /// Returns the requested entity alias, which the role must allow.
-pub(super) fn alias(fields: &Fields, role: Option<&TokenRole>) -> Result<Option<String>, Refusal> {
+pub(super) fn alias(fields: &Fields, role: Option<&TokenRole>) -> Result<Option<String>, VaultError> {
     let alias = fields.string("entity_alias")?;
     let Some(alias) = alias.filter(|alias| !alias.is_empty()) else {
         return Ok(None);
     };
-    let refused = |reason: &str| Err(Refusal::field("entity_alias", reason));
+    let refused = |reason: &str| Err(VaultError::field("entity_alias", reason));
     match role {
         None => refused("'entity_alias' is only allowed in combination with token role"),
         Some(role) if matches_any(&role.entity_aliases, &alias.to_lowercase()) => Ok(Some(alias.to_string())),
@@ -294,7 +297,7 @@ pub(super) fn alias(fields: &Fields, role: Option<&TokenRole>) -> Result<Option<
     }
 }
 
-fn terms(fields: &Fields) -> Result<TtlSettings, Refusal> {
+fn parse_ttl_settings(fields: &Fields) -> Result<TtlSettings, VaultError> {
     let ttl = match fields.lifetime("ttl")? {
         // The deprecated name of `ttl`.
         Duration::ZERO => fields.lifetime("lease")?,
@@ -308,11 +311,11 @@ fn terms(fields: &Fields) -> Result<TtlSettings, Refusal> {
     })
 }
 
-fn uses(fields: &Fields) -> Result<Option<u32>, Refusal> {
+fn parse_num_uses(fields: &Fields) -> Result<Option<u32>, VaultError> {
     match fields.integer("num_uses")?.map(u32::try_from) {
         None | Some(Ok(0)) => Ok(None),
         Some(Ok(uses)) => Ok(Some(uses)),
-        Some(Err(_)) => Err(Refusal::field(
+        Some(Err(_)) => Err(VaultError::field(
             "num_uses",
             "number of uses cannot be negative or above 4294967295",
         )),
@@ -322,7 +325,7 @@ fn uses(fields: &Fields) -> Result<Option<u32>, Refusal> {
 type Meta = Option<BTreeMap<String, String>>;
 
 /// Parses the display name and the metadata.
-fn name_and_metadata(fields: &Fields) -> Result<(String, Meta), Refusal> {
+fn name_and_metadata(fields: &Fields) -> Result<(String, Meta), VaultError> {
     let name = fields.string("display_name")?.unwrap_or_default();
     let pairs = fields.pairs("meta")?.flatten();
     let meta: Meta = pairs.map(|pairs| {
@@ -333,14 +336,14 @@ fn name_and_metadata(fields: &Fields) -> Result<(String, Meta), Refusal> {
     });
     let of_meta = meta.iter().flatten().map(|(key, value)| key.len() + value.len());
     if of_meta.sum::<usize>() > METADATA_BYTES_MAX {
-        return Err(Refusal::field(
+        return Err(VaultError::field(
             "meta",
             format!("it has more than {METADATA_BYTES_MAX} bytes"),
         ));
     }
     if name.len() > NAME_BYTES_MAX {
         let reason = format!("it has more than {NAME_BYTES_MAX} bytes");
-        return Err(Refusal::field("display_name", reason));
+        return Err(VaultError::field("display_name", reason));
     }
     Ok((display_name(&name), meta))
 }
@@ -367,7 +370,7 @@ fn display_name(given: &str) -> String {
     name
 }
 
-fn ms(duration: Duration) -> u64 {
+fn to_ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -375,17 +378,17 @@ fn ms(duration: Duration) -> u64 {
 mod tests {
     use super::*;
 
-    fn made(body: &str) -> Result<NewLease<Token>, Refusal> {
+    fn token_from_json(body: &str) -> Result<NewLease<Token>, VaultError> {
         let fields = Fields::read(body.as_bytes())?;
         alias(&fields, None)?;
-        new_token(&fields, &Bearer::of_development(), TokenOrigin::default()).map(|(new, _)| new)
+        new_token(&fields, &Bearer::for_dev_root_token(), TokenOrigin::default()).map(|(new, _)| new)
     }
 
     #[test]
     fn the_vault_cli_request_creates_a_token() {
         let body = r#"{"policies":["app"],"ttl":"1h","explicit_max_ttl":"","period":"","display_name":"ci job",
             "num_uses":0,"renewable":true,"type":"service","no_parent":false,"meta":{"team":"a"}}"#;
-        let new = made(body).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        let new = token_from_json(body).unwrap_or_else(|refusal| panic!("{refusal:?}"));
         assert_eq!(
             (new.lifetime_ms, new.uses, new.parent),
             (Some(3_600_000), None, None)
@@ -401,7 +404,7 @@ mod tests {
 
     #[test]
     fn a_token_inherits_from_its_creator_by_default() {
-        let new = made("{}").unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        let new = token_from_json("{}").unwrap_or_else(|refusal| panic!("{refusal:?}"));
         assert_eq!(new.content.policies, ["root"]);
         assert!(new.lifetime_ms.is_none() && !new.content.is_renewable);
     }
@@ -424,9 +427,9 @@ mod tests {
             ("entity_alias", &["\"a\""]),
         ] {
             for value in values {
-                let refused = made(&format!("{{{name:?}:{value}}}")).map(drop);
+                let refused = token_from_json(&format!("{{{name:?}:{value}}}")).map(drop);
                 assert!(
-                    matches!(refused, Err(Refusal::Field { name: named, .. }) if named == name),
+                    matches!(refused, Err(VaultError::Field { name: named, .. }) if named == name),
                     "{name}: {value}: {refused:?}"
                 );
             }

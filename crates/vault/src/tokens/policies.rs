@@ -1,7 +1,7 @@
 //! Determines the policies of a new token: its parent's, or a subset. Others require `sudo` or a role.
 
 use super::{
-    super::{errors::Refusal, policies::ROOT},
+    super::{errors::VaultError, policies::ROOT},
     role::TokenRole,
 };
 
@@ -24,16 +24,16 @@ pub(super) struct RequestedPolicies {
 
 impl RequestedPolicies {
     /// Returns the new token's sorted policies, given the parent's.
-    pub(super) fn given_by(self, parent: &[String], has_sudo: bool) -> Result<Vec<String>, Refusal> {
+    pub(super) fn resolve(self, parent: &[String], has_sudo: bool) -> Result<Vec<String>, VaultError> {
         self.check()?;
         let says_nothing = self.policies.is_empty();
         let mut policies = if says_nothing {
             parent.to_vec()
         } else {
-            cleaned(self.policies)
+            normalize_policies(self.policies)
         };
         if !has_sudo && policies.iter().any(|policy| !parent.contains(policy)) {
-            return refused("child policies must be subset of parent");
+            return reject("child policies must be subset of parent");
         }
         let has_default = || parent.iter().any(|policy| policy == DEFAULT);
         if !says_nothing && (has_sudo || has_default()) && !is_root(&policies) {
@@ -42,25 +42,25 @@ impl RequestedPolicies {
         if self.no_default {
             policies.retain(|policy| policy != DEFAULT);
         }
-        given(policies, parent)
+        check_assignable(policies, parent)
     }
 
-    /// Like [`Self::given_by`], for a role, which can allow policies that the parent does not have.
-    pub(super) fn given_by_role(
+    /// Like [`Self::resolve`], for a role, which can allow policies that the parent does not have.
+    pub(super) fn resolve_with_role(
         self,
         role: &TokenRole,
         parent: &[String],
         has_sudo: bool,
-    ) -> Result<Vec<String>, Refusal> {
+    ) -> Result<Vec<String>, VaultError> {
         let no_default = self.no_default || role.parameters.no_default_policy;
         if role.allowed.is_empty() && role.disallowed.is_empty() {
-            return Self { no_default, ..self }.given_by(parent, has_sudo);
+            return Self { no_default, ..self }.resolve(parent, has_sudo);
         }
         self.check()?;
         let adds_default = !no_default && !role.disallowed.contains(DEFAULT);
         let with_default = |policies: &[String]| {
             let default = adds_default.then(|| DEFAULT.to_owned());
-            cleaned(policies.iter().cloned().chain(default).collect())
+            normalize_policies(policies.iter().cloned().chain(default).collect())
         };
         let allowed = with_default(&role.allowed.names);
         let policies = if !self.policies.is_empty() {
@@ -74,45 +74,45 @@ impl RequestedPolicies {
             role.allowed.is_empty() || allowed.contains(policy) || role.allowed.contains(policy)
         };
         if !policies.iter().all(is_allowed) {
-            return refused(format!(
+            return reject(format!(
                 "token policies ({policies:?}) must be subset of the role's allowed policies ({allowed:?}) or glob \
                  policies ({:?})",
                 role.allowed.globs
             ));
         }
         if let Some(policy) = policies.iter().find(|policy| role.disallowed.contains(policy)) {
-            return refused(format!("token policy {policy:?} is disallowed by this role"));
+            return reject(format!("token policy {policy:?} is disallowed by this role"));
         }
         let mut policies = policies;
         policies.retain(|policy| !self.no_default || policy != DEFAULT);
-        given(policies, parent)
+        check_assignable(policies, parent)
     }
 
-    fn check(&self) -> Result<(), Refusal> {
+    fn check(&self) -> Result<(), VaultError> {
         if self.policies.len() > COUNT_MAX || self.policies.iter().any(|name| name.len() > NAME_BYTES_MAX) {
-            return refused("a token can have at most 256 policies, with names of at most 512 bytes");
+            return reject("a token can have at most 256 policies, with names of at most 512 bytes");
         }
         if self.policies.iter().any(|name| name.contains(char::is_control)) {
-            return refused("a policy's name cannot contain control characters");
+            return reject("a policy's name cannot contain control characters");
         }
         Ok(())
     }
 }
 
 /// Applies the checks that hold for every token.
-fn given(policies: Vec<String>, parent: &[String]) -> Result<Vec<String>, Refusal> {
-    let policies = cleaned(policies);
+fn check_assignable(policies: Vec<String>, parent: &[String]) -> Result<Vec<String>, VaultError> {
+    let policies = normalize_policies(policies);
     if policies.iter().any(|policy| policy == RESERVED_POLICY) {
-        return refused("cannot assign policy \"response-wrapping\"");
+        return reject("cannot assign policy \"response-wrapping\"");
     }
     if is_root(&policies) && !is_root(parent) {
-        return refused("root tokens may not be created without parent token being root");
+        return reject("root tokens may not be created without parent token being root");
     }
     Ok(policies)
 }
 
-fn refused<T>(reason: impl std::fmt::Display) -> Result<T, Refusal> {
-    Err(Refusal::field("policies", reason))
+fn reject<T>(reason: impl std::fmt::Display) -> Result<T, VaultError> {
+    Err(VaultError::field("policies", reason))
 }
 
 pub(super) fn is_root(policies: &[String]) -> bool {
@@ -120,8 +120,8 @@ pub(super) fn is_root(policies: &[String]) -> bool {
 }
 
 /// Normalizes policy names. `root` replaces all others.
-pub(crate) fn cleaned(policies: Vec<String>) -> Vec<String> {
-    let names = normalized(&policies);
+pub(crate) fn normalize_policies(policies: Vec<String>) -> Vec<String> {
+    let names = normalize_names(&policies);
     if names.iter().any(|name| name == ROOT) {
         return vec![ROOT.to_owned()];
     }
@@ -129,7 +129,7 @@ pub(crate) fn cleaned(policies: Vec<String>) -> Vec<String> {
 }
 
 /// Trims, lowercases, sorts and deduplicates names.
-pub(super) fn normalized(names: &[String]) -> Vec<String> {
+pub(super) fn normalize_names(names: &[String]) -> Vec<String> {
     let names = names.iter().map(|name| name.trim().to_lowercase());
     let mut names: Vec<String> = names.filter(|name| !name.is_empty()).collect();
     names.sort_unstable();
@@ -141,11 +141,16 @@ pub(super) fn normalized(names: &[String]) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn given(wanted: &[&str], parent: &[&str], has_sudo: bool, no_default: bool) -> Option<Vec<String>> {
+    fn resolve_policies(
+        wanted: &[&str],
+        parent: &[&str],
+        has_sudo: bool,
+        no_default: bool,
+    ) -> Option<Vec<String>> {
         let owned = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
         let policies = owned(wanted);
         RequestedPolicies { policies, no_default }
-            .given_by(&owned(parent), has_sudo)
+            .resolve(&owned(parent), has_sudo)
             .ok()
     }
 
@@ -181,7 +186,7 @@ mod tests {
             (&[""], &["root"], true, false, Some(&["default"])),
             (&[""], &["root"], true, true, Some(&[])),
         ] {
-            let got = given(wanted, parent, has_sudo, no_default);
+            let got = resolve_policies(wanted, parent, has_sudo, no_default);
             let expected = expected.map(|names| names.iter().map(|&name| name.to_owned()).collect());
             assert_eq!(got, expected, "{wanted:?} of {parent:?}");
         }
@@ -216,7 +221,7 @@ mod tests {
         ] {
             let policies = owned(wanted);
             let wanted = RequestedPolicies { policies, no_default };
-            let given = wanted.given_by_role(role, &owned(&["b", "default"]), false);
+            let given = wanted.resolve_with_role(role, &owned(&["b", "default"]), false);
             assert_eq!(given.ok(), expected.map(owned));
         }
     }
@@ -225,10 +230,10 @@ mod tests {
     fn the_number_of_policies_is_limited() {
         let many: Vec<String> = (0..=COUNT_MAX).map(|number| number.to_string()).collect();
         let many: Vec<&str> = many.iter().map(String::as_str).collect();
-        assert_eq!(given(&many, &["root"], true, false), None);
-        assert!(given(&many[1..], &["root"], true, true).is_some());
+        assert_eq!(resolve_policies(&many, &["root"], true, false), None);
+        assert!(resolve_policies(&many[1..], &["root"], true, true).is_some());
         assert_eq!(
-            given(&[&"a".repeat(NAME_BYTES_MAX + 1)], &["root"], true, false),
+            resolve_policies(&[&"a".repeat(NAME_BYTES_MAX + 1)], &["root"], true, false),
             None
         );
     }

@@ -2,7 +2,7 @@
 
 use super::{
     MountTtls, TtlSettings,
-    named::{find, required},
+    target_token::{find, require_token_field},
     views::{Auth, identity_policies},
 };
 use crate::{
@@ -10,13 +10,13 @@ use crate::{
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
-    logins::{Renewal, renewed_by},
+    logins::{Renewal, renewal_limits},
 };
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_service::{
-    leases::{By, Lease, Token},
+    leases::{Lease, LeaseSelector, Token},
     mounts::Namespace,
     operations::OperationError,
 };
@@ -24,8 +24,12 @@ use conclave_types::name::NamespacePath;
 use hyper::HeaderMap;
 use std::time::Duration;
 
-pub(crate) async fn own(call: Call, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
-    let presented = authenticate::token(&headers).unwrap_or_default();
+pub(crate) async fn renew_self(
+    call: Call,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<ApiResponse, VaultError> {
+    let presented = authenticate::token_from_headers(&headers).unwrap_or_default();
     let presented = str::from_utf8(presented).unwrap_or_default();
     let fields = Fields::read(&body)?;
     // The root token of a development cluster does not expire.
@@ -33,19 +37,19 @@ pub(crate) async fn own(call: Call, headers: HeaderMap, body: Body) -> Result<An
     renew(&call, &fields, &call.bearer.namespace, token, presented).await
 }
 
-pub(crate) async fn by_token(call: Call, body: Body) -> Result<Answer, Refusal> {
+pub(crate) async fn by_token(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
-    let token = required(&fields, "token", "missing token ID")?;
-    let found = find(&call.edge, &call.address, By::Bearer(token.as_bytes())).await?;
+    let token = require_token_field(&fields, "token", "missing token ID")?;
+    let found = find(&call.edge, &call.address, LeaseSelector::Bearer(token.as_bytes())).await?;
     let found = found.ok_or_else(|| invalid("token not found"))?;
     renew(&call, &fields, &call.address.namespace, found, token.as_str()).await
 }
 
 /// Like [`by_token`], but the response does not include the token itself.
-pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<Answer, Refusal> {
+pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
-    let accessor = required(&fields, "accessor", "missing accessor")?;
-    let found = find(&call.edge, &call.address, By::Handle(&accessor)).await?;
+    let accessor = require_token_field(&fields, "accessor", "missing accessor")?;
+    let found = find(&call.edge, &call.address, LeaseSelector::Handle(&accessor)).await?;
     let found = found.ok_or_else(|| invalid("invalid accessor"))?;
     renew(&call, &fields, &call.address.namespace, found, "").await
 }
@@ -56,7 +60,7 @@ async fn renew(
     namespace: &Namespace,
     token: Lease<Token>,
     presented: &str,
-) -> Result<Answer, Refusal> {
+) -> Result<ApiResponse, VaultError> {
     let (edge, caller) = (&*call.edge, &call.caller);
     let increment = fields.lifetime("increment")?;
     if !token.content.is_renewable {
@@ -67,10 +71,10 @@ async fn renew(
     let (mount, now_ms) = MountTtls::current(edge, namespace, accessor).await?;
     let terms = TtlSettings {
         mount,
-        ..current_terms(call, home, &token).await?
+        ..current_ttl_settings(call, home, &token).await?
     };
     let age = Duration::from_millis(now_ms.max(token.seen_ms).saturating_sub(token.made_ms));
-    let lifetime = terms.renewed(increment, age);
+    let lifetime = terms.for_renewal(increment, age);
     let lifetime = lifetime.map_err(|_| invalid("past the max TTL, cannot renew"))?;
     let ttl_ms = lifetime.ttl.map_or(0, |ttl| ttl.as_millis() as u64);
     let (leases, deadline) = (&edge.leases, edge.deadline());
@@ -94,15 +98,15 @@ async fn renew(
         .await
         .unwrap_or_default();
     let auth = Auth::new(&renewed, presented, &of_identity);
-    Ok(envelope::of_token(caller, &auth, &lifetime.warnings))
+    Ok(envelope::ok_with_auth(caller, &auth, &lifetime.warnings))
 }
 
 /// The limits that the token and its role set for a renewal. The role may have changed since the token was created.
-async fn current_terms(
+async fn current_ttl_settings(
     call: &Call,
     home: &NamespacePath,
     token: &Lease<Token>,
-) -> Result<TtlSettings, Refusal> {
+) -> Result<TtlSettings, VaultError> {
     let content = &*token.content;
     let mut terms = match &content.role {
         None => TtlSettings {
@@ -120,13 +124,15 @@ async fn current_terms(
                 connection: &call.arrival.connection,
                 deadline: call.deadline(),
             };
-            renewed_by(call.address.backends, renewal).await?.ok_or_else(|| {
-                invalid(format!(
-                    "the user or role {:?} that issued the token was deleted or its policies have \
+            renewal_limits(call.address.backends, renewal)
+                .await?
+                .ok_or_else(|| {
+                    invalid(format!(
+                        "the user or role {:?} that issued the token was deleted or its policies have \
                      changed, not renewing; log in again",
-                    role.name
-                ))
-            })?
+                        role.name
+                    ))
+                })?
         }
     };
     // The state machine enforces the maximum that applied at creation, so raising a limit extends no existing token.
@@ -139,6 +145,6 @@ async fn current_terms(
     Ok(terms)
 }
 
-fn not_renewable() -> Refusal {
+fn not_renewable() -> VaultError {
     invalid("lease is not renewable")
 }

@@ -2,79 +2,81 @@
 //! children.
 
 use super::{
-    AnyToken,
-    named::{find, required},
-    revoke_lease,
+    AnyToken, revoke_lease,
+    target_token::{find, require_token_field},
 };
 use crate::{
     authenticate,
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
 };
-use conclave_api::{Answer, Edge};
+use conclave_api::{ApiResponse, AppState};
 use conclave_service::{
-    leases::{By, Lease, Token},
+    leases::{Lease, LeaseSelector, Token},
     operations::Caller,
 };
 
-pub(crate) async fn own(call: Call) -> Result<Answer, Refusal> {
-    let token = call.bearer.token.ok_or_else(of_development)?;
+pub(crate) async fn revoke_self(call: Call) -> Result<ApiResponse, VaultError> {
+    let token = call.bearer.token.ok_or_else(dev_root_token_error)?;
     revoke(&call.edge, &call.caller, &token, false).await
 }
 
-pub(crate) async fn by_token(call: Call, body: Body) -> Result<Answer, Refusal> {
-    let token = required(&Fields::read(&body)?, "token", "missing token ID")?;
+pub(crate) async fn by_token(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
+    let token = require_token_field(&Fields::read(&body)?, "token", "missing token ID")?;
     if authenticate::is_dev_root_token(&call.edge, &call.arrival, &token) {
-        return Err(of_development());
+        return Err(dev_root_token_error());
     }
     // Revoking an unknown token succeeds: it is not valid either way.
-    if let Some(found) = AnyToken::find(&call.edge, &call.address, By::Bearer(token.as_bytes())).await? {
+    if let Some(found) =
+        AnyToken::find(&call.edge, &call.address, LeaseSelector::Bearer(token.as_bytes())).await?
+    {
         found.revoke(&call.edge, &call.caller).await?;
     }
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
-pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<Answer, Refusal> {
-    let accessor = required(&Fields::read(&body)?, "accessor", "missing accessor")?;
-    let Some(found) = AnyToken::find(&call.edge, &call.address, By::Handle(&accessor)).await? else {
-        return Ok(envelope::done(
+pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
+    let accessor = require_token_field(&Fields::read(&body)?, "accessor", "missing accessor")?;
+    let Some(found) = AnyToken::find(&call.edge, &call.address, LeaseSelector::Handle(&accessor)).await?
+    else {
+        return Ok(envelope::no_content(
             &call.caller,
             &["No token found with this accessor".to_owned()],
         ));
     };
     found.revoke(&call.edge, &call.caller).await?;
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }
 
 /// `revoke-orphan`: revokes a token but not its children.
-pub(crate) async fn alone(call: Call, body: Body) -> Result<Answer, Refusal> {
-    let token = required(&Fields::read(&body)?, "token", "missing token ID")?;
+pub(crate) async fn revoke_orphan(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
+    let token = require_token_field(&Fields::read(&body)?, "token", "missing token ID")?;
     if !call.bearer.has_sudo {
         return Err(invalid("root or sudo privileges required to revoke and orphan"));
     }
     if authenticate::is_dev_root_token(&call.edge, &call.arrival, &token) {
-        return Err(of_development());
+        return Err(dev_root_token_error());
     }
-    let found = find(&call.edge, &call.address, By::Bearer(token.as_bytes())).await?;
+    let found = find(&call.edge, &call.address, LeaseSelector::Bearer(token.as_bytes())).await?;
     let found = found.ok_or_else(|| invalid("token to revoke not found"))?;
     revoke(&call.edge, &call.caller, &found, true).await
 }
 
 async fn revoke(
-    edge: &Edge,
+    edge: &AppState,
     caller: &Caller,
     token: &Lease<Token>,
     release: bool,
-) -> Result<Answer, Refusal> {
+) -> Result<ApiResponse, VaultError> {
     revoke_lease(edge, caller, token, release).await?;
-    Ok(envelope::done(caller, &[]))
+    Ok(envelope::no_content(caller, &[]))
 }
 
 /// The error for the root token of a development cluster, which is not stored in the cluster.
-fn of_development() -> Refusal {
+fn dev_root_token_error() -> VaultError {
     invalid(
         "the root token of a development cluster is set in its nodes' configuration, and cannot be revoked",
     )

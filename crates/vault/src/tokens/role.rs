@@ -2,7 +2,7 @@
 
 use super::{
     super::{
-        errors::Refusal,
+        errors::VaultError,
         fields::{
             Field, Fields, Kind, Setting, Table,
             codec::{Codec, Flag},
@@ -10,7 +10,7 @@ use super::{
         },
         logins::{DeprecatedField, TokenParameters},
     },
-    policies::{cleaned, normalized},
+    policies::{normalize_names, normalize_policies},
 };
 use conclave_catalog::registry::Record;
 use conclave_identity::jwt::matches_glob;
@@ -179,7 +179,7 @@ impl TokenRole {
     }
 
     /// Stores what the request sets and leaves the rest unchanged.
-    pub(super) fn update(&mut self, fields: &Fields) -> Result<(), Refusal> {
+    pub(super) fn update(&mut self, fields: &Fields) -> Result<(), VaultError> {
         SETTINGS.update(self, fields)?;
         if let Some(token_type) = fields.string("token_type")? {
             self.is_type_open = !matches!(token_type.as_str(), "service" | "batch");
@@ -198,8 +198,8 @@ impl TokenRole {
     }
 
     /// The role as a read returns it.
-    pub(super) fn shown<'a>(&'a self, name: &'a str) -> BTreeMap<&'static str, Value> {
-        let mut shown = self.parameters.shown();
+    pub(super) fn render<'a>(&'a self, name: &'a str) -> BTreeMap<&'static str, Value> {
+        let mut shown = self.parameters.render();
         shown.retain(|name, value| {
             let is_said = !matches!(*name, "token_bound_cidrs" | "token_num_uses")
                 || (*value != json!([]) && *value != json!(0));
@@ -228,16 +228,16 @@ impl Codec for Names {
 
     const KIND: Kind = Kind::Texts;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<String>>, VaultError> {
         let Some(names) = fields.strings(name)? else {
             return Ok(None);
         };
         let is_wrong = |name: &String| name.len() > NAME_BYTES_MAX || name.contains(char::is_control);
         if names.len() > NAMES_MAX || names.iter().any(is_wrong) {
             let reason = "it has more than 1024 names, or one with control characters or more than 512 bytes";
-            return Err(Refusal::field(name, reason));
+            return Err(VaultError::field(name, reason));
         }
-        Ok(Some(normalized(&names)))
+        Ok(Some(normalize_names(&names)))
     }
 
     fn render(stored: &Vec<String>) -> Value {
@@ -253,8 +253,8 @@ impl Codec for AllowedPolicies {
 
     const KIND: Kind = Kind::Texts;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<String>>, Refusal> {
-        Ok(Names::parse(fields, name)?.map(cleaned))
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<String>>, VaultError> {
+        Ok(Names::parse(fields, name)?.map(normalize_policies))
     }
 
     fn render(stored: &Vec<String>) -> Value {
@@ -269,12 +269,12 @@ impl Codec for PathSuffix {
 
     const KIND: Kind = Kind::Text;
 
-    fn parse(fields: &Fields, name: &'static str) -> Result<Option<String>, Refusal> {
+    fn parse(fields: &Fields, name: &'static str) -> Result<Option<String>, VaultError> {
         let suffix = fields.string(name)?.map(|suffix| suffix.to_string());
-        if suffix.as_deref().is_some_and(|suffix| !is_suffix(suffix)) {
+        if suffix.as_deref().is_some_and(|suffix| !is_valid_suffix(suffix)) {
             let reason = "given role path suffix contains invalid characters; it may have letters, digits and \
                  '_', and '.' or '-' between them";
-            return Err(Refusal::field(name, reason));
+            return Err(VaultError::field(name, reason));
         }
         Ok(suffix)
     }
@@ -285,7 +285,7 @@ impl Codec for PathSuffix {
 }
 
 /// Whether a path suffix is valid. An empty one means no suffix.
-fn is_suffix(suffix: &str) -> bool {
+fn is_valid_suffix(suffix: &str) -> bool {
     let is_word = |character: char| character.is_ascii_alphanumeric() || character == '_';
     let is_inner = |character: char| is_word(character) || matches!(character, '-' | '.');
     suffix.is_empty()
@@ -300,13 +300,13 @@ fn is_suffix(suffix: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn updated(role: &mut TokenRole, body: &str) -> Result<(), Refusal> {
+    fn apply_update(role: &mut TokenRole, body: &str) -> Result<(), VaultError> {
         role.update(&Fields::read(body.as_bytes())?)
     }
 
     #[test]
     fn a_new_role_has_the_openbao_defaults() {
-        let shown = serde_json::to_value(TokenRole::default().shown("ci")).unwrap();
+        let shown = serde_json::to_value(TokenRole::default().render("ci")).unwrap();
         let expected = json!({
             "allowed_entity_aliases": [], "allowed_policies": [], "allowed_policies_glob": [],
             "disallowed_policies": [], "disallowed_policies_glob": [], "explicit_max_ttl": 0, "name": "ci",
@@ -321,8 +321,8 @@ mod tests {
         let mut role = TokenRole::default();
         let body = r#"{"allowed_policies":"B,a","disallowed_policies_glob":["prod-*"],"orphan":true,"period":"1h",
             "token_bound_cidrs":["10.0.0.0/8"],"token_num_uses":3,"path_suffix":"v1","token_type":"service"}"#;
-        updated(&mut role, body).unwrap();
-        let shown = role.shown("ci");
+        apply_update(&mut role, body).unwrap();
+        let shown = role.render("ci");
         for (name, value) in [
             ("allowed_policies", json!(["a", "b"])),
             ("disallowed_policies_glob", json!(["prod-*"])),
@@ -350,9 +350,9 @@ mod tests {
             ("token_period", &["-1"]),
         ] {
             for value in values {
-                let refused = updated(&mut TokenRole::default(), &format!("{{{name:?}:{value}}}"));
+                let refused = apply_update(&mut TokenRole::default(), &format!("{{{name:?}:{value}}}"));
                 assert!(
-                    matches!(refused, Err(Refusal::Field { name: named, .. }) if named == name),
+                    matches!(refused, Err(VaultError::Field { name: named, .. }) if named == name),
                     "{name}: {value}: {refused:?}"
                 );
             }

@@ -2,50 +2,50 @@
 
 use super::{
     super::{
-        address::Address,
+        address::MountAddress,
         body::Body,
         call::Call,
         envelope,
-        errors::Refusal,
+        errors::VaultError,
         fields::Fields,
         logins::{names, records},
-        paths::Rest,
+        paths::PathParameter,
     },
     role::TokenRole,
 };
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 
-pub(super) async fn read(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    let role = records::look::<TokenRole>(&call, named(&name)?).await?;
-    Ok(envelope::answer(&call.caller, &role.shown(name.as_str())))
+pub(super) async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    let role = records::audited_read::<TokenRole>(&call, role_name_from_path(&name)?).await?;
+    Ok(envelope::ok(&call.caller, &role.render(name.as_str())))
 }
 
-pub(super) async fn write(call: Call, name: Rest, body: Body) -> Result<Answer, Refusal> {
-    let (name, fields) = (named(&name)?, Fields::read(&body)?);
+pub(super) async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
+    let (name, fields) = (role_name_from_path(&name)?, Fields::read(&body)?);
     let made = |present: Option<&TokenRole>| {
         let mut role = present.cloned().unwrap_or_default();
         role.update(&fields)?;
         Ok(role)
     };
     records::change(&call, name, made).await?;
-    Ok(envelope::done(
+    Ok(envelope::no_content(
         &call.caller,
         &fields.warnings(&TokenRole::fields()),
     ))
 }
 
-pub(super) async fn delete(call: Call, name: Rest) -> Result<Answer, Refusal> {
-    records::delete::<TokenRole>(&call, named(&name)?).await
+pub(super) async fn delete(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
+    records::delete::<TokenRole>(&call, role_name_from_path(&name)?).await
 }
 
 /// The registry name of the role that a path names.
-pub(super) fn record(address: &Address, name: &Rest) -> Result<String, Refusal> {
-    Ok(names::record(address, named(name)?))
+pub(super) fn role_record_name(address: &MountAddress, name: &PathParameter) -> Result<String, VaultError> {
+    Ok(names::record_name(address, role_name_from_path(name)?))
 }
 
 /// The role name in a path. Unlike those of other auth methods, it is case-sensitive.
-fn named(name: &Rest) -> Result<&str, Refusal> {
+fn role_name_from_path(name: &PathParameter) -> Result<&str, VaultError> {
     Some(name.as_str())
-        .filter(|name| names::is_name(name))
-        .ok_or(Refusal::UnsupportedPath)
+        .filter(|name| names::is_valid_name(name))
+        .ok_or(VaultError::UnsupportedPath)
 }

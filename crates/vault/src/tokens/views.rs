@@ -1,7 +1,7 @@
 //! Tokens in responses: the `data` of a lookup and the `auth` of a login or renewal.
 
 use super::super::{identity::policies_of, logins::networks, policies::ROOT, times};
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_service::{
     leases::{Lease, Token},
     mounts::Namespace,
@@ -13,14 +13,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns a token's expiry and remaining TTL in milliseconds. An expiry that is only inherited from the
 /// parent is not reported.
-fn end(token: &Lease<Token>) -> Option<(u64, u64)> {
+fn expiry_and_ttl_ms(token: &Lease<Token>) -> Option<(u64, u64)> {
     let ends_ms = token.ends_ms.filter(|_| token.content.ttl_ms > 0)?;
     Some((ends_ms, ends_ms.saturating_sub(token.seen_ms)))
 }
 
 /// The policies that a token has through its entity.
 pub(crate) async fn identity_policies(
-    edge: &Edge,
+    edge: &AppState,
     home: &NamespacePath,
     token: &Token,
 ) -> Result<Vec<String>, OperationError> {
@@ -78,21 +78,21 @@ impl<'a> TokenView<'a> {
         id: &'a str,
         identity_policies: &'a [String],
     ) -> Self {
-        let (content, end) = (&token.content, end(token));
+        let (content, end) = (&token.content, expiry_and_ttl_ms(token));
         let role = content.role.as_ref().filter(|role| role.method == METHOD);
         Self {
             accessor: &token.handle,
-            bound_cidrs: networks::written(&content.bound_to),
+            bound_cidrs: networks::render(&content.bound_to),
             creation_time: token.made_ms / 1_000,
             creation_ttl: content.ttl_ms / 1_000,
             display_name: &content.display_name,
             entity_id: content.entity.as_deref().unwrap_or_default(),
-            expire_time: end.map(|(ends_ms, _)| times::time(ends_ms)),
+            expire_time: end.map(|(ends_ms, _)| times::format_time(ends_ms)),
             explicit_max_ttl: content.explicit_max_ms / 1_000,
             id,
             identity_policies,
-            issue_time: Some(times::time(token.made_ms)),
-            last_renewal: token.last_renewal_ms().map(times::time),
+            issue_time: Some(times::format_time(token.made_ms)),
+            last_renewal: token.last_renewal_ms().map(times::format_time),
             last_renewal_time: token.last_renewal_ms().map(|time_ms| time_ms / 1_000),
             meta: content.meta.as_ref(),
             namespace_path: (!namespace.is_root()).then(|| format!("{}/", namespace.path.as_str())),
@@ -109,7 +109,7 @@ impl<'a> TokenView<'a> {
     }
 
     /// The root token of a development cluster, which comes from the configuration and has no lease.
-    pub(super) fn of_development(id: &'a str) -> Self {
+    pub(super) fn for_dev_root_token(id: &'a str) -> Self {
         Self {
             accessor: ROOT,
             bound_cidrs: Vec::new(),
@@ -161,7 +161,7 @@ pub(crate) struct Auth<'a> {
 impl<'a> Auth<'a> {
     /// `id` is the token itself. It is empty for a renewal by accessor.
     pub(crate) fn new(token: &'a Lease<Token>, id: &'a str, identity_policies: &'a [String]) -> Self {
-        let (content, end) = (&token.content, end(token));
+        let (content, end) = (&token.content, expiry_and_ttl_ms(token));
         let policies = content.policies.iter().chain(identity_policies);
         let policies: BTreeSet<&str> = policies.map(String::as_str).collect();
         Self {

@@ -15,27 +15,27 @@ mod wrap;
 
 pub(super) use record::WrappedResponse;
 pub use stored::{describe, find_in, scan};
-pub use wrap::{Wrap, requested_ttl};
+pub use wrap::{WrapRequest, requested_ttl};
 
 use super::{
     fields::{Field, Kind, field},
-    routes::{At, RouteOptions},
+    routes::{RouteOptions, RouteSpec},
 };
 use conclave_cluster::model::Action;
 
 /// The `sys/wrapping` routes, which the `sys/` backend serves.
-pub fn routes() -> Vec<(&'static str, At)> {
+pub fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Info, Redeem};
     vec![
         (
             "/sys/wrapping/wrap",
-            At::new("Wraps the request body.")
-                .write(Info, wrap::given)
+            RouteSpec::new("Wraps the request body.")
+                .write(Info, wrap::wrap_body)
                 .with_data_body(),
         ),
         (
             "/sys/wrapping/lookup",
-            At::new("Looks up a wrapping token's creation path, creation time and TTL.")
+            RouteSpec::new("Looks up a wrapping token's creation path, creation time and TTL.")
                 .read(Info, unwrap::lookup_by_query)
                 .write(Info, unwrap::lookup)
                 .fields(&TOKEN)
@@ -46,16 +46,18 @@ pub fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/sys/wrapping/unwrap",
-            At::new("Unwraps a response. A wrapping token can be used once.")
+            RouteSpec::new("Unwraps a response. A wrapping token can be used once.")
                 .write(Redeem, unwrap::unwrap)
                 .fields(&TOKEN)
                 .with_options(RouteOptions::UNWRAP),
         ),
         (
             "/sys/wrapping/rewrap",
-            At::new("Wraps a response again with its original TTL, and revokes the old wrapping token.")
-                .write(Redeem, unwrap::rewrap)
-                .fields(&TOKEN),
+            RouteSpec::new(
+                "Wraps a response again with its original TTL, and revokes the old wrapping token.",
+            )
+            .write(Redeem, unwrap::rewrap)
+            .fields(&TOKEN),
         ),
     ]
 }

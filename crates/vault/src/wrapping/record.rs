@@ -1,7 +1,7 @@
 //! The stored form of a wrapped response.
 
-use super::super::address::Address;
-use conclave_service::leases::{Indexed, Kept, objects};
+use super::super::address::MountAddress;
+use conclave_service::leases::{LeaseContent, PathIndexed, objects};
 use conclave_types::{
     name::{FullName, NamespacePath, SecretName, StoreName},
     object::Object,
@@ -28,13 +28,13 @@ pub struct WrappedResponse {
     pub(super) answer: Object,
 }
 
-impl Kept for WrappedResponse {
+impl LeaseContent for WrappedResponse {
     const KIND: &'static str = "wrapped answer";
     const IS_INDEXED: bool = true;
 }
 
 /// Grouped by mount, and within a mount by the account that the quota applies to.
-impl Indexed for WrappedResponse {
+impl PathIndexed for WrappedResponse {
     const IS_SPLIT_BY_SEGMENT: bool = false;
 
     fn path(&self) -> &str {
@@ -48,7 +48,7 @@ impl Indexed for WrappedResponse {
 
 impl WrappedResponse {
     /// Wraps the response to a request for `address`.
-    pub(super) fn new(address: &Address, ttl_ms: u64, answer: Object) -> Self {
+    pub(super) fn new(address: &MountAddress, ttl_ms: u64, answer: Object) -> Self {
         let secret = secret_in(address, &answer).map(|secret| {
             (
                 secret.namespace.as_str().to_owned(),
@@ -77,7 +77,7 @@ impl WrappedResponse {
     }
 }
 
-fn secret_in(address: &Address, answer: &Object) -> Option<FullName> {
+fn secret_in(address: &MountAddress, answer: &Object) -> Option<FullName> {
     let backend = address.backend;
     let name = (backend.secret_name)(address.rest()).filter(|_| (backend.has_secret_value)(answer))?;
     Some(address.store().secret(SecretName::new(name).ok()?))
@@ -85,7 +85,8 @@ fn secret_in(address: &Address, answer: &Object) -> Option<FullName> {
 
 /// The accessor of the token or secret ID in a response.
 fn accessor_in(data_field: Option<&str>, answer: &Object) -> Option<String> {
-    let text = |object: &Object, field: &str| conclave_types::object::text_of(object.field(field)?);
+    let text =
+        |object: &Object, field: &str| conclave_types::object::decode_json_string(object.field(field)?);
     let accessor = match answer.object_in("auth") {
         Some(auth) => text(&auth, "accessor"),
         None => text(&answer.object_in("data")?, data_field?),

@@ -2,9 +2,9 @@
 //! namespace's anchor.
 
 use super::record::WrappedResponse;
-use conclave_api::Edge;
+use conclave_api::AppState;
 use conclave_service::{
-    leases::{By, Indexed, Lease, PathScan, Token},
+    leases::{Lease, LeaseSelector, PathIndexed, PathScan, Token},
     mounts::Namespace,
     operations::OperationError,
 };
@@ -16,9 +16,9 @@ const POLICY: &str = "response-wrapping";
 
 /// Finds a wrapped response of a namespace, after a read barrier.
 pub async fn find_in(
-    edge: &Edge,
+    edge: &AppState,
     namespace: &Namespace,
-    by: By<'_>,
+    by: LeaseSelector<'_>,
 ) -> Result<Option<Lease<WrappedResponse>>, OperationError> {
     let root = NamespacePath::root();
     let found = edge
@@ -30,7 +30,7 @@ pub async fn find_in(
 
 /// Scans the wrapped responses of a namespace whose request paths are in a directory.
 pub async fn scan<'a>(
-    edge: &'a Edge,
+    edge: &'a AppState,
     namespace: &Namespace,
     directory: &'a str,
 ) -> Result<PathScan<'a, WrappedResponse>, OperationError> {

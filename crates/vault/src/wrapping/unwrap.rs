@@ -3,23 +3,23 @@
 use super::{
     PREFIX,
     record::WrappedResponse,
-    wrap::{self, IsWrapped},
+    wrap::{self, WrappedMarker},
 };
 use crate::{
     authenticate,
     body::Body,
     call::{Call, PublicCall},
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::Fields,
     query, times,
 };
 use axum::response::{IntoResponse, Response};
-use conclave_api::{Answer, Edge};
+use conclave_api::{ApiResponse, AppState};
 use conclave_audit::Subject;
 use conclave_cluster::{apply::FETCH, model::Action};
 use conclave_service::{
-    leases::{By, Lease},
+    leases::{Lease, LeaseSelector},
     operations::{Caller, OperationError},
 };
 use conclave_types::name::NamespacePath;
@@ -37,8 +37,12 @@ struct LookupResponse<'a> {
 }
 
 /// Lets the recipient of a token check that it is unused and was created at the expected path.
-pub(super) async fn lookup(call: PublicCall, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
-    describe(&call.edge, &call.caller, &presented(&headers, &body)?).await
+pub(super) async fn lookup(
+    call: PublicCall,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<ApiResponse, VaultError> {
+    describe(&call.edge, &call.caller, &presented_token(&headers, &body)?).await
 }
 
 /// Like [`lookup`], for a `GET`, which can name the token in its query.
@@ -46,27 +50,31 @@ pub(super) async fn lookup_by_query(
     call: PublicCall,
     headers: HeaderMap,
     body: Body,
-) -> Result<Answer, Refusal> {
+) -> Result<ApiResponse, VaultError> {
     let token = match query::parameter(call.query(), "token") {
         Some(token) => Zeroizing::new(token.into_bytes()),
-        None => presented(&headers, &body)?,
+        None => presented_token(&headers, &body)?,
     };
     describe(&call.edge, &call.caller, &token).await
 }
 
-async fn describe(edge: &Edge, caller: &Caller, token: &[u8]) -> Result<Answer, Refusal> {
+async fn describe(edge: &AppState, caller: &Caller, token: &[u8]) -> Result<ApiResponse, VaultError> {
     let found = find(edge, caller, token).await?;
     let payload = LookupResponse {
         creation_path: &found.content.path,
-        creation_time: times::time(found.made_ms),
+        creation_time: times::format_time(found.made_ms),
         creation_ttl: found.content.ttl_ms / 1_000,
     };
-    Ok(envelope::answer(caller, &payload))
+    Ok(envelope::ok(caller, &payload))
 }
 
 /// Returns the original response and spends the token.
-pub(super) async fn unwrap(call: PublicCall, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
-    let found = find(&call.edge, &call.caller, &presented(&headers, &body)?).await?;
+pub(super) async fn unwrap(
+    call: PublicCall,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<ApiResponse, VaultError> {
+    let found = find(&call.edge, &call.caller, &presented_token(&headers, &body)?).await?;
     let secret = found.content.secret();
     let taken = call
         .edge
@@ -74,18 +82,18 @@ pub(super) async fn unwrap(call: PublicCall, headers: HeaderMap, body: Body) -> 
         .redeem(&call.caller, &found, secret.as_ref(), call.deadline())
         .await?;
     let Some(taken) = taken else {
-        return Err(refused(&call.edge, &call.caller).await);
+        return Err(reject_invalid_token(&call.edge, &call.caller).await);
     };
     let answer = taken.content.answer.as_str().as_bytes();
-    Ok(Answer::json_bytes(
+    Ok(ApiResponse::json_bytes(
         StatusCode::OK,
         Zeroizing::new(answer.to_vec()),
     ))
 }
 
 /// Replaces a wrapping token with a new one that has the original TTL.
-pub(super) async fn rewrap(call: Call, headers: HeaderMap, body: Body) -> Result<Response, Refusal> {
-    let found = find(&call.edge, &call.caller, &presented(&headers, &body)?).await?;
+pub(super) async fn rewrap(call: Call, headers: HeaderMap, body: Body) -> Result<Response, VaultError> {
+    let found = find(&call.edge, &call.caller, &presented_token(&headers, &body)?).await?;
     // A requested TTL can only shorten it.
     let mut ttl_ms = found.content.ttl_ms;
     if let Some(wanted) = wrap::requested_ttl(&headers)? {
@@ -103,39 +111,40 @@ pub(super) async fn rewrap(call: Call, headers: HeaderMap, body: Body) -> Result
         .exchange(&call.caller, (former, &handle), &namespace, PREFIX, new, deadline)
         .await?;
     let Some(granted) = granted else {
-        return Err(refused(&call.edge, &call.caller).await);
+        return Err(reject_invalid_token(&call.edge, &call.caller).await);
     };
     let mut response = wrap::wrap_info_response(&call.caller, &granted).into_response();
-    response.extensions_mut().insert(IsWrapped);
+    response.extensions_mut().insert(WrappedMarker);
     Ok(response)
 }
 
 /// The token in the body, or otherwise the one in the headers.
-fn presented(headers: &HeaderMap, body: &Body) -> Result<Zeroizing<Vec<u8>>, Refusal> {
+fn presented_token(headers: &HeaderMap, body: &Body) -> Result<Zeroizing<Vec<u8>>, VaultError> {
     let named = Fields::read(body)?.string("token")?;
     let token = match &named {
         Some(token) if token.is_empty() => return Err(invalid("empty token in request body")),
         Some(token) => token.as_bytes(),
-        None => authenticate::token(headers).ok_or_else(|| invalid("missing \"token\" value in input"))?,
+        None => authenticate::token_from_headers(headers)
+            .ok_or_else(|| invalid("missing \"token\" value in input"))?,
     };
     Ok(Zeroizing::new(token.to_vec()))
 }
 
-async fn find(edge: &Edge, caller: &Caller, token: &[u8]) -> Result<Lease<WrappedResponse>, Refusal> {
+async fn find(edge: &AppState, caller: &Caller, token: &[u8]) -> Result<Lease<WrappedResponse>, VaultError> {
     let (namespace, deadline) = (NamespacePath::root(), edge.deadline());
     let found = edge
         .leases
-        .find_now(&namespace, By::Bearer(token), deadline)
+        .find_now(&namespace, LeaseSelector::Bearer(token), deadline)
         .await?;
     match found {
         Some(found) => Ok(found),
-        None => Err(refused(edge, caller).await),
+        None => Err(reject_invalid_token(edge, caller).await),
     }
 }
 
 /// Audits the use of an invalid wrapping token, possibly aggregated. It may mean that the response was
 /// intercepted.
-async fn refused(edge: &Edge, caller: &Caller) -> Refusal {
+async fn reject_invalid_token(edge: &AppState, caller: &Caller) -> VaultError {
     if edge.cluster.view().meta().rules_version < FETCH {
         // No wrapping tokens exist at this state machine version, and older nodes would not understand the
         // audit entry.

@@ -2,12 +2,12 @@
 
 use super::{PREFIX, record::WrappedResponse};
 use crate::{
-    address::{Address, RequestTarget},
+    address::{MountAddress, RequestTarget},
     authenticate::AuthorizedCaller,
     body::Body,
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     fields::{self, FieldSource},
     times,
     tokens::MAX_TTL,
@@ -16,10 +16,10 @@ use axum::{
     body::Body as Sent,
     response::{IntoResponse, Response},
 };
-use conclave_api::{Answer, Edge};
+use conclave_api::{ApiResponse, AppState};
 use conclave_cluster::model::{Action, LeaseId};
 use conclave_service::{
-    leases::{Granted, Names, NewLease, Quota, Subgroup},
+    leases::{GrantedLease, LeaseIdentifiers, NewLease, Quota, Subgroup},
     operations::{Caller, OperationError},
 };
 use conclave_types::{grants::PrincipalKind, name::NamespacePath, object::Object};
@@ -37,12 +37,12 @@ const QUOTA: Quota = Quota {
 };
 
 /// Parses the requested wrapping TTL, if any.
-pub fn requested_ttl(headers: &HeaderMap) -> Result<Option<Duration>, Refusal> {
+pub fn requested_ttl(headers: &HeaderMap) -> Result<Option<Duration>, VaultError> {
     let Some(supplied) = headers.get(HEADER) else {
         return Ok(None);
     };
-    let refuse = |reason: &str| Err(Refusal::field(HEADER, reason));
-    match supplied.to_str().ok().and_then(times::duration) {
+    let refuse = |reason: &str| Err(VaultError::field(HEADER, reason));
+    match supplied.to_str().ok().and_then(times::parse_duration) {
         None => refuse("it must be a duration like 90s or 12h, or a number of seconds"),
         Some((true, _)) => refuse("requested wrap ttl cannot be negative"),
         // The range of Go's `time.Duration`.
@@ -52,10 +52,10 @@ pub fn requested_ttl(headers: &HeaderMap) -> Result<Option<Duration>, Refusal> {
 }
 
 /// A request whose response is to be wrapped.
-pub struct Wrap {
+pub struct WrapRequest {
     ttl: Duration,
     caller: Caller,
-    address: Address,
+    address: MountAddress,
     /// Set for a login: the caller proved a credential for a token, which does not entitle them to store
     /// other responses.
     only_tokens: bool,
@@ -63,15 +63,15 @@ pub struct Wrap {
     is_replacement: bool,
 }
 
-impl Wrap {
+impl WrapRequest {
     /// Returns `Some` if an admitted request asks for wrapping. Callers without a token could otherwise store
     /// unlimited data, so for them only logins and unwraps are wrapped, for at most the maximum token TTL.
-    pub fn for_request(parts: &Parts, action: Action) -> Result<Option<Self>, Refusal> {
+    pub fn for_request(parts: &Parts, action: Action) -> Result<Option<Self>, VaultError> {
         let Some(ttl) = requested_ttl(&parts.headers)? else {
             return Ok(None);
         };
         let holder: Option<&AuthorizedCaller> = parts.extensions.get();
-        let address = Address::of(RequestTarget::of(&parts.extensions));
+        let address = MountAddress::from_target(RequestTarget::from_extensions(&parts.extensions));
         let Some((AuthorizedCaller(caller), address)) = holder.zip(address) else {
             return Ok(None);
         };
@@ -81,7 +81,7 @@ impl Wrap {
         }
         if is_anybody && ttl > MAX_TTL {
             let reason = format!("without a token it is at most {} seconds", MAX_TTL.as_secs());
-            return Err(Refusal::field(HEADER, reason));
+            return Err(VaultError::field(HEADER, reason));
         }
         let is_replacement = &*address.path == "sys/wrapping/rewrap";
         Ok(Some(Self {
@@ -95,7 +95,7 @@ impl Wrap {
 
     /// Rejects the request if its caller has used up the quota. This runs before the handler, which could otherwise create
     /// a credential that is then lost.
-    pub(crate) async fn check_quota(&self, edge: &Edge) -> Result<(), Refusal> {
+    pub(crate) async fn check_quota(&self, edge: &AppState) -> Result<(), VaultError> {
         let (root, subgroup) = (NamespacePath::root(), self.subgroup());
         let check =
             edge.leases
@@ -119,38 +119,42 @@ impl Wrap {
     }
 
     /// Stores a response and returns its wrapping token instead. Errors and empty responses pass through.
-    pub async fn answer(&self, edge: &Edge, response: Response) -> Response {
-        let is_wrapped = response.extensions().get::<IsWrapped>().is_some();
+    pub async fn wrap_response(&self, edge: &AppState, response: Response) -> Response {
+        let is_wrapped = response.extensions().get::<WrappedMarker>().is_some();
         if !response.status().is_success() || is_wrapped {
             return response;
         }
         let (parts, body) = response.into_parts();
         let Ok(body) = body.collect().await else {
-            return damaged("the body of a response to be wrapped cannot be read").into_response();
+            return corruption_error("the body of a response to be wrapped cannot be read").into_response();
         };
         let body = body.to_bytes();
         if body.is_empty() {
             return Response::from_parts(parts, Sent::empty());
         }
-        let Ok(answer) = Object::parse_around(LEVELS, &body) else {
-            return damaged("a response to be wrapped is not a JSON object").into_response();
+        let Ok(answer) = Object::parse_around(VALUE_NESTING_DEPTH, &body) else {
+            return corruption_error("a response to be wrapped is not a JSON object").into_response();
         };
         // For example an OIDC authorization URL, which the client needs immediately.
         if self.only_tokens && answer.object_in("auth").is_none() {
             return Response::from_parts(parts, Sent::from(body));
         }
-        match self.keep(edge, answer).await {
+        match self.store(edge, answer).await {
             Ok(answer) => answer.into_response(),
             Err(refusal) => refusal.into_response(),
         }
     }
 
-    async fn keep(&self, edge: &Edge, answer: Object) -> Result<Answer, Refusal> {
+    async fn store(&self, edge: &AppState, answer: Object) -> Result<ApiResponse, VaultError> {
         let ttl_ms = u64::try_from(self.ttl.as_millis()).unwrap_or(u64::MAX);
         let bytes = answer.as_str().len();
         let wrapped = WrappedResponse::new(&self.address, ttl_ms, answer);
         let new = new(self.address.namespace.anchor, ttl_ms, wrapped);
-        let (root, subgroup, names) = (NamespacePath::root(), self.subgroup(), Names::random(PREFIX));
+        let (root, subgroup, names) = (
+            NamespacePath::root(),
+            self.subgroup(),
+            LeaseIdentifiers::random(PREFIX),
+        );
         let (leases, place) = (&edge.leases, (&root, &subgroup));
         let granted = leases.grant_indexed(&self.caller, Action::Grant, place, names, new, edge.deadline());
         let granted = granted.await?;
@@ -161,10 +165,10 @@ impl Wrap {
 
 /// A response extension that marks a response as already wrapped.
 #[derive(Clone)]
-pub(super) struct IsWrapped;
+pub(super) struct WrappedMarker;
 
 /// The nesting depth at which a response can contain a secret's value.
-const LEVELS: usize = 3;
+const VALUE_NESTING_DEPTH: usize = 3;
 
 /// A single-use lease. `parent` is the namespace's anchor, so deleting the namespace revokes it.
 pub(super) fn new(
@@ -182,16 +186,16 @@ pub(super) fn new(
 }
 
 /// The response that carries the wrapping token.
-pub(super) fn wrap_info_response(caller: &Caller, granted: &Granted<WrappedResponse>) -> Answer {
+pub(super) fn wrap_info_response(caller: &Caller, granted: &GrantedLease<WrappedResponse>) -> ApiResponse {
     let (lease, wrapped) = (&granted.lease, &granted.lease.content);
     let left_ms = lease.ends_ms.unwrap_or(u64::MAX).saturating_sub(lease.made_ms);
-    envelope::of_wrapped(
+    envelope::ok_with_wrap_info(
         caller,
         &envelope::WrapInfo {
             token: &granted.bearer,
             accessor: &lease.handle,
             ttl: left_ms / 1_000,
-            creation_time: times::time(lease.made_ms),
+            creation_time: times::format_time(lease.made_ms),
             creation_path: &wrapped.path,
             wrapped_accessor: wrapped.accessor.as_deref(),
         },
@@ -199,15 +203,15 @@ pub(super) fn wrap_info_response(caller: &Caller, granted: &Granted<WrappedRespo
 }
 
 /// `sys/wrapping/wrap`: echoes the body so that it is wrapped.
-pub(super) async fn given(call: Call, headers: HeaderMap, body: Body) -> Result<Answer, Refusal> {
+pub(super) async fn wrap_body(call: Call, headers: HeaderMap, body: Body) -> Result<ApiResponse, VaultError> {
     if requested_ttl(&headers)?.is_none() {
         return Err(invalid("endpoint requires response wrapping to be used"));
     }
     let object = body.to_object()?.unwrap_or_else(|| fields::empty_object().into());
-    Ok(envelope::answer(&call.caller, &envelope::RawObject::new(&object)))
+    Ok(envelope::ok(&call.caller, &envelope::RawObject::new(&object)))
 }
 
-fn damaged(what: &str) -> Refusal {
+fn corruption_error(what: &str) -> VaultError {
     OperationError::Damaged(what.to_owned()).into()
 }
 

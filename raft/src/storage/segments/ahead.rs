@@ -8,7 +8,7 @@
 
 use super::{
     super::durable_directory::sync_directory,
-    segment::{Segment, named, path_of, remove},
+    segment::{Segment, path_of, remove, with_path},
 };
 use std::{
     fs::{self, OpenOptions},
@@ -24,13 +24,13 @@ use std::{
 };
 
 /// The file's name while it is being filled.
-pub(super) const UNFINISHED: &str = "segment.unfinished";
+pub(super) const TEMPORARY_FILE: &str = "segment.unfinished";
 
 /// Preallocation needs this much free space, so that it never takes what a node needs to recover from a full
 /// disk.
 const SPARE_BYTES: u64 = 256 * 1024 * 1024;
 /// Bytes per write, each followed by a pause, so that the log's own syncs wait for no more than this.
-const PORTION_BYTES: usize = 512 * 1024;
+const CHUNK_BYTES: usize = 512 * 1024;
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Preallocates one segment at a time. Dropping it cancels the work and removes an unused segment.
@@ -93,11 +93,11 @@ impl Preallocator {
             Phase::Idle => {}
             Phase::Making | Phase::GivenUp => return Ok(false),
             Phase::Ready(_) => return Ok(true),
-            Phase::Failed(error) => return Err(named(&self.shared.directory, error)),
+            Phase::Failed(error) => return Err(with_path(&self.shared.directory, error)),
         }
         let shared = self.shared.clone();
         let thread = thread::Builder::new().name("log-ahead".to_owned());
-        let started = thread.spawn(move || shared.make());
+        let started = thread.spawn(move || shared.preallocate());
         state.phase = if started.is_ok() {
             Phase::Making
         } else {
@@ -153,8 +153,8 @@ impl Shared {
         self.state.lock().expect("no holder of the lock panics")
     }
 
-    fn make(&self) {
-        let unfinished = self.directory.join(UNFINISHED);
+    fn preallocate(&self) {
+        let unfinished = self.directory.join(TEMPORARY_FILE);
         let filled = self.fill(&unfinished);
         let mut state = self.lock();
         let named = filled.and_then(|()| {
@@ -188,12 +188,12 @@ impl Shared {
             .truncate(true)
             .mode(0o600)
             .open(path)?;
-        let zeros = vec![0; PORTION_BYTES];
+        let zeros = vec![0; CHUNK_BYTES];
         let length = u64::from(self.segment_bytes);
         let mut at = 0;
         while at < length {
-            self.go_on()?;
-            let portion = (length - at).min(PORTION_BYTES as u64);
+            self.check_may_continue()?;
+            let portion = (length - at).min(CHUNK_BYTES as u64);
             file.write_all_at(&zeros[..portion as usize], at)?;
             file.sync_data()?;
             at += portion;
@@ -204,7 +204,7 @@ impl Shared {
         file.sync_all()
     }
 
-    fn go_on(&self) -> io::Result<()> {
+    fn check_may_continue(&self) -> io::Result<()> {
         if self.ends.load(Ordering::Relaxed) {
             return Err(io::ErrorKind::Interrupted.into());
         }

@@ -25,7 +25,7 @@ pub(super) struct EntryLocation {
 
 /// The index of the log's current content.
 #[derive(Default)]
-pub(super) struct Content {
+pub(super) struct SegmentIndex {
     /// The oldest segment that is still needed.
     pub(super) oldest: u32,
     small: BTreeMap<Bytes, Bytes>,
@@ -34,7 +34,7 @@ pub(super) struct Content {
     places: VecDeque<EntryLocation>,
 }
 
-impl Content {
+impl SegmentIndex {
     /// The size limit of a small value, because all of them are copied to the start of each segment.
     const SMALL_VALUE_LIMIT_BYTES: usize = 1024 * 1024;
 
@@ -63,7 +63,7 @@ impl Content {
 
     /// Indexes a written record whose value is at offset `at` of `segment`. Returns `None` if it is
     /// inconsistent with the index.
-    pub(super) fn take_in(&mut self, record: &Record<'_>, segment: u32, at: u32) -> Option<()> {
+    pub(super) fn index_record(&mut self, record: &Record<'_>, segment: u32, at: u32) -> Option<()> {
         match record {
             Record::Put { key, value } => {
                 if let Some(index) = index_of(key) {
@@ -96,12 +96,12 @@ impl Content {
     }
 
     /// The value of a non-entry key.
-    pub(super) fn small(&self, key: &[u8]) -> Option<&Bytes> {
+    pub(super) fn small_value(&self, key: &[u8]) -> Option<&Bytes> {
         self.small.get(key)
     }
 
     /// All non-entry keys and their values, in key order.
-    pub(super) fn all_small(&self) -> impl Iterator<Item = (&Bytes, &Bytes)> {
+    pub(super) fn small_values(&self) -> impl Iterator<Item = (&Bytes, &Bytes)> {
         self.small.iter()
     }
 
@@ -131,7 +131,7 @@ impl Content {
     }
 
     /// The segment that contains the first entry.
-    pub(super) fn first_needed(&self) -> Option<u32> {
+    pub(super) fn first_live_segment(&self) -> Option<u32> {
         self.places.front().map(|place| place.segment)
     }
 }

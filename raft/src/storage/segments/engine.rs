@@ -2,16 +2,16 @@
 
 use super::{
     super::{
-        database_figures,
+        database_metrics,
         directory_lock::DirectoryLock,
-        durable_directory::make_durable,
-        engine::{Batch, Durability, LogDisk, LogEngine, Visit},
+        durable_directory::create_directory_durably,
+        engine::{Batch, Durability, LogDisk, LogEngine, ScanVisitor},
         log_store::entry_key,
     },
-    content::Content,
+    content::SegmentIndex,
     layout::{self, Layout},
-    recovery::{look, recover},
-    segment::{Segment, named, numbers_in, path_of, remove},
+    recovery::{peek, recover},
+    segment::{Segment, numbers_in, path_of, remove, with_path},
     takeover::{self, LegacyLog},
     writer::{Sizes, Writer},
 };
@@ -47,7 +47,7 @@ impl SegmentDisk {
     /// # Errors
     /// As [`SegmentEngine::open`].
     pub fn open_to_read(&self) -> io::Result<Arc<dyn LogEngine>> {
-        let lock = DirectoryLock::take_by(&self.directory, SegmentEngine::LOCK)?;
+        let lock = DirectoryLock::take_with_file(&self.directory, SegmentEngine::LOCK)?;
         if matches!(Layout::of(&self.directory)?, Layout::RocksDb) {
             return Ok(Arc::new(LegacyLog::open(&self.directory, lock)?));
         }
@@ -66,7 +66,7 @@ impl LogDisk for SegmentDisk {
     }
 
     fn look(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
-        look(&self.directory, key)
+        peek(&self.directory, key)
     }
 
     fn set_aside(&self, folder: &Path) -> io::Result<()> {
@@ -78,7 +78,7 @@ impl LogDisk for SegmentDisk {
 /// either end, and a few other values.
 pub struct SegmentEngine {
     directory: PathBuf,
-    content: Arc<Mutex<Content>>,
+    content: Arc<Mutex<SegmentIndex>>,
     writer: Mutex<Writer>,
     is_stopping: AtomicBool,
     // Released last.
@@ -98,8 +98,8 @@ impl SegmentEngine {
     }
 
     pub(super) fn open_with(directory: &Path, sizes: Sizes) -> io::Result<Self> {
-        make_durable(directory)?;
-        let lock = DirectoryLock::take_by(directory, Self::LOCK)?;
+        create_directory_durably(directory)?;
+        let lock = DirectoryLock::take_with_file(directory, Self::LOCK)?;
         let log = layout::prepare(directory, sizes)?;
         let recovered = recover(directory, log)?;
         // Delete RocksDB's files only now: the copy has been read back, and `CURRENT` is durable even if an
@@ -123,7 +123,7 @@ impl SegmentEngine {
         })
     }
 
-    fn content(&self) -> MutexGuard<'_, Content> {
+    fn content(&self) -> MutexGuard<'_, SegmentIndex> {
         self.content.lock().expect("no holder of the lock panics")
     }
 
@@ -147,7 +147,7 @@ impl LogEngine for SegmentEngine {
         Ok(value)
     }
 
-    fn scan(&self, keys: Range<Bytes>, visit: &mut Visit<'_>) -> io::Result<()> {
+    fn scan(&self, keys: Range<Bytes>, visit: &mut ScanVisitor<'_>) -> io::Result<()> {
         let found = self.content().within(&keys);
         for (key, value) in &found.before {
             if !visit(key, value)? {
@@ -163,7 +163,7 @@ impl LogEngine for SegmentEngine {
             value.resize(place.bytes as usize, 0);
             open.read_at(&mut value, place.at)?;
             let goes_on = visit(&entry_key(index), &value).map_err(|error| match error.kind() {
-                io::ErrorKind::InvalidData => named(open.path(), &error),
+                io::ErrorKind::InvalidData => with_path(open.path(), &error),
                 _ => error,
             });
             if !goes_on? {
@@ -186,7 +186,7 @@ impl LogEngine for SegmentEngine {
     /// Deletes all segments that are no longer needed, whatever the range. It is called after a purge.
     fn reclaim(&self, _keys: Range<Bytes>) -> io::Result<()> {
         if !self.is_stopping.load(Ordering::Acquire) {
-            let old = self.writer().forget_old()?;
+            let old = self.writer().retire_old_segments()?;
             old.for_each(|number| remove(&self.directory, number));
         }
         Ok(())
@@ -199,7 +199,7 @@ impl LogEngine for SegmentEngine {
         let bytes = files
             .filter_map(|path| fs::metadata(path).ok())
             .map(|file| file.len());
-        database_figures::show_without_tables("log", bytes.sum());
+        database_metrics::report_file_storage("log", bytes.sum());
     }
 
     fn stop_reclaiming(&self) {

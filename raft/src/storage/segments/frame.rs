@@ -53,12 +53,12 @@ pub(super) struct Frame {
 
 impl Frame {
     /// A larger buffer is not kept for the next frame.
-    const KEPT_BYTES: usize = 1024 * 1024;
+    const REUSE_LIMIT_BYTES: usize = 1024 * 1024;
 
     /// Resets the frame for reuse.
     pub(super) fn clear(&mut self) {
         self.bytes.clear();
-        self.bytes.shrink_to(Self::KEPT_BYTES);
+        self.bytes.shrink_to(Self::REUSE_LIMIT_BYTES);
         self.bytes.resize(HEADER_BYTES, 0);
     }
 
@@ -105,7 +105,13 @@ impl Frame {
     }
 
     /// Fills in the header for this segment and offset.
-    pub(super) fn seal(&mut self, log: u32, segment: u32, at: u32, synced_bytes: u32) -> io::Result<()> {
+    pub(super) fn write_header(
+        &mut self,
+        log: u32,
+        segment: u32,
+        at: u32,
+        synced_bytes: u32,
+    ) -> io::Result<()> {
         let (header, records) = self.bytes.split_at_mut(HEADER_BYTES);
         let records_bytes = u32::try_from(records.len())
             .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, "a batch is too long for the log"))?;
@@ -114,7 +120,7 @@ impl Frame {
         header[8..12].copy_from_slice(&synced_bytes.to_le_bytes());
         header[12..16].copy_from_slice(&log.to_le_bytes());
         header[16..20].copy_from_slice(&crc32c::crc32c(records).to_le_bytes());
-        let check = header_check(segment, at, &header[..CHECKED_BYTES]);
+        let check = header_checksum(segment, at, &header[..CHECKED_BYTES]);
         header[CHECKED_BYTES..].copy_from_slice(&check.to_le_bytes());
         Ok(())
     }
@@ -137,7 +143,7 @@ struct Header {
 }
 
 /// An intact frame that was read from a segment.
-pub(super) struct WholeFrame<'a> {
+pub(super) struct IntactFrame<'a> {
     pub(super) records: Records<'a>,
     /// The offset of the frame's end.
     pub(super) end: usize,
@@ -145,7 +151,7 @@ pub(super) struct WholeFrame<'a> {
     pub(super) synced_bytes: u32,
 }
 
-impl<'a> WholeFrame<'a> {
+impl<'a> IntactFrame<'a> {
     /// Returns the frame at offset `at` of a segment, if it is intact.
     pub(super) fn at(log: u32, segment: u32, bytes: &'a [u8], at: usize) -> Option<Self> {
         let header = header_at(log, segment, bytes, at)?;
@@ -179,7 +185,7 @@ fn header_at(log: u32, segment: u32, bytes: &[u8], at: usize) -> Option<Header> 
     };
     let place = u32::try_from(at).ok()?;
     let is_of_this_log = number(12) == log;
-    (is_of_this_log && header_check(segment, place, &header[..CHECKED_BYTES]) == number(CHECKED_BYTES))
+    (is_of_this_log && header_checksum(segment, place, &header[..CHECKED_BYTES]) == number(CHECKED_BYTES))
         .then_some(Header {
             records_bytes: usize::try_from(number(4)).ok()?,
             synced_bytes: number(8),
@@ -187,7 +193,7 @@ fn header_at(log: u32, segment: u32, bytes: &[u8], at: usize) -> Option<Header> 
         })
 }
 
-fn header_check(segment: u32, at: u32, checked: &[u8]) -> u32 {
+fn header_checksum(segment: u32, at: u32, checked: &[u8]) -> u32 {
     let place = crc32c::crc32c(&[segment.to_le_bytes(), at.to_le_bytes()].concat());
     crc32c::crc32c_append(place, checked)
 }
@@ -257,7 +263,7 @@ mod tests {
     #[test]
     fn golden_frame() {
         let mut frame = Frame::of(&RECORDS).unwrap();
-        frame.seal(5, 7, 300, 280).unwrap();
+        frame.write_header(5, 7, 300, 280).unwrap();
         let records = [
             &[1, 4, 0, 2, 0, 0, 0][..],
             b"vote",
@@ -273,24 +279,24 @@ mod tests {
     }
 
     #[test]
-    fn it_is_read_only_where_it_was_written() {
+    fn a_frame_is_valid_only_at_its_original_position() {
         let mut frame = Frame::of(&RECORDS).unwrap();
-        frame.seal(5, 7, 3, 2).unwrap();
+        frame.write_header(5, 7, 3, 2).unwrap();
         let bytes = [&[9; 3], frame.bytes(), &[9; 3]].concat();
-        let read = WholeFrame::at(5, 7, &bytes, 3).unwrap();
+        let read = IntactFrame::at(5, 7, &bytes, 3).unwrap();
         let records: Vec<_> = read.records.map(|record| record.unwrap().1).collect();
         assert_eq!(records, RECORDS);
         assert_eq!((read.end, read.synced_bytes), (bytes.len() - 3, 2));
         assert_eq!(synced_by_later_frames(5, 7, &bytes, 1), Some(2));
         assert_eq!(synced_by_later_frames(5, 7, &bytes, 3), None);
-        assert!(WholeFrame::at(5, 8, &bytes, 3).is_none());
-        assert!(WholeFrame::at(6, 7, &bytes, 3).is_none());
+        assert!(IntactFrame::at(5, 8, &bytes, 3).is_none());
+        assert!(IntactFrame::at(6, 7, &bytes, 3).is_none());
         assert_eq!(synced_by_later_frames(6, 7, &bytes, 1), None);
-        assert!(WholeFrame::at(5, 7, &bytes[1..], 2).is_none());
+        assert!(IntactFrame::at(5, 7, &bytes[1..], 2).is_none());
         for at in 3..bytes.len() - 3 {
             let mut damaged = bytes.clone();
             damaged[at] ^= 1;
-            assert!(WholeFrame::at(5, 7, &damaged, 3).is_none(), "byte {at}");
+            assert!(IntactFrame::at(5, 7, &damaged, 3).is_none(), "byte {at}");
         }
     }
 }

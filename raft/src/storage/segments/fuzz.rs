@@ -1,7 +1,7 @@
 //! Fuzz test for segment files: arbitrary records in valid frames, followed by arbitrary bytes.
 
 use super::{
-    content::Content,
+    content::SegmentIndex,
     frame::{Frame, HEADER_BYTES, Record},
     recovery::Frames,
 };
@@ -47,12 +47,14 @@ fn segment_files() {
             let mut frame = Frame::of(&[]).expect("it is empty");
             frame.add_unchecked(records);
             let at = u32::try_from(file.len()).expect("an input is short");
-            frame.seal(1, 1, at, (*synced).into()).expect("an input is short");
+            frame
+                .write_header(1, 1, at, (*synced).into())
+                .expect("an input is short");
             file.extend_from_slice(frame.bytes());
             rest = after;
         }
         file.extend_from_slice(rest);
-        let mut content = Content::default();
+        let mut content = SegmentIndex::default();
         let read = in_bounded_memory(file.len(), || Frames::read(1, 1, &file, &mut content));
         let all = Bytes::new()..Bytes::from_static(&[0xff; 20]);
         for place in content.within(&all).places {
@@ -61,7 +63,7 @@ fn segment_files() {
         match read {
             Ok(frames) => {
                 // After truncation the file is intact and has the same frames.
-                let left = Frames::read(1, 1, &file[..frames.end as usize], &mut Content::default());
+                let left = Frames::read(1, 1, &file[..frames.end as usize], &mut SegmentIndex::default());
                 assert!(left.is_ok_and(|left| left.end == frames.end && !left.is_torn));
             }
             Err(at) => assert!(at <= file.len()),

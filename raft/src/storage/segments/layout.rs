@@ -5,8 +5,8 @@
 
 use super::{
     super::durable_directory::{replace_file, sync_directory},
-    ahead::UNFINISHED,
-    segment::{Segment, named, numbers_in, path_of},
+    ahead::TEMPORARY_FILE,
+    segment::{Segment, numbers_in, path_of, with_path},
     started, takeover,
     writer::Sizes,
 };
@@ -14,9 +14,9 @@ use crate::runtime::Runtime;
 use std::{fs, io, path::Path};
 
 const FILE: &str = "CURRENT";
-const OWN: &str = "conclave log ";
-const SEGMENTS: &str = "conclave log 2 ";
-const ROCKSDB: &str = "MANIFEST-";
+const FORMAT_PREFIX: &str = "conclave log ";
+const SEGMENTS_PREFIX: &str = "conclave log 2 ";
+const ROCKSDB_PREFIX: &str = "MANIFEST-";
 
 /// The format of a log directory.
 pub(super) enum Layout {
@@ -39,23 +39,23 @@ impl Layout {
         let text = match fs::read(&current) {
             Ok(text) => String::from_utf8_lossy(&text).into_owned(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                if holds_anything(directory)? {
+                if contains_log_data(directory)? {
                     return refused(
                         " is missing: refusing to start, because acknowledged entries would be lost",
                     );
                 }
                 return Ok(Self::Nothing);
             }
-            Err(error) => return Err(named(&current, &error)),
+            Err(error) => return Err(with_path(&current, &error)),
         };
-        if text.starts_with(ROCKSDB) {
+        if text.starts_with(ROCKSDB_PREFIX) {
             return Ok(Self::RocksDb);
         }
-        let number = text.strip_prefix(SEGMENTS).and_then(|rest| rest.get(..8));
+        let number = text.strip_prefix(SEGMENTS_PREFIX).and_then(|rest| rest.get(..8));
         let log = number.and_then(|number| u32::from_str_radix(number, 16).ok());
         match log {
-            Some(log) if text == says_segments(log) => Ok(Self::Segments { log }),
-            None if text.starts_with(OWN) && !text.starts_with(SEGMENTS) => {
+            Some(log) if text == format_marker(log) => Ok(Self::Segments { log }),
+            None if text.starts_with(FORMAT_PREFIX) && !text.starts_with(SEGMENTS_PREFIX) => {
                 refused(": a later version of conclave wrote this log; start that version instead")
             }
             _ => refused(" is damaged: refusing to start, because acknowledged entries would be lost"),
@@ -64,10 +64,10 @@ impl Layout {
 }
 
 /// The text of `CURRENT`. The log's ID has a checksum, because with a wrong ID no frame would be found.
-fn says_segments(log: u32) -> String {
+fn format_marker(log: u32) -> String {
     let check = crc32c::crc32c(&log.to_le_bytes());
     format!(
-        "{SEGMENTS}{log:08x} {check:08x}: segment files, which earlier versions cannot read. Start this version again.\n"
+        "{SEGMENTS_PREFIX}{log:08x} {check:08x}: segment files, which earlier versions cannot read. Start this version again.\n"
     )
 }
 
@@ -75,7 +75,7 @@ fn says_segments(log: u32) -> String {
 /// after a crash at any point. RocksDB's files are not deleted.
 pub(super) fn prepare(directory: &Path, sizes: Sizes) -> io::Result<u32> {
     let layout = Layout::of(directory)?;
-    remove_if_there(&directory.join(UNFINISHED))?;
+    remove_if_exists(&directory.join(TEMPORARY_FILE))?;
     let [a, b, c, d, ..] = Runtime::random_16_bytes();
     let new = u32::from_le_bytes([a, b, c, d]);
     let log = match layout {
@@ -87,13 +87,13 @@ pub(super) fn prepare(directory: &Path, sizes: Sizes) -> io::Result<u32> {
                 let _ = remove_segments(directory);
                 return Err(error);
             }
-            replace_file(directory, FILE, says_segments(new).as_bytes())?;
+            replace_file(directory, FILE, format_marker(new).as_bytes())?;
             new
         }
         Layout::Nothing => {
             remove_segments(directory)?;
             Segment::create(directory, 1)?;
-            replace_file(directory, FILE, says_segments(new).as_bytes())?;
+            replace_file(directory, FILE, format_marker(new).as_bytes())?;
             new
         }
     };
@@ -102,27 +102,27 @@ pub(super) fn prepare(directory: &Path, sizes: Sizes) -> io::Result<u32> {
 
 /// Whether a directory without [`FILE`] contains log data. An interrupted initialization leaves only an empty
 /// segment, or RocksDB's first files.
-fn holds_anything(directory: &Path) -> io::Result<bool> {
+fn contains_log_data(directory: &Path) -> io::Result<bool> {
     for number in numbers_in(directory)? {
         if fs::metadata(path_of(directory, number))?.len() > 0 {
             return Ok(true);
         }
     }
-    takeover::holds_anything(directory)
+    takeover::contains_data(directory)
 }
 
 fn remove_segments(directory: &Path) -> io::Result<()> {
     started::remove_marker(directory)?;
     for number in numbers_in(directory)? {
         let path = path_of(directory, number);
-        fs::remove_file(&path).map_err(|error| named(&path, &error))?;
+        fs::remove_file(&path).map_err(|error| with_path(&path, &error))?;
     }
     sync_directory(directory)
 }
 
-fn remove_if_there(path: &Path) -> io::Result<()> {
+fn remove_if_exists(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(named(path, &error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(with_path(path, &error)),
         _ => Ok(()),
     }
 }

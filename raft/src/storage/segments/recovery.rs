@@ -2,10 +2,10 @@
 
 use super::{
     super::durable_directory::sync_directory,
-    content::Content,
-    frame::{HEADER_BYTES, Record, WholeFrame, synced_by_later_frames},
+    content::SegmentIndex,
+    frame::{HEADER_BYTES, IntactFrame, Record, synced_by_later_frames},
     layout::Layout,
-    segment::{Segment, named, numbers_in, path_of, remove},
+    segment::{Segment, numbers_in, path_of, remove, with_path},
     started, takeover,
 };
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use std::{fs, io, path::Path};
 
 /// The recovered log.
 pub(super) struct RecoveredLog {
-    pub(super) content: Content,
+    pub(super) content: SegmentIndex,
     /// The newest segment. `end` is the offset for the next frame.
     pub(super) newest: Segment,
     pub(super) end: u32,
@@ -32,7 +32,7 @@ pub(super) fn recover(directory: &Path, log: u32) -> io::Result<RecoveredLog> {
         numbers.pop();
     }
     let Some(&last) = numbers.last() else {
-        return Err(lost(directory, 1));
+        return Err(missing_segment_error(directory, 1));
     };
     // Segments before a gap in the numbers were about to be deleted.
     let mut first = last;
@@ -40,7 +40,7 @@ pub(super) fn recover(directory: &Path, log: u32) -> io::Result<RecoveredLog> {
         first -= 1;
     }
 
-    let mut content = Content::default();
+    let mut content = SegmentIndex::default();
     let mut before: Option<LoadedSegment> = None;
     let mut newest: Option<LoadedSegment> = None;
     for number in first..=last {
@@ -48,14 +48,14 @@ pub(super) fn recover(directory: &Path, log: u32) -> io::Result<RecoveredLog> {
         if let Some(newest) = &newest {
             // This segment must be preallocated and unused, because the previous one is not closed.
             if has_frames(log, number, &bytes) {
-                return Err(damage(newest.segment.path(), newest.end()));
+                return Err(corruption_error(newest.segment.path(), newest.end()));
             }
             remove(directory, number);
             continue;
         }
         let segment = Segment::open(directory, number)?;
         let frames = Frames::read(log, number, &bytes, &mut content);
-        let frames = frames.map_err(|at| damage(segment.path(), at))?;
+        let frames = frames.map_err(|at| corruption_error(segment.path(), at))?;
         if frames.is_torn {
             tracing::warn!(file = %segment.path().display(), offset = frames.end, "truncated the torn tail of the log");
         }
@@ -71,14 +71,14 @@ pub(super) fn recover(directory: &Path, log: u32) -> io::Result<RecoveredLog> {
             newest = read;
         }
     }
-    let newest = newest.ok_or_else(|| lost(directory, last + 1))?;
-    if let Some(marked) = started::marked(directory)?
+    let newest = newest.ok_or_else(|| missing_segment_error(directory, last + 1))?;
+    if let Some(marked) = started::marked_segment(directory)?
         && (marked > newest.segment.number || marked == newest.segment.number && newest.end() == 0)
     {
-        return Err(emptied(directory, marked));
+        return Err(emptied_segment_error(directory, marked));
     }
     if content.oldest < first && first > 1 {
-        return Err(lost(directory, first - 1));
+        return Err(missing_segment_error(directory, first - 1));
     }
 
     // The previous segment is known to be synced only once the newest has a frame.
@@ -102,18 +102,18 @@ pub(super) fn recover(directory: &Path, log: u32) -> io::Result<RecoveredLog> {
 
 /// Reads a non-entry value from a log that is not open, without changing anything. Every segment has all of
 /// these values.
-pub(super) fn look(directory: &Path, key: &[u8]) -> io::Result<Option<Bytes>> {
+pub(super) fn peek(directory: &Path, key: &[u8]) -> io::Result<Option<Bytes>> {
     let log = match Layout::of(directory)? {
         Layout::Nothing => return Ok(None),
-        Layout::RocksDb => return takeover::look(directory, key),
+        Layout::RocksDb => return takeover::peek(directory, key),
         Layout::Segments { log } => log,
     };
     for number in numbers_in(directory)?.into_iter().rev() {
-        let mut content = Content::default();
+        let mut content = SegmentIndex::default();
         // Corruption is reported when the log is opened.
         let frames = Frames::read(log, number, &read(directory, number)?, &mut content);
         if frames.is_ok_and(|frames| frames.end > 0) {
-            return Ok(content.small(key).cloned());
+            return Ok(content.small_value(key).cloned());
         }
     }
     Ok(None)
@@ -121,11 +121,12 @@ pub(super) fn look(directory: &Path, key: &[u8]) -> io::Result<Option<Bytes>> {
 
 fn read(directory: &Path, number: u32) -> io::Result<Vec<u8>> {
     let path = path_of(directory, number);
-    fs::read(&path).map_err(|error| named(&path, &error))
+    fs::read(&path).map_err(|error| with_path(&path, &error))
 }
 
 fn has_frames(log: u32, number: u32, bytes: &[u8]) -> bool {
-    WholeFrame::at(log, number, bytes, 0).is_some() || synced_by_later_frames(log, number, bytes, 0).is_some()
+    IntactFrame::at(log, number, bytes, 0).is_some()
+        || synced_by_later_frames(log, number, bytes, 0).is_some()
 }
 
 /// A segment that was read.
@@ -148,14 +149,19 @@ pub(super) struct Frames {
 
 impl Frames {
     /// Adds a segment's frames to `content`. Fails with the offset of a synced frame that is corrupt.
-    pub(super) fn read(log: u32, number: u32, bytes: &[u8], content: &mut Content) -> Result<Self, usize> {
+    pub(super) fn read(
+        log: u32,
+        number: u32,
+        bytes: &[u8],
+        content: &mut SegmentIndex,
+    ) -> Result<Self, usize> {
         let (mut end, mut synced_bytes, mut is_closed) = (0, 0, false);
-        while !is_closed && let Some(frame) = WholeFrame::at(log, number, bytes, end) {
+        while !is_closed && let Some(frame) = IntactFrame::at(log, number, bytes, end) {
             for record in frame.records {
                 let taken = record.and_then(|(value_at, record)| {
                     is_closed |= record == Record::End;
                     let value_at = u32::try_from(end + HEADER_BYTES + value_at).ok()?;
-                    content.take_in(&record, number, value_at)
+                    content.index_record(&record, number, value_at)
                 });
                 taken.ok_or(end)?;
             }
@@ -186,14 +192,14 @@ impl LoadedSegment {
     fn make_durable(&self) -> io::Result<()> {
         let end = self.end();
         let from = self.frames.synced_bytes.min(end);
-        self.segment.cut(end)?;
+        self.segment.truncate(end)?;
         self.segment
             .write_at(&self.bytes[from as usize..end as usize], from)?;
-        self.segment.sync_with_end()
+        self.segment.sync_all()
     }
 }
 
-fn damage(path: &Path, at: impl std::fmt::Display) -> io::Error {
+fn corruption_error(path: &Path, at: impl std::fmt::Display) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         format!(
@@ -205,7 +211,7 @@ fn damage(path: &Path, at: impl std::fmt::Display) -> io::Error {
     )
 }
 
-fn lost(directory: &Path, number: u32) -> io::Error {
+fn missing_segment_error(directory: &Path, number: u32) -> io::Error {
     let path = path_of(directory, number);
     io::Error::new(
         io::ErrorKind::InvalidData,
@@ -213,7 +219,7 @@ fn lost(directory: &Path, number: u32) -> io::Error {
     )
 }
 
-fn emptied(directory: &Path, number: u32) -> io::Error {
+fn emptied_segment_error(directory: &Path, number: u32) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         format!(

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-const ENDING: &str = "segment";
+const FILE_SUFFIX: &str = "segment";
 
 /// An open segment. Numbers begin at 1, and none is used twice.
 pub(super) struct Segment {
@@ -35,7 +35,7 @@ impl Segment {
         let file = options.read(true).write(true).mode(0o600).open(&path);
         Ok(Self {
             number,
-            file: file.map_err(|error| named(&path, &error))?,
+            file: file.map_err(|error| with_path(&path, &error))?,
             path,
         })
     }
@@ -46,36 +46,43 @@ impl Segment {
 
     pub(super) fn write_at(&self, bytes: &[u8], at: u32) -> io::Result<()> {
         let written = self.file.write_all_at(bytes, at.into());
-        written.map_err(|error| named(&self.path, &error))
+        written.map_err(|error| with_path(&self.path, &error))
     }
 
     pub(super) fn read_at(&self, bytes: &mut [u8], at: u32) -> io::Result<()> {
         let read = self.file.read_exact_at(bytes, at.into());
-        read.map_err(|error| named(&self.path, &error))
+        read.map_err(|error| with_path(&self.path, &error))
     }
 
     /// Syncs the data, and the file length as far as reading the data requires (`fdatasync`).
     pub(super) fn sync(&self) -> io::Result<()> {
-        self.file.sync_data().map_err(|error| named(&self.path, &error))
+        self.file
+            .sync_data()
+            .map_err(|error| with_path(&self.path, &error))
     }
 
     /// Like [`Self::sync`], and also makes a truncation durable (`fsync`).
-    pub(super) fn sync_with_end(&self) -> io::Result<()> {
-        self.file.sync_all().map_err(|error| named(&self.path, &error))
+    pub(super) fn sync_all(&self) -> io::Result<()> {
+        self.file
+            .sync_all()
+            .map_err(|error| with_path(&self.path, &error))
     }
 
     /// Truncates the file to `end`, if it is longer.
-    pub(super) fn cut(&self, end: u32) -> io::Result<()> {
+    pub(super) fn truncate(&self, end: u32) -> io::Result<()> {
         if self.bytes()? > u64::from(end) {
             self.file
                 .set_len(end.into())
-                .map_err(|error| named(&self.path, &error))?;
+                .map_err(|error| with_path(&self.path, &error))?;
         }
         Ok(())
     }
 
     fn bytes(&self) -> io::Result<u64> {
-        let metadata = self.file.metadata().map_err(|error| named(&self.path, &error))?;
+        let metadata = self
+            .file
+            .metadata()
+            .map_err(|error| with_path(&self.path, &error))?;
         Ok(metadata.len())
     }
 }
@@ -90,7 +97,7 @@ pub(super) fn remove(directory: &Path, number: u32) {
 }
 
 pub(super) fn path_of(directory: &Path, number: u32) -> PathBuf {
-    directory.join(format!("{number:010}.{ENDING}"))
+    directory.join(format!("{number:010}.{FILE_SUFFIX}"))
 }
 
 /// The segments in a directory, in order.
@@ -109,6 +116,6 @@ pub(super) fn numbers_in(directory: &Path) -> io::Result<Vec<u32>> {
     Ok(numbers)
 }
 
-pub(super) fn named(path: &Path, error: &io::Error) -> io::Error {
+pub(super) fn with_path(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }

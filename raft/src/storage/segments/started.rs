@@ -6,7 +6,7 @@
 
 use super::{
     super::{durable_directory::sync_directory, write_ahead_log::numbered_files},
-    segment::named,
+    segment::with_path,
 };
 use std::{
     fs::{self, OpenOptions},
@@ -29,12 +29,12 @@ pub(super) fn mark(directory: &Path, number: u32) -> io::Result<()> {
             options.open(&path).map(drop)
         }
     };
-    marked.map_err(|error| named(&path, &error))?;
+    marked.map_err(|error| with_path(&path, &error))?;
     sync_directory(directory)
 }
 
 /// The number of the marked segment, if there is a marker.
-pub(super) fn marked(directory: &Path) -> io::Result<Option<u32>> {
+pub(super) fn marked_segment(directory: &Path) -> io::Result<Option<u32>> {
     let newest = numbered_files(directory, EXTENSION)?.pop();
     Ok(newest.map(|(number, _)| u32::try_from(number).unwrap_or(u32::MAX)))
 }
@@ -42,7 +42,7 @@ pub(super) fn marked(directory: &Path) -> io::Result<Option<u32>> {
 /// Removes the marker of a log that is being discarded. The caller syncs the directory.
 pub(super) fn remove_marker(directory: &Path) -> io::Result<()> {
     for (_, path) in numbered_files(directory, EXTENSION)? {
-        fs::remove_file(&path).map_err(|error| named(&path, &error))?;
+        fs::remove_file(&path).map_err(|error| with_path(&path, &error))?;
     }
     Ok(())
 }

@@ -6,11 +6,11 @@
 use super::{
     super::{
         directory_lock::DirectoryLock,
-        engine::{Batch, Durability, LogEngine, Visit},
-        write_ahead_log::{cut_torn_tail, numbered_files},
+        engine::{Batch, Durability, LogEngine, ScanVisitor},
+        write_ahead_log::{numbered_files, truncate_torn_tail},
     },
-    content::Content,
-    segment::{Segment, named},
+    content::SegmentIndex,
+    segment::{Segment, with_path},
     writer::{Sizes, Writer},
 };
 use bytes::Bytes;
@@ -29,11 +29,11 @@ const BATCH_BYTES: usize = 1024 * 1024;
 pub(super) fn copy_from_rocksdb(directory: &Path, sizes: Sizes, log: u32) -> io::Result<()> {
     tracing::info!(directory = %directory.display(), "migrating the log from RocksDB to segment files");
     check_space(directory)?;
-    cut_torn_tail(directory)?;
-    let refused = |error| refused(directory, &error);
+    truncate_torn_tail(directory)?;
+    let refused = |error| database_error(directory, &error);
     let database = open(directory)?;
     let first = Segment::create(directory, 1)?;
-    let mut content = Content::default();
+    let mut content = SegmentIndex::default();
     content.oldest = first.number;
     let mut writer = Writer::new(directory, sizes, log, Arc::new(Mutex::new(content)), first, 0);
     let (mut batch, mut bytes) = (Batch::default(), 0);
@@ -43,7 +43,7 @@ pub(super) fn copy_from_rocksdb(directory: &Path, sizes: Sizes, log: u32) -> io:
         batch.put(Bytes::from(key), Bytes::from(value));
         if bytes >= BATCH_BYTES {
             let written = writer.write(&std::mem::take(&mut batch), Durability::Buffered);
-            written.map_err(|error| named(directory, &error))?;
+            written.map_err(|error| with_path(directory, &error))?;
             bytes = 0;
         }
     }
@@ -51,7 +51,7 @@ pub(super) fn copy_from_rocksdb(directory: &Path, sizes: Sizes, log: u32) -> io:
     // look like a torn tail.
     for batch in [batch, Batch::default()] {
         let written = writer.write(&batch, Durability::Synced);
-        written.map_err(|error| named(directory, &error))?;
+        written.map_err(|error| with_path(directory, &error))?;
     }
     Ok(())
 }
@@ -66,7 +66,7 @@ pub(super) struct LegacyLog {
 
 impl LegacyLog {
     pub(super) fn open(directory: &Path, lock: DirectoryLock) -> io::Result<Self> {
-        cut_torn_tail(directory)?;
+        truncate_torn_tail(directory)?;
         Ok(Self {
             directory: directory.to_owned(),
             database: open(directory)?,
@@ -84,10 +84,10 @@ impl LogEngine for LegacyLog {
         get(&self.database, &self.directory, key)
     }
 
-    fn scan(&self, keys: Range<Bytes>, visit: &mut Visit<'_>) -> io::Result<()> {
+    fn scan(&self, keys: Range<Bytes>, visit: &mut ScanVisitor<'_>) -> io::Result<()> {
         let from = IteratorMode::From(&keys.start, Direction::Forward);
         for pair in self.database.iterator(from) {
-            let (key, value) = pair.map_err(|error| refused(&self.directory, &error))?;
+            let (key, value) = pair.map_err(|error| database_error(&self.directory, &error))?;
             if *key >= *keys.end || !visit(&key, &value)? {
                 break;
             }
@@ -96,7 +96,10 @@ impl LogEngine for LegacyLog {
     }
 
     fn write(&self, _batch: Batch, _durability: Durability) -> io::Result<()> {
-        Err(named(&self.directory, &io::ErrorKind::ReadOnlyFilesystem.into()))
+        Err(with_path(
+            &self.directory,
+            &io::ErrorKind::ReadOnlyFilesystem.into(),
+        ))
     }
 
     fn reclaim(&self, _keys: Range<Bytes>) -> io::Result<()> {
@@ -107,12 +110,14 @@ impl LogEngine for LegacyLog {
 }
 
 /// Reads one value without changing anything.
-pub(super) fn look(directory: &Path, key: &[u8]) -> io::Result<Option<Bytes>> {
+pub(super) fn peek(directory: &Path, key: &[u8]) -> io::Result<Option<Bytes>> {
     get(&open(directory)?, directory, key)
 }
 
 fn get(database: &DB, directory: &Path, key: &[u8]) -> io::Result<Option<Bytes>> {
-    let value = database.get(key).map_err(|error| refused(directory, &error))?;
+    let value = database
+        .get(key)
+        .map_err(|error| database_error(directory, &error))?;
     Ok(value.map(Bytes::from))
 }
 
@@ -121,10 +126,10 @@ fn open(directory: &Path) -> io::Result<DB> {
     options.set_paranoid_checks(true);
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
     options.set_track_and_verify_wals_in_manifest(true);
-    DB::open_for_read_only(&options, directory, false).map_err(|error| refused(directory, &error))
+    DB::open_for_read_only(&options, directory, false).map_err(|error| database_error(directory, &error))
 }
 
-fn refused(directory: &Path, error: &rocksdb::Error) -> io::Error {
+fn database_error(directory: &Path, error: &rocksdb::Error) -> io::Error {
     let reason = format!("database {}: {error}", directory.display());
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
@@ -155,7 +160,7 @@ fn files(directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
 }
 
 /// Whether RocksDB has written anything here.
-pub(super) fn holds_anything(directory: &Path) -> io::Result<bool> {
+pub(super) fn contains_data(directory: &Path) -> io::Result<bool> {
     for (_, path) in files(directory)? {
         if fs::metadata(path)?.len() > 0 {
             return Ok(true);
@@ -175,7 +180,7 @@ pub(super) fn remove_rocksdb(directory: &Path) -> io::Result<()> {
         let begins = ["MANIFEST-", "OPTIONS-", "IDENTITY", "LOG"];
         let ends = [".sst", ".log", ".dbtmp"];
         if begins.iter().any(|begin| name.starts_with(begin)) || ends.iter().any(|end| name.ends_with(end)) {
-            fs::remove_file(&path).map_err(|error| named(&path, &error))?;
+            fs::remove_file(&path).map_err(|error| with_path(&path, &error))?;
         }
     }
     Ok(())
@@ -185,7 +190,7 @@ pub(super) fn remove_rocksdb(directory: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
     use crate::storage::{
-        log_store::{after_every_entry, entry_key},
+        log_store::{entries_end_key, entry_key},
         segments::{SegmentDisk, SegmentEngine},
     };
     use rocksdb::{WriteBatch, WriteOptions};
@@ -212,7 +217,7 @@ mod tests {
 
     /// A legacy log as a killed process leaves it: partly in a table and partly in the write-ahead log. Both
     /// parts include a purge, and a truncation followed by new entries.
-    fn left_by_rocksdb() -> (TempDir, Pairs) {
+    fn crashed_legacy_log() -> (TempDir, Pairs) {
         let (directory, left) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let database = open_rocksdb(directory.path()).unwrap();
         let mut synced = WriteOptions::default();
@@ -238,13 +243,13 @@ mod tests {
             database.put_opt(entry_key(index), "gone", &synced).unwrap();
         }
         delete(entry_key(0)..entry_key(10));
-        delete(entry_key(65)..after_every_entry());
+        delete(entry_key(65)..entries_end_key());
         for (count, (key, value)) in pairs.iter().enumerate() {
             database.put_opt(key, value, &synced).unwrap();
             if count == 20 {
                 database.flush().unwrap();
                 delete(entry_key(0)..entry_key(20));
-                delete(entry_key(50)..after_every_entry());
+                delete(entry_key(50)..entries_end_key());
             }
         }
         copy(directory.path(), left.path());
@@ -281,7 +286,7 @@ mod tests {
     }
 
     #[track_caller]
-    fn assert_taken_over(directory: &Path, pairs: &Pairs) {
+    fn assert_migrated(directory: &Path, pairs: &Pairs) {
         assert_eq!(&pairs_in(directory).unwrap(), pairs);
         for name in names(directory) {
             assert!(
@@ -293,7 +298,7 @@ mod tests {
             );
         }
         // After a rollback, RocksDB rejects the directory.
-        cut_torn_tail(directory).unwrap();
+        truncate_torn_tail(directory).unwrap();
         let refused = open_rocksdb(directory).err().unwrap().to_string();
         assert!(refused.contains("CURRENT"), "{refused}");
         assert_eq!(&pairs_in(directory).unwrap(), pairs);
@@ -301,10 +306,10 @@ mod tests {
 
     #[test]
     fn the_next_start_recovers_from_a_crash_at_any_step() {
-        let (old, pairs) = left_by_rocksdb();
+        let (old, pairs) = crashed_legacy_log();
         let new = tempfile::tempdir().unwrap();
         copy(old.path(), new.path());
-        assert_taken_over(new.path(), &pairs);
+        assert_migrated(new.path(), &pairs);
         let segments: Vec<_> = names(new.path())
             .into_iter()
             .filter(|name| name.ends_with("segment"))
@@ -334,7 +339,7 @@ mod tests {
             if is_named {
                 fs::copy(new.path().join("CURRENT"), crashed.path().join("CURRENT.new")).unwrap();
             }
-            assert_taken_over(crashed.path(), &pairs);
+            assert_migrated(crashed.path(), &pairs);
         }
         // Crashes after it: with more and more of RocksDB's files deleted.
         for removed in 0..names(old.path()).len() {
@@ -344,7 +349,7 @@ mod tests {
                 fs::remove_file(crashed.path().join(name)).unwrap();
             }
             copy(new.path(), crashed.path());
-            assert_taken_over(crashed.path(), &pairs);
+            assert_migrated(crashed.path(), &pairs);
         }
     }
 
@@ -358,7 +363,7 @@ mod tests {
 
     #[test]
     fn a_torn_tail_is_truncated_and_corruption_rejected() {
-        let (old, mut pairs) = left_by_rocksdb();
+        let (old, mut pairs) = crashed_legacy_log();
         let path = largest(old.path(), ".log");
         let length = fs::metadata(&path).unwrap().len();
         let file = File::options().read(true).write(true).open(&path).unwrap();
@@ -372,7 +377,7 @@ mod tests {
             .collect();
         assert!(left.iter().all(|name| before.contains(name)), "{left:?}");
 
-        let (old, _) = left_by_rocksdb();
+        let (old, _) = crashed_legacy_log();
         let path = largest(old.path(), ".log");
         let length = fs::metadata(&path).unwrap().len();
         File::options()
@@ -383,13 +388,13 @@ mod tests {
             .unwrap();
         // The vote was the last write.
         pairs.remove(&b"vote"[..]);
-        assert_taken_over(old.path(), &pairs);
-        assert!(pairs.range(entry_key(0)..after_every_entry()).count() > 0);
+        assert_migrated(old.path(), &pairs);
+        assert!(pairs.range(entry_key(0)..entries_end_key()).count() > 0);
     }
 
     #[test]
     fn a_corrupt_copy_is_rejected_and_the_original_retained() {
-        let (old, _) = left_by_rocksdb();
+        let (old, _) = crashed_legacy_log();
         let new = tempfile::tempdir().unwrap();
         copy(old.path(), new.path());
         pairs_in(new.path()).unwrap();
@@ -410,7 +415,7 @@ mod tests {
 
     #[test]
     fn opening_read_only_does_not_migrate() {
-        let ((old, pairs), data) = (left_by_rocksdb(), tempfile::tempdir().unwrap());
+        let ((old, pairs), data) = (crashed_legacy_log(), tempfile::tempdir().unwrap());
         let log = data.path().join("log");
         fs::create_dir(&log).unwrap();
         copy(old.path(), &log);
@@ -425,7 +430,7 @@ mod tests {
     #[test]
     fn missing_files_are_rejected() {
         for ending in [".sst", ".log", "MANIFEST", "CURRENT"] {
-            let (old, _) = left_by_rocksdb();
+            let (old, _) = crashed_legacy_log();
             let gone = names(old.path()).into_iter().filter(|name| name.contains(ending));
             gone.for_each(|name| fs::remove_file(old.path().join(name)).unwrap());
             assert!(pairs_in(old.path()).is_err(), "{ending} is not missed");

@@ -4,7 +4,7 @@
 use super::{
     super::{
         engine::{Batch, Change, Durability, LogEngine},
-        log_store::{after_every_entry, entry_key},
+        log_store::{entries_end_key, entry_key},
     },
     SegmentEngine,
     writer::Sizes,
@@ -64,7 +64,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 /// A log under test, with a model of its expected content and of its disk.
-struct Machine {
+struct TestLog {
     directory: tempfile::TempDir,
     engine: Option<SegmentEngine>,
     next: u64,
@@ -77,7 +77,7 @@ struct Machine {
     random: SmallRng,
 }
 
-impl Machine {
+impl TestLog {
     fn new(seed: u64) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let engine = SegmentEngine::open_with(directory.path(), SMALL).unwrap();
@@ -99,7 +99,7 @@ impl Machine {
     fn entries(&self) -> Vec<Bytes> {
         let pairs = self.pairs();
         pairs
-            .range(entry_key(0)..after_every_entry())
+            .range(entry_key(0)..entries_end_key())
             .map(|(key, _)| key.clone())
             .collect()
     }
@@ -125,7 +125,7 @@ impl Machine {
                 let Some(from) = entries.get(chosen(share)) else {
                     return;
                 };
-                batch.delete_range(from.clone()..after_every_entry());
+                batch.delete_range(from.clone()..entries_end_key());
                 self.next = u64::from_be_bytes(from[6..].try_into().unwrap());
                 // As on a follower, the replacement entry follows the truncation immediately.
                 batch.put(entry_key(self.next), "instead");
@@ -148,14 +148,14 @@ impl Machine {
                 let before = image(self.directory.path());
                 let engine = self.engine.as_ref().unwrap();
                 engine.reclaim(Bytes::new()..Bytes::new()).unwrap();
-                self.is_durable();
+                self.mark_durable();
                 self.removed.extend(before);
                 return;
             }
             Step::Restart => {
                 self.engine = None;
                 self.open();
-                assert_eq!(self.found(), self.pairs());
+                assert_eq!(self.actual_pairs(), self.pairs());
                 return;
             }
         };
@@ -174,12 +174,12 @@ impl Machine {
         self.engine.as_ref().unwrap().write(batch, durability).unwrap();
         self.possible.push(pairs);
         if synced {
-            self.is_durable();
+            self.mark_durable();
         }
-        assert_eq!(self.found(), self.pairs());
+        assert_eq!(self.actual_pairs(), self.pairs());
     }
 
-    fn is_durable(&mut self) {
+    fn mark_durable(&mut self) {
         let last = self.pairs();
         self.possible = vec![last];
         self.durable = image(self.directory.path());
@@ -187,10 +187,10 @@ impl Machine {
 
     fn open(&mut self) {
         self.engine = Some(SegmentEngine::open_with(self.directory.path(), SMALL).unwrap());
-        self.is_durable();
+        self.mark_durable();
     }
 
-    fn found(&self) -> Pairs {
+    fn actual_pairs(&self) -> Pairs {
         pairs_of(self.engine.as_ref().unwrap())
     }
 
@@ -198,7 +198,7 @@ impl Machine {
     fn crash(&mut self) {
         let present = image(self.directory.path());
         self.engine = None;
-        let kept = self.kept_of(&present);
+        let kept = self.crash_image(&present);
         write_image(self.directory.path(), &kept);
         self.open_after(&kept);
     }
@@ -224,7 +224,7 @@ impl Machine {
         self.possible = vec![found];
         self.removed.clear();
         self.open();
-        assert_eq!(self.found(), self.pairs());
+        assert_eq!(self.actual_pairs(), self.pairs());
         let last = self
             .entries()
             .last()
@@ -234,7 +234,7 @@ impl Machine {
 
     /// A possible disk image after a power cut: all synced data, plus any of the later blocks of one segment.
     /// Earlier segments were synced when the log moved on to the next.
-    fn kept_of(&mut self, present: &Image) -> Image {
+    fn crash_image(&mut self, present: &Image) -> Image {
         let is_used = |name: &&String, image: &Image| {
             name.ends_with(".segment") && image[*name].iter().any(|byte| *byte != 0)
         };
@@ -328,8 +328,8 @@ fn write_image(directory: &Path, files: &Image) {
 }
 
 /// The files of a closed log with this many synced entries, and the name of its newest segment.
-fn log_of(entries: usize) -> (Machine, Image, String) {
-    let mut machine = Machine::new(1);
+fn log_of(entries: usize) -> (TestLog, Image, String) {
+    let mut machine = TestLog::new(1);
     for _ in 0..entries {
         machine.step(&Step::Append {
             count: 1,
@@ -378,7 +378,7 @@ fn an_empty_segment_that_was_never_marked_is_a_crash_between_segments() {
         crashed.extend(marked.map(|marked| (format!("{marked:010}.started"), Vec::new())));
         write_image(machine.directory.path(), &crashed);
         machine.open();
-        assert!(machine.found().contains_key(&entry_key(0)));
+        assert!(machine.actual_pairs().contains_key(&entry_key(0)));
         let mut batch = Batch::default();
         batch.put("vote", "v");
         let engine = machine.engine.take().unwrap();
@@ -394,10 +394,10 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn a_power_cut_leaves_what_was_synced_and_no_half_of_a_batch(
+    fn a_power_cut_keeps_synced_batches_and_tears_none(
         lives in prop::collection::vec(steps(), 1..4), seed: u64,
     ) {
-        let mut machine = Machine::new(seed);
+        let mut machine = TestLog::new(seed);
         for steps in lives {
             steps.iter().for_each(|step| machine.step(step));
             machine.crash();
@@ -405,8 +405,8 @@ proptest! {
     }
 
     #[test]
-    fn a_flipped_bit_is_refused_or_takes_the_last_write_alone(steps in steps(), seed: u64, at: prop::sample::Index, bit in 0_u8..8) {
-        let mut machine = Machine::new(seed);
+    fn a_flipped_bit_is_rejected_or_loses_only_the_last_write(steps in steps(), seed: u64, at: prop::sample::Index, bit in 0_u8..8) {
+        let mut machine = TestLog::new(seed);
         let mut before = Pairs::new();
         for step in &steps {
             let was = machine.pairs();

@@ -3,7 +3,7 @@
 use super::{
     super::engine::{Batch, Change, Durability},
     ahead::Preallocator,
-    content::Content,
+    content::SegmentIndex,
     frame::{Frame, HEADER_BYTES, Record},
     segment::Segment,
     started,
@@ -38,7 +38,7 @@ impl Default for Sizes {
 pub(super) struct Writer {
     directory: PathBuf,
     sizes: Sizes,
-    content: Arc<Mutex<Content>>,
+    content: Arc<Mutex<SegmentIndex>>,
     /// The log's ID, which every frame contains.
     log: u32,
     segment: Segment,
@@ -58,14 +58,14 @@ pub(super) struct Writer {
 
 impl Writer {
     /// A closed segment is truncated if more than 1/16 of it is unused.
-    const LEFT_SHARE: u32 = 16;
+    const UNUSED_DIVISOR: u32 = 16;
 
     /// Continues a segment that is synced up to its end, `at`.
     pub(super) fn new(
         directory: &Path,
         sizes: Sizes,
         log: u32,
-        content: Arc<Mutex<Content>>,
+        content: Arc<Mutex<SegmentIndex>>,
         segment: Segment,
         at: u32,
     ) -> Self {
@@ -105,12 +105,12 @@ impl Writer {
     }
 
     /// Durably marks the segments without live entries as obsolete, and returns their numbers for deletion.
-    pub(super) fn forget_old(&mut self) -> io::Result<Range<u32>> {
+    pub(super) fn retire_old_segments(&mut self) -> io::Result<Range<u32>> {
         let (oldest, needed) = {
             let content = self.lock();
             (
                 content.oldest,
-                content.first_needed().unwrap_or(self.segment.number),
+                content.first_live_segment().unwrap_or(self.segment.number),
             )
         };
         if oldest < needed {
@@ -130,7 +130,7 @@ impl Writer {
             self.roll_over()?;
         }
         if self.at == 0 {
-            let mut head = self.head()?;
+            let mut head = self.first_frame()?;
             self.append(&mut head)?;
         }
         let frame_at = self.append(frame)?;
@@ -141,7 +141,7 @@ impl Writer {
                 self.is_marked = true;
             }
         }
-        self.take_in(frame, frame_at)?;
+        self.index_frame(frame, frame_at)?;
         self.has_failed = false;
         Ok(())
     }
@@ -160,8 +160,9 @@ impl Writer {
         let number = number.ok_or_else(|| io::Error::other("the log has run out of segment numbers"))?;
         let (next, is_prepared) = self.ahead.take(number)?;
         self.append(&mut Frame::of(&[Record::End])?)?;
-        if self.sizes.segment_bytes.saturating_sub(self.at) > self.sizes.segment_bytes / Self::LEFT_SHARE {
-            self.segment.cut(self.at)?;
+        if self.sizes.segment_bytes.saturating_sub(self.at) > self.sizes.segment_bytes / Self::UNUSED_DIVISOR
+        {
+            self.segment.truncate(self.at)?;
         }
         self.sync()?;
         self.segment = next;
@@ -172,10 +173,10 @@ impl Writer {
 
     /// Builds a segment's first frame, with all non-entry values, so that earlier segments are needed only
     /// for their entries.
-    fn head(&self) -> io::Result<Frame> {
+    fn first_frame(&self) -> io::Result<Frame> {
         let content = self.lock();
         let mut frame = Frame::of(&[Record::Oldest(content.oldest)])?;
-        for (key, value) in content.all_small() {
+        for (key, value) in content.small_values() {
             frame.add(&Record::Put { key, value })?;
         }
         Ok(frame)
@@ -189,7 +190,7 @@ impl Writer {
             .and_then(|bytes| at.checked_add(bytes));
         let end = end
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "a batch is too long for the log"))?;
-        frame.seal(self.log, self.segment.number, at, self.synced_bytes)?;
+        frame.write_header(self.log, self.segment.number, at, self.synced_bytes)?;
         self.segment.write_at(frame.bytes(), at)?;
         self.at = end;
         Ok(at)
@@ -202,20 +203,20 @@ impl Writer {
     }
 
     /// Updates the index from the written frame, exactly as recovery would.
-    fn take_in(&self, frame: &Frame, frame_at: u32) -> io::Result<()> {
+    fn index_frame(&self, frame: &Frame, frame_at: u32) -> io::Result<()> {
         let records_at = frame_at as usize + HEADER_BYTES;
         let mut content = self.lock();
         for record in frame.records() {
             let taken = record.and_then(|(value_at, record)| {
                 let value_at = u32::try_from(records_at + value_at).ok()?;
-                content.take_in(&record, self.segment.number, value_at)
+                content.index_record(&record, self.segment.number, value_at)
             });
             taken.ok_or_else(|| io::Error::other("a written frame is inconsistent with the log's index"))?;
         }
         Ok(())
     }
 
-    fn lock(&self) -> MutexGuard<'_, Content> {
+    fn lock(&self) -> MutexGuard<'_, SegmentIndex> {
         self.content.lock().expect("no holder of the lock panics")
     }
 }
@@ -224,7 +225,7 @@ impl Drop for Writer {
     /// Frees the unused preallocated space. The next start does so too, durably.
     fn drop(&mut self) {
         if !self.has_failed {
-            let _ = self.segment.cut(self.at);
+            let _ = self.segment.truncate(self.at);
         }
     }
 }

@@ -14,11 +14,11 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::{fs, path::Path, sync::Arc};
 
 /// A certificate authority.
-pub struct Authority {
+pub struct TestCa {
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
 
-impl Authority {
+impl TestCa {
     pub fn new() -> Self {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -85,15 +85,15 @@ impl Authority {
 
 /// A verifier that accepts every server, for tests of client certificates.
 #[derive(Debug)]
-pub struct AnyServer(WebPkiSupportedAlgorithms);
+pub struct AcceptAnyServer(WebPkiSupportedAlgorithms);
 
-impl AnyServer {
+impl AcceptAnyServer {
     pub fn new(provider: &CryptoProvider) -> Arc<Self> {
         Arc::new(Self(provider.signature_verification_algorithms))
     }
 }
 
-impl ServerCertVerifier for AnyServer {
+impl ServerCertVerifier for AcceptAnyServer {
     fn verify_server_cert(
         &self,
         _end_entity: &CertificateDer<'_>,

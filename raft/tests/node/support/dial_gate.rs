@@ -1,7 +1,7 @@
 //! Delays a node's outgoing connections until a test lets them through. Incoming ones are not affected.
 
 use super::TEST_TIMEOUT;
-use conclave_raft::transport::network::{Network, NetworkFault, Proven};
+use conclave_raft::transport::network::{AuthenticatedStream, Network, StreamOpenError};
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use tokio::{sync::watch, time::timeout};
@@ -38,7 +38,7 @@ pub struct GatedNetwork {
 }
 
 impl Network for GatedNetwork {
-    fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Proven, NetworkFault>> {
+    fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<AuthenticatedStream, StreamOpenError>> {
         Box::pin(async move {
             let mut is_open = self.gate.is_open.subscribe();
             self.gate.dials.send_modify(|dials| *dials += 1);

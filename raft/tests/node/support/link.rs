@@ -20,7 +20,7 @@ const PIECES: usize = 64;
 
 /// The latency and bandwidth of a link, per connection and direction.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Quality {
+pub struct LinkQuality {
     /// The one-way delay.
     pub delay: Duration,
     /// The bandwidth; `None` is unlimited.
@@ -31,7 +31,7 @@ pub struct Quality {
 pub struct Link {
     /// The proxy's listening address.
     pub address: SocketAddr,
-    quality: Arc<watch::Sender<Quality>>,
+    quality: Arc<watch::Sender<LinkQuality>>,
     _accepting: AbortOnDropHandle<()>,
 }
 
@@ -39,7 +39,7 @@ impl Link {
     pub async fn to(node: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let quality = Arc::new(watch::Sender::new(Quality::default()));
+        let quality = Arc::new(watch::Sender::new(LinkQuality::default()));
         let accepting = tokio::spawn(accept(listener, node, Arc::clone(&quality)));
         Self {
             address,
@@ -49,12 +49,12 @@ impl Link {
     }
 
     /// Changes the latency and bandwidth, also for existing connections.
-    pub fn change_to(&self, quality: Quality) {
+    pub fn change_to(&self, quality: LinkQuality) {
         self.quality.send_replace(quality);
     }
 }
 
-async fn accept(listener: TcpListener, node: SocketAddr, quality: Arc<watch::Sender<Quality>>) {
+async fn accept(listener: TcpListener, node: SocketAddr, quality: Arc<watch::Sender<LinkQuality>>) {
     let mut connections = JoinSet::new();
     while let Ok((near, _)) = listener.accept().await {
         let quality = quality.subscribe();
@@ -65,15 +65,15 @@ async fn accept(listener: TcpListener, node: SocketAddr, quality: Arc<watch::Sen
             let ((near_read, near_write), (far_read, far_write)) = (near.into_split(), far.into_split());
             // The connection closes when either direction does.
             tokio::select! {
-                () = carry(near_read, far_write, quality.clone()) => {}
-                () = carry(far_read, near_write, quality) => {}
+                () = forward(near_read, far_write, quality.clone()) => {}
+                () = forward(far_read, near_write, quality) => {}
             }
         });
         while connections.try_join_next().is_some() {}
     }
 }
 
-async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, quality: watch::Receiver<Quality>) {
+async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, quality: watch::Receiver<LinkQuality>) {
     let (departing, mut arriving) = mpsc::channel::<(Instant, Vec<u8>)>(PIECES);
     // Data sent before the close is still delivered.
     let delay_of = quality.clone();

@@ -8,22 +8,22 @@ mod link;
 #[path = "../../../../tests/support/loopback.rs"]
 mod loopback;
 
-pub use certificates::{AnyServer, Authority};
+pub use certificates::{AcceptAnyServer, TestCa};
 use dial_gate::{DialGate, GatedNetwork};
 pub use journal::Journal;
-pub use link::{Link, Quality};
-use loopback::own_address;
+pub use link::{Link, LinkQuality};
+use loopback::unique_address;
 
 use bytes::Bytes;
 use conclave_raft::{
     formation::{
-        messages::{JoinGrant, JoinRefusal},
+        messages::{JoinGrant, JoinRejection},
         set_aside_if_reverted,
     },
     identity::{NodeRecord, RaftId},
     node::{
-        Applied, MembershipChange, NodeParts, Peer, PeerService, ProposeError, RaftNode, RaftOptions,
-        RaftStatus, Role,
+        MembershipChange, NodeDependencies, Peer, PeerService, ProposalResult, ProposeError, RaftNode,
+        RaftOptions, RaftStatus, Role,
     },
     storage::{
         fatal::OnFatal,
@@ -53,7 +53,7 @@ pub const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Configured nodes `n1`, `n2`, … of one cluster, some of which run.
 pub struct TestCluster {
     pub directory: TempDir,
-    pub authority: Authority,
+    pub authority: TestCa,
     pub nodes: BTreeMap<String, TestNode>,
     addresses: Vec<(String, SocketAddr)>,
     service: Arc<Service>,
@@ -92,7 +92,7 @@ impl PeerService for ServiceHandle {
         Box::pin(std::future::ready(answer.into()))
     }
 
-    fn join(self: Arc<Self>, from: Peer) -> BoxFuture<'static, Result<JoinGrant, JoinRefusal>> {
+    fn join(self: Arc<Self>, from: Peer) -> BoxFuture<'static, Result<JoinGrant, JoinRejection>> {
         Box::pin(async move {
             let service = &self.service;
             if service.admits.get().is_none() {
@@ -104,7 +104,7 @@ impl PeerService for ServiceHandle {
                 let status = leader.status().borrow().clone();
                 let record = status.raft_id.and_then(|id| status.members.get(&id));
                 let record = record.filter(|_| names_the_leader).ok_or("it is cut off")?;
-                return Err(JoinRefusal::AskLeader(record.record.clone()));
+                return Err(JoinRejection::AskLeader(record.record.clone()));
             }
             let raft_id = RaftId(100 + service.next_id.fetch_add(1, Ordering::Relaxed));
             let record = NodeRecord {
@@ -149,9 +149,9 @@ impl TestCluster {
     /// Creates certificates and addresses for `count` nodes, without starting them.
     pub fn configure(count: usize) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let authority = Authority::new();
+        let authority = TestCa::new();
         let addresses = (1..=count)
-            .map(|number| (format!("n{number}"), own_address()))
+            .map(|number| (format!("n{number}"), unique_address()))
             .collect();
         Self {
             directory,
@@ -179,14 +179,14 @@ impl TestCluster {
     }
 
     /// Changes the link between two nodes, in both directions.
-    pub fn change_link(&self, a: &str, b: &str, quality: Quality) {
+    pub fn change_link(&self, a: &str, b: &str, quality: LinkQuality) {
         for (from, to) in [(a, b), (b, a)] {
             self.links[&(from.to_owned(), to.to_owned())].change_to(quality);
         }
     }
 
     /// Changes the links between all nodes.
-    pub fn change_links(&self, quality: Quality) {
+    pub fn change_links(&self, quality: LinkQuality) {
         self.links.values().for_each(|link| link.change_to(quality));
     }
 
@@ -196,18 +196,18 @@ impl TestCluster {
     }
 
     /// The address at which one node reaches another.
-    fn way(&self, from: &str, to: &str) -> SocketAddr {
+    fn address_between(&self, from: &str, to: &str) -> SocketAddr {
         let link = self.links.get(&(from.to_owned(), to.to_owned()));
         link.map_or_else(|| self.address(to), |link| link.address)
     }
 
     /// Configures one more node, which is not part of the cluster.
     pub fn configure_another(&mut self, name: &str) {
-        self.addresses.push((name.to_owned(), own_address()));
+        self.addresses.push((name.to_owned(), unique_address()));
     }
 
     /// A formed cluster with a leader.
-    pub async fn formed(count: usize) -> Self {
+    pub async fn start_formed(count: usize) -> Self {
         let mut cluster = Self::configure(count);
         for number in 1..=count {
             cluster.start(&format!("n{number}")).await;
@@ -249,7 +249,7 @@ impl TestCluster {
     async fn start_once(&self, options: RaftOptions) -> Result<TestNode, String> {
         let address = self.address(&options.node_name);
         let listener = TcpListener::bind(address).map_err(|error| error.to_string())?;
-        let mut parts = NodeParts::system(&options, listener).map_err(|error| error.to_string())?;
+        let mut parts = NodeDependencies::system(&options, listener).map_err(|error| error.to_string())?;
         if let Some(gate) = self.dial_gates.get(&options.node_name).cloned() {
             let network = parts.network;
             parts.network = Arc::new(GatedNetwork { network, gate });
@@ -278,7 +278,7 @@ impl TestCluster {
             nodes: self
                 .addresses
                 .iter()
-                .map(|(other, _)| (other.clone(), self.way(name, other).to_string()))
+                .map(|(other, _)| (other.clone(), self.address_between(name, other).to_string()))
                 .collect(),
             data_dir,
             tls: self.tls(name),
@@ -340,12 +340,12 @@ impl TestCluster {
     }
 
     /// Grants join requests from now on.
-    pub fn admit(&self) {
+    pub fn allow_joins(&self) {
         self.service.admits.get_or_init(|| ());
     }
 
     /// Makes this node reject join requests, with or without a redirect to the leader.
-    pub fn close(&self, name: &str, names_the_leader: bool) {
+    pub fn reject_joins(&self, name: &str, names_the_leader: bool) {
         *self.service.closed.lock().unwrap() = Some((name.to_owned(), names_the_leader));
     }
 
@@ -403,7 +403,7 @@ impl TestCluster {
     }
 
     /// Proposes on the current leader, and retries until the entry is applied there.
-    pub async fn propose(&self, payload: &str) -> Applied {
+    pub async fn propose(&self, payload: &str) -> ProposalResult {
         timeout(TEST_TIMEOUT, async {
             loop {
                 let leader = self.leader().await;
@@ -421,16 +421,16 @@ impl TestCluster {
     }
 
     /// Waits until a node has applied an index.
-    pub async fn applied(&self, name: &str, index: u64) {
+    pub async fn wait_applied(&self, name: &str, index: u64) {
         let deadline = Instant::now() + TEST_TIMEOUT;
         let reached = self.node(name).raft.wait_applied(index, deadline).await;
         assert!(reached, "{name} did not apply {index}: {:?}", self.status(name));
     }
 
     /// Waits until every running node has applied an index.
-    pub async fn applied_everywhere(&self, index: u64) {
+    pub async fn wait_applied_everywhere(&self, index: u64) {
         for name in self.nodes.keys() {
-            self.applied(name, index).await;
+            self.wait_applied(name, index).await;
         }
     }
 
@@ -446,7 +446,7 @@ impl TestCluster {
 }
 
 /// A snapshot policy that purges the log after a few entries of 10 kB.
-pub fn of_a_short_log() -> SnapshotPolicyOptions {
+pub fn short_log_policy() -> SnapshotPolicyOptions {
     SnapshotPolicyOptions {
         after_log_bytes: 200_000,
         keep_log_bytes: 20_000,
@@ -457,7 +457,7 @@ pub fn of_a_short_log() -> SnapshotPolicyOptions {
 }
 
 /// A deadline that is not the subject of a test.
-pub fn soon() -> Instant {
+pub fn test_deadline() -> Instant {
     Instant::now() + TEST_TIMEOUT
 }
 

@@ -43,7 +43,7 @@ pub struct JournalState {
     pub batches: Vec<usize>,
 }
 
-type Stored = (Option<LogPosition>, Option<(LogPosition, Bytes)>, Vec<Bytes>);
+type StoredState = (Option<LogPosition>, Option<(LogPosition, Bytes)>, Vec<Bytes>);
 
 impl Journal {
     pub fn read<T>(&self, read: impl FnOnce(&JournalState) -> T) -> T {
@@ -90,7 +90,7 @@ impl StateMachine for Journal {
 
     fn checkpoint(&self, directory: PathBuf) -> io::Result<Checkpoint> {
         let state = self.state.lock().unwrap().clone();
-        let stored: Stored = (state.position, state.membership.clone(), state.proposals);
+        let stored: StoredState = (state.position, state.membership.clone(), state.proposals);
         let bytes = codec::encode(&stored);
         fs::create_dir(&directory)?;
         fs::write(directory.join("journal"), &bytes)?;
@@ -128,7 +128,7 @@ impl StateMachine for Journal {
     }
 }
 
-fn read(checkpoint: &Checkpoint) -> io::Result<Stored> {
+fn read(checkpoint: &Checkpoint) -> io::Result<StoredState> {
     let bytes = fs::read(checkpoint.directory.join("journal"))?;
     codec::decode(&bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }

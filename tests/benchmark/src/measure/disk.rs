@@ -1,6 +1,6 @@
 //! Measures a data directory's disk usage, in total and by column family.
 
-use crate::Failure;
+use crate::BenchmarkError;
 use rocksdb::{DB, Options};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,7 +21,7 @@ pub struct DiskUsage {
 ///
 /// # Errors
 /// Fails if it cannot be read.
-pub fn taken(folder: &Path) -> io::Result<DiskUsage> {
+pub fn measure_usage(folder: &Path) -> io::Result<DiskUsage> {
     let mut taken = DiskUsage::default();
     add(folder, &mut taken, &mut BTreeSet::new())?;
     Ok(taken)
@@ -46,7 +46,7 @@ fn add(folder: &Path, taken: &mut DiskUsage, seen: &mut BTreeSet<u64>) -> io::Re
 ///
 /// # Errors
 /// Fails if the database cannot be opened.
-pub fn state_tables(data_dir: &Path) -> Result<BTreeMap<String, u64>, Failure> {
+pub fn state_tables(data_dir: &Path) -> Result<BTreeMap<String, u64>, BenchmarkError> {
     let state = data_dir.join("state");
     let generation = state.join(fs::read_to_string(state.join("current"))?.trim());
     let options = Options::default();

@@ -1,7 +1,7 @@
 //! Measures the bytes written to the host's disks. The kernel's per-process counter is not used, because it
 //! counts a whole folio for each dirty page, which is ten times too much for a log that is synced often.
 
-use crate::Failure;
+use crate::BenchmarkError;
 use std::{fs, path::Path};
 
 /// The kernel counts in sectors of this size, whatever the disk uses.
@@ -12,7 +12,7 @@ const SECTOR_BYTES: u64 = 512;
 ///
 /// # Errors
 /// Fails if the kernel's statistics cannot be read.
-pub fn host_bytes_written() -> Result<Option<u64>, Failure> {
+pub fn host_bytes_written() -> Result<Option<u64>, BenchmarkError> {
     let Ok(blocks) = fs::read_dir("/sys/block") else {
         return Ok(None);
     };
@@ -21,13 +21,13 @@ pub fn host_bytes_written() -> Result<Option<u64>, Failure> {
         let block = block?.path();
         // Virtual devices, which are backed by other disks or by memory, have no `device` link.
         if block.join("device").exists() {
-            *sent.get_or_insert(0) += sent_to(&block.join("stat"))?;
+            *sent.get_or_insert(0) += device_bytes_written(&block.join("stat"))?;
         }
     }
     Ok(sent)
 }
 
-fn sent_to(stat: &Path) -> Result<u64, Failure> {
+fn device_bytes_written(stat: &Path) -> Result<u64, BenchmarkError> {
     let text = fs::read_to_string(stat)?;
     // Sectors written are the seventh field; see Documentation/block/stat.rst in Linux.
     let sectors = text
@@ -46,8 +46,11 @@ mod tests {
     fn sectors_written_are_the_seventh_field() {
         let file = tempfile::NamedTempFile::new().expect("a temporary file");
         fs::write(file.path(), "  1 2 3 4 5 6 70 8 9\n").expect("it is written");
-        assert_eq!(sent_to(file.path()).expect("it is read"), 70 * SECTOR_BYTES);
+        assert_eq!(
+            device_bytes_written(file.path()).expect("it is read"),
+            70 * SECTOR_BYTES
+        );
         fs::write(file.path(), "1 2 3").expect("it is written");
-        assert!(sent_to(file.path()).is_err());
+        assert!(device_bytes_written(file.path()).is_err());
     }
 }

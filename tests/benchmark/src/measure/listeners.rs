@@ -1,8 +1,8 @@
 //! Readers of the audit stream, each with its own task and connection. They parse only the event IDs, so that
 //! they take little CPU from the nodes on the same host.
 
-use crate::Failure;
-use conclave_load::{Measured, Target};
+use crate::BenchmarkError;
+use conclave_load::{Measurement, Target};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -41,7 +41,7 @@ impl Listeners {
     ///
     /// # Errors
     /// Fails if one is rejected.
-    pub async fn open(target: &Target, count: usize) -> Result<Self, Failure> {
+    pub async fn open(target: &Target, count: usize) -> Result<Self, BenchmarkError> {
         let (mut tasks, is_over) = (JoinSet::new(), watch::Sender::new(false));
         for _ in 0..count {
             let stream = open(target).await?;
@@ -60,7 +60,7 @@ impl Listeners {
 impl Deliveries {
     /// Adds each event's delivery lag to `lags`. `recorded_ms` has the times of the entries after sequence
     /// number `after`. Returns how many never arrived.
-    pub fn add_lags(&self, after: u64, recorded_ms: &[u64], lags: &mut Measured) -> usize {
+    pub fn add_lags(&self, after: u64, recorded_ms: &[u64], lags: &mut Measurement) -> usize {
         let mut waited_for = recorded_ms.iter().zip(after + 1..).peekable();
         for arrival in &self.arrivals {
             while let Some((recorded_ms, _)) = waited_for.next_if(|(_, number)| *number <= arrival.through) {
@@ -71,7 +71,7 @@ impl Deliveries {
     }
 }
 
-async fn open(target: &Target) -> Result<TlsStream<TcpStream>, Failure> {
+async fn open(target: &Target) -> Result<TlsStream<TcpStream>, BenchmarkError> {
     let mut stream = target.connect().await?;
     let host = target.authority();
     let request = format!("GET /conclave/v1/audit/stream HTTP/1.1\r\nhost: {host}\r\n\r\n");
@@ -98,7 +98,7 @@ async fn listen(mut stream: TlsStream<TcpStream>, mut is_over: watch::Receiver<b
             heard.was_disconnected = true;
             return heard;
         };
-        if let Some(through) = last_number(&buffer[..count]) {
+        if let Some(through) = last_event_id(&buffer[..count]) {
             let at_ms = now_ms();
             heard.arrivals.push(Arrival { at_ms, through });
         }
@@ -106,7 +106,7 @@ async fn listen(mut stream: TlsStream<TcpStream>, mut is_over: watch::Receiver<b
 }
 
 /// Returns the last complete event ID in these bytes.
-fn last_number(bytes: &[u8]) -> Option<u64> {
+fn last_event_id(bytes: &[u8]) -> Option<u64> {
     const FIELD: &[u8] = b"\nid: ";
     let start = bytes.windows(FIELD.len()).rposition(|window| window == FIELD)?;
     let (before, value) = bytes.split_at(start);
@@ -114,7 +114,7 @@ fn last_number(bytes: &[u8]) -> Option<u64> {
     match value.iter().position(|byte| *byte == b'\n') {
         Some(end) => std::str::from_utf8(&value[..end]).ok()?.parse().ok(),
         // This ID is cut off, so use the previous one.
-        None => last_number(before),
+        None => last_event_id(before),
     }
 }
 
@@ -128,21 +128,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_whole_number_counts() {
+    fn the_last_complete_event_id_is_used() {
         let text = b"1f\r\nid: 7\ndata: {}\n\nid: 8\ndata: {}\n\n\r\n1f\r\nid: 1";
-        assert_eq!(last_number(text), Some(8));
-        assert_eq!(last_number(&text[..12]), Some(7));
-        assert_eq!(last_number(b"data: {}\n\n"), None);
+        assert_eq!(last_event_id(text), Some(8));
+        assert_eq!(last_event_id(&text[..12]), Some(7));
+        assert_eq!(last_event_id(b"data: {}\n\n"), None);
     }
 
     #[test]
-    fn each_event_has_its_own_lag_and_what_never_came_is_counted() {
+    fn each_event_has_its_own_lag_and_missing_events_are_counted() {
         let arrival = |at_ms, through| Arrival { at_ms, through };
         let heard = Deliveries {
             arrivals: vec![arrival(100, 4), arrival(110, 6), arrival(130, 7)],
             was_disconnected: false,
         };
-        let mut lags = Measured::new(Duration::from_secs(1));
+        let mut lags = Measurement::new(Duration::from_secs(1));
         // The entries are 5 to 9.
         assert_eq!(heard.add_lags(4, &[100, 105, 110, 120, 120], &mut lags), 2);
         assert_eq!(lags.operations(), 3);

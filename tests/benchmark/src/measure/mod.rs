@@ -20,7 +20,7 @@ mod tables;
 mod timeline;
 mod usage;
 
-pub use disk::{mebibytes, state_tables, taken};
+pub use disk::{measure_usage, mebibytes, state_tables};
 pub use listeners::Listeners;
 pub use round::{FILLERS, Round, Rounds, fill, plan, round};
 pub use spread::{Spread, thousands};

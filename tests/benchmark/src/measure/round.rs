@@ -2,11 +2,11 @@
 
 use super::{Spread, Usage, disk_writes::host_bytes_written};
 use crate::{
-    Failure,
+    BenchmarkError,
     peers::{Cluster, run_number},
-    progress::say,
+    progress::log_progress,
 };
-use conclave_load::{Drawing, Driver, Measured, Pace, Plan, Progress, Secrets, run};
+use conclave_load::{Driver, Measurement, Pace, Plan, Progress, RandomSampler, Secrets, run};
 use std::time::Duration;
 
 /// The unmeasured time at the start of a round.
@@ -16,7 +16,7 @@ pub const FILLERS: usize = 256;
 
 /// The results of one round.
 pub struct Round {
-    pub measured: Measured,
+    pub measured: Measurement,
     /// The number of operations, including the warm-up.
     pub operations: f64,
     /// Each server's CPU time per operation, in microseconds, in the order of the PIDs given.
@@ -45,13 +45,15 @@ pub fn plan(per_second: Option<f64>, seconds: u32) -> Plan {
 ///
 /// # Errors
 /// Fails if no operation succeeded or a process cannot be inspected.
-pub async fn round<D: Driver>(plan: Plan, drivers: Vec<D>, servers: &[u32]) -> Result<Round, Failure> {
-    let look = || -> Result<Vec<Usage>, Failure> {
+pub async fn round<D: Driver>(plan: Plan, drivers: Vec<D>, servers: &[u32]) -> Result<Round, BenchmarkError> {
+    let look = || -> Result<Vec<Usage>, BenchmarkError> {
         let pids = servers.iter().copied().chain([std::process::id()]);
         pids.map(Usage::of).collect()
     };
     let round = run_number();
-    let drivers = drivers.into_iter().map(|driver| Drawing::new(driver, round));
+    let drivers = drivers
+        .into_iter()
+        .map(|driver| RandomSampler::new(driver, round));
     let drivers = drivers.collect();
     let progress = Progress::default();
     // Flush earlier rounds' writes, so that they are not counted here.
@@ -62,7 +64,7 @@ pub async fn round<D: Driver>(plan: Plan, drivers: Vec<D>, servers: &[u32]) -> R
     rustix::fs::sync();
     let sent_after = host_bytes_written()?;
     if let Some((reason, times)) = measured.reasons().iter().next() {
-        say(format!("{times} × {reason}"));
+        log_progress(format!("{times} × {reason}"));
     }
     if measured.operations() == 0 {
         return Err("no operation succeeded".into());
@@ -89,9 +91,9 @@ pub async fn round<D: Driver>(plan: Plan, drivers: Vec<D>, servers: &[u32]) -> R
 ///
 /// # Errors
 /// Fails if any secret was not created.
-pub async fn fill<C: Cluster>(cluster: &C, secrets: &Secrets) -> Result<Duration, Failure> {
+pub async fn fill<C: Cluster>(cluster: &C, secrets: &Secrets) -> Result<Duration, BenchmarkError> {
     let count = secrets.count() as u64;
-    say(format!("{}: loading {count} secrets", cluster.name()));
+    log_progress(format!("{}: loading {count} secrets", cluster.name()));
     let callers = (0..FILLERS).map(|client| cluster.filling(client % cluster.len(), secrets));
     let started = tokio::time::Instant::now();
     let progress = Progress::default();
@@ -99,7 +101,7 @@ pub async fn fill<C: Cluster>(cluster: &C, secrets: &Secrets) -> Result<Duration
     let saying = async {
         loop {
             tokio::time::sleep(Duration::from_secs(15)).await;
-            say(format!(
+            log_progress(format!(
                 "{}: {} of {count}",
                 cluster.name(),
                 progress.operations()
@@ -139,7 +141,7 @@ impl Rounds {
     }
 
     /// Formats the median rate and latency.
-    pub fn in_short(&self) -> String {
+    pub fn format_summary(&self) -> String {
         let (rate, latency_ms) = (self.per_second().median(), self.latency_ms(0.5).median());
         let (rate, latency_ms) = (super::thousands(rate), super::thousands(latency_ms));
         format!("{rate} a second, {latency_ms} ms")

@@ -29,12 +29,12 @@ impl Spread {
     }
 
     /// Returns the minimum.
-    pub fn least(&self) -> f64 {
+    pub fn min(&self) -> f64 {
         self.0[0]
     }
 
     /// Returns the maximum.
-    pub fn most(&self) -> f64 {
+    pub fn max(&self) -> f64 {
         self.0[self.0.len() - 1]
     }
 }
@@ -43,7 +43,7 @@ impl fmt::Display for Spread {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&thousands(self.median()))?;
         if self.0.len() > 1 {
-            write!(f, " ({}–{})", thousands(self.least()), thousands(self.most()))?;
+            write!(f, " ({}–{})", thousands(self.min()), thousands(self.max()))?;
         }
         Ok(())
     }

@@ -49,7 +49,7 @@ mod tests {
     use rocksdb::{DB, DBCompressionType, Options};
 
     #[test]
-    fn what_rocksdb_writes_is_found() {
+    fn sst_files_are_found_in_the_info_log() {
         let folder = tempfile::tempdir().unwrap();
         let state = folder.path().join("state/generation-1");
         let mut options = Options::default();

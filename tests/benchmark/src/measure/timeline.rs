@@ -22,14 +22,14 @@ impl<D: Driver> Driver for RecordingDriver<D> {
     async fn perform(&mut self, number: u64) -> Result<(), String> {
         let performed = tokio::time::timeout(self.patience, self.driver.perform(number)).await;
         performed.unwrap_or_else(|_| Err("timed out".to_owned()))?;
-        self.moments.note();
+        self.moments.record_success();
         Ok(())
     }
 }
 
 impl Timeline {
     /// Records a success at the current time.
-    pub fn note(&self) {
+    pub fn record_success(&self) {
         self.lock().push(Instant::now());
     }
 
@@ -69,7 +69,7 @@ mod tests {
         let from = Instant::now();
         for pause_ms in [30, 10, 20] {
             tokio::time::advance(Duration::from_millis(pause_ms)).await;
-            moments.note();
+            moments.record_success();
         }
         let end = from + Duration::from_millis(65);
         assert_eq!(moments.longest_pause(from, end), Duration::from_millis(30));

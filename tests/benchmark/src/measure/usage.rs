@@ -1,6 +1,6 @@
 //! Reads a process's CPU time and memory from `/proc`.
 
-use crate::Failure;
+use crate::BenchmarkError;
 use std::{fs, time::Duration};
 
 /// A process's total CPU time and current memory.
@@ -19,7 +19,7 @@ impl Usage {
     ///
     /// # Errors
     /// Fails if the process does not exist or may not be inspected.
-    pub fn of(pid: u32) -> Result<Self, Failure> {
+    pub fn of(pid: u32) -> Result<Self, BenchmarkError> {
         let read = |file: &str| {
             let path = format!("/proc/{pid}/{file}");
             fs::read_to_string(&path).map_err(|error| format!("{path}: {error}"))
@@ -45,7 +45,7 @@ impl Usage {
     }
 }
 
-fn field(text: &str, name: &str) -> Result<u64, Failure> {
+fn field(text: &str, name: &str) -> Result<u64, BenchmarkError> {
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     let figure = line.and_then(|line| line.split_whitespace().next());
     let figure = figure.and_then(|figure| figure.parse().ok());

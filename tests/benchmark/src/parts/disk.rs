@@ -2,20 +2,20 @@
 
 use super::{VALUE_BYTES, conclave, etcd, secrets};
 use crate::{
-    Failure,
-    measure::{fill, mebibytes, state_tables, taken, thousands},
+    BenchmarkError,
+    measure::{fill, measure_usage, mebibytes, state_tables, thousands},
     options::Options,
     peers::Cluster,
-    progress::say,
+    progress::log_progress,
     report::{Section, Table},
 };
 use std::{path::Path, time::Duration};
 use tokio::time::sleep;
 
 /// Time for both programs to finish snapshots and compactions.
-const SETTLING: Duration = Duration::from_secs(15);
+const SETTLE_TIME: Duration = Duration::from_secs(15);
 
-pub async fn run(options: &Options) -> Result<Section, Failure> {
+pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let setup = &options.setup;
     let secrets = secrets(options.disk_secrets as usize);
     let mut table = Table::new(&[
@@ -26,19 +26,19 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
     ]);
     let mut conclave = conclave(setup, "conclave").await?;
     let our_fill = fill(&conclave, &secrets).await?;
-    sleep(SETTLING).await;
+    sleep(SETTLE_TIME).await;
     table.row(row(&conclave, our_fill)?);
 
     let follower = (conclave.leader().await? + 1) % conclave.len();
     conclave.stop(follower).await?;
-    say("conclave: inspecting a follower's data directory");
-    let (accounts, beside_audit) = accounts(conclave.data_dir(follower))?;
+    log_progress("conclave: inspecting a follower's data directory");
+    let (accounts, beside_audit) = usage_breakdown(conclave.data_dir(follower))?;
     accounts.show();
     drop(conclave);
 
     let etcd = etcd(setup, "etcd").await?;
     let their_fill = fill(&etcd, &secrets).await?;
-    sleep(SETTLING).await;
+    sleep(SETTLE_TIME).await;
     table.row(row(&etcd, their_fill)?);
     table.verdict(
         "at most 100 MiB without the audit log, at 100,000 secrets of 256 bytes",
@@ -52,11 +52,11 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
     Ok(Section::new("disk", vec![table]))
 }
 
-fn row<C: Cluster>(cluster: &C, filled: Duration) -> Result<[String; 4], Failure> {
+fn row<C: Cluster>(cluster: &C, filled: Duration) -> Result<[String; 4], BenchmarkError> {
     let mut sizes = Vec::new();
     let mut files = Vec::new();
     for node in 0..cluster.len() {
-        let taken = taken(cluster.data_dir(node))?;
+        let taken = measure_usage(cluster.data_dir(node))?;
         sizes.push(thousands(mebibytes(taken.bytes)));
         files.push(taken.files.to_string());
     }
@@ -70,9 +70,9 @@ fn row<C: Cluster>(cluster: &C, filled: Duration) -> Result<[String; 4], Failure
 
 /// Returns the breakdown of a stopped node's data directory, and its size in MiB without the audit column
 /// families.
-fn accounts(data_dir: &Path) -> Result<(Table, f64), Failure> {
+fn usage_breakdown(data_dir: &Path) -> Result<(Table, f64), BenchmarkError> {
     let mut table = Table::new(&["a stopped Conclave follower", "MiB"]);
-    let total = taken(data_dir)?.bytes;
+    let total = measure_usage(data_dir)?.bytes;
     let (mut in_tables, mut audit) = (0, 0);
     for (family, bytes) in state_tables(data_dir)? {
         in_tables += bytes;
@@ -84,8 +84,8 @@ fn accounts(data_dir: &Path) -> Result<(Table, f64), Failure> {
         }
     }
     let (state, log) = (
-        taken(&data_dir.join("state"))?.bytes,
-        taken(&data_dir.join("log"))?.bytes,
+        measure_usage(&data_dir.join("state"))?.bytes,
+        measure_usage(&data_dir.join("log"))?.bytes,
     );
     let rest = [
         ("state: other files", state.saturating_sub(in_tables)),

@@ -5,11 +5,11 @@
 mod unauthenticated_routes;
 
 use crate::{
-    Failure,
+    BenchmarkError,
     measure::{Spread, thousands},
     options::Options,
-    peers::{Application, Cluster, Conclave, ServesVault, VaultClient, VaultWork},
-    progress::say,
+    peers::{Application, Cluster, Conclave, VaultClient, VaultCluster, VaultWorkload},
+    progress::log_progress,
     report::{Section, Table},
 };
 use bytes::Bytes;
@@ -36,7 +36,7 @@ const BODIES: [(&str, usize); 3] = [("small", 0), ("50 kB", 6_000), ("1.9 MB", 2
 const WARM_UP: Duration = Duration::from_millis(200);
 const RATIO_MAX: f64 = 3.0;
 
-pub async fn run(options: &Options) -> Result<Section, Failure> {
+pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let setup = &options.setup;
     // The limits per caller are part of what is measured, so they have their default values.
     let default_limits = [
@@ -52,12 +52,12 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
         root.post(&format!("sys/auth/{method}"), format!(r#"{{"type":"{method}"}}"#))
             .await?;
     }
-    let (application, secrets) = (Application::make(&mut root).await?, super::secrets(1));
+    let (application, secrets) = (Application::create(&mut root).await?, super::secrets(1));
     application
-        .caller(target, &secrets, VaultWork::Fill)
+        .caller(target, &secrets, VaultWorkload::Fill)
         .perform(0)
         .await?;
-    let mut reader = application.caller(target, &secrets, VaultWork::Get);
+    let mut reader = application.caller(target, &secrets, VaultWorkload::Get);
     let anonymous = Settings {
         identity: None,
         ..cluster.settings()
@@ -97,7 +97,7 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
             stop.store(true, Ordering::Relaxed);
             let (flood_per_s, flooded_ms) = (flooding.await??, flooded_ms?);
             let ratio = flooded_ms / idle_ms;
-            say(format!("{method} {path}, {body_name}: {ratio:.2} ×"));
+            log_progress(format!("{method} {path}, {body_name}: {ratio:.2} ×"));
             worst_ratio = worst_ratio.max(ratio);
             table.row([
                 format!("`{method} {path}`"),
@@ -121,7 +121,7 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
     Ok(Section::new("flood", vec![table]))
 }
 
-async fn median_ms(reader: &mut impl Driver, duration: Duration) -> Result<f64, Failure> {
+async fn median_ms(reader: &mut impl Driver, duration: Duration) -> Result<f64, BenchmarkError> {
     let (until, mut latencies_ms) = (Instant::now() + duration, Vec::new());
     while latencies_ms.is_empty() || Instant::now() < until {
         let began = Instant::now();
@@ -139,7 +139,7 @@ fn flood(
     path: &'static str,
     body: &Bytes,
     stop: &Arc<AtomicBool>,
-) -> Result<f64, Failure> {
+) -> Result<f64, BenchmarkError> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -153,7 +153,7 @@ fn flood(
                     let request = Request::builder().method(method).uri(path);
                     let request = request.header("content-type", "application/json");
                     // Errors are expected: the node closes a connection whose body it does not want.
-                    drop(connection.ask(request, body.clone()).await);
+                    drop(connection.send(request, body.clone()).await);
                     sent += 1;
                 }
                 sent

@@ -1,24 +1,24 @@
 //! Runs an hour of mixed load at a fixed rate, and tracks memory, files and latency over time.
 
 use super::{
-    conclave, in_use,
-    work::{At, Load, Work},
+    conclave, default_secrets,
+    workload::{Load, Scenario, TargetNodes},
 };
 use crate::{
-    Failure,
-    measure::{Usage, fill, mebibytes, taken, thousands},
+    BenchmarkError,
+    measure::{Usage, fill, measure_usage, mebibytes, thousands},
     options::Hour,
     peers::Cluster,
     report::{Section, Table},
 };
-use conclave_load::Kind;
+use conclave_load::Workload;
 
 /// The number of table rows after the one for the first minute.
 const ROWS: u32 = 3;
 
-pub async fn run(options: &Hour) -> Result<Section, Failure> {
+pub async fn run(options: &Hour) -> Result<Section, BenchmarkError> {
     let setup = &options.setup;
-    let (cluster, secrets) = (conclave(setup, "conclave").await?, in_use(setup));
+    let (cluster, secrets) = (conclave(setup, "conclave").await?, default_secrets(setup));
     fill(&cluster, &secrets).await?;
     let mut table = Table::new(&[
         "minute",
@@ -30,9 +30,9 @@ pub async fn run(options: &Hour) -> Result<Section, Failure> {
         "data directory MiB by node",
         "files by node",
     ]);
-    let work = Work {
-        kind: Kind::Mixed,
-        at: At::All,
+    let work = Scenario {
+        kind: Workload::Mixed,
+        at: TargetNodes::All,
     };
     let load = Load {
         clients: setup.clients,
@@ -48,7 +48,7 @@ pub async fn run(options: &Hour) -> Result<Section, Failure> {
         }
         let (mut resident, mut sizes, mut files) = (Vec::new(), Vec::new(), Vec::new());
         for node in 0..cluster.len() {
-            let directory = taken(cluster.data_dir(node))?;
+            let directory = measure_usage(cluster.data_dir(node))?;
             resident.push(thousands(mebibytes(Usage::of(cluster.pid(node))?.resident_bytes)));
             sizes.push(thousands(mebibytes(directory.bytes)));
             files.push(directory.files.to_string());

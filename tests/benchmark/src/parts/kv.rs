@@ -2,38 +2,38 @@
 //! The rounds are interleaved, on the same secrets and node.
 
 use super::{
-    conclave, in_use, openbao,
+    conclave, default_secrets, openbao,
     rates::{HEADINGS, load, row},
-    work::{Work, described},
+    workload::{Scenario, row_label},
 };
 use crate::{
-    Failure,
+    BenchmarkError,
     measure::{Rounds, fill},
     options::Options,
-    peers::{Application, ServesVault, VaultClient, VaultWork},
+    peers::{Application, VaultClient, VaultCluster, VaultWorkload},
     report::{Section, Table},
 };
-use conclave_load::Kind;
+use conclave_load::Workload;
 
-pub async fn run(options: &Options) -> Result<Section, Failure> {
+pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let cluster = conclave(&options.setup, "conclave-kv").await?;
-    let secrets = in_use(&options.setup);
+    let secrets = default_secrets(&options.setup);
     fill(&cluster, &secrets).await?;
     let mut root = VaultClient::new(cluster.leading().await?.0, cluster.root_token().await?);
-    let application = Application::make(&mut root).await?;
+    let application = Application::create(&mut root).await?;
     let mut table = Table::new(&HEADINGS);
     for (kind, work_by_token, times) in [
-        (Kind::Get, VaultWork::Get, Some(1.15)),
-        (Kind::Put, VaultWork::Put, None),
+        (Workload::Get, VaultWorkload::Get, Some(1.15)),
+        (Workload::Put, VaultWorkload::Put, None),
     ] {
-        let work = Work::at_leader(kind);
+        let work = Scenario::at_leader(kind);
         let (mut by_token, mut by_certificate) = (Rounds::default(), Rounds::default());
         for _ in 0..options.rounds {
             by_token.push(openbao::round_of(&cluster, &application, &secrets, work_by_token, options).await?);
             by_certificate.push(work.round(&cluster, &secrets, load(options)).await?);
         }
         let name = work.name();
-        let clients = described(name, options.setup.clients, work.at, &secrets);
+        let clients = row_label(name, options.setup.clients, work.at, &secrets);
         table.row(row(&clients, "conclave, by a token (Vault's API)", &by_token));
         table.row(row(
             &clients,

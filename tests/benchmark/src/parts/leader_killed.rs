@@ -3,16 +3,16 @@
 //! A pool of clients sends a put to the two surviving nodes every 10 ms, with a timeout of one second. The
 //! result is the longest time after the kill in which no put succeeded.
 
-use super::{conclave, etcd, in_use};
+use super::{conclave, default_secrets, etcd};
 use crate::{
-    Failure,
+    BenchmarkError,
     measure::{RecordingDriver, Spread, Timeline, fill, thousands},
     options::Options,
     peers::{Cluster, READY_TIMEOUT},
-    progress::say,
+    progress::log_progress,
     report::{Section, Table},
 };
-use conclave_load::{Kind, Pace, Plan, Progress, Secrets, run as drive};
+use conclave_load::{Pace, Plan, Progress, Secrets, Workload, run as drive};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -21,13 +21,13 @@ const CLIENTS: usize = 160;
 const PER_SECOND: f64 = 100.0;
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time before the kill, in which every client connects.
-const LEAD: Duration = Duration::from_secs(2);
+const LEAD_TIME: Duration = Duration::from_secs(2);
 /// Writes have resumed once this many succeeded after the kill.
-const ENOUGH: usize = 200;
+const RESUMED_AFTER_WRITES: usize = 200;
 
-pub async fn run(options: &Options) -> Result<Section, Failure> {
+pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let setup = &options.setup;
-    let secrets = in_use(setup);
+    let secrets = default_secrets(setup);
     let mut conclave = conclave(setup, "conclave").await?;
     let mut etcd = etcd(setup, "etcd").await?;
     fill(&conclave, &secrets).await?;
@@ -52,7 +52,7 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
             each.join(" · "),
         ]);
     }
-    let worst = Spread::of(ours).most();
+    let worst = Spread::of(ours).max();
     table.verdict(
         "at most 1 s at the worst",
         format!("{} ms at the worst", thousands(worst)),
@@ -61,13 +61,13 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
     Ok(Section::new("leader-killed", vec![table]))
 }
 
-async fn pause_ms<C: Cluster>(cluster: &mut C, secrets: &Secrets) -> Result<f64, Failure> {
+async fn pause_ms<C: Cluster>(cluster: &mut C, secrets: &Secrets) -> Result<f64, BenchmarkError> {
     cluster.wait_until_serving().await?;
     let leader = cluster.leader().await?;
     let survivors: Vec<usize> = (0..cluster.len()).filter(|node| *node != leader).collect();
     let moments = Timeline::default();
     let clients = (0..CLIENTS).map(|client| RecordingDriver {
-        driver: cluster.working(survivors[client % survivors.len()], secrets, Kind::Put),
+        driver: cluster.working(survivors[client % survivors.len()], secrets, Workload::Put),
         moments: moments.clone(),
         patience: CLIENT_TIMEOUT,
     });
@@ -76,14 +76,14 @@ async fn pause_ms<C: Cluster>(cluster: &mut C, secrets: &Secrets) -> Result<f64,
             per_second: PER_SECOND,
         },
         warm_up: Duration::ZERO,
-        duration: LEAD + READY_TIMEOUT,
+        duration: LEAD_TIME + READY_TIMEOUT,
         operations: None,
     };
     let load = tokio::spawn(drive(plan, clients.collect(), Progress::default()));
-    sleep(LEAD).await;
+    sleep(LEAD_TIME).await;
     let killed = Instant::now();
     cluster.kill(leader).await;
-    while moments.count(killed, Instant::now()) < ENOUGH {
+    while moments.count(killed, Instant::now()) < RESUMED_AFTER_WRITES {
         if killed.elapsed() > READY_TIMEOUT {
             return Err(format!("{}: no writes after the leader was killed", cluster.name()).into());
         }
@@ -93,7 +93,7 @@ async fn pause_ms<C: Cluster>(cluster: &mut C, secrets: &Secrets) -> Result<f64,
     load.abort();
     cluster.start_node(leader)?;
     let pause_ms = pause.as_secs_f64() * 1_000.0;
-    say(format!("{}: writes stalled for {pause_ms:.0} ms", cluster.name()));
+    log_progress(format!("{}: writes stalled for {pause_ms:.0} ms", cluster.name()));
     cluster.wait_until_serving().await?;
     Ok(pause_ms)
 }

@@ -1,15 +1,15 @@
 //! Measures the latency of listings: a whole store with versions (setec), one page of a folder (Vault), and
 //! sorted or filtered pages (Scaleway). Run it with `conclave-benchmark run --only list`.
 
-use super::{conclave, secrets, work::At};
+use super::{conclave, secrets, workload::TargetNodes};
 use crate::{
-    Failure,
+    BenchmarkError,
     measure::{Spread, fill},
     options::Options,
-    peers::{Cluster, Conclave, ScalewayLister, ServesVault, VaultClient},
+    peers::{Cluster, Conclave, ScalewayLister, VaultClient, VaultCluster},
     report::{Section, Table},
 };
-use conclave_load::{Kind, Plan, Progress, Secrets, Target, run as drive};
+use conclave_load::{Plan, Progress, Secrets, Target, Workload, run as drive};
 use tokio::time::Instant;
 
 /// The number of listings of each kind per round.
@@ -27,14 +27,17 @@ const ORDERS: [&str; 6] = [
     "updated_at_desc",
 ];
 
-pub async fn run(options: &Options) -> Result<Section, Failure> {
+pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let secrets = secrets(options.disk_secrets as usize);
     let cluster = conclave(&options.setup, "conclave-list").await?;
     fill(&cluster, &secrets).await?;
     let root_token = cluster.root_token().await?;
     let mut table = Table::new(&["listing", "at", "ms"]);
     let leader = cluster.leader().await?;
-    for (at, node) in [(At::Leader, leader), (At::Follower, (leader + 1) % cluster.len())] {
+    for (at, node) in [
+        (TargetNodes::Leader, leader),
+        (TargetNodes::Follower, (leader + 1) % cluster.len()),
+    ] {
         let (mut first, mut all, mut written, mut pages) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         first.push(list(&cluster, node, &secrets).await?);
         for _ in 0..options.rounds * LISTINGS {
@@ -43,11 +46,11 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
             put(&cluster, node, &secrets).await?;
             written.push(list(&cluster, node, &secrets).await?);
         }
-        let mut lister = ScalewayLister::make(&cluster, cluster.target(node)).await?;
+        let mut lister = ScalewayLister::create(&cluster, cluster.target(node)).await?;
         let first_page = scaleway_page(&mut lister, "page=1", PAGE.min(secrets.count()), 1).await?;
         let what = "Scaleway's API, a page, the first time".to_owned();
         table.row([what, at.name().to_owned(), first_page.to_string()]);
-        for (what, query, expected) in asked_of_scaleway(&secrets) {
+        for (what, query, expected) in scaleway_queries(&secrets) {
             let times = options.rounds * LISTINGS;
             let spread = scaleway_page(&mut lister, &query, expected, times).await?;
             let what = format!("Scaleway's API, {what}");
@@ -74,7 +77,7 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
 }
 
 /// Returns the milliseconds that a listing of all names takes.
-async fn list(cluster: &Conclave, node: usize, secrets: &Secrets) -> Result<f64, Failure> {
+async fn list(cluster: &Conclave, node: usize, secrets: &Secrets) -> Result<f64, BenchmarkError> {
     let client = cluster.client().at(node);
     let started = Instant::now();
     let listed = client.list().await?.len();
@@ -86,7 +89,7 @@ async fn list(cluster: &Conclave, node: usize, secrets: &Secrets) -> Result<f64,
 }
 
 /// Returns the milliseconds that a page from the middle takes, on an open connection.
-async fn page(node: &Target, root_token: &str, secrets: &Secrets) -> Result<f64, Failure> {
+async fn page(node: &Target, root_token: &str, secrets: &Secrets) -> Result<f64, BenchmarkError> {
     let (folder, after) = (super::PREFIX, secrets.name(secrets.count() / 2));
     let after = after.strip_prefix(folder).unwrap_or(&after);
     let path = format!("secret/metadata/{folder}?list=true&after={after}&limit={PAGE}");
@@ -101,7 +104,7 @@ async fn page(node: &Target, root_token: &str, secrets: &Secrets) -> Result<f64,
 }
 
 /// Returns the label, query and expected result count of each Scaleway listing.
-fn asked_of_scaleway(secrets: &Secrets) -> Vec<(String, String, usize)> {
+fn scaleway_queries(secrets: &Secrets) -> Vec<(String, String, usize)> {
     let middle = secrets.count() / 2;
     let page = |order: &str| {
         let query = format!("order_by={order}&page={}", middle / PAGE);
@@ -119,7 +122,7 @@ async fn scaleway_page(
     query: &str,
     expected: usize,
     times: u32,
-) -> Result<Spread, Failure> {
+) -> Result<Spread, BenchmarkError> {
     let mut elapsed_ms = Vec::new();
     for _ in 0..times {
         let started = Instant::now();
@@ -132,8 +135,8 @@ async fn scaleway_page(
     Ok(Spread::of(elapsed_ms))
 }
 
-async fn put(cluster: &Conclave, node: usize, secrets: &Secrets) -> Result<(), Failure> {
-    let callers = (0..16).map(|_| cluster.working(node, secrets, Kind::Put));
+async fn put(cluster: &Conclave, node: usize, secrets: &Secrets) -> Result<(), BenchmarkError> {
+    let callers = (0..16).map(|_| cluster.working(node, secrets, Workload::Put));
     let put = drive(Plan::of_operations(PUTS), callers.collect(), Progress::default()).await;
     match put.reasons().iter().next() {
         Some((reason, _)) => Err(reason.clone().into()),

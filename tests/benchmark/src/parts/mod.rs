@@ -5,7 +5,7 @@
 //! | `work` | one round of one workload on some nodes of a cluster |
 //! | `write_breakdown` | disk writes by column family |
 //! | `rates` | put, get and poll throughput, compared with etcd and the bare handler |
-//! | `half` | latency at half of the maximum throughput |
+//! | `half_load` | latency at half of the maximum throughput |
 //! | `kv` | Vault tokens compared with client certificates |
 //! | `flood` | get latency while unauthenticated clients flood a route |
 //! | `scaleway` | Scaleway API keys compared with client certificates |
@@ -16,32 +16,32 @@
 //! | `disk` | disk usage with 100,000 secrets |
 //! | `list` | full and paged listings of 100,000 secrets |
 //! | `machines` | device enrollment and deletion |
-//! | `many` | a million secrets: throughput, memory, restart and a wiped node |
+//! | `million_secrets` | a million secrets: throughput, memory, restart and a wiped node |
 //! | `streams` | 1,000 open audit streams during 1,000 puts per second |
-//! | `year` | a year of audit log, extrapolated: disk usage, export and verification |
+//! | `audit_year` | a year of audit log, extrapolated: disk usage, export and verification |
 //! | `hour` | an hour of mixed load |
 
+mod audit_year;
+mod devices;
 mod disk;
 mod flood;
-mod half;
+mod half_load;
 mod hour;
 mod kv;
 mod leader_killed;
 mod list;
-mod machines;
-mod many;
+mod million_secrets;
 mod openbao;
 mod rates;
 mod rolling_restart;
 mod scaleway;
 mod streams;
 mod syncs;
-mod work;
+mod workload;
 mod write_breakdown;
-mod year;
 
 use crate::{
-    Failure,
+    BenchmarkError,
     options::{Command, Options, Part, Setup, Task},
     peers::{Conclave, Etcd},
     report::Report,
@@ -83,7 +83,7 @@ const PREFIX: &str = "bench/";
 ///
 /// # Errors
 /// Fails if a measurement or the report does. Sections that were already measured stay written.
-pub async fn run(command: Command) -> Result<(), Failure> {
+pub async fn run(command: Command) -> Result<(), BenchmarkError> {
     match command.task {
         Task::BareHandler(handler) => handler.serve().await,
         Task::Hour(options) => {
@@ -97,66 +97,66 @@ pub async fn run(command: Command) -> Result<(), Failure> {
     }
 }
 
-async fn run_parts(options: &Options, report: &Report<'_>) -> Result<(), Failure> {
+async fn run_parts(options: &Options, report: &Report<'_>) -> Result<(), BenchmarkError> {
     let setup = &options.setup;
     let rates = [Part::Put, Part::Get, Part::Poll, Part::Half];
-    if rates.iter().any(|part| options.wants(*part)) {
+    if rates.iter().any(|part| options.is_selected(*part)) {
         rates::run(options, report).await?;
     }
-    if options.wants(Part::Kv) {
+    if options.is_selected(Part::Kv) {
         report.write(&kv::run(options).await?)?;
     }
-    if options.wants(Part::Flood) {
+    if options.is_selected(Part::Flood) {
         report.write(&flood::run(options).await?)?;
     }
-    if options.wants(Part::Scaleway) {
+    if options.is_selected(Part::Scaleway) {
         report.write(&scaleway::run(options).await?)?;
     }
     if let Some(program) = &setup.openbao
-        && options.wants(Part::OpenBao)
+        && options.is_selected(Part::OpenBao)
     {
         report.write(&openbao::run(options, program).await?)?;
     }
-    if options.wants(Part::Syncs) {
+    if options.is_selected(Part::Syncs) {
         report.write(&syncs::run(options).await?)?;
     }
-    if options.wants(Part::LeaderKilled) {
+    if options.is_selected(Part::LeaderKilled) {
         report.write(&leader_killed::run(options).await?)?;
     }
-    if options.wants(Part::RollingRestart) {
+    if options.is_selected(Part::RollingRestart) {
         report.write(&rolling_restart::run(options).await?)?;
     }
-    if options.wants(Part::Disk) {
+    if options.is_selected(Part::Disk) {
         report.write(&disk::run(options).await?)?;
     }
-    if options.wants(Part::List) {
+    if options.is_selected(Part::List) {
         report.write(&list::run(options).await?)?;
     }
-    if options.wants(Part::Machines) {
-        report.write(&machines::run(options).await?)?;
+    if options.is_selected(Part::Machines) {
+        report.write(&devices::run(options).await?)?;
     }
-    if options.wants(Part::Many) {
-        report.write(&many::run(options).await?)?;
+    if options.is_selected(Part::Many) {
+        report.write(&million_secrets::run(options).await?)?;
     }
-    if options.wants(Part::Streams) {
+    if options.is_selected(Part::Streams) {
         report.write(&streams::run(options).await?)?;
     }
-    if options.wants(Part::Year) {
-        report.write(&year::run(options).await?)?;
+    if options.is_selected(Part::Year) {
+        report.write(&audit_year::run(options).await?)?;
     }
     Ok(())
 }
 
-async fn conclave(setup: &Setup, folder: &str) -> Result<Conclave, Failure> {
+async fn conclave(setup: &Setup, folder: &str) -> Result<Conclave, BenchmarkError> {
     Conclave::start(&setup.conclave()?, &setup.folder.join(folder), &[]).await
 }
 
-async fn etcd(setup: &Setup, folder: &str) -> Result<Etcd, Failure> {
+async fn etcd(setup: &Setup, folder: &str) -> Result<Etcd, BenchmarkError> {
     Etcd::start(&setup.etcd, &setup.folder.join(folder)).await
 }
 
 /// Returns the default data set.
-fn in_use(setup: &Setup) -> Secrets {
+fn default_secrets(setup: &Setup) -> Secrets {
     secrets(setup.in_use as usize)
 }
 

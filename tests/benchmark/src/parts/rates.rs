@@ -2,87 +2,95 @@
 //! measured on a small data set.
 
 use super::{
-    FEW_SECRETS, conclave, etcd, half, in_use, secrets,
-    work::{At, Load, Work, described},
+    FEW_SECRETS, conclave, default_secrets, etcd, half_load, secrets,
+    workload::{Load, Scenario, TargetNodes, row_label},
     write_breakdown::WriteBreakdown,
 };
 use crate::{
-    Failure,
+    BenchmarkError,
     measure::{Rounds, fill, plan, round, thousands},
     options::{Options, Part},
-    peers::{Bare, Conclave, Etcd},
-    progress::say,
+    peers::{BareServer, Conclave, Etcd},
+    progress::log_progress,
     report::{Report, Section, Table},
-    summary::{About, Line},
+    summary::{SummaryLine, SummarySubject},
 };
-use conclave_load::{Kind, Secrets};
+use conclave_load::{Secrets, Workload};
 
 /// The compared programs, loaded with the same data.
 pub(super) struct Peers {
     pub conclave: Conclave,
     pub etcd: Etcd,
-    bare: Bare,
+    bare: BareServer,
     pub secrets: Secrets,
 }
 
 /// A target throughput as a multiple of etcd's.
 struct Goal {
-    at: At,
+    at: TargetNodes,
     times: f64,
-    about: About,
+    about: SummarySubject,
 }
 
 /// Runs the selected benchmarks, and writes each section as it finishes.
-pub async fn run(options: &Options, report: &Report<'_>) -> Result<(), Failure> {
+pub async fn run(options: &Options, report: &Report<'_>) -> Result<(), BenchmarkError> {
     let setup = &options.setup;
     let peers = Peers {
         conclave: conclave(setup, "conclave").await?,
         etcd: etcd(setup, "etcd").await?,
-        bare: Bare::start(&setup.folder.join("bare")).await?,
-        secrets: in_use(setup),
+        bare: BareServer::start(&setup.folder.join("bare")).await?,
+        secrets: default_secrets(setup),
     };
     fill(&peers.conclave, &peers.secrets).await?;
     fill(&peers.etcd, &peers.secrets).await?;
     let goal = |at, times, about| Goal { at, times, about };
-    if options.wants(Part::Put) {
+    if options.is_selected(Part::Put) {
         let goals = [
-            goal(At::Leader, 2.2, About::PutsAtLeader),
-            goal(At::All, 2.0, About::PutsAtAll),
+            goal(TargetNodes::Leader, 2.2, SummarySubject::PutsAtLeader),
+            goal(TargetNodes::All, 2.0, SummarySubject::PutsAtAll),
         ];
-        report.write(&peers.beside_etcd(options, "put", Kind::Put, goals).await?)?;
+        report.write(
+            &peers
+                .compare_with_etcd(options, "put", Workload::Put, goals)
+                .await?,
+        )?;
     }
-    if options.wants(Part::Get) {
+    if options.is_selected(Part::Get) {
         let goals = [
-            goal(At::Leader, 1.6, About::GetsAtLeader),
-            goal(At::All, 1.6, About::GetsAtAll),
+            goal(TargetNodes::Leader, 1.6, SummarySubject::GetsAtLeader),
+            goal(TargetNodes::All, 1.6, SummarySubject::GetsAtAll),
         ];
-        report.write(&peers.beside_etcd(options, "get", Kind::Get, goals).await?)?;
+        report.write(
+            &peers
+                .compare_with_etcd(options, "get", Workload::Get, goals)
+                .await?,
+        )?;
     }
-    if options.wants(Part::Poll) {
-        report.write(&peers.beside_bare(options).await?)?;
+    if options.is_selected(Part::Poll) {
+        report.write(&peers.compare_with_bare_handler(options).await?)?;
     }
-    if options.wants(Part::Half) {
-        report.write(&half::run(options, &peers).await?)?;
+    if options.is_selected(Part::Half) {
+        report.write(&half_load::run(options, &peers).await?)?;
     }
     Ok(())
 }
 
 impl Peers {
-    async fn beside_etcd(
+    async fn compare_with_etcd(
         &self,
         options: &Options,
         name: &'static str,
-        kind: Kind,
+        kind: Workload,
         goals: [Goal; 2],
-    ) -> Result<Section, Failure> {
+    ) -> Result<Section, BenchmarkError> {
         let (mut table, mut lines) = (Table::new(&HEADINGS), Vec::new());
         let (clients, few) = (options.setup.clients, secrets(FEW_SECRETS));
         let mut accounts = WriteBreakdown::default();
         for Goal { at, times, about } in goals {
-            let work = Work { kind, at };
+            let work = Scenario { kind, at };
             let (mut ours, mut theirs) = (Rounds::default(), Rounds::default());
             // Measuring the small data set on the leader is enough to show the effect of its size.
-            let mut of_few = (at == At::Leader).then(Rounds::default);
+            let mut of_few = (at == TargetNodes::Leader).then(Rounds::default);
             for _ in 0..options.rounds {
                 if let Some(of_few) = &mut of_few {
                     of_few.push(accounts.round(work, &self.conclave, &few, load(options)).await?);
@@ -91,11 +99,11 @@ impl Peers {
                 ours.push(done.await?);
                 theirs.push(work.round(&self.etcd, &self.secrets, load(options)).await?);
             }
-            let what = described(name, clients, at, &self.secrets);
+            let what = row_label(name, clients, at, &self.secrets);
             table.row(row(&what, "conclave", &ours));
             table.row(row(&what, "etcd", &theirs));
             if let Some(of_few) = of_few {
-                table.row(row(&described(name, clients, at, &few), "conclave", &of_few));
+                table.row(row(&row_label(name, clients, at, &few), "conclave", &of_few));
                 // In a closed loop, latency is inversely proportional to throughput.
                 let times = of_few.rate_ratio(&ours);
                 table.remark(format!(
@@ -111,15 +119,15 @@ impl Peers {
                 format!("{ratio} ×"),
                 ratio.median() >= times,
             );
-            if kind == Kind::Get {
+            if kind == Workload::Get {
                 let p99_ms = ours.latency_ms(0.99);
                 let target = format!("{name} at {}: p99 at most 20 ms", at.name());
                 table.verdict(&target, format!("{p99_ms} ms"), p99_ms.median() <= 20.0);
             }
-            lines.push(Line {
+            lines.push(SummaryLine {
                 about,
                 secrets: self.secrets.count(),
-                found: ours.in_short(),
+                found: ours.format_summary(),
                 compared: format!("{ratio} × etcd's"),
                 target,
             });
@@ -131,21 +139,21 @@ impl Peers {
         })
     }
 
-    async fn beside_bare(&self, options: &Options) -> Result<Section, Failure> {
+    async fn compare_with_bare_handler(&self, options: &Options) -> Result<Section, BenchmarkError> {
         let (mut ours, mut theirs) = (Rounds::default(), Rounds::default());
-        let work = Work::at_follower(Kind::Poll);
+        let work = Scenario::at_follower(Workload::Poll);
         // All of the handler's secrets are at version 1.
-        let (clients, of_bare) = (options.setup.clients, in_use(&options.setup));
+        let (clients, of_bare) = (options.setup.clients, default_secrets(&options.setup));
         for _ in 0..options.rounds {
             ours.push(work.round(&self.conclave, &self.secrets, load(options)).await?);
-            let callers = (0..clients).map(|_| self.bare.polling(&of_bare));
+            let callers = (0..clients).map(|_| self.bare.polling_client(&of_bare));
             let plan = plan(None, options.seconds);
             let done = round(plan, callers.collect(), &[self.bare.pid()]).await?;
-            say(format!("bare handler: poll: {:.0}/s", done.measured.per_second()));
+            log_progress(format!("bare handler: poll: {:.0}/s", done.measured.per_second()));
             theirs.push(done);
         }
         let mut table = Table::new(&HEADINGS);
-        let what = described("poll", clients, work.at, &self.secrets);
+        let what = row_label("poll", clients, work.at, &self.secrets);
         table.row(row(&what, "conclave", &ours));
         table.row(row(&format!("poll, {clients} clients"), "bare handler", &theirs));
         let ratio = ours.rate_ratio(&theirs);
@@ -157,10 +165,10 @@ impl Peers {
         let processor = ours.ratio(&theirs, |round| round.server_us.iter().sum());
         table.remark(format!("The nodes use {processor} × the handler's CPU time."));
         Ok(Section {
-            lines: vec![Line {
-                about: About::Polls,
+            lines: vec![SummaryLine {
+                about: SummarySubject::Polls,
                 secrets: self.secrets.count(),
-                found: ours.in_short(),
+                found: ours.format_summary(),
                 compared: format!("{ratio} × a bare HTTP handler's"),
                 target: "at least 1 ×".to_owned(),
             }],

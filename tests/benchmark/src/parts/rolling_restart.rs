@@ -1,13 +1,13 @@
 //! Measures a rolling restart under load. Each node gets SIGTERM and restarts once the previous one is ready.
 //! The load uses the real client, which knows all nodes and fails over between them.
 
-use super::{conclave, in_use};
+use super::{conclave, default_secrets};
 use crate::{
-    Failure,
+    BenchmarkError,
     measure::{Spread, Timeline, fill},
     options::Options,
     peers::{Cluster, Conclave, READY_TIMEOUT, run_number},
-    progress::say,
+    progress::log_progress,
     report::{Section, Table},
 };
 use conclave_client::Client;
@@ -17,14 +17,14 @@ use tokio::time::{Instant, sleep};
 
 /// The total request rate: a third each of puts, gets and polls.
 const PER_SECOND: f64 = 600.0;
-const LEAD: Duration = Duration::from_secs(3);
+const LEAD_TIME: Duration = Duration::from_secs(3);
 /// The pause after each node is ready again.
-const REST: Duration = Duration::from_secs(2);
+const PAUSE_AFTER_RESTART: Duration = Duration::from_secs(2);
 const KINDS: [&str; 3] = ["put", "get", "poll"];
 
-pub async fn run(options: &Options) -> Result<Section, Failure> {
+pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let setup = &options.setup;
-    let secrets = in_use(setup);
+    let secrets = default_secrets(setup);
     let mut cluster = conclave(setup, "conclave").await?;
     fill(&cluster, &secrets).await?;
     let mut rounds = Vec::new();
@@ -36,7 +36,7 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
     let mut failed = 0;
     for (kind, name) in KINDS.iter().enumerate() {
         let pauses = Spread::of(rounds.iter().map(|round| round.pauses_ms[kind]));
-        longest_ms = longest_ms.max(pauses.most());
+        longest_ms = longest_ms.max(pauses.max());
         let failures: usize = rounds.iter().map(|round| round.failed[kind]).sum();
         failed += failures;
         table.row([
@@ -71,12 +71,12 @@ struct User {
     client: Client,
     secrets: Secrets,
     run: u64,
-    seen: Seen,
+    seen: OutcomeTimes,
 }
 
 /// The times of successes and failures, by kind of request. Clones share them.
 #[derive(Clone, Default)]
-struct Seen {
+struct OutcomeTimes {
     succeeded: [Timeline; 3],
     failed: [Timeline; 3],
 }
@@ -94,19 +94,23 @@ impl Driver for User {
             _ => self.client.get_if_changed(&name, 1).await.map(drop),
         };
         match done {
-            Ok(()) => self.seen.succeeded[kind].note(),
+            Ok(()) => self.seen.succeeded[kind].record_success(),
             Err(error) => {
-                self.seen.failed[kind].note();
-                say(format!("a {} failed: {error}", KINDS[kind]));
+                self.seen.failed[kind].record_success();
+                log_progress(format!("a {} failed: {error}", KINDS[kind]));
             }
         }
         Ok(())
     }
 }
 
-async fn restart_all(cluster: &mut Conclave, secrets: &Secrets, clients: u32) -> Result<Round, Failure> {
+async fn restart_all(
+    cluster: &mut Conclave,
+    secrets: &Secrets,
+    clients: u32,
+) -> Result<Round, BenchmarkError> {
     cluster.wait_until_serving().await?;
-    let seen = Seen::default();
+    let seen = OutcomeTimes::default();
     let run = run_number();
     let users = (0..clients).map(|_| User {
         client: cluster.client().clone(),
@@ -123,14 +127,14 @@ async fn restart_all(cluster: &mut Conclave, secrets: &Secrets, clients: u32) ->
         operations: None,
     };
     let load = tokio::spawn(drive(plan, users.collect(), Progress::default()));
-    sleep(LEAD).await;
+    sleep(LEAD_TIME).await;
     let from = Instant::now();
     for node in 0..cluster.len() {
         cluster.stop(node).await?;
         cluster.start_node(node)?;
         cluster.wait_until_serving().await?;
-        say(format!("{} was restarted", cluster.node_name(node)));
-        sleep(REST).await;
+        log_progress(format!("{} was restarted", cluster.node_name(node)));
+        sleep(PAUSE_AFTER_RESTART).await;
     }
     let until = Instant::now();
     load.abort();

@@ -2,32 +2,32 @@
 //! are interleaved, on the same secrets and node.
 
 use super::{
-    conclave, in_use,
+    conclave, default_secrets,
     rates::{HEADINGS, load, row},
-    work::{Work, described},
+    workload::{Scenario, row_label},
 };
 use crate::{
-    Failure,
+    BenchmarkError,
     measure::{Rounds, fill, plan, round},
     options::Options,
-    peers::{ScalewayHolder, ServesVault},
-    progress::say,
+    peers::{ScalewayCredentials, VaultCluster},
+    progress::log_progress,
     report::{Section, Table},
 };
-use conclave_load::Kind;
+use conclave_load::Workload;
 
-pub async fn run(options: &Options) -> Result<Section, Failure> {
+pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let cluster = conclave(&options.setup, "conclave-scaleway").await?;
-    let secrets = in_use(&options.setup);
+    let secrets = default_secrets(&options.setup);
     fill(&cluster, &secrets).await?;
-    let holder = ScalewayHolder::make(&cluster, &cluster.leading().await?.0, &secrets).await?;
-    let work = Work::at_leader(Kind::Get);
+    let holder = ScalewayCredentials::create(&cluster, &cluster.leading().await?.0, &secrets).await?;
+    let work = Scenario::at_leader(Workload::Get);
     let (mut by_key, mut by_certificate) = (Rounds::default(), Rounds::default());
     for _ in 0..options.rounds {
         let (leader, servers) = cluster.leading().await?;
         let callers = (0..options.setup.clients).map(|_| holder.caller(&leader, &secrets));
         let done = round(plan(None, options.seconds), callers.collect(), &servers).await?;
-        say(format!(
+        log_progress(format!(
             "conclave: access by Scaleway's API: {:.0}/s",
             done.measured.per_second()
         ));
@@ -35,7 +35,7 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
         by_certificate.push(work.round(&cluster, &secrets, load(options)).await?);
     }
     let mut table = Table::new(&HEADINGS);
-    let clients = |what| described(what, options.setup.clients, work.at, &secrets);
+    let clients = |what| row_label(what, options.setup.clients, work.at, &secrets);
     table.row(row(
         &clients("access"),
         "conclave, by an API key (Scaleway's API)",

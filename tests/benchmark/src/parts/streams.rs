@@ -2,19 +2,19 @@
 //! without streams.
 
 use super::{
-    conclave, in_use,
-    work::{Load, Work},
+    conclave, default_secrets,
+    workload::{Load, Scenario},
 };
 use crate::{
-    Failure,
+    BenchmarkError,
     measure::{Listeners, Rounds, Spread, Usage, fill, mebibytes, thousands},
     options::Options,
     peers::{Cluster, Conclave},
-    progress::say,
+    progress::log_progress,
     report::{Section, Table},
 };
 use conclave_client::Client;
-use conclave_load::{Kind, Measured, Secrets};
+use conclave_load::{Measurement, Secrets, Workload};
 use conclave_proto::events::StreamRequest;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -23,64 +23,72 @@ const STREAMS: usize = 1_000;
 /// Each put writes one audit entry.
 const PUTS_PER_S: f64 = 1_000.0;
 /// Time for events that are still in flight when the load ends.
-const SETTLING: Duration = Duration::from_secs(2);
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 /// The results of one variant: with streams or without.
 #[derive(Default)]
-struct Side {
+struct VariantResults {
     rounds: Rounds,
     resident_mib: Vec<f64>,
 }
 
 /// What all streams of one round delivered.
 struct StreamResults {
-    lags: Measured,
+    lags: Measurement,
     disconnected: usize,
     missing: usize,
 }
 
-pub async fn run(options: &Options) -> Result<Section, Failure> {
-    let secrets = in_use(&options.setup);
+pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
+    let secrets = default_secrets(&options.setup);
     let cluster = conclave(&options.setup, "conclave").await?;
     fill(&cluster, &secrets).await?;
-    let (mut without, mut with, mut told) = (Side::default(), Side::default(), Vec::new());
+    let (mut without, mut with, mut told) =
+        (VariantResults::default(), VariantResults::default(), Vec::new());
     for _ in 0..options.rounds {
         without.put(&cluster, &secrets, options).await?;
-        told.push(with.put_and_tell(&cluster, &secrets, options).await?);
+        told.push(with.put_with_streams(&cluster, &secrets, options).await?);
     }
     Ok(Section::new("streams", vec![puts(&without, &with), lags(&told)]))
 }
 
-impl Side {
-    async fn put(&mut self, cluster: &Conclave, secrets: &Secrets, options: &Options) -> Result<(), Failure> {
+impl VariantResults {
+    async fn put(
+        &mut self,
+        cluster: &Conclave,
+        secrets: &Secrets,
+        options: &Options,
+    ) -> Result<(), BenchmarkError> {
         let load = Load {
             clients: options.setup.clients,
             per_second: Some(PUTS_PER_S),
             seconds: options.seconds,
         };
-        let round = Work::at_leader(Kind::Put).round(cluster, secrets, load).await?;
+        let round = Scenario::at_leader(Workload::Put)
+            .round(cluster, secrets, load)
+            .await?;
         self.rounds.push(round);
         let leader = Usage::of(cluster.pid(cluster.leader().await?))?;
         self.resident_mib.push(mebibytes(leader.resident_bytes));
         Ok(())
     }
 
-    async fn put_and_tell(
+    async fn put_with_streams(
         &mut self,
         cluster: &Conclave,
         secrets: &Secrets,
         options: &Options,
-    ) -> Result<StreamResults, Failure> {
+    ) -> Result<StreamResults, BenchmarkError> {
         let leader = cluster.leader().await?;
         let listeners = Listeners::open(cluster.target(leader), STREAMS).await?;
-        say(format!("conclave: {STREAMS} streams are open"));
-        let first = cluster.records().await?;
+        log_progress(format!("conclave: {STREAMS} streams are open"));
+        let first = cluster.audit_entry_count().await?;
         self.put(cluster, secrets, options).await?;
-        let last = cluster.records().await?;
-        sleep(SETTLING).await;
+        let last = cluster.audit_entry_count().await?;
+        sleep(SETTLE_TIME).await;
         let heard = listeners.close().await;
         let recorded_ms = times_ms(cluster.client(), first, last).await?;
-        let mut lags = Measured::new(Duration::from_secs(options.seconds.into()));
+        let mut lags = Measurement::new(Duration::from_secs(options.seconds.into()));
         let missing = heard
             .iter()
             .map(|heard| heard.add_lags(first, &recorded_ms, &mut lags));
@@ -93,7 +101,7 @@ impl Side {
 }
 
 /// Returns the Unix times in milliseconds of the entries after `after`, up to and including `through`.
-async fn times_ms(client: &Client, after: u64, through: u64) -> Result<Vec<u64>, Failure> {
+async fn times_ms(client: &Client, after: u64, through: u64) -> Result<Vec<u64>, BenchmarkError> {
     let mut follower = client.follow_audit(StreamRequest {
         after: Some(after),
         ..StreamRequest::default()
@@ -115,7 +123,7 @@ async fn times_ms(client: &Client, after: u64, through: u64) -> Result<Vec<u64>,
     Ok(times_ms)
 }
 
-fn puts(without: &Side, with: &Side) -> Table {
+fn puts(without: &VariantResults, with: &VariantResults) -> Table {
     let mut table = Table::new(&[
         "open streams",
         "puts per second",

@@ -2,24 +2,24 @@
 //! calls stop them. That still slows them, so these clusters are used for no other benchmark.
 
 use super::{
-    in_use,
-    work::{Load, Work},
+    default_secrets,
+    workload::{Load, Scenario},
 };
 use crate::{
-    Failure,
+    BenchmarkError,
     measure::{fill, thousands},
     options::{Options, Setup},
-    peers::{Cluster, Conclave, Etcd, counting_syncs, syncs},
+    peers::{Cluster, Conclave, Etcd, count_syncs, write_strace_wrapper},
     report::{Section, Table},
 };
-use conclave_load::Kind;
+use conclave_load::Workload;
 use std::path::{Path, PathBuf};
 
 const SECONDS: u32 = 5;
 
-pub async fn run(options: &Options) -> Result<Section, Failure> {
+pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let setup = &options.setup;
-    let folder = new_folder(setup)?;
+    let folder = new_directory(setup)?;
     let mut table = Table::new(&[
         "work",
         "program",
@@ -27,31 +27,31 @@ pub async fn run(options: &Options) -> Result<Section, Failure> {
         "syncs per second: leader, followers",
         "operations per sync of the leader",
     ]);
-    let program = counting_syncs(&absolute(&setup.conclave()?)?, &folder)?;
+    let program = write_strace_wrapper(&absolute(&setup.conclave()?)?, &folder)?;
     let conclave = Conclave::start(&program, &setup.folder.join("conclave"), &[]).await?;
     measure(
         &mut table,
         &conclave,
-        &[Kind::Put, Kind::Get, Kind::Poll],
+        &[Workload::Put, Workload::Get, Workload::Poll],
         setup,
         &folder,
     )
     .await?;
     drop(conclave);
-    let program = counting_syncs(&absolute(&setup.etcd)?, &folder)?;
+    let program = write_strace_wrapper(&absolute(&setup.etcd)?, &folder)?;
     let etcd = Etcd::start(&program, &setup.folder.join("etcd")).await?;
-    measure(&mut table, &etcd, &[Kind::Put, Kind::Get], setup, &folder).await?;
+    measure(&mut table, &etcd, &[Workload::Put, Workload::Get], setup, &folder).await?;
     Ok(Section::new("syncs", vec![table]))
 }
 
 async fn measure<C: Cluster>(
     table: &mut Table,
     cluster: &C,
-    kinds: &[Kind],
+    kinds: &[Workload],
     setup: &Setup,
     folder: &Path,
-) -> Result<(), Failure> {
-    let secrets = in_use(setup);
+) -> Result<(), BenchmarkError> {
+    let secrets = default_secrets(setup);
     fill(cluster, &secrets).await?;
     let load = Load {
         clients: setup.clients,
@@ -60,12 +60,13 @@ async fn measure<C: Cluster>(
     };
     for kind in kinds {
         let work = match kind {
-            Kind::Poll => Work::at_follower(*kind),
-            _ => Work::at_leader(*kind),
+            Workload::Poll => Scenario::at_follower(*kind),
+            _ => Scenario::at_leader(*kind),
         };
         let pids = cluster.pids_from_leader().await?;
-        let count =
-            || -> Result<Vec<usize>, Failure> { pids.iter().map(|pid| syncs(folder, *pid)).collect() };
+        let count = || -> Result<Vec<usize>, BenchmarkError> {
+            pids.iter().map(|pid| count_syncs(folder, *pid)).collect()
+        };
         let (before, from) = (count()?, std::time::Instant::now());
         let done = work.round(cluster, &secrets, load).await?;
         let elapsed_s = from.elapsed().as_secs_f64();
@@ -87,7 +88,7 @@ async fn measure<C: Cluster>(
     Ok(())
 }
 
-fn new_folder(setup: &Setup) -> Result<PathBuf, Failure> {
+fn new_directory(setup: &Setup) -> Result<PathBuf, BenchmarkError> {
     let folder = setup.folder.join("syncs");
     if folder.exists() {
         std::fs::remove_dir_all(&folder)?;
@@ -97,7 +98,7 @@ fn new_folder(setup: &Setup) -> Result<PathBuf, Failure> {
 }
 
 /// Resolves a program's path, searching `PATH` if it has no slash.
-fn absolute(program: &Path) -> Result<PathBuf, Failure> {
+fn absolute(program: &Path) -> Result<PathBuf, BenchmarkError> {
     if program.components().count() > 1 {
         return Ok(program.canonicalize()?);
     }

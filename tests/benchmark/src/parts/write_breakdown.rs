@@ -1,8 +1,8 @@
 //! Breaks down the bytes that Conclave's nodes wrote to disk by column family.
 
-use super::work::{Load, Work};
+use super::workload::{Load, Scenario};
 use crate::{
-    Failure,
+    BenchmarkError,
     measure::{Round, TablesWritten, tables_written, thousands},
     peers::{Cluster, Conclave},
     report::Table,
@@ -25,11 +25,11 @@ impl WriteBreakdown {
     /// Fails if the round does, or a node's RocksDB info log cannot be read.
     pub(super) async fn round(
         &mut self,
-        work: Work,
+        work: Scenario,
         cluster: &Conclave,
         secrets: &Secrets,
         load: Load,
-    ) -> Result<Round, Failure> {
+    ) -> Result<Round, BenchmarkError> {
         let before = tables(cluster)?;
         let round = work.round(cluster, secrets, load).await?;
         for (table, bytes) in tables(cluster)? {
@@ -69,7 +69,7 @@ impl WriteBreakdown {
 }
 
 /// Returns the SST bytes that all nodes have written since they started.
-fn tables(cluster: &Conclave) -> Result<TablesWritten, Failure> {
+fn tables(cluster: &Conclave) -> Result<TablesWritten, BenchmarkError> {
     let mut written = TablesWritten::new();
     for node in 0..cluster.len() {
         for (table, bytes) in tables_written(cluster.data_dir(node))? {

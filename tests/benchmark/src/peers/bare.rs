@@ -1,11 +1,11 @@
 //! The baseline for polls: an axum handler that parses the JSON of setec's get and returns 304, over the same
 //! TLS. It has no authorization and no secrets, so it shows the minimum cost of an unchanged poll.
 
-use super::{process::Process, site::Site};
-use crate::Failure;
+use super::{cluster_files::ClusterFiles, process::Process};
+use crate::BenchmarkError;
 use axum::{Json, Router, routing::post};
 use clap::Args;
-use conclave_load::{Caller, Kind, Secrets, Target};
+use conclave_load::{Secrets, Target, Workload, WorkloadClient};
 use hyper::{StatusCode, server::conn::http1};
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
@@ -19,10 +19,10 @@ use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
 /// The bare handler, running in its own process.
-pub struct Bare {
+pub struct BareServer {
     process: Process,
     target: Target,
-    _site: Site,
+    _site: ClusterFiles,
 }
 
 /// The arguments of the bare handler's process.
@@ -38,13 +38,13 @@ pub struct BareHandler {
     client_authority: PathBuf,
 }
 
-impl Bare {
+impl BareServer {
     /// Starts the handler and waits until it accepts connections.
     ///
     /// # Errors
     /// Fails if it does not start in time.
-    pub async fn start(folder: &std::path::Path) -> Result<Self, Failure> {
-        let site = Site::make(folder, 1, &[])?;
+    pub async fn start(folder: &std::path::Path) -> Result<Self, BenchmarkError> {
+        let site = ClusterFiles::generate(folder, 1, &[])?;
         let node = site.node(0);
         let arguments: [OsString; 9] = [
             "bare-handler".into(),
@@ -76,8 +76,8 @@ impl Bare {
     }
 
     /// Returns a client that polls the handler.
-    pub fn polling(&self, secrets: &Secrets) -> Caller {
-        Caller::working(self.target.clone(), secrets.clone(), Kind::Poll, 0)
+    pub fn polling_client(&self, secrets: &Secrets) -> WorkloadClient {
+        WorkloadClient::working(self.target.clone(), secrets.clone(), Workload::Poll, 0)
     }
 }
 
@@ -86,10 +86,10 @@ impl BareHandler {
     ///
     /// # Errors
     /// Fails if it cannot listen or load its certificate.
-    pub async fn serve(self) -> Result<(), Failure> {
+    pub async fn serve(self) -> Result<(), BenchmarkError> {
         let listener = TcpListener::bind(self.listen).await?;
         let acceptor = TlsAcceptor::from(Arc::new(self.tls()?));
-        let service = TowerToHyperService::new(Router::new().route("/api/get", post(unchanged)));
+        let service = TowerToHyperService::new(Router::new().route("/api/get", post(respond_not_modified)));
         loop {
             let (tcp, _) = listener.accept().await?;
             tcp.set_nodelay(true)?;
@@ -107,7 +107,7 @@ impl BareHandler {
         }
     }
 
-    fn tls(&self) -> Result<ServerConfig, Failure> {
+    fn tls(&self) -> Result<ServerConfig, BenchmarkError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_file_iter(&self.client_authority)? {
@@ -127,7 +127,7 @@ impl BareHandler {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Get {
+struct GetRequest {
     name: String,
     #[serde(default)]
     version: u32,
@@ -135,7 +135,7 @@ struct Get {
     update_if_changed: bool,
 }
 
-async fn unchanged(Json(get): Json<Get>) -> StatusCode {
+async fn respond_not_modified(Json(get): Json<GetRequest>) -> StatusCode {
     if get.update_if_changed && get.version == 1 && !get.name.is_empty() {
         StatusCode::NOT_MODIFIED
     } else {

@@ -2,11 +2,13 @@
 //! defaults, except that the limits per principal and per address are raised, because one caller generates
 //! all the load.
 
-use super::{Cluster, NODES, READY_TIMEOUT, ServesVault, eventually, run_number, site::Site};
-use crate::Failure;
+use super::{
+    Cluster, NODES, READY_TIMEOUT, VaultCluster, cluster_files::ClusterFiles, eventually, run_number,
+};
+use crate::BenchmarkError;
 use conclave_client::{Client, Settings};
-use conclave_dev::{NodeProcess, wait_until_serving};
-use conclave_load::{Caller, Kind, Secrets, Target};
+use conclave_dev::{NodeProcess, wait_until_ready};
+use conclave_load::{Secrets, Target, Workload, WorkloadClient};
 use conclave_proto::messages::AuditCheckpointRequest;
 use rustix::process::Signal;
 use std::path::{Path, PathBuf};
@@ -18,7 +20,7 @@ pub struct Conclave {
     processes: Vec<Option<NodeProcess>>,
     targets: Vec<Target>,
     client: Client,
-    site: Site,
+    site: ClusterFiles,
 }
 
 const SETTINGS: [(&str, &str); 4] = [
@@ -33,8 +35,12 @@ impl Conclave {
     ///
     /// # Errors
     /// Fails if they do not become ready.
-    pub async fn start(program: &Path, folder: &Path, settings: &[(&str, &str)]) -> Result<Self, Failure> {
-        let site = Site::make(folder, NODES, &[&SETTINGS, settings].concat())?;
+    pub async fn start(
+        program: &Path,
+        folder: &Path,
+        settings: &[(&str, &str)],
+    ) -> Result<Self, BenchmarkError> {
+        let site = ClusterFiles::generate(folder, NODES, &[&SETTINGS, settings].concat())?;
         let mut cluster = Self {
             program: program.to_owned(),
             processes: (0..NODES).map(|_| None).collect(),
@@ -58,7 +64,7 @@ impl Conclave {
     ///
     /// # Errors
     /// Fails if no node responds.
-    pub async fn records(&self) -> Result<u64, Failure> {
+    pub async fn audit_entry_count(&self) -> Result<u64, BenchmarkError> {
         let request = AuditCheckpointRequest::default();
         Ok(self.client.audit_checkpoint(&request).await?.size)
     }
@@ -67,7 +73,7 @@ impl Conclave {
     ///
     /// # Errors
     /// Fails if the command does.
-    pub async fn command(&self, arguments: &[&str]) -> Result<String, Failure> {
+    pub async fn command(&self, arguments: &[&str]) -> Result<String, BenchmarkError> {
         let settings = self.site.settings();
         let (certificate, key) = settings.identity.ok_or("a client has a certificate")?;
         let output = Command::new(&self.program)
@@ -89,7 +95,7 @@ impl Conclave {
     ///
     /// # Errors
     /// Fails if a node does not reload them.
-    pub async fn grant(&mut self, principal: &str, actions: &[&str]) -> Result<(), Failure> {
+    pub async fn grant(&mut self, principal: &str, actions: &[&str]) -> Result<(), BenchmarkError> {
         let path = self.site.layout.grants();
         let granted = format!("{principal:?} = [{{ action = {actions:?}, secret = [\"*\"] }}]\n");
         std::fs::write(&path, std::fs::read_to_string(&path)? + &granted)?;
@@ -132,7 +138,7 @@ impl Conclave {
     ///
     /// # Errors
     /// Fails if the node does not exit cleanly.
-    pub async fn stop(&mut self, node: usize) -> Result<(), Failure> {
+    pub async fn stop(&mut self, node: usize) -> Result<(), BenchmarkError> {
         let mut process = self.processes[node].take().ok_or("the node is down")?;
         let stopped = process.stop(READY_TIMEOUT).await;
         if stopped.0.success() {
@@ -146,8 +152,8 @@ impl Conclave {
     ///
     /// # Errors
     /// Fails after [`READY_TIMEOUT`].
-    pub async fn wait_until_node_serves(&self, node: usize, name: &str) -> Result<(), Failure> {
-        let client = self.client.at(node).with_timeout(ASK_TIMEOUT);
+    pub async fn wait_until_node_serves(&self, node: usize, name: &str) -> Result<(), BenchmarkError> {
+        let client = self.client.at(node).with_timeout(REQUEST_TIMEOUT);
         eventually("a restarted node", async || {
             let status = client.status().await?;
             if status.sealed || status.leader_id.is_none() {
@@ -160,24 +166,24 @@ impl Conclave {
     }
 }
 
-const ASK_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+const REQUEST_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
-impl ServesVault for Conclave {
+impl VaultCluster for Conclave {
     const PROGRAM: &'static str = "conclave";
 
-    async fn leading(&self) -> Result<(Target, Vec<u32>), Failure> {
+    async fn leading(&self) -> Result<(Target, Vec<u32>), BenchmarkError> {
         let leader = self.leader().await?;
         Ok((self.targets[leader].clone(), self.pids_from_leader().await?))
     }
 
-    async fn root_token(&self) -> Result<String, Failure> {
+    async fn root_token(&self) -> Result<String, BenchmarkError> {
         let printed = self.command(&["vault", "root-token"]).await?;
         Ok(printed.trim_end().to_owned())
     }
 }
 
 impl Cluster for Conclave {
-    type Caller = Caller;
+    type Caller = WorkloadClient;
 
     fn name(&self) -> &'static str {
         Self::PROGRAM
@@ -191,8 +197,8 @@ impl Cluster for Conclave {
         &self.site.node(node).data_dir
     }
 
-    async fn leader(&self) -> Result<usize, Failure> {
-        let readiness = wait_until_serving(&self.site.layout, READY_TIMEOUT).await?;
+    async fn leader(&self) -> Result<usize, BenchmarkError> {
+        let readiness = wait_until_ready(&self.site.layout, READY_TIMEOUT).await?;
         let leader = readiness
             .node_ids
             .iter()
@@ -200,12 +206,12 @@ impl Cluster for Conclave {
         leader.ok_or_else(|| "the leader is not one of the nodes".into())
     }
 
-    fn filling(&self, node: usize, secrets: &Secrets) -> Caller {
-        Caller::filling(self.targets[node].clone(), secrets.clone())
+    fn filling(&self, node: usize, secrets: &Secrets) -> WorkloadClient {
+        WorkloadClient::filling(self.targets[node].clone(), secrets.clone())
     }
 
-    fn working(&self, node: usize, secrets: &Secrets, kind: Kind) -> Caller {
-        Caller::working(self.targets[node].clone(), secrets.clone(), kind, run_number())
+    fn working(&self, node: usize, secrets: &Secrets, kind: Workload) -> WorkloadClient {
+        WorkloadClient::working(self.targets[node].clone(), secrets.clone(), kind, run_number())
     }
 
     async fn kill(&mut self, node: usize) {
@@ -215,14 +221,14 @@ impl Cluster for Conclave {
         }
     }
 
-    fn start_node(&mut self, node: usize) -> Result<(), Failure> {
+    fn start_node(&mut self, node: usize) -> Result<(), BenchmarkError> {
         let process = NodeProcess::start(&self.program, self.site.node(node), [])?;
         self.processes[node] = Some(process);
         Ok(())
     }
 
-    async fn wait_until_serving(&self) -> Result<(), Failure> {
-        wait_until_serving(&self.site.layout, READY_TIMEOUT).await?;
+    async fn wait_until_serving(&self) -> Result<(), BenchmarkError> {
+        wait_until_ready(&self.site.layout, READY_TIMEOUT).await?;
         Ok(())
     }
 }

@@ -4,10 +4,11 @@
 //! The field numbers come from etcd's `rpc.proto` and `kv.proto`.
 
 use super::{
-    Cluster, NODES, eventually, grpc::GrpcConnection, process::Process, protobuf, run_number, site::Site,
+    Cluster, NODES, cluster_files::ClusterFiles, eventually, grpc::GrpcConnection, process::Process,
+    protobuf, run_number,
 };
-use crate::Failure;
-use conclave_load::{Driver, Kind, Secrets, Target};
+use crate::BenchmarkError;
+use conclave_load::{Driver, Secrets, Target, Workload};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair};
 use std::{
     ffi::OsString,
@@ -25,7 +26,7 @@ pub struct Etcd {
     program: PathBuf,
     processes: Vec<Option<Process>>,
     targets: Vec<Target>,
-    site: Site,
+    site: ClusterFiles,
 }
 
 /// One client of one node.
@@ -39,7 +40,7 @@ pub struct EtcdCaller {
 #[derive(Clone, Copy)]
 enum Task {
     Fill,
-    Work(Kind),
+    Work(Workload),
 }
 
 impl Etcd {
@@ -47,8 +48,8 @@ impl Etcd {
     ///
     /// # Errors
     /// Fails if they do not become ready.
-    pub async fn start(program: &Path, folder: &Path) -> Result<Self, Failure> {
-        let site = Site::make(folder, NODES, &[])?;
+    pub async fn start(program: &Path, folder: &Path) -> Result<Self, BenchmarkError> {
+        let site = ClusterFiles::generate(folder, NODES, &[])?;
         issue_certificates(&site)?;
         let mut cluster = Self {
             program: program.to_owned(),
@@ -86,10 +87,10 @@ impl Etcd {
             ("--data-dir", own.data_dir.clone()),
             ("--cert-file", certificate.clone()),
             ("--key-file", key.clone()),
-            ("--trusted-ca-file", self.clients_authorities()),
+            ("--trusted-ca-file", self.client_ca_bundle()),
             ("--peer-cert-file", certificate),
             ("--peer-key-file", key),
-            ("--peer-trusted-ca-file", self.site.layout.authority()),
+            ("--peer-trusted-ca-file", self.site.layout.ca_certificate()),
         ];
         let flags = ["--client-cert-auth", "--peer-client-cert-auth"];
         let texts = texts.map(|(name, text)| [OsString::from(name), OsString::from(text)]);
@@ -100,11 +101,11 @@ impl Etcd {
 
     /// The file with both the client CA and the node CA, because etcd's gateway connects with a node's
     /// certificate.
-    fn clients_authorities(&self) -> PathBuf {
+    fn client_ca_bundle(&self) -> PathBuf {
         self.site.path().join("all-ca.pem")
     }
 
-    async fn status(&self, node: usize) -> Result<Status, Failure> {
+    async fn status(&self, node: usize) -> Result<Status, BenchmarkError> {
         let mut connection = GrpcConnection::new(self.targets[node].clone());
         let answer = connection.call("/etcdserverpb.Maintenance/Status", &[]).await?;
         let header = protobuf::bytes(&answer, 1)?;
@@ -117,8 +118,8 @@ impl Etcd {
 
 /// Issues each node a certificate for its IP address, which etcd's peers require. etcd's gateway also uses it
 /// as a client certificate, so it needs both key usages. Conclave's node certificates do not fit.
-fn issue_certificates(site: &Site) -> Result<(), Failure> {
-    let authority = fs::read_to_string(site.layout.authority())?;
+fn issue_certificates(site: &ClusterFiles) -> Result<(), BenchmarkError> {
+    let authority = fs::read_to_string(site.layout.ca_certificate())?;
     let authority_key = fs::read_to_string(site.path().join("node-ca.key"))?;
     let issuer = Issuer::from_ca_cert_pem(&authority, KeyPair::from_pem(&authority_key)?)?;
     for node in 0..NODES {
@@ -150,7 +151,7 @@ impl Cluster for Etcd {
         &self.site.node(node).data_dir
     }
 
-    async fn leader(&self) -> Result<usize, Failure> {
+    async fn leader(&self) -> Result<usize, BenchmarkError> {
         eventually("etcd's leader", async || {
             let mut leads = None;
             let mut leaders = Vec::new();
@@ -173,7 +174,7 @@ impl Cluster for Etcd {
         EtcdCaller::new(&self.targets[node], secrets, Task::Fill)
     }
 
-    fn working(&self, node: usize, secrets: &Secrets, kind: Kind) -> EtcdCaller {
+    fn working(&self, node: usize, secrets: &Secrets, kind: Workload) -> EtcdCaller {
         EtcdCaller::new(&self.targets[node], secrets, Task::Work(kind))
     }
 
@@ -183,11 +184,11 @@ impl Cluster for Etcd {
         }
     }
 
-    fn start_node(&mut self, node: usize) -> Result<(), Failure> {
-        let both = self.clients_authorities();
+    fn start_node(&mut self, node: usize) -> Result<(), BenchmarkError> {
+        let both = self.client_ca_bundle();
         if !both.exists() {
             let clients = fs::read_to_string(self.site.layout.client_authority().0)?;
-            let nodes = fs::read_to_string(self.site.layout.authority())?;
+            let nodes = fs::read_to_string(self.site.layout.ca_certificate())?;
             fs::write(&both, clients + &nodes)?;
         }
         let log = &self.site.node(node).log;
@@ -196,7 +197,7 @@ impl Cluster for Etcd {
         Ok(())
     }
 
-    async fn wait_until_serving(&self) -> Result<(), Failure> {
+    async fn wait_until_serving(&self) -> Result<(), BenchmarkError> {
         self.leader().await.map(drop)
     }
 }
@@ -242,9 +243,9 @@ impl Driver for EtcdCaller {
                 let count = self.secrets.count() as u64;
                 self.put((number % count) as usize, None).await
             }
-            Task::Work(Kind::Put) => self.put(index, Some(number)).await,
-            Task::Work(Kind::Get) => self.get(index).await,
-            Task::Work(Kind::Poll | Kind::Mixed) => Err("etcd has no polls".to_owned()),
+            Task::Work(Workload::Put) => self.put(index, Some(number)).await,
+            Task::Work(Workload::Get) => self.get(index).await,
+            Task::Work(Workload::Poll | Workload::Mixed) => Err("etcd has no polls".to_owned()),
         }
     }
 }

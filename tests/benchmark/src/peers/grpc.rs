@@ -17,7 +17,7 @@ use tokio::time::timeout;
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The delay after a failed call.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
-const ANSWER_LIMIT_BYTES: usize = 4 << 20;
+const RESPONSE_LIMIT_BYTES: usize = 4 << 20;
 /// The message prefix: a compression flag and the length.
 const FRAME_HEAD_BYTES: usize = 5;
 
@@ -53,20 +53,24 @@ impl GrpcConnection {
     async fn try_call(&mut self, method: &str, message: &[u8]) -> Result<Bytes, String> {
         let sender = match &mut self.sender {
             Some(sender) => sender,
-            None => self.sender.insert(speak_http_2(&self.target).await?),
+            None => self.sender.insert(connect_http_2(&self.target).await?),
         };
-        sender.ready().await.map_err(said)?;
+        sender.ready().await.map_err(error_text)?;
         let uri = format!("https://{}{method}", self.target.authority());
         let request = Request::post(uri)
             .header("content-type", "application/grpc")
             .header("te", "trailers")
             .body(Full::new(framed(message)?))
-            .map_err(said)?;
-        let (head, body) = sender.send_request(request).await.map_err(said)?.into_parts();
+            .map_err(error_text)?;
+        let (head, body) = sender
+            .send_request(request)
+            .await
+            .map_err(error_text)?
+            .into_parts();
         if head.status != StatusCode::OK {
             return Err(format!("HTTP status {}", head.status.as_u16()));
         }
-        let body = Limited::new(body, ANSWER_LIMIT_BYTES)
+        let body = Limited::new(body, RESPONSE_LIMIT_BYTES)
             .collect()
             .await
             .map_err(|error| error.to_string())?;
@@ -76,11 +80,11 @@ impl GrpcConnection {
     }
 }
 
-async fn speak_http_2(target: &Target) -> Result<SendRequest<Full<Bytes>>, String> {
+async fn connect_http_2(target: &Target) -> Result<SendRequest<Full<Bytes>>, String> {
     let tls = target.connect().await?;
     let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(tls))
         .await
-        .map_err(said)?;
+        .map_err(error_text)?;
     // The task ends when the sender is dropped. Its errors surface in the failed request.
     tokio::spawn(async move { drop(connection.await) });
     Ok(sender)
@@ -89,7 +93,7 @@ async fn speak_http_2(target: &Target) -> Result<SendRequest<Full<Bytes>>, Strin
 fn framed(message: &[u8]) -> Result<Bytes, String> {
     let mut frame = BytesMut::with_capacity(FRAME_HEAD_BYTES + message.len());
     frame.put_u8(0);
-    frame.put_u32(u32::try_from(message.len()).map_err(said)?);
+    frame.put_u32(u32::try_from(message.len()).map_err(error_text)?);
     frame.put_slice(message);
     Ok(frame.freeze())
 }
@@ -118,7 +122,7 @@ fn check_status(headers: &HeaderMap) -> Result<(), String> {
     }
 }
 
-fn said(error: impl Display) -> String {
+fn error_text(error: impl Display) -> String {
     error.to_string()
 }
 

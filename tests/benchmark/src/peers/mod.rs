@@ -1,6 +1,6 @@
 //! The measured programs: three-node clusters of Conclave, etcd and OpenBao, and one bare HTTP handler.
 //!
-//! The same code (`site`) generates the certificates, keys and ports for all of them, so they use the same
+//! The same code (`cluster_files`) generates the certificates, keys and ports for all of them, so they use the same
 //! key types, TLS 1.3 and client certificates. Each client has one connection.
 //!
 //! | module | purpose |
@@ -18,6 +18,7 @@
 //! | `bare` | an axum handler that parses setec's get and returns 304 |
 
 mod bare;
+mod cluster_files;
 mod conclave;
 mod etcd;
 mod grpc;
@@ -25,20 +26,19 @@ mod openbao;
 mod process;
 mod protobuf;
 mod scaleway;
-mod site;
 mod tailnet;
 mod vault;
 
 pub use self::conclave::Conclave;
-pub use bare::{Bare, BareHandler};
+pub use bare::{BareHandler, BareServer};
 pub use etcd::Etcd;
 pub use openbao::OpenBao;
-pub use scaleway::{ScalewayHolder, ScalewayLister};
-pub use tailnet::{Joiner, Machine, TAG as MACHINES_TAG, Tailnet};
-pub use vault::{Application, ServesVault, VaultClient, VaultWork};
+pub use scaleway::{ScalewayCredentials, ScalewayLister};
+pub use tailnet::{EnrolledDevice, Joiner, TAG as MACHINES_TAG, Tailnet};
+pub use vault::{Application, VaultClient, VaultCluster, VaultWorkload};
 
-use crate::Failure;
-use conclave_load::{Driver, Kind, Secrets};
+use crate::BenchmarkError;
+use conclave_load::{Driver, Secrets, Workload};
 use std::{
     path::{Path, PathBuf},
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -62,13 +62,13 @@ pub trait Cluster {
     ///
     /// # Errors
     /// Fails if the nodes do not agree on a leader within [`READY_TIMEOUT`].
-    async fn leader(&self) -> Result<usize, Failure>;
+    async fn leader(&self) -> Result<usize, BenchmarkError>;
 
     /// Returns a client of one node that creates each secret once.
     fn filling(&self, node: usize, secrets: &Secrets) -> Self::Caller;
 
     /// Returns a client of one node that sends requests for existing secrets.
-    fn working(&self, node: usize, secrets: &Secrets, kind: Kind) -> Self::Caller;
+    fn working(&self, node: usize, secrets: &Secrets, kind: Workload) -> Self::Caller;
 
     /// Kills a node with SIGKILL.
     async fn kill(&mut self, node: usize);
@@ -77,13 +77,13 @@ pub trait Cluster {
     ///
     /// # Errors
     /// Fails if the process cannot be started.
-    fn start_node(&mut self, node: usize) -> Result<(), Failure>;
+    fn start_node(&mut self, node: usize) -> Result<(), BenchmarkError>;
 
     /// Waits until every node is ready and follows the same leader.
     ///
     /// # Errors
     /// Fails after [`READY_TIMEOUT`].
-    async fn wait_until_serving(&self) -> Result<(), Failure>;
+    async fn wait_until_serving(&self) -> Result<(), BenchmarkError>;
 
     /// Returns the number of nodes.
     fn len(&self) -> usize {
@@ -94,7 +94,7 @@ pub trait Cluster {
     ///
     /// # Errors
     /// Fails if there is no leader.
-    async fn pids_from_leader(&self) -> Result<Vec<u32>, Failure> {
+    async fn pids_from_leader(&self) -> Result<Vec<u32>, BenchmarkError> {
         let leader = self.leader().await?;
         let nodes = (0..self.len()).map(|offset| (leader + offset) % self.len());
         Ok(nodes.map(|node| self.pid(node)).collect())
@@ -120,7 +120,10 @@ pub fn run_number() -> u64 {
 }
 
 /// Retries until it succeeds or [`READY_TIMEOUT`] has passed.
-async fn eventually<T>(what: &str, mut ask: impl AsyncFnMut() -> Result<T, Failure>) -> Result<T, Failure> {
+async fn eventually<T>(
+    what: &str,
+    mut ask: impl AsyncFnMut() -> Result<T, BenchmarkError>,
+) -> Result<T, BenchmarkError> {
     let deadline = tokio::time::Instant::now() + READY_TIMEOUT;
     loop {
         match ask().await {
@@ -140,7 +143,7 @@ async fn eventually<T>(what: &str, mut ask: impl AsyncFnMut() -> Result<T, Failu
 ///
 /// # Errors
 /// Fails if the script cannot be written.
-pub fn counting_syncs(program: &Path, folder: &Path) -> Result<PathBuf, Failure> {
+pub fn write_strace_wrapper(program: &Path, folder: &Path) -> Result<PathBuf, BenchmarkError> {
     use std::os::unix::fs::PermissionsExt;
     let script = folder.join("counting-syncs");
     let text = format!(
@@ -154,11 +157,11 @@ pub fn counting_syncs(program: &Path, folder: &Path) -> Result<PathBuf, Failure>
     Ok(script)
 }
 
-/// Counts the syncs of a process that was started with [`counting_syncs`].
+/// Counts the syncs of a process that was started with [`write_strace_wrapper`].
 ///
 /// # Errors
 /// Fails if there is no trace of that process.
-pub fn syncs(folder: &Path, pid: u32) -> Result<usize, Failure> {
+pub fn count_syncs(folder: &Path, pid: u32) -> Result<usize, BenchmarkError> {
     let path = folder.join(format!("syncs.{pid}"));
     let text = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
     // A call that another thread interrupts has two lines. Count only the first.

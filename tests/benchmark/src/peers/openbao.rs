@@ -2,12 +2,13 @@
 //! else is the default.
 
 use super::{
-    NODES, eventually,
+    NODES,
+    cluster_files::ClusterFiles,
+    eventually,
     process::Process,
-    site::Site,
-    vault::{ServesVault, VaultClient},
+    vault::{VaultClient, VaultCluster},
 };
-use crate::Failure;
+use crate::BenchmarkError;
 use conclave_load::Target;
 use serde::Deserialize;
 use std::{
@@ -22,7 +23,7 @@ pub struct OpenBao {
     processes: Vec<Process>,
     targets: Vec<Target>,
     root_token: String,
-    site: Site,
+    site: ClusterFiles,
 }
 
 /// The static key with which each node unseals itself. The cluster holds only benchmark data.
@@ -33,9 +34,9 @@ impl OpenBao {
     ///
     /// # Errors
     /// Fails if they do not become ready.
-    pub async fn start(program: &Path, folder: &Path) -> Result<Self, Failure> {
+    pub async fn start(program: &Path, folder: &Path) -> Result<Self, BenchmarkError> {
         let program = fs::canonicalize(program).map_err(|error| format!("{}: {error}", program.display()))?;
-        let site = Site::make(folder, NODES, &[])?;
+        let site = ClusterFiles::generate(folder, NODES, &[])?;
         let mut cluster = Self {
             processes: Vec::new(),
             targets: site.targets(Target::HTTP_1)?,
@@ -51,7 +52,7 @@ impl OpenBao {
             Ok(cluster.client(0).post("sys/init", wanted).await?)
         })
         .await?;
-        cluster.root_token = serde_json::from_slice::<Initialized>(&initialized)?.root_token;
+        cluster.root_token = serde_json::from_slice::<InitResponse>(&initialized)?.root_token;
         eventually("OpenBao's cluster", async || {
             let voters = cluster
                 .members()
@@ -80,14 +81,14 @@ impl OpenBao {
         VaultClient::new(self.targets[node].clone(), self.root_token.clone())
     }
 
-    async fn members(&self) -> Result<Vec<Member>, Failure> {
+    async fn members(&self) -> Result<Vec<Member>, BenchmarkError> {
         let answer = self.client(0).get("sys/storage/raft/configuration").await?;
-        let answer: Answer = serde_json::from_slice(&answer)?;
+        let answer: ConfigurationResponse = serde_json::from_slice(&answer)?;
         Ok(answer.data.config.servers)
     }
 }
 
-fn start_node(program: &Path, site: &Site, node: usize) -> Result<Process, Failure> {
+fn start_node(program: &Path, site: &ClusterFiles, node: usize) -> Result<Process, BenchmarkError> {
     let own = site.node(node);
     fs::create_dir_all(&own.data_dir)?;
     let config = site.file(node, "openbao.hcl");
@@ -104,7 +105,7 @@ fn start_node(program: &Path, site: &Site, node: usize) -> Result<Process, Failu
     Process::start(&PathBuf::from("env"), &arguments, &own.log)
 }
 
-fn configuration(site: &Site, node: usize) -> Result<String, Failure> {
+fn configuration(site: &ClusterFiles, node: usize) -> Result<String, BenchmarkError> {
     let own = site.node(node);
     let mut others = String::new();
     for other in site.layout.nodes().iter().filter(|other| other.name != own.name) {
@@ -112,7 +113,7 @@ fn configuration(site: &Site, node: usize) -> Result<String, Failure> {
             others,
             "  retry_join {{\n    leader_api_addr = {:?}\n    leader_ca_cert_file = {:?}\n  }}",
             other.api(),
-            site.layout.authority()
+            site.layout.ca_certificate()
         )?;
     }
     let (certificate, key) = (site.file(node, "api.pem"), site.file(node, "api.key"));
@@ -144,10 +145,10 @@ audit "file" "file" {{
     ))
 }
 
-impl ServesVault for OpenBao {
+impl VaultCluster for OpenBao {
     const PROGRAM: &'static str = "openbao";
 
-    async fn leading(&self) -> Result<(Target, Vec<u32>), Failure> {
+    async fn leading(&self) -> Result<(Target, Vec<u32>), BenchmarkError> {
         let members = self.members().await?;
         let leads = |node: &usize| {
             let name = &self.site.node(*node).name;
@@ -161,18 +162,18 @@ impl ServesVault for OpenBao {
         Ok((self.targets[leader].clone(), pids))
     }
 
-    async fn root_token(&self) -> Result<String, Failure> {
+    async fn root_token(&self) -> Result<String, BenchmarkError> {
         Ok(self.root_token.clone())
     }
 }
 
 #[derive(Deserialize)]
-struct Initialized {
+struct InitResponse {
     root_token: String,
 }
 
 #[derive(Deserialize)]
-struct Answer {
+struct ConfigurationResponse {
     data: Data,
 }
 

@@ -1,6 +1,6 @@
 //! A child process other than `conclave server`. It is killed when the benchmark exits, for whatever reason.
 
-use crate::Failure;
+use crate::BenchmarkError;
 use std::{
     ffi::OsString,
     fs::OpenOptions,
@@ -20,7 +20,7 @@ impl Process {
     ///
     /// # Errors
     /// Fails if it cannot be started or the file cannot be opened.
-    pub fn start(program: &Path, arguments: &[OsString], log: &Path) -> Result<Self, Failure> {
+    pub fn start(program: &Path, arguments: &[OsString], log: &Path) -> Result<Self, BenchmarkError> {
         let log = OpenOptions::new().create(true).append(true).open(log)?;
         let mut command = Command::new("setpriv");
         command

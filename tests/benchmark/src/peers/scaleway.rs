@@ -1,7 +1,7 @@
 //! Clients of Scaleway's API. They address secrets by ID, as Scaleway's own clients do.
 
 use super::Conclave;
-use crate::Failure;
+use crate::BenchmarkError;
 use bytes::Bytes;
 use conclave_load::{Connection, Driver, Secrets, Target};
 use hyper::Request;
@@ -18,7 +18,7 @@ pub struct ScalewayLister {
 
 /// An API key, and the IDs of the secrets that it reads.
 #[derive(Clone)]
-pub struct ScalewayHolder {
+pub struct ScalewayCredentials {
     key: Arc<str>,
     ids: Arc<[String]>,
 }
@@ -26,7 +26,7 @@ pub struct ScalewayHolder {
 /// One client of one node.
 pub struct ScalewayCaller {
     connection: Connection,
-    holder: ScalewayHolder,
+    holder: ScalewayCredentials,
     secrets: Secrets,
 }
 
@@ -35,11 +35,11 @@ const PAGE_SIZE: usize = 100;
 
 #[derive(Deserialize)]
 struct Page {
-    secrets: Vec<Listed>,
+    secrets: Vec<ListedSecret>,
 }
 
 #[derive(Deserialize)]
-struct Listed {
+struct ListedSecret {
     id: String,
     name: String,
     path: String,
@@ -50,7 +50,7 @@ impl ScalewayLister {
     ///
     /// # Errors
     /// Fails if the key cannot be created.
-    pub async fn make(cluster: &Conclave, target: &Target) -> Result<Self, Failure> {
+    pub async fn create(cluster: &Conclave, target: &Target) -> Result<Self, BenchmarkError> {
         let made = ["--json", "keys", "create-scaleway", "--permission", "read"];
         let made: Value = serde_json::from_str(&cluster.command(&made).await?)?;
         let said = |field: &str| match made[field].as_str() {
@@ -68,28 +68,32 @@ impl ScalewayLister {
     ///
     /// # Errors
     /// Fails if the request does.
-    pub async fn count_page(&mut self, query: &str) -> Result<usize, Failure> {
+    pub async fn count_page(&mut self, query: &str) -> Result<usize, BenchmarkError> {
         Ok(self.page(query).await?.secrets.len())
     }
 
-    async fn page(&mut self, query: &str) -> Result<Page, Failure> {
+    async fn page(&mut self, query: &str) -> Result<Page, BenchmarkError> {
         let path = format!(
             "/secrets?project_id={}&page_size={PAGE_SIZE}&{query}",
             self.project
         );
         Ok(serde_json::from_slice(
-            &ask(&mut self.connection, &self.key, &path).await?,
+            &send_request(&mut self.connection, &self.key, &path).await?,
         )?)
     }
 }
 
-impl ScalewayHolder {
+impl ScalewayCredentials {
     /// Creates a read-only API key and looks up the secrets' IDs.
     ///
     /// # Errors
     /// Fails if a request does, or a secret is missing.
-    pub async fn make(cluster: &Conclave, leader: &Target, secrets: &Secrets) -> Result<Self, Failure> {
-        let mut lister = ScalewayLister::make(cluster, leader).await?;
+    pub async fn create(
+        cluster: &Conclave,
+        leader: &Target,
+        secrets: &Secrets,
+    ) -> Result<Self, BenchmarkError> {
+        let mut lister = ScalewayLister::create(cluster, leader).await?;
         let mut ids = HashMap::new();
         for page in 1..=secrets.count().div_ceil(PAGE_SIZE) {
             let named = lister.page(&format!("page={page}")).await?.secrets.into_iter();
@@ -119,15 +123,17 @@ impl Driver for ScalewayCaller {
     async fn perform(&mut self, number: u64) -> Result<(), String> {
         let id = &self.holder.ids[self.secrets.scattered(number)];
         let path = format!("/secrets/{id}/versions/latest_enabled/access");
-        ask(&mut self.connection, &self.holder.key, &path).await.map(drop)
+        send_request(&mut self.connection, &self.holder.key, &path)
+            .await
+            .map(drop)
     }
 }
 
-async fn ask(connection: &mut Connection, key: &str, path: &str) -> Result<Bytes, String> {
+async fn send_request(connection: &mut Connection, key: &str, path: &str) -> Result<Bytes, String> {
     let request = Request::builder()
         .uri(format!("{REGION}{path}"))
         .header("x-auth-token", key);
-    let (status, answer) = connection.ask(request, Bytes::new()).await?;
+    let (status, answer) = connection.send(request, Bytes::new()).await?;
     if status.is_success() {
         return Ok(answer);
     }

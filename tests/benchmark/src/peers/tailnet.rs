@@ -1,8 +1,8 @@
 //! Clients of Tailscale's API, and clients that enroll devices. Like a real device, each enrollment generates
 //! its own key pair.
 
-use super::{Conclave, ServesVault, run_number};
-use crate::Failure;
+use super::{Conclave, VaultCluster, run_number};
+use crate::BenchmarkError;
 use bytes::Bytes;
 use conclave_client::Settings;
 use conclave_load::{Connection, Driver, Target};
@@ -18,7 +18,7 @@ pub struct Tailnet {
 }
 
 /// A client of one node that creates auth keys.
-pub struct KeyMaker {
+pub struct AuthKeyCreator {
     connection: Connection,
     tailnet: Tailnet,
 }
@@ -31,7 +31,7 @@ pub struct Joiner {
 }
 
 /// An enrolled device, with the targets through which it connects.
-pub struct Machine {
+pub struct EnrolledDevice {
     pub id: String,
     pub targets: Vec<Target>,
 }
@@ -44,7 +44,7 @@ impl Tailnet {
     ///
     /// # Errors
     /// Fails if the command does.
-    pub async fn make(cluster: &Conclave) -> Result<Self, Failure> {
+    pub async fn create(cluster: &Conclave) -> Result<Self, BenchmarkError> {
         let made = ["--json", "keys", "create-api", "--scope", "all"];
         let made: Value = serde_json::from_str(&cluster.command(&made).await?)?;
         Ok(Self {
@@ -56,9 +56,9 @@ impl Tailnet {
     ///
     /// # Errors
     /// Fails if the request does.
-    pub async fn auth_key(&self, cluster: &Conclave) -> Result<Arc<str>, Failure> {
+    pub async fn auth_key(&self, cluster: &Conclave) -> Result<Arc<str>, BenchmarkError> {
         let mut connection = Connection::new(cluster.leading().await?.0);
-        let made = self.ask(&mut connection, Method::POST, KEYS, &key(true)).await?;
+        let made = self.call(&mut connection, Method::POST, KEYS, &key(true)).await?;
         Ok(text(&made, "key")?.into())
     }
 
@@ -66,21 +66,25 @@ impl Tailnet {
     ///
     /// # Errors
     /// Fails if the request does.
-    pub async fn delete(&self, connection: &mut Connection, machine: &Machine) -> Result<(), Failure> {
+    pub async fn delete(
+        &self,
+        connection: &mut Connection,
+        machine: &EnrolledDevice,
+    ) -> Result<(), BenchmarkError> {
         let path = format!("/api/v2/device/{}", machine.id);
-        self.ask(connection, Method::DELETE, &path, &Value::Null).await?;
+        self.call(connection, Method::DELETE, &path, &Value::Null).await?;
         Ok(())
     }
 
     /// Returns a client that creates single-use auth keys.
-    pub fn key_maker(&self, target: &Target) -> KeyMaker {
-        KeyMaker {
+    pub fn auth_key_creator(&self, target: &Target) -> AuthKeyCreator {
+        AuthKeyCreator {
             connection: Connection::new(target.clone()),
             tailnet: self.clone(),
         }
     }
 
-    async fn ask(
+    async fn call(
         &self,
         connection: &mut Connection,
         method: Method,
@@ -89,7 +93,7 @@ impl Tailnet {
     ) -> Result<Value, String> {
         let credential = format!("Bearer {}", self.key);
         let request = Request::builder().method(method).uri(path);
-        ask(connection, request.header("authorization", credential), body).await
+        send_request(connection, request.header("authorization", credential), body).await
     }
 }
 
@@ -99,12 +103,12 @@ fn key(reusable: bool) -> Value {
     json!({ "capabilities": { "devices": { "create": { "reusable": reusable, "tags": [TAG] } } } })
 }
 
-impl Driver for KeyMaker {
+impl Driver for AuthKeyCreator {
     async fn perform(&mut self, _: u64) -> Result<(), String> {
         let wanted = key(false);
         let made = self
             .tailnet
-            .ask(&mut self.connection, Method::POST, KEYS, &wanted);
+            .call(&mut self.connection, Method::POST, KEYS, &wanted);
         made.await.map(drop)
     }
 }
@@ -124,7 +128,11 @@ impl Joiner {
     ///
     /// # Errors
     /// Fails if the enrollment does, or the files cannot be used.
-    pub async fn machine(&mut self, settings: &Settings, folder: &Path) -> Result<Machine, Failure> {
+    pub async fn enroll_device(
+        &mut self,
+        settings: &Settings,
+        folder: &Path,
+    ) -> Result<EnrolledDevice, BenchmarkError> {
         self.run = run_number();
         let (key_pair, joined) = self.join(0).await?;
         let (certificate, private_key) = (folder.join("device.pem"), folder.join("device.key"));
@@ -134,7 +142,7 @@ impl Joiner {
             identity: Some((certificate, private_key)),
             ..settings.clone()
         };
-        Ok(Machine {
+        Ok(EnrolledDevice {
             id: text(&joined, "device")?.to_owned(),
             targets: Target::all(&settings, Target::HTTP_1)?,
         })
@@ -149,7 +157,10 @@ impl Joiner {
         let name = format!("bench-{}-{number}", self.run);
         let body = json!({ "key": &*self.auth_key, "csr": csr, "name": name, "kind": "linux" });
         let request = Request::post("/conclave/v1/join");
-        Ok((key_pair, ask(&mut self.connection, request, &body).await?))
+        Ok((
+            key_pair,
+            send_request(&mut self.connection, request, &body).await?,
+        ))
     }
 }
 
@@ -159,7 +170,7 @@ impl Driver for Joiner {
     }
 }
 
-async fn ask(
+async fn send_request(
     connection: &mut Connection,
     request: hyper::http::request::Builder,
     body: &Value,
@@ -169,7 +180,7 @@ async fn ask(
     } else {
         body.to_string()
     };
-    let (status, answer) = connection.ask(request, Bytes::from(body)).await?;
+    let (status, answer) = connection.send(request, Bytes::from(body)).await?;
     if status != StatusCode::OK {
         let said = String::from_utf8_lossy(&answer);
         return Err(format!("{}: {}", status.as_u16(), said.trim()));
@@ -177,7 +188,7 @@ async fn ask(
     serde_json::from_slice(&answer).map_err(|error| error.to_string())
 }
 
-fn text<'v>(answer: &'v Value, field: &str) -> Result<&'v str, Failure> {
+fn text<'v>(answer: &'v Value, field: &str) -> Result<&'v str, BenchmarkError> {
     let text = answer[field].as_str();
     text.ok_or_else(|| format!("the response has no {field}").into())
 }

@@ -1,14 +1,14 @@
 //! Clients of Vault's API, which both Conclave and OpenBao serve.
 
 use super::run_number;
-use crate::Failure;
+use crate::BenchmarkError;
 use bytes::Bytes;
 use conclave_load::{Connection, Driver, Secrets, Target};
 use hyper::Request;
 use serde_json::{Value, json};
 
 /// A cluster that serves Vault's API.
-pub trait ServesVault {
+pub trait VaultCluster {
     /// The program's label in tables.
     const PROGRAM: &'static str;
 
@@ -16,13 +16,13 @@ pub trait ServesVault {
     ///
     /// # Errors
     /// Fails if there is no leader.
-    async fn leading(&self) -> Result<(Target, Vec<u32>), Failure>;
+    async fn leading(&self) -> Result<(Target, Vec<u32>), BenchmarkError>;
 
     /// Returns a root token.
     ///
     /// # Errors
     /// Fails if none can be obtained.
-    async fn root_token(&self) -> Result<String, Failure>;
+    async fn root_token(&self) -> Result<String, BenchmarkError>;
 }
 
 /// A client with a token and one connection.
@@ -41,7 +41,7 @@ pub struct Application {
 
 /// The request that an application repeats.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum VaultWork {
+pub enum VaultWorkload {
     /// Creates each secret once, in order.
     Fill,
     Put,
@@ -55,7 +55,7 @@ pub struct VaultCaller {
     client: VaultClient,
     login: Option<Bytes>,
     secrets: Secrets,
-    work: VaultWork,
+    work: VaultWorkload,
     run: u64,
 }
 
@@ -73,7 +73,7 @@ impl VaultClient {
     /// # Errors
     /// Returns a description if the request fails.
     pub async fn get(&mut self, path: &str) -> Result<Bytes, String> {
-        self.ask("GET", path, Bytes::new()).await
+        self.call("GET", path, Bytes::new()).await
     }
 
     /// Posts to a path under `/v1/`.
@@ -81,15 +81,15 @@ impl VaultClient {
     /// # Errors
     /// Returns a description if the request fails.
     pub async fn post(&mut self, path: &str, body: impl Into<Bytes>) -> Result<Bytes, String> {
-        self.ask("POST", path, body.into()).await
+        self.call("POST", path, body.into()).await
     }
 
-    async fn ask(&mut self, method: &str, path: &str, body: Bytes) -> Result<Bytes, String> {
+    async fn call(&mut self, method: &str, path: &str, body: Bytes) -> Result<Bytes, String> {
         let mut request = Request::builder().method(method).uri(format!("/v1/{path}"));
         if !self.token.is_empty() {
             request = request.header("x-vault-token", self.token.as_str());
         }
-        let (status, answer) = self.connection.ask(request, body).await?;
+        let (status, answer) = self.connection.send(request, body).await?;
         if status.is_success() {
             return Ok(answer);
         }
@@ -105,7 +105,7 @@ impl Application {
     ///
     /// # Errors
     /// Fails if a request does.
-    pub async fn make(root: &mut VaultClient) -> Result<Self, Failure> {
+    pub async fn create(root: &mut VaultClient) -> Result<Self, BenchmarkError> {
         let policy = json!({ "policy": Self::POLICY }).to_string();
         root.post("sys/policies/acl/bench", policy).await?;
         let wanted = json!({ "policies": ["bench"], "no_parent": true, "ttl": "24h" });
@@ -116,12 +116,12 @@ impl Application {
         })
     }
 
-    /// Like [`Self::make`], and also creates an `AppRole` role to log in with.
+    /// Like [`Self::create`], and also creates an `AppRole` role to log in with.
     ///
     /// # Errors
     /// Fails if a request does.
-    pub async fn make_with_role(root: &mut VaultClient) -> Result<Self, Failure> {
-        let mut application = Self::make(root).await?;
+    pub async fn create_with_role(root: &mut VaultClient) -> Result<Self, BenchmarkError> {
+        let mut application = Self::create(root).await?;
         root.post("sys/auth/approle", r#"{"type":"approle"}"#).await?;
         let role = json!({ "token_policies": ["bench"], "token_ttl": "1h" });
         root.post("auth/approle/role/bench", role.to_string()).await?;
@@ -136,10 +136,10 @@ impl Application {
     }
 
     /// Returns a client of one node with the application's credentials.
-    pub fn caller(&self, target: &Target, secrets: &Secrets, work: VaultWork) -> VaultCaller {
+    pub fn caller(&self, target: &Target, secrets: &Secrets, work: VaultWorkload) -> VaultCaller {
         // A login needs no token.
         let token = match work {
-            VaultWork::Login => String::new(),
+            VaultWorkload::Login => String::new(),
             _ => self.token.clone(),
         };
         VaultCaller {
@@ -167,16 +167,16 @@ impl Driver for VaultCaller {
     async fn perform(&mut self, number: u64) -> Result<(), String> {
         let index = self.secrets.scattered(number);
         match self.work {
-            VaultWork::Fill => {
+            VaultWorkload::Fill => {
                 let count = self.secrets.count() as u64;
                 self.put((number % count) as usize, None).await
             }
-            VaultWork::Put => self.put(index, Some(number)).await,
-            VaultWork::Get => {
+            VaultWorkload::Put => self.put(index, Some(number)).await,
+            VaultWorkload::Get => {
                 let path = format!("secret/data/{}", self.secrets.name(index));
                 self.client.get(&path).await.map(drop)
             }
-            VaultWork::Login => {
+            VaultWorkload::Login => {
                 let login = self.login.clone().ok_or("the application has no AppRole role")?;
                 self.client.post("auth/approle/login", login).await.map(drop)
             }
@@ -185,7 +185,7 @@ impl Driver for VaultCaller {
 }
 
 /// Extracts a string from a JSON response.
-fn text(answer: &[u8], pointer: &str) -> Result<String, Failure> {
+fn text(answer: &[u8], pointer: &str) -> Result<String, BenchmarkError> {
     let answer: Value = serde_json::from_slice(answer)?;
     let found = answer.pointer(pointer).and_then(Value::as_str);
     Ok(found

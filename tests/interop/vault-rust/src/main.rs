@@ -143,13 +143,13 @@ async fn check_approle(root: &VaultClient, mount: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn holding(token: &str) -> anyhow::Result<VaultClient> {
+fn client_with_token(token: &str) -> anyhow::Result<VaultClient> {
     Ok(VaultClient::new(
         VaultClientSettingsBuilder::default().token(token).build()?,
     )?)
 }
 
-fn refused<T>(status: u16, words: &str, answer: Result<T, ClientError>) {
+fn assert_rejected<T>(status: u16, words: &str, answer: Result<T, ClientError>) {
     match answer {
         Err(ClientError::APIError { code, errors }) => {
             let said =

@@ -4,12 +4,12 @@ use super::versions_of;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_testkit::{
     scaleway::{Scaleway, id},
-    setec::{Answer, send},
+    setec::{TestResponse, send},
 };
 use serde_json::{Value, json};
 
 /// Checks that each error names the problem and that nothing changes.
-pub async fn wrong_requests(scaleway: &Scaleway) {
+pub async fn check_invalid_requests(scaleway: &Scaleway) {
     let secret = scaleway.create("wrong", json!({})).await;
     let versions = versions_of(&secret);
     scaleway.add(id(&secret), b"kept").await;
@@ -22,7 +22,7 @@ pub async fn wrong_requests(scaleway: &Scaleway) {
                 .await,
             scaleway.delete(&format!("{versions}/{revision}")).await,
         ] {
-            assert_names(&answer, "revision", revision);
+            assert_argument_error(&answer, "revision", revision);
         }
     }
     for (method, path) in [
@@ -60,11 +60,11 @@ pub async fn wrong_requests(scaleway: &Scaleway) {
         ),
     ] {
         let answer = scaleway.post(&versions, body).await;
-        assert_names(&answer, argument, argument);
+        assert_argument_error(&answer, argument, argument);
     }
     // The field name from Scaleway's own quickstart.
     let copied = scaleway.post(&versions, json!({ "your-data": "aGk=" })).await;
-    assert_names(&copied, "data", "your-data");
+    assert_argument_error(&copied, "data", "your-data");
     assert!(
         copied.text().contains("rename the field `your-data` to `data`"),
         "{}",
@@ -72,7 +72,7 @@ pub async fn wrong_requests(scaleway: &Scaleway) {
     );
     for body in [&b"[]"[..], b"{\"data\":", b"data=aGk%3D", b"{\"data\":\"\xff\"}"] {
         let answer = send(scaleway.request("POST", &versions).body(body)).await;
-        assert_names(&answer, "body", &String::from_utf8_lossy(body));
+        assert_argument_error(&answer, "body", &String::from_utf8_lossy(body));
     }
     let largest = STANDARD.encode(vec![0; 65_536]);
     let made = scaleway
@@ -99,7 +99,7 @@ pub async fn wrong_requests(scaleway: &Scaleway) {
     ] {
         let body = json!({ "description": "half", "ephemeral_properties": properties });
         let answer = scaleway.patch(&format!("{versions}/1"), body).await;
-        assert_names(&answer, argument, argument);
+        assert_argument_error(&answer, argument, argument);
     }
     for ttl in ["0s", "0.5s", "31708800s", "-1s", "1h"] {
         let policy = json!({ "time_to_live": ttl, "action": "delete" });
@@ -109,7 +109,7 @@ pub async fn wrong_requests(scaleway: &Scaleway) {
                 json!({ "ephemeral_policy": policy }),
             )
             .await;
-        assert_names(&answer, "ephemeral_policy.time_to_live", ttl);
+        assert_argument_error(&answer, "ephemeral_policy.time_to_live", ttl);
     }
     let first = scaleway.get(&format!("{versions}/1")).await.expect(200).json();
     assert_eq!(
@@ -122,13 +122,13 @@ pub async fn wrong_requests(scaleway: &Scaleway) {
         ("page_size=101", "page_size"),
     ] {
         let listed = scaleway.get(&format!("{versions}?{query}")).await;
-        assert_names(&listed, argument, query);
+        assert_argument_error(&listed, argument, query);
     }
 }
 
 /// Asserts an error about this argument.
 #[track_caller]
-pub fn assert_names(answer: &Answer, argument: &str, of: &str) {
+pub fn assert_argument_error(answer: &TestResponse, argument: &str, of: &str) {
     assert_eq!(answer.status, 400, "{of}: {}", answer.text());
     let json = answer.json();
     let detail = &json["details"][0];

@@ -2,9 +2,9 @@
 
 use super::versions_of;
 use conclave_testkit::{
-    PATIENCE, TestCluster, eventually,
+    TIMEOUT, TestCluster, eventually,
     scaleway::{Scaleway, id},
-    setec::{Answer, Setec},
+    setec::{Setec, TestResponse},
     vault::Vault,
 };
 use futures::future::join_all;
@@ -115,7 +115,7 @@ async fn assert_expires(scaleway: &Scaleway, action: &str, status: &str) {
     let made = scaleway.add(id(&secret), b"x").await;
     let expires_at = &made["ephemeral_properties"]["expires_at"];
     let path = format!("{}/1", versions_of(&secret));
-    eventually("the version has expired", PATIENCE, async || {
+    eventually("the version has expired", TIMEOUT, async || {
         match scaleway.get(&format!("{path}/access")).await {
             answer if answer.status == 200 => Err("it still exists".to_owned()),
             answer => Ok(answer),
@@ -192,7 +192,7 @@ async fn a_single_access_version_is_returned_once_during_a_failover() {
         cluster.kill(leader).await;
     };
     let ((), answers) = futures::join!(dying, join_all(races));
-    cluster.wait_until_another_leads(leader).await;
+    cluster.wait_for_new_leader(leader).await;
 
     for (secret, answers) in secrets.iter().zip(answers) {
         let won = answers
@@ -215,7 +215,12 @@ async fn a_single_access_version_is_returned_once_during_a_failover() {
 }
 
 /// Sends a hundred concurrent reads of a secret's latest version. `None` means that no response arrived.
-async fn race(scaleway: &Scaleway, secret: &str, nodes: &[usize], answered: &Notify) -> Vec<Option<Answer>> {
+async fn race(
+    scaleway: &Scaleway,
+    secret: &str,
+    nodes: &[usize],
+    answered: &Notify,
+) -> Vec<Option<TestResponse>> {
     let racing = (0..100).map(|racer| {
         let at = scaleway.at(nodes[racer % nodes.len()]);
         let request = at.request("GET", &format!("secrets/{secret}/versions/latest/access"));
@@ -224,7 +229,7 @@ async fn race(scaleway: &Scaleway, secret: &str, nodes: &[usize], answered: &Not
             answered.notify_one();
             let (status, headers) = (response.status().as_u16(), response.headers().clone());
             let body = response.bytes().await.ok()?.to_vec();
-            Some(Answer {
+            Some(TestResponse {
                 status,
                 headers,
                 body,

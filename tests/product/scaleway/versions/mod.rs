@@ -3,7 +3,7 @@
 mod bad_input;
 mod ephemeral;
 
-use bad_input::{assert_names, wrong_requests};
+use bad_input::{assert_argument_error, check_invalid_requests};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_testkit::{
     TestCluster,
@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 #[tokio::test]
 async fn invalid_requests_are_rejected() {
     let cluster = TestCluster::builder().nodes(1).start().await;
-    wrong_requests(&Scaleway::full(&cluster).await).await;
+    check_invalid_requests(&Scaleway::full(&cluster).await).await;
 }
 
 /// The path of a secret's versions.
@@ -254,7 +254,7 @@ async fn a_version_is_accessed_by_path() {
         ("secret_path=/a/../b&secret_name=c", "secret_path"),
         ("secret_name=named&project_id=mine", "project_id"),
     ] {
-        assert_names(&access(query).await, argument, query);
+        assert_argument_error(&access(query).await, argument, query);
     }
 }
 
@@ -289,7 +289,7 @@ async fn data_must_match_the_type_of_its_secret() {
         let refused = scaleway
             .post(&versions_of(&secret), json!({ "data": STANDARD.encode(wrong) }))
             .await;
-        assert_names(&refused, "data", secret_type);
+        assert_argument_error(&refused, "data", secret_type);
         assert!(!refused.text().contains("geheim"), "{}", refused.text());
         assert_eq!(scaleway.add(id(&secret), right.as_bytes()).await["revision"], 1);
         let accessed = scaleway

@@ -2,7 +2,7 @@
 //! accessors match `sys/audit-hash`.
 
 use super::Vault;
-use conclave_testkit::{PATIENCE, TestCluster, setec::Setec};
+use conclave_testkit::{TIMEOUT, TestCluster, setec::Setec};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, process::Stdio};
@@ -125,10 +125,10 @@ async fn the_vault_audit_format_parses_with_openbao_structures() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     root.put("app", json!({"password": "hunter2"})).await;
-    root.policy("app", "path \"secret/data/app\" { capabilities = [\"read\"] }")
+    root.write_policy("app", "path \"secret/data/app\" { capabilities = [\"read\"] }")
         .await;
     let wanted = json!({"policies": ["app"], "display_name": "ci"});
-    let (app, accessor) = root.create(wanted).await;
+    let (app, accessor) = root.create_token(wanted).await;
     app.get("secret/data/app").await.expect(200);
     app.get("secret/data/other").await.expect(403);
     let userpass = json!({"type": "userpass"});
@@ -146,7 +146,7 @@ async fn the_vault_audit_format_parses_with_openbao_structures() {
     root.post("auth/userpass/login/alice", wrong).await.expect(400);
     Setec::administrator(&cluster).put("last", b"hunter2").await;
 
-    let lines = followed(&cluster, "secret/data/last").await;
+    let lines = follow_audit_log(&cluster, "secret/data/last").await;
     let entries: Vec<Entry> = lines
         .iter()
         .map(|line| serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}")))
@@ -215,7 +215,7 @@ async fn the_vault_audit_format_parses_with_openbao_structures() {
 }
 
 /// The command's output, up to the response entry for the path `last`.
-async fn followed(cluster: &TestCluster, last: &str) -> Vec<String> {
+async fn follow_audit_log(cluster: &TestCluster, last: &str) -> Vec<String> {
     let mut command = cluster.command();
     command
         .args(["audit", "follow", "--format", "vault", "--after", "0"])
@@ -226,7 +226,7 @@ async fn followed(cluster: &TestCluster, last: &str) -> Vec<String> {
     let (mut output, mut lines) = (BufReader::new(output).lines(), Vec::<String>::new());
     let is_last = |line: &String| line.contains(last) && line.contains(r#""type":"response""#);
     while !lines.last().is_some_and(is_last) {
-        let line = timeout(PATIENCE, output.next_line()).await;
+        let line = timeout(TIMEOUT, output.next_line()).await;
         let line = line.expect("it continues").expect("text");
         lines.push(line.expect("it does not exit on its own"));
     }

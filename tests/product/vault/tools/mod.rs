@@ -6,7 +6,7 @@ mod quotas;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_testkit::{
     TestCluster,
-    setec::{Answer, send},
+    setec::{TestResponse, send},
     vault::Vault,
 };
 use serde_json::{Value, json};
@@ -21,7 +21,7 @@ const POLICY: &str = r#"
 async fn random_bytes_hashes_and_passwords_match_openbao() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
-    let data = |answer: Answer| answer.expect(200).json()["data"].clone();
+    let data = |answer: TestResponse| answer.expect(200).json()["data"].clone();
 
     for (path, body, length) in [
         ("random", json!({}), 32),
@@ -44,7 +44,7 @@ async fn random_bytes_hashes_and_passwords_match_openbao() {
         ("hash/md5", "unsupported algorithm md5"),
     ] {
         let refused = root.post(&format!("sys/tools/{path}"), json!({})).await;
-        says(&refused, said);
+        assert_error(&refused, said);
     }
     let abc = "ungWv48Bz+pBQUDeXa4iI7ADYaOWF3qctBD/YfIAFa0=";
     let body = json!({"input": "YWJj", "format": "base64"});
@@ -83,11 +83,11 @@ async fn random_bytes_hashes_and_passwords_match_openbao() {
     // An unsatisfiable policy is rejected, and the existing one stays.
     let impossible = json!({"policy": POLICY.replace("min-chars = 5", "min-chars = 9")});
     let refused = root.post("sys/policies/password/strict", impossible).await;
-    says(
+    assert_error(
         &refused,
         "line 2, column 14: specified rules require at least 13 characters but 12 is specified",
     );
-    says(
+    assert_error(
         &root.post("sys/policies/password/strict", json!({})).await,
         "missing policy",
     );
@@ -112,29 +112,29 @@ async fn the_only_audit_device_cannot_be_disabled() {
     assert_eq!(devices["conclave/"]["type"], "conclave");
     assert_eq!(devices["data"]["conclave/"], devices["conclave/"]);
     let file = json!({"type": "file", "options": {"file_path": "/var/log/audit.log"}});
-    says(
+    assert_error(
         &root.post("sys/audit/file", file).await,
         "conclave audit follow --format vault",
     );
-    says(&root.delete("sys/audit/conclave").await, "always on");
+    assert_error(&root.delete("sys/audit/conclave").await, "always on");
     root.delete("sys/audit/file").await.expect(204);
-    root.policy("all", "path \"sys/audit\" { capabilities = [\"read\"] }")
+    root.write_policy("all", "path \"sys/audit\" { capabilities = [\"read\"] }")
         .await;
-    let (reader, _) = root.create(json!({"policies": ["all"]})).await;
+    let (reader, _) = root.create_token(json!({"policies": ["all"]})).await;
     // This path requires `sudo`.
     reader.get("sys/audit").await.expect(403);
-    says(
+    assert_error(
         &root.post("sys/audit-hash/file", json!({"input": "a"})).await,
         "unknown audit backend",
     );
-    says(
+    assert_error(
         &root.post("sys/audit-hash/conclave", json!({})).await,
         "parameter is empty",
     );
 }
 
 #[track_caller]
-fn says(answer: &Answer, words: &str) {
+fn assert_error(answer: &TestResponse, words: &str) {
     assert_eq!(answer.status, 400, "{}", answer.text());
     let errors: Value = answer.json()["errors"].clone();
     let said = errors[0].as_str().unwrap_or_default();

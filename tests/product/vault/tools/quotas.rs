@@ -1,9 +1,9 @@
 //! Rate limit quotas. Every node enforces them with its own counters.
 
-use super::{Vault, says};
+use super::{Vault, assert_error};
 use conclave_testkit::{
     TestCluster,
-    setec::{Answer, send},
+    setec::{TestResponse, send},
 };
 use serde_json::{Value, json};
 
@@ -106,7 +106,7 @@ async fn quotas_are_for_namespaces_mounts_paths_and_roles() {
     root.get(&format!("{QUOTAS}/team")).await.expect(404);
     send(root.request("LIST", QUOTAS)).await.expect(404);
     cluster.succeed(&["mount", "restore", "other/team"]);
-    assert_eq!(listed(&root).await, json!(["team"]));
+    assert_eq!(list_quotas(&root).await, json!(["team"]));
 
     // A role's quota is separate. Logins with other roles count against the mount's quota.
     let mut ids = Vec::new();
@@ -137,7 +137,7 @@ async fn quotas_are_for_namespaces_mounts_paths_and_roles() {
 
     // A namespace's quota covers everything in it without a more specific one. It is written in the root
     // namespace.
-    says(
+    assert_error(
         &root.post(&format!("ns/{QUOTAS}/own"), json!({"rate": 1})).await,
         "only available in root namespace",
     );
@@ -166,19 +166,19 @@ async fn quotas_are_for_namespaces_mounts_paths_and_roles() {
             "both a path suffix and a role",
         ),
     ] {
-        says(&root.post(&format!("{QUOTAS}/new"), wanted).await, said);
+        assert_error(&root.post(&format!("{QUOTAS}/new"), wanted).await, said);
     }
-    assert_eq!(listed(&root).await, json!(["ns", "team", "web"]));
+    assert_eq!(list_quotas(&root).await, json!(["ns", "team", "web"]));
 }
 
 async fn write(vault: &Vault, name: &str, quota: Value) {
     vault.post(&format!("{QUOTAS}/{name}"), quota).await.expect(204);
 }
 
-async fn listed(vault: &Vault) -> Value {
+async fn list_quotas(vault: &Vault) -> Value {
     data(send(vault.request("LIST", QUOTAS)).await)["keys"].clone()
 }
 
-fn data(answer: Answer) -> Value {
+fn data(answer: TestResponse) -> Value {
     answer.expect(200).json()["data"].clone()
 }

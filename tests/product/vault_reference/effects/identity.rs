@@ -1,6 +1,6 @@
 //! Fields of entities, groups and their aliases, on each path that writes them.
 
-use super::{PASSWORD, PASSWORD_HASH, holder, read, start, text, write};
+use super::{PASSWORD, PASSWORD_HASH, client_with_issued_token, read, start, text, write};
 use conclave_testkit::{providers::enable, vault::Vault};
 use serde_json::{Value, json};
 
@@ -47,8 +47,11 @@ async fn each_field_of_an_entity_applies_to_its_tokens() {
     let (_cluster, root) = start().await;
     enable_users(&root, "userpass").await;
     let login = log_in(&root, "userpass", "ada").await;
-    let (ada, id) = (holder(&root, &login), text(&login["auth"]["entity_id"]));
-    root.policy(
+    let (ada, id) = (
+        client_with_issued_token(&root, &login),
+        text(&login["auth"]["entity_id"]),
+    );
+    root.write_policy(
         "team",
         r#"path "secret/data/{{identity.entity.metadata.team}}" { capabilities = ["read"] }"#,
     )
@@ -83,8 +86,11 @@ async fn each_field_of_a_group_applies_to_its_members() {
     let (_cluster, root) = start().await;
     enable_users(&root, "userpass").await;
     let login = log_in(&root, "userpass", "ada").await;
-    let (ada, entity) = (holder(&root, &login), text(&login["auth"]["entity_id"]));
-    root.policy(
+    let (ada, entity) = (
+        client_with_issued_token(&root, &login),
+        text(&login["auth"]["entity_id"]),
+    );
+    root.write_policy(
         "team",
         r#"path "secret/data/{{identity.groups.names.devs.metadata.team}}" { capabilities = ["read"] }"#,
     )

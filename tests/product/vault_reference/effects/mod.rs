@@ -11,7 +11,7 @@ mod token_settings;
 mod tokens;
 
 use super::openapi;
-use conclave_testkit::{TestCluster, repository, setec::Answer, vault::Vault};
+use conclave_testkit::{TestCluster, repository, setec::TestResponse, vault::Vault};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -148,7 +148,7 @@ fn text(value: &Value) -> String {
 }
 
 /// A client with the token that a response issued.
-fn holder(root: &Vault, issued: &Value) -> Vault {
+fn client_with_issued_token(root: &Vault, issued: &Value) -> Vault {
     root.with(&text(&issued["auth"]["client_token"]))
 }
 
@@ -160,7 +160,7 @@ async fn renewed_ttl_s(root: &Vault, issued: &Value) -> u64 {
 }
 
 /// A condition for `eventually`.
-fn has_status(response: &Answer, status: u16) -> Result<(), String> {
+fn has_status(response: &TestResponse, status: u16) -> Result<(), String> {
     if response.status == status {
         Ok(())
     } else {

@@ -1,7 +1,7 @@
 //! Fields of the paths below an AppRole role and below a user.
 
-use super::{PASSWORD, PASSWORD_HASH, has_status, holder, read, start, write};
-use conclave_testkit::{PATIENCE, eventually, providers::enable};
+use super::{PASSWORD, PASSWORD_HASH, client_with_issued_token, has_status, read, start, write};
+use conclave_testkit::{TIMEOUT, eventually, providers::enable};
 use serde_json::{Value, json};
 
 const ROLE: &str = "auth/approle/role/web";
@@ -106,10 +106,10 @@ async fn a_custom_secret_id_has_its_own_limits() {
     log_in("num_uses").await.expect(200);
     log_in("num_uses").await.expect(400);
     create("token_bound_cidrs", json!("10.0.0.0/8")).await;
-    let bound = holder(&root, &log_in("token_bound_cidrs").await.expect(200).json());
+    let bound = client_with_issued_token(&root, &log_in("token_bound_cidrs").await.expect(200).json());
     bound.get("auth/token/lookup-self").await.expect(403);
     assert_eq!(create("ttl", json!(1)).await["data"]["secret_id_ttl"], 1);
-    eventually("the secret ID expires", PATIENCE, async || {
+    eventually("the secret ID expires", TIMEOUT, async || {
         has_status(&log_in("ttl").await, 400)
     })
     .await;

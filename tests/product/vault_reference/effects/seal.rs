@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 /// Starts one node with a Shamir seal. Returns it with a client that has the root token, and its unseal keys.
 async fn start() -> (TestCluster, Vault, Vec<String>) {
-    let cluster = TestCluster::builder().nodes(1).sealed_by_shares().launch();
-    let keys = cluster.open_with_shares().await;
+    let cluster = TestCluster::builder().nodes(1).with_shamir_seal().launch();
+    let keys = cluster.unseal().await;
     let root = Vault::root(&cluster);
     (cluster, root, keys)
 }

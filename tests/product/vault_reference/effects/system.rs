@@ -1,7 +1,9 @@
 //! Fields of mounts, policies, tools and KV reads.
 
-use super::{PASSWORD, PASSWORD_HASH, has_status, holder, read, renewed_ttl_s, start, text, write};
-use conclave_testkit::{PATIENCE, eventually};
+use super::{
+    PASSWORD, PASSWORD_HASH, client_with_issued_token, has_status, read, renewed_ttl_s, start, text, write,
+};
+use conclave_testkit::{TIMEOUT, eventually};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
@@ -79,7 +81,7 @@ async fn the_settings_of_a_secrets_mount_apply() {
 async fn a_policy_stops_granting_when_it_expires() {
     let (_cluster, root) = start().await;
     root.put("app", json!({"a": "b"})).await;
-    let reader = holder(
+    let reader = client_with_issued_token(
         &root,
         &write(&root, "auth/token/create", json!({"policies": ["reader"]})).await,
     );
@@ -97,7 +99,7 @@ async fn a_policy_stops_granting_when_it_expires() {
                 json!({"policy": READER, name: value}),
             )
             .await;
-            eventually(name, PATIENCE, async || {
+            eventually(name, TIMEOUT, async || {
                 has_status(&reader.get("secret/data/app").await, status)
             })
             .await;
@@ -109,7 +111,7 @@ async fn a_policy_stops_granting_when_it_expires() {
 async fn only_the_deprecated_policy_path_takes_rules() {
     let (_cluster, root) = start().await;
     root.put("app", json!({"a": "b"})).await;
-    let reader = holder(
+    let reader = client_with_issued_token(
         &root,
         &write(&root, "auth/token/create", json!({"policies": ["reader"]})).await,
     );
@@ -124,9 +126,9 @@ async fn only_the_deprecated_policy_path_takes_rules() {
 #[tokio::test]
 async fn capabilities_are_returned_for_one_path_or_several() {
     let (_cluster, root) = start().await;
-    root.policy("reader", READER).await;
+    root.write_policy("reader", READER).await;
     let created = write(&root, "auth/token/create", json!({"policies": ["reader"]})).await;
-    let (reader, auth) = (holder(&root, &created), &created["auth"]);
+    let (reader, auth) = (client_with_issued_token(&root, &created), &created["auth"]);
     for name in ["path", "paths"] {
         for (caller, path, body) in [
             (&reader, "sys/capabilities-self", json!({name: "secret/data/app"})),

@@ -1,9 +1,12 @@
 //! The token settings that the roles of all auth methods share, under their current and their deprecated names.
 
-use super::{PASSWORD, PASSWORD_HASH, enforced_fields, holder, read, renewed_ttl_s, start, text, write};
+use super::{
+    PASSWORD, PASSWORD_HASH, client_with_issued_token, enforced_fields, read, renewed_ttl_s, start, text,
+    write,
+};
 use conclave_testkit::{
     providers::{ca, cert_login, claims, client_identity, enable, login, params},
-    setec::Answer,
+    setec::TestResponse,
     signer::Signer,
     vault::Vault,
 };
@@ -97,7 +100,12 @@ async fn token_settings_apply_to_token_roles() {
 
 /// For each token setting that the roles in `directory` enforce, replaces the role `web` by `base` with that setting, and
 /// checks the token of a login.
-async fn assert_settings_apply(root: &Vault, directory: &str, base: Value, log_in: impl AsyncFn() -> Answer) {
+async fn assert_settings_apply(
+    root: &Vault,
+    directory: &str,
+    base: Value,
+    log_in: impl AsyncFn() -> TestResponse,
+) {
     let path = format!("{directory}/web");
     let enforced = enforced_fields(root).await;
     let pattern = format!("/{directory}/{{}}");
@@ -150,21 +158,21 @@ async fn assert_settings_apply(root: &Vault, directory: &str, base: Value, log_i
         );
     }
     for name in served(&["token_num_uses", "num_uses"]) {
-        let token = holder(root, &token_with(name, json!(1)).await);
+        let token = client_with_issued_token(root, &token_with(name, json!(1)).await);
         token.get("auth/token/lookup-self").await.expect(200);
         token.get("auth/token/lookup-self").await.expect(403);
     }
     for name in served(&["token_no_default_policy"]) {
-        let token = holder(root, &token_with(name, json!(true)).await);
+        let token = client_with_issued_token(root, &token_with(name, json!(true)).await);
         token.get("auth/token/lookup-self").await.expect(403);
     }
     for name in served(&["token_bound_cidrs", "bound_cidrs"]) {
-        let token = holder(root, &token_with(name, json!("127.0.0.0/8")).await);
+        let token = client_with_issued_token(root, &token_with(name, json!("127.0.0.0/8")).await);
         token.get("auth/token/lookup-self").await.expect(200);
         // Some methods deny the login, and the others the use of its token.
         let response = log_in_with(name, json!("10.0.0.0/8")).await;
         if response.status == 200 {
-            holder(root, &response.json())
+            client_with_issued_token(root, &response.json())
                 .get("auth/token/lookup-self")
                 .await
                 .expect(403);
@@ -173,7 +181,7 @@ async fn assert_settings_apply(root: &Vault, directory: &str, base: Value, log_i
         }
     }
     for name in served(&["token_strictly_bind_ip"]) {
-        let token = holder(root, &token_with(name, json!(true)).await);
+        let token = client_with_issued_token(root, &token_with(name, json!(true)).await);
         let bound = read(&token, "auth/token/lookup-self").await["bound_cidrs"].clone();
         assert!(text(&bound[0]).starts_with("127."), "{bound}");
     }

@@ -1,6 +1,6 @@
 //! Fields of token requests and token roles.
 
-use super::{holder, read, renewed_ttl_s, start, text, write};
+use super::{client_with_issued_token, read, renewed_ttl_s, start, text, write};
 use serde_json::{Value, json};
 
 #[tokio::test]
@@ -20,7 +20,13 @@ async fn each_field_of_a_new_token_applies_on_every_create_path() {
         let create = async |name: &str, value: Value| {
             write(&root, path, json!({"policies": ["a"], name: value})).await
         };
-        let look_up = async |created: &Value| read(&holder(&root, created), "auth/token/lookup-self").await;
+        let look_up = async |created: &Value| {
+            read(
+                &client_with_issued_token(&root, created),
+                "auth/token/lookup-self",
+            )
+            .await
+        };
 
         assert_eq!(
             look_up(&create("display_name", json!("job")).await).await["display_name"],
@@ -61,9 +67,9 @@ async fn each_field_of_a_new_token_applies_on_every_create_path() {
             );
         }
 
-        let fixed = holder(&root, &create("renewable", json!(false)).await);
+        let fixed = client_with_issued_token(&root, &create("renewable", json!(false)).await);
         fixed.post("auth/token/renew-self", json!({})).await.expect(400);
-        let single_use = holder(&root, &create("num_uses", json!(1)).await);
+        let single_use = client_with_issued_token(&root, &create("num_uses", json!(1)).await);
         single_use.get("auth/token/lookup-self").await.expect(200);
         single_use.get("auth/token/lookup-self").await.expect(403);
     }
@@ -87,7 +93,7 @@ async fn a_role_decides_whether_its_tokens_can_be_renewed() {
     for (is_renewable, status) in [(true, 200), (false, 400)] {
         write(&root, "auth/token/roles/ci", json!({"renewable": is_renewable})).await;
         let created = write(&root, "auth/token/create/ci", json!({"policies": ["a"]})).await;
-        holder(&root, &created)
+        client_with_issued_token(&root, &created)
             .post("auth/token/renew-self", json!({}))
             .await
             .expect(status);
@@ -144,12 +150,12 @@ async fn a_lease_id_in_the_body_selects_the_lease() {
             }
             root.post(&revoke, json!({"lease_id": "auth/token/create/other"}))
                 .await;
-            holder(&root, &created)
+            client_with_issued_token(&root, &created)
                 .get("auth/token/lookup-self")
                 .await
                 .expect(200);
             write(&root, &revoke, json!({"lease_id": id})).await;
-            holder(&root, &created)
+            client_with_issued_token(&root, &created)
                 .get("auth/token/lookup-self")
                 .await
                 .expect(403);

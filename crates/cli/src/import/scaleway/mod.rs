@@ -3,12 +3,12 @@
 mod source;
 
 use super::{
-    destination::{Destination, ONLY_HERE},
+    destination::{DESTINATION_ONLY_NOTE, Destination},
     report::Report,
-    runner::{at_once, copy_all},
+    runner::{concurrency_parser, copy_all},
     source_key,
 };
-use crate::{Failure, connection::Connection, output::Format};
+use crate::{CliError, connection::Connection, output::Format};
 use clap::Args;
 use conclave_client::KeyedClient;
 use futures::StreamExt;
@@ -54,7 +54,7 @@ pub struct Scaleway {
     #[arg(long, value_name = "FILE")]
     from_ca: Option<PathBuf>,
     /// Number of secrets to copy concurrently
-    #[arg(long, value_name = "N", default_value_t = 16, value_parser = at_once())]
+    #[arg(long, value_name = "N", default_value_t = 16, value_parser = concurrency_parser())]
     at_once: usize,
     /// Only report what would be copied and what differs
     #[arg(long)]
@@ -64,7 +64,7 @@ pub struct Scaleway {
 }
 
 impl Scaleway {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let key = source_key::read(self.key_file.as_deref(), "--key-file", "SCW_SECRET_KEY")?;
         let (authority, timeout) = (self.from_ca.as_deref(), self.connection.timeout());
         let http = KeyedClient::of_server(&self.address, authority, false, timeout)?;
@@ -80,7 +80,7 @@ impl Scaleway {
         if destination.is_stopped.into_inner() {
             report.mark_interrupted(0);
         }
-        report.note(ONLY_HERE);
+        report.note(DESTINATION_ONLY_NOTE);
         report.finish(ended.and(source.check_all_were_listed()))
     }
 }

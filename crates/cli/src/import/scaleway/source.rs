@@ -1,13 +1,15 @@
 //! Reads a project's secrets and versions through Scaleway's API.
 
 use super::super::{
-    destination::{self, CopyError, Destination, changed, source_error},
+    destination::{self, CopyError, Destination, changed_at_source, source_error},
     report::{ImportResult, Outcome},
 };
-use crate::Failure;
+use crate::CliError;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_client::{ClientError, KeyedClient};
-use conclave_proto::messages::{AboutSecret, ImportSecret, ImportVersion, InBase64, OnEnd, StateThere};
+use conclave_proto::messages::{
+    Base64Value, ExpiryAction, ImportMetadata, ImportSecret, ImportVersion, SourceVersionState,
+};
 use conclave_types::plaintext::Plaintext;
 use futures::stream::{self, Stream};
 use jiff::{SignedDuration, Timestamp};
@@ -91,10 +93,10 @@ struct ExpiryPolicy {
 }
 
 /// Scaleway's maximum page size.
-const PAGE: usize = 100;
+const PAGE_SIZE: usize = 100;
 
 impl Source {
-    pub(super) fn new(http: KeyedClient, key: &str, region: &str, project: &str) -> Result<Self, Failure> {
+    pub(super) fn new(http: KeyedClient, key: &str, region: &str, project: &str) -> Result<Self, CliError> {
         let is_plain = |text: &str| {
             !text.is_empty()
                 && text
@@ -103,11 +105,11 @@ impl Source {
         };
         if !is_plain(region) || !is_plain(project) {
             let reason = "--region must be a name such as fr-par, and --project must be the project's UUID";
-            return Err(Failure::Usage(reason.to_owned()));
+            return Err(CliError::Usage(reason.to_owned()));
         }
         let http = http.presenting("x-auth-token", key);
         let unfit = || {
-            Failure::Usage(
+            CliError::Usage(
                 "the API key contains characters that are not allowed in an HTTP header".to_owned(),
             )
         };
@@ -134,7 +136,7 @@ impl Source {
                     Ok(found) => {
                         let listed = listed + found.secrets.len();
                         page = match PageEnd::after(found.secrets.len(), listed, found.total_count) {
-                            PageEnd::More => Some((number + 1, listed, Some(found.end()))),
+                            PageEnd::More => Some((number + 1, listed, Some(found.end_marker()))),
                             PageEnd::Complete => None,
                             PageEnd::Incomplete => {
                                 self.has_shifted.set(true);
@@ -155,11 +157,11 @@ impl Source {
     }
 
     /// Fails if the listing may have missed a secret.
-    pub(super) fn check_all_were_listed(&self) -> Result<(), Failure> {
+    pub(super) fn check_all_were_listed(&self) -> Result<(), CliError> {
         if self.has_shifted.get() {
             let reason = "secrets were created or deleted at the source during the listing, so the import may have \
                  missed one; run it again";
-            return Err(Failure::Other(reason.to_owned()));
+            return Err(CliError::Other(reason.to_owned()));
         }
         Ok(())
     }
@@ -169,7 +171,7 @@ impl Source {
         let page = self.page(number).await?;
         // One deletion and one creation leave the total unchanged, so read the previous page again.
         if let Some(before) = before
-            && (page.total_count != before.total_count || self.page(number - 1).await?.end() != before)
+            && (page.total_count != before.total_count || self.page(number - 1).await?.end_marker() != before)
         {
             self.has_shifted.set(true);
         }
@@ -178,8 +180,9 @@ impl Source {
 
     async fn page(&self, number: usize) -> Result<Page, ClientError> {
         let (path, project) = (&self.secrets, &self.project);
-        let path =
-            format!("{path}?project_id={project}&order_by=created_at_asc&page={number}&page_size={PAGE}");
+        let path = format!(
+            "{path}?project_id={project}&order_by=created_at_asc&page={number}&page_size={PAGE_SIZE}"
+        );
         self.http.get(&path).await?.expect()
     }
 
@@ -192,10 +195,10 @@ impl Source {
             Err(CopyError::All(error)) => return Err(error),
         };
         let highest = versions.iter().map(|version| version.revision).max();
-        let versions: Vec<_> = versions.iter().map(Version::found).collect();
+        let versions: Vec<_> = versions.iter().map(Version::to_import_version).collect();
         let readable = versions
             .iter()
-            .filter(|version| version.state == StateThere::Enabled);
+            .filter(|version| version.state == SourceVersionState::Enabled);
         let readable = readable.filter_map(|version| version.version).max();
         let wanted = ImportSecret {
             mount: String::new(),
@@ -203,7 +206,7 @@ impl Source {
             source: format!("{}/{}", self.region, self.project),
             // Scaleway's clients read `latest` or `latest_enabled`.
             active: readable.or(highest),
-            about: secret.about(),
+            about: secret.import_metadata(),
             versions,
             dry_run: false,
         };
@@ -218,11 +221,12 @@ impl Source {
             #[serde(default)]
             total_count: u64,
         }
-        const ALL: &str = "status=enabled&status=disabled&status=scheduled_for_deletion&status=deleted";
+        const ALL_STATUSES: &str =
+            "status=enabled&status=disabled&status=scheduled_for_deletion&status=deleted";
         let (mut all, mut at_first) = (Vec::new(), None);
         for page in 1.. {
             let path = format!(
-                "{}/{id}/versions?{ALL}&page={page}&page_size={PAGE}",
+                "{}/{id}/versions?{ALL_STATUSES}&page={page}&page_size={PAGE_SIZE}",
                 self.secrets
             );
             let answer = self.http.get(&path).await.map_err(source_error)?;
@@ -231,14 +235,14 @@ impl Source {
                 total_count,
             } = answer.expect().map_err(source_error)?;
             if *at_first.get_or_insert(total_count) != total_count {
-                return Err(CopyError::Secret(changed()));
+                return Err(CopyError::Secret(changed_at_source()));
             }
             let end = PageEnd::after(versions.len(), all.len() + versions.len(), total_count);
             all.extend(versions);
             match end {
                 PageEnd::More => {}
                 PageEnd::Complete => break,
-                PageEnd::Incomplete => return Err(CopyError::Secret(changed())),
+                PageEnd::Incomplete => return Err(CopyError::Secret(changed_at_source())),
             }
         }
         Ok(all)
@@ -246,7 +250,7 @@ impl Source {
 
     async fn value(&self, id: &str, version: u32) -> Result<Plaintext, CopyError> {
         #[derive(Deserialize)]
-        struct Accessed<'a> {
+        struct AccessResponse<'a> {
             #[serde(borrow)]
             data: &'a str,
             #[serde(default)]
@@ -257,7 +261,7 @@ impl Source {
         if !answer.status.is_success() {
             return Err(source_error(answer.refusal()));
         }
-        let accessed: Accessed<'_> = answer.read().map_err(source_error)?;
+        let accessed: AccessResponse<'_> = answer.read().map_err(source_error)?;
         let mut value = Zeroizing::new(vec![0; accessed.data.len() / 4 * 3 + 3]);
         let length = STANDARD.decode_slice(accessed.data, &mut value).ok();
         let broken = |what: &str| CopyError::Secret(Outcome::Refused(format!("version {version}: {what}")));
@@ -284,14 +288,14 @@ impl PageEnd {
     fn after(page_items: usize, listed_items: usize, total_count: u64) -> Self {
         match (page_items, (listed_items as u64) < total_count) {
             (0, true) => Self::Incomplete,
-            (_, true) | (PAGE.., _) => Self::More,
+            (_, true) | (PAGE_SIZE.., _) => Self::More,
             _ => Self::Complete,
         }
     }
 }
 
 impl Page {
-    fn end(&self) -> PageMarker {
+    fn end_marker(&self) -> PageMarker {
         PageMarker {
             last_id: self.secrets.back().map(|secret| secret.id.clone()),
             total_count: self.total_count,
@@ -308,9 +312,9 @@ impl Secret {
         }
     }
 
-    fn about(&self) -> AboutSecret {
+    fn import_metadata(&self) -> ImportMetadata {
         let policy = self.ephemeral_policy.as_ref();
-        AboutSecret {
+        ImportMetadata {
             description: self.description.clone().unwrap_or_default(),
             tags: self.tags.clone(),
             kind: match self.kind.as_str() {
@@ -319,28 +323,28 @@ impl Secret {
             },
             lifetime_ms: policy.and_then(ExpiryPolicy::lifetime_ms),
             disclosures: policy.and_then(|policy| policy.is_read_once().then_some(1)),
-            on_end: policy.map_or(OnEnd::Disable, ExpiryPolicy::on_end),
+            on_end: policy.map_or(ExpiryAction::Disable, ExpiryPolicy::expiry_action),
             protected: self.protected,
-            ..AboutSecret::default()
+            ..ImportMetadata::default()
         }
     }
 }
 
 impl Version {
-    fn found(&self) -> ImportVersion<InBase64> {
+    fn to_import_version(&self) -> ImportVersion<Base64Value> {
         let properties = self.ephemeral_properties.as_ref();
         let state = match self.status.as_str() {
             // Reading it would use it up.
-            "enabled" if properties.is_some_and(ExpiryPolicy::is_read_once) => StateThere::Disabled,
-            "enabled" => StateThere::Enabled,
-            "disabled" => StateThere::Disabled,
-            "deleted" => StateThere::Destroyed,
-            _ => StateThere::Deleted,
+            "enabled" if properties.is_some_and(ExpiryPolicy::is_read_once) => SourceVersionState::Disabled,
+            "enabled" => SourceVersionState::Enabled,
+            "disabled" => SourceVersionState::Disabled,
+            "deleted" => SourceVersionState::Destroyed,
+            _ => SourceVersionState::Deleted,
         };
         ImportVersion {
             description: self.description.clone().unwrap_or_default(),
             expires_ms: properties.and_then(ExpiryPolicy::expires_ms),
-            on_end: properties.map_or(OnEnd::Disable, ExpiryPolicy::on_end),
+            on_end: properties.map_or(ExpiryAction::Disable, ExpiryPolicy::expiry_action),
             ..destination::version(
                 self.revision,
                 self.created_at.as_deref().unwrap_or_default(),
@@ -366,10 +370,10 @@ impl ExpiryPolicy {
         u64::try_from(expires.as_millisecond()).ok()
     }
 
-    fn on_end(&self) -> OnEnd {
+    fn expiry_action(&self) -> ExpiryAction {
         match self.action.as_str() {
-            "delete" => OnEnd::DeleteForAWeek,
-            _ => OnEnd::Disable,
+            "delete" => ExpiryAction::DeleteForAWeek,
+            _ => ExpiryAction::Disable,
         }
     }
 }
@@ -385,7 +389,7 @@ mod tests {
                 "ephemeral_policy":{"time_to_live":"3600.500s","expires_once_accessed":true,"action":"delete"},"more":1}"#,
         )
         .expect("a secret");
-        let about = secret.about();
+        let about = secret.import_metadata();
         assert_eq!(secret.full_name(), "a/b/c");
         assert_eq!(
             (
@@ -394,17 +398,29 @@ mod tests {
                 about.disclosures,
                 about.on_end
             ),
-            ("key_value", Some(3_600_500), Some(1), OnEnd::DeleteForAWeek)
+            (
+                "key_value",
+                Some(3_600_500),
+                Some(1),
+                ExpiryAction::DeleteForAWeek
+            )
         );
-        let found = |json: &str| serde_json::from_str::<Version>(json).expect("a version").found();
+        let found = |json: &str| {
+            serde_json::from_str::<Version>(json)
+                .expect("a version")
+                .to_import_version()
+        };
         for (said, state) in [
-            (r#""status":"enabled""#, StateThere::Enabled),
-            (r#""status":"disabled""#, StateThere::Disabled),
-            (r#""status":"scheduled_for_deletion""#, StateThere::Deleted),
-            (r#""status":"deleted""#, StateThere::Destroyed),
+            (r#""status":"enabled""#, SourceVersionState::Enabled),
+            (r#""status":"disabled""#, SourceVersionState::Disabled),
+            (
+                r#""status":"scheduled_for_deletion""#,
+                SourceVersionState::Deleted,
+            ),
+            (r#""status":"deleted""#, SourceVersionState::Destroyed),
             (
                 r#""status":"enabled","ephemeral_properties":{"expires_once_accessed":true,"action":"disable"}"#,
-                StateThere::Disabled,
+                SourceVersionState::Disabled,
             ),
         ] {
             assert_eq!(

@@ -49,7 +49,7 @@ mod tests {
     use conclave_vault_policy::Policy;
 
     #[test]
-    fn only_whole_accessors_are_rewritten_and_others_are_named() {
+    fn only_complete_accessors_are_rewritten_and_unresolved_ones_are_reported() {
         let mut map = AccessorMap::default();
         map.insert("auth_approle_1", "auth_approle_f");
         let policy = |first: &str| {

@@ -5,16 +5,16 @@
 
 use super::{
     super::{
-        destination::changed,
+        destination::changed_at_source,
         report::{ImportResult, Outcome, Report},
     },
     accessors::AccessorMap,
     identity::{EntityLookup, depends_on_entity, loss_may_grant_more},
     policies::{BUILT_IN, DEFAULT, DefaultPolicy, PolicyCopier},
-    server::{Mounts, Server, path_of, warnings_of},
+    server::{Mounts, Server, encode_path, warnings_of},
     target::TargetCluster,
 };
-use crate::Failure;
+use crate::CliError;
 use conclave_client::ClientError;
 use conclave_vault_policy::RuleOutline;
 use serde::{Deserialize, Serialize};
@@ -29,7 +29,7 @@ pub(super) async fn copy(
     here: &TargetCluster,
     is_dry_run: bool,
     report: &mut Report,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let servers = Servers {
         there,
         here: &here.server,
@@ -95,7 +95,7 @@ impl Servers<'_> {
         &self,
         mounts_there: &Mounts,
         report: &mut Report,
-    ) -> Result<(Vec<AppRoleMount>, AccessorMap), Failure> {
+    ) -> Result<(Vec<AppRoleMount>, AccessorMap), CliError> {
         let accessor = |mounted: &Value| mounted["accessor"].as_str().unwrap_or_default().to_owned();
         let mut approle_mounts = Vec::new();
         for (mount, there) in mounts_there
@@ -104,7 +104,7 @@ impl Servers<'_> {
             .filter(|(_, mounted)| mounted["type"] == "approle")
         {
             let mount = mount.trim_end_matches('/');
-            let folder = path_of(mount).map(|path| format!("auth/{path}/role"));
+            let folder = encode_path(mount).map(|path| format!("auth/{path}/role"));
             let roles = match &folder {
                 Some(folder) => self.there.names(folder).await?,
                 None => None,
@@ -153,15 +153,15 @@ impl Servers<'_> {
         mount: &str,
         there: &Value,
         report: &mut Report,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, CliError> {
         let mounts = self.here.mounts().await?;
-        let (name, path) = (format!("auth/{mount}"), path_of(mount).unwrap_or_default());
+        let (name, path) = (format!("auth/{mount}"), encode_path(mount).unwrap_or_default());
         let here = mounts.auth.get(&format!("{mount}/"));
         let outcome = match here {
             Some(mounted) if mounted["type"] != "approle" => {
                 Outcome::Differs("another way to log in lies there".to_owned())
             }
-            _ => match self.lifetimes(&path, there, here).await? {
+            _ => match self.mount_ttls(&path, there, here).await? {
                 (there, None) => {
                     let wanted = json!({"type": "approle", "config": there});
                     self.create(&format!("sys/auth/{path}"), &wanted).await?
@@ -181,7 +181,7 @@ impl Servers<'_> {
 
     /// The TTLs of a mount at the source and at the destination. They include the server-wide defaults if the
     /// token may read those.
-    async fn lifetimes(
+    async fn mount_ttls(
         &self,
         path: &str,
         there: &Value,
@@ -191,7 +191,10 @@ impl Servers<'_> {
         match self.there.read(&in_force).await {
             Ok(Some(there)) if here.is_none() => Ok((there, None)),
             Ok(Some(there)) => Ok((there, self.here.read(&in_force).await?)),
-            Ok(None) | Err(ClientError::Denied(_)) => Ok((MountTtls::said(there), here.map(MountTtls::said))),
+            Ok(None) | Err(ClientError::Denied(_)) => Ok((
+                MountTtls::from_mount_entry(there),
+                here.map(MountTtls::from_mount_entry),
+            )),
             Err(error) => Err(error),
         }
     }
@@ -222,12 +225,12 @@ impl Servers<'_> {
 }
 
 impl RoleCopier<'_> {
-    async fn copy_all(&mut self, mounts: &[AppRoleMount], report: &mut Report) -> Result<(), Failure> {
+    async fn copy_all(&mut self, mounts: &[AppRoleMount], report: &mut Report) -> Result<(), CliError> {
         let mut has_copied = false;
         for mount in mounts {
             for role in &mount.roles {
                 let name = format!("auth/{}/{role}", mount.name);
-                let outcome = match path_of(role) {
+                let outcome = match encode_path(role) {
                     Some(path) => {
                         self.copy(mount, &name, &format!("{}/{path}", mount.folder))
                             .await?
@@ -261,7 +264,7 @@ impl RoleCopier<'_> {
     async fn copy(&mut self, mount: &AppRoleMount, name: &str, path: &str) -> Result<Outcome, ClientError> {
         let mut there = match read_role(self.servers.there, path).await {
             Ok(Some(role)) => role,
-            Ok(None) => return Ok(changed()),
+            Ok(None) => return Ok(changed_at_source()),
             Err(ClientError::Denied(_)) => return Ok(Outcome::Unreadable),
             Err(error) => return Err(error),
         };
@@ -406,7 +409,7 @@ impl RoleCopier<'_> {
 
 impl MountTtls {
     /// Reads the TTLs from a mount table entry, where 0 means the server-wide default.
-    fn said(mounted: &Value) -> Self {
+    fn from_mount_entry(mounted: &Value) -> Self {
         Self::deserialize(&mounted["config"]).unwrap_or_default()
     }
 }

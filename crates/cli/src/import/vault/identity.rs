@@ -3,7 +3,7 @@
 
 use super::{
     accessors::alias_selector,
-    server::{Server, path_of},
+    server::{Server, encode_path},
 };
 use conclave_client::ClientError;
 use conclave_vault_policy::RuleOutline;
@@ -61,7 +61,7 @@ impl<'a> EntityLookup<'a> {
         let mut policies: BTreeSet<String> = entity.policies.into_iter().flatten().collect();
         for id in entity.group_ids.into_iter().flatten() {
             if !self.policies_by_group.contains_key(&id) {
-                let path = format!("identity/group/id/{}", path_of(&id).unwrap_or_default());
+                let path = format!("identity/group/id/{}", encode_path(&id).unwrap_or_default());
                 let group: Option<IdentityRecord> = match self.server.read(&path).await {
                     Err(ClientError::Denied(_)) => None,
                     group => group?,
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_the_login_supplies_survives_the_move() {
+    fn only_identity_from_the_login_survives_migration() {
         for (selector, depends) in [
             ("identity.entity.aliases.own.metadata.role_name", false),
             ("identity.entity.aliases.own.name", false),

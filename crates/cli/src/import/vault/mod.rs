@@ -27,12 +27,12 @@ mod undelete;
 mod walk;
 
 use super::{
-    destination::{Destination, ONLY_HERE},
+    destination::{DESTINATION_ONLY_NOTE, Destination},
     report::{ImportResult, Outcome, Report},
-    runner::{at_once, copy_all},
+    runner::{concurrency_parser, copy_all},
     source_key,
 };
-use crate::{Failure, connection::Connection, output::Format};
+use crate::{CliError, connection::Connection, output::Format};
 use clap::Args;
 use conclave_client::KeyedClient;
 use futures::StreamExt;
@@ -90,7 +90,7 @@ pub struct Vault {
     #[arg(long, value_name = "DIR")]
     undelete: Option<PathBuf>,
     /// Number of secrets to copy concurrently. Lower it to reduce load on the source
-    #[arg(long, value_name = "N", default_value_t = 64, value_parser = at_once())]
+    #[arg(long, value_name = "N", default_value_t = 64, value_parser = concurrency_parser())]
     at_once: usize,
     /// Allow plain HTTP to a remote source. Anyone on the network path can read the secrets
     #[arg(long)]
@@ -104,14 +104,15 @@ pub struct Vault {
 
 /// The source's name in errors and in the summary.
 const SERVER: &str = "the source server";
-const WITHOUT_VALUES: &str = "Values of versions that are deleted there were not copied, and a number that is here without its value \
+const DELETED_VALUES_NOTE: &str = "Values of versions that are deleted there were not copied, and a number that is here without its value \
                               stays so. A first import with --undelete copies them too.";
-const WITHOUT_RULES: &str = "The store's max_versions, cas_required and delete_version_after were left out";
-const SET_RULES: &str =
+const MOUNT_CONFIG_SKIPPED_NOTE: &str =
+    "The store's max_versions, cas_required and delete_version_after were left out";
+const MOUNT_CONFIG_ADVICE: &str =
     "Set them here before programs write: a write destroys the versions beyond max_versions.";
 
 impl Vault {
-    pub async fn run(self, format: Format) -> Result<(), Failure> {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
         let Some(folder) = &self.undelete else {
             return self.copy(format, None).await;
         };
@@ -124,7 +125,7 @@ impl Vault {
         ended.and(told)
     }
 
-    async fn copy(&self, format: Format, undeletions: Option<UndeleteJournal>) -> Result<(), Failure> {
+    async fn copy(&self, format: Format, undeletions: Option<UndeleteJournal>) -> Result<(), CliError> {
         let token = source_key::read(self.token_file.as_deref(), "--token-file", "VAULT_TOKEN")?;
         let (authority, timeout) = (self.from_ca.as_deref(), self.connection.timeout());
         let http = KeyedClient::of_server(&self.address, authority, self.allow_http, timeout)?;
@@ -147,10 +148,10 @@ impl Vault {
         };
         match &source.rules {
             None => report.note(format!(
-                "{WITHOUT_RULES}: the token may not read {mount}/config there. {SET_RULES}"
+                "{MOUNT_CONFIG_SKIPPED_NOTE}: the token may not read {mount}/config there. {MOUNT_CONFIG_ADVICE}"
             )),
-            Some(rules) if here.is_none() && !rules.are_none() => report.note(format!(
-                "{WITHOUT_RULES}: copying them needs `operate`, and all rights on all secrets, here. {SET_RULES}"
+            Some(rules) if here.is_none() && !rules.are_default() => report.note(format!(
+                "{MOUNT_CONFIG_SKIPPED_NOTE}: copying them needs `operate`, and all rights on all secrets, here. {MOUNT_CONFIG_ADVICE}"
             )),
             Some(_) => {}
         }
@@ -175,7 +176,7 @@ impl Vault {
             }
         }
         if let Some(here) = here {
-            here.close().await;
+            here.revoke_token().await;
         }
         let mut destination = Destination::new(client, target::full_path(&self.namespace, to), self.dry_run);
         destination.is_missing = store == MountState::Missing;
@@ -193,13 +194,13 @@ impl Vault {
         } else if ended.is_ok() {
             ended = inventory::report_not_copied(&server, mount_tables, &scope, &mut report)
                 .await
-                .map_err(Failure::from);
+                .map_err(CliError::from);
         }
-        if self.undelete.is_none() && report.has_only_numbers() {
-            report.note(WITHOUT_VALUES);
+        if self.undelete.is_none() && report.has_versions_without_values() {
+            report.note(DELETED_VALUES_NOTE);
         }
         if store == MountState::Found {
-            report.note(ONLY_HERE);
+            report.note(DESTINATION_ONLY_NOTE);
         }
         report.finish(ended)
     }

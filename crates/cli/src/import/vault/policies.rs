@@ -4,9 +4,9 @@ use super::{
     super::report::{ImportResult, Outcome, Report},
     accessors::AccessorMap,
     approle::Servers,
-    server::path_of,
+    server::encode_path,
 };
-use crate::Failure;
+use crate::CliError;
 use conclave_client::ClientError;
 use conclave_vault_policy::{Policy, RuleOutline};
 use serde::Deserialize;
@@ -68,7 +68,7 @@ impl<'a> PolicyCopier<'a> {
         }
     }
 
-    pub(super) async fn copy_all(&mut self, report: &mut Report) -> Result<(), Failure> {
+    pub(super) async fn copy_all(&mut self, report: &mut Report) -> Result<(), CliError> {
         let Some(names) = self.servers.there.names(POLICIES).await? else {
             report.note("Policies were left out: the token may not list them there.");
             return Ok(());
@@ -93,7 +93,7 @@ impl<'a> PolicyCopier<'a> {
 
     async fn copy_once(&self, name: &str) -> Result<CopiedPolicy, ClientError> {
         let unread = |outcome| Ok(CopiedPolicy { outcome, rules: None });
-        let Some(path) = path_of(name).map(|path| format!("{POLICIES}/{path}")) else {
+        let Some(path) = encode_path(name).map(|path| format!("{POLICIES}/{path}")) else {
             return unread(Outcome::Refused("no path leads to it".to_owned()));
         };
         let there: Option<PolicyText> = match self.servers.there.read(&path).await {

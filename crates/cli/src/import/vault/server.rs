@@ -1,6 +1,6 @@
 //! A minimal Vault API client, used for the source (Vault or OpenBao) and for the destination cluster.
 
-use crate::Failure;
+use crate::CliError;
 use conclave_client::{ClientError, KeyedAnswer, KeyedClient};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::StatusCode;
@@ -40,9 +40,9 @@ pub(super) struct Page {
 const PAGE_NAMES: usize = 2_000;
 
 impl Server {
-    pub(super) fn new(http: KeyedClient, token: &str, namespace: &str) -> Result<Self, Failure> {
+    pub(super) fn new(http: KeyedClient, token: &str, namespace: &str) -> Result<Self, CliError> {
         let unfit = |what: &str| {
-            Failure::Usage(format!(
+            CliError::Usage(format!(
                 "the {what} contains characters that are not allowed in an HTTP header"
             ))
         };
@@ -163,7 +163,7 @@ pub(super) fn warnings_of(response: &KeyedAnswer) -> Vec<String> {
 }
 
 /// The characters to percent-encode in a URL path.
-const PLAIN: &AsciiSet = &NON_ALPHANUMERIC
+const PATH_ENCODE_SET: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'_')
     .remove(b'.')
@@ -172,10 +172,10 @@ const PLAIN: &AsciiSet = &NON_ALPHANUMERIC
 
 /// Encodes a name for a URL path. Returns `None` if it has an empty, `.` or `..` segment, because the URL
 /// would address something else.
-pub(super) fn path_of(name: &str) -> Option<String> {
+pub(super) fn encode_path(name: &str) -> Option<String> {
     let parts = name.strip_suffix('/').unwrap_or(name).split('/');
     let is_plain = parts.into_iter().all(|part| !matches!(part, "" | "." | ".."));
-    (is_plain || name.is_empty()).then(|| utf8_percent_encode(name, PLAIN).to_string())
+    (is_plain || name.is_empty()).then(|| utf8_percent_encode(name, PATH_ENCODE_SET).to_string())
 }
 
 #[cfg(test)]
@@ -209,7 +209,7 @@ mod tests {
             ("a//b", None),
             ("./a", None),
         ] {
-            assert_eq!(path_of(name).as_deref(), path, "{name}");
+            assert_eq!(encode_path(name).as_deref(), path, "{name}");
         }
     }
 }

@@ -2,15 +2,17 @@
 
 use super::{
     super::{
-        destination::{self, CopyError, Destination, changed, source_error},
+        destination::{self, CopyError, Destination, changed_at_source, source_error},
         report::{ImportResult, Outcome},
     },
-    server::{Page, Server, path_of},
+    server::{Page, Server, encode_path},
     target::full_path,
     undelete::UndeleteJournal,
 };
 use conclave_client::ClientError;
-use conclave_proto::messages::{AboutSecret, ImportSecret, ImportVersion, InBase64, OnEnd, StateThere};
+use conclave_proto::messages::{
+    Base64Value, ExpiryAction, ImportMetadata, ImportSecret, ImportVersion, SourceVersionState,
+};
 use conclave_types::{object::Object, plaintext::Plaintext};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -68,7 +70,7 @@ struct Version {
 /// Vault's default for `max_versions`.
 const DEFAULT_MAX_VERSIONS: u32 = 10;
 /// The placeholder for the write time of a KV v1 value, which has none.
-const UNNUMBERED: &str = "kv version 1";
+const KV_V1_WRITE_TIME: &str = "kv version 1";
 
 impl Source {
     /// Finds a KV mount in the server's namespace.
@@ -88,7 +90,7 @@ impl Source {
         }
         let unaddressable = || ClientError::Invalid(format!("{name:?} is not a valid mount path"));
         let mut source = Self {
-            path: path_of(name).ok_or_else(unaddressable)?,
+            path: encode_path(name).ok_or_else(unaddressable)?,
             id: match mounted["accessor"].as_str() {
                 None | Some("") => full_path(namespace, name),
                 Some(accessor) => accessor.to_owned(),
@@ -111,7 +113,7 @@ impl Source {
 
     /// Lists one page of a folder. Returns `None` if the token may not list it.
     pub(super) async fn list(&self, folder: &str, after: &str) -> Result<Option<Page>, ClientError> {
-        let Some(folder) = path_of(folder) else {
+        let Some(folder) = encode_path(folder) else {
             return Ok(None);
         };
         let metadata = if self.has_versions { "metadata/" } else { "" };
@@ -134,13 +136,13 @@ impl Source {
 
     /// Copies one secret.
     pub(super) async fn copy(&self, name: &str, to: &Destination) -> Result<ImportResult, ClientError> {
-        let Some(path) = path_of(name) else {
+        let Some(path) = encode_path(name) else {
             let reason = "no path leads to it".to_owned();
             return Ok(ImportResult::secret(name, Outcome::Refused(reason)));
         };
         let found = match self.has_versions {
             true => self.metadata(name, &path).await,
-            false => Ok(self.only_version(name)),
+            false => Ok(self.describe_kv_v1_secret(name)),
         };
         let secret = match found {
             Ok(secret) => secret,
@@ -153,7 +155,7 @@ impl Source {
             Err(CopyError::All(error)) => return Err(error),
         };
         let deleted = secret.versions.iter();
-        let deleted = deleted.filter(|version| version.state == StateThere::Recoverable);
+        let deleted = deleted.filter(|version| version.state == SourceVersionState::Recoverable);
         let deleted: Vec<u32> = deleted.filter_map(|version| version.version).collect();
         let read = async |version: u32| {
             if !self.has_versions {
@@ -181,73 +183,73 @@ impl Source {
         Ok(imported)
     }
 
-    async fn metadata(&self, name: &str, path: &str) -> Result<ImportSecret<InBase64>, CopyError> {
+    async fn metadata(&self, name: &str, path: &str) -> Result<ImportSecret<Base64Value>, CopyError> {
         let found = self.server.read(&format!("{}/metadata/{path}", self.path)).await;
         let metadata: Metadata = found
             .map_err(source_error)?
-            .ok_or_else(|| CopyError::Secret(changed()))?;
+            .ok_or_else(|| CopyError::Secret(changed_at_source()))?;
         let now = Timestamp::now();
         let versions = metadata.versions.iter().flatten();
         Ok(ImportSecret {
             active: Some(metadata.current_version).filter(|version| *version > 0),
-            about: self.about(&metadata),
+            about: self.import_metadata(&metadata),
             versions: versions
-                .map(|(number, version)| self.found(*number, version, now))
+                .map(|(number, version)| self.import_version(*number, version, now))
                 .collect(),
-            ..self.named(name)
+            ..self.empty_import_secret(name)
         })
     }
 
-    fn found(&self, number: u32, version: &Version, now: Timestamp) -> ImportVersion<InBase64> {
-        let mut found = version.found(number, now);
-        if found.state == StateThere::Deleted && self.undeletions.is_some() {
-            found.state = StateThere::Recoverable;
+    fn import_version(&self, number: u32, version: &Version, now: Timestamp) -> ImportVersion<Base64Value> {
+        let mut found = version.to_import_version(number, now);
+        if found.state == SourceVersionState::Deleted && self.undeletions.is_some() {
+            found.state = SourceVersionState::Recoverable;
         }
         found
     }
 
-    fn about(&self, metadata: &Metadata) -> AboutSecret {
+    fn import_metadata(&self, metadata: &Metadata) -> ImportMetadata {
         let said = |number: u32| Some(number).filter(|number| *number > 0);
         let rules = &metadata.rules;
         let lifetime_ms = duration_ms(&rules.delete_version_after);
-        AboutSecret {
+        ImportMetadata {
             custom: metadata.custom_metadata.clone().unwrap_or_default(),
             changes: metadata.current_metadata_version,
             metadata_check_and_set_required: metadata.metadata_cas_required,
             keep_versions: said(rules.max_versions),
-            keep_versions_in_force: kept(rules, self.rules.as_ref()),
+            keep_versions_in_force: effective_max_versions(rules, self.rules.as_ref()),
             check_and_set_required: rules.cas_required,
             on_end: match lifetime_ms {
-                Some(_) => OnEnd::Delete,
-                None => OnEnd::Disable,
+                Some(_) => ExpiryAction::Delete,
+                None => ExpiryAction::Disable,
             },
             lifetime_ms,
-            ..AboutSecret::default()
+            ..ImportMetadata::default()
         }
     }
 
     /// Describes a KV v1 secret. It has no write time to compare, so every import reads its value.
-    fn only_version(&self, name: &str) -> ImportSecret<InBase64> {
+    fn describe_kv_v1_secret(&self, name: &str) -> ImportSecret<Base64Value> {
         ImportSecret {
-            about: AboutSecret {
+            about: ImportMetadata {
                 keep_versions_in_force: Some(1),
-                ..AboutSecret::default()
+                ..ImportMetadata::default()
             },
             versions: vec![ImportVersion {
                 version: None,
-                ..destination::version(1, UNNUMBERED, StateThere::Enabled)
+                ..destination::version(1, KV_V1_WRITE_TIME, SourceVersionState::Enabled)
             }],
-            ..self.named(name)
+            ..self.empty_import_secret(name)
         }
     }
 
-    fn named(&self, name: &str) -> ImportSecret<InBase64> {
+    fn empty_import_secret(&self, name: &str) -> ImportSecret<Base64Value> {
         ImportSecret {
             mount: String::new(),
             secret: name.to_owned(),
             source: self.id.clone(),
             active: None,
-            about: AboutSecret::default(),
+            about: ImportMetadata::default(),
             versions: Vec::new(),
             dry_run: false,
         }
@@ -256,7 +258,7 @@ impl Source {
     /// Reads a value that the metadata listed as readable.
     async fn value(&self, path: &str) -> Result<Plaintext, CopyError> {
         #[derive(Deserialize)]
-        struct Found<'a> {
+        struct ValueResponse<'a> {
             #[serde(borrow)]
             data: Option<&'a RawValue>,
         }
@@ -264,7 +266,7 @@ impl Source {
         if !answer.status.is_success() {
             return Err(source_error(answer.refusal()));
         }
-        let mut found: Found<'_> = answer.read().map_err(source_error)?;
+        let mut found: ValueResponse<'_> = answer.read().map_err(source_error)?;
         if self.has_versions
             && let Some(around) = found.data
         {
@@ -281,17 +283,17 @@ impl Source {
 }
 
 impl Version {
-    fn found(&self, number: u32, now: Timestamp) -> ImportVersion<InBase64> {
+    fn to_import_version(&self, number: u32, now: Timestamp) -> ImportVersion<Base64Value> {
         let ends: Option<Timestamp> = self.deletion_time.parse().ok();
         let state = match ends {
-            _ if self.destroyed => StateThere::Destroyed,
-            Some(ends) if ends <= now => StateThere::Deleted,
-            _ => StateThere::Enabled,
+            _ if self.destroyed => SourceVersionState::Destroyed,
+            Some(ends) if ends <= now => SourceVersionState::Deleted,
+            _ => SourceVersionState::Enabled,
         };
-        let ends = ends.filter(|_| state == StateThere::Enabled);
+        let ends = ends.filter(|_| state == SourceVersionState::Enabled);
         ImportVersion {
             expires_ms: ends.and_then(|ends| u64::try_from(ends.as_millisecond()).ok()),
-            on_end: OnEnd::Delete,
+            on_end: ExpiryAction::Delete,
             ..destination::version(number, &self.created_time, state)
         }
     }
@@ -299,7 +301,7 @@ impl Version {
 
 /// A secret's effective `max_versions`: the greater of its own and its mount's. `None` if the mount's is
 /// unknown, so that the import destroys no version.
-fn kept(own: &KvSettings, store: Option<&KvSettings>) -> Option<u32> {
+fn effective_max_versions(own: &KvSettings, store: Option<&KvSettings>) -> Option<u32> {
     Some(match own.max_versions.max(store?.max_versions) {
         0 => DEFAULT_MAX_VERSIONS,
         said => said,
@@ -328,8 +330,11 @@ mod tests {
             ..KvSettings::default()
         };
         for (own, store, expected) in [(0, 0, 10), (3, 0, 3), (0, 3, 3), (3, 20, 20), (20, 3, 20)] {
-            assert_eq!(kept(&rules(own), Some(&rules(store))), Some(expected));
-            assert_eq!(kept(&rules(own), None), None);
+            assert_eq!(
+                effective_max_versions(&rules(own), Some(&rules(store))),
+                Some(expected)
+            );
+            assert_eq!(effective_max_versions(&rules(own), None), None);
         }
     }
 
@@ -342,17 +347,17 @@ mod tests {
             destroyed,
         };
         for (deleted, destroyed, state, expires_ms) in [
-            ("", false, StateThere::Enabled, None),
-            ("2026-05-01T00:00:00Z", false, StateThere::Deleted, None),
-            ("2026-05-01T00:00:00Z", true, StateThere::Destroyed, None),
+            ("", false, SourceVersionState::Enabled, None),
+            ("2026-05-01T00:00:00Z", false, SourceVersionState::Deleted, None),
+            ("2026-05-01T00:00:00Z", true, SourceVersionState::Destroyed, None),
             (
                 "2026-06-01T00:00:01.5Z",
                 false,
-                StateThere::Enabled,
+                SourceVersionState::Enabled,
                 Some(1_780_272_001_500),
             ),
         ] {
-            let found = version(deleted, destroyed).found(3, now);
+            let found = version(deleted, destroyed).to_import_version(3, now);
             assert_eq!((found.state, found.expires_ms), (state, expires_ms), "{deleted}");
             assert_eq!(found.written, "2026-01-01T00:00:00.123456789Z");
         }

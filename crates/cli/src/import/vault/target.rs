@@ -3,10 +3,10 @@
 
 use super::{
     super::report::{ImportResult, Outcome, Report},
-    server::{Server, path_of, warnings_of},
+    server::{Server, encode_path, warnings_of},
     source::{KvSettings, Source},
 };
-use crate::Failure;
+use crate::CliError;
 use conclave_client::{Client, ClientError, KeyedClient};
 use serde::Deserialize;
 use serde_json::json;
@@ -37,9 +37,9 @@ const TOKEN_TTL: &str = "1h";
 
 impl TargetCluster {
     /// Creates a token for this import. Returns `None` if the caller is not an administrator.
-    pub(super) async fn open(client: &Client, namespace: &str) -> Result<Option<Self>, Failure> {
+    pub(super) async fn open(client: &Client, namespace: &str) -> Result<Option<Self>, CliError> {
         #[derive(Deserialize)]
-        struct Made {
+        struct CreateTokenResponse {
             auth: Auth,
         }
         #[derive(Deserialize)]
@@ -59,7 +59,7 @@ impl TargetCluster {
         let made = lasting.write("auth/token/create", &wanted).await;
         // Revoke the token without an expiry immediately, even if creating the other one failed.
         lasting.write("auth/token/revoke-self", &json!({})).await?;
-        let Made { auth } = made?.expect()?;
+        let CreateTokenResponse { auth } = made?.expect()?;
         Ok(Some(Self {
             server: Server::new(http.clone(), &auth.client_token, namespace)?,
             root: Server::new(http.clone(), &auth.client_token, "")?,
@@ -70,7 +70,7 @@ impl TargetCluster {
     }
 
     /// Revokes the token. Errors are ignored, because it expires anyway.
-    pub(super) async fn close(self) {
+    pub(super) async fn revoke_token(self) {
         let _ = self.root.write("auth/token/revoke-self", &json!({})).await;
     }
 
@@ -81,13 +81,13 @@ impl TargetCluster {
         mount: &str,
         is_dry_run: bool,
         report: &mut Report,
-    ) -> Result<MountState, Failure> {
+    ) -> Result<MountState, CliError> {
         if !self.ensure_namespaces(is_dry_run, report).await? {
             return Ok(MountState::Missing);
         }
         let name = full_path(&self.namespace, mount);
         let unaddressable = || ClientError::Invalid(format!("{mount:?} is not a valid mount path"));
-        let path = path_of(mount).ok_or_else(unaddressable)?;
+        let path = encode_path(mount).ok_or_else(unaddressable)?;
         let version = if source.has_versions { "2" } else { "1" };
         let mounts = self.server.mounts().await?;
         let store = match mounts.secret.get(&format!("{mount}/")) {
@@ -119,26 +119,27 @@ impl TargetCluster {
             }
         };
         if let Some(rules) = source.rules.as_ref().filter(|_| source.has_versions) {
-            self.copy_rules(rules, &name, &path, is_dry_run, report).await?;
+            self.copy_kv_config(rules, &name, &path, is_dry_run, report)
+                .await?;
         }
         Ok(store)
     }
 
     /// Copies the KV mount's configuration, unless the destination's was already changed.
-    async fn copy_rules(
+    async fn copy_kv_config(
         &self,
         there: &KvSettings,
         name: &str,
         path: &str,
         is_dry_run: bool,
         report: &mut Report,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CliError> {
         let path = format!("{path}/config");
         let here: KvSettings = self.server.read(&path).await?.unwrap_or_default();
         if here.is_same(there) {
             return Ok(());
         }
-        let outcome = if here.are_none() {
+        let outcome = if here.are_default() {
             if !is_dry_run {
                 for warning in warnings_of(&self.server.write(&path, there).await?) {
                     report.note(format!("{name}: {warning}"));
@@ -151,12 +152,12 @@ impl TargetCluster {
         report.record(&ImportResult::other("rules of", name, outcome))
     }
 
-    async fn ensure_namespaces(&self, is_dry_run: bool, report: &mut Report) -> Result<bool, Failure> {
+    async fn ensure_namespaces(&self, is_dry_run: bool, report: &mut Report) -> Result<bool, CliError> {
         let mut above = String::new();
         for part in self.namespace.split('/').filter(|part| !part.is_empty()) {
             let server = Server::new(self.http.clone(), &self.token, &above)?;
             let unaddressable = || ClientError::Invalid(format!("{part:?} is not a valid namespace name"));
-            let path = format!("sys/namespaces/{}", path_of(part).ok_or_else(unaddressable)?);
+            let path = format!("sys/namespaces/{}", encode_path(part).ok_or_else(unaddressable)?);
             above = full_path(&above, part);
             if server.read::<serde_json::Value>(&path).await?.is_some() {
                 continue;
@@ -173,7 +174,7 @@ impl TargetCluster {
 
 impl KvSettings {
     /// Whether all settings have their defaults.
-    pub(super) fn are_none(&self) -> bool {
+    pub(super) fn are_default(&self) -> bool {
         self.is_same(&Self::default())
     }
 

@@ -8,13 +8,13 @@
 use super::{
     super::{
         destination::{CopyError, source_error},
-        report::{Outcome, Report, listed},
+        report::{Outcome, Report, join_numbers},
     },
-    server::path_of,
+    server::encode_path,
     source::Source,
 };
 use crate::{
-    Failure,
+    CliError,
     new_file::NewFile,
     output::{Format, Stream},
 };
@@ -49,7 +49,7 @@ struct JournalEntry {
     versions: Vec<u32>,
 }
 
-const ENDING: &str = "undeleted";
+const JOURNAL_EXTENSION: &str = "undeleted";
 /// More than the journal file of any secret needs.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
@@ -60,12 +60,12 @@ impl Source {
         undeletions: UndeleteJournal,
         is_dry_run: bool,
         report: &mut Report,
-    ) -> Result<(), Failure> {
-        for left in undeletions.left()? {
+    ) -> Result<(), CliError> {
+        for left in undeletions.leftovers()? {
             if is_dry_run {
                 continue;
             }
-            let (secret, versions) = (&left.secret, listed(&left.versions));
+            let (secret, versions) = (&left.secret, join_numbers(&left.versions));
             match self.change("delete", secret, &left.versions).await {
                 Ok(()) | Err(ClientError::NotFound(_)) => {}
                 Err(error) => return Err(error.into()),
@@ -94,7 +94,7 @@ impl Source {
             }
             error => source_error(error),
         };
-        let of_folder = |error: Failure| CopyError::All(ClientError::Other(error.to_string()));
+        let of_folder = |error: CliError| CopyError::All(ClientError::Other(error.to_string()));
         let versions = [version];
         // The version is already deleted, so this only tests the permission.
         let tried = self.change("delete", secret, &versions).await;
@@ -115,7 +115,7 @@ impl Source {
 
     /// Deletes or undeletes versions.
     async fn change(&self, verb: &str, secret: &str, versions: &[u32]) -> Result<(), ClientError> {
-        let path = path_of(secret).unwrap_or_default();
+        let path = encode_path(secret).unwrap_or_default();
         let path = format!("{}/{verb}/{path}", self.path);
         let body = json!({"versions": versions});
         self.server.write(&path, &body).await.map(drop)
@@ -124,9 +124,9 @@ impl Source {
 
 impl UndeleteJournal {
     /// Opens the journal for a mount, and creates its directory if necessary.
-    pub(super) fn open(folder: &Path, store: String) -> Result<Self, Failure> {
+    pub(super) fn open(folder: &Path, store: String) -> Result<Self, CliError> {
         let made = DirBuilder::new().recursive(true).mode(0o700).create(folder);
-        made.map_err(|error| failed(folder, &error))?;
+        made.map_err(|error| journal_error(folder, &error))?;
         Ok(Self {
             folder: folder.to_owned(),
             store,
@@ -135,10 +135,10 @@ impl UndeleteJournal {
 
     /// Reports the versions that are still undeleted. It uses standard error, because standard output may be
     /// what failed.
-    pub(super) fn report_leftovers(&self, format: Format) -> Result<(), Failure> {
-        for left in self.left()? {
+    pub(super) fn report_leftovers(&self, format: Format) -> Result<(), CliError> {
+        for left in self.leftovers()? {
             format.print_to(Stream::Error, &json!({"undeleted": left}), || {
-                let (secret, versions) = (&left.secret, listed(&left.versions));
+                let (secret, versions) = (&left.secret, join_numbers(&left.versions));
                 format!(
                     "{secret}: version {versions} is left undeleted at the source; the next import with \
                      the same --undelete deletes it"
@@ -149,16 +149,16 @@ impl UndeleteJournal {
     }
 
     /// The versions that an interrupted import left undeleted.
-    fn left(&self) -> Result<Vec<JournalEntry>, Failure> {
+    fn leftovers(&self) -> Result<Vec<JournalEntry>, CliError> {
         let mut left = Vec::new();
-        for entry in fs::read_dir(&self.folder).map_err(|error| failed(&self.folder, &error))? {
-            let path = entry.map_err(|error| failed(&self.folder, &error))?.path();
-            if path.extension().is_none_or(|ending| ending != ENDING) {
+        for entry in fs::read_dir(&self.folder).map_err(|error| journal_error(&self.folder, &error))? {
+            let path = entry.map_err(|error| journal_error(&self.folder, &error))?.path();
+            if path.extension().is_none_or(|ending| ending != JOURNAL_EXTENSION) {
                 continue;
             }
-            let invalid = |reason: &str| Failure::Invalid(format!("{}: {reason}", path.display()));
+            let invalid = |reason: &str| CliError::Invalid(format!("{}: {reason}", path.display()));
             let text =
-                text::read(&path, FILE_BYTES_MAX).map_err(|fault| Failure::Invalid(fault.to_string()))?;
+                text::read(&path, FILE_BYTES_MAX).map_err(|fault| CliError::Invalid(fault.to_string()))?;
             let undeleted: JournalEntry =
                 serde_json::from_str(&text).map_err(|_| invalid("not a journal file of --undelete"))?;
             if undeleted.store != self.store {
@@ -174,14 +174,14 @@ impl UndeleteJournal {
     }
 
     /// Durably records versions before they are undeleted.
-    async fn begin(&self, secret: &str, versions: &[u32]) -> Result<JournalEntry, Failure> {
+    async fn begin(&self, secret: &str, versions: &[u32]) -> Result<JournalEntry, CliError> {
         let undeleted = JournalEntry {
             store: self.store.clone(),
             secret: secret.to_owned(),
             versions: versions.to_owned(),
         };
         let (path, text) = (self.path(secret), serde_json::to_string(&undeleted));
-        let text = text.map_err(|error| Failure::Other(error.to_string()))?;
+        let text = text.map_err(|error| CliError::Other(error.to_string()))?;
         let written = spawn_blocking(move || {
             let mut file = NewFile::begin(&path, 0o600)?;
             file.write_all(text.as_bytes())?;
@@ -192,20 +192,20 @@ impl UndeleteJournal {
     }
 
     /// Removes the record after the versions were deleted again.
-    fn end(&self, undeleted: &JournalEntry) -> Result<(), Failure> {
+    fn end(&self, undeleted: &JournalEntry) -> Result<(), CliError> {
         let path = self.path(&undeleted.secret);
-        fs::remove_file(&path).map_err(|error| failed(&path, &error))
+        fs::remove_file(&path).map_err(|error| journal_error(&path, &error))
     }
 
     fn path(&self, secret: &str) -> PathBuf {
         let hash = Sha256::digest(secret);
         let name = hex::encode(&hash[..16]);
-        self.folder.join(name).with_extension(ENDING)
+        self.folder.join(name).with_extension(JOURNAL_EXTENSION)
     }
 }
 
-fn failed(path: &Path, error: &io::Error) -> Failure {
-    Failure::Other(format!("{}: {error}", path.display()))
+fn journal_error(path: &Path, error: &io::Error) -> CliError {
+    CliError::Other(format!("{}: {error}", path.display()))
 }
 
 #[cfg(test)]
@@ -225,7 +225,7 @@ mod tests {
         }
         let (one, other) = (one.expect("it began"), other.expect("it began"));
         first.end(&one).unwrap_or_else(|error| panic!("{error}"));
-        let left = |store: &str| open(store).and_then(|undeletions| undeletions.left());
+        let left = |store: &str| open(store).and_then(|undeletions| undeletions.leftovers());
         assert_eq!(left("there").unwrap_or_default(), [other]);
         let refused = left("elsewhere").expect_err("it is another store's");
         assert!(
@@ -233,6 +233,6 @@ mod tests {
             "{refused}"
         );
         fs::write(path.join("x.undeleted"), "{}").expect("written");
-        assert!(matches!(left("there"), Err(Failure::Invalid(_))));
+        assert!(matches!(left("there"), Err(CliError::Invalid(_))));
     }
 }

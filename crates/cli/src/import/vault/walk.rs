@@ -3,7 +3,7 @@
 //! A few folders are listed ahead, so that copying never waits for a listing. Of the remaining folders, only
 //! the names of their siblings are in memory.
 
-use super::{server::path_of, source::Source};
+use super::{server::encode_path, source::Source};
 use conclave_client::ClientError;
 use futures::{
     FutureExt,
@@ -69,14 +69,14 @@ struct Listing {
 }
 
 /// The maximum number of concurrent list requests.
-const LISTS: usize = 16;
+const CONCURRENT_LISTS_MAX: usize = 16;
 /// No further listing starts while this many names are queued.
-const NAMES: usize = 1_000;
+const QUEUED_NAMES_MAX: usize = 1_000;
 
 impl Walk<'_> {
     async fn next(&mut self) -> Result<Option<WalkItem>, ClientError> {
         loop {
-            while self.found.len() < NAMES && self.listing.len() < LISTS {
+            while self.found.len() < QUEUED_NAMES_MAX && self.listing.len() < CONCURRENT_LISTS_MAX {
                 let Some(part) = self.unlisted.pop() else { break };
                 self.listing.push(list(self.source, part).boxed_local());
             }
@@ -117,7 +117,7 @@ async fn list(source: &Source, part: PendingPage) -> Result<Listing, ClientError
     for name in page.names {
         let name = format!("{folder}{name}");
         // A folder that no URL can address is reported like a secret.
-        if name.ends_with('/') && path_of(&name).is_some() {
+        if name.ends_with('/') && encode_path(&name).is_some() {
             listed.unlisted.push(PendingPage {
                 folder: name,
                 after: String::new(),

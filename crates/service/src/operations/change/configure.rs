@@ -2,26 +2,26 @@
 
 use super::{ChangeAttempt, ChangeResult};
 use crate::operations::{
-    Caller, OperationError, Operations, SecretFacts, SecretMetadata, Seen,
-    call::{Call, LogPosition, at, outcome},
-    target::told,
+    Caller, OperationError, Operations, SecretDetails, SecretFacts, SecretMetadata,
+    call::{Call, LogPosition, by_name_key, single_step_result},
+    target::audit_name,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
     apply::FETCH,
     command::{Create, Operation, Outcome, Precondition, Step},
-    model::{Action, Place, SecretId, SecretSettings},
+    model::{Action, NameKey, SecretId, SecretSettings},
 };
 use conclave_types::{grants::Action as Right, name::FullName, random::random_bytes};
 use tokio::time::Instant;
 
 /// Computes a secret's new configuration from its current state.
-pub type Configure<'a> =
-    dyn Fn(Option<&SecretFacts>) -> Result<Configuration, OperationError> + Send + Sync + 'a;
+pub type ConfigureSecretFn<'a> =
+    dyn Fn(Option<&SecretFacts>) -> Result<SecretConfiguration, OperationError> + Send + Sync + 'a;
 
 /// A secret's name, metadata and version settings.
 #[derive(Clone, PartialEq, Eq, Default)]
-pub struct Configuration {
+pub struct SecretConfiguration {
     /// Its new name, if it is renamed. A rename requires `get`, `put` and `delete` on the old name, and `put`
     /// on the new one, under which other users may be able to read it.
     pub name: Option<FullName>,
@@ -31,7 +31,7 @@ pub struct Configuration {
     pub settings: SecretSettings,
 }
 
-impl Configuration {
+impl SecretConfiguration {
     /// A secret's current configuration.
     pub fn of(facts: &SecretFacts) -> Self {
         Self {
@@ -43,12 +43,12 @@ impl Configuration {
 
     /// Whether the version settings differ. Changing them requires `delete`, because they can destroy or hide
     /// values.
-    fn has_other_rules_than(&self, before: &Self) -> bool {
+    fn version_settings_differ(&self, before: &Self) -> bool {
         self.settings != before.settings || self.metadata.keep_versions != before.metadata.keep_versions
     }
 
     /// Applies metadata check-and-set to a caller that did not check and count its own change.
-    fn count_change(&mut self, before: &Self) -> Result<(), OperationError> {
+    fn apply_metadata_cas(&mut self, before: &Self) -> Result<(), OperationError> {
         let is_counted = self.metadata.changes != before.metadata.changes;
         let is_covered = self.metadata.custom != before.metadata.custom
             || self.metadata.keep_versions != before.metadata.keep_versions
@@ -76,30 +76,33 @@ struct CurrentSecret {
 
 impl ChangeAttempt<'_> {
     /// Updates a secret's configuration by compare-and-swap, or creates the secret if it does not exist.
-    pub(super) async fn configure(&self, configure: &Configure<'_>) -> Result<ChangeResult, OperationError> {
+    pub(super) async fn configure(
+        &self,
+        configure: &ConfigureSecretFn<'_>,
+    ) -> Result<ChangeResult, OperationError> {
         let operations = self.operations;
-        let mut call = self.call(Action::Configure).await?;
+        let mut call = self.begin_call(Action::Configure).await?;
         call.require(Right::Put, None).await?;
-        operations.wait_briefly_for_rules(FETCH, self.deadline).await?;
+        operations.wait_briefly_for_version(FETCH, self.deadline).await?;
         self.require_not_deleted(&call).await?;
-        let place = call.keyring.place(self.name());
+        let place = call.keyring.name_key(self.name());
         let store = operations
             .current_store_settings(&call, &self.name().store_path())
             .await?;
-        let _turn = operations.changes.take(&place, self.deadline).await?;
-        let present = self.configured(&call, place).await?;
+        let _turn = operations.changes.lock_name_key(&place, self.deadline).await?;
+        let present = self.read_current(&call, place).await?;
         let facts = present.as_ref().map(|present| &present.facts);
         let wanted = configure(facts).and_then(|mut wanted| {
-            let before = facts.map(Configuration::of).unwrap_or_default();
+            let before = facts.map(SecretConfiguration::of).unwrap_or_default();
             if wanted.metadata.keep_versions != before.metadata.keep_versions {
                 // A new limit applies immediately. If no limit is set any more, the next write updates the
                 // setting.
-                let keep_versions = store.keep(wanted.metadata.keep_versions);
+                let keep_versions = store.version_limit(wanted.metadata.keep_versions);
                 wanted.settings.keep_versions = keep_versions.or(before.settings.keep_versions);
             }
             wanted.name = wanted.name.filter(|name| name != self.name());
             if facts.is_some() {
-                wanted.count_change(&before)?;
+                wanted.apply_metadata_cas(&before)?;
             }
             Ok(wanted)
         });
@@ -107,7 +110,7 @@ impl ChangeAttempt<'_> {
         let steps = match (wanted, &present) {
             (Err(error), _) => Err(error),
             (Ok(wanted), Some(present)) => {
-                self.check_rights(&call, present, &wanted).await?;
+                self.check_permissions(&call, present, &wanted).await?;
                 call.based_on = Some(Precondition::Unchanged {
                     secret: present.facts.secret,
                     revision: present.facts.revision,
@@ -117,12 +120,12 @@ impl ChangeAttempt<'_> {
             (Ok(wanted), None) => {
                 authorize_creation(&call, &wanted).await?;
                 call.based_on = Some(Precondition::StillThere { place, secret: None });
-                creation(&call, self.name(), place, wanted).map(|step| vec![step])
+                creation_step(&call, self.name(), place, wanted).map(|step| vec![step])
             }
         };
         let steps = match steps {
             Ok(steps) => steps,
-            Err(error) => return Err(call.record_failure(place, error).await),
+            Err(error) => return Err(call.audit_failure(place, error).await),
         };
         let answer = call.propose_steps(steps).await?;
         match answer.outcome {
@@ -138,39 +141,39 @@ impl ChangeAttempt<'_> {
 
     /// Version settings can make later writes destroy values, and a rename takes the secret from its readers.
     /// Both therefore need more than `put`.
-    async fn check_rights(
+    async fn check_permissions(
         &self,
         call: &Call<'_>,
         present: &CurrentSecret,
-        wanted: &Configuration,
+        wanted: &SecretConfiguration,
     ) -> Result<(), OperationError> {
-        if wanted.has_other_rules_than(&Configuration::of(&present.facts)) || wanted.name.is_some() {
+        if wanted.version_settings_differ(&SecretConfiguration::of(&present.facts)) || wanted.name.is_some() {
             call.require(Right::Delete, None).await?;
         }
         if let Some(name) = &wanted.name {
             call.require(Right::Get, None).await?;
-            if !self.caller.rights().allows(Right::Put, name) {
-                return call.refuse(None).await;
+            if !self.caller.current_grants().allows(Right::Put, name) {
+                return call.deny(None).await;
             }
         }
         Ok(())
     }
 
     /// Reads the current state of the secret. None of it is returned before the change is audited.
-    async fn configured(
+    async fn read_current(
         &self,
         call: &Call<'_>,
-        place: Place,
+        place: NameKey,
     ) -> Result<Option<CurrentSecret>, OperationError> {
         let cluster = &self.operations.cluster;
         let freshness = cluster.read_barrier(self.deadline).await?;
         let view = cluster.view();
         if let Some(found) = &call.found
-            && !found.stands(&view)?
+            && !found.is_unchanged(&view)?
         {
             return Err(OperationError::Changing);
         }
-        let Some(secret) = view.place(&place)?.and_then(|place| place.secret) else {
+        let Some(secret) = view.name_key_record(&place)?.and_then(|place| place.secret) else {
             return Ok(None);
         };
         let Some(record) = view.secret(&secret)? else {
@@ -181,7 +184,7 @@ impl ChangeAttempt<'_> {
             .await?;
         // Decrypt all metadata regardless of permissions, because unchanged fields are written back.
         let metadata = call
-            .open_metadata(secret, record.metadata.as_ref(), freshness.index)
+            .decrypt_metadata(secret, record.metadata.as_ref(), freshness.index)
             .await??;
         Ok(Some(CurrentSecret {
             facts: SecretFacts::new(name, &record.view(secret, Vec::new()), metadata),
@@ -195,8 +198,8 @@ impl CurrentSecret {
     fn steps(
         &self,
         call: &mut Call<'_>,
-        place: Place,
-        mut wanted: Configuration,
+        place: NameKey,
+        mut wanted: SecretConfiguration,
     ) -> Result<Vec<Step>, OperationError> {
         let Self { facts, now_ms } = self;
         wanted.metadata.changed_ms = facts.metadata.changed_ms;
@@ -215,17 +218,17 @@ impl CurrentSecret {
             false => Some(wanted.metadata.seal(&call.keyring, facts.secret)?),
         };
         let mut steps = vec![call.step(Operation::Configure {
-            at: at(place),
+            at: by_name_key(place),
             metadata,
             settings: Some(wanted.settings).filter(|settings| *settings != facts.settings),
         })];
         if let Some(name) = &wanted.name {
             check_new(name)?;
-            call.detail = Some(format!("to {}", told(name)));
+            call.detail = Some(format!("to {}", audit_name(name)));
             let moving = Operation::Move {
-                at: at(place),
-                to: call.keyring.place(name),
-                name: call.keyring.seal_name(facts.secret, name),
+                at: by_name_key(place),
+                to: call.keyring.name_key(name),
+                name: call.keyring.encrypt_name(facts.secret, name),
             };
             steps.push(call.step_as(Action::Move, moving));
         }
@@ -243,42 +246,42 @@ impl Operations {
         &self,
         caller: &Caller,
         name: &FullName,
-        configuration: Configuration,
+        configuration: SecretConfiguration,
         deadline: Instant,
-    ) -> Result<Seen, OperationError> {
+    ) -> Result<SecretDetails, OperationError> {
         let call = Call::begin(self, caller, Action::Put, Subject::Secret(name), deadline).await?;
         call.require(Right::Put, None).await?;
         authorize_creation(&call, &configuration).await?;
-        self.wait_briefly_for_rules(FETCH, deadline).await?;
-        let place = call.keyring.place(name);
-        let answer = call.propose_steps(vec![creation(&call, name, place, configuration)?]);
+        self.wait_briefly_for_version(FETCH, deadline).await?;
+        let place = call.keyring.name_key(name);
+        let answer = call.propose_steps(vec![creation_step(&call, name, place, configuration)?]);
         let answer = answer.await?;
         let applied = LogPosition::from(&answer);
-        outcome(answer.outcome)??;
+        single_step_result(answer.outcome)??;
         let changed = ChangeResult {
             secret: None,
             name: name.clone(),
             version: None,
             applied,
         };
-        self.read_changed(caller, &changed, deadline).await
+        self.read_after_change(caller, &changed, deadline).await
     }
 }
 
 /// Creating a secret with version settings requires the same permission as adding them later.
-async fn authorize_creation(call: &Call<'_>, wanted: &Configuration) -> Result<(), OperationError> {
-    if wanted.has_other_rules_than(&Configuration::default()) {
+async fn authorize_creation(call: &Call<'_>, wanted: &SecretConfiguration) -> Result<(), OperationError> {
+    if wanted.version_settings_differ(&SecretConfiguration::default()) {
         call.require(Right::Delete, None).await?;
     }
     Ok(())
 }
 
 /// Builds the step that creates a secret without a version.
-fn creation(
+fn creation_step(
     call: &Call<'_>,
     name: &FullName,
-    place: Place,
-    wanted: Configuration,
+    place: NameKey,
+    wanted: SecretConfiguration,
 ) -> Result<Step, OperationError> {
     check_new(name)?;
     let secret = SecretId(random_bytes());
@@ -290,7 +293,7 @@ fn creation(
         place,
         secret,
         create: Create {
-            name: call.keyring.seal_name(secret, name),
+            name: call.keyring.encrypt_name(secret, name),
             metadata,
             settings: wanted.settings,
         },

@@ -1,6 +1,6 @@
 //! Decides which version becomes active when the active one is disabled or deleted, and when it is restored.
 
-use crate::operations::results::BY_HAND;
+use crate::operations::results::DELETED_BY_USER;
 use conclave_cluster::{
     command::{SecretView, VersionChange, VersionView},
     model::{Version, VersionState},
@@ -38,7 +38,7 @@ pub(super) fn next_active(
     let is_hidden_in_vault = secret
         .versions
         .iter()
-        .any(|version| version.version == active && version.state == BY_HAND);
+        .any(|version| version.version == active && version.state == DELETED_BY_USER);
     let returns = changed.version > active && was_active;
     let steps_in =
         changed.version < active && below < Some(changed.version) && !is_read && !is_hidden_in_vault;
@@ -62,7 +62,7 @@ pub(super) fn is_enabled_by(change: VersionChange, version: &VersionView) -> boo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_cluster::model::{EndAction, NumberRanges, Sealed, SecretId, SecretSettings};
+    use conclave_cluster::model::{Ciphertext, EndAction, NumberRanges, SecretId, SecretSettings};
 
     fn version(number: u32, state: VersionState) -> VersionView {
         VersionView {
@@ -84,7 +84,7 @@ mod tests {
         SecretView {
             secret: SecretId([1; 16]),
             place: None,
-            name: Sealed::nothing(),
+            name: Ciphertext::nothing(),
             metadata: None,
             settings: SecretSettings::default(),
             made_ms: 0,
@@ -102,14 +102,14 @@ mod tests {
     fn readers_fall_back_while_the_newest_version_is_hidden() {
         use VersionChange::{Destroy, Disable, Enable, Undelete};
         use VersionState::{Deleted, Destroyed, Disabled, Enabled};
-        const GONE: VersionState = Deleted { until_ms: Some(9) };
+        const DELETED: VersionState = Deleted { until_ms: Some(9) };
         let delete = VersionChange::Delete {
             recoverable_ms: Some(1),
         };
         for (active, states, changed, change, was_active, then) in [
             (3, [Enabled, Enabled, Enabled], 3, Disable, false, Some(2)),
             (3, [Enabled, Disabled, Enabled], 3, delete, false, Some(1)),
-            (3, [Disabled, GONE, Enabled], 3, Destroy, false, None),
+            (3, [Disabled, DELETED, Enabled], 3, Destroy, false, None),
             (3, [Enabled, Enabled, Enabled], 1, Disable, false, None),
             // Version 3 is staged and was never active.
             (2, [Enabled, Enabled, Enabled], 2, Disable, false, Some(1)),
@@ -117,15 +117,15 @@ mod tests {
             (2, [Enabled, Enabled, Disabled], 3, Enable, false, None),
             // Version 3 was active before it was hidden.
             (2, [Enabled, Enabled, Disabled], 3, Enable, true, Some(3)),
-            (2, [Enabled, Enabled, GONE], 3, Undelete, true, Some(3)),
+            (2, [Enabled, Enabled, DELETED], 3, Undelete, true, Some(3)),
             (2, [Disabled, Enabled, Enabled], 1, Enable, true, None),
             // All versions are hidden, and a user brings back an older one.
-            (3, [Disabled, GONE, Disabled], 2, Undelete, false, Some(2)),
+            (3, [Disabled, DELETED, Disabled], 2, Undelete, false, Some(2)),
             (3, [Disabled, Enabled, Disabled], 1, Enable, false, None),
-            (3, [Enabled, Destroyed, GONE], 3, Undelete, false, None),
+            (3, [Enabled, Destroyed, DELETED], 3, Undelete, false, None),
             // The active version was hidden without a fallback, and stays active.
-            (3, [Enabled, Enabled, GONE], 1, Disable, false, None),
-            (3, [Disabled, Disabled, BY_HAND], 1, Enable, false, None),
+            (3, [Enabled, Enabled, DELETED], 1, Disable, false, None),
+            (3, [Disabled, Disabled, DELETED_BY_USER], 1, Enable, false, None),
             (3, [Enabled, Enabled, Enabled], 3, Enable, false, None),
         ] {
             let secret = secret(active, &states);

@@ -1,37 +1,37 @@
 //! Changes to an existing secret: the states of its versions, the active version, its metadata and its name.
 
 mod configure;
+mod delete;
 mod fallback;
 mod one_version;
-mod scheduled;
+mod scheduled_deletion;
 mod versions;
-mod whole;
 
-pub use configure::{Configuration, Configure};
-pub use one_version::{ConfigureVersion, VersionConfiguration};
+pub use configure::{ConfigureSecretFn, SecretConfiguration};
+pub use one_version::{ConfigureVersionFn, VersionConfiguration};
 pub use versions::UNDELETE;
-pub(super) use versions::{BY_HAND, detail, words};
+pub(super) use versions::{USER_DELETION, audit_action_and_verb, detail};
 
 use super::{
-    Caller, OperationError, Operations, SecretFacts, Seen, Target,
+    Caller, OperationError, Operations, SecretDetails, SecretFacts, Target,
     call::{Call, LogPosition},
     resolved_target::ResolvedTarget,
     target::TargetResolver,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
-    command::{VersionChange, Which},
+    command::{VersionChange, VersionRef},
     model::{Action, SecretId, Version},
 };
 use conclave_types::name::FullName;
 use tokio::time::Instant;
-use versions::UnfitVersions;
+use versions::InvalidVersionPolicy;
 
 /// A change to a secret.
 #[derive(Clone)]
 pub enum Change<'a> {
     /// Soft-deletes these versions. The active version stays active.
-    Delete(Versions),
+    Delete(VersionSelection),
     /// Undeletes these versions, including expired ones. They get a new TTL.
     Undelete(Vec<Version>),
     /// Destroys these versions, also in a secret of this name that is scheduled for deletion.
@@ -40,22 +40,22 @@ pub enum Change<'a> {
     All(Vec<Version>, VersionChange),
     /// Updates the metadata, name and version settings, or creates the secret without a version. The function
     /// is called again after a conflict.
-    Configure(&'a Configure<'a>),
+    Configure(&'a ConfigureSecretFn<'a>),
     /// Changes the state of one version. If that hides the active version, the highest readable one below it
     /// becomes active until the hidden one is back. An expired version that is enabled or restored gets the
     /// limits of a new one, which requires `delete`.
     Switch {
         /// The version.
-        which: Which,
+        which: VersionRef,
         /// The state change.
         change: VersionChange,
     },
     /// Updates one version's metadata and limits.
     ConfigureVersion {
         /// The version.
-        which: Which,
+        which: VersionRef,
         /// Computes the new configuration from the current one.
-        configure: &'a ConfigureVersion<'a>,
+        configure: &'a ConfigureVersionFn<'a>,
     },
     /// Soft-deletes the whole secret.
     Remove {
@@ -68,7 +68,7 @@ pub enum Change<'a> {
 
 /// A selection of versions. Unknown numbers are ignored.
 #[derive(Clone)]
-pub enum Versions {
+pub enum VersionSelection {
     /// The active version.
     Active,
     /// The versions with these numbers.
@@ -112,11 +112,11 @@ impl Operations {
         target: impl Into<Target<'t>>,
         change: Change<'_>,
         deadline: Instant,
-    ) -> Result<Seen, OperationError> {
+    ) -> Result<SecretDetails, OperationError> {
         let changed = self
             .change_target(caller, target.into(), change, deadline)
             .await?;
-        self.read_changed(caller, &changed, deadline).await
+        self.read_after_change(caller, &changed, deadline).await
     }
 
     async fn change_target(
@@ -126,11 +126,11 @@ impl Operations {
         change: Change<'_>,
         deadline: Instant,
     ) -> Result<ChangeResult, OperationError> {
-        let mut aiming = TargetResolver::at(self, caller, target, deadline);
+        let mut aiming = TargetResolver::new(self, caller, target, deadline);
         loop {
             let aim = aiming.next().await?;
             let changed = self.change_once(caller, &aim, change.clone(), deadline).await;
-            if !TargetResolver::missed(&changed) {
+            if !TargetResolver::must_retry(&changed) {
                 return changed;
             }
         }
@@ -153,38 +153,38 @@ impl Operations {
             Change::Delete(versions) => changing.delete_versions(versions).await,
             Change::Undelete(versions) => {
                 changing
-                    .change_versions(versions, UNDELETE, UnfitVersions::LeftOut)
+                    .change_versions(versions, UNDELETE, InvalidVersionPolicy::LeftOut)
                     .await
             }
             Change::Destroy(versions) => {
                 let change = VersionChange::Destroy;
                 changing
-                    .change_versions(versions, change, UnfitVersions::LeftOut)
+                    .change_versions(versions, change, InvalidVersionPolicy::LeftOut)
                     .await
             }
             Change::All(versions, change) => {
                 changing
-                    .change_versions(versions, change, UnfitVersions::Refused)
+                    .change_versions(versions, change, InvalidVersionPolicy::Refused)
                     .await
             }
             Change::Configure(configure) => changing.configure(configure).await,
-            Change::Switch { which, change } => changing.switch(which, change).await,
+            Change::Switch { which, change } => changing.change_version_state(which, change).await,
             Change::ConfigureVersion { which, configure } => {
                 changing.configure_version(which, configure).await
             }
-            Change::Remove { recoverable_ms } => changing.remove(recoverable_ms).await,
+            Change::Remove { recoverable_ms } => changing.soft_delete(recoverable_ms).await,
             Change::Restore => changing.restore().await,
         }
     }
 
     /// Reads a secret that was just changed. The change is committed, so no error here may suggest that it
     /// failed.
-    async fn read_changed(
+    async fn read_after_change(
         &self,
         caller: &Caller,
         changed: &ChangeResult,
         deadline: Instant,
-    ) -> Result<Seen, OperationError> {
+    ) -> Result<SecretDetails, OperationError> {
         let ChangeResult { name, applied, .. } = changed;
         let call = Call::begin(self, caller, Action::Info, Subject::Secret(name), deadline).await?;
         let waited = call.wait_applied(applied.index).await;
@@ -193,17 +193,22 @@ impl Operations {
         let secret = match changed.secret {
             Some(secret) => Some(secret),
             None => view
-                .place(&call.keyring.place(name))?
+                .name_key_record(&call.keyring.name_key(name))?
                 .and_then(|place| place.secret),
         };
         let seen = secret.map(|secret| view.secret_view_at(&secret, applied.time_ms));
         match seen.transpose()?.flatten() {
-            Some(seen) => Ok(Seen {
+            Some(seen) => Ok(SecretDetails {
                 changed: changed.version,
-                ..call.seen(name, &seen, *applied).await?
+                ..call.secret_details(name, &seen, *applied).await?
             }),
-            None => Ok(Seen {
-                secret: SecretFacts::gone(name, secret.unwrap_or(SecretId([0; 16])), None, applied.time_ms),
+            None => Ok(SecretDetails {
+                secret: SecretFacts::destroyed(
+                    name,
+                    secret.unwrap_or(SecretId([0; 16])),
+                    None,
+                    applied.time_ms,
+                ),
                 versions: Vec::new(),
                 changed: changed.version,
             }),
@@ -221,8 +226,8 @@ struct ChangeAttempt<'c> {
 
 impl<'c> ChangeAttempt<'c> {
     /// Begins the call, audited as `action`.
-    async fn call(&self, action: Action) -> Result<Call<'c>, OperationError> {
-        Call::about(self.operations, self.caller, action, self.aim, self.deadline).await
+    async fn begin_call(&self, action: Action) -> Result<Call<'c>, OperationError> {
+        Call::begin_for_target(self.operations, self.caller, action, self.aim, self.deadline).await
     }
 
     /// Fails if the secret is soft-deleted.
@@ -230,8 +235,8 @@ impl<'c> ChangeAttempt<'c> {
         if !call.targets_deleted_secret() {
             return Ok(());
         }
-        let place = call.keyring.place(self.name());
-        Err(call.record_failure(place, OperationError::Deleted).await)
+        let place = call.keyring.name_key(self.name());
+        Err(call.audit_failure(place, OperationError::Deleted).await)
     }
 
     fn name(&self) -> &'c FullName {
@@ -239,7 +244,7 @@ impl<'c> ChangeAttempt<'c> {
     }
 
     /// The result of a change that keeps the secret's name.
-    fn changed(&self, applied: LogPosition) -> ChangeResult {
+    fn result_at(&self, applied: LogPosition) -> ChangeResult {
         ChangeResult {
             secret: self.aim.found.as_ref().map(|found| found.secret()),
             name: self.name().clone(),

@@ -7,23 +7,23 @@
 use super::{
     ChangeAttempt, ChangeResult,
     fallback::{is_enabled_by, next_active},
-    versions::{detail, words},
+    versions::{audit_action_and_verb, detail},
 };
 use crate::operations::{
     OperationError, VersionFacts,
-    call::{Call, LogPosition, at},
-    read::number,
+    call::{Call, LogPosition, by_name_key},
+    read::version_number,
 };
 use conclave_catalog::metadata::VersionMetadata;
 use conclave_cluster::{
     apply::FETCH,
-    command::{Operation, Outcome, Precondition, SecretView, Step, VersionChange, VersionView, Which},
+    command::{Operation, Outcome, Precondition, SecretView, Step, VersionChange, VersionRef, VersionView},
     model::{Action, EndAction, Version, VersionState},
 };
 use conclave_types::grants::Action as Right;
 
 /// Computes a version's new configuration from its current state.
-pub type ConfigureVersion<'a> =
+pub type ConfigureVersionFn<'a> =
     dyn Fn(&VersionFacts) -> Result<VersionConfiguration, OperationError> + Send + Sync + 'a;
 
 /// A version's metadata and limits.
@@ -60,13 +60,13 @@ struct CurrentVersion {
 
 impl ChangeAttempt<'_> {
     /// Changes the state of one version.
-    pub(super) async fn switch(
+    pub(super) async fn change_version_state(
         &self,
-        which: Which,
+        which: VersionRef,
         change: VersionChange,
     ) -> Result<ChangeResult, OperationError> {
-        let (action, verb) = words(change);
-        let mut call = self.call(action).await?;
+        let (action, verb) = audit_action_and_verb(change);
+        let mut call = self.begin_call(action).await?;
         let right = match change {
             // These change what is served, but lose no data.
             VersionChange::Enable | VersionChange::Disable => Right::Activate,
@@ -75,18 +75,18 @@ impl ChangeAttempt<'_> {
             | VersionChange::UndeleteFor { .. }
             | VersionChange::Destroy => Right::Delete,
         };
-        call.require(right, number(which)).await?;
-        let present = self.present(&mut call, which).await?;
+        call.require(right, version_number(which)).await?;
+        let present = self.read_version(&mut call, which).await?;
         let CurrentVersion { secret, version, .. } = &present;
         let number = version.version;
-        let place = call.keyring.place(self.name());
+        let place = call.keyring.name_key(self.name());
         let is_deleted = matches!(
             version.state,
             VersionState::Deleted { .. } | VersionState::DeletedDisabled { .. }
         );
         if is_deleted && change == VersionChange::Enable {
             // A deleted version must be restored, not enabled.
-            return Err(call.record_failure(place, OperationError::NotAvailable).await);
+            return Err(call.audit_failure(place, OperationError::NotAvailable).await);
         }
         let metadata = present.metadata(&call, version).await?;
         let next = next_active(secret, version, change, metadata.was_active);
@@ -117,23 +117,23 @@ impl ChangeAttempt<'_> {
                 // Reviving a version changes when it expires, which `activate` does not permit.
                 call.require(Right::Delete, Some(number)).await?;
             }
-            steps.push(self.renewing(&call, &present, then).await?);
+            steps.push(self.reset_limits_step(&call, &present, then).await?);
         } else if then != metadata && change != VersionChange::Destroy {
             steps.push(self.metadata_step(&call, secret, number, &then)?);
         }
         call.detail = Some(detail(verb, &[number]));
         steps.push(call.step(Operation::ChangeVersions {
-            at: at(place),
+            at: by_name_key(place),
             versions: vec![number],
             change,
             spare_active: false,
             refuse_destroyed: true,
         }));
         steps.extend(next.map(|version| {
-            let at = at(place);
+            let at = by_name_key(place);
             call.step_as(Action::Activate, Operation::Activate { at, version })
         }));
-        let changed = self.done(&call, steps).await?;
+        let changed = self.commit(&call, steps).await?;
         Ok(ChangeResult {
             version: Some(number),
             ..changed
@@ -143,13 +143,13 @@ impl ChangeAttempt<'_> {
     /// Changes one version's metadata and limits.
     pub(super) async fn configure_version(
         &self,
-        which: Which,
-        configure: &ConfigureVersion<'_>,
+        which: VersionRef,
+        configure: &ConfigureVersionFn<'_>,
     ) -> Result<ChangeResult, OperationError> {
-        let mut call = self.call(Action::Configure).await?;
-        call.require(Right::Put, number(which)).await?;
-        let present = self.present(&mut call, which).await?;
-        let place = call.keyring.place(self.name());
+        let mut call = self.begin_call(Action::Configure).await?;
+        call.require(Right::Put, version_number(which)).await?;
+        let present = self.read_version(&mut call, which).await?;
+        let place = call.keyring.name_key(self.name());
         // Decrypt all metadata regardless of permissions, because unchanged fields are written back.
         let metadata = present.metadata(&call, &present.version).await?;
         let facts = VersionFacts::new(&present.version, metadata, present.applied.time_ms);
@@ -166,7 +166,7 @@ impl ChangeAttempt<'_> {
         });
         let (wanted, metadata) = match sealed {
             Ok(sealed) => sealed,
-            Err(error) => return Err(call.record_failure(place, error).await),
+            Err(error) => return Err(call.audit_failure(place, error).await),
         };
         let without_words = |configuration: &VersionConfiguration| VersionConfiguration {
             metadata: VersionMetadata::default(),
@@ -190,12 +190,12 @@ impl ChangeAttempt<'_> {
             if is_after(before.expires_ms) && is_after(latest_ms) {
                 let reason = "the version cannot expire later than the mount's delete_version_after allows";
                 let error = OperationError::PreconditionFailed(reason.to_owned());
-                return Err(call.record_failure(place, error).await);
+                return Err(call.audit_failure(place, error).await);
             }
         }
         let disclosures_left = Some(wanted.disclosures_left);
         let mut steps = vec![call.step(Operation::ConfigureVersion {
-            at: at(place),
+            at: by_name_key(place),
             version: facts.version,
             metadata,
             lifetime_ms: (expiry == Some(None)).then_some(None),
@@ -204,29 +204,33 @@ impl ChangeAttempt<'_> {
         })];
         if let Some(Some(expires_ms)) = expiry {
             steps.push(call.step(Operation::SetExpiry {
-                at: at(place),
-                which: Which::Number(facts.version),
+                at: by_name_key(place),
+                which: VersionRef::Number(facts.version),
                 expires_ms,
             }));
         }
-        let changed = self.done(&call, steps).await?;
+        let changed = self.commit(&call, steps).await?;
         Ok(ChangeResult {
             version: Some(facts.version),
             ..changed
         })
     }
 
-    /// Reads the secret as [`Self::look`] does, and selects a version.
-    async fn present(&self, call: &mut Call<'_>, which: Which) -> Result<CurrentVersion, OperationError> {
+    /// Reads the secret as [`Self::read_secret`] does, and selects a version.
+    async fn read_version(
+        &self,
+        call: &mut Call<'_>,
+        which: VersionRef,
+    ) -> Result<CurrentVersion, OperationError> {
         self.operations
-            .wait_briefly_for_rules(FETCH, self.deadline)
+            .wait_briefly_for_version(FETCH, self.deadline)
             .await?;
         self.require_not_deleted(call).await?;
-        let (secret, applied) = self.look(call).await?;
-        let Some(version) = pick(&secret, which) else {
-            let place = call.keyring.place(self.name());
+        let (secret, applied) = self.read_secret(call).await?;
+        let Some(version) = select_version(&secret, which) else {
+            let place = call.keyring.name_key(self.name());
             let missing = OperationError::VersionNotFound;
-            return Err(call.record_failure(place, missing).await);
+            return Err(call.audit_failure(place, missing).await);
         };
         Ok(CurrentVersion {
             version: version.clone(),
@@ -237,23 +241,23 @@ impl ChangeAttempt<'_> {
 
     /// Reads the current secret and makes the call conditional on its revision. None of it is returned before
     /// the call is audited.
-    pub(super) async fn look(
+    pub(super) async fn read_secret(
         &self,
         call: &mut Call<'_>,
     ) -> Result<(SecretView, LogPosition), OperationError> {
         let cluster = &self.operations.cluster;
         let freshness = cluster.read_barrier(self.deadline).await?;
         let view = cluster.view();
-        let place = call.keyring.place(self.name());
+        let place = call.keyring.name_key(self.name());
         let secret = match &call.found {
-            Some(found) if !found.stands(&view)? => return Err(OperationError::Changing),
+            Some(found) if !found.is_unchanged(&view)? => return Err(OperationError::Changing),
             Some(found) => Some(found.secret()),
-            None => view.place(&place)?.and_then(|place| place.secret),
+            None => view.name_key_record(&place)?.and_then(|place| place.secret),
         };
         let now_ms = view.time_ms().max(freshness.time_ms);
         let seen = secret.map(|secret| view.secret_view_at(&secret, now_ms));
         let Some(seen) = seen.transpose()?.flatten() else {
-            return Err(call.record_failure(place, OperationError::NotFound).await);
+            return Err(call.audit_failure(place, OperationError::NotFound).await);
         };
         call.check_name(self.name(), seen.secret, &seen.name, freshness.index)
             .await?;
@@ -277,7 +281,7 @@ impl ChangeAttempt<'_> {
         metadata: &VersionMetadata,
     ) -> Result<Step, OperationError> {
         let metadata_step = Operation::ConfigureVersion {
-            at: at(call.keyring.place(self.name())),
+            at: by_name_key(call.keyring.name_key(self.name())),
             version,
             metadata: Some(metadata.seal(&call.keyring, secret.secret)?),
             lifetime_ms: None,
@@ -288,21 +292,21 @@ impl ChangeAttempt<'_> {
     }
 
     /// Builds the step that gives a version the limits of a new one. An explicit expiry time is cleared.
-    async fn renewing(
+    async fn reset_limits_step(
         &self,
         call: &Call<'_>,
         present: &CurrentVersion,
         metadata: VersionMetadata,
     ) -> Result<Step, OperationError> {
         let CurrentVersion { secret, version, .. } = present;
-        let place = call.keyring.place(self.name());
+        let place = call.keyring.name_key(self.name());
         let metadata = VersionMetadata {
             expires_at: String::new(),
             ..metadata
         };
         let settings = &secret.settings;
         let renewing = Operation::ConfigureVersion {
-            at: at(place),
+            at: by_name_key(place),
             version: version.version,
             metadata: Some(metadata.seal(&call.keyring, secret.secret)?),
             lifetime_ms: Some(self.new_lifetime_ms(call, &place).await?),
@@ -313,14 +317,14 @@ impl ChangeAttempt<'_> {
     }
 
     /// Proposes the steps as one command.
-    pub(super) async fn done(
+    pub(super) async fn commit(
         &self,
         call: &Call<'_>,
         steps: Vec<Step>,
     ) -> Result<ChangeResult, OperationError> {
         let answer = call.propose_steps(steps).await?;
         match answer.outcome {
-            Outcome::Done(_) => Ok(self.changed(LogPosition::from(&answer))),
+            Outcome::Done(_) => Ok(self.result_at(LogPosition::from(&answer))),
             Outcome::Refused { refusal, .. } => Err(refusal.into()),
         }
     }
@@ -334,7 +338,7 @@ impl CurrentVersion {
         version: &VersionView,
     ) -> Result<VersionMetadata, OperationError> {
         let sealed = version.metadata.as_ref();
-        let opened = call.open_version_metadata(self.secret.secret, sealed, self.applied.index);
+        let opened = call.decrypt_version_metadata(self.secret.secret, sealed, self.applied.index);
         Ok(opened.await??)
     }
 
@@ -358,17 +362,17 @@ pub(super) fn has_expired(version: &VersionView, now_ms: u64) -> bool {
 }
 
 /// The selected version, if it exists.
-fn pick(secret: &SecretView, which: Which) -> Option<&VersionView> {
+fn select_version(secret: &SecretView, which: VersionRef) -> Option<&VersionView> {
     let versions = &secret.versions;
     let numbered = |number: Version| versions.iter().find(|version| version.version == number);
     match which {
-        Which::Number(number) => numbered(number),
-        Which::Active => numbered(secret.active?),
-        Which::Highest => numbered(secret.used.highest()?),
-        Which::Latest => versions
+        VersionRef::Number(number) => numbered(number),
+        VersionRef::Active => numbered(secret.active?),
+        VersionRef::Highest => numbered(secret.used.highest()?),
+        VersionRef::Latest => versions
             .iter()
             .rfind(|version| version.state != VersionState::Destroyed),
-        Which::LatestEnabled => versions
+        VersionRef::LatestEnabled => versions
             .iter()
             .rfind(|version| version.state == VersionState::Enabled),
     }

@@ -1,22 +1,22 @@
 //! Deletes, undeletes, destroys and activates versions.
 
-use super::{ChangeAttempt, ChangeResult, Versions, scheduled::Occupants};
+use super::{ChangeAttempt, ChangeResult, VersionSelection, scheduled_deletion::SecretsAtName};
 use crate::operations::{
     Caller, OperationError, Operations,
-    call::{Call, LogPosition, at, outcome},
+    call::{Call, LogPosition, by_name_key, single_step_result},
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
     apply::{CHANGED_VERSIONS_MAX, CHECKED_RETENTION, FETCH},
     command::{Operation, Precondition, VersionChange},
-    model::{Action, Place, Version},
+    model::{Action, NameKey, Version},
 };
 use conclave_types::{grants::Action as Right, name::FullName};
 use tokio::time::Instant;
 
 /// A deletion by a user. It is [distinguishable](super::super::results::BY_HAND) from expiry and can be
 /// undone at any time.
-pub(in crate::operations) const BY_HAND: VersionChange = VersionChange::Delete {
+pub(in crate::operations) const USER_DELETION: VersionChange = VersionChange::Delete {
     recoverable_ms: Some(u64::MAX),
 };
 
@@ -25,7 +25,7 @@ pub const UNDELETE: VersionChange = VersionChange::UndeleteFor { lifetime_ms: No
 
 /// What to do with versions that do not exist or cannot be changed as requested.
 #[derive(Clone, Copy)]
-pub(super) enum UnfitVersions {
+pub(super) enum InvalidVersionPolicy {
     /// Skip them and change the others.
     LeftOut,
     /// Reject the whole change.
@@ -34,11 +34,14 @@ pub(super) enum UnfitVersions {
 
 impl ChangeAttempt<'_> {
     /// Soft-deletes versions without a time limit.
-    pub(super) async fn delete_versions(&self, versions: Versions) -> Result<ChangeResult, OperationError> {
+    pub(super) async fn delete_versions(
+        &self,
+        versions: VersionSelection,
+    ) -> Result<ChangeResult, OperationError> {
         match versions {
-            Versions::Active => self.delete_active().await,
-            Versions::Numbered(versions) => {
-                self.change_versions(versions, BY_HAND, UnfitVersions::LeftOut)
+            VersionSelection::Active => self.delete_active().await,
+            VersionSelection::Numbered(versions) => {
+                self.change_versions(versions, USER_DELETION, InvalidVersionPolicy::LeftOut)
                     .await
             }
         }
@@ -49,7 +52,7 @@ impl ChangeAttempt<'_> {
         &self,
         versions: Vec<Version>,
         change: VersionChange,
-        unfit: UnfitVersions,
+        unfit: InvalidVersionPolicy,
     ) -> Result<ChangeResult, OperationError> {
         if versions.len() > CHANGED_VERSIONS_MAX {
             return Err(OperationError::Invalid(format!(
@@ -57,18 +60,18 @@ impl ChangeAttempt<'_> {
                 versions.len()
             )));
         }
-        let (action, verb) = words(change);
-        let mut call = self.call(action).await?;
+        let (action, verb) = audit_action_and_verb(change);
+        let mut call = self.begin_call(action).await?;
         // The unencrypted part of an audit entry has no room for several versions, so the detail lists them.
         call.detail = Some(detail(verb, &versions));
         let one = versions.first().copied().filter(|_| versions.len() == 1);
         call.require(Right::Delete, one).await?;
         self.operations
-            .wait_briefly_for_rules(FETCH, self.deadline)
+            .wait_briefly_for_version(FETCH, self.deadline)
             .await?;
         self.require_not_deleted(&call).await?;
-        let place = call.keyring.place(self.name());
-        if change == VersionChange::Destroy && matches!(unfit, UnfitVersions::LeftOut) {
+        let place = call.keyring.name_key(self.name());
+        if change == VersionChange::Destroy && matches!(unfit, InvalidVersionPolicy::LeftOut) {
             return self.destroy_versions(&mut call, place, &versions).await;
         }
         let change = match change {
@@ -77,10 +80,10 @@ impl ChangeAttempt<'_> {
             },
             change => change,
         };
-        let at = at(place);
+        let at = by_name_key(place);
         let operation = match unfit {
-            UnfitVersions::LeftOut => Operation::ChangeKnownVersions { at, versions, change },
-            UnfitVersions::Refused => Operation::ChangeVersions {
+            InvalidVersionPolicy::LeftOut => Operation::ChangeKnownVersions { at, versions, change },
+            InvalidVersionPolicy::Refused => Operation::ChangeVersions {
                 at,
                 versions,
                 change,
@@ -90,21 +93,21 @@ impl ChangeAttempt<'_> {
         };
         let answer = call.propose(operation).await?;
         let applied = LogPosition::from(&answer);
-        outcome(answer.outcome)??;
-        Ok(self.changed(applied))
+        single_step_result(answer.outcome)??;
+        Ok(self.result_at(applied))
     }
 
     /// Destroys versions in whichever secret of this name has them.
     async fn destroy_versions(
         &self,
         call: &mut Call<'_>,
-        place: Place,
+        place: NameKey,
         versions: &[Version],
     ) -> Result<ChangeResult, OperationError> {
-        let occupants = Occupants::read(call, place).await?.with_any_of(versions);
+        let occupants = SecretsAtName::read(call, place).await?.with_any_of(versions);
         if occupants.has_scheduled() {
             self.operations
-                .wait_briefly_for_rules(CHECKED_RETENTION, self.deadline)
+                .wait_briefly_for_version(CHECKED_RETENTION, self.deadline)
                 .await?;
         }
         let steps = occupants.steps(call, |at| Operation::ChangeKnownVersions {
@@ -112,37 +115,37 @@ impl ChangeAttempt<'_> {
             versions: versions.to_vec(),
             change: VersionChange::Destroy,
         });
-        self.done(call, steps).await
+        self.commit(call, steps).await
     }
 
     /// The TTL of a version that is restored now: that of a new version.
     pub(super) async fn new_lifetime_ms(
         &self,
         call: &Call<'_>,
-        place: &Place,
+        place: &NameKey,
     ) -> Result<Option<u64>, OperationError> {
         let store = self
             .operations
             .current_store_settings(call, &self.name().store_path())
             .await?;
         let view = self.operations.cluster.view();
-        let secret = view.place(place)?.and_then(|place| place.secret);
+        let secret = view.name_key_record(place)?.and_then(|place| place.secret);
         let record = secret.map(|secret| view.secret(&secret)).transpose()?.flatten();
         Ok(store.lifetime_ms(record.and_then(|record| record.settings.default_lifetime_ms)))
     }
 
     async fn delete_active(&self) -> Result<ChangeResult, OperationError> {
-        let (action, verb) = words(BY_HAND);
-        let mut call = self.call(action).await?;
+        let (action, verb) = audit_action_and_verb(USER_DELETION);
+        let mut call = self.begin_call(action).await?;
         call.require(Right::Delete, None).await?;
         self.operations
-            .wait_briefly_for_rules(FETCH, self.deadline)
+            .wait_briefly_for_version(FETCH, self.deadline)
             .await?;
         self.require_not_deleted(&call).await?;
-        let place = call.keyring.place(self.name());
+        let place = call.keyring.name_key(self.name());
         self.operations.cluster.read_barrier(self.deadline).await?;
         let view = self.operations.cluster.view();
-        let secret = view.place(&place)?.and_then(|place| place.secret);
+        let secret = view.name_key_record(&place)?.and_then(|place| place.secret);
         let record = secret.map(|secret| view.secret(&secret)).transpose()?.flatten();
         let record = secret.zip(record);
         let active = record.as_ref().and_then(|(_, record)| record.active);
@@ -157,14 +160,14 @@ impl ChangeAttempt<'_> {
         // Without an active version this only audits the attempt. It is rejected if the secret does not
         // exist.
         let answer = call.propose(Operation::ChangeKnownVersions {
-            at: at(place),
+            at: by_name_key(place),
             versions,
-            change: BY_HAND,
+            change: USER_DELETION,
         });
         let answer = answer.await?;
         let applied = LogPosition::from(&answer);
-        outcome(answer.outcome)??;
-        Ok(self.changed(applied))
+        single_step_result(answer.outcome)??;
+        Ok(self.result_at(applied))
     }
 }
 
@@ -179,9 +182,9 @@ impl Operations {
     ) -> Result<(), OperationError> {
         let call = Call::begin(self, caller, Action::Activate, Subject::Secret(name), deadline).await?;
         call.require(Right::Activate, Some(version)).await?;
-        let place = call.keyring.place(name);
-        let activated = call.carry_out(Operation::Activate {
-            at: at(place),
+        let place = call.keyring.name_key(name);
+        let activated = call.execute(Operation::Activate {
+            at: by_name_key(place),
             version,
         });
         let activated = activated.await.map(drop);
@@ -212,18 +215,18 @@ impl Operations {
         .await?;
         call.require(Right::Delete, Some(version)).await?;
         let operation = Operation::ChangeVersions {
-            at: at(call.keyring.place(name)),
+            at: by_name_key(call.keyring.name_key(name)),
             versions: vec![version],
             change: VersionChange::Destroy,
             spare_active: true,
             refuse_destroyed: true,
         };
-        call.carry_out(operation).await.map(drop)
+        call.execute(operation).await.map(drop)
     }
 }
 
 /// The audit action of a version change, and the verb for its detail text.
-pub(in crate::operations) fn words(change: VersionChange) -> (Action, &'static str) {
+pub(in crate::operations) fn audit_action_and_verb(change: VersionChange) -> (Action, &'static str) {
     match change {
         VersionChange::Enable => (Action::Restore, "enabled"),
         VersionChange::Undelete | VersionChange::UndeleteFor { .. } => (Action::Restore, "restored"),

@@ -2,7 +2,7 @@
 
 use crate::operations::{OperationError, Operations, call::Call};
 use conclave_cluster::{
-    model::{Place, Sealed, SecretId, ValueDigest, Version},
+    model::{Ciphertext, NameKey, SecretId, ValueDigest, Version},
     state::StateView,
 };
 use conclave_seal::Keyring;
@@ -44,11 +44,11 @@ impl Operations {
     ///
     /// `check` gets the active version and whether the secret requires check-and-set. Its failure is audited,
     /// and so is a missing value.
-    pub(super) async fn present(
+    pub(super) async fn read_active_value(
         &self,
         call: &Call<'_>,
         name: &FullName,
-        place: Place,
+        place: NameKey,
         check: impl Fn(Option<Version>, bool) -> Result<(), OperationError>,
     ) -> Result<ActiveValue, OperationError> {
         let freshness = self.cluster.read_barrier(call.deadline).await?;
@@ -56,11 +56,11 @@ impl Operations {
         let now_ms = view.time_ms().max(freshness.time_ms);
         let found = match EncryptedVersion::active(&view, &place, now_ms, check)? {
             Ok(found) => found,
-            Err(reason) => return Err(call.record_failure(place, reason).await),
+            Err(reason) => return Err(call.audit_failure(place, reason).await),
         };
         call.check_name(name, found.secret, &found.name, freshness.index)
             .await?;
-        let open = |keyring: &Keyring| keyring.open_value(found.secret, &found.value, &found.digest);
+        let open = |keyring: &Keyring| keyring.decrypt_value(found.secret, &found.value, &found.digest);
         Ok(ActiveValue {
             value: call.with_keys(freshness.index, open).await?,
             secret: found.secret,
@@ -75,9 +75,9 @@ impl Operations {
 /// The active version of a secret, still encrypted.
 struct EncryptedVersion {
     secret: SecretId,
-    name: Sealed,
+    name: Ciphertext,
     version: Version,
-    value: Sealed,
+    value: Ciphertext,
     digest: ValueDigest,
     revision: u64,
     is_counted: bool,
@@ -89,11 +89,11 @@ impl EncryptedVersion {
     /// unavailable value.
     fn active(
         view: &StateView,
-        place: &Place,
+        place: &NameKey,
         now_ms: u64,
         check: impl Fn(Option<Version>, bool) -> Result<(), OperationError>,
     ) -> io::Result<Result<Self, OperationError>> {
-        let Some(secret) = view.place(place)?.and_then(|place| place.secret) else {
+        let Some(secret) = view.name_key_record(place)?.and_then(|place| place.secret) else {
             return Ok(Err(OperationError::NotFound));
         };
         let Some(record) = view.secret(&secret)? else {
@@ -111,7 +111,7 @@ impl EncryptedVersion {
         let is_counted = limits.is_some_and(|version| version.disclosures_left.is_some());
         let has_end = limits.is_some_and(|version| version.expires_ms.is_some());
         let digest = available.and_then(|version| version.digest);
-        let found = view.sealed_value(&secret, version)?.zip(digest);
+        let found = view.encrypted_value(&secret, version)?.zip(digest);
         Ok(
             found.map_or(Err(OperationError::NotAvailable), |(value, digest)| {
                 Ok(Self {

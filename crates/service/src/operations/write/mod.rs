@@ -2,24 +2,24 @@
 
 mod active_value;
 mod import;
-mod storing;
+mod put;
 mod transfer;
 
-pub use import::{Imported, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions};
+pub use import::{ImportProgress, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions};
 pub use transfer::Transfer;
 
 use super::{
-    Caller, Follows, New, NewVersion, OperationError, Operations, PutVersion, Rules, Target, Written,
-    call::Call, cas_retry::Backoff, resolved_target::ResolvedTarget, target::TargetResolver,
+    Caller, CasCondition, NewValue, NewVersion, OperationError, Operations, PutVersion, Target, WriteResult,
+    WriteRules, call::Call, cas_retry::Backoff, resolved_target::ResolvedTarget, target::TargetResolver,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
     apply::FETCH,
-    command::{Activation, Precondition, Refusal},
-    model::{Action, Place, Version},
+    command::{Activation, Precondition, StepRejection},
+    model::{Action, NameKey, Version},
 };
 use conclave_types::{grants::Action as Right, name::FullName, plaintext::Plaintext};
-use storing::PutOptions;
+use put::PutOptions;
 use tokio::time::Instant;
 
 impl Operations {
@@ -35,7 +35,8 @@ impl Operations {
         self.check_size(&value)?;
         let call = Call::begin(self, caller, Action::Put, Subject::Secret(name), deadline).await?;
         call.require(Right::Put, None).await?;
-        self.put_by(&call, name, &value, &Rules::setec()).await
+        self.put_with_rules(&call, name, &value, &WriteRules::setec())
+            .await
     }
 
     /// Adds a version with an API's rules, and returns it with its secret. Requires `put`, and `activate` too
@@ -49,18 +50,18 @@ impl Operations {
         caller: &Caller,
         target: impl Into<Target<'t>>,
         new: impl Into<NewVersion<'n>>,
-        rules: &Rules,
+        rules: &WriteRules,
         deadline: Instant,
-    ) -> Result<Written, OperationError> {
+    ) -> Result<WriteResult, OperationError> {
         let new = new.into();
-        if let New::Value(value) = &new.value {
+        if let NewValue::Value(value) = &new.value {
             self.check_size(value)?;
         }
-        let mut aiming = TargetResolver::at(self, caller, target.into(), deadline);
+        let mut aiming = TargetResolver::new(self, caller, target.into(), deadline);
         loop {
             let aim = aiming.next().await?;
             let written = self.write_once(caller, &aim, &new, rules, deadline).await;
-            if !TargetResolver::missed(&written) {
+            if !TargetResolver::must_retry(&written) {
                 return written;
             }
         }
@@ -71,19 +72,19 @@ impl Operations {
         caller: &Caller,
         aim: &ResolvedTarget<'_>,
         new: &NewVersion<'_>,
-        rules: &Rules,
+        rules: &WriteRules,
         deadline: Instant,
-    ) -> Result<Written, OperationError> {
+    ) -> Result<WriteResult, OperationError> {
         let name = &*aim.name;
-        let call = Call::about(self, caller, Action::Put, aim, deadline).await?;
+        let call = Call::begin_for_target(self, caller, Action::Put, aim, deadline).await?;
         call.require(Right::Put, None).await?;
         if rules.activation == Activation::Always {
             call.require(Right::Activate, None).await?;
         }
-        self.wait_briefly_for_rules(FETCH, deadline).await?;
-        let place = call.keyring.place(name);
+        self.wait_briefly_for_version(FETCH, deadline).await?;
+        let place = call.keyring.name_key(name);
         if call.targets_deleted_secret() {
-            return Err(call.record_failure(place, OperationError::Deleted).await);
+            return Err(call.audit_failure(place, OperationError::Deleted).await);
         }
         let follows = rules.follows.precondition(place);
         #[cfg(feature = "planted-faults")]
@@ -105,19 +106,19 @@ impl Operations {
             if rules.obeys_store {
                 terms.store = self.current_store_settings(&call, &name.store_path()).await?;
             }
-            let is_made_of_it = matches!(new.value, New::Of(_));
+            let is_made_of_it = matches!(new.value, NewValue::Of(_));
             let takes_turns = is_made_of_it || rules.disable_previous || new.about.is_some();
             let _turn = match takes_turns {
-                true => Some(self.changes.take(&place, deadline).await?),
+                true => Some(self.changes.lock_name_key(&place, deadline).await?),
                 false => None,
             };
             let made;
             let value = match &new.value {
-                New::Value(value) => value,
-                New::Of(make) => {
+                NewValue::Value(value) => value,
+                NewValue::Of(make) => {
                     let by_store = terms.store.check_and_set_required;
                     let check = |active, by_secret| rules.follows.check(active, by_store || by_secret);
-                    let present = self.present(&call, name, place, check).await?;
+                    let present = self.read_active_value(&call, name, place, check).await?;
                     // Only a read limit is checked. An old expiry can remain after the secret's settings
                     // changed.
                     let limits = present.check_limits(true, false);
@@ -127,10 +128,10 @@ impl Operations {
                     });
                     made = match changed {
                         Ok(value) => value,
-                        Err(error) => return Err(call.record_failure(place, error).await),
+                        Err(error) => return Err(call.audit_failure(place, error).await),
                     };
                     let (secret, version) = (present.secret, present.version);
-                    let is_active = Follows::Version(version).precondition(place);
+                    let is_active = CasCondition::Version(version).precondition(place);
                     terms.preconditions.extend(is_active);
                     terms
                         .preconditions
@@ -139,22 +140,22 @@ impl Operations {
                 }
             };
             match self.try_put(&call, name, value, rules, &terms).await? {
-                Ok(stored) => return self.written(&call, name, stored).await,
-                Err(Refusal::Precondition { number: 0 }) if follows.is_some() => {
+                Ok(stored) => return self.read_after_write(&call, name, stored).await,
+                Err(StepRejection::Precondition { number: 0 }) if follows.is_some() => {
                     return Err(OperationError::CheckAndSet);
                 }
-                Err(Refusal::Changed) => {}
+                Err(StepRejection::Changed) => {}
                 // The version that the new value was computed from is no longer active.
-                Err(Refusal::Precondition { .. }) if is_made_of_it => {}
+                Err(StepRejection::Precondition { .. }) if is_made_of_it => {}
                 Err(refusal) => return Err(refusal.into()),
             }
-            tries.again(deadline).await?;
+            tries.wait(deadline).await?;
         }
     }
 
     /// A planted fault: checks against local state, which can change before the write applies.
     #[cfg(feature = "planted-faults")]
-    fn check_here(&self, place: &Place, follows: Follows) -> Result<(), OperationError> {
+    fn check_cas_local(&self, place: &Place, follows: Follows) -> Result<(), OperationError> {
         let view = self.cluster.view();
         let secret = view.place(place)?.and_then(|place| place.secret);
         let record = secret.map(|secret| view.secret(&secret)).transpose()?.flatten();
@@ -173,9 +174,11 @@ impl Operations {
         value: Plaintext,
         deadline: Instant,
     ) -> Result<PutVersion, OperationError> {
-        let call = self.creation(caller, name, version, &value, deadline).await?;
-        let rules = Rules::of_creation(version, Activation::Always);
-        self.put_by(&call, name, &value, &rules).await
+        let call = self
+            .begin_create_version(caller, name, version, &value, deadline)
+            .await?;
+        let rules = WriteRules::for_chosen_version(version, Activation::Always);
+        self.put_with_rules(&call, name, &value, &rules).await
     }
 
     /// Creates a version with this number, and activates it if `activate` is set. Requires `create-version`,
@@ -192,19 +195,21 @@ impl Operations {
         activate: bool,
         deadline: Instant,
     ) -> Result<PutVersion, OperationError> {
-        let call = self.creation(caller, name, version, &value, deadline).await?;
+        let call = self
+            .begin_create_version(caller, name, version, &value, deadline)
+            .await?;
         let activation = if activate {
             call.require(Right::Activate, Some(version)).await?;
             Activation::Always
         } else {
             Activation::Never
         };
-        let rules = Rules::of_creation(version, activation);
-        self.put_by(&call, name, &value, &rules).await
+        let rules = WriteRules::for_chosen_version(version, activation);
+        self.put_with_rules(&call, name, &value, &rules).await
     }
 
     /// Begins and authorizes a call that creates a version with a given number.
-    async fn creation<'a>(
+    async fn begin_create_version<'a>(
         &'a self,
         caller: &'a Caller,
         name: &'a FullName,
@@ -220,19 +225,19 @@ impl Operations {
     }
 
     /// As [`Self::try_put`], without preconditions.
-    async fn put_by(
+    async fn put_with_rules(
         &self,
         call: &Call<'_>,
         name: &FullName,
         value: &Plaintext,
-        rules: &Rules,
+        rules: &WriteRules,
     ) -> Result<PutVersion, OperationError> {
         match self
             .try_put(call, name, value, rules, &PutOptions::default())
             .await?
         {
             Ok(stored) => Ok(stored.put),
-            Err(Refusal::Changed) => Err(OperationError::Overloaded),
+            Err(StepRejection::Changed) => Err(OperationError::Overloaded),
             Err(refusal) => Err(refusal.into()),
         }
     }
@@ -249,9 +254,9 @@ impl Operations {
     }
 }
 
-impl Follows {
+impl CasCondition {
     /// This condition as a precondition of the command.
-    fn precondition(self, place: Place) -> Option<Precondition> {
+    fn precondition(self, place: NameKey) -> Option<Precondition> {
         let version = match self {
             Self::Anything => return None,
             Self::Nothing => None,

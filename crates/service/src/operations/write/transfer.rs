@@ -3,18 +3,18 @@
 //! The caller does not get the value, but readers of the destination do. So a transfer counts as a read of
 //! the source, and is audited under both secrets.
 
-use super::{Follows, PutOptions, Rules};
+use super::{CasCondition, PutOptions, WriteRules};
 use crate::operations::{
-    AboutSecret, Caller, OperationError, Operations, Written,
-    call::{Call, at},
+    Caller, MetadataHook, OperationError, Operations, WriteResult,
+    call::{Call, by_name_key},
     cas_retry::Backoff,
-    change::BY_HAND,
-    target::told,
+    change::USER_DELETION,
+    target::audit_name,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
     apply::FETCH,
-    command::{Operation, Precondition, Step, Which},
+    command::{Operation, Precondition, Step, VersionRef},
     model::{Action, Version},
 };
 use conclave_types::{grants::Action as Right, name::FullName};
@@ -32,8 +32,8 @@ pub enum Transfer<'a> {
 /// What a transfer does to the destination's metadata.
 #[derive(Clone, Copy)]
 struct MetadataHooks<'a> {
-    about: Option<&'a AboutSecret<'a>>,
-    on_creation: Option<&'a AboutSecret<'a>>,
+    about: Option<&'a MetadataHook<'a>>,
+    on_creation: Option<&'a MetadataHook<'a>>,
 }
 
 impl Operations {
@@ -52,9 +52,9 @@ impl Operations {
         source: (&Caller, &FullName),
         destination: (&Caller, &FullName),
         transfer: Transfer<'_>,
-        about: Option<&AboutSecret<'_>>,
+        about: Option<&MetadataHook<'_>>,
         deadline: Instant,
-    ) -> Result<Written, OperationError> {
+    ) -> Result<WriteResult, OperationError> {
         let hooks = MetadataHooks {
             about,
             on_creation: None,
@@ -70,9 +70,9 @@ impl Operations {
         source: (&Caller, &FullName),
         destination: (&Caller, &FullName),
         transfer: Transfer<'_>,
-        on_creation: &AboutSecret<'_>,
+        on_creation: &MetadataHook<'_>,
         deadline: Instant,
-    ) -> Result<Written, OperationError> {
+    ) -> Result<WriteResult, OperationError> {
         let hooks = MetadataHooks {
             about: None,
             on_creation: Some(on_creation),
@@ -88,7 +88,7 @@ impl Operations {
         transfer: Transfer<'_>,
         hooks: MetadataHooks<'_>,
         deadline: Instant,
-    ) -> Result<Written, OperationError> {
+    ) -> Result<WriteResult, OperationError> {
         if source.1 == destination.1 {
             let same = "the source and the destination are the same secret";
             return Err(OperationError::Invalid(same.to_owned()));
@@ -100,7 +100,7 @@ impl Operations {
                 .await
             {
                 // A concurrent request changed the source.
-                Err(OperationError::Changing) => tries.again(deadline).await?,
+                Err(OperationError::Changing) => tries.wait(deadline).await?,
                 written => return written,
             }
         }
@@ -113,7 +113,7 @@ impl Operations {
         transfer: Transfer<'_>,
         hooks: MetadataHooks<'_>,
         deadline: Instant,
-    ) -> Result<Written, OperationError> {
+    ) -> Result<WriteResult, OperationError> {
         let mut reading = Call::begin(self, reader, Action::Get, Subject::Secret(from), deadline).await?;
         reading.require(Right::Get, None).await?;
         let mut deleting = match transfer {
@@ -128,28 +128,28 @@ impl Operations {
         let mut writing = Call::begin(self, writer, Action::Put, Subject::Secret(to), deadline).await?;
         writing.require(Right::Put, None).await?;
         writing.require(Right::Activate, None).await?;
-        self.wait_briefly_for_rules(FETCH, deadline).await?;
-        let place = writing.keyring.place(to);
+        self.wait_briefly_for_version(FETCH, deadline).await?;
+        let place = writing.keyring.name_key(to);
         let store = self.current_store_settings(&writing, &to.store_path()).await?;
         if store.check_and_set_required {
             let required = OperationError::CheckAndSetRequired;
-            return Err(writing.record_failure(place, required).await);
+            return Err(writing.audit_failure(place, required).await);
         }
-        let _turn = self.changes.take(&place, deadline).await?;
+        let _turn = self.changes.lock_name_key(&place, deadline).await?;
         // Any active version will do, because the command names it.
         let any = |_, _| Ok(());
-        let source_place = reading.keyring.place(from);
-        let present = self.present(&reading, from, source_place, any).await?;
+        let source_place = reading.keyring.name_key(from);
+        let present = self.read_active_value(&reading, from, source_place, any).await?;
         self.check_size(&present.value)?;
         // A read limit is no obstacle: the transfer spends one of the source's reads.
         if let Err(error) = present.check_limits(store.lifetime_ms.is_some(), true) {
-            return Err(writing.record_failure(place, error).await);
+            return Err(writing.audit_failure(place, error).await);
         }
-        reading.detail = Some(format!("to {}", told(to)));
+        reading.detail = Some(format!("to {}", audit_name(to)));
         if let Some(deleting) = &mut deleting {
             deleting.detail.clone_from(&reading.detail);
         }
-        writing.detail = Some(format!("from {}", told(from)));
+        writing.detail = Some(format!("from {}", audit_name(from)));
         writing.based_on = Some(Precondition::Unchanged {
             secret: present.secret,
             revision: present.revision,
@@ -158,30 +158,35 @@ impl Operations {
             store,
             about: hooks.about,
             on_creation: hooks.on_creation,
-            before: leaving(&reading, deleting.as_ref(), from, present.version),
+            before: source_steps(&reading, deleting.as_ref(), from, present.version),
             ..PutOptions::default()
         };
-        let rules = Rules::activating(Some(Rules::KEEP_VERSIONS)).following(Follows::Anything);
+        let rules = WriteRules::activating(Some(WriteRules::KEEP_VERSIONS)).following(CasCondition::Anything);
         match self.try_put(&writing, to, &present.value, &rules, &terms).await? {
-            Ok(stored) => self.written(&writing, to, stored).await,
+            Ok(stored) => self.read_after_write(&writing, to, stored).await,
             Err(refusal) => Err(refusal.into()),
         }
     }
 }
 
 /// The steps that read the source and, for a move, delete its version.
-fn leaving(reading: &Call<'_>, deleting: Option<&Call<'_>>, from: &FullName, version: Version) -> Vec<Step> {
-    let at = at(reading.keyring.place(from));
+fn source_steps(
+    reading: &Call<'_>,
+    deleting: Option<&Call<'_>>,
+    from: &FullName,
+    version: Version,
+) -> Vec<Step> {
+    let at = by_name_key(reading.keyring.name_key(from));
     let mut steps = vec![reading.step(Operation::Disclose {
         at,
-        which: Which::Number(version),
+        which: VersionRef::Number(version),
         unless_active_is: None,
     })];
     steps.extend(deleting.map(|deleting| {
         deleting.step(Operation::ChangeKnownVersions {
             at,
             versions: vec![version],
-            change: BY_HAND,
+            change: USER_DELETION,
         })
     }));
     steps

@@ -4,29 +4,29 @@ use super::{Failures, handle};
 use crate::{
     call::Call,
     envelope,
-    errors::{Refusal, invalid},
+    errors::{VaultError, invalid},
     query,
-    routes::{At, Kind, field},
+    routes::{Kind, RouteSpec, field},
 };
 use axum::extract::Path;
-use conclave_api::Answer;
+use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
 use conclave_service::{
-    leases::{By, Lease},
+    leases::{Lease, LeaseSelector},
     operations::OperationError,
 };
 use serde::Serialize;
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 /// The maximum number of users in the response.
-const SHOWN_MAX: usize = 10_000;
+const LISTED_MAX: usize = 10_000;
 
 /// The routes, which the `sys/` backend serves.
-pub fn routes() -> Vec<(&'static str, At)> {
+pub fn routes() -> Vec<(&'static str, RouteSpec)> {
     vec![
         (
             "/sys/locked-users",
-            At::new("Lists the users who are locked out after failed logins.")
+            RouteSpec::new("Lists the users who are locked out after failed logins.")
                 .read(Action::Info, show)
                 .fields(&[field(
                     "mount_accessor",
@@ -36,12 +36,12 @@ pub fn routes() -> Vec<(&'static str, At)> {
         ),
         (
             "/sys/locked-users/{accessor}/unlock/{*alias}",
-            At::new("Unlocks a user.").write(Action::Revoke, unlock),
+            RouteSpec::new("Unlocks a user.").write(Action::Revoke, unlock),
         ),
     ]
 }
 
-async fn show(call: Call) -> Result<Answer, Refusal> {
+async fn show(call: Call) -> Result<ApiResponse, VaultError> {
     #[derive(Serialize)]
     struct Mount<'a> {
         mount_accessor: &'a str,
@@ -68,15 +68,18 @@ async fn show(call: Call) -> Result<Answer, Refusal> {
         .await?;
     let mut locked_out: Vec<Arc<str>> = Vec::new();
     let take = |failures: Lease<Failures>| {
-        if failures.content.lock_out() {
+        if failures.content.is_locked_out() {
             locked_out.push(failures.handle);
         }
-        match locked_out.len() < SHOWN_MAX {
+        match locked_out.len() < LISTED_MAX {
             true => ControlFlow::Continue(()),
             false => ControlFlow::Break(()),
         }
     };
-    call.edge.leases.each(call.home(), None, take, deadline).await?;
+    call.edge
+        .leases
+        .each(call.namespace_path(), None, take, deadline)
+        .await?;
     let mut by_mount: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (accessor, alias) in locked_out.iter().filter_map(|handle| handle.split_once('/')) {
         if only.as_ref().is_none_or(|only| only == accessor) {
@@ -106,21 +109,22 @@ async fn show(call: Call) -> Result<Answer, Refusal> {
         counts: total,
         mount_accessors: mounts,
     }];
-    Ok(envelope::answer(
-        &call.caller,
-        &LockedUsers { by_namespace, total },
-    ))
+    Ok(envelope::ok(&call.caller, &LockedUsers { by_namespace, total }))
 }
 
-async fn unlock(call: Call, Path((accessor, alias)): Path<(String, String)>) -> Result<Answer, Refusal> {
+async fn unlock(
+    call: Call,
+    Path((accessor, alias)): Path<(String, String)>,
+) -> Result<ApiResponse, VaultError> {
     if alias.contains(char::is_control) {
         return Err(invalid("an alias cannot contain control characters"));
     }
     let (handle, deadline) = (handle(&accessor, &alias), call.deadline());
-    let failures = call
-        .edge
-        .leases
-        .find_now::<Failures>(call.home(), By::Handle(&handle), deadline);
+    let failures = call.edge.leases.find_now::<Failures>(
+        call.namespace_path(),
+        LeaseSelector::Handle(&handle),
+        deadline,
+    );
     if let Some(failures) = failures.await? {
         match call
             .edge
@@ -133,5 +137,5 @@ async fn unlock(call: Call, Path((accessor, alias)): Path<(String, String)>) -> 
             Err(error) => return Err(error.into()),
         }
     }
-    Ok(envelope::done(&call.caller, &[]))
+    Ok(envelope::no_content(&call.caller, &[]))
 }

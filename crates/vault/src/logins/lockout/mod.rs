@@ -16,10 +16,10 @@ mod queue;
 pub use locked_users::routes;
 pub use queue::Queue;
 
-use super::super::address::Address;
-use conclave_api::Edge;
+use super::super::address::MountAddress;
+use conclave_api::AppState;
 use conclave_service::{
-    leases::{Amended, By, Kept},
+    leases::{LeaseContent, LeaseSelector, LeaseUpdate},
     operations::{Caller, OperationError},
 };
 use serde::{Deserialize, Serialize};
@@ -36,14 +36,14 @@ struct Failures {
     count: u32,
 }
 
-impl Kept for Failures {
+impl LeaseContent for Failures {
     const KIND: &'static str = "failed login";
     // Anyone can fail to log in. The failures themselves are audited, within the budget for such callers.
     const IS_AUDITED: bool = false;
 }
 
 impl Failures {
-    fn lock_out(&self) -> bool {
+    fn is_locked_out(&self) -> bool {
         self.count >= FAILURES_MAX
     }
 }
@@ -55,7 +55,7 @@ fn handle(accessor: &str, alias: &str) -> String {
 
 /// The user name of a login attempt at a mount.
 pub struct LoginName<'a> {
-    address: &'a Address,
+    address: &'a MountAddress,
     handle: String,
     /// Whether the name is valid. Failures for an invalid name, which may be very long, are not counted.
     is_valid: bool,
@@ -65,73 +65,79 @@ pub struct LoginName<'a> {
 pub struct LockedOutError;
 
 impl<'a> LoginName<'a> {
-    pub fn new(address: &'a Address, alias: &str) -> Self {
+    pub fn new(address: &'a MountAddress, alias: &str) -> Self {
         Self {
             address,
             handle: handle(&address.mounted.mount.accessor, alias),
-            is_valid: super::names::is_name(alias),
+            is_valid: super::names::is_valid_name(alias),
         }
     }
 
     /// The queue of attempts for this name at this node.
     pub fn queue(&self) -> Queue {
-        Queue::of(&self.handle)
+        Queue::for_name(&self.handle)
     }
 
     /// Whether the name is locked. This is also a read barrier.
-    pub async fn is_locked_out(&self, edge: &Edge, deadline: Instant) -> Result<bool, OperationError> {
-        let by = By::Handle(&self.handle);
+    pub async fn is_locked_out(&self, edge: &AppState, deadline: Instant) -> Result<bool, OperationError> {
+        let by = LeaseSelector::Handle(&self.handle);
         let failures = edge
             .leases
-            .find_now::<Failures>(self.address.home(), by, deadline);
+            .find_now::<Failures>(self.address.namespace_path(), by, deadline);
         Ok(failures
             .await?
-            .is_some_and(|failures| failures.content.lock_out()))
+            .is_some_and(|failures| failures.content.is_locked_out()))
     }
 
     /// Counts a failure.
-    pub async fn fail(
+    pub async fn record_failure(
         &self,
-        edge: &Edge,
+        edge: &AppState,
         caller: &Caller,
         deadline: Instant,
     ) -> Result<Result<(), LockedOutError>, OperationError> {
         if !self.is_valid {
             return Ok(Ok(()));
         }
-        let count = |count| Amended::Says {
+        let count = |count| LeaseUpdate::Says {
             content: Failures { count },
             lifetime_ms: LOCKOUT_MS,
         };
-        self.amend(edge, caller, count, deadline).await
+        self.update_failures(edge, caller, count, deadline).await
     }
 
     /// Resets the count after a correct password.
-    pub async fn succeed(
+    pub async fn record_success(
         &self,
-        edge: &Edge,
+        edge: &AppState,
         caller: &Caller,
         deadline: Instant,
     ) -> Result<Result<(), LockedOutError>, OperationError> {
-        let forget = |count| if count == 1 { Amended::Stays } else { Amended::Ends };
-        self.amend(edge, caller, forget, deadline).await
+        let forget = |count| {
+            if count == 1 {
+                LeaseUpdate::Stays
+            } else {
+                LeaseUpdate::Ends
+            }
+        };
+        self.update_failures(edge, caller, forget, deadline).await
     }
 
     /// Updates the count unless the name is locked. `next` is given the count including this attempt.
-    async fn amend(
+    async fn update_failures(
         &self,
-        edge: &Edge,
+        edge: &AppState,
         caller: &Caller,
-        next: impl Fn(u32) -> Amended<Failures> + Send + Sync,
+        next: impl Fn(u32) -> LeaseUpdate<Failures> + Send + Sync,
         deadline: Instant,
     ) -> Result<Result<(), LockedOutError>, OperationError> {
         let change = |present: Option<&Failures>| match present {
-            Some(failures) if failures.lock_out() => (Amended::Stays, Err(LockedOutError)),
+            Some(failures) if failures.is_locked_out() => (LeaseUpdate::Stays, Err(LockedOutError)),
             present => (next(present.map_or(0, |failures| failures.count) + 1), Ok(())),
         };
         let at = (&*self.handle, self.address.mounted.mount.anchor);
         edge.leases
-            .amend(caller, self.address.home(), at, change, deadline)
+            .amend(caller, self.address.namespace_path(), at, change, deadline)
             .await
     }
 }

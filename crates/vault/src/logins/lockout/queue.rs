@@ -12,21 +12,21 @@ use tokio::sync::OwnedMutexGuard;
 
 /// The concurrent attempts for one name.
 #[derive(Clone)]
-pub struct Queue(Arc<Shared>);
+pub struct Queue(Arc<QueueState>);
 
 /// An attempt's turn to return its result. Dropping it lets the next attempt proceed.
-pub struct Turn(
+pub struct QueuePermit(
     #[expect(dead_code, reason = "the guard is only held until it is dropped")] OwnedMutexGuard<()>,
 );
 
 #[derive(Default)]
-struct Shared {
+struct QueueState {
     /// Tokio's mutex is fair: first come, first served.
     turn: Arc<tokio::sync::Mutex<()>>,
     is_closed: AtomicBool,
 }
 
-type Queues = HashMap<String, Weak<Shared>>;
+type Queues = HashMap<String, Weak<QueueState>>;
 
 fn queues() -> MutexGuard<'static, Queues> {
     static QUEUES: LazyLock<Mutex<Queues>> = LazyLock::new(Mutex::default);
@@ -37,7 +37,7 @@ fn queues() -> MutexGuard<'static, Queues> {
 const QUEUES_MAX: usize = 1_024;
 
 impl Queue {
-    pub fn of(name: &str) -> Self {
+    pub fn for_name(name: &str) -> Self {
         let mut queues = queues();
         if let Some(present) = queues.get(name).and_then(Weak::upgrade) {
             return Self(present);
@@ -45,22 +45,22 @@ impl Queue {
         if queues.len() >= QUEUES_MAX {
             queues.retain(|_, queue| queue.strong_count() > 0);
         }
-        let new = Arc::<Shared>::default();
+        let new = Arc::<QueueState>::default();
         queues.insert(name.to_owned(), Arc::downgrade(&new));
         Self(new)
     }
 
     /// Waits until all earlier attempts have finished.
-    pub async fn place(&self) -> Turn {
-        Turn(self.0.turn.clone().lock_owned().await)
+    pub async fn acquire(&self) -> QueuePermit {
+        QueuePermit(self.0.turn.clone().lock_owned().await)
     }
 
     /// Sets whether the name is locked, so that waiting attempts can skip the password check.
-    pub fn close(&self, is_closed: bool) {
+    pub fn set_locked_out(&self, is_closed: bool) {
         self.0.is_closed.store(is_closed, Ordering::Release);
     }
 
-    pub fn is_closed(&self) -> bool {
+    pub fn is_locked_out(&self) -> bool {
         self.0.is_closed.load(Ordering::Acquire)
     }
 }
@@ -72,21 +72,28 @@ mod tests {
 
     #[tokio::test]
     async fn attempts_finish_in_order_of_arrival() {
-        let (one, same, other) = (Queue::of("q/a"), Queue::of("q/a"), Queue::of("q/b"));
-        let first = one.place().await;
-        let (mut second, mut third) = (Box::pin(same.place()), Box::pin(one.place()));
+        let (one, same, other) = (
+            Queue::for_name("q/a"),
+            Queue::for_name("q/a"),
+            Queue::for_name("q/b"),
+        );
+        let first = one.acquire().await;
+        let (mut second, mut third) = (Box::pin(same.acquire()), Box::pin(one.acquire()));
         assert!(poll!(&mut second).is_pending() && poll!(&mut third).is_pending());
         assert!(
-            other.place().now_or_never().is_some(),
+            other.acquire().now_or_never().is_some(),
             "other names are not affected"
         );
         drop(first);
         assert!(poll!(&mut third).is_pending());
         drop(second.await);
         drop(third.await);
-        one.close(true);
-        assert!(same.is_closed() && !other.is_closed());
+        one.set_locked_out(true);
+        assert!(same.is_locked_out() && !other.is_locked_out());
         drop((one, same));
-        assert!(!Queue::of("q/a").is_closed(), "an unused queue is discarded");
+        assert!(
+            !Queue::for_name("q/a").is_locked_out(),
+            "an unused queue is discarded"
+        );
     }
 }

@@ -8,7 +8,7 @@
 //! server after a migration would lose the last copy.
 
 use super::{ImportedSecret, ImportedState, ImportedVersion, ImportedVersions};
-use crate::operations::change::BY_HAND;
+use crate::operations::change::USER_DELETION;
 use conclave_catalog::metadata::{SecretMetadata, VersionMetadata};
 use conclave_cluster::{
     command::VersionChange,
@@ -77,20 +77,22 @@ impl Comparison {
         let mut compared = Self::default();
         match (&there.versions, here) {
             (ImportedVersions::Only(_), None) if buried.is_empty() => compared.is_another = true,
-            (ImportedVersions::Only(_), None) => compared.differs("it was deleted here"),
-            (ImportedVersions::Only(version), Some(here)) => compared.only(version, here, has_value),
+            (ImportedVersions::Only(_), None) => compared.add_conflict("it was deleted here"),
+            (ImportedVersions::Only(version), Some(here)) => {
+                compared.compare_unversioned(version, here, has_value)
+            }
             (ImportedVersions::Numbered(versions), None) => {
                 compared.missing = versions.keys().copied().collect();
             }
             (ImportedVersions::Numbered(versions), Some(here)) => {
                 for (number, version) in versions {
-                    compared.version(*number, version, here, now_ms, &has_value);
+                    compared.compare_version(*number, version, here, now_ms, &has_value);
                 }
-                compared.only_here(&there.source, versions, here);
-                compared.active(there.active, versions, here);
+                compared.report_local_only(&there.source, versions, here);
+                compared.compare_active(there.active, versions, here);
             }
         }
-        compared.deleted_with_their_secret(buried);
+        compared.report_deleted_secret_versions(buried);
         compared
             .missing
             .sort_by_key(|number| (Some(*number) == there.active, *number));
@@ -102,17 +104,17 @@ impl Comparison {
             Some(here) => {
                 let is_active = |version: Version| [here.active, there.active].contains(&Some(version));
                 compared.to_follow.sort_by_key(|(version, _)| is_active(*version));
-                compared.told(there, here);
+                compared.compare_metadata(there, here);
             }
         }
         compared
     }
 
-    fn differs(&mut self, reason: impl Into<String>) {
+    fn add_conflict(&mut self, reason: impl Into<String>) {
         self.differences.push(reason.into());
     }
 
-    fn only(
+    fn compare_unversioned(
         &mut self,
         there: &ImportedVersion,
         here: &LocalSecret,
@@ -121,26 +123,26 @@ impl Comparison {
         let Some(active) = here.active.and_then(|active| here.versions.get(&active)) else {
             return match here.used.is_empty() {
                 true => self.is_another = true,
-                false => self.differs("its value was deleted here"),
+                false => self.add_conflict("its value was deleted here"),
             };
         };
         let is_same = there.value.as_ref().zip(active.digest.as_ref());
         let is_same = is_same.is_some_and(|(value, digest)| has_value(value, digest));
         if is_hidden(active.state) {
             // A user deleted it locally, so the source's value is irrelevant.
-            self.differs("its value is deleted here");
+            self.add_conflict("its value is deleted here");
         } else if is_same {
             // The values match, so their origin is irrelevant.
         } else if active.metadata.imported.is_empty() {
-            self.differs("it has another value here");
+            self.add_conflict("it has another value here");
         } else if here.is_copy_of_another(there) {
-            self.differs("it has another value here, which was copied from elsewhere");
+            self.add_conflict("it has another value here, which was copied from elsewhere");
         } else {
             self.is_another = true;
         }
     }
 
-    fn version(
+    fn compare_version(
         &mut self,
         number: Version,
         there: &ImportedVersion,
@@ -157,7 +159,7 @@ impl Comparison {
         let is_readable = there.state == ImportedState::Enabled;
         let Some(present) = present else {
             if is_readable {
-                self.differs(format!(
+                self.add_conflict(format!(
                     "version {number} has no value here, and can be read there"
                 ));
             } else if there.state != ImportedState::Destroyed {
@@ -167,7 +169,7 @@ impl Comparison {
         };
         let is_copy = !there.written.is_empty() && present.metadata.imported == there.written;
         if !is_readable {
-            self.hidden_there(number, there.state, present, is_copy);
+            self.handle_hidden_at_source(number, there.state, present, is_copy);
             return;
         }
         match (&there.value, &present.digest) {
@@ -175,47 +177,53 @@ impl Comparison {
             (None, _) => self.unsure.push(number),
             (Some(value), Some(digest)) if has_value(value, digest) => self.to_note.push(number),
             (Some(_), _) => {
-                self.differs(format!("version {number} has another value here"));
+                self.add_conflict(format!("version {number} has another value here"));
                 return;
             }
         }
         let has_ended = present.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms);
         if is_copy && present.expires_ms != there.expires_ms {
-            self.differs(format!("version {number} ends at another time here"));
+            self.add_conflict(format!("version {number} ends at another time here"));
         } else if is_copy && present.metadata.hidden_there {
             self.to_follow.push((number, VersionChange::Enable));
         } else if is_hidden(present.state) && !has_ended {
-            self.differs(format!(
+            self.add_conflict(format!(
                 "version {number} is deleted or disabled here, and not there"
             ));
         }
         if present.metadata.description != there.description {
-            self.described_otherwise(number, &present.metadata, is_copy);
+            self.handle_description_mismatch(number, &present.metadata, is_copy);
         }
     }
 
     /// Handles a differing description. A readable source version's description is copied whenever the
     /// version is marked or restored.
-    fn described_otherwise(&mut self, number: Version, here: &VersionMetadata, is_copy: bool) {
+    fn handle_description_mismatch(&mut self, number: Version, here: &VersionMetadata, is_copy: bool) {
         let is_said_here = match is_copy {
             true => here.changed_ms > 0,
             false => !here.description.is_empty(),
         };
         if is_said_here {
-            self.differs(format!("version {number} has another description here"));
+            self.add_conflict(format!("version {number} has another description here"));
         } else if is_copy && !here.hidden_there {
             self.to_note.push(number);
         }
     }
 
     /// Handles a version that has a value locally and is unreadable at the source.
-    fn hidden_there(&mut self, number: Version, there: ImportedState, here: &LocalVersion, is_copy: bool) {
-        match hiding(there, here.state) {
-            _ if !is_copy => self.differs(format!(
+    fn handle_hidden_at_source(
+        &mut self,
+        number: Version,
+        there: ImportedState,
+        here: &LocalVersion,
+        is_copy: bool,
+    ) {
+        match change_to_hide(there, here.state) {
+            _ if !is_copy => self.add_conflict(format!(
                 "version {number} has a value here, and cannot be read there"
             )),
             Some(_) if here.metadata.hidden_there && !is_hidden(here.state) => {
-                self.differs(format!("version {number} was brought back here, and not there"));
+                self.add_conflict(format!("version {number} was brought back here, and not there"));
             }
             Some(change) => self.to_follow.push((number, change)),
             None => {}
@@ -224,18 +232,23 @@ impl Comparison {
 
     /// Reports versions of a locally deleted secret. A number is never reused, and the deletion must not be
     /// undone.
-    fn deleted_with_their_secret(&mut self, buried: &NumberRanges) {
+    fn report_deleted_secret_versions(&mut self, buried: &NumberRanges) {
         let deleted = self.missing.iter().filter(|number| buried.contains(**number));
         let deleted: Vec<String> = deleted.map(Version::to_string).collect();
         if !deleted.is_empty() {
             let versions = deleted.join(", ");
-            self.differs(format!("it was deleted here, and version {versions} with it"));
+            self.add_conflict(format!("it was deleted here, and version {versions} with it"));
         }
     }
 
     /// Reports versions that exist only locally. Imported ones are fine: the source has just stopped
     /// retaining them.
-    fn only_here(&mut self, source: &str, there: &BTreeMap<Version, ImportedVersion>, here: &LocalSecret) {
+    fn report_local_only(
+        &mut self,
+        source: &str,
+        there: &BTreeMap<Version, ImportedVersion>,
+        here: &LocalSecret,
+    ) {
         let only_here = here.versions.iter().filter(|(number, version)| {
             version.state != VersionState::Destroyed
                 && !version.metadata.imported.starts_with(source)
@@ -243,11 +256,11 @@ impl Comparison {
         });
         let only_here: Vec<String> = only_here.map(|(number, _)| number.to_string()).collect();
         if !only_here.is_empty() {
-            self.differs(format!("only here: version {}", only_here.join(", ")));
+            self.add_conflict(format!("only here: version {}", only_here.join(", ")));
         }
     }
 
-    fn active(
+    fn compare_active(
         &mut self,
         there: Option<Version>,
         versions: &BTreeMap<Version, ImportedVersion>,
@@ -289,13 +302,13 @@ impl Comparison {
                     "do not activate it before comparing the values: the secret may have been created again there"
                 }
             };
-            self.differs(format!(
+            self.add_conflict(format!(
                 "{here} is active here, version {active} there ({advice})"
             ));
         }
     }
 
-    fn told(&mut self, there: &ImportedSecret, here: &LocalSecret) {
+    fn compare_metadata(&mut self, there: &ImportedSecret, here: &LocalSecret) {
         let (wanted, present) = (
             CopiedFields::new(&there.metadata, &there.settings),
             CopiedFields::new(&here.metadata, &here.settings),
@@ -304,12 +317,12 @@ impl Comparison {
         if wanted == present && !is_unfinished {
             return;
         }
-        if is_unfinished || here.metadata.imported == present.fingerprint() || here.says_nothing() {
+        if is_unfinished || here.metadata.imported == present.fingerprint() || here.has_no_metadata() {
             self.copies_metadata = true;
         } else if wanted.said == present.said {
-            self.differs("it has other rules for its versions here");
+            self.add_conflict("it has other rules for its versions here");
         } else {
-            self.differs("its metadata is not the same here");
+            self.add_conflict("its metadata is not the same here");
         }
     }
 }
@@ -324,7 +337,7 @@ impl LocalSecret {
 
     /// Whether it never had metadata or settings. The version limit is ignored, because the first write sets
     /// it.
-    fn says_nothing(&self) -> bool {
+    fn has_no_metadata(&self) -> bool {
         let settings = SecretSettings {
             keep_versions: None,
             ..self.settings.clone()
@@ -380,12 +393,12 @@ fn is_hidden(state: VersionState) -> bool {
 }
 
 /// The reversible change that makes a local version as unreadable as it is at the source.
-fn hiding(there: ImportedState, here: VersionState) -> Option<VersionChange> {
+fn change_to_hide(there: ImportedState, here: VersionState) -> Option<VersionChange> {
     match (there, here) {
         (
             ImportedState::Destroyed | ImportedState::Deleted | ImportedState::Recoverable,
             VersionState::Enabled | VersionState::Disabled,
-        ) => Some(BY_HAND),
+        ) => Some(USER_DELETION),
         (ImportedState::Disabled, VersionState::Enabled) => Some(VersionChange::Disable),
         _ => None,
     }
@@ -400,7 +413,7 @@ mod tests {
         Version::new(number).unwrap()
     }
 
-    fn there(active: u32, versions: &[(u32, ImportedState, Option<&str>)]) -> ImportedSecret {
+    fn source_secret(active: u32, versions: &[(u32, ImportedState, Option<&str>)]) -> ImportedSecret {
         let versions = versions.iter().map(|&(version, state, value)| {
             let version_there = ImportedVersion {
                 written: format!("at {version}"),
@@ -422,7 +435,7 @@ mod tests {
     }
 
     /// Each version has its state, its import marker and the first byte of its value.
-    fn here(active: u32, versions: &[(u32, VersionState, &str, u8)]) -> LocalSecret {
+    fn local_secret(active: u32, versions: &[(u32, VersionState, &str, u8)]) -> LocalSecret {
         let mut used = NumberRanges::default();
         let versions = versions.iter().map(|&(version, state, imported, value)| {
             used.insert(number(version));
@@ -466,7 +479,7 @@ mod tests {
     }
 
     /// A secret of an unversioned source.
-    fn unnumbered(value: &str) -> ImportedSecret {
+    fn unversioned(value: &str) -> ImportedSecret {
         ImportedSecret {
             versions: ImportedVersions::Only(ImportedVersion {
                 written: "kv1".to_owned(),
@@ -476,7 +489,7 @@ mod tests {
                 expires_ms: None,
                 on_end: EndAction::Delete,
             }),
-            ..there(0, &[])
+            ..source_secret(0, &[])
         }
     }
 
@@ -485,36 +498,36 @@ mod tests {
 
     #[test]
     fn the_active_version_is_imported_last() {
-        let there = there(2, &[(1, Enabled, None), (2, Enabled, None), (5, Deleted, None)]);
+        let there = source_secret(2, &[(1, Enabled, None), (2, Enabled, None), (5, Deleted, None)]);
         let new = compare(&there, None);
         assert_eq!(new.missing, [1, 5, 2].map(number));
         // An interrupted import.
-        let begun = here(0, &[(1, ENABLED, "at 1", 0), (5, VersionState::Destroyed, "", 0)]);
+        let begun = local_secret(0, &[(1, ENABLED, "at 1", 0), (5, VersionState::Destroyed, "", 0)]);
         let more = compare(&there, Some(&begun));
         assert_eq!((more.missing, more.differences), (vec![number(2)], vec![]));
     }
 
     #[test]
     fn imported_versions_follow_the_source() {
-        let copied = here(3, &[(2, ENABLED, "at 2", 2), (3, ENABLED, "at 3", 3)]);
+        let copied = local_secret(3, &[(2, ENABLED, "at 2", 2), (3, ENABLED, "at 3", 3)]);
         // One version is new, one was deleted, and the first is no longer retained.
-        let later = there(4, &[(3, Deleted, None), (4, Enabled, None), (5, Destroyed, None)]);
+        let later = source_secret(4, &[(3, Deleted, None), (4, Enabled, None), (5, Destroyed, None)]);
         let compared = compare(&later, Some(&copied));
         assert_eq!(compared.missing, [5, 4].map(number));
-        assert_eq!(compared.to_follow, [(number(3), BY_HAND)]);
+        assert_eq!(compared.to_follow, [(number(3), USER_DELETION)]);
         assert_eq!(compared.differences, Vec::<String>::new());
         // Hiding the active version makes readers fall back until it is restored.
-        let back = there(2, &[(2, Enabled, None), (3, ImportedState::Disabled, None)]);
+        let back = source_secret(2, &[(2, Enabled, None), (3, ImportedState::Disabled, None)]);
         let compared = compare(&back, Some(&copied));
         assert_eq!(compared.to_activate, Some(number(2)));
         assert_eq!(compared.differences, Vec::<String>::new());
-        let mut hidden = here(
+        let mut hidden = local_secret(
             2,
             &[(2, ENABLED, "at 2", 2), (3, VersionState::Disabled, "at 3", 3)],
         );
         let of_three = hidden.versions.get_mut(&number(3));
         of_three.expect("it is there").metadata.hidden_there = true;
-        let forth = there(3, &[(2, Enabled, None), (3, Enabled, None)]);
+        let forth = source_secret(3, &[(2, Enabled, None), (3, Enabled, None)]);
         let compared = compare(&forth, Some(&hidden));
         assert_eq!(compared.to_follow, [(number(3), VersionChange::Enable)]);
         assert_eq!(compared.to_activate, Some(number(3)));
@@ -529,9 +542,9 @@ mod tests {
             ImportedState::Recoverable,
             Destroyed,
         ] {
-            let hidden = there(2, &[(1, state, None), (2, state, None)]);
-            for first in [ENABLED, BY_HAND_STATE] {
-                let copied = here(1, &[(1, first, "at 1", 1), (2, VersionState::Destroyed, "", 0)]);
+            let hidden = source_secret(2, &[(1, state, None), (2, state, None)]);
+            for first in [ENABLED, USER_DELETED_STATE] {
+                let copied = local_secret(1, &[(1, first, "at 1", 1), (2, VersionState::Destroyed, "", 0)]);
                 let compared = compare(&hidden, Some(&copied));
                 assert_eq!(compared.to_follow.len(), usize::from(first == ENABLED));
                 assert_eq!((compared.to_activate, compared.differences), (None, vec![]));
@@ -541,14 +554,20 @@ mod tests {
 
     #[test]
     fn imported_versions_are_never_destroyed() {
-        let copied = here(2, &[(1, ENABLED, "at 1", 1), (2, ENABLED, "at 2", 2)]);
-        let emptied = there(2, &[(1, Destroyed, None), (2, Destroyed, None)]);
+        let copied = local_secret(2, &[(1, ENABLED, "at 1", 1), (2, ENABLED, "at 2", 2)]);
+        let emptied = source_secret(2, &[(1, Destroyed, None), (2, Destroyed, None)]);
         let compared = compare(&emptied, Some(&copied));
         assert_eq!(
             compared.to_follow,
-            [1, 2].map(|version| (number(version), BY_HAND))
+            [1, 2].map(|version| (number(version), USER_DELETION))
         );
-        let hidden = here(2, &[(1, BY_HAND_STATE, "at 1", 1), (2, BY_HAND_STATE, "at 2", 2)]);
+        let hidden = local_secret(
+            2,
+            &[
+                (1, USER_DELETED_STATE, "at 1", 1),
+                (2, USER_DELETED_STATE, "at 2", 2),
+            ],
+        );
         let again = compare(&emptied, Some(&hidden));
         assert_eq!((again.to_follow, again.differences), (vec![], vec![]));
         // A version that a user restored locally is not hidden again.
@@ -562,26 +581,30 @@ mod tests {
 
     #[test]
     fn locally_deleted_versions_are_not_imported_again() {
-        let numbered = there(3, &[(1, Enabled, None), (2, Enabled, None), (3, Enabled, None)]);
+        let numbered = source_secret(3, &[(1, Enabled, None), (2, Enabled, None), (3, Enabled, None)]);
         let compared = compare_after(&[1, 2], &numbered, None);
         assert_eq!(
             compared.differences,
             ["it was deleted here, and version 1, 2 with it"]
         );
-        let compared = compare_after(&[1, 2], &numbered, Some(&here(3, &[(3, ENABLED, "at 3", 3)])));
+        let compared = compare_after(
+            &[1, 2],
+            &numbered,
+            Some(&local_secret(3, &[(3, ENABLED, "at 3", 3)])),
+        );
         assert_eq!(compared.differences.len(), 1, "{compared:?}");
-        let later = there(3, &[(3, Enabled, None)]);
+        let later = source_secret(3, &[(3, Enabled, None)]);
         assert_eq!(
             compare_after(&[1, 2], &later, None).differences,
             Vec::<String>::new()
         );
 
-        let only = unnumbered("b");
+        let only = unversioned("b");
         assert_eq!(
             compare_after(&[1], &only, None).differences,
             ["it was deleted here"]
         );
-        let hidden = here(4, &[(4, BY_HAND_STATE, "kv1", b'a')]);
+        let hidden = local_secret(4, &[(4, USER_DELETED_STATE, "kv1", b'a')]);
         let compared = compare(&only, Some(&hidden));
         assert_eq!(compared.differences, ["its value is deleted here"]);
         assert!(!compared.is_another);
@@ -589,22 +612,22 @@ mod tests {
 
     #[test]
     fn versions_that_were_not_imported_are_compared_by_value() {
-        let by_hand = here(1, &[(1, ENABLED, "", b'a')]);
+        let by_hand = local_secret(1, &[(1, ENABLED, "", b'a')]);
         assert_eq!(
-            compare(&there(1, &[(1, Enabled, None)]), Some(&by_hand)).unsure,
+            compare(&source_secret(1, &[(1, Enabled, None)]), Some(&by_hand)).unsure,
             [number(1)]
         );
-        let same = compare(&there(1, &[(1, Enabled, Some("a"))]), Some(&by_hand));
+        let same = compare(&source_secret(1, &[(1, Enabled, Some("a"))]), Some(&by_hand));
         assert_eq!((same.to_note, same.differences), (vec![number(1)], vec![]));
-        let other = compare(&there(1, &[(1, Enabled, Some("b"))]), Some(&by_hand));
+        let other = compare(&source_secret(1, &[(1, Enabled, Some("b"))]), Some(&by_hand));
         assert_eq!(other.differences, ["version 1 has another value here"]);
     }
 
     #[test]
     fn activation_is_advised_only_for_a_copy() {
         for (written, is_advised) in [("at 1", true), ("before it was deleted there", false)] {
-            let present = here(2, &[(1, ENABLED, written, 1), (2, ENABLED, "at 2", 2)]);
-            let compared = compare(&there(1, &[(1, Enabled, None)]), Some(&present));
+            let present = local_secret(2, &[(1, ENABLED, written, 1), (2, ENABLED, "at 2", 2)]);
+            let compared = compare(&source_secret(1, &[(1, Enabled, None)]), Some(&present));
             let differences = compared.differences.join("; ");
             assert!(differences.contains("version 2 is active here"), "{differences}");
             assert_eq!(
@@ -624,7 +647,7 @@ mod tests {
             (1, vec![one, two], "version 1 is active here, version 2 there"),
             (
                 2,
-                vec![(1, BY_HAND_STATE, "at 1", 1), two],
+                vec![(1, USER_DELETED_STATE, "at 1", 1), two],
                 "version 1 is deleted",
             ),
             (
@@ -633,21 +656,21 @@ mod tests {
                 "has no value here",
             ),
         ] {
-            let compared = compare(&there(2, both), Some(&here(active, &versions)));
+            let compared = compare(&source_secret(2, both), Some(&local_secret(active, &versions)));
             assert_eq!(compared.differences.len(), 1, "{said}: {compared:?}");
             assert!(compared.differences[0].contains(said), "{compared:?}");
         }
     }
 
-    const BY_HAND_STATE: VersionState = VersionState::Deleted {
+    const USER_DELETED_STATE: VersionState = VersionState::Deleted {
         until_ms: Some(u64::MAX),
     };
 
     #[test]
     fn metadata_follows_the_source_unless_changed_locally() {
-        let mut there = there(1, &[(1, Enabled, None)]);
+        let mut there = source_secret(1, &[(1, Enabled, None)]);
         there.metadata.custom.insert("team".to_owned(), "a".to_owned());
-        let mut copied = here(1, &[(1, ENABLED, "at 1", 1)]);
+        let mut copied = local_secret(1, &[(1, ENABLED, "at 1", 1)]);
         assert!(compare(&there, Some(&copied)).copies_metadata);
         copied.metadata.custom.insert("team".to_owned(), "b".to_owned());
         let touched = compare(&there, Some(&copied));
@@ -660,29 +683,29 @@ mod tests {
 
     #[test]
     fn versions_from_another_source_are_kept() {
-        let mut copied = here(1, &[(1, ENABLED, "elsewhere", b'a')]);
+        let mut copied = local_secret(1, &[(1, ENABLED, "elsewhere", b'a')]);
         copied.metadata.custom.insert("team".to_owned(), "a".to_owned());
         copied.metadata.imported = CopiedFields::new(&copied.metadata, &copied.settings).fingerprint();
-        let other = compare(&unnumbered("b"), Some(&copied));
+        let other = compare(&unversioned("b"), Some(&copied));
         assert!(!other.is_another);
         assert_eq!(
             other.differences,
             ["it has another value here, which was copied from elsewhere"]
         );
-        assert_eq!(compare(&unnumbered("a"), Some(&copied)), Comparison::default());
+        assert_eq!(compare(&unversioned("a"), Some(&copied)), Comparison::default());
         // This holds even if the two sides share no version number.
-        let later = compare(&there(12, &[(12, Enabled, None)]), Some(&copied));
+        let later = compare(&source_secret(12, &[(12, Enabled, None)]), Some(&copied));
         assert_eq!(later.differences, ["only here: version 1"]);
     }
 
     #[test]
     fn an_imported_unversioned_value_is_replaced() {
-        let there = unnumbered;
-        let copied = here(4, &[(4, ENABLED, "kv1", b'a')]);
+        let there = unversioned;
+        let copied = local_secret(4, &[(4, ENABLED, "kv1", b'a')]);
         assert!(compare(&there("a"), None).is_another);
         assert!(!compare(&there("a"), Some(&copied)).is_another);
         assert!(compare(&there("b"), Some(&copied)).is_another);
-        let written_here = here(5, &[(5, ENABLED, "", b'c')]);
+        let written_here = local_secret(5, &[(5, ENABLED, "", b'c')]);
         let compared = compare(&there("b"), Some(&written_here));
         assert_eq!(compared.differences, ["it has another value here"]);
     }

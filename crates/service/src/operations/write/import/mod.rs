@@ -16,7 +16,7 @@ mod steps;
 
 use crate::operations::{
     Caller, OperationError, Operations,
-    call::{Call, LogPosition, at, outcome},
+    call::{Call, LogPosition, by_name_key, single_step_result},
     cas_retry::Backoff,
 };
 use compare::{Comparison, LocalSecret, LocalVersion};
@@ -24,8 +24,8 @@ use conclave_audit::Subject;
 use conclave_catalog::metadata::{SecretMetadata, VersionMetadata};
 use conclave_cluster::{
     apply::FETCH,
-    command::{Done, Look, Operation, Outcome, Precondition, Refusal},
-    model::{Action, EndAction, NumberRanges, Place, SecretSettings, ValueDigest, Version},
+    command::{MetadataRead, Operation, Outcome, Precondition, StepRejection, StepResult},
+    model::{Action, EndAction, NameKey, NumberRanges, SecretSettings, ValueDigest, Version},
 };
 use conclave_types::{grants::Action as Right, name::FullName, plaintext::Plaintext};
 use std::collections::BTreeMap;
@@ -90,7 +90,7 @@ pub enum ImportedState {
 
 /// The progress of one secret's import. It is complete when `missing` and `unsure` are empty.
 #[derive(Default)]
-pub struct Imported {
+pub struct ImportProgress {
     /// The versions that were created.
     pub made: Vec<Version>,
     /// Whether anything else changed.
@@ -127,7 +127,7 @@ impl Operations {
         there: &ImportedSecret,
         is_trial: bool,
         deadline: Instant,
-    ) -> Result<Imported, OperationError> {
+    ) -> Result<ImportProgress, OperationError> {
         for (number, version) in there.versions.all() {
             if let Some(value) = &version.value
                 && let Err(error) = self.check_size(value)
@@ -140,7 +140,7 @@ impl Operations {
         loop {
             match self.import_once(caller, name, there, is_trial, deadline).await {
                 // A concurrent request changed the secret.
-                Err(OperationError::Changing) => tries.again(deadline).await?,
+                Err(OperationError::Changing) => tries.wait(deadline).await?,
                 imported => return imported,
             }
         }
@@ -153,15 +153,15 @@ impl Operations {
         there: &ImportedSecret,
         is_trial: bool,
         deadline: Instant,
-    ) -> Result<Imported, OperationError> {
+    ) -> Result<ImportProgress, OperationError> {
         let subject = Subject::Secret(name);
         let mut call = Call::begin(self, caller, Action::CreateVersion, subject, deadline).await?;
         for right in [Right::Put, Right::CreateVersion, Right::Activate, Right::Delete] {
             call.require(right, None).await?;
         }
-        self.wait_briefly_for_rules(FETCH, deadline).await?;
-        let place = call.keyring.place(name);
-        let _turn = self.changes.take(&place, deadline).await?;
+        self.wait_briefly_for_version(FETCH, deadline).await?;
+        let place = call.keyring.name_key(name);
+        let _turn = self.changes.lock_name_key(&place, deadline).await?;
         let LocalState {
             present,
             buried,
@@ -179,7 +179,7 @@ impl Operations {
             None => Precondition::StillThere { place, secret: None },
         });
         if let Some(present) = &present {
-            self.know_digests(&mut call, present, applied.index).await?;
+            self.load_digest_keys(&mut call, present, applied.index).await?;
         }
         let has_value = |value: &Plaintext, digest: &ValueDigest| {
             let secret = present.as_ref().map(|present| present.secret);
@@ -189,15 +189,15 @@ impl Operations {
             })
         };
         let comparison = Comparison::new(there, present.as_ref(), &buried, applied.time_ms, has_value);
-        let making = ImportPlan::of(there, present.as_ref(), &comparison);
-        if is_trial || !comparison.differences.is_empty() || making.is_nothing() {
+        let making = ImportPlan::new(there, present.as_ref(), &comparison);
+        if is_trial || !comparison.differences.is_empty() || making.is_empty() {
             let would_change = is_trial && making.would_change();
             // Comparing values allows guessing them, so the audit entry shows it.
             if present.is_some() && there.versions.have_values() {
                 call.detail = Some("compared with values that its caller sent".to_owned());
             }
-            record_comparison(&call, place).await?;
-            return Ok(Imported {
+            audit_comparison(&call, place).await?;
+            return Ok(ImportProgress {
                 is_changed: would_change,
                 ..comparison.into()
             });
@@ -209,15 +209,15 @@ impl Operations {
             Outcome::Done(done) => done,
             Outcome::Refused { refusal, .. } => return Err(refusal.into()),
         };
-        let mut made = made(done);
+        let mut made = created_versions(done);
         made.sort_unstable();
-        let (is_changed, mut only_numbers) = (making.changes_more(), making.only_numbers());
+        let (is_changed, mut only_numbers) = (making.has_other_changes(), making.versions_without_value());
         only_numbers.extend(&comparison.only_numbers);
         only_numbers.sort_unstable();
         let missing = comparison.missing.iter().copied();
-        Ok(Imported {
+        Ok(ImportProgress {
             missing: missing.filter(|missing| !made.contains(missing)).collect(),
-            unsure: making.left(),
+            unsure: making.remaining_versions(),
             differences: Vec::new(),
             only_numbers,
             is_changed,
@@ -230,7 +230,7 @@ impl Operations {
         &self,
         call: &Call<'_>,
         name: &FullName,
-        place: Place,
+        place: NameKey,
     ) -> Result<LocalState, OperationError> {
         let freshness = self.cluster.read_barrier(call.deadline).await?;
         let view = self.cluster.view();
@@ -238,7 +238,7 @@ impl Operations {
             index: freshness.index,
             time_ms: view.time_ms().max(freshness.time_ms),
         };
-        let place = view.place(&place)?.unwrap_or_default();
+        let place = view.name_key_record(&place)?.unwrap_or_default();
         let mut buried = NumberRanges::default();
         for tombstone in &place.tombstones {
             buried.extend(&tombstone.used);
@@ -254,12 +254,12 @@ impl Operations {
         };
         call.check_name(name, seen.secret, &seen.name, applied.index)
             .await?;
-        let metadata = call.open_metadata(seen.secret, seen.metadata.as_ref(), applied.index);
+        let metadata = call.decrypt_metadata(seen.secret, seen.metadata.as_ref(), applied.index);
         let metadata = metadata.await??;
         let mut versions = BTreeMap::new();
         for version in &seen.versions {
             let sealed = version.metadata.as_ref();
-            let metadata = call.open_version_metadata(seen.secret, sealed, applied.index);
+            let metadata = call.decrypt_version_metadata(seen.secret, sealed, applied.index);
             let record = view.version(&seen.secret, version.version)?;
             let present = LocalVersion {
                 state: version.state,
@@ -286,7 +286,7 @@ impl Operations {
     }
 
     /// Reloads the keyring if another node computed digests with a newer key.
-    async fn know_digests(
+    async fn load_digest_keys(
         &self,
         call: &mut Call<'_>,
         present: &LocalSecret,
@@ -302,24 +302,27 @@ impl Operations {
 }
 
 /// Audits a comparison.
-async fn record_comparison(call: &Call<'_>, place: Place) -> Result<(), OperationError> {
-    let look = call.step_as(Action::Info, Operation::Look(Look::Secret(at(place))));
-    match outcome(call.propose_steps(vec![look]).await?.outcome)? {
+async fn audit_comparison(call: &Call<'_>, place: NameKey) -> Result<(), OperationError> {
+    let look = call.step_as(
+        Action::Info,
+        Operation::Look(MetadataRead::Secret(by_name_key(place))),
+    );
+    match single_step_result(call.propose_steps(vec![look]).await?.outcome)? {
         // A lookup of a missing secret is audited too.
-        Ok(_) | Err(Refusal::NotFound) => Ok(()),
+        Ok(_) | Err(StepRejection::NotFound) => Ok(()),
         Err(refusal) => Err(refusal.into()),
     }
 }
 
-fn made(done: Vec<Done>) -> Vec<Version> {
+fn created_versions(done: Vec<StepResult>) -> Vec<Version> {
     let made = done.into_iter().filter_map(|done| match done {
-        Done::Version { version, .. } => Some(version),
+        StepResult::Version { version, .. } => Some(version),
         _ => None,
     });
     made.collect()
 }
 
-impl From<Comparison> for Imported {
+impl From<Comparison> for ImportProgress {
     fn from(comparison: Comparison) -> Self {
         Self {
             missing: comparison.missing,

@@ -6,13 +6,13 @@ use super::{
 };
 use crate::operations::{
     OperationError,
-    call::{Call, at},
-    change::{BY_HAND, detail, words},
+    call::{Call, by_name_key},
+    change::{USER_DELETION, audit_action_and_verb, detail},
 };
 use conclave_catalog::metadata::SecretMetadata;
 use conclave_cluster::{
-    command::{Activation, Create, NumberChoice, Operation, Put, SameValue, Step, VersionChange, Which},
-    model::{Action, NumberRanges, Place, SecretId, SecretSettings, Version},
+    command::{Activation, Create, NumberChoice, Operation, Put, SameValue, Step, VersionChange, VersionRef},
+    model::{Action, NameKey, NumberRanges, SecretId, SecretSettings, Version},
 };
 use conclave_types::{name::FullName, plaintext::Plaintext, random::random_bytes};
 
@@ -36,12 +36,12 @@ pub(super) struct ImportPlan<'a> {
 const VERSIONS_MAX: usize = 200;
 
 impl<'a> ImportPlan<'a> {
-    pub(super) fn of(
+    pub(super) fn new(
         there: &'a ImportedSecret,
         present: Option<&'a LocalSecret>,
         comparison: &'a Comparison,
     ) -> Self {
-        let to_note = first(&comparison.to_note);
+        let to_note = first_batch(&comparison.to_note);
         let (versions, are_all_there) = match &there.versions {
             ImportedVersions::Only(version) => {
                 let another = comparison.is_another.then_some((NumberChoice::Next, version));
@@ -66,7 +66,7 @@ impl<'a> ImportPlan<'a> {
             }
         };
         let to_follow: &[_] = match are_all_there {
-            true => first(&comparison.to_follow),
+            true => first_batch(&comparison.to_follow),
             false => &[],
         };
         Self {
@@ -81,7 +81,7 @@ impl<'a> ImportPlan<'a> {
     }
 
     /// The existing versions that are left for the next command.
-    pub(super) fn left(&self) -> Vec<Version> {
+    pub(super) fn remaining_versions(&self) -> Vec<Version> {
         let Comparison {
             unsure,
             to_note,
@@ -96,12 +96,12 @@ impl<'a> ImportPlan<'a> {
     }
 
     /// Whether there is nothing to do now.
-    pub(super) fn is_nothing(&self) -> bool {
-        self.versions.is_empty() && !self.changes_more()
+    pub(super) fn is_empty(&self) -> bool {
+        self.versions.is_empty() && !self.has_other_changes()
     }
 
     /// Whether anything changes besides creating versions.
-    pub(super) fn changes_more(&self) -> bool {
+    pub(super) fn has_other_changes(&self) -> bool {
         let is_completed = self.comparison.copies_metadata || self.comparison.to_activate.is_some();
         !self.to_note.is_empty() || !self.to_follow.is_empty() || self.completes && is_completed
     }
@@ -123,7 +123,7 @@ impl<'a> ImportPlan<'a> {
     }
 
     /// The versions that are created without a value, which can be recovered only at the source.
-    pub(super) fn only_numbers(&self) -> Vec<Version> {
+    pub(super) fn versions_without_value(&self) -> Vec<Version> {
         let without_value = self
             .versions
             .iter()
@@ -139,7 +139,7 @@ impl<'a> ImportPlan<'a> {
         &self,
         call: &Call<'_>,
         name: &FullName,
-        place: Place,
+        place: NameKey,
         now_ms: u64,
     ) -> Result<Vec<Step>, OperationError> {
         let secret = self
@@ -153,12 +153,12 @@ impl<'a> ImportPlan<'a> {
         let mut create = match self.present {
             Some(_) => None,
             None => Some(Create {
-                name: call.keyring.seal_name(secret, name),
+                name: call.keyring.encrypt_name(secret, name),
                 metadata: metadata.take(),
                 settings: during.clone(),
             }),
         };
-        let at = at(place);
+        let at = by_name_key(place);
         let configuring = |metadata, settings| {
             let configuring = Operation::Configure {
                 at,
@@ -182,14 +182,14 @@ impl<'a> ImportPlan<'a> {
         }
         // Mark versions first, because a new version may destroy an old one.
         for number in self.to_note {
-            steps.extend(self.noting(call, place, secret, *number)?);
+            steps.extend(self.mark_imported_step(call, place, secret, *number)?);
         }
         for (number, _) in self.to_follow {
-            steps.extend(self.noting(call, place, secret, *number)?);
+            steps.extend(self.mark_imported_step(call, place, secret, *number)?);
         }
         let (mut gone, mut deleted) = (Vec::new(), Vec::new());
         for (number, version) in &self.versions {
-            steps.extend(self.putting(call, place, secret, create.take(), *number, version)?);
+            steps.extend(self.put_steps(call, place, secret, create.take(), *number, version)?);
             match number {
                 NumberChoice::Exactly(number) if version.value.is_none() => gone.push(*number),
                 NumberChoice::Exactly(number) if version.state != ImportedState::Enabled => {
@@ -202,8 +202,8 @@ impl<'a> ImportPlan<'a> {
             let versions = self.to_follow.iter();
             let versions = versions.filter(|(_, wanted)| *wanted == change);
             let versions: Vec<Version> = versions.map(|(version, _)| *version).collect();
-            let (_, verb) = words(change);
-            (!versions.is_empty()).then(|| changing(call, place, versions, change, verb))
+            let (_, verb) = audit_action_and_verb(change);
+            (!versions.is_empty()).then(|| change_step(call, place, versions, change, verb))
         };
         steps.extend(follow(VersionChange::Enable));
         if self.completes {
@@ -213,13 +213,17 @@ impl<'a> ImportPlan<'a> {
             });
             steps.extend(activating);
         }
-        steps.extend([BY_HAND, VersionChange::Disable].into_iter().filter_map(follow));
+        steps.extend(
+            [USER_DELETION, VersionChange::Disable]
+                .into_iter()
+                .filter_map(follow),
+        );
         for (versions, change, verb) in [
-            (deleted, BY_HAND, "imported as deleted"),
+            (deleted, USER_DELETION, "imported as deleted"),
             (gone, VersionChange::Destroy, "imported without a value"),
         ] {
             if !versions.is_empty() {
-                steps.push(changing(call, place, versions, change, verb));
+                steps.push(change_step(call, place, versions, change, verb));
             }
         }
         if metadata.is_some() || during != then {
@@ -230,10 +234,10 @@ impl<'a> ImportPlan<'a> {
 
     /// Builds the steps that create one version. One without a value is created empty, to use up its number,
     /// and destroyed in the same command.
-    fn putting(
+    fn put_steps(
         &self,
         call: &Call<'_>,
-        place: Place,
+        place: NameKey,
         secret: SecretId,
         create: Option<Create>,
         number: NumberChoice,
@@ -242,7 +246,7 @@ impl<'a> ImportPlan<'a> {
         let nothing = Plaintext::new(Vec::new());
         let (value, digest) = call
             .keyring
-            .seal_value(secret, version.value.as_ref().unwrap_or(&nothing));
+            .encrypt_value(secret, version.value.as_ref().unwrap_or(&nothing));
         let metadata = version.value.as_ref().map(|_| version.metadata());
         let metadata = metadata.map(|metadata| metadata.seal(&call.keyring, secret));
         let is_active = match number {
@@ -270,11 +274,11 @@ impl<'a> ImportPlan<'a> {
         let ending = version.expires_ms.filter(|_| version.value.is_some());
         let ending = ending.map(|expires_ms| {
             let which = match number {
-                NumberChoice::Next => Which::Highest,
-                NumberChoice::Exactly(number) => Which::Number(number),
+                NumberChoice::Next => VersionRef::Highest,
+                NumberChoice::Exactly(number) => VersionRef::Number(number),
             };
             call.step(Operation::SetExpiry {
-                at: at(place),
+                at: by_name_key(place),
                 which,
                 expires_ms,
             })
@@ -284,10 +288,10 @@ impl<'a> ImportPlan<'a> {
 
     /// Builds the step that marks a version as imported, records whether it is readable at the source and, if
     /// so, copies its description.
-    fn noting(
+    fn mark_imported_step(
         &self,
         call: &Call<'_>,
-        place: Place,
+        place: NameKey,
         secret: SecretId,
         number: Version,
     ) -> Result<Option<Step>, OperationError> {
@@ -303,7 +307,7 @@ impl<'a> ImportPlan<'a> {
             metadata.description.clone_from(&there.description);
         }
         let noting = Operation::ConfigureVersion {
-            at: at(place),
+            at: by_name_key(place),
             version: number,
             metadata: Some(metadata.seal(&call.keyring, secret)?),
             lifetime_ms: None,
@@ -365,7 +369,7 @@ impl<'a> ImportPlan<'a> {
         // If the source's limit is now higher, its older versions must stay here too.
         let kept_there = self.there.settings.keep_versions;
         let follows = |keep: u32| {
-            follow_all && kept_there.is_some_and(|there| keep >= there) && self.spares_those_there(keep)
+            follow_all && kept_there.is_some_and(|there| keep >= there) && self.retains_source_versions(keep)
         };
         let spares_all = |keep: &u32| follows(*keep) || u64::from(*keep) >= numbers;
         SecretSettings {
@@ -377,7 +381,7 @@ impl<'a> ImportPlan<'a> {
 
     /// Whether this version limit destroys no version that has a value at the source. A source can have more
     /// versions than its limit, because it drops them only with its next write.
-    fn spares_those_there(&self, keep: u32) -> bool {
+    fn retains_source_versions(&self, keep: u32) -> bool {
         let ImportedVersions::Numbered(there) = &self.there.versions else {
             return true;
         };
@@ -389,7 +393,7 @@ impl<'a> ImportPlan<'a> {
                 used.insert(*number);
             }
         }
-        used.from_highest(keep.saturating_add(1))
+        used.nth_highest(keep.saturating_add(1))
             .is_none_or(|highest_gone| {
                 let mut gone = there.range(..=highest_gone);
                 gone.all(|(_, version)| version.state == ImportedState::Destroyed)
@@ -398,23 +402,23 @@ impl<'a> ImportPlan<'a> {
 }
 
 /// The first items, as many as fit in one command.
-fn first<T>(all: &[T]) -> &[T] {
+fn first_batch<T>(all: &[T]) -> &[T] {
     &all[..all.len().min(VERSIONS_MAX)]
 }
 
 /// Builds the step that changes the state of those versions that are retained. The audit detail has `verb`
 /// and their numbers.
-fn changing(
+fn change_step(
     call: &Call<'_>,
-    place: Place,
+    place: NameKey,
     versions: Vec<Version>,
     change: VersionChange,
     verb: &str,
 ) -> Step {
-    let (action, _) = words(change);
+    let (action, _) = audit_action_and_verb(change);
     let detail = detail(verb, &versions);
     let changing = Operation::ChangeKnownVersions {
-        at: at(place),
+        at: by_name_key(place),
         versions,
         change,
     };

@@ -1,0 +1,37 @@
+//! Limits on how much maintenance one Raft entry does. Every request waits for apply, so the portions are
+//! small. An entry also does twice the work that it causes, which keeps maintenance ahead of any load. These
+//! numbers are part of the state machine version: changing one needs a new version.
+
+use super::state_machine_versions::CHECKED_RETENTION;
+
+/// The most name keys that one entry updates in the audit log's map on request.
+pub(crate) const MAPPED_PER_ENTRY_MAX: u64 = 1024;
+
+/// The portions of one state machine version.
+#[derive(Clone, Copy)]
+pub(crate) struct MaintenanceLimits {
+    /// Audit entries pruned, in addition to twice as many as the Raft entry wrote.
+    pub(crate) pruned: u64,
+    /// Leases ended, and leases removed, in addition to twice as many as the Raft entry granted.
+    pub(crate) leases: usize,
+    /// Name keys updated in the map for each `MapPlaces` step.
+    pub(crate) mapped: u64,
+}
+
+impl MaintenanceLimits {
+    pub(crate) const fn for_version(rules_version: u32) -> Self {
+        if rules_version >= CHECKED_RETENTION {
+            Self {
+                pruned: 64,
+                leases: 64,
+                mapped: 64,
+            }
+        } else {
+            Self {
+                pruned: 2048,
+                leases: 1024,
+                mapped: MAPPED_PER_ENTRY_MAX,
+            }
+        }
+    }
+}

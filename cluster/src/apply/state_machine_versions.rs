@@ -1,0 +1,37 @@
+//! The state machine versions ("rules") and what each introduced. The behavior of an old version must never
+//! change, because a restarted node replays entries under it.
+
+/// The newest state machine version that this build supports. A leader must not propose a higher one, which
+/// it could not apply.
+pub const NEWEST_STATE_MACHINE_VERSION: u32 = CHECKED_RETENTION;
+
+/// From this version, a request for a destroyed version is audited as not found instead of rejected.
+pub(super) const DESTROYED_IS_NOT_FOUND: u32 = 2;
+
+/// From this version, each audit entry is a leaf of a Merkle tree, and the per-name hash chains link those
+/// leaves.
+pub(super) const AUDIT_TREE: u32 = 3;
+
+/// From this version, audit entries can be pruned by age, and pruning can be limited to archived entries.
+pub(super) const AUDIT_AGE: u32 = 4;
+
+/// From this version, the leaf preimage of each name key's last pruned audit entry is stored, and version
+/// numbers jump after a restore or recovery.
+pub(crate) const LAST_PRUNED: u32 = 5;
+
+/// From this version, large version counts are stored, and few rows of destroyed versions are retained.
+pub(super) const COUNTED_VERSIONS: u32 = 6;
+
+/// From this version:
+/// - leases, [`crate::command::Operation::Fetch`] and the other operations marked so exist;
+/// - an expired version stays expired when its limits change;
+/// - an operation must match its audited action;
+/// - most changes in the system namespace need an audit entry.
+pub const FETCH: u32 = 7;
+
+/// From this version, a name key's row holds the fields of its secret that a put changes, and its latest
+/// audit entries until they are indexed as a group. More name keys may be out of date in the Merkle map.
+pub(super) const INLINE_SECRETS: u32 = 8;
+
+/// From this version on, retention respects protected secrets, and apply does its maintenance in small portions.
+pub const CHECKED_RETENTION: u32 = 9;

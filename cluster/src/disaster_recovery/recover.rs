@@ -1,0 +1,145 @@
+//! `conclave cluster recover`: bootstraps a new cluster from a surviving node of one that permanently lost
+//! its quorum.
+//!
+//! The node's whole log is applied, including entries that may be uncommitted. It may hold the only copy of
+//! an acknowledged write, and no client was told that an unacknowledged write failed.
+
+use super::{LeaseSelection, RecoveryNode, RestoreReport, read_note};
+use crate::state::{self, StateView, Store};
+use conclave_raft::{
+    formation::{StagedCluster, finish_staged_cluster},
+    identity::ClusterId,
+    state_machine::LogPosition,
+    storage::{
+        directory_lock::DirectoryLock,
+        engine::LogDisk,
+        fatal::OnFatal,
+        identity_store::{Formation, Identity, IdentityStore},
+        offline_log::OfflineLog,
+        segments::SegmentDisk,
+    },
+};
+use std::io;
+
+/// The surviving node. Its data is not changed before [`Self::recover`].
+pub struct Survivor {
+    founder: RecoveryNode,
+    directory: DirectoryLock,
+    was: Formation,
+    log: OfflineLog,
+    last: LogPosition,
+}
+
+impl Survivor {
+    /// Inspects the data directory of a stopped node.
+    ///
+    /// # Errors
+    /// The node is running or was never a member, or its data is marked as untrustworthy or is corrupt.
+    pub fn find(founder: RecoveryNode) -> io::Result<Self> {
+        let directory = DirectoryLock::take(&founder.data_dir)?;
+        finish_staged_cluster(&directory)?;
+        let refused = |reason: &str| {
+            let reason = format!("{}: {reason}", founder.data_dir.display());
+            io::Error::new(io::ErrorKind::InvalidData, reason)
+        };
+        let disk = SegmentDisk::within(&founder.data_dir);
+        if !disk.exists() {
+            return Err(refused("the directory has no node data"));
+        }
+        let engine = disk.open_to_read()?;
+        let identity = IdentityStore::new(engine.clone(), OnFatal::new(|_| {}))
+            .load_for(&founder.cluster_name, &founder.node_name)?;
+        let was = match identity {
+            Identity::Member(was) => was,
+            Identity::Empty | Identity::Accepted(_) => {
+                return Err(refused(
+                    "this node never finished joining a cluster; recover another node, or restore a backup",
+                ));
+            }
+            Identity::Reverted { reason, .. } | Identity::Disproved { reason, .. } => {
+                return Err(refused(&format!(
+                    "this node's data cannot be trusted ({reason}); recover another node, or restore a \
+                     backup"
+                )));
+            }
+        };
+        let log = OfflineLog::read(engine)?;
+        if log.committed().is_none() && read_note(&founder.data_dir)?.is_some() {
+            let cluster_id = was.cluster_id;
+            return Err(refused(&format!(
+                "this node was already restored or recovered as cluster {cluster_id} and has not run \
+                 since: start it"
+            )));
+        }
+        // After a snapshot was installed the state may be ahead of the log.
+        let applied = state::applied(&founder.data_dir.join(state::DIRECTORY))?;
+        let last = log.last().max(applied);
+        Ok(Self {
+            last: last
+                .ok_or_else(|| refused("this node has no data from its cluster; recover another node"))?,
+            log,
+            founder,
+            directory,
+            was,
+        })
+    }
+
+    /// The ID of the old cluster.
+    pub fn cluster_id(&self) -> ClusterId {
+        self.was.cluster_id
+    }
+
+    /// The node's last log entry. Of several survivors, recover the one with the highest term, and then the
+    /// highest index.
+    pub fn last_entry(&self) -> LogPosition {
+        self.last
+    }
+
+    /// The last log index that the node knew to be committed.
+    pub fn last_known_committed(&self) -> u64 {
+        self.log.committed().map_or(0, |committed| committed.index)
+    }
+
+    /// Bootstraps a new cluster from the node's state and whole log, and sets the old data aside. Only leases
+    /// without an expiry survive.
+    ///
+    /// # Errors
+    /// The data is corrupt or the directory cannot be written. The directory is then unchanged.
+    pub fn recover(self) -> io::Result<RestoreReport> {
+        self.recover_reviewed(|_| Ok(LeaseSelection::without_expiry()))
+    }
+
+    /// Like [`Self::recover`], but `review` sees a copy of the state with the whole log applied, and selects the leases
+    /// that survive.
+    ///
+    /// # Errors
+    /// As for [`Self::recover`], or that of `review`. The directory is unchanged then.
+    pub fn recover_reviewed<E: From<io::Error>>(
+        self,
+        review: impl FnOnce(&StateView) -> Result<LeaseSelection, E>,
+    ) -> Result<RestoreReport, E> {
+        let Self {
+            founder,
+            directory,
+            was,
+            log,
+            last,
+        } = self;
+        let founding = StagedCluster::begin(&directory)?;
+        let state = founding.folder().join(state::DIRECTORY);
+        state::copy(&founder.data_dir.join(state::DIRECTORY), &state)?;
+        let store = Store::open(&state)?;
+        log.apply_to(&store)?;
+        // Close the log before its directory is moved.
+        drop(log);
+        let mut note = format!(
+            "recovery of cluster {} up to entry {}",
+            was.cluster_id, last.index
+        );
+        if let Some(before) = read_note(&founder.data_dir)? {
+            note = format!("{before}, then {note}");
+        }
+        let leases = review(&store.view())?;
+        Ok(founder.bootstrap(founding, store, &leases, was.dev, &note)?)
+    }
+}

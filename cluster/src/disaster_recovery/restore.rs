@@ -1,0 +1,105 @@
+//! `conclave restore`: bootstraps a cluster from a backup, in a data directory that belongs to no cluster.
+
+use super::{LeaseSelection, RecoveryNode, RestoreReport};
+use crate::{
+    backup::{self, BackupError, Contents, Header},
+    state::{self, StateBuilder, StateView, Store},
+};
+use conclave_raft::{
+    formation::{StagedCluster, finish_staged_cluster},
+    storage::{
+        directory_lock::DirectoryLock,
+        engine::LogDisk,
+        fatal::OnFatal,
+        identity_store::{Identity, IdentityStore},
+        segments::SegmentDisk,
+    },
+};
+use std::{
+    convert::Infallible,
+    io::{self, Read},
+};
+
+impl RecoveryNode {
+    /// Bootstraps a new cluster from a backup. `tell` receives progress, as in [`backup::verify`]. `accept`
+    /// can reject the verified backup before it takes effect. Only leases without an expiry survive.
+    ///
+    /// # Errors
+    /// The backup is corrupt or not accepted, or the directory belongs to a cluster or cannot be written. The
+    /// directory is then unchanged.
+    pub fn restore(
+        &self,
+        source: impl Read,
+        tell: impl FnMut(&Header, u64),
+        accept: impl FnOnce(&Contents) -> Result<(), String>,
+    ) -> Result<RestoreReport, BackupError> {
+        let review = |_: &StateView| Ok::<_, Infallible>(LeaseSelection::without_expiry());
+        let Ok(founded) = self.restore_reviewed(source, tell, accept, review)?;
+        Ok(founded)
+    }
+
+    /// Like [`Self::restore`], but `review` sees the restored state before it takes effect, and selects the leases that
+    /// survive. If `review` fails, its error is the inner one, and the directory is unchanged.
+    ///
+    /// # Errors
+    /// As for [`Self::restore`].
+    pub fn restore_reviewed<E>(
+        &self,
+        source: impl Read,
+        tell: impl FnMut(&Header, u64),
+        accept: impl FnOnce(&Contents) -> Result<(), String>,
+        review: impl FnOnce(&StateView) -> Result<LeaseSelection, E>,
+    ) -> Result<Result<RestoreReport, E>, BackupError> {
+        let directory = DirectoryLock::take(&self.data_dir)?;
+        finish_staged_cluster(&directory)?;
+        self.check_directory_is_unused()?;
+        let founding = StagedCluster::begin(&directory)?;
+        let state = founding.folder().join(state::DIRECTORY);
+        let filling = StateBuilder::begin(&state)?;
+        let add = |pairs: &[backup::Pair]| {
+            let pairs = pairs.iter();
+            filling.add(pairs.map(|pair| (pair.table, &pair.key[..], &pair.value[..])))
+        };
+        let contents = backup::read(source, add, tell)?;
+        accept(&contents).map_err(BackupError::Unsound)?;
+        filling.finish(&contents.digest)?;
+        let Header {
+            cluster_id,
+            dev,
+            position,
+            ..
+        } = &contents.header;
+        let note = format!("restore of cluster {cluster_id} up to entry {}", position.index);
+        let store = Store::open(&state)?;
+        let reviewed = review(&store.view());
+        match reviewed {
+            Ok(leases) => Ok(Ok(self.bootstrap(founding, store, &leases, *dev, &note)?)),
+            Err(error) => Ok(Err(error)),
+        }
+    }
+
+    fn check_directory_is_unused(&self) -> io::Result<()> {
+        let disk = SegmentDisk::within(&self.data_dir);
+        if !disk.exists() {
+            return Ok(());
+        }
+        // Read without writing first, so that a directory that belongs to a cluster stays untouched.
+        let identity = match IdentityStore::peek(&disk) {
+            Ok(identity) if identity != Identity::Empty => identity,
+            _ => IdentityStore::new(disk.open()?, OnFatal::new(|_| {})).load()?,
+        };
+        let formation = match &identity {
+            Identity::Empty => return Ok(()),
+            other => other.formation(),
+        };
+        let cluster_id = formation.map(|formation| formation.cluster_id.to_string());
+        Err(io::Error::new(
+            io::ErrorKind::AlreadyExists,
+            format!(
+                "{} belongs to cluster {}: restore the backup into an empty data directory",
+                self.data_dir.display(),
+                cluster_id.unwrap_or_default()
+            ),
+        ))
+    }
+}

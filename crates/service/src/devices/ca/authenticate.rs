@@ -1,0 +1,195 @@
+//! Authenticates callers by device certificate, and looks up the grants of the device and its tags.
+//!
+//! A caller may be accepted from local state, because each of its commands has preconditions on that state
+//! and is reauthorized if they fail. A caller is rejected only after a read barrier: the device may just have
+//! joined at another node.
+
+use super::{DeviceCaSet, Devices};
+use crate::{leases::BarrierLimiter, operations::OperationError};
+use conclave_cluster::command::Precondition;
+use conclave_identity::{
+    AuthenticatedCaller, Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, DeviceRegistry, Identity,
+    PreconditionGranularity, PresentedDeviceCertificate,
+};
+use conclave_types::{
+    grants::{ConfiguredGrants, Grants, Principal, PrincipalKind},
+    name::NamespacePath,
+};
+use futures::future::BoxFuture;
+use std::{
+    net::IpAddr,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+use tokio::time::Instant;
+
+/// The authenticator for devices. Clones share their state.
+#[derive(Clone)]
+pub struct DeviceAuthenticator(Arc<AuthenticatorState>);
+
+struct AuthenticatorState {
+    devices: Arc<Devices>,
+    grants: Arc<ConfiguredGrants>,
+    /// Limits the unknown callers that wait for a read barrier.
+    unknown: BarrierLimiter,
+}
+
+/// A device's grants, and the preconditions under which they apply.
+struct DeviceAuthorization {
+    grants: Arc<Grants>,
+    by: Vec<Precondition>,
+}
+
+/// Reauthorizes the request of an authenticated device.
+struct DeviceAuthorizer {
+    callers: DeviceAuthenticator,
+    shown: Arc<PresentedDeviceCertificate>,
+    /// The grants when the request began.
+    grants: Arc<Grants>,
+    /// The current grants, if they differ.
+    changed: Mutex<Option<Arc<Grants>>>,
+}
+
+impl DeviceAuthenticator {
+    /// `grants` are the grants from this node's configuration.
+    pub fn new(devices: Arc<Devices>, grants: Arc<ConfiguredGrants>) -> Self {
+        Self(Arc::new(AuthenticatorState {
+            devices,
+            grants,
+            unknown: BarrierLimiter::default(),
+        }))
+    }
+
+    /// Authorizes a device from this node's applied state.
+    async fn authorize_local(
+        &self,
+        shown: &PresentedDeviceCertificate,
+        deadline: Instant,
+    ) -> Result<Option<DeviceAuthorization>, OperationError> {
+        let AuthenticatorState { devices, grants, .. } = &*self.0;
+        let (registry, root) = (devices.operations.registry(), NamespacePath::root());
+        let seen = registry
+            .lookup::<DeviceCaSet>(&root, DeviceCaSet::NAME, deadline)
+            .await?;
+        let Some(authorities) = seen.record else {
+            return Ok(None);
+        };
+        if !shown.is_vouched(seen.unchanged) {
+            let now_ms = devices.cluster.view().time_ms();
+            if !authorities.trusts(&shown.certificate, now_ms) {
+                return Ok(None);
+            }
+            shown.note_vouched(seen.unchanged);
+        }
+        let Some(standing) = devices.find_authorized(shown.name.device(), deadline).await? else {
+            return Ok(None);
+        };
+        let mut by = standing.by;
+        by.push(seen.unchanged);
+        Ok(Some(DeviceAuthorization {
+            grants: grants.of_tagged(&principal(shown), &standing.device.tags),
+            by,
+        }))
+    }
+
+    /// Authorizes a device after a read barrier.
+    async fn authorize_after_barrier(
+        &self,
+        shown: &PresentedDeviceCertificate,
+        deadline: Instant,
+    ) -> Result<Option<DeviceAuthorization>, OperationError> {
+        self.0.devices.cluster.read_barrier(deadline).await?;
+        self.authorize_local(shown, deadline).await
+    }
+
+    async fn authorize_device(
+        &self,
+        shown: &PresentedDeviceCertificate,
+        from: IpAddr,
+        deadline: Instant,
+    ) -> Result<Option<DeviceAuthorization>, OperationError> {
+        // Anyone can forge such a certificate, so a known-bad one is rejected without further work.
+        if shown.is_untrusted() {
+            return Ok(None);
+        }
+        // A sealed node cannot look up devices. It must report that, not that the device is unknown.
+        self.0.devices.sealer.keyring_by(deadline).await?;
+        if let Some(judged) = self.authorize_local(shown, deadline).await? {
+            return Ok(Some(judged));
+        }
+        let _place = self.0.unknown.acquire(from).ok_or(OperationError::Overloaded)?;
+        let judged = self.authorize_after_barrier(shown, deadline).await?;
+        if !shown.was_vouched() {
+            // A CA is committed before its first certificate is returned, so this one can never become valid.
+            shown.mark_untrusted();
+        }
+        Ok(judged)
+    }
+}
+
+fn principal(shown: &PresentedDeviceCertificate) -> Principal {
+    Principal::new(PrincipalKind::Device, shown.name.device()).expect("device IDs are valid principal names")
+}
+
+impl DeviceRegistry for DeviceAuthenticator {
+    fn recognise(
+        &self,
+        shown: Arc<PresentedDeviceCertificate>,
+        from: IpAddr,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Option<AuthenticatedCaller>, AuthzError>> {
+        Box::pin(async move {
+            let Some(DeviceAuthorization { grants, by }) =
+                self.authorize_device(&shown, from, deadline).await?
+            else {
+                return Ok(None);
+            };
+            let identity = Identity {
+                principal: principal(&shown),
+                device: None,
+                grants: grants.clone(),
+            };
+            let judge = DeviceAuthorizer {
+                callers: self.clone(),
+                shown,
+                grants,
+                changed: Mutex::default(),
+            };
+            Ok(Some(AuthenticatedCaller {
+                identity,
+                basis: AuthzPreconditions::new(Arc::new(judge), by),
+            }))
+        })
+    }
+}
+
+impl Authorizer for DeviceAuthorizer {
+    fn judge(
+        &self,
+        _: PreconditionGranularity,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
+        Box::pin(async move {
+            let judged = self
+                .callers
+                .authorize_after_barrier(&self.shown, deadline)
+                .await?;
+            let is_allowed = judged.is_some();
+            let (grants, by) = judged.map_or_else(Default::default, |judged| (judged.grants, judged.by));
+            *self.lock_changed_grants() = (grants != self.grants).then_some(grants);
+            Ok(AuthzDecision { is_allowed, by })
+        })
+    }
+
+    fn changed_grants(&self, before: &Arc<Grants>) -> Option<Arc<Grants>> {
+        // A request that runs with other grants than the device's own, such as a renewal, keeps them.
+        let are_its_own = before.shares_rules_with(&self.grants);
+        let changed = self.lock_changed_grants().clone().filter(|_| are_its_own)?;
+        Some(Arc::new(changed.with_mounts_of(before)))
+    }
+}
+
+impl DeviceAuthorizer {
+    fn lock_changed_grants(&self) -> MutexGuard<'_, Option<Arc<Grants>>> {
+        self.changed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,231 @@
+//! Serves the audit log's proofs: checkpoints, their signing keys, Merkle tree tiles and exports. Reading
+//! them requires `audit` and is audited.
+
+use super::{
+    Caller, OperationError, Operations,
+    call::{Call, by_name_key},
+};
+use conclave_audit::{
+    ARCHIVED_DETAIL_PREFIX, AuditExport, Checkpoint, CheckpointSignatures, ExportPage, Log, Subject,
+    VerifierKeys, format_time_ms,
+};
+use conclave_cluster::{
+    audit::{HASH_BYTES, NameKeyProof},
+    command::{MetadataRead, Operation},
+    model::Action,
+    state::StateView,
+};
+use conclave_seal::Keyring;
+use conclave_types::{grants::Action as Right, name::FullName};
+use std::{io, sync::Arc};
+use tlog_tiles::Tile;
+use tokio::time::Instant;
+
+/// A new audit checkpoint, with the requested proofs.
+pub struct NewCheckpoint {
+    /// The signed note.
+    pub note: String,
+    /// The nodes that did not sign it in time.
+    pub unsigned_by: Vec<String>,
+    /// The number of audit entries in its tree.
+    pub size: u64,
+    /// The proof for the requested secret, from the Merkle map of name keys.
+    pub place_proof: Option<NameKeyProof>,
+    /// The consistency proof from an earlier checkpoint, if one was requested.
+    pub consistency: Option<Vec<[u8; 32]>>,
+}
+
+impl Operations {
+    /// Creates a checkpoint that includes this request's audit entry, and waits briefly for all nodes to sign
+    /// it. A request about a secret is audited under that secret, so that its history has an entry with its
+    /// name even if all others were pruned.
+    pub async fn audit_checkpoint(
+        &self,
+        caller: &Caller,
+        about: Option<&FullName>,
+        previous_size: Option<u64>,
+        deadline: Instant,
+    ) -> Result<NewCheckpoint, OperationError> {
+        let subject = Subject::Other("audit checkpoint");
+        let call = Call::begin(self, caller, Action::AuditRead, subject, deadline).await?;
+        call.require(Right::Audit, None).await?;
+        if let Some(name) = about {
+            self.audit_history_read(&call, name).await?;
+        }
+        let (checkpoint, view) = self.save_roots(&call).await?;
+        let size = checkpoint.roots.size;
+        let consistency = match previous_size {
+            Some(old_size) => {
+                let proof = view.audit_tree()?.prove_consistency(old_size, size)?;
+                let none = || {
+                    OperationError::Invalid(format!(
+                        "previous_size: the audit log has {size} entries and cannot prove consistency with \
+                         a log of {old_size}"
+                    ))
+                };
+                Some(proof.ok_or_else(none)?)
+            }
+            None => None,
+        };
+        let place_proof = match about {
+            Some(name) => {
+                let place = call.keyring.name_key(name);
+                Some(view.prove_name_key(&place)?)
+            }
+            None => None,
+        };
+        let cosigned =
+            CheckpointSignatures::collect(&self.cluster, &call.keyring, &checkpoint, deadline).await?;
+        Ok(NewCheckpoint {
+            note: cosigned.note(&call.keyring, &checkpoint),
+            unsigned_by: cosigned.unsigned_by,
+            size,
+            place_proof,
+            consistency,
+        })
+    }
+
+    /// Audits a read of a secret's audit history. Fails with `NotFound` if it has none.
+    async fn audit_history_read(&self, call: &Call<'_>, name: &FullName) -> Result<(), OperationError> {
+        let place = call.keyring.name_key(name);
+        self.cluster.read_barrier(call.deadline).await?;
+        let known = self.cluster.view().name_key_record(&place)?;
+        if known.is_none_or(|known| known.audit_count == 0) {
+            call.audit_read(MetadataRead::Other).await?;
+            return Err(OperationError::NotFound);
+        }
+        let (action, subject) = (Action::AuditRead, Subject::Secret(name));
+        let look = Call::begin(self, call.caller, action, subject, call.deadline).await?;
+        // The entry is written even if the secret no longer exists.
+        look.propose(Operation::Look(MetadataRead::Secret(by_name_key(place))))
+            .await?;
+        Ok(())
+    }
+
+    /// Exports one page of audit entries with their proofs.
+    pub async fn audit_export(
+        &self,
+        caller: &Caller,
+        about: Option<&FullName>,
+        mut export: AuditExport,
+        deadline: Instant,
+    ) -> Result<ExportPage, OperationError> {
+        let mut what = "audit export".to_owned();
+        for (word, time_ms) in [("from", export.since_ms), ("before", export.until_ms)] {
+            if let Some(time_ms) = time_ms {
+                what += &format!(" {word} {}", format_time_ms(time_ms));
+            }
+        }
+        let subject = Subject::Other(&what);
+        let call = Call::begin(self, caller, Action::AuditRead, subject, deadline).await?;
+        call.require(Right::Audit, None).await?;
+        call.audit_read(MetadataRead::Other).await?;
+        export.place = about.map(|name| call.keyring.name_key(name));
+        self.read_audit(caller, deadline, move |view, keyring| export.run(view, keyring))
+            .await
+    }
+
+    /// Marks the first `records` audit entries as archived, which allows pruning them if archiving is
+    /// required. Returns the number archived. Requires `operate`, because it can lead to deletion.
+    pub async fn note_archived(
+        &self,
+        caller: &Caller,
+        records: u64,
+        deadline: Instant,
+    ) -> Result<u64, OperationError> {
+        let what = format!("{ARCHIVED_DETAIL_PREFIX}, {records} records");
+        let call = Call::begin(self, caller, Action::AuditRead, Subject::Other(&what), deadline).await?;
+        call.require(Right::Operate, None).await?;
+        // Another node may have signed the checkpoint that the archive covers.
+        self.cluster.read_barrier(deadline).await?;
+        let size = self.cluster.view().audit_tree()?.size();
+        if records > size {
+            return Err(OperationError::Invalid(format!(
+                "records: the audit log has only {size} entries"
+            )));
+        }
+        let operation = Operation::NoteArchived { records };
+        self.wait_until_supported(&operation, deadline).await?;
+        let (_, index) = call.execute(operation).await?;
+        call.wait_applied(index).await?;
+        let keeping = self.cluster.view().audit_retention_state()?;
+        Ok(keeping.unwrap_or_default().archived)
+    }
+
+    /// A tile of the audit log's Merkle tree. `None`: its entries were pruned or do not exist yet. A mirror
+    /// reads thousands of tiles, so their audit entries are aggregated.
+    pub async fn audit_tile(
+        &self,
+        caller: &Caller,
+        tile: Tile,
+        deadline: Instant,
+    ) -> Result<Option<Vec<u8>>, OperationError> {
+        let subject = Subject::Other("audit tiles");
+        let call = Call::begin(self, caller, Action::AuditRead, subject, deadline).await?;
+        call.require(Right::Audit, None).await?;
+        if !caller.basis.is_empty() {
+            // No command follows that would check the caller's lease.
+            call.read_barrier().await?;
+        }
+        self.shared.aggregate_read(caller, call.action, subject)?;
+        let read = move |view: &StateView, _: &Keyring| -> io::Result<Option<Vec<u8>>> {
+            let hashes = view.audit_tree()?.tile(tile.level(), tile.level_index())?;
+            let wanted = ..tile.width() as usize * HASH_BYTES;
+            Ok(hashes.and_then(|hashes| hashes.get(wanted).map(<[u8]>::to_vec)))
+        };
+        let found = self.read_audit(caller, deadline, read).await?;
+        if found.is_some() {
+            return Ok(found);
+        }
+        // Another node may have signed the checkpoint, and this one may lag behind it.
+        self.cluster.read_barrier(deadline).await?;
+        self.read_audit(caller, deadline, read).await
+    }
+
+    /// The keys that sign this cluster's checkpoints.
+    pub async fn audit_key(
+        &self,
+        caller: &Caller,
+        deadline: Instant,
+    ) -> Result<VerifierKeys, OperationError> {
+        let subject = Subject::Other("audit key");
+        let call = Call::begin(self, caller, Action::AuditRead, subject, deadline).await?;
+        call.require(Right::Audit, None).await?;
+        call.audit_read(MetadataRead::Other).await?;
+        Ok(VerifierKeys::read(&self.cluster, &call.keyring)?)
+    }
+
+    /// Has the state machine save the Merkle roots. Returns the checkpoint to sign and the state at that
+    /// point.
+    pub(super) async fn save_roots(
+        &self,
+        call: &Call<'_>,
+    ) -> Result<(Checkpoint, Arc<StateView>), OperationError> {
+        self.wait_until_supported(&Operation::KeepRoots, call.deadline)
+            .await?;
+        loop {
+            let (_, entry) = call.execute(Operation::KeepRoots).await?;
+            call.wait_applied(entry).await?;
+            // There is no view if the outcome came from an earlier attempt, or many checkpoints followed.
+            // Then propose again.
+            if let Some(view) = self.cluster.view_of_roots(entry) {
+                let missing =
+                    || OperationError::Damaged("the audit log's Merkle roots were not saved".to_owned());
+                let roots = view.kept_roots(entry)?.ok_or_else(missing)?;
+                #[cfg(feature = "planted-faults")]
+                let roots = forked(roots);
+                let log = Log::of(&view, &call.keyring)?;
+                return Ok((Checkpoint::new(&log, entry, roots), view));
+            }
+        }
+    }
+}
+
+/// A planted fault that sometimes returns the roots of a different history.
+#[cfg(feature = "planted-faults")]
+fn forked(mut roots: conclave_cluster::audit::KeptRoots) -> conclave_cluster::audit::KeptRoots {
+    if conclave_raft::planted::is_planted("forked-checkpoints") && roots.size.is_multiple_of(4) {
+        roots.tree[0] ^= 1;
+    }
+    roots
+}

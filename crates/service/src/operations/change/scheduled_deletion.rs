@@ -1,0 +1,80 @@
+//! Secrets that are scheduled for deletion, found by their name.
+//!
+//! Such a secret has given up its name but still holds its values, and a restore would bring them back. An operation that
+//! destroys values by name therefore has to reach it too.
+
+use crate::operations::{OperationError, call::Call};
+use conclave_cluster::{
+    apply::FETCH,
+    command::{Operation, Precondition, SecretRef, Step},
+    model::{NameKey, SecretId, SecretRecord, Version},
+};
+
+/// The secrets that hold values under one name.
+pub(super) struct SecretsAtName {
+    place: NameKey,
+    has_current: bool,
+    /// Bounded by the tombstones with an owner that a name key can have (64).
+    scheduled: Vec<(SecretId, SecretRecord)>,
+}
+
+impl SecretsAtName {
+    /// Reads them, and makes the call fail with [`OperationError::Changing`] if a secret takes or leaves the name
+    /// before the call is applied.
+    pub(super) async fn read(call: &mut Call<'_>, place: NameKey) -> Result<Self, OperationError> {
+        let cluster = &call.operations.cluster;
+        cluster.read_barrier(call.deadline).await?;
+        let view = cluster.view();
+        let record = view.name_key_record(&place)?.unwrap_or_default();
+        let mut scheduled = Vec::new();
+        for secret in record.tombstones.iter().filter_map(|tombstone| tombstone.secret) {
+            // A renamed secret leaves a tombstone too.
+            let was_deleted_here =
+                |former: &SecretRecord| former.deleted.is_some_and(|deletion| deletion.place == place);
+            if let Some(former) = view.secret(&secret)?.filter(was_deleted_here) {
+                scheduled.push((secret, former));
+            }
+        }
+        // Older state machine versions know neither this precondition nor scheduled deletions.
+        if cluster.state_machine_version() >= FETCH {
+            call.based_on = Some(Precondition::StillThere {
+                place,
+                secret: record.secret,
+            });
+        }
+        Ok(Self {
+            place,
+            has_current: record.secret.is_some(),
+            scheduled,
+        })
+    }
+
+    /// Leaves out the scheduled secrets that never had one of these versions.
+    pub(super) fn with_any_of(mut self, versions: &[Version]) -> Self {
+        self.scheduled
+            .retain(|(_, record)| versions.iter().any(|&version| record.used.contains(version)));
+        self
+    }
+
+    pub(super) fn has_scheduled(&self) -> bool {
+        !self.scheduled.is_empty()
+    }
+
+    /// One step for each secret. If there is none, one step that is audited and rejected as not found.
+    pub(super) fn steps(&self, call: &Call<'_>, operation: impl Fn(SecretRef) -> Operation) -> Vec<Step> {
+        let mut steps = Vec::new();
+        if self.has_current || self.scheduled.is_empty() {
+            steps.push(call.step(operation(SecretRef::At(self.place))));
+        }
+        for (secret, record) in &self.scheduled {
+            let mut step = call.step(operation(SecretRef::Id(*secret)));
+            // Restored and renamed, it would no longer be the secret that the caller was authorized for.
+            step.preconditions.push(Precondition::Unchanged {
+                secret: *secret,
+                revision: record.revision,
+            });
+            steps.push(step);
+        }
+        steps
+    }
+}

@@ -1,0 +1,412 @@
+//! Builds and proposes the command that stores one value. The ciphertext is bound to the secret's ID, so it
+//! is encrypted again if the name turns out to belong to another secret.
+
+use crate::operations::{
+    CasCondition, MetadataHook, OperationError, Operations, PutVersion, SecretFacts, StoreSettings,
+    VersionFacts, WriteResult, WriteRules,
+    call::{Call, LogPosition, by_name_key, unexpected_response},
+    store_settings::EffectiveSettings,
+};
+use conclave_catalog::metadata::{SecretMetadata, VersionMetadata};
+use conclave_cluster::{
+    command::{
+        Create, Operation, Outcome, Precondition, Put, Step, StepRejection, StepResult, VersionChange,
+    },
+    model::{Action, Ciphertext, EndAction, SecretId, SecretSettings, Version},
+};
+use conclave_types::{name::FullName, plaintext::Plaintext, random::random_bytes};
+
+const LOG_TARGET: &str = "conclave::operations::write::storing";
+
+/// The number of attempts while the secret under the name changes concurrently.
+const MAX_ATTEMPTS: usize = 8;
+
+/// The inputs of one put besides its [`WriteRules`].
+#[derive(Default)]
+pub(super) struct PutOptions<'a> {
+    pub(super) preconditions: Vec<Precondition>,
+    /// The store's settings.
+    pub(super) store: StoreSettings,
+    /// The new version's metadata.
+    pub(super) metadata: Option<&'a VersionMetadata>,
+    /// Inspects the secret's metadata and may change it.
+    pub(super) about: Option<&'a MetadataHook<'a>>,
+    /// Sets the metadata of a secret that the put creates.
+    pub(super) on_creation: Option<&'a MetadataHook<'a>>,
+    /// Steps that precede the put in the same command.
+    pub(super) before: Vec<Step>,
+}
+
+/// What a write read of the existing secret. The write applies only at this revision.
+struct SecretSnapshot {
+    revision: u64,
+    /// The highest version number.
+    previous: Option<Version>,
+    /// The secret's new metadata, if it changes.
+    metadata: Option<Ciphertext>,
+}
+
+/// The result of a put.
+pub(super) struct PutResult {
+    secret: SecretId,
+    pub(super) put: PutVersion,
+    applied: LogPosition,
+}
+
+impl Operations {
+    /// Encrypts a value for the secret under this name, or for a new one, and proposes the put. Local state
+    /// may be stale, so it retries if the state machine finds another secret. Returns [`StepRejection::Changed`]
+    /// after repeated conflicts.
+    pub(super) async fn try_put(
+        &self,
+        call: &Call<'_>,
+        name: &FullName,
+        value: &Plaintext,
+        rules: &WriteRules,
+        terms: &PutOptions<'_>,
+    ) -> Result<Result<PutResult, StepRejection>, OperationError> {
+        let place = call.keyring.name_key(name);
+        let lies_there = || -> Result<_, OperationError> {
+            Ok(self
+                .cluster
+                .view()
+                .name_key_record(&place)?
+                .and_then(|place| place.secret))
+        };
+        let mut present = lies_there()?;
+        for _ in 0..MAX_ATTEMPTS {
+            if present.is_none()
+                && let Err(error) = name.check_new()
+            {
+                // An existing secret may keep a name that is invalid for new ones, and this node may not know
+                // it yet.
+                self.cluster.read_barrier(call.deadline).await?;
+                present = lies_there()?;
+                if present.is_none() {
+                    return Err(OperationError::Invalid(error.to_string()));
+                }
+            }
+            let (store, store_unchanged) = match rules.obeys_store {
+                true => (Some(terms.store), None),
+                false => self.opted_in_settings(call, &name.store_path()).await?,
+            };
+            if store.is_some_and(|store| store.check_and_set_required)
+                && rules.follows == CasCondition::Anything
+            {
+                return Err(call
+                    .audit_failure(place, OperationError::CheckAndSetRequired)
+                    .await);
+            }
+            let obeyed = match (present, &store) {
+                (None, _) => EffectiveSettings::default(),
+                (Some(secret), None) => self.current_version_limit(call, name, secret).await?,
+                (Some(secret), Some(store)) => {
+                    let mut obeyed = self.effective_settings(call, secret, rules, store).await?;
+                    if !rules.obeys_store && store.keep_versions.is_none() {
+                        // setec has no default retention, and must not lift that of the API that created the secret.
+                        obeyed.settings = self.current_version_limit(call, name, secret).await?.settings;
+                    }
+                    obeyed
+                }
+            };
+            let store = store.unwrap_or_default();
+            let secret = present.unwrap_or_else(|| SecretId(random_bytes()));
+            let looked_at = match self.prepare_write(call, present, secret, rules, terms).await {
+                Ok(looked_at) => looked_at,
+                Err(error) => return Err(call.audit_failure(place, error).await),
+            };
+            let create = present.is_none().then(|| Create {
+                name: call.keyring.encrypt_name(secret, name),
+                metadata: looked_at.as_ref().and_then(|new| new.metadata.clone()),
+                settings: SecretSettings {
+                    keep_versions: store.keep_versions.or(rules.keep_versions),
+                    ..SecretSettings::default()
+                },
+            });
+            let looked_at = looked_at.filter(|_| present.is_some());
+            if let (Some(looked_at), Some((_, revision))) = (&looked_at, &obeyed.settings)
+                && looked_at.revision != *revision
+            {
+                // The two reads saw different revisions.
+                continue;
+            }
+            let (settings, mut revision) = obeyed.settings.unzip();
+            let told = looked_at
+                .as_ref()
+                .and_then(|looked_at| looked_at.metadata.clone());
+            let limits = NewVersionLimits::new(rules, &store, present.map(|_| obeyed.lifetime_ms));
+            let metadata = terms
+                .metadata
+                .map(|metadata| metadata.seal(&call.keyring, secret));
+            let (sealed, digest) = call.keyring.encrypt_value(secret, value);
+            let mut put = call.step(Operation::Put(Put {
+                place,
+                secret,
+                create,
+                number: rules.number,
+                activation: rules.activation,
+                same_value: rules.same_value,
+                check_and_set: None,
+                value: sealed,
+                digest,
+                metadata: metadata.transpose()?,
+                lifetime_ms: limits.lifetime_ms,
+                disclosures: rules.disclosures,
+                on_end: limits.on_end,
+            }));
+            put.preconditions.clone_from(&terms.preconditions);
+            put.preconditions.extend(store_unchanged);
+            // Usually there is only the put, and a step is large.
+            let mut steps = Vec::with_capacity(terms.before.len() + 1);
+            steps.extend_from_slice(&terms.before);
+            if let Some(looked_at) = &looked_at {
+                revision = Some(looked_at.revision);
+                if settings.is_none() && told.is_none() {
+                    let revision = looked_at.revision;
+                    put.preconditions
+                        .push(Precondition::Unchanged { secret, revision });
+                }
+            }
+            if let Some(revision) = revision.filter(|_| settings.is_some() || told.is_some()) {
+                // Configure first, because the put destroys the versions over the limit.
+                let mut configuring = call.step_as(
+                    Action::Configure,
+                    Operation::Configure {
+                        at: by_name_key(place),
+                        metadata: told,
+                        settings,
+                    },
+                );
+                configuring.preconditions = vec![Precondition::Unchanged { secret, revision }];
+                steps.push(configuring);
+            }
+            let position = steps.len();
+            steps.push(put);
+            let previous = looked_at.and_then(|looked_at| looked_at.previous);
+            if let Some(version) = previous.filter(|_| rules.disable_previous) {
+                // Disable after the put, which may be derived from that version. One that is not enabled
+                // stays as it is.
+                let disabling = Operation::ChangeKnownVersions {
+                    at: by_name_key(place),
+                    versions: vec![version],
+                    change: VersionChange::Disable,
+                };
+                steps.push(call.step_as(Action::Configure, disabling));
+            }
+            let answer = call.propose_steps(steps).await?;
+            let applied = LogPosition::from(&answer);
+            let refusal = match answer.outcome {
+                Outcome::Done(answers) => match answers.into_iter().nth(position) {
+                    Some(StepResult::Version {
+                        version,
+                        stored,
+                        active,
+                        secret,
+                    }) => {
+                        let put = PutVersion {
+                            version,
+                            stored,
+                            active,
+                        };
+                        return Ok(Ok(PutResult { secret, put, applied }));
+                    }
+                    _ => return Err(unexpected_response()),
+                },
+                // Another step found no secret, so it was deleted concurrently.
+                Outcome::Refused {
+                    step,
+                    refusal: StepRejection::NotFound,
+                } if usize::from(step) != position => StepRejection::Changed,
+                Outcome::Refused { refusal, .. } => refusal,
+            };
+            match refusal {
+                StepRejection::OtherSecret { secret } => present = Some(secret),
+                StepRejection::NotFound if present.is_some() => present = None,
+                StepRejection::Changed => {
+                    self.cluster.read_barrier(call.deadline).await?;
+                    present = lies_there()?;
+                }
+                refusal => return Ok(Err(refusal)),
+            }
+        }
+        Ok(Err(StepRejection::Changed))
+    }
+
+    /// Reads from local state what the write changes besides its version, and runs the metadata hooks.
+    async fn prepare_write(
+        &self,
+        call: &Call<'_>,
+        present: Option<SecretId>,
+        secret: SecretId,
+        rules: &WriteRules,
+        terms: &PutOptions<'_>,
+    ) -> Result<Option<SecretSnapshot>, OperationError> {
+        let on_creation = terms.on_creation.filter(|_| present.is_none());
+        let has_hooks = on_creation.is_some() || terms.about.is_some();
+        if !rules.disable_previous && !has_hooks {
+            return Ok(None);
+        }
+        let view = self.cluster.view();
+        let index = view.applied_index().unwrap_or(0);
+        let record = match present {
+            Some(present) => view.secret(&present)?,
+            None => None,
+        };
+        let metadata = match has_hooks {
+            false => None,
+            true => {
+                let sealed = record.as_ref().and_then(|record| record.metadata.as_ref());
+                let before = call.decrypt_metadata(secret, sealed, index).await??;
+                let mut then = before.clone();
+                for hook in on_creation.into_iter().chain(terms.about) {
+                    hook(&mut then)?;
+                }
+                match then == before {
+                    true => None,
+                    false => Some(then.seal(&call.keyring, secret)?),
+                }
+            }
+        };
+        Ok(Some(SecretSnapshot {
+            revision: record.as_ref().map_or(0, |record| record.revision),
+            previous: record.and_then(|record| record.used.highest()),
+            metadata,
+        }))
+    }
+
+    /// The settings that a write to this secret must obey. None if the secret is gone: the write is then
+    /// rejected and retried.
+    async fn effective_settings(
+        &self,
+        call: &Call<'_>,
+        secret: SecretId,
+        rules: &WriteRules,
+        store: &StoreSettings,
+    ) -> Result<EffectiveSettings, OperationError> {
+        if self.cluster.view().secret(&secret)?.is_none() {
+            // This node is lagging.
+            self.cluster.read_barrier(call.deadline).await?;
+        }
+        let view = self.cluster.view();
+        let Some(record) = view.secret(&secret)? else {
+            return Ok(EffectiveSettings::default());
+        };
+        let index = view.applied_index().unwrap_or(0);
+        let metadata = call
+            .decrypt_metadata(secret, record.metadata.as_ref(), index)
+            .await?;
+        Ok(match metadata {
+            Ok(metadata) => EffectiveSettings::new(store, rules, &record, &metadata),
+            // The secret's own limit is unreadable, so keep the stored one unless the store's is higher.
+            Err(_) => EffectiveSettings {
+                settings: EffectiveSettings::raising_limit(store.keep_versions, &record).settings,
+                ..EffectiveSettings::new(store, rules, &record, &SecretMetadata::default())
+            },
+        })
+    }
+
+    /// The version limit for a write that does not apply the store's settings. The secret's stored limit may
+    /// predate a raised or removed one, and would then destroy versions that should be retained.
+    async fn current_version_limit(
+        &self,
+        call: &Call<'_>,
+        name: &FullName,
+        secret: SecretId,
+    ) -> Result<EffectiveSettings, OperationError> {
+        let keeps_by_number = || -> Result<_, OperationError> {
+            let secret = self.cluster.view().secret_description(&secret)?;
+            Ok(secret.map(|secret| secret.settings.keep_versions.is_some()))
+        };
+        let mut is_limited = keeps_by_number()?;
+        if is_limited.is_none() {
+            // This node is lagging.
+            self.cluster.read_barrier(call.deadline).await?;
+            is_limited = keeps_by_number()?;
+        }
+        if is_limited != Some(true) {
+            return Ok(EffectiveSettings::default());
+        }
+        let store = self.current_store_settings(call, &name.store_path()).await?;
+        // Read the secret again, after the barrier.
+        let view = self.cluster.view();
+        let Some(record) = view.secret(&secret)? else {
+            return Ok(EffectiveSettings::default());
+        };
+        let index = view.applied_index().unwrap_or(0);
+        let metadata = call
+            .decrypt_metadata(secret, record.metadata.as_ref(), index)
+            .await;
+        let kept = match metadata {
+            Ok(Ok(metadata)) => store
+                .version_limit(metadata.keep_versions)
+                .or(Some(WriteRules::KEEP_VERSIONS)),
+            // Unreadable metadata is no reason to reject a write that does not touch it.
+            Ok(Err(_)) | Err(_) => store.keep_versions,
+        };
+        Ok(EffectiveSettings::raising_limit(kept, &record))
+    }
+
+    /// Reads the version that was just stored, and its secret. The write is committed, so no error here may
+    /// suggest that it failed.
+    pub(super) async fn read_after_write(
+        &self,
+        call: &Call<'_>,
+        name: &FullName,
+        stored: PutResult,
+    ) -> Result<WriteResult, OperationError> {
+        let PutResult { secret, put, applied } = stored;
+        let waited = call.wait_applied(applied.index).await;
+        waited.map_err(|_| OperationError::OutcomeUnknown)?;
+        let view = self.cluster.view();
+        let version = match view.version(&secret, put.version)? {
+            None => VersionFacts::destroyed(put.version, applied.time_ms),
+            Some(version) => {
+                let version = version.view(put.version, applied.time_ms);
+                let facts = call.version_facts(name, secret, &version, applied).await;
+                facts.unwrap_or_else(|error| {
+                    tracing::warn!(target: LOG_TARGET, %secret, %error, "failed to read the version's metadata; the write's response omits it");
+                    VersionFacts::new(&version, VersionMetadata::default(), applied.time_ms)
+                })
+            }
+        };
+        let facts = match view.secret(&secret)? {
+            None => SecretFacts::destroyed(name, secret, Some(put.version), applied.time_ms),
+            Some(record) => {
+                let sealed = record.metadata.as_ref();
+                let metadata = call.visible_metadata(name, secret, sealed, applied.index).await;
+                let metadata = metadata.unwrap_or_else(|error| {
+                    tracing::warn!(target: LOG_TARGET, %secret, %error, "failed to read the secret's metadata; the write's response omits it");
+                    SecretMetadata::default()
+                });
+                SecretFacts::new(name, &record.view(secret, Vec::new()), metadata)
+            }
+        };
+        Ok(WriteResult {
+            version,
+            secret: facts,
+            stored: put.stored,
+        })
+    }
+}
+
+/// The limits of a new version. `None`: the secret's default.
+struct NewVersionLimits {
+    lifetime_ms: Option<u64>,
+    on_end: Option<EndAction>,
+}
+
+impl NewVersionLimits {
+    /// `present` is `None` for a new secret, and otherwise has the store's TTL if that applies. A version
+    /// that expires by the store's TTL is soft-deleted, unless the write specifies another action.
+    fn new(rules: &WriteRules, store: &StoreSettings, present: Option<Option<u64>>) -> Self {
+        let by_store_ms = match rules.lifetime_ms {
+            Some(_) => store.lifetime_ms,
+            None => present.unwrap_or(store.lifetime_ms),
+        };
+        let is_by_store = by_store_ms.is_some_and(|ms| rules.lifetime_ms.is_none_or(|own_ms| ms < own_ms));
+        Self {
+            lifetime_ms: by_store_ms.into_iter().chain(rules.lifetime_ms).min(),
+            on_end: rules.on_end.or(is_by_store.then_some(EndAction::Delete)),
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Case folding for the case-insensitive names in paths: those of policies, entities, groups, users, roles
+//! and CRLs. A rule for such a name applies to every spelling, so a deny cannot be bypassed and an allow does
+//! not miss.
+
+use std::borrow::Cow;
+
+/// The path prefixes, within a namespace, that such a name follows.
+const NAMES: [&str; 4] = [
+    "sys/policies/acl/",
+    "sys/policy/",
+    "identity/entity/name/",
+    "identity/group/name/",
+];
+/// Prefixes that any path, such as a mount's, may follow, each with the segments that then precede a name.
+const NESTED_NAMES: [(&str, &[&str]); 2] = [
+    ("auth/", &["/role/", "/users/", "/certs/", "/crls/"]),
+    ("sys/locked-users/", &["/unlock/"]),
+];
+
+/// Whether a path within a namespace has such a name.
+pub(super) fn has_name(path: &str) -> bool {
+    name_offset(path).is_some()
+}
+
+/// Lowercases the name in a full path. A rule's path may start with any namespace, and a `+` may stand for
+/// any segment.
+pub(super) fn fold_case(path: &str) -> Cow<'_, str> {
+    let segments = || {
+        let after_slashes = path.match_indices('/').map(|(slash, _)| slash + 1);
+        [0].into_iter().chain(after_slashes)
+    };
+    let name = segments().find_map(|at| Some(at + name_offset(&path[at..])?));
+    // A `+` before `auth/` stands for a namespace. The mount's path that follows it is case-sensitive.
+    let wildcard = || {
+        let mount = segments()
+            .find(|at| path[*at..].starts_with("auth/"))
+            .unwrap_or(0);
+        Some(mount + path[mount..].find('+')?)
+    };
+    let at = name.or_else(wildcard);
+    let (before, name) = path.split_at(at.unwrap_or(path.len()));
+    if name.contains(char::is_uppercase) {
+        format!("{before}{}", name.to_lowercase()).into()
+    } else {
+        path.into()
+    }
+}
+
+fn name_offset(path: &str) -> Option<usize> {
+    for (prefix, markers) in NESTED_NAMES {
+        if let Some(rest) = path.strip_prefix(prefix) {
+            let at = markers
+                .iter()
+                .filter_map(|marker| Some(rest.find(*marker)? + marker.len()));
+            return Some(prefix.len() + at.min()?);
+        }
+    }
+    let names = NAMES.iter().find(|names| path.starts_with(**names));
+    names.map(|names| names.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_names_are_folded() {
+        for (path, expected) in [
+            ("auth/Apps/role/Web/secret-id", "auth/Apps/role/web/secret-id"),
+            ("auth/userpass/users/Ada", "auth/userpass/users/ada"),
+            ("auth/token/roles/CI", "auth/token/roles/CI"),
+            ("Team/auth/apps/role/W*", "Team/auth/apps/role/w*"),
+            ("auth/+/role/Web", "auth/+/role/web"),
+            ("auth/Apps/+/Web", "auth/Apps/+/web"),
+            ("+/auth/Apps/role/Web", "+/auth/Apps/role/web"),
+            ("+/auth/Apps/+/Web", "+/auth/Apps/+/web"),
+            ("auth/cert/certs/Prod", "auth/cert/certs/prod"),
+            ("auth/cert/crls/Corp", "auth/cert/crls/corp"),
+            ("sys/locked-users/A/unlock/Ada", "sys/locked-users/A/unlock/ada"),
+            ("sys/policies/acl/Ops", "sys/policies/acl/ops"),
+            ("identity/entity/name/Ada", "identity/entity/name/ada"),
+            ("identity/entity/id/A-1", "identity/entity/id/A-1"),
+            ("secret/data/App", "secret/data/App"),
+            ("", ""),
+        ] {
+            assert_eq!(fold_case(path), expected);
+        }
+        assert!(has_name("auth/apps/role/web") && has_name("sys/policy/a"));
+        assert!(!has_name("secret/data/auth/apps/role/web") && !has_name("auth/token/create"));
+    }
+}

@@ -1,0 +1,68 @@
+//! `sys/ha-status` and `sys/step-down`: lists the nodes and transfers leadership.
+
+use conclave_api::ApiResponse;
+use conclave_cluster::model::Action::Operate;
+use conclave_raft::{identity::RaftId, node::Member};
+use conclave_vault::{
+    call::Call,
+    envelope,
+    errors::VaultError,
+    routes::{RouteOptions, RouteSpec},
+    times,
+    version::VERSION,
+};
+use hyper::StatusCode;
+use serde_json::{Value, json};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
+    vec![
+        (
+            "/sys/ha-status",
+            RouteSpec::new("Lists the nodes and identifies the leader.")
+                .read(Operate, show)
+                .only_in_root(),
+        ),
+        (
+            "/sys/step-down",
+            RouteSpec::new("Transfers leadership to another node.")
+                .write(Operate, step_down)
+                .with_options(RouteOptions::REQUIRES_SUDO)
+                .only_in_root(),
+        ),
+    ]
+}
+
+/// The timeout for a leadership transfer.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// `api_address` is empty, because nodes do not know each other's client addresses.
+async fn show(call: Call) -> Result<ApiResponse, VaultError> {
+    let members = call.edge.operator.member_health(&call.caller).await?;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let shown = |(id, member): (&RaftId, &Member)| -> Value {
+        let leads = members.raft.leader == Some(*id);
+        let standing = members.standing.get(id).filter(|_| !leads);
+        let heard = standing.and_then(|standing| standing.last_acknowledged_ms);
+        let heard = heard.map(|ago_ms| now.saturating_sub(Duration::from_millis(ago_ms)));
+        json!({
+            "hostname": member.record.name,
+            "api_address": "",
+            "cluster_address": format!("https://{}", member.record.address),
+            "active_node": leads,
+            "last_echo": heard.map(|heard| times::format_time(heard.as_millis() as u64)),
+            "version": VERSION,
+        })
+    };
+    let nodes: Vec<Value> = members.raft.members.iter().map(shown).collect();
+    Ok(envelope::ok_flattened(&call.caller, &json!({ "nodes": nodes })))
+}
+
+/// The leader steps down, whichever node gets the request.
+async fn step_down(call: Call) -> Result<ApiResponse, VaultError> {
+    let operator = &call.edge.operator;
+    operator
+        .transfer_leadership(&call.caller, None, TRANSFER_TIMEOUT)
+        .await?;
+    Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
+}

@@ -1,0 +1,187 @@
+//! The middleware that enforces rate limit quotas.
+//!
+//! It counts each request before authentication. A login under a role-based quota is counted later, once it
+//! was admitted, because the role is in its body.
+
+use super::{
+    counters::{QuotaDecision, RequestCounters},
+    table::QuotaTable,
+};
+use axum::{
+    Router,
+    extract::{Request, State},
+    middleware::{self, Next},
+    response::{IntoResponse, Response},
+};
+use conclave_api::{AppState, admission};
+use conclave_audit::Subject;
+use conclave_cluster::model::Action;
+use conclave_server::RequestContext;
+use conclave_service::operations::{ApiKind, OperationError};
+use conclave_types::name::NamespacePath;
+use conclave_vault::{
+    address::{MountAddress, RequestTarget},
+    body::Body,
+    errors::VaultError,
+    fields::Fields,
+    routes::{self, LoginCheck},
+};
+use futures::future::BoxFuture;
+use hyper::{
+    Method,
+    http::{Extensions, request::Parts},
+};
+use std::sync::{Arc, OnceLock};
+
+/// Wraps the route table in the middleware.
+pub(crate) fn with_rate_limits(router: Router, edge: Arc<AppState>) -> Router {
+    let limits = Arc::new(RateLimiter {
+        edge,
+        counts: RequestCounters::default(),
+    });
+    router.layer(middleware::from_fn_with_state(limits, enforce_quotas))
+}
+
+struct RateLimiter {
+    edge: Arc<AppState>,
+    counts: RequestCounters,
+}
+
+/// The deferred quota check for a login, stored in the request's extensions.
+struct LoginQuotaCheck {
+    limits: Arc<RateLimiter>,
+    table: Arc<QuotaTable>,
+    taken: Arc<OnceLock<QuotaDecision>>,
+}
+
+async fn enforce_quotas(
+    State(limits): State<Arc<RateLimiter>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let (registry, deadline) = (limits.edge.operations.registry(), limits.edge.deadline());
+    let records = registry.records(&NamespacePath::root(), deadline).await;
+    let records = records.map_err(OperationError::from);
+    let table = records.and_then(|records| Ok(QuotaTable::load(&records)?));
+    let table = match table {
+        Ok(table)
+            if table.is_empty() || table.exempts(RequestTarget::from_extensions(request.extensions())) =>
+        {
+            return next.run(request).await;
+        }
+        Ok(table) => table,
+        // Fail closed: without its quotas, a node cannot tell who exceeds them.
+        Err(error) => return VaultError::from(error).into_response(),
+    };
+    let target = RequestTarget::from_extensions(request.extensions()).clone();
+    let taken = Arc::new(OnceLock::new());
+    let is_write = matches!(*request.method(), Method::POST | Method::PUT);
+    if is_write && table.needs_role(&target) {
+        let check: Arc<dyn LoginCheck> = Arc::new(LoginQuotaCheck {
+            limits,
+            table: table.clone(),
+            taken: taken.clone(),
+        });
+        request.extensions_mut().insert(check);
+    } else if let Err(refusal) = limits.check_quota(&table, &target, None, request.extensions(), &taken) {
+        let (parts, _) = request.into_parts();
+        let refusal = if table.settings.records_refusals {
+            limits.audit_rejection(&parts, refusal).await
+        } else {
+            refusal
+        };
+        return with_limit_headers(refusal.into_response(), &table, &taken);
+    }
+    with_limit_headers(next.run(request).await, &table, &taken)
+}
+
+impl LoginCheck for LoginQuotaCheck {
+    /// Counts a login against the quota of the role that it asks for.
+    fn check<'a>(&'a self, parts: &'a mut Parts) -> BoxFuture<'a, Result<(), VaultError>> {
+        Box::pin(async move {
+            let Self { limits, table, taken } = self;
+            let target = RequestTarget::from_extensions(&parts.extensions).clone();
+            let body = Body::read_early(&limits.edge, &mut parts.extensions).await?;
+            let role = requested_role(&limits.edge, &target, &body).await?;
+            match limits.check_quota(table, &target, role.as_deref(), &parts.extensions, taken) {
+                Err(refusal) if table.settings.records_refusals => {
+                    Err(limits.audit_rejection(parts, refusal).await)
+                }
+                taken => taken,
+            }
+        })
+    }
+}
+
+/// The role that a login asks for. The login itself reports a malformed body.
+async fn requested_role(
+    edge: &AppState,
+    target: &RequestTarget,
+    body: &Body,
+) -> Result<Option<String>, OperationError> {
+    let login_role = target.backend.auth.and_then(|auth| auth.login_role);
+    let (Some(login_role), Some(address), Ok(fields)) =
+        (login_role, MountAddress::from_target(target), Fields::read(body))
+    else {
+        return Ok(None);
+    };
+    login_role(edge, &address, &fields).await
+}
+
+/// Adds the rate limit headers, if they are enabled.
+fn with_limit_headers(
+    mut response: Response,
+    table: &QuotaTable,
+    taken: &OnceLock<QuotaDecision>,
+) -> Response {
+    if let Some(taken) = taken.get().filter(|_| table.settings.tells_limits) {
+        taken.add_headers(response.headers_mut());
+    }
+    response
+}
+
+impl RateLimiter {
+    fn check_quota(
+        &self,
+        table: &QuotaTable,
+        target: &RequestTarget,
+        role: Option<&str>,
+        extensions: &Extensions,
+        into: &OnceLock<QuotaDecision>,
+    ) -> Result<(), VaultError> {
+        let Some(quota) = table.quota(target, role) else {
+            return Ok(());
+        };
+        let from = RequestContext::of(extensions).connection.remote.ip();
+        let taken = into.get_or_init(|| self.counts.count_request(quota, from));
+        match taken.refused_for {
+            None => Ok(()),
+            Some(retry_after) => Err(VaultError::OverQuota {
+                path: target.path.to_string(),
+                retry_after,
+            }),
+        }
+    }
+
+    /// Audits a rejected request, possibly aggregated with others from the same address. Returns `refusal`,
+    /// or the error that prevented the audit entry.
+    async fn audit_rejection(&self, parts: &Parts, refusal: VaultError) -> VaultError {
+        let mut caller = match admission::admit_anonymous(&self.edge, parts, ApiKind::Vault, Action::Info) {
+            Ok(caller) => caller,
+            Err(not_admitted) => return not_admitted.into(),
+        };
+        let operation = routes::operation(parts).ok();
+        caller.asked = operation.map(|operation| {
+            RequestTarget::from_extensions(&parts.extensions).audit_request(operation, &[], None)
+        });
+        let (operations, subject) = (
+            &self.edge.operations,
+            Subject::Other("a request over a vault quota"),
+        );
+        let denied = operations.deny(&caller, Action::Info, subject, self.edge.deadline());
+        match denied.await {
+            OperationError::Denied => refusal,
+            error => error.into(),
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Describes the hardware, software versions and command of a run, for the report.
+
+use crate::{BenchmarkError, options::Setup};
+use std::{fmt, fs, path::Path, process::Command};
+
+/// Returns labelled facts about the host and the programs' versions.
+pub fn facts(setup: &Setup) -> Result<Vec<(&'static str, String)>, BenchmarkError> {
+    let conclave = setup.conclave()?;
+    let mut facts = vec![
+        ("processor", cpu_description()),
+        ("memory", memory()),
+        ("disk", disk(&setup.folder)),
+        ("kernel", first_output_line(Path::new("uname"), &["-sr"])?),
+        ("conclave", first_output_line(&conclave, &["--version"])?),
+        (
+            "etcd",
+            first_output_line(&setup.etcd, &["--version"]).unwrap_or_else(|failure| failure.to_string()),
+        ),
+    ];
+    if let Some(openbao) = &setup.openbao {
+        facts.push(("openbao", first_output_line(openbao, &["version"])?));
+    }
+    Ok(facts)
+}
+
+/// The time, commit and command of a run.
+pub struct Provenance {
+    /// When the run started, as `2026-12-22 18:44 UTC`.
+    pub began: String,
+    commit: String,
+    command: String,
+}
+
+impl fmt::Display for Provenance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            began,
+            commit,
+            command,
+        } = self;
+        write!(f, "{began}, commit {commit}, `{command}`")
+    }
+}
+
+/// Describes the run that starts now.
+pub fn provenance() -> Result<Provenance, BenchmarkError> {
+    let began = first_output_line(Path::new("date"), &["-u", "+%Y-%m-%d %H:%M UTC"])?;
+    let commit = first_output_line(
+        Path::new("git"),
+        &["describe", "--always", "--dirty", "--exclude=*"],
+    )
+    .unwrap_or_else(|_| "unknown".to_owned());
+    // Hide local paths, which mean nothing to readers.
+    let shown = |argument: String| match argument.contains('/') {
+        true => "PATH".to_owned(),
+        false => argument,
+    };
+    let arguments: Vec<String> = std::env::args().skip(1).map(shown).collect();
+    Ok(Provenance {
+        began,
+        commit,
+        command: format!("conclave-benchmark {}", arguments.join(" ")),
+    })
+}
+
+/// Runs a program and returns the first line of its output.
+fn first_output_line(program: &Path, arguments: &[&str]) -> Result<String, BenchmarkError> {
+    let output = Command::new(program)
+        .args(arguments)
+        .output()
+        .map_err(|error| format!("{}: {error}", program.display()))?;
+    if !output.status.success() {
+        return Err(format!("{} failed: {}", program.display(), output.status).into());
+    }
+    let text = String::from_utf8_lossy(&output.stdout);
+    Ok(text.lines().next().unwrap_or_default().to_owned())
+}
+
+fn cpu_description() -> String {
+    let text = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    let model = text
+        .lines()
+        .find_map(|line| line.strip_prefix("model name")?.split_once(": "))
+        .map_or("unknown", |(_, model)| model);
+    let cores = std::thread::available_parallelism().map_or(0, usize::from);
+    format!("{cores} × {model}")
+}
+
+fn memory() -> String {
+    let text = fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let kib = text
+        .lines()
+        .find_map(|line| line.strip_prefix("MemTotal:")?.trim().strip_suffix(" kB"))
+        .and_then(|kib| kib.parse::<u64>().ok());
+    kib.map_or_else(|| "unknown".to_owned(), |kib| format!("{} MiB", kib / 1024))
+}
+
+/// Describes the file system and device that hold a directory.
+fn disk(folder: &Path) -> String {
+    let folder = folder.canonicalize().unwrap_or_else(|_| folder.to_owned());
+    let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
+    let mut found = (0, "unknown".to_owned());
+    for line in mounts.lines() {
+        let mut words = line.split(' ');
+        let (Some(device), Some(at), Some(kind)) = (words.next(), words.next(), words.next()) else {
+            continue;
+        };
+        if folder.starts_with(at) && at.len() >= found.0 {
+            found = (at.len(), format!("{kind} on {device}"));
+        }
+    }
+    found.1
+}

@@ -1,0 +1,107 @@
+//! Runs one round of one workload on some nodes of a cluster.
+
+use crate::{
+    BenchmarkError,
+    measure::{Round, plan, round, thousands},
+    peers::{Cluster, spread_over},
+    progress::log_progress,
+};
+use conclave_load::{Secrets, Workload};
+
+/// Which nodes the clients are connected to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TargetNodes {
+    Leader,
+    Follower,
+    All,
+}
+
+/// A workload: a kind of request and the nodes that receive it.
+#[derive(Clone, Copy, Debug)]
+pub struct Scenario {
+    pub kind: Workload,
+    pub at: TargetNodes,
+}
+
+/// The intensity and duration of a load.
+#[derive(Clone, Copy, Debug)]
+pub struct Load {
+    pub clients: u32,
+    /// The request rate. `None` is a closed loop: each client sends its next request when it has a response.
+    pub per_second: Option<f64>,
+    pub seconds: u32,
+}
+
+impl Scenario {
+    /// A workload on the leader.
+    pub fn at_leader(kind: Workload) -> Self {
+        Self {
+            kind,
+            at: TargetNodes::Leader,
+        }
+    }
+
+    /// A workload on one follower.
+    pub fn at_follower(kind: Workload) -> Self {
+        Self {
+            kind,
+            at: TargetNodes::Follower,
+        }
+    }
+
+    /// Returns the label in tables.
+    pub fn name(self) -> &'static str {
+        match self.kind {
+            Workload::Put => "put",
+            Workload::Get => "get",
+            Workload::Poll => "poll",
+            Workload::Mixed => "mixed",
+        }
+    }
+
+    /// Runs one round. The leader comes first in the per-server figures.
+    ///
+    /// # Errors
+    /// Fails if no operation succeeded or there is no leader.
+    pub async fn round<C: Cluster>(
+        self,
+        cluster: &C,
+        secrets: &Secrets,
+        load: Load,
+    ) -> Result<Round, BenchmarkError> {
+        let leader = cluster.leader().await?;
+        let nodes = match self.at {
+            TargetNodes::Leader => vec![leader],
+            TargetNodes::Follower => vec![(leader + 1) % cluster.len()],
+            TargetNodes::All => (0..cluster.len()).collect(),
+        };
+        let callers = spread_over(&nodes, load.clients).map(|node| cluster.working(node, secrets, self.kind));
+        let servers = cluster.pids_from_leader().await?;
+        let done = round(plan(load.per_second, load.seconds), callers.collect(), &servers).await?;
+        log_progress(format!(
+            "{}: {} at {}: {:.0}/s",
+            cluster.name(),
+            self.name(),
+            self.at.name(),
+            done.measured.per_second()
+        ));
+        Ok(done)
+    }
+}
+
+/// Formats a row's label, as in `put, 64 clients at the leader, 20,000 secrets`.
+pub fn row_label(what: &str, clients: u32, at: TargetNodes, secrets: &Secrets) -> String {
+    let count = thousands(secrets.count() as f64);
+    format!("{what}, {clients} clients at {}, {count} secrets", at.name())
+}
+
+impl TargetNodes {
+    /// Returns the label in tables.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Leader => "the leader",
+            Self::Follower => "one follower",
+            Self::All => "all three",
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Generates fresh certificates, ports and directories for a cluster. The layout is Conclave's, and the other
+//! programs reuse it.
+
+use crate::BenchmarkError;
+use conclave_client::Settings;
+use conclave_dev::{ClusterDirectory, Layout, LayoutOptions, NodeLayout, PortChoice, Ports, Seal};
+use conclave_load::Target;
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+/// A directory with everything that nodes need in order to start.
+pub struct ClusterFiles {
+    pub layout: Layout,
+    folder: ClusterDirectory,
+    _ports: Ports,
+}
+
+impl ClusterFiles {
+    /// Generates the files, and deletes those of an earlier run.
+    ///
+    /// # Errors
+    /// Fails if the directory holds unrelated files or cannot be written.
+    pub fn generate(folder: &Path, nodes: usize, settings: &[(&str, &str)]) -> Result<Self, BenchmarkError> {
+        let folder = ClusterDirectory::open(folder)?;
+        folder.clear()?;
+        let ports = Ports::choose(PortChoice::Free, nodes)?;
+        let options = LayoutOptions {
+            nodes,
+            settings: settings
+                .iter()
+                .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
+                .collect(),
+            dev: false,
+            seal: Seal::Keyfile,
+        };
+        let layout = Layout::make(&folder, &ports, &options)?;
+        Ok(Self {
+            layout,
+            folder,
+            _ports: ports,
+        })
+    }
+
+    /// Returns the directory's absolute path.
+    pub fn path(&self) -> &Path {
+        self.folder.path()
+    }
+
+    /// Returns a node's paths and ports.
+    pub fn node(&self, node: usize) -> &NodeLayout {
+        &self.layout.nodes()[node]
+    }
+
+    /// Returns the path of a file next to a node's configuration.
+    pub fn file(&self, node: usize, name: &str) -> PathBuf {
+        self.node(node).config.with_file_name(name)
+    }
+
+    /// Returns the client settings for all nodes.
+    pub fn settings(&self) -> Settings {
+        Settings {
+            addresses: self.layout.nodes().iter().map(NodeLayout::api).collect(),
+            authority: self.layout.ca_certificate(),
+            identity: Some(self.layout.client()),
+            timeout: Duration::from_secs(15),
+        }
+    }
+
+    /// Returns each node as a target of the load generator, with this ALPN protocol.
+    ///
+    /// # Errors
+    /// Fails if a certificate cannot be used.
+    pub fn targets(&self, protocol: &str) -> Result<Vec<Target>, BenchmarkError> {
+        Ok(Target::all(&self.settings(), protocol)?)
+    }
+}
