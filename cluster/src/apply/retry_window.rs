@@ -51,7 +51,7 @@ pub(super) fn apply_once(
         if conclave_raft::planted::is_planted("applied-twice")
             && let Ok(command) = codec::decode::<Command>(&proposal.command)
         {
-            return command::perform(machine, position, proposal.node, &command);
+            return command::execute(machine, position, proposal.node, &command);
         }
         return Ok(outcome);
     }

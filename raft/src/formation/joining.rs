@@ -126,7 +126,7 @@ async fn discover(own: &OwnIdentity, transport: &Arc<Transport>) -> Discovery {
         }
         #[cfg(feature = "planted-faults")]
         if crate::planted::is_planted("votes-under-old-id") {
-            return take_first_id_again(own, *cluster_id).await;
+            return reuse_first_id(own, *cluster_id).await;
         }
         return Discovery::Members(formed.into_iter().map(|(node, _)| node.clone()).collect());
     }
@@ -176,7 +176,7 @@ async fn reuse_first_id(own: &OwnIdentity, cluster_id: ClusterId) -> Discovery {
         proposer: false,
         initialised: true,
     };
-    match own.step(Identity::Member(formation)).await {
+    match own.advance(Identity::Member(formation)).await {
         Ok(()) => Discovery::Wait("planted fault: reused the first Raft ID".into()),
         Err(error) => Discovery::Wait(error.to_string()),
     }

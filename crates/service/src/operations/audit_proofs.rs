@@ -223,7 +223,7 @@ impl Operations {
 
 /// A planted fault that sometimes returns the roots of a different history.
 #[cfg(feature = "planted-faults")]
-fn forked(mut roots: conclave_cluster::audit::KeptRoots) -> conclave_cluster::audit::KeptRoots {
+fn forked(mut roots: conclave_cluster::audit::SavedRoots) -> conclave_cluster::audit::SavedRoots {
     if conclave_raft::planted::is_planted("forked-checkpoints") && roots.size.is_multiple_of(4) {
         roots.tree[0] ^= 1;
     }

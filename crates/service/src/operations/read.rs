@@ -32,8 +32,8 @@ impl Operations {
         let call = Call::begin(self, caller, Action::Get, Subject::Secret(name), deadline).await?;
         call.require(Right::Get, version_number(which)).await?;
         #[cfg(feature = "planted-faults")]
-        if conclave_raft::planted::is_planted("old-leader-gets") && self.believes_to_lead() {
-            let (disclosed, index) = self.value_here(&call, name, which)?;
+        if conclave_raft::planted::is_planted("old-leader-gets") && self.believes_it_is_leader() {
+            let (disclosed, index) = self.read_value_local(&call, name, which)?;
             return secret_value(&call, name, &disclosed, index).await;
         }
         let operation = Operation::Disclose {
@@ -85,7 +85,7 @@ impl Operations {
             which,
         };
         #[cfg(feature = "planted-faults")]
-        let read_before = self.value_before_it_is_counted(&call, name, which);
+        let read_before = self.read_value_uncounted(&call, name, which);
         let answer = call.propose(operation).await?;
         let applied = LogPosition::from(&answer);
         let fetched = match single_step_result(answer.outcome)? {
@@ -174,7 +174,7 @@ impl Operations {
         call.require(Right::Info, None).await?;
         #[cfg(feature = "planted-faults")]
         if conclave_raft::planted::is_planted("local-looks") {
-            return self.look_locally(&call, name);
+            return self.read_info_unaudited(&call, name);
         }
         let (view, _) = self.read_secret_audited(&call, name).await?;
         Ok(SecretInfo::new(name.clone(), view))
@@ -267,17 +267,19 @@ impl Operations {
         &self,
         call: &Call<'_>,
         name: &FullName,
-        which: Which,
-    ) -> Result<(Disclosed, u64), OperationError> {
+        which: VersionRef,
+    ) -> Result<(SecretRead, u64), OperationError> {
         let view = self.cluster.view();
         let missing = || OperationError::NotFound;
-        let place = view.place(&call.keyring.place(name))?.ok_or_else(missing)?;
+        let place = view
+            .name_key_record(&call.keyring.name_key(name))?
+            .ok_or_else(missing)?;
         let secret = place.secret.ok_or_else(missing)?;
         let record = view.secret(&secret)?.ok_or_else(missing)?;
-        let number = number(which).or(record.active).ok_or_else(missing)?;
+        let number = version_number(which).or(record.active).ok_or_else(missing)?;
         let version = view.version(&secret, number)?.ok_or_else(missing)?;
-        let value = view.sealed_value(&secret, number)?.ok_or_else(missing)?;
-        let disclosed = Disclosed {
+        let value = view.encrypted_value(&secret, number)?.ok_or_else(missing)?;
+        let disclosed = SecretRead {
             secret,
             name: record.name,
             version: number,
@@ -299,10 +301,10 @@ impl Operations {
         &self,
         call: &Call<'_>,
         name: &FullName,
-        which: Which,
+        which: VersionRef,
     ) -> Option<conclave_cluster::command::FetchedValue> {
         let is_planted = conclave_raft::planted::is_planted("accesses-counted-afterwards");
-        let (disclosed, _) = is_planted.then(|| self.value_here(call, name, which).ok())??;
+        let (disclosed, _) = is_planted.then(|| self.read_value_local(call, name, which).ok())??;
         let is_left = disclosed.disclosures_left != Some(0);
         is_left.then_some(conclave_cluster::command::FetchedValue {
             sealed: disclosed.value,
@@ -315,7 +317,7 @@ impl Operations {
     #[cfg(feature = "planted-faults")]
     fn read_info_unaudited(&self, call: &Call<'_>, name: &FullName) -> Result<SecretInfo, OperationError> {
         let view = self.cluster.view();
-        let place = view.place(&call.keyring.place(name))?;
+        let place = view.name_key_record(&call.keyring.name_key(name))?;
         let secret = place
             .and_then(|place| place.secret)
             .ok_or(OperationError::NotFound)?;

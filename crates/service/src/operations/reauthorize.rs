@@ -137,7 +137,7 @@ impl Call<'_> {
         for tried in 1..=MAX_ATTEMPTS {
             let (by, to_spend) = (basis.preconditions(), basis.to_spend());
             #[cfg(feature = "planted-faults")]
-            let (by, to_spend) = self.planted(by, to_spend);
+            let (by, to_spend) = self.with_planted_faults(by, to_spend);
             let mut command = Command {
                 guards: Vec::new(),
                 steps: steps.clone(),
@@ -210,7 +210,7 @@ impl Call<'_> {
         by: Arc<[Precondition]>,
         to_spend: Option<LeaseId>,
     ) -> (Arc<[Precondition]>, Option<LeaseId>) {
-        let is_counted = !is_planted("uncounted-uses") || self.operations.believes_to_lead();
+        let is_counted = !is_planted("uncounted-uses") || self.operations.believes_it_is_leader();
         let is_looked_at = !is_planted("remembered-tokens");
         let by = if is_looked_at { by } else { Arc::default() };
         (by, to_spend.filter(|_| is_counted))

@@ -89,7 +89,7 @@ impl Operations {
         let follows = rules.follows.precondition(place);
         #[cfg(feature = "planted-faults")]
         let follows = if conclave_raft::planted::is_planted("check-then-set") {
-            self.check_here(&place, rules.follows)?;
+            self.check_cas_local(&place, rules.follows)?;
             None
         } else {
             follows
@@ -155,9 +155,9 @@ impl Operations {
 
     /// A planted fault: checks against local state, which can change before the write applies.
     #[cfg(feature = "planted-faults")]
-    fn check_cas_local(&self, place: &Place, follows: Follows) -> Result<(), OperationError> {
+    fn check_cas_local(&self, place: &NameKey, follows: CasCondition) -> Result<(), OperationError> {
         let view = self.cluster.view();
-        let secret = view.place(place)?.and_then(|place| place.secret);
+        let secret = view.name_key_record(place)?.and_then(|place| place.secret);
         let record = secret.map(|secret| view.secret(&secret)).transpose()?.flatten();
         follows.check(record.and_then(|record| record.active), false)
     }
