@@ -19,7 +19,7 @@
 //! | `audit` | audit log queries and Merkle proofs |
 //! | `backup` | the backup format, its writer and its reader |
 //! | `bootstrap` | the state machine version at which a new cluster starts |
-//! | `founding` | restore from a backup, and recovery from a surviving node |
+//! | `disaster_recovery` | restore from a backup, and recovery from a surviving node |
 //!
 //! Stored and public names use these terms:
 //!

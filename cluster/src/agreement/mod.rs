@@ -7,7 +7,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `fault` | kinds of fault, and how the node halts on each |
-//! | `verdict` | compares this node's digests with those of the other voters |
+//! | `comparison` | compares this node's digests with those of the other voters |
 //! | `exchange` | periodically fetches the other voters' digests |
 //! | `scrub` | rescans the stored data, in the background and on request |
 

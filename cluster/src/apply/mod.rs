@@ -7,31 +7,31 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `window` | the retry window, which applies each proposal once |
+//! | `retry_window` | the retry window, which applies each proposal once |
 //! | `deferred_delete` | deferred deletion of values that a retry may still need |
 //! | `response_limits` | size limits on responses |
 //! | `command` | executes a command's guards and steps, and audits them |
-//! | `refusal` | builds rejections and classifies them for the audit log |
+//! | `rejection` | builds rejections and classifies them for the audit log |
 //! | `precondition` | checks a step's preconditions |
 //! | `resolve` | finds the secret and version that an operation addresses |
 //! | `put` | adds a version |
-//! | `disclose` | reads a value and counts the read |
+//! | `secret_read` | reads a value and counts the read |
 //! | `fetch` | reads a value with its metadata |
-//! | `look` | reads metadata |
+//! | `metadata_read` | reads metadata |
 //! | `versions` | activates, disables, deletes and destroys versions |
 //! | `version_limit` | enforces a secret's version limit |
 //! | `version_count` | the stored count of a secret's versions |
 //! | `secrets` | creates, deletes, restores, moves and configures secrets |
-//! | `numbers` | prevents the reuse of version numbers under one name key |
+//! | `version_numbers` | prevents the reuse of version numbers under one name key |
 //! | `leases` | grants, redeems, renews and revokes leases |
 //! | `ended_leases` | expires and deletes leases |
 //! | `restore_leases` | removes the leases that do not survive a restore or recovery |
-//! | `reseal` | replaces ciphertexts after a key rotation |
+//! | `reencrypt` | replaces ciphertexts after a key rotation |
 //! | `cluster` | Raft IDs, the state machine version and audit retention |
-//! | `rules` | the state machine versions |
+//! | `state_machine_versions` | the state machine versions |
 //! | `maintenance_limits` | how much maintenance one entry does |
 //! | `audit_log` | writes, indexes and prunes audit entries |
-//! | `subject` | the target of a step, for its audit entry |
+//! | `audit_target` | the target of a step, for its audit entry |
 //! | `tree` | updates the audit log's Merkle tree and map |
 //! | `unaudited` | which steps need no audit entry |
 //! | `action` | checks that an operation matches its audited action |

@@ -12,7 +12,7 @@
 //! | `name_key_cursor` | the index of audit entries by name key |
 //! | `leaf` | the published layout of a Merkle leaf |
 //! | `tree` | the Merkle tree over all audit entries, with roots and proofs |
-//! | `places` | the Merkle map from each name key to its last audit entry, with proofs |
+//! | `name_key_map` | the Merkle map from each name key to its last audit entry, with proofs |
 //! | `roots` | the saved roots that an audit checkpoint signs |
 
 mod leaf;

@@ -1,4 +1,4 @@
-//! Disaster recovery: bootstraps ("founds") a new single-node cluster from a backup, or from the last node of
+//! Disaster recovery: bootstraps a new single-node cluster from a backup, or from the last node of
 //! a cluster that lost its quorum. The node must be stopped, and no key is needed.
 //!
 //! The new cluster has a new ID, so that no node of the old one joins it by mistake. Its log starts with one

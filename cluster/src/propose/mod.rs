@@ -9,7 +9,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `ticket` | one attempt: either sent or abandoned by its caller, never both |
-//! | `lane` | the batching queue |
+//! | `batch_queue` | the batching queue |
 //! | `enter` | on the leader, appends batches as timestamped entries |
 //! | `forward` | on a follower, forwards batches to the leader |
 //! | `internal` | recognizes internal commands, which only the leader may propose |

@@ -14,7 +14,7 @@
 //! | `caches` | the caches of apply: rows, the retry window and deferred deletions |
 //! | `active_versions` | the cache for polls |
 //! | `moment` | the version of the state that a cached row is valid from |
-//! | `outlines` | bulk reads of version summaries, for listings |
+//! | `version_summaries` | bulk reads of version summaries, for listings |
 //! | `leases` | lease lookups and validity |
 //! | `next_expiry` | when the next time-driven maintenance is due |
 //! | `generation` | switches the database directory atomically |

@@ -13,7 +13,7 @@
 //! | `history` | the recorded events |
 //! | `invariants` | the checked properties, one per file |
 //! | `trace` | the hash of a history |
-//! | `dice` | the seeded random number generator |
+//! | `rng` | the seeded random number generator |
 //! | `seeds` | runs each seed in its own process, with seeded system randomness |
 //!
 //! `make simulate SEEDS=1000` runs many seeds, `make simulate SEED=7` runs one. The method is that of

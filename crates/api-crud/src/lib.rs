@@ -1,12 +1,12 @@
-//! The CRUD secrets API. It addresses secrets by canonical URI, authenticates callers by an identity
-//! provider's JWT, and can delegate authorization to a policy decision point.
+//! The CRUD secrets API. It addresses secrets by URIs such as `openbao+kv2://secret/app/api`, authenticates
+//! callers by an identity provider's JWT, and can delegate authorization to a policy decision point.
 //!
 //! | module | purpose |
 //! |---|---|
 //! | `uri` | parsing canonical secret URIs |
 //! | `caller` | authentication |
 //! | `location` | resolving a URI to a mount and a secret name |
-//! | `purpose` | the operations, and the scope and permissions that each requires |
+//! | `crud_operation` | the operations, and the scope and permissions that each requires |
 //! | `authorize` | authorization |
 //! | `prefetched` | a decision that a bulk request obtained in advance |
 //! | `fields` | body fields and query parameters |
@@ -18,7 +18,7 @@
 //! | `development` | routes for development environments only |
 //! | `errors` | error statuses, codes and messages |
 //!
-//! `docs/api/crud.md` lists the differences from the original API.
+//! `docs/api/crud.md` lists the differences from the API that `secrets-sdk` was written for.
 //!
 //! May depend on `conclave-api` and the crates below it, never on another API.
 

@@ -1,5 +1,5 @@
-//! Re-encrypts the contents of leases after a rotation. Leases have their own revisions and no digests.
-//! Expired ones are skipped, because they are deleted anyway.
+//! Re-encrypts leases after a data key rotation. Each write is conditional on the lease's revision. Expired
+//! leases are skipped, because they are deleted anyway.
 
 use super::{
     keyring::Keyring,

@@ -8,7 +8,7 @@
 //! | `listener_limits` | the listener's limits and timeouts |
 //! | `source_limits` | the limit on connections per address |
 //! | `connection` | serving one HTTP/1.1 or HTTP/2 connection |
-//! | `wakes` | coalescing a connection's wake-ups |
+//! | `wakers` | coalescing a connection's wake-ups |
 //! | `activity` | a connection's in-flight requests and unsent responses |
 //! | `requests` | dispatching a request to the router; its metrics |
 //! | `request_context` | the per-request context and body |

@@ -12,7 +12,7 @@
 //! | `versions` | deletes, undeletes and destroys versions |
 //! | `metadata` | a secret's metadata |
 //! | `store_config` | a mount's configuration |
-//! | `rules`, `request_fields` | request fields that several routes share |
+//! | `versioning`, `request_fields` | request fields that several routes share |
 //! | `v1_path_hint` | hints for KV v1 paths on a KV v2 mount |
 //! | `cubbyhole` | private storage for one token |
 //!

@@ -11,7 +11,7 @@
 //! | `measure` | instruments: rounds, CPU time, disk usage, pauses and statistics |
 //! | `parts` | the benchmarks, one per file |
 //! | `options` | the command line |
-//! | `machine` | describes the host |
+//! | `host` | describes the host |
 //! | `report` | writes the tables between the report's markers |
 //! | `summary` | the summary at the top of the report |
 //! | `progress` | progress messages |

@@ -1,4 +1,4 @@
-//! A request's log lines carry its ID, which its audit entry has too. They never contain a secret's name.
+//! Tests that log lines carry the audit entry's request ID, omit secret names, and can be filtered by target.
 
 use conclave_testkit::{
     TestCluster,

@@ -1,5 +1,5 @@
-//! A stalled reader of a node's standard error, such as journald or a container's log driver. The node still
-//! serves and stops, and reports the dropped lines once reading resumes.
+//! Tests that a node keeps serving and can shut down while nothing reads its standard error, and reports the
+//! dropped lines afterwards.
 
 use conclave_testkit::{BINARY, TIMEOUT, TestCluster, eventually, requests::metric};
 use rustix::process::{Pid, Signal, kill_process};

@@ -1,4 +1,4 @@
-//! Unknown, revoked and misplaced credentials.
+//! Tests of unknown, revoked and misplaced credentials.
 
 use super::{assert_error, start};
 use conclave_testkit::{TestCluster, scaleway::Scaleway, setec::TestResponse, vault::Vault};

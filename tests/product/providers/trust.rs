@@ -1,4 +1,4 @@
-//! Which server certificates outbound connections accept.
+//! Tests of which server certificates outbound connections accept.
 
 use conclave_client::{Client, KeyedClient, Settings};
 use conclave_testkit::{

@@ -1,4 +1,4 @@
-//! Backup, restore and disaster recovery.
+//! Tests of backup, restore and disaster recovery.
 
 mod backup_files;
 mod credentials;

@@ -1,4 +1,4 @@
-//! The AppRole auth method.
+//! Tests of the AppRole auth method.
 
 use conclave_testkit::{TestCluster, setec::send, vault::Vault};
 use futures::future::{join, join_all};

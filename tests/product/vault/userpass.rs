@@ -1,4 +1,4 @@
-//! The userpass auth method.
+//! Tests of the userpass auth method.
 
 use conclave_testkit::{
     TestCluster,

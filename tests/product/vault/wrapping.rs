@@ -1,4 +1,4 @@
-//! Response wrapping and cubbyholes.
+//! Tests of response wrapping and cubbyholes.
 
 use conclave_testkit::{
     TestCluster,

@@ -1,4 +1,5 @@
-//! Every request field is enforced, informational or rejected. The OpenAPI documents list the fields.
+//! Tests that Conclave's OpenAPI document marks every request field that Vault has as enforced, informational
+//! or rejected, and that rejected fields return 400.
 
 use super::server::RealServer;
 use conclave_testkit::{TestCluster, vault::Vault};

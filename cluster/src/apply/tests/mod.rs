@@ -8,14 +8,14 @@
 //! | `rejections` | invalid commands are rejected and change nothing |
 //! | `secrets` | name keys, version numbers, expiry and reads |
 //! | `active` | the active version, and check-and-set on it |
-//! | `ends` | expiry is permanent, and an undelete restores the former state |
+//! | `expiry` | expiry is permanent, and an undelete restores the former state |
 //! | `fetch` | reading a value with its metadata |
 //! | `leases` | lease validity, revocation and cleanup |
 //! | `bounds` | size limits on responses and stored outcomes |
-//! | `unrecorded` | which steps need no audit entry |
+//! | `unaudited` | which steps need no audit entry |
 //! | `idempotency` | each proposal applies once, and retries get the same response |
 //! | `maintenance_limits` | one entry does little maintenance, and maintenance keeps up |
-//! | `records` | writing, chaining, pruning and querying audit entries |
+//! | `audit_entries` | writing, chaining, pruning and querying audit entries |
 //! | `inline_secrets` | inline fields in name key rows |
 //! | `retention` | pruning by age, and only after archiving |
 //! | `tree` | the Merkle tree and map, and their proofs |

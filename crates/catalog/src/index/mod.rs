@@ -12,7 +12,7 @@
 //! | `prefix_scan` | a resumable scan of the names with a prefix |
 //! | `selection` | filtering and pagination by metadata |
 //! | `folders` | listing of folders and tags |
-//! | `selected` | the result pages of a selection |
+//! | `selection_queries` | the result pages of a selection |
 //! | `versions` | the cache of listed secrets' versions |
 //!
 //! Each query first applies the changes that the cluster has reported, so the index is never behind the state

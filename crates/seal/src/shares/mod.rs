@@ -3,8 +3,8 @@
 //! | module | purpose |
 //! |---|---|
 //! | `share` | one unseal key |
-//! | `sharing` | the number of shares and the threshold |
-//! | `dealing` | a request to generate and split a key, with PGP recipients |
+//! | `parameters` | the number of shares and the threshold |
+//! | `split_request` | a request to generate and split a key, with PGP recipients |
 //! | `scheme` | Shamir's secret sharing: split and combine |
 //! | `key_info` | a seal key's ID and share digests |
 //! | `lock` | how the seal key wraps the keyring |

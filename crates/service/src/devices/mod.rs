@@ -4,9 +4,9 @@
 //! |---|---|
 //! | `device` | the stored record |
 //! | `join` | join requests: first, repeated and rejected |
-//! | `admit` | the command that enrolls a device |
+//! | `enroll` | the command that enrolls a device |
 //! | `certificate` | issuing and renewing certificates |
-//! | `authority` | the CA that signs them |
+//! | `ca` | the CA that signs them |
 //! | `device_status` | whether a device is authorized, and keeping ephemeral ones alive |
 //! | `whoami` | what a device can learn about itself |
 //! | `find` | lookup and listing |

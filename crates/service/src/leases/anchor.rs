@@ -1,4 +1,5 @@
-//! Anchors: parent leases without a holder. Revoking an anchor revokes all its descendants.
+//! Anchors: empty parent leases that let one revocation remove all leases of a namespace, auth mount or
+//! AppRole role.
 
 use super::LeaseContent;
 use serde::{Deserialize, Serialize};

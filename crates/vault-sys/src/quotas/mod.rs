@@ -8,7 +8,7 @@
 //! | `quota` | a stored quota and its scope |
 //! | `settings` | the settings for all quotas |
 //! | `table` | selects the quota for a request |
-//! | `counts` | the request counters |
+//! | `counters` | the request counters |
 //! | `rate_limiter` | the middleware that enforces quotas |
 
 mod counters;

@@ -8,7 +8,7 @@
 //! | `policies` | the policies of a new token |
 //! | `lifetime`, `mount_ttls` | TTLs, and the limits of an auth mount |
 //! | `role`, `roles` | token roles and their handlers |
-//! | `named` | the token or accessor that a request names |
+//! | `target_token` | the token or accessor that a request names |
 //! | `any_token` | a service token or a wrapping token |
 //! | `views` | tokens in responses |
 

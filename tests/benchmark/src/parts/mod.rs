@@ -2,7 +2,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `work` | one round of one workload on some nodes of a cluster |
+//! | `workload` | one round of one workload on some nodes of a cluster |
 //! | `write_breakdown` | disk writes by column family |
 //! | `rates` | put, get and poll throughput, compared with etcd and the bare handler |
 //! | `half_load` | latency at half of the maximum throughput |
@@ -15,7 +15,7 @@
 //! | `rolling_restart` | a rolling restart under load |
 //! | `disk` | disk usage with 100,000 secrets |
 //! | `list` | full and paged listings of 100,000 secrets |
-//! | `machines` | device enrollment and deletion |
+//! | `devices` | device enrollment and deletion |
 //! | `million_secrets` | a million secrets: throughput, memory, restart and a wiped node |
 //! | `streams` | 1,000 open audit streams during 1,000 puts per second |
 //! | `audit_year` | a year of audit log, extrapolated: disk usage, export and verification |

@@ -5,7 +5,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `site` | the certificates, ports and directories of a program's nodes |
+//! | `cluster_files` | the certificates, ports and directories of a program's nodes |
 //! | `process` | a child process other than `conclave server` |
 //! | `conclave` | a Conclave cluster in production mode |
 //! | `openbao` | an OpenBao cluster |

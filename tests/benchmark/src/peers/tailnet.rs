@@ -1,5 +1,5 @@
-//! Clients of Tailscale's API, and clients that enroll devices. Like a real device, each enrollment generates
-//! its own key pair.
+//! Benchmark clients of Conclave's Tailscale-compatible API, and clients that enroll devices. Like a real
+//! device, each enrollment generates its own key pair.
 
 use super::{Conclave, VaultCluster, run_number};
 use crate::BenchmarkError;

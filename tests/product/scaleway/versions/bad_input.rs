@@ -1,4 +1,4 @@
-//! Invalid requests about versions.
+//! Tests of invalid requests about versions.
 
 use super::versions_of;
 use base64::{Engine, engine::general_purpose::STANDARD};

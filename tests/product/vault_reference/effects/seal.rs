@@ -1,4 +1,4 @@
-//! Fields of a rekey.
+//! Tests that the fields of `sys/rekey` take effect.
 
 use super::{read, write};
 use conclave_testkit::{TestCluster, setec::send, vault::Vault};
