@@ -119,6 +119,7 @@ pub fn admit_with_shared_limits(
         basis: AuthzPreconditions::default(),
         decision: None,
         asked: None,
+        identity: None,
         remote: arrival.connection.remote,
         api,
         request_id: arrival.request_id.clone(),

@@ -211,6 +211,7 @@ mod tests {
                     basis: Default::default(),
                     decision: None,
                     asked: None,
+                    identity: None,
                     remote: "192.0.2.7:4711".parse().unwrap(),
                     api: ApiKind::Setec,
                     request_id: "r-1".into(),

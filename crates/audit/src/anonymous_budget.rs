@@ -118,6 +118,7 @@ mod tests {
             basis: Default::default(),
             decision: None,
             asked: None,
+            identity: None,
             remote: (address, 4711).into(),
             api: ApiKind::Vault,
             request_id: "r".into(),

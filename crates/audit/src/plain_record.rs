@@ -7,12 +7,12 @@ use conclave_cluster::{
     model::{Action, AuditRecord, AuditStub, Ciphertext, NameHmac, SecretId},
 };
 use conclave_identity::{Caller, Decision};
-use conclave_proto::audit_entry::AuditedVaultRequest;
+use conclave_proto::{audit_entry::AuditedVaultRequest, identity::AuditIdentity};
 use conclave_raft::identity::RaftId;
 use conclave_seal::{Binding, DecryptError, Keyring, Kind, mac_once};
 use conclave_types::name::{FullName, NamespacePath, SecretName, StoreName, StorePath};
 use serde::{Deserialize, Serialize};
-use std::{borrow::Cow, fmt::Write};
+use std::{borrow::Cow, fmt::Write, sync::Arc};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
@@ -45,6 +45,10 @@ pub struct PlainRecord<Text = String> {
     pub device: Option<Text>,
     /// The format of these details, which is 2. Format 1 has no `action` or `operation`.
     pub format: u32,
+    /// Who is behind the caller's credential. Absent if the principal already says so, and in entries of
+    /// version 0.1.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<Arc<AuditIdentity>>,
     /// The secret's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<Text>,
@@ -128,6 +132,7 @@ impl<'a> NewRecord<'a> {
             },
             device: caller.device.as_deref().map(Cow::from),
             format: 2,
+            identity: caller.identity.clone(),
             name: match subject {
                 Subject::Secret(name) => Some(name.name.as_str().into()),
                 Subject::Store(_) | Subject::Other(_) | Subject::Several => None,
@@ -319,6 +324,7 @@ mod tests {
             basis: Default::default(),
             decision: None,
             asked: None,
+            identity: None,
             remote: "192.0.2.7:4711".parse().unwrap(),
             api: ApiKind::Setec,
             request_id: "r-1".into(),
@@ -362,6 +368,25 @@ mod tests {
                 policies: attempts.map(|_| text.clone()).into_iter().collect(),
                 token: other.clone(),
             };
+            let mut identity = AuditIdentity::default();
+            for field in [
+                &mut identity.auth_accessor,
+                &mut identity.auth_mount,
+                &mut identity.auth_namespace,
+                &mut identity.device,
+                &mut identity.entity_id,
+                &mut identity.entity_name,
+                &mut identity.issued,
+                &mut identity.key,
+                &mut identity.method,
+                &mut identity.principal,
+                &mut identity.role,
+                &mut identity.user,
+            ] {
+                *field = Some(text.clone());
+            }
+            identity.tags = other.iter().cloned().collect();
+            identity.created_by = Some(Box::new(identity.clone()));
             let record = PlainRecord {
                 action: other.clone(),
                 api: text.clone(),
@@ -371,6 +396,7 @@ mod tests {
                 detail: other.clone(),
                 device: Some(text.clone()),
                 format: 1,
+                identity: attempts.map(|_| Arc::new(identity)),
                 name: other.clone(),
                 namespace: Some(text.clone()),
                 node: text.clone(),

@@ -2,7 +2,7 @@
 
 use super::{AuthzPreconditions, Decision};
 use conclave_pki::NodeName;
-use conclave_proto::audit_entry::AuditedVaultRequest;
+use conclave_proto::{audit_entry::AuditedVaultRequest, identity::AuditIdentity};
 use conclave_types::{
     grants::{Grants, Principal, PrincipalKind},
     random::random_bytes,
@@ -30,6 +30,9 @@ pub struct Caller {
     pub decision: Option<Arc<Decision>>,
     /// The requested path, for APIs whose users search the audit log by path.
     pub asked: Option<Arc<AuditedVaultRequest>>,
+    /// Who is behind the credential, for the audit log. `None` if the principal already says so, as a client
+    /// certificate's does. It never affects authorization.
+    pub identity: Option<Arc<AuditIdentity>>,
     /// The peer address of the connection. Forwarding headers are never trusted.
     pub remote: SocketAddr,
     /// The API that received the request.
@@ -63,6 +66,7 @@ impl Caller {
             basis: AuthzPreconditions::default(),
             decision: None,
             asked: None,
+            identity: None,
             remote: (Ipv4Addr::LOCALHOST, 0).into(),
             api: ApiKind::Conclave,
             request_id: format!("{:032x}", u128::from_be_bytes(random_bytes())).into(),

@@ -6,6 +6,7 @@ mod approval;
 pub mod audit_entry;
 pub mod bundle;
 pub mod events;
+pub mod identity;
 pub mod messages;
 mod permission;
 pub mod setec;

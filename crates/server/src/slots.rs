@@ -114,6 +114,7 @@ mod tests {
             basis: Default::default(),
             decision: None,
             asked: None,
+            identity: None,
             remote: "127.0.0.1:1".parse().unwrap(),
             api: ApiKind::Setec,
             request_id: "test".into(),

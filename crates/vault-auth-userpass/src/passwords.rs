@@ -159,6 +159,7 @@ mod tests {
             request_id: "r-1".into(),
             decision: None,
             asked: None,
+            identity: None,
         };
         let deadline = Instant::now() + Duration::from_secs(60);
         let fields = Fields::read(br#"{"password":"right"}"#).unwrap_or_else(|refusal| panic!("{refusal:?}"));
