@@ -279,6 +279,7 @@ impl Node {
     ) -> Proposal {
         let audit = action.map(|action| AuditStub {
             action,
+            identities: None,
             principal: NameHmac([3; 16]),
             commitment: [8; 32],
             sealed: self.ciphertext(RECORD_BYTES),

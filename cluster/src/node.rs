@@ -95,9 +95,10 @@ impl Cluster {
     /// the same proposal id until the deadline; the command is applied at most once.
     pub async fn propose(
         &self,
-        command: Command,
+        mut command: Command,
         deadline: Instant,
     ) -> Result<CommandResponse, ProposeError> {
+        self.remove_unsupported_identities(&mut command);
         let is_asked = |step: &Step| step.operation == Operation::KeepRoots;
         if command.guards.iter().chain(&command.steps).any(is_asked) {
             // Boxed, because few commands take this branch.
@@ -115,14 +116,22 @@ impl Cluster {
     #[doc(hidden)]
     pub async fn propose_copies(
         &self,
-        command: Command,
+        mut command: Command,
         copies: usize,
         deadline: Instant,
     ) -> Vec<Result<CommandResponse, ProposeError>> {
+        self.remove_unsupported_identities(&mut command);
         self.inner
             .proposer
             .propose_copies(&command, copies, deadline)
             .await
+    }
+
+    /// Older nodes cannot decode a stub that lists identities.
+    fn remove_unsupported_identities(&self, command: &mut Command) {
+        if self.state_machine_version() < crate::apply::IDENTITY_INDEX {
+            command.remove_identities();
+        }
     }
 
     /// Linearizable read: returns once everything committed before the call is applied here.

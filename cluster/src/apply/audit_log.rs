@@ -7,11 +7,11 @@ use super::{
     audit_target::AuditTarget,
     machine::Machine,
     maintenance_limits::MaintenanceLimits,
-    state_machine_versions::{AUDIT_TREE, CHECKED_RETENTION, INLINE_SECRETS, LAST_PRUNED},
+    state_machine_versions::{AUDIT_TREE, CHECKED_RETENTION, IDENTITY_INDEX, INLINE_SECRETS, LAST_PRUNED},
     tree,
 };
 use crate::{
-    audit::{PrunedPreimage, leaf_hash, preimage},
+    audit::{IdentityList, PrunedPreimage, leaf_hash, preimage},
     command::AuditLimitAction,
     model::{Action, AuditKey, AuditRecord, AuditStub, Ciphertext, LeaseId, NameHmac, NameKey, OutcomeKind},
     state::{AUDIT_RETENTION_STATE_KEY, AuditRetentionState, Direction, Meta, Rows, Table, keys},
@@ -125,7 +125,16 @@ pub(super) fn write_entry(
         commitment: stub.commitment,
         sealed: stub.sealed.clone(),
     };
+    if machine.meta.rules_version >= IDENTITY_INDEX {
+        machine.identities.add(key, stub.identities.as_deref());
+    }
     append(machine, key, record)
+}
+
+/// Indexes the current Raft entry's audit entries by identity.
+pub(super) fn write_identity_index(machine: &mut Machine<'_, '_>) {
+    let identities = std::mem::take(&mut machine.identities);
+    machine.meta.audit.bytes += identities.write(machine.rows, machine.position.index);
 }
 
 /// The age limit and archive progress of the audit log.
@@ -163,12 +172,13 @@ pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::R
     let is_portion_done = |records: usize, bytes: u64| records as u64 >= portion && bytes >= portion_bytes;
     let mut pruned_bytes = 0;
     let mut pruned: Vec<(AuditKey, AuditRecord, u64)> = Vec::new();
+    let mut identity_lists = BTreeMap::new();
     machine.rows.scan(
         Table::Audit,
         &machine.meta.audit.remaining_range(),
         Direction::Ascending,
         |key, row| {
-            let size_bytes = (key.len() + row.len()) as u64;
+            let mut size_bytes = (key.len() + row.len()) as u64;
             let key = AuditKey::from_key(key)
                 .ok_or_else(|| machine.rows.corruption_error(Table::Audit, "a key is malformed"))?;
             let record: AuditRecord = machine.rows.decode(Table::Audit, row)?;
@@ -179,6 +189,13 @@ pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::R
             let is_enough = (excess_bytes == 0 && is_young) || is_portion_done(pruned.len(), pruned_bytes);
             if begins_entry && (is_enough || key.index >= first_kept) {
                 return Ok(ControlFlow::Break(()));
+            }
+            if begins_entry
+                && rules >= IDENTITY_INDEX
+                && let Some(list) = IdentityList::load(&*machine.rows, key.index)?
+            {
+                size_bytes += list.bytes;
+                identity_lists.insert(key.index, list);
             }
             excess_bytes = excess_bytes.saturating_sub(size_bytes);
             pruned_bytes += size_bytes;
@@ -210,6 +227,9 @@ pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::R
         machine.rows.delete(Table::Audit, &key.to_key());
         for (table, index_key) in index_keys(*key, record) {
             machine.rows.delete(table, &index_key);
+        }
+        if let Some(list) = identity_lists.remove(&key.index) {
+            list.delete(machine.rows, key.index);
         }
         machine.meta.audit.bytes -= size_bytes;
         machine.meta.audit.records -= 1;

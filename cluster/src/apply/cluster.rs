@@ -4,7 +4,7 @@
 use super::{
     audit_log::{self, AUDIT_LIMIT_BYTES_MIN},
     machine::{Machine, StepError},
-    state_machine_versions::{AUDIT_AGE, AUDIT_TREE, FETCH},
+    state_machine_versions::{AUDIT_AGE, AUDIT_TREE, FETCH, IDENTITY_INDEX},
     tree,
 };
 use crate::{
@@ -15,8 +15,8 @@ use crate::{
     },
     model::{Action, EndAction, SecretSettings},
     state::{
-        AUDIT_RETENTION_STATE_KEY, AUDIT_TREE_KEY, AuditRetentionState, AuditTreeMeta, JOIN_TIMES_KEY,
-        JoinTimes, Meta, Rows, Table, Transaction,
+        AUDIT_RETENTION_STATE_KEY, AUDIT_TREE_KEY, AuditRetentionState, AuditTreeMeta, IDENTITIES_SINCE_KEY,
+        JOIN_TIMES_KEY, JoinTimes, Meta, Rows, Table, Transaction,
     },
 };
 use conclave_raft::types::decode_membership;
@@ -43,6 +43,7 @@ pub(super) fn apply_membership(
 }
 
 /// The lowest state machine version that supports everything in a command. Older nodes cannot decode it.
+/// Lists of identities do not count, because the node removes them if the version is too low.
 pub fn min_version_of_command(command: &Command) -> u32 {
     let steps = command.guards.iter().chain(&command.steps);
     let first_rules = steps.map(|step| {
@@ -181,6 +182,14 @@ pub(super) fn raise_state_machine_version(
     machine.meta.rules_version = version;
     if version == AUDIT_TREE {
         tree::begin(machine)?;
+    }
+    if version == IDENTITY_INDEX {
+        // Audit entries from before the index can have the current time.
+        let since_ms = match machine.meta.audit.records {
+            0 => 0,
+            _ => machine.now_ms().saturating_add(1),
+        };
+        machine.rows.put(Table::Meta, IDENTITIES_SINCE_KEY, &since_ms);
     }
     Ok(StepResult::Done)
 }

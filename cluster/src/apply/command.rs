@@ -27,6 +27,8 @@ pub const STEPS_MAX: usize = 1024;
 pub const PRECONDITIONS_MAX: usize = 64;
 /// Maximum size of one encrypted name or piece of metadata.
 pub const DESCRIPTION_BYTES_MAX: usize = 64 * 1024;
+/// Maximum number of identities that one audit entry is indexed by.
+pub const IDENTITIES_MAX: usize = 64;
 /// Maximum size of the encrypted details of one audit entry.
 const AUDIT_STUB_BYTES_MAX: usize = 256 * 1024;
 
@@ -265,6 +267,12 @@ fn exceeded_limit(command: &Command) -> Option<&'static str> {
         stub.is_some_and(|stub| stub.sealed.ciphertext.len() > AUDIT_STUB_BYTES_MAX)
     }) {
         return Some("an audit record is too large");
+    }
+    if all.iter().any(|step| {
+        let identities = step.audit.as_ref().and_then(|stub| stub.identities.as_ref());
+        identities.is_some_and(|identities| identities.len() > IDENTITIES_MAX)
+    }) {
+        return Some("an audit entry has too many identities");
     }
     if all.iter().any(|step| {
         let mut descriptions = descriptions(&step.operation).into_iter().flatten();

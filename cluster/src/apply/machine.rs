@@ -3,7 +3,7 @@
 
 use super::inline_secret::LastReadCache;
 use crate::{
-    audit::HASH_BYTES,
+    audit::{HASH_BYTES, PendingIdentities},
     command::StepRejection,
     model::{Action, NameHmac, OutcomeKind, SecretId, SecretRecord, Version, VersionRecord},
     state::{
@@ -25,6 +25,8 @@ pub(super) struct Machine<'m, 'd> {
     pub(super) recorded: u64,
     /// The indexed fields of the last of those audit entries.
     pub(super) last_indexed: Option<(NameHmac, Action, OutcomeKind)>,
+    /// The identities of those audit entries.
+    pub(super) identities: PendingIdentities,
     /// The retry window has no outcome from before this log index.
     pub(super) remembered_from: u64,
     /// Number of leases that this Raft entry granted.
@@ -95,6 +97,7 @@ impl<'m, 'd> Machine<'m, 'd> {
             is_answered,
             recorded: 0,
             last_indexed: None,
+            identities: PendingIdentities::default(),
             remembered_from: position.index,
             granted: 0,
             last_read: LastReadCache::default(),

@@ -74,14 +74,14 @@ pub(crate) mod tests;
 
 pub use audit_log::AUDIT_LIMIT_BYTES_MIN;
 pub use cluster::{min_version_of_command, min_version_of_operation};
-pub use command::{DESCRIPTION_BYTES_MAX, PRECONDITIONS_MAX, STEPS_MAX};
+pub use command::{DESCRIPTION_BYTES_MAX, IDENTITIES_MAX, PRECONDITIONS_MAX, STEPS_MAX};
 pub(crate) use maintenance_limits::{MAPPED_PER_ENTRY_MAX, MaintenanceLimits};
 pub use response_limits::COMMAND_RESPONSE_BYTES_MAX;
 pub(crate) use response_limits::RunBudget;
 pub(crate) use restore_leases::{remove_unselected, survives};
 pub use retry_window::{WINDOW_BYTES, WINDOW_MS, WINDOW_OUTCOMES};
 pub(crate) use state_machine_versions::LAST_PRUNED;
-pub use state_machine_versions::{CHECKED_RETENTION, FETCH, NEWEST_STATE_MACHINE_VERSION};
+pub use state_machine_versions::{CHECKED_RETENTION, FETCH, IDENTITY_INDEX, NEWEST_STATE_MACHINE_VERSION};
 pub use version_count::VERSIONS_MAX;
 pub use versions::CHANGED_VERSIONS_MAX;
 
@@ -221,6 +221,7 @@ fn apply_proposals(
     retry_window::write_outcomes(machine);
     deferred_delete::write_scheduled(machine);
     ended_leases::expire(machine)?;
+    audit_log::write_identity_index(machine);
     let recorded_bytes = machine.meta.audit.bytes.saturating_sub(audit_bytes_before);
     audit_log::prune(machine, recorded_bytes)?;
     tree::apply_pending(machine)?;

@@ -16,6 +16,7 @@ use super::{
     metadata_read,
     rejection::malformed,
     response_limits::StepResults,
+    state_machine_versions::IDENTITY_INDEX,
 };
 use crate::{
     command::{Command, Operation, Outcome, Proposal, SecretView, StepRejection, StepResult},
@@ -67,6 +68,9 @@ pub(super) fn apply_once(
         Err(_) => malformed(UNDECODABLE),
         // Same outcome as on older nodes, which cannot decode the command.
         Ok(command) if cluster::min_version_of_command(&command) > machine.meta.rules_version => {
+            malformed(UNDECODABLE)
+        }
+        Ok(command) if machine.meta.rules_version < IDENTITY_INDEX && command.lists_identities() => {
             malformed(UNDECODABLE)
         }
         // A tick is idempotent, and storing its outcome would keep the window from emptying.

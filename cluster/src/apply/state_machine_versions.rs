@@ -3,7 +3,7 @@
 
 /// The newest state machine version that this build supports. A leader must not propose a higher one, which
 /// it could not apply.
-pub const NEWEST_STATE_MACHINE_VERSION: u32 = CHECKED_RETENTION;
+pub const NEWEST_STATE_MACHINE_VERSION: u32 = IDENTITY_INDEX;
 
 /// From this version, a request for a destroyed version is audited as not found instead of rejected.
 pub(super) const DESTROYED_IS_NOT_FOUND: u32 = 2;
@@ -35,3 +35,6 @@ pub(super) const INLINE_SECRETS: u32 = 8;
 
 /// From this version on, retention respects protected secrets, and apply does its maintenance in small portions.
 pub const CHECKED_RETENTION: u32 = 9;
+
+/// From this version, audit entries are indexed by the identities that their stubs list.
+pub const IDENTITY_INDEX: u32 = 10;

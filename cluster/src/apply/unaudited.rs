@@ -93,6 +93,7 @@ fn internal_stub() -> AuditStub {
         principal: NameHmac::NONE,
         commitment: [0; 32],
         sealed: Ciphertext::nothing(),
+        identities: Some(Vec::new()),
     }
 }
 

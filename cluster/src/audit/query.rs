@@ -1,6 +1,6 @@
 //! Audit log queries: runs a filter against the indexes and returns one page.
 
-use super::{AuditFilter, AuditPage, name_key_cursor::NameKeyCursor};
+use super::{AuditFilter, AuditPage, identity_index, name_key_cursor::NameKeyCursor};
 use crate::{
     model::{Action, AuditKey, AuditRecord, LeaseId, OutcomeKind},
     state::{Cursor, Direction, KeyRange, Rows, StateView, Table, keys},
@@ -49,8 +49,12 @@ impl StateView {
                 let next = Some(target);
                 return Ok(AuditPage { records, next });
             }
-            // Scan this Raft entry's audit entries: those of the name key or the lease, or all.
+            // Scan this Raft entry's audit entries: those of the identities, the name key or the lease, or all.
             let mut of_entry = match &mut about_place {
+                _ if !filter.identities.is_empty() => {
+                    let keys = identity_index::audit_keys(self, &orders[0].prefixes_at(index), index)?;
+                    EntryCursor::listed(keys, target, direction)
+                }
                 Some(about_place) => EntryCursor::Named {
                     records: about_place,
                     next: Some(target),
@@ -103,6 +107,8 @@ enum EntryCursor<'r, 'v> {
         next: Option<AuditKey>,
         direction: Direction,
     },
+    /// The audit entries with these keys, the next one last.
+    Listed(Vec<AuditKey>),
     Rows {
         table: Table,
         prefix_bytes: usize,
@@ -113,6 +119,18 @@ enum EntryCursor<'r, 'v> {
 }
 
 impl<'v> EntryCursor<'_, 'v> {
+    /// Visits the sorted `keys`, starting at `from`.
+    fn listed(mut keys: Vec<AuditKey>, from: AuditKey, direction: Direction) -> Self {
+        match direction {
+            Direction::Ascending => {
+                keys.retain(|key| *key >= from);
+                keys.reverse();
+            }
+            Direction::Descending => keys.retain(|key| *key <= from),
+        }
+        Self::Listed(keys)
+    }
+
     /// Starts at `from`, and visits only the audit entries of `lease` if it is given.
     fn rows(view: &'v StateView, lease: Option<LeaseId>, from: AuditKey, direction: Direction) -> Self {
         let (table, prefix) = match lease {
@@ -131,6 +149,7 @@ impl<'v> EntryCursor<'_, 'v> {
     /// The next audit entry's key, and the entry itself if the scanned table holds it.
     fn next(&mut self, view: &StateView) -> io::Result<Option<(AuditKey, Option<AuditRecord>)>> {
         let (table, prefix_bytes, cursor, from) = match self {
+            Self::Listed(keys) => return Ok(keys.pop().map(|key| (key, None))),
             Self::Named {
                 records,
                 next,
@@ -249,6 +268,17 @@ impl<'v> IndexCursor<'v> {
         Self::new(view, direction, keys.collect())
     }
 
+    /// The key prefixes of the streams that are at this Raft entry.
+    fn prefixes_at(&self, index: u64) -> Vec<&[u8]> {
+        let streams = self.streams.iter();
+        let streams = streams.filter(|stream| stream.head == Some(Some(index)));
+        let prefixes = streams.filter_map(|stream| match &stream.keys {
+            IndexKeys::Rows { prefix, .. } => Some(prefix.as_slice()),
+            IndexKeys::OfPlace(_) => None,
+        });
+        prefixes.collect()
+    }
+
     /// The first entry at or beyond `target`.
     fn seek(&mut self, target: u64) -> io::Result<Option<u64>> {
         let direction = self.direction;
@@ -337,17 +367,22 @@ fn entry_of(
         .ok_or_else(|| view.corruption_error(table, "a key is malformed"))
 }
 
+/// One cursor per condition of the filter. That of the identities, if any, is the first.
 fn index_cursors<'v>(
     view: &'v StateView,
     filter: &AuditFilter,
     direction: Direction,
 ) -> io::Result<Vec<IndexCursor<'v>>> {
     let mut orders = Vec::new();
+    let of_rows = |table, prefixes| IndexCursor::of_rows(view, direction, table, prefixes);
+    if !filter.identities.is_empty() {
+        let prefixes = identity_index::prefixes(&filter.identities);
+        orders.push(of_rows(Table::AuditByIdentity, prefixes));
+    }
     if let Some(place) = filter.place {
         let keys = IndexKeys::OfPlace(NameKeyCursor::of(view, place)?);
         orders.push(IndexCursor::new(view, direction, vec![keys]));
     }
-    let of_rows = |table, prefixes| IndexCursor::of_rows(view, direction, table, prefixes);
     if let Some(lease) = filter.lease {
         orders.push(of_rows(
             Table::AuditByLease,

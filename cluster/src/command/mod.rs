@@ -4,6 +4,7 @@ mod audit_retention;
 mod entry;
 mod operation;
 mod outcome;
+mod stub_encoding;
 mod views;
 
 pub use entry::{Entry, EntryResponse, Proposal, Stamp};

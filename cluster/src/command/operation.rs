@@ -30,10 +30,26 @@ pub struct Step {
     /// rejected, except for internal maintenance, re-encryption, unaudited leases, and steps on the keyring,
     /// the audit log's signatures and revoked certificates. The state machine audits the last of these
     /// itself.
+    #[serde(with = "super::stub_encoding")]
     pub audit: Option<AuditStub>,
 }
 
 impl Command {
+    /// Whether an audit stub has a list of identities, which needs state machine version 10.
+    pub(crate) fn lists_identities(&self) -> bool {
+        let steps = self.guards.iter().chain(&self.steps);
+        let mut stubs = steps.filter_map(|step| step.audit.as_ref());
+        stubs.any(|stub| stub.identities.is_some())
+    }
+
+    /// Removes those lists.
+    pub(crate) fn remove_identities(&mut self) {
+        let steps = self.guards.iter_mut().chain(&mut self.steps);
+        for stub in steps.filter_map(|step| step.audit.as_mut()) {
+            stub.identities = None;
+        }
+    }
+
     /// Whether this is an internal command: one maintenance step without guards, preconditions or an audit
     /// stub. Only the leader proposes these; they are rejected from other nodes.
     pub(crate) fn is_internal(&self) -> bool {

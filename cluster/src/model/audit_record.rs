@@ -101,6 +101,11 @@ pub struct AuditStub {
     pub commitment: [u8; 32],
     /// The details and the salt, encrypted.
     pub sealed: Ciphertext,
+    /// The HMACs to index the entry by, at most [`crate::apply::IDENTITIES_MAX`]. `None` means unknown: every
+    /// query by identity returns the entry. The node removes the list from a command before state machine
+    /// version 10. It is encoded as part of the step.
+    #[serde(skip)]
+    pub identities: Option<Vec<NameHmac>>,
 }
 
 /// The key of an audit entry: the position of its step in the Raft log. Keys are unique and in chronological

@@ -22,6 +22,10 @@ pub const AUDIT_TREE_KEY: &[u8] = b"audit_tree";
 /// The key of [`AuditRetentionState`]; absent until an age limit or archive progress is set.
 pub const AUDIT_RETENTION_STATE_KEY: &[u8] = b"audit_keeping";
 
+/// The key of the state time from which the index by identity is complete; absent before state machine
+/// version 10.
+pub const IDENTITIES_SINCE_KEY: &[u8] = b"identities_since";
+
 /// The key of the list of [`RestorePoint`]; absent until the first restore or recovery.
 pub const RESTORE_POINTS_KEY: &[u8] = b"foundings";
 
@@ -113,7 +117,7 @@ pub struct WindowMeta {
 /// The counters of the audit log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct AuditMeta {
-    /// Size of the stored audit entries and their keys.
+    /// Size of the stored audit entries, their keys and their rows in the index by identity.
     pub bytes: u64,
     /// Number of stored audit entries.
     pub records: u64,

@@ -66,8 +66,8 @@ pub(crate) use inline_secret::{InlineSecret, NameKeyRow, inline_location};
 pub(crate) use key_range::{Direction, KeyRange};
 pub(crate) use leases::{all_ancestors, valid_lease};
 pub(crate) use meta::{
-    AUDIT_RETENTION_STATE_KEY, AUDIT_TREE_KEY, AuditTreeMeta, JOIN_TIMES_KEY, JoinTimes, LEASES_KEY,
-    LeaseMeta, MEMBERSHIP_KEY, META_KEY, RESTORE_POINTS_KEY,
+    AUDIT_RETENTION_STATE_KEY, AUDIT_TREE_KEY, AuditTreeMeta, IDENTITIES_SINCE_KEY, JOIN_TIMES_KEY,
+    JoinTimes, LEASES_KEY, LeaseMeta, MEMBERSHIP_KEY, META_KEY, RESTORE_POINTS_KEY,
 };
 pub(crate) use rows::{DeferredDelete, Rows, StoredValue, VersionCount, WindowOutcome, WindowRow};
 pub(crate) use table::Table;

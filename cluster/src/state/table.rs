@@ -69,11 +69,14 @@ pub enum Table {
     /// Index (8), sequence number (4) → [`super::rows::DeferredDelete`]s. Replaces [`Self::Lingering`] from
     /// state machine version 7.
     LingeringValues = 27,
+    /// 0 (1), identity's HMAC (16), index (8) → the positions of its audit entries in that Raft entry;
+    /// 1 (1), index (8) → the identities that have such a row. From state machine version 10.
+    AuditByIdentity = 28,
 }
 
 impl Table {
     /// Every table.
-    pub const ALL: [Self; 28] = [
+    pub const ALL: [Self; 29] = [
         Self::Meta,
         Self::Place,
         Self::Secret,
@@ -102,6 +105,7 @@ impl Table {
         Self::LeaseBelow,
         Self::Trimmed,
         Self::LingeringValues,
+        Self::AuditByIdentity,
     ];
 
     /// The column family's name.
@@ -135,6 +139,7 @@ impl Table {
             Self::LeaseBelow => "lease_below",
             Self::Trimmed => "trimmed",
             Self::LingeringValues => "lingering_values",
+            Self::AuditByIdentity => "audit_by_identity",
         }
     }
 

@@ -15,6 +15,7 @@ use conclave_cluster::{
 pub fn stub(action: Action) -> AuditStub {
     AuditStub {
         action,
+        identities: None,
         principal: NameHmac([3; 16]),
         commitment: [4; 32],
         sealed: ciphertext_of(b"who"),

@@ -250,6 +250,7 @@ pub fn numbered_command(history: &History, (mut ask, action): (Ask, Action)) -> 
     commitment[..8].copy_from_slice(&operation.to_be_bytes());
     let stub = AuditStub {
         action,
+        identities: None,
         principal: NameHmac([3; 16]),
         commitment,
         sealed: ciphertext_of(Bytes::from_static(b"who")),

@@ -220,6 +220,18 @@ impl Keyring {
         self.truncated_hmac(HmacDomain::Principal, &[principal.as_str()])
     }
 
+    /// Computes the HMAC of a key of the audit log's index by identity, such as `user:ada`.
+    pub fn identity(&self, key: &str) -> NameHmac {
+        self.truncated_hmac(HmacDomain::Identity, &[key])
+    }
+
+    /// Computes the identities of an audit stub from its index keys. With more keys than the state machine
+    /// accepts, they are unknown, so that every query by identity still finds the entry.
+    pub fn stub_identities(&self, keys: &[impl AsRef<str>]) -> Option<Vec<NameHmac>> {
+        let hmacs = keys.iter().map(|key| self.identity(key.as_ref()));
+        (keys.len() <= conclave_cluster::apply::IDENTITIES_MAX).then(|| hmacs.collect())
+    }
+
     /// Encrypts with the newest data key.
     pub fn encrypt(&self, binding: &impl CipherContext, plaintext: &[u8]) -> Ciphertext {
         let newest = newest(&self.0.data_keys);
@@ -623,6 +635,7 @@ enum HmacDomain {
     Lease = 7,
     LeaseStore = 8,
     LeaseHandle = 9,
+    Identity = 10,
 }
 
 fn value_binding(secret: SecretId, sealed_revision: Option<u64>) -> Binding {

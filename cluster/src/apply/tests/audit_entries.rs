@@ -369,6 +369,7 @@ fn filter() -> impl Strategy<Value = AuditFilter> {
             until_ms,
             place: about.map(name_key),
             lease: None,
+            identities: Vec::new(),
             principal: principal.map(|principal| NameHmac([principal; 16])),
             actions,
             outcome,

@@ -393,6 +393,7 @@ pub(crate) fn encrypted_at(index: u64, command: &Command) -> Command {
 pub(crate) fn stub(action: Action) -> AuditStub {
     AuditStub {
         action,
+        identities: None,
         principal: NameHmac([9; 16]),
         commitment: [8; 32],
         sealed: ciphertext(7),

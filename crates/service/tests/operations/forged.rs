@@ -125,6 +125,7 @@ async fn propose(
 ) -> AuditKey {
     let stub = AuditStub {
         action,
+        identities: None,
         principal: recorded.principal,
         commitment: recorded.commitment,
         sealed: recorded.sealed.clone(),

@@ -165,6 +165,7 @@ async fn a_poll_is_unchanged_only_while_the_version_is_available_and_permitted()
             operation,
             audit: Some(AuditStub {
                 action: Action::Configure,
+                identities: None,
                 principal: NameHmac([7; 16]),
                 commitment: [0; 32],
                 sealed,
@@ -287,6 +288,7 @@ async fn a_secret_that_was_moved_without_keys_is_not_served_under_another_name()
             operation,
             audit: Some(AuditStub {
                 action: Action::Move,
+                identities: None,
                 principal: NameHmac([7; 16]),
                 commitment: [0; 32],
                 sealed: name.clone(),

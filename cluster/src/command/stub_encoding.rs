@@ -1,0 +1,54 @@
+//! The encoding of a step's audit stub: a tag byte, the stub, and its identities if it has the list.
+//!
+//! Tags 0 and 1 are the encoding of an `Option`, so a stub without the list has the same bytes in every state
+//! machine version. Builds before version 10 cannot decode tag 2.
+
+use crate::model::AuditStub;
+use serde::{
+    Deserializer, Serialize, Serializer,
+    de::{Error, SeqAccess, Visitor},
+};
+use std::fmt;
+
+const ABSENT: u8 = 0;
+const PLAIN: u8 = 1;
+const WITH_IDENTITIES: u8 = 2;
+
+pub(super) fn serialize<S: Serializer>(stub: &Option<AuditStub>, serializer: S) -> Result<S::Ok, S::Error> {
+    match stub.as_ref().map(|stub| (stub, &stub.identities)) {
+        None => (ABSENT,).serialize(serializer),
+        Some((stub, None)) => (PLAIN, stub).serialize(serializer),
+        Some((stub, Some(identities))) => (WITH_IDENTITIES, stub, identities).serialize(serializer),
+    }
+}
+
+pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<AuditStub>, D::Error> {
+    // The codec stores no length for a tuple, so the visitor may stop early. The tag is not an enum's, because
+    // that has longer spellings, which older builds reject.
+    deserializer.deserialize_tuple(3, StubVisitor)
+}
+
+struct StubVisitor;
+
+impl<'de> Visitor<'de> for StubVisitor {
+    type Value = Option<AuditStub>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a tag and an audit stub")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<Self::Value, A::Error> {
+        let malformed = || A::Error::custom("the audit stub is malformed");
+        let has_identities = match parts.next_element::<u8>()? {
+            Some(ABSENT) => return Ok(None),
+            Some(PLAIN) => false,
+            Some(WITH_IDENTITIES) => true,
+            _ => return Err(malformed()),
+        };
+        let mut stub: AuditStub = parts.next_element()?.ok_or_else(malformed)?;
+        if has_identities {
+            stub.identities = Some(parts.next_element()?.ok_or_else(malformed)?);
+        }
+        Ok(Some(stub))
+    }
+}
