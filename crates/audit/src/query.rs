@@ -53,6 +53,7 @@ impl AuditQuery {
             until_ms: self.until_ms,
             place: self.name.as_ref().map(|name| keyring.name_key(name)),
             lease: None,
+            identities: Vec::new(),
             principal: self
                 .principal
                 .as_ref()
