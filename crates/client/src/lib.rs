@@ -83,7 +83,6 @@
 #![warn(missing_docs)]
 
 mod backup;
-mod client_certificate;
 mod error;
 mod follow;
 mod import;

@@ -7,15 +7,18 @@
 //! | module | purpose |
 //! |---|---|
 //! | `trust` | which server certificates are accepted |
+//! | `client_certificate` | a client certificate that is reloaded when its files change |
 //! | `errors` | error messages that include the cause |
 //! | `retry` | jitter for pauses, and the `Retry-After` header |
 //!
 //! May depend on `conclave-files` and `conclave-types`.
 
+mod client_certificate;
 mod errors;
 mod retry;
 mod trust;
 
+pub use client_certificate::{ClientCertificateError, ReloadingCertificate};
 pub use errors::{certificate_problem, chain, describe, format_time, tls_error};
 pub use retry::{jittered, retry_after};
 pub use trust::ServerTrust;
@@ -38,7 +41,12 @@ pub fn node_client_builder(tls: ClientConfig) -> ClientBuilder {
 /// A client for another server. It uses the environment's proxy (`HTTPS_PROXY`, `HTTP_PROXY`, `NO_PROXY`) unless the
 /// address is a loopback address.
 pub fn server_client_builder(address: &Url, trust: ServerTrust) -> ClientBuilder {
-    let http = builder(trust.tls(), SERVER_CONNECT_TIMEOUT).https_only(address.scheme() == "https");
+    server_client_builder_with_tls(address, trust.tls())
+}
+
+/// Like [`server_client_builder`], for a TLS configuration that may have a client certificate.
+pub fn server_client_builder_with_tls(address: &Url, tls: ClientConfig) -> ClientBuilder {
+    let http = builder(tls, SERVER_CONNECT_TIMEOUT).https_only(address.scheme() == "https");
     if is_loopback(address) {
         http.no_proxy()
     } else {

@@ -1,8 +1,7 @@
 //! Supplies the client certificate to rustls, and reloads it when its files change. A command that follows a
 //! stream for months thus presents a renewed certificate from its next connection on.
 
-use super::SettingsError;
-use conclave_files::{certificate_flaws::CertificateFlaw, pem};
+use conclave_files::{FileError, certificate_flaws::CertificateFlaw, pem};
 use rustls::{
     SignatureScheme,
     client::ResolvesClientCert,
@@ -17,11 +16,22 @@ use std::{
 };
 
 /// A client certificate resolver that checks its files before each handshake.
-pub(super) struct ReloadingCertificate {
+pub struct ReloadingCertificate {
     certificate: PathBuf,
     key: PathBuf,
     provider: CryptoProvider,
     shown: Mutex<LoadedCertificate>,
+}
+
+/// A client certificate or its key cannot be read or used.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct ClientCertificateError(String);
+
+impl From<FileError> for ClientCertificateError {
+    fn from(error: FileError) -> Self {
+        Self(error.to_string())
+    }
 }
 
 /// The certificate that was loaded last, and the state of its files at that time.
@@ -35,7 +45,7 @@ type FileState = (u64, i64, i64);
 
 impl ReloadingCertificate {
     /// Loads the certificate and the key, which may be in the same file.
-    pub(super) fn read(certificate: &Path, key: &Path) -> Result<Self, SettingsError> {
+    pub fn read(certificate: &Path, key: &Path) -> Result<Self, ClientCertificateError> {
         let provider = default_provider();
         let files = file_states(certificate, key);
         let certified = read(certificate, key, &provider)?;
@@ -68,7 +78,7 @@ impl ResolvesClientCert for ReloadingCertificate {
 
 impl fmt::Debug for ReloadingCertificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("OwnCertificate")
+        f.write_str("ReloadingCertificate")
     }
 }
 
@@ -76,16 +86,19 @@ fn read(
     certificate: &Path,
     key: &Path,
     provider: &CryptoProvider,
-) -> Result<Arc<CertifiedKey>, SettingsError> {
+) -> Result<Arc<CertifiedKey>, ClientCertificateError> {
     let chain = pem::certificates(certificate)?;
-    // Explain this here, because a node could only report an unknown certificate.
+    // Explain this here, because a server could only report an unknown certificate.
     if let Some(flaw) = chain.first().and_then(|leaf| CertificateFlaw::of_version(leaf)) {
-        return Err(SettingsError(format!("{}: {flaw}", certificate.display())));
+        return Err(ClientCertificateError(format!(
+            "{}: {flaw}",
+            certificate.display()
+        )));
     }
     let certified = CertifiedKey::from_der(chain, pem::private_key(key)?, provider);
     certified.map(Arc::new).map_err(|error| {
         let (certificate, key) = (certificate.display(), key.display());
-        SettingsError(format!("{certificate} with {key}: {error}"))
+        ClientCertificateError(format!("{certificate} with {key}: {error}"))
     })
 }
 
@@ -99,34 +112,30 @@ fn file_states(certificate: &Path, key: &Path) -> [Option<FileState>; 2] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_pki::{CaKind, CertificateAuthority, ClientName, IssuedCertificate, Validity};
 
     #[test]
     fn renewed_certificate_is_used_once_its_key_matches() {
         let folder = tempfile::tempdir().unwrap();
         let (certificate, key) = (folder.path().join("a.pem"), folder.path().join("a.key"));
-        let authority = CertificateAuthority::generate(CaKind::Clients, "test", Validity::days(2)).unwrap();
         let issue = |name: &str| {
-            let name = ClientName::parse(name).unwrap();
-            authority.issue_client(&name, Validity::days(1)).unwrap()
+            let issued = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
+            (issued.cert.pem(), issued.signing_key.serialize_pem())
         };
         let replace = |path: &Path, pem: &str| {
             let new = path.with_extension("new");
             fs::write(&new, pem).unwrap();
             fs::rename(new, path).unwrap();
         };
-        let write = |issued: &IssuedCertificate| {
-            replace(&certificate, &issued.certificate_pem);
-            replace(&key, &issued.private_key_pem);
-        };
-        write(&issue("cn:first"));
+        let (first_certificate, first_key) = issue("first");
+        replace(&certificate, &first_certificate);
+        replace(&key, &first_key);
         let own = ReloadingCertificate::read(&certificate, &key).unwrap();
         let shown = || own.resolve(&[], &[]).unwrap().cert[0].clone();
         let first = shown();
-        let second = issue("cn:second");
-        replace(&certificate, &second.certificate_pem);
+        let (second_certificate, second_key) = issue("second");
+        replace(&certificate, &second_certificate);
         assert_eq!(shown(), first, "its key is not there yet");
-        replace(&key, &second.private_key_pem);
+        replace(&key, &second_key);
         let renewed = shown();
         assert_ne!(renewed, first);
         fs::remove_file(&certificate).unwrap();
