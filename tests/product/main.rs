@@ -30,6 +30,7 @@ mod native_api;
 mod operator_commands;
 mod providers;
 mod recovery;
+mod reports;
 mod resource_limits;
 mod scaleway;
 mod setec_conformance;

@@ -63,6 +63,14 @@ impl NativeError {
         }
     }
 
+    /// The code and message, for an error in the middle of a streamed response.
+    pub(super) fn into_detail(self) -> ErrorDetail {
+        ErrorDetail {
+            code: self.code,
+            message: self.message,
+        }
+    }
+
     pub(super) fn into_api_response(self) -> ApiResponse {
         let status =
             StatusCode::from_u16(self.code.http_status()).expect("every error code has a valid HTTP status");

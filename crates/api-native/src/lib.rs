@@ -9,6 +9,7 @@
 //! | `status` | a node's detailed status |
 //! | `audit` | listing the audit log and setting its retention |
 //! | `proofs` | audit checkpoints, and entries with their proofs |
+//! | `reports` | reports over the audit log and the current state |
 //! | `streams` | live streams of audit entries and secret changes |
 //! | `cluster` | membership, leadership transfer and verification |
 //! | `backup` | downloading a backup |
@@ -45,6 +46,7 @@ mod join;
 mod keys;
 mod mounts;
 mod proofs;
+mod reports;
 mod seal;
 mod secrets;
 mod status;
@@ -93,6 +95,10 @@ pub fn router() -> Router<Arc<AppState>> {
         .route("audit/archived", AuditRead, post(proofs::archived))
         .route("audit/stream", audited, get_cross_origin(streams::audit))
         .route("events/stream", changed, get_cross_origin(streams::changes))
+        .route("reports/exposure", AuditRead, post(reports::exposure::run))
+        .route("reports/consumers", AuditRead, post(reports::consumers::run))
+        .route("reports/access", AuditRead, post(reports::access::run))
+        .route("reports/stale", AuditRead, post(reports::stale::run))
         .route("secrets/create-version", CreateVersion, post(secrets::create))
         .route("secrets/delete", Delete, post(secrets::delete))
         .route("secrets/import", CreateVersion, post(import::import_secret))

@@ -34,6 +34,7 @@ mod pki;
 mod progress;
 mod read;
 mod recover;
+mod report;
 mod restore;
 mod seal;
 mod status;
@@ -61,6 +62,7 @@ pub enum Command {
     Status(status::Status),
     Health(health::Health),
     Audit(audit::Audit),
+    Report(report::Report),
     Events(events::Events),
     Cluster(cluster::Cluster),
     Backup(backup::Backup),
@@ -115,6 +117,7 @@ impl Command {
             Self::Status(command) => command.run(format).await,
             Self::Health(command) => command.run(format).await,
             Self::Audit(command) => command.run(format).await,
+            Self::Report(command) => command.run(format).await,
             Self::Events(command) => command.run(format).await,
             Self::Cluster(command) => command.run(format).await,
             Self::Backup(command) => command.run(format).await,

@@ -14,7 +14,7 @@ use conclave_backoff::Backoff;
 use conclave_outbound as outbound;
 use conclave_proto::events::{ClosingEvent, ClosingReason, CloudEvent, StreamRequest};
 use futures::stream::{self, BoxStream, StreamExt};
-use reqwest::{Response, StatusCode, Url};
+use reqwest::{Response, StatusCode, Url, header::CONTENT_TYPE};
 use serde_json::Value;
 use std::{io, sync::atomic::Ordering, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
@@ -184,6 +184,16 @@ pub(super) async fn connect(
     target: &str,
     was_connected: bool,
 ) -> Result<Response, ClientError> {
+    connect_with(client, target, None, was_connected).await
+}
+
+/// Like [`connect`], but posts `json` if there is any.
+pub(super) async fn connect_with(
+    client: &Client,
+    target: &str,
+    json: Option<&Bytes>,
+    was_connected: bool,
+) -> Result<Response, ClientError> {
     let deadline = Instant::now() + client.timeout();
     let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     loop {
@@ -193,7 +203,7 @@ pub(super) async fn connect(
         for _ in 0..client.addresses.len() {
             let position = client.preferred.load(Ordering::Relaxed) % client.addresses.len();
             let address = &client.addresses[position];
-            match open(client, address, target).await {
+            match open(client, address, target, json).await {
                 Ok(response) => return Ok(response),
                 Err(OpenError::Everywhere(error)) => return Err(error),
                 Err(OpenError::Here(reason)) => reasons.push(format!("{}: {reason}", origin(address))),
@@ -218,13 +228,26 @@ pub(super) async fn connect(
     }
 }
 
-async fn open(client: &Client, address: &Url, target: &str) -> Result<Response, OpenError> {
+async fn open(
+    client: &Client,
+    address: &Url,
+    target: &str,
+    json: Option<&Bytes>,
+) -> Result<Response, OpenError> {
     let url = address
         .join(&format!("{ROOT}/{target}"))
         .expect("an origin and an absolute path are a URL");
     let refused = |error: reqwest::Error| OpenError::Here(outbound::describe(error));
     let slow = |_| OpenError::Here("the request timed out".to_owned());
-    let asking = timeout(OPEN_TIMEOUT, client.http.get(url).send());
+    let request = match json {
+        None => client.http.get(url),
+        Some(json) => client
+            .http
+            .post(url)
+            .header(CONTENT_TYPE, "application/json")
+            .body(json.clone()),
+    };
+    let asking = timeout(OPEN_TIMEOUT, request.send());
     let mut response = match asking.await.map_err(slow)? {
         Ok(response) => response,
         Err(error) => {

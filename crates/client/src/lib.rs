@@ -89,6 +89,7 @@ mod import;
 mod join;
 mod keyed;
 mod native;
+mod report;
 mod setec;
 mod setec_server;
 mod settings;
@@ -100,9 +101,12 @@ pub mod types;
 pub use backup::Download;
 #[doc(inline)]
 pub use conclave_proto::{events, messages};
+#[doc(inline)]
+pub use conclave_proto::reports;
 pub use error::ClientError;
 pub use follow::{Followed, Follower, Received};
 pub use keyed::{KeyedAnswer, KeyedClient};
+pub use report::Report;
 pub use setec::{SecretInfo, SecretValue};
 pub use settings::{Settings, SettingsError};
 pub use transport::{Client, Repetition};

@@ -428,7 +428,7 @@ pub(super) const ROOT: &str = "/conclave/v1";
 #[derive(Serialize)]
 struct EmptyBody {}
 
-fn error_from_code(code: ErrorCode, message: String) -> ClientError {
+pub(super) fn error_from_code(code: ErrorCode, message: String) -> ClientError {
     match code {
         ErrorCode::NotFound => ClientError::NotFound(message),
         ErrorCode::Denied | ErrorCode::UnknownKey => ClientError::Denied(message),

@@ -9,6 +9,7 @@ pub mod events;
 pub mod identity;
 pub mod messages;
 mod permission;
+pub mod reports;
 pub mod setec;
 pub mod tailnet_permissions;
 

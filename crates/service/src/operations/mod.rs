@@ -22,6 +22,7 @@ mod presence;
 mod read;
 mod reauthorize;
 mod records;
+mod report;
 mod resolved_target;
 mod restore_audit;
 mod results;
@@ -56,6 +57,7 @@ pub use limits::{OperationLimits, Permit};
 pub use list::{Listing, NamePage, PageQuery};
 pub use operate::AuditMode;
 pub use records::ChangeRecordFn;
+pub use report::ReportPermit;
 pub use results::{
     FetchedVersion, PollResult, PutVersion, SecretDetails, SecretFacts, SecretInfo, SecretValue,
     UnavailableReason, VersionFacts, WriteResult,
@@ -105,6 +107,7 @@ pub struct Operations {
     commitments: CommitmentCache,
     background_records: Arc<Semaphore>,
     backups: Arc<Semaphore>,
+    reports: FairSemaphore,
 }
 
 impl Operations {
@@ -139,6 +142,7 @@ impl Operations {
             commitments: CommitmentCache::default(),
             background_records: Arc::new(Semaphore::new(Self::BACKGROUND_ENTRIES_MAX)),
             backups: Arc::new(Semaphore::new(Self::BACKUPS_MAX)),
+            reports: FairSemaphore::new(Self::REPORTS_MAX),
             cluster,
             sealer,
             node_name,
