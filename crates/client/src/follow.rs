@@ -12,7 +12,10 @@ use super::{
 use bytes::Bytes;
 use conclave_backoff::Backoff;
 use conclave_outbound as outbound;
-use conclave_proto::events::{ClosingEvent, ClosingReason, CloudEvent, StreamRequest};
+use conclave_proto::{
+    audit_search::AuditSelection,
+    events::{ClosingEvent, ClosingReason, CloudEvent, StreamRequest},
+};
 use futures::stream::{self, BoxStream, StreamExt};
 use reqwest::{Response, StatusCode, Url, header::CONTENT_TYPE};
 use serde_json::Value;
@@ -30,6 +33,8 @@ pub struct Follower {
     path: &'static str,
     /// Its `after` is the last event ID seen.
     request: StreamRequest,
+    /// The query string of the filters that `request` has no fields for.
+    other_filters: String,
     open: Option<Lines>,
     /// After the first successful connection, reconnecting has no time limit.
     was_connected: bool,
@@ -113,6 +118,24 @@ impl Client {
     pub fn follow_events(&self, request: StreamRequest) -> Follower {
         Follower::new(self, "events/stream", request)
     }
+
+    /// Like [`Self::follow_audit`], with the filters of `selection`. `request` supplies `after` and `format`.
+    pub fn follow_audit_matching(&self, selection: &AuditSelection, request: StreamRequest) -> Follower {
+        let (request, other_filters) = selection.to_stream_request(request);
+        Follower {
+            other_filters,
+            ..self.follow_audit(request)
+        }
+    }
+
+    /// Like [`Self::follow_events`], with the filters of `selection`. Filters on the caller are rejected.
+    pub fn follow_events_matching(&self, selection: &AuditSelection, request: StreamRequest) -> Follower {
+        let (request, other_filters) = selection.to_stream_request(request);
+        Follower {
+            other_filters,
+            ..self.follow_events(request)
+        }
+    }
 }
 
 impl Follower {
@@ -121,6 +144,7 @@ impl Follower {
             client: client.clone(),
             path,
             request,
+            other_filters: String::new(),
             open: None,
             was_connected: false,
         }
@@ -138,7 +162,10 @@ impl Follower {
             let lines = match &mut self.open {
                 Some(lines) => lines,
                 none => {
-                    let target = format!("{}?{}", self.path, self.request.to_query());
+                    let mut target = format!("{}?{}", self.path, self.request.to_query());
+                    if !self.other_filters.is_empty() {
+                        target = format!("{target}&{}", self.other_filters);
+                    }
                     let response = connect(&self.client, &target, self.was_connected).await?;
                     self.was_connected = true;
                     none.insert(lines(response))
