@@ -82,6 +82,7 @@
 
 #![warn(missing_docs)]
 
+mod audit_searches;
 mod backup;
 mod error;
 mod follow;
@@ -100,7 +101,7 @@ pub mod types;
 
 pub use backup::Download;
 #[doc(inline)]
-pub use conclave_proto::{events, messages};
+pub use conclave_proto::{audit_search, events, messages};
 #[doc(inline)]
 pub use conclave_proto::reports;
 pub use error::ClientError;
