@@ -206,6 +206,11 @@ impl<const COLUMNS: usize> Columns<COLUMNS> {
     }
 }
 
+/// A table cell as standard output displays it, so that its width can be measured.
+pub fn displayed_cell(text: &str) -> Cow<'_, str> {
+    escape_for_terminal(text, Format::Text, Reader::from_stream(&io::stdout()))
+}
+
 /// Borrows a row's cells for [`Columns`].
 pub fn cells<const COLUMNS: usize>(row: &[String; COLUMNS]) -> [&str; COLUMNS] {
     std::array::from_fn(|column| row[column].as_str())

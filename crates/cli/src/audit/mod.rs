@@ -25,6 +25,7 @@ mod limit;
 mod list;
 mod mirror;
 mod pages;
+pub mod rows;
 pub mod time;
 mod verify;
 
