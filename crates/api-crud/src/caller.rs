@@ -9,6 +9,7 @@ use conclave_identity::{
     CallerAuthError, CrudSettings, Identity,
     jwt::{Algorithm, Claims, ExpectedClaims, Jwt, VerificationKeys, VerifyError, as_list},
 };
+use conclave_proto::identity::AuditIdentity;
 use conclave_server::RequestContext;
 use conclave_service::operations::{ApiKind, Caller, OperationError};
 use conclave_types::grants::{Principal, PrincipalKind};
@@ -75,7 +76,10 @@ impl FromRequestParts<Arc<AppState>> for Call {
                     principal,
                     device: None,
                 };
-                let caller = admission::admit_as(edge, parts, Ok(identity), ApiKind::Crud, action)?;
+                let mut caller = admission::admit_as(edge, parts, Ok(identity), ApiKind::Crud, action)?;
+                let mut user = AuditIdentity::of_method("jwt");
+                user.user = Some(caller.principal.name().to_owned());
+                caller.identity = Some(Arc::new(user));
                 (
                     admission::resolve_mounts(edge, caller).await?,
                     Some(Arc::new(claims)),

@@ -96,6 +96,7 @@ impl Call {
             ApiKind::Scaleway,
             request_action(parts),
         )?;
+        caller.identity = Some(key.content.audit_identity());
         let holder = KeyStillValid {
             edge: edge.clone(),
             key: key.id,

@@ -61,6 +61,7 @@ impl FromRequestParts<Arc<AppState>> for Call {
         };
         let caller = Caller {
             basis: holder.basis(),
+            identity: Some(holder.identity.clone()),
             ..admission::admit_as(edge, parts, Ok(identity), ApiKind::Tailscale, action)?
         };
         let path = RawPathParams::from_request_parts(parts, edge).await;

@@ -61,6 +61,7 @@ pub async fn admit(
     let named = principal.clone();
     let caller = Caller {
         basis: holder.basis().granting(move || grants.of_tagged(&named, &tags)),
+        identity: Some(holder.identity.clone()),
         ..caller_limits::admit_as(edge, parts, Ok(identity), api, action)?
     };
     if is_caller {

@@ -9,7 +9,7 @@
 use super::{OwnedSubject, Subject};
 use conclave_cluster::model::Action;
 use conclave_identity::{AuthzPreconditions, Caller};
-use conclave_types::grants::Principal;
+use conclave_types::grants::{Principal, PrincipalKind};
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     time::Duration,
@@ -251,6 +251,10 @@ impl AggregatedEntry {
     pub(super) fn add(&mut self, attempts: u32, subject: Subject<'_>) {
         self.attempts = self.attempts.saturating_add(attempts);
         self.caller.asked = None;
+        if self.action == Action::Login && self.caller.principal.kind() == PrincipalKind::Token {
+            // Different roles and users can log in under one principal, such as `token:approle`.
+            self.caller.identity = None;
+        }
         if self.subject.subject() != subject {
             self.subject = OwnedSubject::Several;
             // The decision covered only the first subject.

@@ -103,7 +103,7 @@ pub enum OwnedSubject {
 /// The length of the salt, which precedes the JSON in the plaintext.
 const SALT_BYTES: usize = 32;
 /// A capacity that fits the salt and most entries, so that the buffer is rarely reallocated.
-const SALTED_BYTES: usize = 1024;
+const SALTED_BYTES: usize = 1536;
 /// The maximum length of `address:port`, reached by an IPv6 address with a scope.
 const ADDRESS_BYTES: usize = 58;
 /// The `detail` of a put that deliberately left the new version inactive.
@@ -192,11 +192,14 @@ impl<'a> NewRecord<'a> {
             committed = commitment(*salt, &salted[SALT_BYTES..]);
             salted
         });
+        let index_keys = self.identity.as_deref().map(AuditIdentity::index_keys);
+        let index_keys = index_keys.unwrap_or_default();
         AuditStub {
             action,
             principal,
             commitment: committed,
             sealed,
+            identities: keyring.stub_identities(&index_keys),
         }
     }
 

@@ -4,9 +4,10 @@
 //! what the device may do, is stored in the cluster and checked on every request. So an acknowledged deletion
 //! also affects open connections, and a sealed or partitioned node can return a proper error.
 
-use super::{AuthzError, AuthzPreconditions, Identity};
+use super::{AuthzError, AuthzPreconditions, Identity, tailscale};
 use conclave_cluster::command::Precondition;
 use conclave_pki::DeviceName;
+use conclave_proto::identity::AuditIdentity;
 use futures::future::BoxFuture;
 use rustls_pki_types::CertificateDer;
 use std::{
@@ -57,6 +58,8 @@ pub struct AuthenticatedCaller {
     pub identity: Identity,
     /// The preconditions of the authentication. Empty if it depends only on the configuration.
     pub basis: AuthzPreconditions,
+    /// The name and tags of a device or tailnet node, for the audit log.
+    pub audit_identity: Option<Arc<AuditIdentity>>,
 }
 
 impl PresentedDeviceCertificate {
@@ -113,6 +116,7 @@ impl PresentedDeviceCertificate {
 impl From<Identity> for AuthenticatedCaller {
     fn from(identity: Identity) -> Self {
         Self {
+            audit_identity: tailscale::audit_identity(&identity),
             identity,
             basis: AuthzPreconditions::default(),
         }

@@ -8,6 +8,7 @@
 
 use super::{CallerAuthError, Identity, cache_time, cached_if_fresh, socket_owner};
 use bytes::Bytes;
+use conclave_proto::identity::AuditIdentity;
 use conclave_types::grants::{Grants, InvalidRuleError, Principal, PrincipalKind};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::{Request, StatusCode};
@@ -266,6 +267,20 @@ pub(super) fn identity(who: WhoIs) -> Result<(Identity, Vec<InvalidRuleError>), 
         grants: Arc::new(grants),
     };
     Ok((identity, unusable))
+}
+
+/// The user or tags of a tailnet caller, and its node. `None` for any other caller.
+pub(super) fn audit_identity(caller: &Identity) -> Option<Arc<AuditIdentity>> {
+    if caller.principal.kind() != PrincipalKind::Tailscale {
+        return None;
+    }
+    let mut identity = AuditIdentity::of_method("tailscale");
+    identity.device.clone_from(&caller.device);
+    match caller.principal.name() {
+        tags if tags.starts_with("tag:") => identity.tags = tags.split(',').map(ToOwned::to_owned).collect(),
+        user => identity.user = Some(user.to_owned()),
+    }
+    Some(Arc::new(identity))
 }
 
 #[cfg(test)]

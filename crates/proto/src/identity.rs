@@ -21,7 +21,8 @@ pub struct AuditIdentity {
     /// The namespace of the auth mount and the entity. `None` is the root namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub auth_namespace: Option<String>,
-    /// The identity that created this token or key. See [`Self::as_creator`].
+    /// The identity that created this token, the owner of this key, or the key that enrolled this device. See
+    /// [`Self::as_creator`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub created_by: Option<Box<AuditIdentity>>,
     /// The name of the enrolled device or the tailnet node.
@@ -60,8 +61,6 @@ pub struct AuditIdentity {
 }
 
 impl AuditIdentity {
-    /// The maximum number of keys that [`Self::index_keys`] returns.
-    pub const INDEX_KEYS_MAX: usize = 64;
     /// The maximum length of the `created_by` chain.
     pub const CREATORS_MAX: usize = 4;
 
@@ -87,7 +86,7 @@ impl AuditIdentity {
             .map(|accessor| format!("accessor:{accessor}"));
         let mut keys = Vec::from_iter(issued);
         for key in self.chain().flat_map(Self::own_keys) {
-            if keys.len() < Self::INDEX_KEYS_MAX && !keys.contains(&key) {
+            if !keys.contains(&key) {
                 keys.push(key);
             }
         }
@@ -154,8 +153,8 @@ impl AuditIdentity {
         named.chain(self.tags.iter().cloned())
     }
 
-    /// The most specific name of this identity without its creators.
-    fn label(&self) -> Option<String> {
+    /// The most specific name of this identity without its creators, such as `user:ada`.
+    pub fn label(&self) -> Option<String> {
         let named = [
             ("user", &self.user),
             ("role", &self.role),

@@ -40,9 +40,24 @@ pub(super) struct MetadataResponse {
 
 #[derive(Serialize)]
 struct VersionView {
+    created_by: Option<AuthorView>,
     created_time: String,
     deletion_time: String,
     destroyed: bool,
+}
+
+/// A version's author, with Vault's fields and `identity`.
+#[derive(Serialize)]
+struct AuthorView {
+    actor: String,
+    operation: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    entity_id: Option<String>,
+    /// Vault counts clients by entity.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    client_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    identity: Option<String>,
 }
 
 pub(super) async fn read(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
@@ -350,6 +365,13 @@ impl From<&SecretDetails> for MetadataResponse {
 impl From<&VersionFacts> for VersionView {
     fn from(version: &VersionFacts) -> Self {
         Self {
+            created_by: version.metadata.created_by.clone().map(|author| AuthorView {
+                actor: author.actor,
+                operation: author.operation,
+                client_id: author.entity_id.clone(),
+                entity_id: author.entity_id,
+                identity: author.identity,
+            }),
             created_time: times::format_time(version.made_ms),
             deletion_time: deletion_time(version),
             destroyed: is_destroyed(version),

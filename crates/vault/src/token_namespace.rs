@@ -133,6 +133,12 @@ fn request_subject(path: &str) -> Option<RequestSubject<'_>> {
     })
 }
 
+/// The namespace that issues a token, as the token's audit identity names it. `None`: the root namespace.
+pub(crate) fn namespace_for_audit(namespace: &Namespace) -> Option<String> {
+    let path = namespace.path.as_str();
+    (!path.is_empty()).then(|| path.to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -34,7 +34,7 @@ const VOLATILE_KEYS: &[&str] = &[
     "warnings",
 ];
 
-/// Keys that Conclave never returns. Its audit log tells who wrote a version.
+/// Keys that Conclave never returns, and `created_by`, whose actor and IDs differ between the servers.
 const UNSUPPORTED_KEYS: &[&str] = &["created_by", "last_updated_by", "mount_type"];
 
 #[tokio::test]

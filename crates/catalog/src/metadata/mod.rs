@@ -4,9 +4,11 @@
 //! wrote. `format` is raised only if older builds would misread a field that they know. They then leave the
 //! whole object alone.
 
+mod author;
 mod fields;
 mod version;
 
+pub use author::VersionAuthor;
 pub use version::VersionMetadata;
 
 use conclave_cluster::model::{Ciphertext, SecretId};

@@ -1,7 +1,7 @@
 //! The metadata of one version of a secret.
 
 use super::{
-    MetadataError,
+    MetadataError, VersionAuthor,
     fields::{self, Fields},
 };
 use conclave_cluster::model::{Ciphertext, SecretId};
@@ -28,6 +28,8 @@ pub struct VersionMetadata {
     pub imported: String,
     /// Whether the version was unreadable at the source when an import last checked.
     pub hidden_there: bool,
+    /// Who created the version. `None` if version 0.1.0 stored it.
+    pub created_by: Option<VersionAuthor>,
     /// Unknown fields from newer builds, as raw JSON.
     pub others: BTreeMap<String, String>,
 }
@@ -39,6 +41,7 @@ const WAS_ACTIVE: &str = "was_active";
 const CHANGED_MS: &str = "changed_ms";
 const IMPORTED: &str = "imported";
 const HIDDEN_AT_SOURCE: &str = "hidden_there";
+const CREATED_BY: &str = "created_by";
 
 impl VersionMetadata {
     /// Whether all fields have their default values.
@@ -59,6 +62,7 @@ impl VersionMetadata {
         fields.put(CHANGED_MS, &self.changed_ms);
         fields.put(IMPORTED, &self.imported);
         fields.put(HIDDEN_AT_SOURCE, &self.hidden_there);
+        fields.put(CREATED_BY, &self.created_by);
         fields.encrypt(keyring, secret, Kind::VersionMetadata)
     }
 
@@ -82,6 +86,7 @@ impl VersionMetadata {
             changed_ms: fields.take(CHANGED_MS)?,
             imported: fields.take(IMPORTED)?,
             hidden_there: fields.take(HIDDEN_AT_SOURCE)?,
+            created_by: fields.take(CREATED_BY)?,
             others: fields.into_unknown(),
         })
     }

@@ -98,6 +98,10 @@ impl ExpiredKeyMarker {
 impl LeaseContent for ApiKey {
     const KIND: &'static str = "API key";
     const IS_REMEMBERED: bool = true;
+
+    fn principal(&self, handle: &str) -> Option<String> {
+        Some(format!("key:{handle}"))
+    }
 }
 
 /// A key description is invalid. The message does not repeat it.

@@ -2,6 +2,7 @@
 
 use super::{
     Lease, LeaseContent, Leases,
+    audit_identity::issuing,
     content::{self, UnencryptedFields},
     path_index::{PathIndexed, Subgroup, handle_key},
     random_text::random_text,
@@ -123,7 +124,8 @@ impl Leases {
         deadline: Instant,
     ) -> Result<GrantedLease<T>, OperationError> {
         let about = audit_subject::<T>(&names.handle);
-        let call = self.begin_call(caller, action, &about, deadline).await?;
+        let issuer = issuing(caller, &new.content, &names);
+        let call = self.begin_call(&issuer, action, &about, deadline).await?;
         for _ in 0..MAX_ATTEMPTS {
             let (id, grant) = self.granting(&call.keyring, namespace, &names, &new);
             let answer = call.propose(grant).await?;

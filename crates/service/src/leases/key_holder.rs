@@ -3,12 +3,15 @@
 
 use super::{
     AccessToken, ApiKey, KeyPermissions, Lease, LeaseSelector, Leases, OauthClient, TailnetPrefix,
-    key_trace::KeyTrace,
+    audit_identity::key_identity, key_trace::KeyTrace,
 };
 use crate::operations::OperationError;
 use conclave_cluster::{command::Precondition, model::LeaseId, node::Cluster};
 use conclave_identity::{self as identity, Authorizer, AuthzDecision, AuthzError, AuthzPreconditions};
-use conclave_proto::tailnet_permissions::{AuthKeyCapabilities, TailnetPermissions};
+use conclave_proto::{
+    identity::AuditIdentity,
+    tailnet_permissions::{AuthKeyCapabilities, TailnetPermissions},
+};
 use conclave_types::{
     grants::{Principal, PrincipalKind},
     name::{NamespacePath, Tags},
@@ -26,6 +29,8 @@ pub struct KeyHolder {
     pub owner: Option<String>,
     /// The caller's permissions.
     pub rights: TailnetPermissions,
+    /// Who is behind the key, for the audit log.
+    pub identity: Arc<AuditIdentity>,
     /// The lease of the presented key or token.
     presented: LeaseId,
     cluster: Cluster,
@@ -164,6 +169,7 @@ impl Leases {
                     key_id: key.handle.clone(),
                     owner: key.content.owner.clone(),
                     rights: rights.clone(),
+                    identity: key.content.audit_identity(),
                     presented: key.id,
                     cluster: self.cluster.clone(),
                 }),
@@ -175,6 +181,11 @@ impl Leases {
             key_id: token.content.client.as_str().into(),
             owner: None,
             rights: token.content.rights.clone(),
+            identity: key_identity(
+                &token.content.description,
+                token.content.client_owner.as_deref(),
+                &token.content.rights.tags,
+            ),
             presented: token.id,
             cluster: self.cluster.clone(),
         }))

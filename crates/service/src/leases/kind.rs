@@ -13,4 +13,10 @@ pub trait LeaseContent: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Whether [`Leases::amend`](super::Leases::amend) writes audit entries. False only for bookkeeping that
     /// unauthenticated callers cause and that grants nothing.
     const IS_AUDITED: bool = true;
+
+    /// The principal of callers who present a lease with this content and handle. `None`: it is no caller's
+    /// credential, or has no principal of its own.
+    fn principal(&self, _handle: &str) -> Option<String> {
+        None
+    }
 }

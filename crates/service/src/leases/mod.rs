@@ -35,6 +35,7 @@
 mod amend;
 mod anchor;
 mod api_key;
+mod audit_identity;
 mod barrier_limit;
 mod cache;
 mod capacity;
@@ -74,6 +75,7 @@ pub use tailnet_key::AccessToken;
 pub use token::{IssuingRole, Token};
 
 use crate::operations::Operations;
+pub(crate) use audit_identity::issuing;
 pub(crate) use barrier_limit::BarrierLimiter;
 use cache::LeaseCache;
 use capacity::{CapacityLimiter, ClientShares};

@@ -2,8 +2,9 @@
 //! in one command.
 
 use super::{
-    Anchor, ApiKey, GrantedLease, KeyPermissions, Lease, LeaseContent, LeaseIdentifiers, Leases, NewLease,
-    OauthClient, TailnetPrefix,
+    Anchor, ApiKey, GrantedLease, KeyPermissions, Lease, LeaseContent, LeaseIdentifiers, LeaseSelector,
+    Leases, NewLease, OauthClient, TailnetPrefix,
+    audit_identity::{issuing, key_identity},
     change::{MAX_ATTEMPTS, audit_subject, unexpected_response},
     content,
     key_trace::{KeyTrace, KnownKey},
@@ -27,6 +28,12 @@ pub struct AccessToken {
     pub client: String,
     /// The token's permissions: at most those of its client.
     pub rights: TailnetPermissions,
+    /// The client's description, for the audit log.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub description: String,
+    /// The client's owner, for the audit log. The token does not act for the owner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_owner: Option<String>,
 }
 
 impl LeaseContent for AccessToken {
@@ -71,9 +78,10 @@ impl Leases {
             content: key,
         };
         let root = NamespacePath::root();
+        let issuer = issuing(caller, &new.content, &names);
         // Each step has its own audit subject.
         let call = self
-            .begin_call(caller, Action::Grant, ApiKey::KIND, deadline)
+            .begin_call(&issuer, Action::Grant, ApiKey::KIND, deadline)
             .await?;
         let plan = || {
             let (_, granting) = self.granting(&call.keyring, &root, &names, &new);
@@ -102,11 +110,8 @@ impl Leases {
             ApiKey::tailnet_identifiers(TailnetPrefix::Client),
             LeaseIdentifiers::random(""),
         );
-        // Each step has its own audit subject.
-        let call = self
-            .begin_call(caller, Action::Grant, ApiKey::KIND, deadline)
-            .await?;
-        let id_of = |names: &LeaseIdentifiers| LeaseId(call.keyring.lease_id(names.bearer.as_bytes()));
+        let keyring = self.sealer.keyring_by(deadline).await?;
+        let id_of = |names: &LeaseIdentifiers| LeaseId(keyring.lease_id(names.bearer.as_bytes()));
         let tokens = id_of(&its_tokens);
         let new = without_expiry(
             None,
@@ -117,6 +122,11 @@ impl Leases {
             },
         );
         let (id, root) = (id_of(&names), NamespacePath::root());
+        let issuer = issuing(caller, &new.content, &names);
+        // Each step has its own audit subject.
+        let call = self
+            .begin_call(&issuer, Action::Grant, ApiKey::KIND, deadline)
+            .await?;
         let plan = || {
             let (_, granting) = self.granting(&call.keyring, &root, &names, &new);
             Ok(vec![
@@ -209,6 +219,16 @@ impl Leases {
         self.check_capacity::<AccessToken>(&self.room_for_tokens, most, deadline)
             .await?;
         let names = ApiKey::tailnet_identifiers(TailnetPrefix::Api);
+        let root = NamespacePath::root();
+        let key = self
+            .find::<ApiKey>(&root, LeaseSelector::Handle(client), 0, deadline)
+            .await?;
+        let key = key.map(|key| (key.content.description.clone(), key.content.owner.clone()));
+        let (description, client_owner) = key.unwrap_or_default();
+        let caller = &Caller {
+            identity: Some(key_identity(&description, client_owner.as_deref(), &rights.tags)),
+            ..caller.clone()
+        };
         let lifetime_ms = AccessToken::LIFETIME.as_secs() * 1_000;
         let new = NewLease {
             parent: Some(tokens),
@@ -218,9 +238,10 @@ impl Leases {
             content: AccessToken {
                 client: client.to_owned(),
                 rights,
+                description,
+                client_owner,
             },
         };
-        let root = NamespacePath::root();
         self.grant_as(caller, Action::Grant, &root, names, new, deadline)
             .await
     }

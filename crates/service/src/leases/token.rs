@@ -1,9 +1,10 @@
 //! The stored form of Vault tokens.
 
 use super::{Lease, LeaseContent, PathIndexed};
+use conclave_proto::identity::AuditIdentity;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 /// The content of a token's lease.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -49,6 +50,9 @@ pub struct Token {
     /// which therefore need not encrypt the token again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renewal_ttl_ms: Option<u64>,
+    /// Who is behind it, as of its creation. Read it with [`Lease::audit_identity`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<Arc<AuditIdentity>>,
 }
 
 /// The user or role that issued a token.
@@ -66,6 +70,10 @@ impl LeaseContent for Token {
     const KIND: &'static str = "token";
     const IS_REMEMBERED: bool = true;
     const IS_INDEXED: bool = true;
+
+    fn principal(&self, handle: &str) -> Option<String> {
+        Some(format!("token:{}/{handle}", self.display_name))
+    }
 }
 
 impl PathIndexed for Token {

@@ -124,7 +124,6 @@ impl Call<'_> {
         sealed: Option<&Ciphertext>,
         index: u64,
     ) -> Result<Result<VersionMetadata, MetadataError>, OperationError> {
-        // Most versions have no metadata.
         let Some(sealed) = sealed else {
             return Ok(Ok(VersionMetadata::default()));
         };

@@ -16,13 +16,19 @@ impl Operator {
         self.require_every_secret(caller, "vault root-token").await?;
         let (namespace, deadline) = (NamespacePath::root(), self.deadline());
         self.leases
-            .grant(caller, &namespace, Token::PREFIX, root_token_lease(), deadline)
+            .grant(
+                caller,
+                &namespace,
+                Token::PREFIX,
+                root_token_lease(caller),
+                deadline,
+            )
             .await
     }
 }
 
-/// The lease of a root token without an expiry.
-pub(super) fn root_token_lease() -> NewLease<Token> {
+/// The lease of a root token without an expiry, which `creator` creates.
+pub(super) fn root_token_lease(creator: &Caller) -> NewLease<Token> {
     NewLease {
         parent: None,
         lifetime_ms: None,
@@ -33,6 +39,7 @@ pub(super) fn root_token_lease() -> NewLease<Token> {
             display_name: Token::ROOT.to_owned(),
             path: "auth/token/root".to_owned(),
             is_orphan: true,
+            identity: Some(Token::child_identity(creator, None).into()),
             ..Token::default()
         },
     }

@@ -6,7 +6,7 @@
 
 use super::{Operator, root_token};
 use crate::{
-    leases::{LeaseContent, LeaseIdentifiers, Token, random_characters},
+    leases::{LeaseContent, LeaseIdentifiers, Token, issuing, random_characters},
     operations::{AuditMode, Caller, OperationError},
 };
 use conclave_audit::Subject;
@@ -91,17 +91,17 @@ impl Operator {
         let about = format!("{} {}", Token::KIND, names.handle.as_str());
         let and_a_root_token = |keyring: &Keyring| {
             let root = NamespacePath::root();
-            let (_, grant) = self
-                .leases
-                .granting(keyring, &root, &names, &root_token::root_token_lease());
+            let token = root_token::root_token_lease(caller);
+            let (_, grant) = self.leases.granting(keyring, &root, &names, &token);
+            let issuer = issuing(caller, &token.content, &names);
             let looked = Operation::Look(MetadataRead::Other);
-            let step = |action, what: &str, operation| {
+            let step = |caller: &Caller, action, what: &str, operation| {
                 self.operations
                     .step_under(keyring, (caller, action), Subject::Other(what), operation)
             };
             vec![
-                step(Action::Operate, &what, looked),
-                step(Action::Grant, &about, grant),
+                step(caller, Action::Operate, &what, looked),
+                step(&issuer, Action::Grant, &about, grant),
             ]
         };
         let shares = self
@@ -248,7 +248,7 @@ impl Operator {
                 (names, RootTokenProgress::Encrypted(encrypted))
             }
         };
-        let (root, token) = (NamespacePath::root(), root_token::root_token_lease());
+        let (root, token) = (NamespacePath::root(), root_token::root_token_lease(caller));
         self.leases
             .grant_as(caller, Action::Grant, &root, names, token, deadline)
             .await?;

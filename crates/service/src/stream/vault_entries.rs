@@ -3,10 +3,11 @@
 
 use conclave_audit::{AuditEntry, PlainRecord};
 use conclave_cluster::model::{Action, LeaseId, OutcomeKind};
+use conclave_proto::identity::AuditIdentity;
 use conclave_seal::Keyring;
 use conclave_types::{name::StorePath, time::saturating_timestamp};
 use serde::Serialize;
-use std::{borrow::Cow, net::SocketAddr};
+use std::{borrow::Cow, collections::BTreeMap, net::SocketAddr};
 
 /// The HMAC that represents a text in these lines. A user who knows the text can search for it.
 pub fn hashed(keyring: &Keyring, text: &str) -> String {
@@ -46,6 +47,10 @@ struct Auth<'e> {
     policies: &'e [String],
     #[serde(skip_serializing_if = "<[String]>::is_empty")]
     token_policies: &'e [String],
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    metadata: BTreeMap<&'static str, &'e str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    entity_id: Option<&'e str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     policy_results: Option<PolicyResults>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -188,6 +193,7 @@ fn caller_auth<'e>(keyring: &Keyring, entry: &AuditEntry, plain: &'e PlainRecord
     let asked = plain.asked.as_ref();
     let token = asked.and_then(|asked| asked.token.as_deref());
     let token = token.and_then(|id| u128::from_str_radix(id, 16).ok());
+    let identity = plain.identity.as_deref();
     let policies = asked.map_or(&[][..], |asked| &asked.policies);
     Auth {
         client_token: token.map(|id| format_hmac(keyring.audit_hash_of_lease(id.to_be_bytes()))),
@@ -195,11 +201,37 @@ fn caller_auth<'e>(keyring: &Keyring, entry: &AuditEntry, plain: &'e PlainRecord
         display_name: Some(display_name),
         policies,
         token_policies: policies,
+        metadata: identity.map(login_metadata).unwrap_or_default(),
+        entity_id: identity.and_then(|identity| identity.entity_id.as_deref()),
         policy_results: (entry.action != Action::Login).then_some(PolicyResults {
             allowed: entry.outcome != OutcomeKind::Denied,
         }),
         token_type: accessor.map(|_| "service"),
     }
+}
+
+/// The user and role of a login, under the keys that Vault's auth methods use in a token's metadata.
+fn login_metadata(identity: &AuditIdentity) -> BTreeMap<&'static str, &str> {
+    let (user, role) = (identity.user.as_deref(), identity.role.as_deref());
+    let pairs = match identity.method.as_deref() {
+        Some("userpass") => vec![("username", user)],
+        Some("approle") => vec![("role_name", role)],
+        Some("cert") => vec![("cert_name", role), ("common_name", user)],
+        Some("jwt" | "oidc") => vec![("role", role)],
+        Some("kubernetes") => {
+            let (namespace, name) = user.and_then(|user| user.split_once('/')).unzip();
+            vec![
+                ("role", role),
+                ("service_account_namespace", namespace),
+                ("service_account_name", name),
+            ]
+        }
+        _ => Vec::new(),
+    };
+    pairs
+        .into_iter()
+        .filter_map(|(key, value)| Some((key, value?)))
+        .collect()
 }
 
 /// The token that the request issued. The entry's detail has its accessor.
@@ -212,13 +244,21 @@ fn new_token<'e>(
     let is_given =
         matches!(entry.action, Action::Login | Action::Grant) && entry.outcome == OutcomeKind::Done;
     let accessor = plain.detail.as_deref()?.strip_prefix("token ")?;
+    // The entry has the new token's identity only for a login. Otherwise it has the creator's.
+    let login = Some(auth).filter(|_| entry.action == Action::Login);
+    let issued = plain
+        .identity
+        .as_ref()
+        .and_then(|identity| identity.issued.as_deref());
+    let display_name = issued.and_then(|issued| Some(issued.strip_prefix("token:")?.rsplit_once('/')?.0));
     is_given.then(|| Auth {
         client_token: entry
             .lease
             .map(|LeaseId(id)| format_hmac(keyring.audit_hash_of_lease(id))),
         accessor: Some(hashed(keyring, accessor)),
-        // The display name is known only for a login. A created token can have any.
-        display_name: auth.display_name.filter(|_| entry.action == Action::Login),
+        display_name: display_name.or_else(|| login?.display_name),
+        metadata: login.map(|login| login.metadata.clone()).unwrap_or_default(),
+        entity_id: login.and_then(|login| login.entity_id),
         token_type: Some("service"),
         ..Auth::default()
     })
@@ -442,6 +482,23 @@ mod tests {
             assert!(refused[1]["response"]["auth"].is_null(), "{refused:?}");
             assert_eq!(refused[1]["error"], DENIED[1]);
         }
+    }
+
+    #[test]
+    fn the_identity_appears_as_metadata_and_entity_id() {
+        let keyring = Keyring::generate();
+        let identity = json!({
+            "method": "kubernetes", "role": "web", "user": "prod/api", "entity_id": "e1", "issued": "token:token-job/acc2",
+        });
+        let fields = json!({ "identity": identity, "detail": "token acc2" });
+        let lines = render_lines(&keyring, Action::Grant, OutcomeKind::Done, fields);
+        let metadata =
+            json!({ "role": "web", "service_account_namespace": "prod", "service_account_name": "api" });
+        assert_eq!(lines[0]["auth"]["metadata"], metadata);
+        assert_eq!(lines[0]["auth"]["entity_id"], "e1");
+        let child = &lines[1]["response"]["auth"];
+        assert_eq!(child["display_name"], "token-job");
+        assert!(child["metadata"].is_null(), "{child}");
     }
 
     #[test]

@@ -45,7 +45,7 @@ impl EnrolledDevice {
 
     async fn begin_call(&self, identifier: &Authenticator) -> Result<Caller, CallerAuthError> {
         let recognised = identifier.authenticate(&self.connection, deadline()).await?;
-        let AuthenticatedCaller { identity, basis } = recognised;
+        let AuthenticatedCaller { identity, basis, .. } = recognised;
         Ok(Caller {
             principal: identity.principal,
             grants: identity.grants,

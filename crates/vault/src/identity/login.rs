@@ -27,7 +27,7 @@ const GROUPS_MAX: usize = 1_024;
 /// The maximum length of an entity, alias or group name.
 pub(super) const NAME_BYTES_MAX: usize = 1_024;
 
-/// Returns the entity's ID. Concurrent first logins, at any nodes, get the same entity.
+/// Returns the entity's ID and name. Concurrent first logins, at any nodes, get the same entity.
 ///
 /// # Errors
 /// `Denied` if the entity is disabled.
@@ -37,7 +37,7 @@ pub(crate) async fn find_or_create_entity(
     home: &NamespacePath,
     met: LoginAlias<'_>,
     deadline: Instant,
-) -> Result<String, OperationError> {
+) -> Result<(String, String), OperationError> {
     met.check()?;
     let by = EntityKey::Alias {
         mount_accessor: met.mount_accessor,
@@ -49,7 +49,7 @@ pub(crate) async fn find_or_create_entity(
             .alias(met.mount_accessor)
             .is_some_and(|alias| met.is_up_to_date(alias))
     {
-        return entity.id_if_enabled();
+        return entity.id_and_name_if_enabled();
     }
     let change = |draft: &mut conclave_catalog::registry::Draft<'_>| {
         let (before, now_ms) = (find_in_draft(draft, home, by)?, expiry_clock_ms(edge));
@@ -62,7 +62,7 @@ pub(crate) async fn find_or_create_entity(
             .iter_mut()
             .find(|alias| alias.mount_accessor == met.mount_accessor)
         {
-            Some(alias) if met.is_up_to_date(alias) => return Ok(entity.id),
+            Some(alias) if met.is_up_to_date(alias) => return Ok((entity.id, entity.name)),
             Some(alias) => met.apply_to(alias, now_ms),
             None => {
                 let mut alias = Alias::new(met.mount_accessor, met.name, now_ms);
@@ -71,7 +71,7 @@ pub(crate) async fn find_or_create_entity(
             }
         }
         replace(draft, home, before.as_deref(), Some(&entity))?;
-        Ok(entity.id)
+        Ok((entity.id, entity.name))
     };
     // This change is independent of the login's preconditions, and must not spend a use of the presented
     // credential.
@@ -145,11 +145,11 @@ impl Entity {
         aliases.find(|alias| alias.mount_accessor == mount_accessor)
     }
 
-    fn id_if_enabled(&self) -> Result<String, OperationError> {
+    fn id_and_name_if_enabled(&self) -> Result<(String, String), OperationError> {
         if self.is_disabled {
             Err(OperationError::Denied)
         } else {
-            Ok(self.id.clone())
+            Ok((self.id.clone(), self.name.clone()))
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::{
     envelope,
     errors::{VaultError, invalid},
     identity::{self, LoginAlias},
-    token_namespace::token_names,
+    token_namespace::{namespace_for_audit, token_names},
     tokens::{Auth, MountTtls, TtlSettings, cleaned_policies, identity_policies},
 };
 use conclave_api::{ApiResponse, AppState};
@@ -19,7 +19,7 @@ use conclave_service::{
 use conclave_types::grants::{Principal, PrincipalKind};
 use futures::future::BoxFuture;
 use ipnet::IpNet;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 /// The maximum total size of a login's token and alias metadata.
 const METADATA_BYTES_MAX: usize = 16 * 1024;
@@ -54,13 +54,23 @@ pub fn issue<'a>(
         }
         let ttl_ms = to_ms(lifetime.ttl.unwrap_or_default());
         let display_name = display_name(address.mount_path(), &who.display_name);
-        let account = format!("{}/{}", mount.accessor, sanitize_name(&who.alias));
+        let alias = sanitize_name(&who.alias);
+        let account = format!("{}/{alias}", mount.accessor);
+        let role = IssuingRole {
+            method: mount.engine.name().to_owned(),
+            accessor: mount.accessor.clone(),
+            name: who.role,
+        };
+        let mut audit_identity = role.audit_identity(Some(&alias), Some(&who.metadata));
+        audit_identity.auth_mount = Some(address.mount_path().to_owned());
+        audit_identity.auth_namespace = namespace_for_audit(&address.namespace);
         let named = |name: &str| {
             let principal = Principal::new(PrincipalKind::Token, name);
             principal.expect("sanitized names are valid principal names")
         };
-        let caller = Caller {
+        let mut caller = Caller {
             principal: named(&display_name),
+            identity: Some(Arc::new(audit_identity.clone())),
             account: Some(named(&account)),
             ..caller.clone()
         };
@@ -73,7 +83,7 @@ pub fn issue<'a>(
         };
         // A first login creates the entity even if the token is then not issued.
         let newcomer = without_preconditions(&caller);
-        let entity =
+        let (entity, entity_name) =
             match identity::find_or_create_entity(edge, &newcomer, address.namespace_path(), met, deadline)
                 .await
             {
@@ -84,6 +94,9 @@ pub fn issue<'a>(
                 }
                 entity => entity?,
             };
+        audit_identity.entity_id = Some(entity.clone());
+        audit_identity.entity_name = Some(entity_name);
+        caller.identity = Some(Arc::new(audit_identity));
         let new = NewLease {
             parent: mount.logins,
             lifetime_ms: Some(ttl_ms),
@@ -102,13 +115,10 @@ pub fn issue<'a>(
                 max_ms: to_ms(allowed.max()),
                 renewal_ttl_ms: None,
                 bound_to: token_bound_cidrs(&who.parameters, &caller),
-                role: Some(IssuingRole {
-                    method: mount.engine.name().to_owned(),
-                    accessor: mount.accessor.clone(),
-                    name: who.role,
-                }),
+                role: Some(role),
                 entity: Some(entity),
                 account: Some(account),
+                identity: caller.identity.clone(),
             },
         };
         let (names, home) = (token_names(&address.namespace), address.namespace_path());

@@ -18,11 +18,11 @@ use crate::{
     logins::login_preconditions,
     paths::PathParameter,
     policies as registered,
-    token_namespace::token_names,
+    token_namespace::{namespace_for_audit, token_names},
 };
 use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
-use conclave_service::leases::{IssuingRole, Subgroup};
+use conclave_service::leases::{IssuingRole, Subgroup, Token};
 use std::collections::BTreeMap;
 
 pub(crate) async fn create_child(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
@@ -80,6 +80,9 @@ async fn create(call: &Call, body: &Body, origin: TokenOrigin) -> Result<ApiResp
     let (home, deadline) = (address.namespace_path(), edge.deadline());
     let alias = new_token::alias(&fields, origin.role.as_ref().map(|(_, role)| &**role))?;
     let (mut new, mut warnings) = new_token(&fields, bearer, origin)?;
+    let mut audit_identity = Token::child_identity(caller, new.content.role.as_ref());
+    audit_identity.auth_accessor = Some(address.mounted.mount.accessor.clone());
+    audit_identity.auth_namespace = namespace_for_audit(&address.namespace);
     if let Some(alias) = alias {
         let met = LoginAlias {
             mount_accessor: &address.mounted.mount.accessor,
@@ -88,8 +91,16 @@ async fn create(call: &Call, body: &Body, origin: TokenOrigin) -> Result<ApiResp
             role_metadata: &BTreeMap::new(),
             groups: &[],
         };
-        new.content.entity = Some(identity::find_or_create_entity(edge, caller, home, met, deadline).await?);
+        let (id, name) = identity::find_or_create_entity(edge, caller, home, met, deadline).await?;
+        new.content.entity = Some(id);
+        audit_identity.entity_name = Some(name);
+    } else if new.content.entity.is_some() {
+        // The token inherits its creator's entity.
+        let creator = caller.identity.as_ref();
+        audit_identity.entity_name = creator.and_then(|creator| creator.entity_name.clone());
     }
+    audit_identity.entity_id.clone_from(&new.content.entity);
+    new.content.identity = Some(audit_identity.into());
     let names = token_names(&address.namespace);
     let subgroup = Subgroup::by_segment(&new.content);
     let granted = edge

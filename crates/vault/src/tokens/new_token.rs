@@ -182,6 +182,8 @@ pub(super) fn new_token(
         account: creator
             .filter(|_| !bearer.has_sudo)
             .map(|creator| creator.account()),
+        // The handler sets it once the entity is known.
+        identity: None,
     };
     let lease = NewLease {
         parent: parent_id,

@@ -5,12 +5,13 @@
 //! joined at another node.
 
 use super::{DeviceCaSet, Devices};
-use crate::{leases::BarrierLimiter, operations::OperationError};
+use crate::{devices::Device, leases::BarrierLimiter, operations::OperationError};
 use conclave_cluster::command::Precondition;
 use conclave_identity::{
     AuthenticatedCaller, Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, DeviceRegistry, Identity,
     PreconditionGranularity, PresentedDeviceCertificate,
 };
+use conclave_proto::identity::AuditIdentity;
 use conclave_types::{
     grants::{ConfiguredGrants, Grants, Principal, PrincipalKind},
     name::NamespacePath,
@@ -37,6 +38,7 @@ struct AuthenticatorState {
 struct DeviceAuthorization {
     grants: Arc<Grants>,
     by: Vec<Precondition>,
+    device: Arc<Device>,
 }
 
 /// Reauthorizes the request of an authenticated device.
@@ -88,6 +90,7 @@ impl DeviceAuthenticator {
         Ok(Some(DeviceAuthorization {
             grants: grants.of_tagged(&principal(shown), &standing.device.tags),
             by,
+            device: standing.device,
         }))
     }
 
@@ -130,6 +133,14 @@ fn principal(shown: &PresentedDeviceCertificate) -> Principal {
     Principal::new(PrincipalKind::Device, shown.name.device()).expect("device IDs are valid principal names")
 }
 
+fn audit_identity(device: &Device) -> Arc<AuditIdentity> {
+    let mut identity = AuditIdentity::of_method("device");
+    identity.device = Some(device.name.clone());
+    identity.tags = device.tags.iter().map(|tag| tag.as_str().to_owned()).collect();
+    identity.created_by = Some(AuditIdentity::as_creator(None, &format!("key:{}", device.key)));
+    Arc::new(identity)
+}
+
 impl DeviceRegistry for DeviceAuthenticator {
     fn recognise(
         &self,
@@ -138,7 +149,7 @@ impl DeviceRegistry for DeviceAuthenticator {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Option<AuthenticatedCaller>, AuthzError>> {
         Box::pin(async move {
-            let Some(DeviceAuthorization { grants, by }) =
+            let Some(DeviceAuthorization { grants, by, device }) =
                 self.authorize_device(&shown, from, deadline).await?
             else {
                 return Ok(None);
@@ -157,6 +168,7 @@ impl DeviceRegistry for DeviceAuthenticator {
             Ok(Some(AuthenticatedCaller {
                 identity,
                 basis: AuthzPreconditions::new(Arc::new(judge), by),
+                audit_identity: Some(audit_identity(&device)),
             }))
         })
     }

@@ -1,6 +1,7 @@
 //! Writes new versions of secrets.
 
 mod active_value;
+mod author;
 mod import;
 mod put;
 mod transfer;

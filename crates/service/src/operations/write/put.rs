@@ -1,6 +1,7 @@
 //! Builds and proposes the command that stores one value. The ciphertext is bound to the secret's ID, so it
 //! is encrypted again if the name turns out to belong to another secret.
 
+use super::author::{with_author, write_operation};
 use crate::operations::{
     CasCondition, MetadataHook, OperationError, Operations, PutVersion, SecretFacts, StoreSettings,
     VersionFacts, WriteResult, WriteRules,
@@ -135,9 +136,12 @@ impl Operations {
                 .as_ref()
                 .and_then(|looked_at| looked_at.metadata.clone());
             let limits = NewVersionLimits::new(rules, &store, present.map(|_| obeyed.lifetime_ms));
-            let metadata = terms
-                .metadata
-                .map(|metadata| metadata.seal(&call.keyring, secret));
+            let operation = write_operation(call.caller, present.is_none());
+            let metadata = with_author(
+                terms.metadata.cloned().unwrap_or_default(),
+                call.caller,
+                operation,
+            );
             let (sealed, digest) = call.keyring.encrypt_value(secret, value);
             let mut put = call.step(Operation::Put(Put {
                 place,
@@ -149,7 +153,7 @@ impl Operations {
                 check_and_set: None,
                 value: sealed,
                 digest,
-                metadata: metadata.transpose()?,
+                metadata: Some(metadata.seal(&call.keyring, secret)?),
                 lifetime_ms: limits.lifetime_ms,
                 disclosures: rules.disclosures,
                 on_end: limits.on_end,

@@ -8,6 +8,7 @@ use crate::operations::{
     OperationError,
     call::{Call, by_name_key},
     change::{USER_DELETION, audit_action_and_verb, detail},
+    write::author::with_author,
 };
 use conclave_catalog::metadata::SecretMetadata;
 use conclave_cluster::{
@@ -247,7 +248,10 @@ impl<'a> ImportPlan<'a> {
         let (value, digest) = call
             .keyring
             .encrypt_value(secret, version.value.as_ref().unwrap_or(&nothing));
-        let metadata = version.value.as_ref().map(|_| version.metadata());
+        let metadata = version
+            .value
+            .as_ref()
+            .map(|_| with_author(version.metadata(), call.caller, "import"));
         let metadata = metadata.map(|metadata| metadata.seal(&call.keyring, secret));
         let is_active = match number {
             NumberChoice::Next => true,
