@@ -80,8 +80,13 @@ async fn admit_caller(
     }
     let connection = &RequestContext::of(&parts.extensions).connection;
     match edge.identifier.authenticate(connection, edge.deadline()).await {
-        Ok(AuthenticatedCaller { identity, basis }) => Ok(Caller {
+        Ok(AuthenticatedCaller {
+            identity,
             basis,
+            audit_identity,
+        }) => Ok(Caller {
+            basis,
+            identity: audit_identity,
             ..admit_as(edge, parts, Ok(identity), api, action)?
         }),
         Err(CallerAuthError::Unjudged(error)) => Err(CallerAdmissionError::Limited(error.into())),

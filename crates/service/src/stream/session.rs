@@ -326,7 +326,9 @@ impl StreamSession {
             .authenticate(&self.connection, deadline)
             .await
         {
-            Ok(AuthenticatedCaller { identity, basis }) if identity.principal == self.caller.principal => {
+            Ok(AuthenticatedCaller { identity, basis, .. })
+                if identity.principal == self.caller.principal =>
+            {
                 self.caller.basis = basis;
                 Ok(identity.grants)
             }
