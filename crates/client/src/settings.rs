@@ -1,8 +1,7 @@
 //! The client's configuration: node addresses, the CA of their API certificates, and the client certificate.
 
-use super::client_certificate::ReloadingCertificate;
 use conclave_files::FileError;
-use conclave_outbound::{ServerTrust, is_loopback};
+use conclave_outbound::{ReloadingCertificate, ServerTrust, is_loopback};
 use rustls::ClientConfig;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -37,7 +36,9 @@ impl Settings {
     pub fn tls(&self) -> Result<ClientConfig, SettingsError> {
         let mut config = ServerTrust::from_file(Some(&self.authority))?.tls();
         if let Some((certificate, key)) = &self.identity {
-            config.client_auth_cert_resolver = Arc::new(ReloadingCertificate::read(certificate, key)?);
+            let resolver = ReloadingCertificate::read(certificate, key);
+            let resolver = resolver.map_err(|error| SettingsError(error.to_string()))?;
+            config.client_auth_cert_resolver = Arc::new(resolver);
         }
         Ok(config)
     }
