@@ -2,6 +2,7 @@
 
 use super::{
     CliError,
+    audit::time::Period,
     follow::{FollowOptions, data},
     output::Format,
 };
@@ -31,6 +32,11 @@ struct Follow {
     #[arg(long)]
     action: Option<String>,
     #[command(flatten)]
+    period: Period,
+    /// Only secrets whose names match this pattern; * matches anything
+    #[arg(long, value_name = "PATTERN")]
+    secret: Option<String>,
+    #[command(flatten)]
     following: FollowOptions,
 }
 
@@ -41,7 +47,10 @@ impl Events {
         let Action::Follow(follow) = self.action;
         let request = StreamRequest {
             action: follow.action,
-            ..follow.following.request()?
+            secret: follow.secret,
+            ..follow
+                .following
+                .request(follow.period.since_ms(), follow.period.until_ms())?
         };
         let follower = follow.following.connection.client()?.follow_events(request);
         let shown = |received: &conclave_client::Received| {

@@ -1,7 +1,6 @@
 //! The options and the loop that `conclave audit follow` and `conclave events follow` share.
 //!
-//! Invariant: the stored cursor advances only after an event was printed or accepted by the webhook, and no
-//! further event is read before that.
+//! Invariant: the stored cursor advances only after an event was printed or accepted by the webhook.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -17,7 +16,6 @@ pub use vault::{AlternateFormat, write as write_for_vault};
 
 use super::{
     CliError,
-    audit::time::Period,
     connection::Connection,
     output::{Columns, Format, cells},
 };
@@ -28,21 +26,17 @@ use cursor_file::CursorFile;
 use std::path::PathBuf;
 use webhook::WebhookOptions;
 
-/// Where a stream starts, where its position is stored, and where its events go.
+/// Where a stream starts, where its position is stored, and where its events go. The command must also have a
+/// `--since` option.
 #[derive(Args, Debug)]
 pub struct FollowOptions {
     /// Store the stream position in this file, and resume from it next time. Delivery is at least once: if
-    /// the command is killed, the last event may be repeated with the same ID
+    /// the command is killed, the last event or batch may be repeated with the same IDs
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
     /// Start after the event with this ID; 0 starts at the oldest retained event. Default: new events only
     #[arg(long, value_name = "N", conflicts_with = "since")]
     after: Option<u64>,
-    #[command(flatten)]
-    period: Period,
-    /// Only secrets whose names match this pattern; * matches anything
-    #[arg(long, value_name = "PATTERN")]
-    secret: Option<String>,
     #[command(flatten)]
     webhook: WebhookOptions,
     #[command(flatten)]
@@ -51,14 +45,12 @@ pub struct FollowOptions {
 
 impl FollowOptions {
     /// Builds the stream request. A stored position overrides `--after` and `--since`.
-    pub fn request(&self) -> Result<StreamRequest, CliError> {
-        let place = self.state.as_deref().map(CursorFile::open).transpose()?;
-        let kept = place.and_then(|place| place.last_event_id());
+    pub fn request(&self, since_ms: Option<u64>, until_ms: Option<u64>) -> Result<StreamRequest, CliError> {
+        let stored = self.cursor()?.and_then(|cursor| cursor.last_event_id());
         Ok(StreamRequest {
-            after: kept.or(self.after),
-            since_ms: self.period.since_ms().filter(|_| kept.is_none()),
-            until_ms: self.period.until_ms(),
-            secret: self.secret.clone(),
+            after: stored.or(self.after),
+            since_ms: since_ms.filter(|_| stored.is_none()),
+            until_ms,
             ..StreamRequest::default()
         })
     }
@@ -72,8 +64,7 @@ impl FollowOptions {
         row: impl Fn(&Received) -> Result<[String; COLUMNS], CliError>,
     ) -> Result<(), CliError> {
         if let Some(webhook) = self.webhook.open(self.connection.timeout())? {
-            let deliver = async |received: &Received| webhook.deliver(received).await.map(|()| true);
-            return self.for_each_event(follower, deliver).await;
+            return webhook.deliver_all(follower, self.cursor()?).await;
         }
         let mut columns = Columns::default();
         if format == Format::Text && !format.write_line(&columns.line(headings))? {
@@ -91,18 +82,22 @@ impl FollowOptions {
         mut follower: Follower,
         mut take: impl AsyncFnMut(&Received) -> Result<bool, CliError>,
     ) -> Result<(), CliError> {
-        let mut place = self.state.as_deref().map(CursorFile::open).transpose()?;
+        let mut cursor = self.cursor()?;
         while let Some(followed) = follower.next().await? {
             if let Some(received) = &followed.event
                 && !take(received).await?
             {
                 return Ok(());
             }
-            if let Some(place) = &mut place {
-                place.store(followed.after)?;
+            if let Some(cursor) = &mut cursor {
+                cursor.store(followed.after)?;
             }
         }
         Ok(())
+    }
+
+    fn cursor(&self) -> Result<Option<CursorFile>, CliError> {
+        self.state.as_deref().map(CursorFile::open).transpose()
     }
 }
 
