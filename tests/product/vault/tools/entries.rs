@@ -212,6 +212,8 @@ async fn the_vault_audit_format_parses_with_openbao_structures() {
     let login = entries.iter().find(got).expect("the login");
     assert_eq!((&*login.request.operation, &*login.error), ("update", ""));
     assert_eq!(login.auth.client_token, new_token);
+    assert_eq!(login.auth.metadata["username"], "alice");
+    assert!(!login.auth.entity_id.is_empty());
 }
 
 /// The command's output, up to the response entry for the path `last`.
