@@ -298,6 +298,7 @@ impl Node {
             grants,
             not_reloaded: ReloadErrors::default(),
             identifier,
+            tokens: Box::new(conclave_vault::native_tokens::NativeTokens::new(backends)),
             revocations,
             slots: Slots::new(&config.limits),
             guesses: FailedAuthLimiter::new(config.limits.unknown_keys_per_s_per_source),

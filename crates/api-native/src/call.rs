@@ -1,16 +1,23 @@
 //! The request extractor of the native API. It authenticates the caller, applies its limits, and then reads
 //! the body. Authorization happens later, in the service layer, where it is audited.
+//!
+//! A request that presents a Vault token is that token's, whatever identifies its connection.
 
 use super::{denial::note_attempt, errors::NativeError};
 use axum::{
     extract::{FromRequest, Request},
+    http::request::Parts,
     response::{IntoResponse, Response},
 };
-use conclave_api::{ApiResponse, AppState, admission, body};
+use conclave_api::{
+    ApiResponse, AppState, admission, body,
+    token_auth::{self, Credential, TokenScope},
+};
+use conclave_audit::Subject;
 use conclave_cluster::model::Action;
 use conclave_proto::messages::ErrorCode;
 use conclave_server::RequestContext;
-use conclave_service::operations::{ApiKind, Caller};
+use conclave_service::operations::{ApiKind, Caller, OperationError};
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 use std::{sync::Arc, time::Duration};
@@ -20,6 +27,7 @@ use zeroize::Zeroizing;
 pub(super) struct Call {
     pub(super) edge: Arc<AppState>,
     pub(super) caller: Caller,
+    pub(super) credential: Credential,
     pub(super) arrival: Arc<RequestContext>,
     body: Zeroizing<Vec<u8>>,
 }
@@ -38,6 +46,9 @@ impl FromRequest<Arc<AppState>> for Call {
 
     async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, NativeError> {
         let (parts, _) = request.into_parts();
+        if token_auth::is_presented(edge, &parts) {
+            return Self::from_token(edge, &parts).await;
+        }
         let arrival = RequestContext::of(&parts.extensions);
         let caller = admission::admit(edge, &parts, ApiKind::Conclave, audit_action(arrival)).await?;
         note_attempt(&parts.extensions, &caller.principal, audit_action(arrival));
@@ -50,6 +61,10 @@ impl FromRequest<Arc<AppState>> for PartitionTolerantCall {
 
     async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, NativeError> {
         let (parts, _) = request.into_parts();
+        // A token's request is always audited by a command, whose preconditions need a quorum.
+        if token_auth::is_presented(edge, &parts) {
+            return Call::from_token(edge, &parts).await.map(Self);
+        }
         let arrival = RequestContext::of(&parts.extensions);
         let api = ApiKind::Conclave;
         let caller = admission::admit_without_quorum(edge, &parts, api, audit_action(arrival)).await?;
@@ -74,7 +89,37 @@ impl Call {
             body: body::read(edge, arrival).await?,
             edge: edge.clone(),
             caller,
+            credential: Credential::default(),
             arrival: arrival.clone(),
+        })
+    }
+
+    async fn from_token(edge: &Arc<AppState>, parts: &Parts) -> Result<Self, NativeError> {
+        let arrival = RequestContext::of(&parts.extensions);
+        let (action, scope) = (audit_action(arrival), token_scope(parts.uri.path()));
+        let (caller, credential) = token_auth::admit(edge, parts, ApiKind::Conclave, action, scope).await?;
+        note_attempt(&parts.extensions, &caller.principal, action);
+        let call = Self::from_caller(edge, caller, arrival).await?;
+        Ok(Self { credential, ..call })
+    }
+
+    /// Denies every token except a root token without limits. It guards the actions that create or reinstate a credential,
+    /// which would have other permissions than the token or outlive it. `what` is the audit subject of a denial.
+    pub(super) async fn require_unlimited_root(&self, what: &str) -> Result<(), NativeError> {
+        if !self.credential.is_token() || self.caller.current_grants().is_administrator() {
+            return Ok(());
+        }
+        let (operations, deadline) = (&self.edge.operations, self.edge.deadline());
+        let denied = operations.deny(&self.caller, Action::Operate, Subject::Other(what), deadline);
+        Err(match denied.await {
+            OperationError::Denied => {
+                let message = format!(
+                    "access denied: `{what}` could give access beyond this token's own; it needs a client certificate, \
+                     or a root token without a TTL, a use limit or bound CIDRs"
+                );
+                NativeError::new(ErrorCode::Denied, message)
+            }
+            error => error.into(),
         })
     }
 
@@ -87,6 +132,17 @@ impl Call {
 /// The timeout of a cluster operation.
 pub(super) fn operation_timeout(timeout_ms: Option<u64>, default: Duration) -> Duration {
     timeout_ms.map_or(default, Duration::from_millis).min(TIMEOUT_MAX)
+}
+
+/// The grants that a token needs at a route. Outside [`TokenScope::Secret`] they allow no operation on a secret, except for an
+/// administrator, so a new route is safe by default.
+fn token_scope(path: &str) -> TokenScope {
+    match path.strip_prefix("/conclave/v1/").unwrap_or(path) {
+        "events/stream" => TokenScope::ChangeStream,
+        "secrets/create-version" | "secrets/delete" => TokenScope::Secret,
+        route if route.ends_with("/stream") => TokenScope::AuditStream,
+        _ => TokenScope::Cluster,
+    }
 }
 
 fn audit_action(arrival: &RequestContext) -> Action {

@@ -37,6 +37,9 @@ pub(super) async fn list(call: Call) -> Result<Json<DeviceList>, NativeError> {
 
 pub(super) async fn approve(call: Call) -> Result<Json<DeviceEntry>, NativeError> {
     let request: ApproveDevice = call.parse_body()?;
+    if request.approved {
+        call.require_unlimited_root("devices approve").await?;
+    }
     change_device(&call, &request.device, async |devices, id, deadline| {
         devices
             .approve(&call.caller, id, request.approved, deadline)

@@ -2,7 +2,7 @@
 
 use super::denial::Denial;
 use axum::response::{IntoResponse, Response};
-use conclave_api::{ApiResponse, admission::CallerAdmissionError, retry};
+use conclave_api::{ApiResponse, admission::CallerAdmissionError, retry, token_auth::TokenError};
 use conclave_cluster::node::OperateError;
 use conclave_proto::messages::{ErrorBody, ErrorCode, ErrorDetail};
 use conclave_seal::{KeyFileError, SealError, SealedReason};
@@ -223,6 +223,15 @@ impl From<CallerAdmissionError> for NativeError {
             | CallerAdmissionError::KeyWithoutSecrets => Self::new(ErrorCode::Denied, refusal.to_string()),
             CallerAdmissionError::Limited(error) => error.into(),
             CallerAdmissionError::Busy => Self::new(ErrorCode::Unavailable, refusal.to_string()),
+        }
+    }
+}
+
+impl From<TokenError> for NativeError {
+    fn from(error: TokenError) -> Self {
+        match error {
+            TokenError::Rejected(reason) => Self::new(ErrorCode::Denied, reason),
+            TokenError::NotAdmitted(error) => error.into(),
         }
     }
 }

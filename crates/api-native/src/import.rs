@@ -5,9 +5,10 @@ use super::{
     call::{Call, Json},
     errors::NativeError,
 };
-use conclave_api::{AppState, base64_value};
+use conclave_api::{base64_value, token_auth::SecretAccess};
+use conclave_audit::Subject;
 use conclave_catalog::metadata::SecretMetadata;
-use conclave_cluster::model::{SecretSettings, Version};
+use conclave_cluster::model::{Action, SecretSettings, Version};
 use conclave_identity::PreconditionGranularity;
 use conclave_proto::messages::{
     ErrorCode, ImportMetadata, ImportSecret, ImportVersion, SecretImported, SourceVersionState,
@@ -17,7 +18,7 @@ use conclave_service::{
     operations::{Caller, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions, OperationError},
 };
 use conclave_types::{
-    grants::Grants,
+    grants::{Action as Right, Grants},
     name::{SecretName, StorePath},
 };
 use serde_json::value::RawValue;
@@ -46,18 +47,16 @@ pub(super) async fn import_secret(call: Call) -> Result<Json<SecretImported>, Na
         versions: parse_versions(&request.versions, &source)?,
         source,
     };
-    let (store, caller) = resolve_mount(edge, &call.caller, &request.mount).await?;
+    let (store, caller) = resolve_mount(&call, &request.mount).await?;
+    let name = store.secret(name);
+    let on_secret = |error: OperationError| NativeError::from(error).on_secret(&request.secret);
+    let authorizing = call.credential.authorize(&caller, &name, SecretAccess::Import);
+    let caller = authorizing.await.map_err(on_secret)?;
     let imported = edge
         .operations
-        .import(
-            &caller,
-            &store.secret(name),
-            &there,
-            request.dry_run,
-            edge.deadline(),
-        )
+        .import(&caller, &name, &there, request.dry_run, edge.deadline())
         .await
-        .map_err(|error| NativeError::from(error).on_secret(&request.secret))?;
+        .map_err(on_secret)?;
     let numbers = |versions: Vec<Version>| versions.into_iter().map(Version::get).collect();
     Ok(Json(SecretImported {
         made: numbers(imported.made),
@@ -71,11 +70,8 @@ pub(super) async fn import_secret(call: Call) -> Result<Json<SecretImported>, Na
 
 /// The store at a mount path, and the caller, whose request succeeds only while it is mounted there. An administrator can
 /// create a root token, and so may import into every mount.
-async fn resolve_mount(
-    edge: &Arc<AppState>,
-    caller: &Caller,
-    mount: &str,
-) -> Result<(StorePath, Caller), NativeError> {
+async fn resolve_mount(call: &Call, mount: &str) -> Result<(StorePath, Caller), NativeError> {
+    let (edge, caller) = (&call.edge, &call.caller);
     let path = format!("{}/", mount.trim_matches('/'));
     let deadline = edge.deadline();
     let mut found = edge.mounts.find("", &path, deadline).await?;
@@ -93,6 +89,14 @@ async fn resolve_mount(
     }
     let led = found.and_then(|found| Some((found.kv_mount()?.store(), found)));
     let Some((store, found)) = led else {
+        // As in Vault's API, an ordinary token does not learn which mounts exist.
+        if call.credential.is_token() && !caller.current_grants().allows_cluster(Right::Operate) {
+            let subject = Subject::Other("import into an unknown mount");
+            let denied = edge
+                .operations
+                .deny(caller, Action::CreateVersion, subject, deadline);
+            return Err(denied.await.into());
+        }
         let message = format!("there is no KV mount at {path:?}");
         return Err(NativeError::new(ErrorCode::NotFound, message));
     };

@@ -13,7 +13,7 @@ use axum::{
 use conclave_api::{
     ApiResponse, AppState,
     admission::{self, CallerAdmissionError},
-    retry,
+    retry, token_auth,
 };
 use conclave_cluster::model::Action;
 use conclave_identity::CallerAuthError;
@@ -68,6 +68,9 @@ impl FromRequest<Arc<AppState>> for DeviceCall {
 
     async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, NativeError> {
         let (parts, _) = request.into_parts();
+        if token_auth::is_presented(edge, &parts) {
+            return Err(not_a_device());
+        }
         let arrival = RequestContext::of(&parts.extensions);
         let admitted = admission::admit(edge, &parts, ApiKind::Conclave, Action::Login).await;
         if matches!(admitted, Err(CallerAdmissionError::UnknownDevice))

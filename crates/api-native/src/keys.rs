@@ -29,6 +29,7 @@ pub(super) async fn list(call: Call) -> Result<Json<ApiKeyList>, NativeError> {
 }
 
 pub(super) async fn create_scaleway(call: Call) -> Result<Json<ScalewayKey>, NativeError> {
+    call.require_unlimited_root("keys create-scaleway").await?;
     let request: CreateScalewayKey = call.parse_body()?;
     let invalid = |reason: String| NativeError::new(ErrorCode::InvalidRequest, reason);
     let folder = Folder::new(request.path.as_deref().unwrap_or_default());
@@ -95,6 +96,7 @@ async fn create(
     allows: KeyPermissions,
     (description, ttl_ms): (String, Option<u64>),
 ) -> Result<Json<CreatedKey>, NativeError> {
+    call.require_unlimited_root("keys create").await?;
     let new = NewTailnetKey {
         description,
         allows,

@@ -15,6 +15,7 @@ pub(super) async fn list_removed(call: Call) -> Result<Json<RemovedMounts>, Nati
 }
 
 pub(super) async fn restore(call: Call) -> Result<Json<RemovedMount>, NativeError> {
+    call.require_unlimited_root("mount restore").await?;
     let request: RestoreMount = call.parse_body()?;
     let (mounts, deadline) = (&call.edge.mounts, call.edge.deadline());
     // Without a slash the argument may be an accessor.

@@ -45,6 +45,7 @@ fn rotation_response((key_term, standing): (u32, SealReport)) -> Json<SealStatus
 }
 
 pub(super) async fn rekey(call: Call) -> SealResult {
+    call.require_unlimited_root("seal rekey").await?;
     let Rekey { key_file } = call.parse_body()?;
     let key_file = PathBuf::from(key_file);
     if !key_file.is_absolute() {

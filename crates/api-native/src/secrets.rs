@@ -6,9 +6,10 @@ use super::{
     call::{Call, Json},
     errors::NativeError,
 };
-use conclave_api::base64_value;
+use conclave_api::{base64_value, token_auth::SecretAccess};
 use conclave_cluster::model::Version;
 use conclave_proto::messages::{CreateVersion, DeleteSecret, SecretDeleted, VersionCreated};
+use conclave_service::operations::OperationError;
 use conclave_types::name::FullName;
 
 pub(super) async fn create(call: Call) -> Result<Json<VersionCreated>, NativeError> {
@@ -21,11 +22,16 @@ pub(super) async fn create(call: Call) -> Result<Json<VersionCreated>, NativeErr
     let value = value.ok_or_else(|| invalid_field("value", "must be a string in standard base64"))?;
     let activate = request.activate;
     let edge = &call.edge;
+    let on_secret = |error: OperationError| NativeError::from(error).on_secret(&request.secret);
+    let authorizing = call
+        .credential
+        .authorize(&call.caller, &name, SecretAccess::Write(&value));
+    let caller = authorizing.await.map_err(on_secret)?;
     let made = edge
         .operations
-        .add_version(&call.caller, &name, version, value, activate, edge.deadline())
+        .add_version(&caller, &name, version, value, activate, edge.deadline())
         .await
-        .map_err(|error| NativeError::from(error).on_secret(&request.secret))?;
+        .map_err(on_secret)?;
     Ok(Json(VersionCreated {
         version: made.version.get(),
         active: made.active,
@@ -37,7 +43,12 @@ pub(super) async fn delete(call: Call) -> Result<Json<SecretDeleted>, NativeErro
     let name = FullName::setec(request.secret.as_str())
         .map_err(|error| invalid_field("secret", &error.to_string()))?;
     let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
-    let deleted = operations.delete_if_exists(&call.caller, &name, deadline).await;
-    let deleted = deleted.map_err(|error| NativeError::from(error).on_secret(&request.secret))?;
+    let on_secret = |error: OperationError| NativeError::from(error).on_secret(&request.secret);
+    let authorizing = call
+        .credential
+        .authorize(&call.caller, &name, SecretAccess::Destroy);
+    let caller = authorizing.await.map_err(on_secret)?;
+    let deleted = operations.delete_if_exists(&caller, &name, deadline).await;
+    let deleted = deleted.map_err(on_secret)?;
     Ok(Json(SecretDeleted { deleted }))
 }

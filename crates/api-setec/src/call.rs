@@ -7,18 +7,24 @@ use super::{
     requests::{ParseError, Request},
 };
 use axum::extract::{self, FromRequest};
-use conclave_api::{AppState, admission, body};
+use conclave_api::{
+    AppState, admission, body,
+    token_auth::{self, Credential, SecretAccess, TokenScope},
+};
+use conclave_cluster::model::Action;
 use conclave_proto::setec::{NO_BROWSERS, NO_BROWSERS_VALUE};
 use conclave_server::RequestContext;
-use conclave_service::operations::{ApiKind, Caller};
+use conclave_service::operations::{ApiKind, Caller, OperationError};
+use conclave_types::name::FullName;
 use hyper::{HeaderMap, Method, StatusCode, header};
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 use zeroize::Zeroizing;
 
 /// A well-formed, authenticated request with its body.
 pub(super) struct Call {
     pub(super) edge: Arc<AppState>,
     pub(super) caller: Caller,
+    credential: Credential,
     body: Zeroizing<Vec<u8>>,
 }
 
@@ -33,16 +39,35 @@ impl FromRequest<Arc<AppState>> for Call {
             .route_labels()
             .action
             .expect("every setec route has an audit action");
-        let caller = admission::admit(edge, &parts, ApiKind::Setec, action).await?;
+        let (caller, credential) = if token_auth::is_presented(edge, &parts) {
+            let scope = match action {
+                Action::List => TokenScope::Listing,
+                _ => TokenScope::Secret,
+            };
+            token_auth::admit(edge, &parts, ApiKind::Setec, action, scope).await?
+        } else {
+            let caller = admission::admit(edge, &parts, ApiKind::Setec, action).await?;
+            (caller, Credential::default())
+        };
         Ok(Self {
             body: body::read(edge, arrival).await?,
             edge: edge.clone(),
             caller,
+            credential,
         })
     }
 }
 
 impl Call {
+    /// The caller as whom to execute an operation on one secret. A Vault token is authorized here.
+    pub(super) async fn caller_for(
+        &self,
+        name: &FullName,
+        access: SecretAccess<'_>,
+    ) -> Result<Cow<'_, Caller>, OperationError> {
+        self.credential.authorize(&self.caller, name, access).await
+    }
+
     /// Parses the body.
     pub(super) fn parse_request(&self) -> Result<Request, ParseError> {
         Request::parse(&self.body)

@@ -6,7 +6,7 @@
 
 use super::requests::ParseError;
 use axum::response::{IntoResponse, Response};
-use conclave_api::{ApiResponse, admission::CallerAdmissionError, retry};
+use conclave_api::{ApiResponse, admission::CallerAdmissionError, retry, token_auth::TokenError};
 use conclave_server::BodyError;
 use conclave_service::operations::OperationError;
 use hyper::StatusCode;
@@ -51,6 +51,15 @@ impl From<HeaderError> for SetecError {
 impl From<CallerAdmissionError> for SetecError {
     fn from(refusal: CallerAdmissionError) -> Self {
         Self::NotAdmitted(refusal)
+    }
+}
+
+impl From<TokenError> for SetecError {
+    fn from(error: TokenError) -> Self {
+        match error {
+            TokenError::Rejected(reason) => HeaderError(StatusCode::FORBIDDEN, reason).into(),
+            TokenError::NotAdmitted(error) => error.into(),
+        }
     }
 }
 

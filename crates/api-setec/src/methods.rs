@@ -1,7 +1,7 @@
 //! The handlers of setec's eight methods.
 
 use super::{call::Call, errors::SetecError, responses};
-use conclave_api::ApiResponse;
+use conclave_api::{ApiResponse, token_auth::SecretAccess};
 use conclave_cluster::command::VersionRef;
 use conclave_service::operations::PollResult;
 use conclave_types::name::StorePath;
@@ -19,47 +19,51 @@ pub(super) async fn list(call: Call) -> HandlerResult {
 pub(super) async fn get(call: Call) -> HandlerResult {
     let request = call.parse_request()?;
     let (name, deadline) = (request.name()?, call.edge.deadline());
+    // A poll reads the active version, whichever one the client has.
+    let numbered = request
+        .optional_version()
+        .filter(|_| !request.update_if_changed());
+    let caller = call.caller_for(&name, SecretAccess::Read(numbered)).await?;
     let operations = &call.edge.operations;
     Ok(match request.optional_version() {
         Some(have) if request.update_if_changed() => {
-            match operations.poll(&call.caller, &name, have, deadline).await? {
+            match operations.poll(&caller, &name, have, deadline).await? {
                 PollResult::NotModified => ApiResponse::empty(StatusCode::NOT_MODIFIED),
                 PollResult::Changed(value) => responses::value(&value),
             }
         }
         wanted => {
             let which = wanted.map_or(VersionRef::Active, VersionRef::Number);
-            responses::value(&operations.get(&call.caller, &name, which, deadline).await?)
+            responses::value(&operations.get(&caller, &name, which, deadline).await?)
         }
     })
 }
 
 pub(super) async fn info(call: Call) -> HandlerResult {
     let name = call.parse_request()?.name()?;
+    let caller = call.caller_for(&name, SecretAccess::ReadMetadata).await?;
     let deadline = call.edge.deadline();
-    let info = call.edge.operations.info(&call.caller, &name, deadline).await?;
+    let info = call.edge.operations.info(&caller, &name, deadline).await?;
     Ok(responses::info(&info))
 }
 
 pub(super) async fn put(call: Call) -> HandlerResult {
     let request = call.parse_request()?;
     let (name, value) = (request.name()?, request.into_value());
+    let caller = call.caller_for(&name, SecretAccess::Write(&value)).await?;
     let deadline = call.edge.deadline();
-    let put = call
-        .edge
-        .operations
-        .put(&call.caller, &name, value, deadline)
-        .await?;
+    let put = call.edge.operations.put(&caller, &name, value, deadline).await?;
     Ok(responses::version(put.version))
 }
 
 pub(super) async fn create_version(call: Call) -> HandlerResult {
     let request = call.parse_request()?;
     let (name, version, value) = (request.name()?, request.version()?, request.into_value());
+    let caller = call.caller_for(&name, SecretAccess::Write(&value)).await?;
     let deadline = call.edge.deadline();
     call.edge
         .operations
-        .create_version(&call.caller, &name, version, value, deadline)
+        .create_version(&caller, &name, version, value, deadline)
         .await?;
     Ok(responses::null())
 }
@@ -67,28 +71,33 @@ pub(super) async fn create_version(call: Call) -> HandlerResult {
 pub(super) async fn activate(call: Call) -> HandlerResult {
     let request = call.parse_request()?;
     let (name, version) = (request.name()?, request.version()?);
+    let caller = call.caller_for(&name, SecretAccess::Activate(version)).await?;
     let deadline = call.edge.deadline();
     call.edge
         .operations
-        .activate(&call.caller, &name, version, deadline)
+        .activate(&caller, &name, version, deadline)
         .await?;
     Ok(responses::null())
 }
 
 pub(super) async fn delete(call: Call) -> HandlerResult {
     let name = call.parse_request()?.name()?;
+    let caller = call.caller_for(&name, SecretAccess::Destroy).await?;
     let deadline = call.edge.deadline();
-    call.edge.operations.delete(&call.caller, &name, deadline).await?;
+    call.edge.operations.delete(&caller, &name, deadline).await?;
     Ok(responses::null())
 }
 
 pub(super) async fn delete_version(call: Call) -> HandlerResult {
     let request = call.parse_request()?;
     let (name, version) = (request.name()?, request.version()?);
+    let caller = call
+        .caller_for(&name, SecretAccess::DestroyVersion(version))
+        .await?;
     let deadline = call.edge.deadline();
     call.edge
         .operations
-        .delete_version(&call.caller, &name, version, deadline)
+        .delete_version(&caller, &name, version, deadline)
         .await?;
     Ok(responses::null())
 }

@@ -1,6 +1,6 @@
 //! The router state that the handlers of all APIs share.
 
-use super::{FailedAuthLimiter, MetricsRenderer};
+use super::{FailedAuthLimiter, MetricsRenderer, token_auth::TokenAuthenticator};
 use conclave_cluster::node::Cluster;
 use conclave_config::{LimitsSection, ScalewaySection};
 use conclave_identity::{Authenticator, CrudSettings, Revocations};
@@ -44,6 +44,8 @@ pub struct AppState {
     pub not_reloaded: ReloadErrors,
     /// Authenticates callers.
     pub identifier: Arc<Authenticator>,
+    /// Admits Vault tokens to the native and setec APIs.
+    pub tokens: Box<dyn TokenAuthenticator>,
     /// The revoked certificates.
     pub revocations: Arc<Revocations>,
     /// The limit on concurrent requests.

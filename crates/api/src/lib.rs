@@ -19,6 +19,7 @@ pub mod query;
 pub mod retry;
 pub mod routes;
 pub mod state_time;
+pub mod token_auth;
 
 pub use api_response::ApiResponse;
 pub use app_state::{AppState, ReloadErrors};

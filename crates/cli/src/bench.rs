@@ -64,7 +64,13 @@ impl Bench {
     }
 
     async fn measure(self, format: Format) -> Result<(), CliError> {
-        let targets = Target::all(&self.connection.settings()?, Target::HTTP_1)?;
+        let mut targets = Target::all(&self.connection.settings()?, Target::HTTP_1)?;
+        if let Some(token) = self.connection.token()? {
+            targets = targets
+                .into_iter()
+                .map(|target| target.with_token(&token))
+                .collect();
+        }
         let secrets = Secrets::new(&self.prefix, self.secrets as usize, self.value_bytes as usize);
         if !self.filled {
             let fillers = self.create_clients(&targets, |target| {

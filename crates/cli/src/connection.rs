@@ -4,17 +4,25 @@ use super::{
     CliError,
     join::{self, DeviceDirectory},
 };
-use clap::Args;
+use clap::{
+    Arg, Args, Command,
+    builder::{PathBufValueParser, TypedValueParser},
+    parser::ValueSource,
+};
 use conclave_client::{Client, ClientError, Settings};
 use conclave_files::pem;
 use conclave_identity::ClientCertificate;
 use conclave_proto::messages::access_denied_message;
-use std::{path::PathBuf, time::Duration};
+use conclave_types::credential;
+use std::{env, ffi::OsStr, path::PathBuf, time::Duration};
+use zeroize::Zeroizing;
 
 const NO_ADDRESS: &str = "no address is given: set CONCLAVE_ADDRESSES or --addresses (for a dev cluster: eval \"$(conclave dev \
      env)\"), or enroll this host with `conclave join`";
 const NO_CA: &str =
     "no CA is given: set CONCLAVE_CA or --ca to the PEM file that signs the nodes' API certificates";
+/// The variable that holds a Vault token. There is no option for it, because other users can see arguments.
+const TOKEN_VARIABLE: &str = "CONCLAVE_TOKEN";
 /// The whole response of setec's API to a caller who lacks a permission.
 const SETEC_DENIAL: &str = "access denied";
 
@@ -29,14 +37,16 @@ pub struct Connection {
     /// PEM file of the CA that signs the nodes' API certificates
     #[arg(long, env = "CONCLAVE_CA", value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// PEM file of the client certificate. Not needed on a tailnet or in a development cluster
+    /// PEM file of the client certificate. Not needed on a tailnet, in a development cluster, or with a Vault token
+    /// in CONCLAVE_TOKEN. The token wins over CONCLAVE_CLIENT_CERT, and this option wins over the token
     #[arg(
         long,
         env = "CONCLAVE_CLIENT_CERT",
         value_name = "FILE",
-        requires = "client_key"
+        requires = "client_key",
+        value_parser = CertificateFileParser
     )]
-    client_cert: Option<PathBuf>,
+    client_cert: Option<CertificateFile>,
     /// PEM file of the client certificate's private key
     #[arg(
         long,
@@ -54,20 +64,84 @@ pub struct Connection {
     timeout_s: u64,
 }
 
+/// The client certificate's file, and where it was named.
+#[derive(Debug, Clone)]
+struct CertificateFile {
+    path: PathBuf,
+    is_from_option: bool,
+}
+
+#[derive(Clone)]
+struct CertificateFileParser;
+
+impl TypedValueParser for CertificateFileParser {
+    type Value = CertificateFile;
+
+    fn parse_ref(
+        &self,
+        command: &Command,
+        argument: Option<&Arg>,
+        value: &OsStr,
+    ) -> Result<CertificateFile, clap::Error> {
+        self.parse_ref_(command, argument, value, ValueSource::CommandLine)
+    }
+
+    fn parse_ref_(
+        &self,
+        command: &Command,
+        argument: Option<&Arg>,
+        value: &OsStr,
+        source: ValueSource,
+    ) -> Result<CertificateFile, clap::Error> {
+        Ok(CertificateFile {
+            path: PathBufValueParser::new().parse_ref(command, argument, value)?,
+            is_from_option: source == ValueSource::CommandLine,
+        })
+    }
+}
+
 impl Connection {
     /// Creates the client.
     pub fn client(&self) -> Result<Client, CliError> {
-        Ok(Client::new(&self.settings()?)?)
+        let client = Client::new(&self.settings()?)?;
+        Ok(match self.token()? {
+            Some(token) => client.with_token(&token)?,
+            None => client,
+        })
+    }
+
+    /// The token to authenticate with. The order of precedence is `--client-cert`, `CONCLAVE_TOKEN`, `CONCLAVE_CLIENT_CERT`,
+    /// and the enrolled device.
+    pub fn token(&self) -> Result<Option<Zeroizing<String>>, CliError> {
+        if self.client_cert.as_ref().is_some_and(|file| file.is_from_option) {
+            return Ok(None);
+        }
+        let Some(text) = env::var_os(TOKEN_VARIABLE) else {
+            return Ok(None);
+        };
+        // An empty value is an error too: after a failed login, a script must not continue under another identity.
+        let text = Zeroizing::new(text.into_string().unwrap_or_default());
+        match credential::parse(&text) {
+            Some(token) => Ok(Some(Zeroizing::new(token.to_owned()))),
+            None => Err(CliError::Usage(format!(
+                "{TOKEN_VARIABLE} must hold exactly one token; unset it to use a client certificate"
+            ))),
+        }
     }
 
     /// Builds the client's settings. On an enrolled device, its directory supplies what the options omit. It
-    /// is not used if a CA is given, because the caller may mean another cluster.
+    /// is not used if a CA is given, because the caller may mean another cluster. With a token the settings have no
+    /// certificate, so that a node that ignores tokens cannot serve the request under it.
     pub fn settings(&self) -> Result<Settings, CliError> {
         let given = self.addresses.iter().filter(|text| !text.trim().is_empty());
         let given: Vec<String> = given.cloned().collect();
-        let identity = self.client_cert.clone().zip(self.client_key.clone());
+        let has_token = self.token()?.is_some();
+        let certificate = self.client_cert.as_ref().filter(|_| !has_token);
+        let identity = certificate
+            .map(|file| file.path.clone())
+            .zip(self.client_key.clone());
         let Some(authority) = self.ca.clone() else {
-            return self.device_settings(given, identity);
+            return self.device_settings(given, identity, has_token);
         };
         if given.is_empty() {
             return Err(CliError::Usage(NO_ADDRESS.into()));
@@ -84,6 +158,7 @@ impl Connection {
         &self,
         addresses: Vec<String>,
         identity: Option<(PathBuf, PathBuf)>,
+        has_token: bool,
     ) -> Result<Settings, CliError> {
         let folder = DeviceDirectory::locate(self.device_dir.as_deref());
         let joined = folder
@@ -99,7 +174,7 @@ impl Connection {
         if !addresses.is_empty() {
             settings.addresses = addresses;
         }
-        if identity.is_some() {
+        if has_token || identity.is_some() {
             settings.identity = identity;
         } else {
             certificate.expect_valid()?;
@@ -114,8 +189,13 @@ impl Connection {
         if !matches!(&error, ClientError::Denied(message) if message == SETEC_DENIAL) {
             return error;
         }
-        let caller = self.principal().unwrap_or_else(|| "this caller".to_owned());
         let target = secret.map_or_else(|| "any secret".to_owned(), |name| format!("the secret {name:?}"));
+        if matches!(self.token(), Ok(Some(_))) {
+            return ClientError::Denied(format!(
+                "access denied: the token in {TOKEN_VARIABLE} may not perform `{action}` on {target}; check the token's policies"
+            ));
+        }
+        let caller = self.principal().unwrap_or_else(|| "this caller".to_owned());
         ClientError::Denied(access_denied_message(&caller, action, &target))
     }
 

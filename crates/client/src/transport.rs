@@ -9,9 +9,10 @@ use bytes::Bytes;
 use conclave_backoff::Backoff;
 use conclave_outbound::{self as outbound, chain, jittered};
 use conclave_proto::messages::{ErrorBody, ErrorCode};
+use conclave_types::credential;
 use reqwest::{
-    ClientBuilder, Method, StatusCode, Url,
-    header::{HeaderMap, RETRY_AFTER},
+    ClientBuilder, Method, RequestBuilder, StatusCode, Url,
+    header::{HeaderMap, HeaderValue, RETRY_AFTER},
 };
 use rustls::ClientConfig;
 use std::{
@@ -30,7 +31,7 @@ use zeroize::Zeroizing;
 /// The [crate documentation](crate) describes failover, retries and errors.
 #[derive(Clone)]
 pub struct Client {
-    pub(super) http: reqwest::Client,
+    pub(super) http: Http,
     pub(super) addresses: Arc<[Url]>,
     /// Index of the node that served last, so that a dead one is not tried first every time.
     pub(super) preferred: Arc<AtomicUsize>,
@@ -39,6 +40,31 @@ pub struct Client {
     /// Whether any node has responded since the client certificate was last rejected.
     has_answer: Arc<AtomicBool>,
     timeout: Duration,
+}
+
+/// The HTTP client. Every request starts here, so that none is sent without the token.
+#[derive(Clone)]
+pub(super) struct Http {
+    client: reqwest::Client,
+    token: Option<HeaderValue>,
+}
+
+impl Http {
+    pub(super) fn request(&self, method: Method, url: Url) -> RequestBuilder {
+        let request = self.client.request(method, url);
+        match &self.token {
+            Some(token) => request.header("x-vault-token", token.clone()),
+            None => request,
+        }
+    }
+
+    pub(super) fn get(&self, url: Url) -> RequestBuilder {
+        self.request(Method::GET, url)
+    }
+
+    pub(super) fn post(&self, url: Url) -> RequestBuilder {
+        self.request(Method::POST, url)
+    }
 }
 
 /// Whether the client retries a request that may have been executed already. Each method chooses this itself.
@@ -110,8 +136,9 @@ impl Client {
         timeout: Duration,
     ) -> Result<Self, SettingsError> {
         let http = http.build();
+        let client = http.map_err(|error| SettingsError(format!("HTTP client: {}", chain(&error))))?;
         Ok(Self {
-            http: http.map_err(|error| SettingsError(format!("HTTP client: {}", chain(&error))))?,
+            http: Http { client, token: None },
             addresses,
             preferred: Arc::default(),
             tls,
@@ -149,6 +176,36 @@ impl Client {
             timeout,
             ..self.clone()
         }
+    }
+
+    /// Returns a client that authenticates with a Vault token, and shares this one's connections. The token's policies then
+    /// decide every request, and a client certificate adds nothing to them.
+    ///
+    /// Nodes of version 0.1.0 ignore the token. Leave [`Settings::identity`] empty, so that they deny the request instead of
+    /// serving it under the certificate.
+    ///
+    /// # Errors
+    /// `token` is not a single word of printable ASCII. Surrounding white space is ignored.
+    ///
+    /// # Examples
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = conclave_testkit::TestCluster::builder().nodes(1).start().await;
+    /// # let token = cluster.client().make_root_token().await?.token;
+    /// # let client = cluster.client_as(None);
+    /// let client = client.with_token(&token)?;
+    /// client.put("db/password", b"correct horse").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn with_token(&self, token: &str) -> Result<Self, SettingsError> {
+        let token = credential::parse(token).and_then(|token| HeaderValue::from_str(token).ok());
+        let mut token = token.ok_or_else(|| SettingsError("expected exactly one token".to_owned()))?;
+        token.set_sensitive(true);
+        let mut client = self.clone();
+        client.http.token = Some(token);
+        Ok(client)
     }
 
     /// Sends a request to the nodes in turn until one responds or the timeout passes.

@@ -28,6 +28,7 @@ pub struct Target {
     authority: String,
     server: ServerName<'static>,
     tls: Arc<ClientConfig>,
+    token: Option<Arc<str>>,
 }
 
 impl Target {
@@ -53,9 +54,16 @@ impl Target {
                 authority: format!("{host}:{port}"),
                 server,
                 tls: tls.clone(),
+                token: None,
             })
         };
         settings.base_urls()?.into_iter().map(of).collect()
+    }
+
+    /// The same target, to which every request presents this Vault token.
+    pub fn with_token(self, token: &str) -> Self {
+        let token = Some(token.into());
+        Self { token, ..self }
     }
 
     /// Host and port.
@@ -126,6 +134,10 @@ impl Connection {
             None => self.sender.insert(self.target.connect_http().await?),
         };
         sender.ready().await.map_err(to_message)?;
+        let request = match &self.target.token {
+            Some(token) => request.header("x-vault-token", &**token),
+            None => request,
+        };
         let request = request
             .header("host", &self.target.authority)
             .body(Full::new(body))

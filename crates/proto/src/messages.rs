@@ -1014,7 +1014,12 @@ impl HealthState {
 
 /// The message for a caller who lacks a permission. `action` is named as in the audit log.
 pub fn access_denied_message(caller: &str, action: &str, target: &str) -> String {
-    format!("access denied: {caller} may not perform `{action}` on {target}; check the caller's grants")
+    let rules = if caller.starts_with("token:") {
+        "the token's policies"
+    } else {
+        "the caller's grants"
+    };
+    format!("access denied: {caller} may not perform `{action}` on {target}; check {rules}")
 }
 
 // The released names of renamed items.

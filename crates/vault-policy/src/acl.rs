@@ -45,6 +45,8 @@ struct RuleIndex {
     /// Sorted by priority: the first match decides.
     wildcards: Vec<(Wildcards, Rule)>,
     valid_until_ms: Option<u64>,
+    /// The paths that came from templates.
+    rendered: Vec<String>,
     /// The same rules with case-insensitive names in lowercase. `None` if that changes no rule.
     folded: Option<Box<Self>>,
 }
@@ -82,6 +84,8 @@ impl Acl {
             }
         }
         let mut rules = RuleIndex::new(found.iter().map(|(path, rule)| (path.as_str(), *rule)));
+        let templated = found.iter().filter(|(_, rule)| rule.path.is_templated());
+        rules.rendered = templated.map(|(path, _)| path.clone()).collect();
         let folded = found
             .iter()
             .map(|(path, rule)| (case_folding::fold_case(path), *rule));
@@ -135,6 +139,36 @@ impl Acl {
             Some(second) => Some(allowed.intersect(second.decide(request)?)),
             None => Some(allowed),
         }
+    }
+
+    /// Whether a rule that spells out this path of the root namespace allows an operation without parameters. Wildcards and
+    /// templates do not count, so no policy grants it by accident.
+    pub fn allows_by_exact_rule(&self, path: &str, operation: Operation) -> bool {
+        let request = Request {
+            namespace: &NamespacePath::root(),
+            path,
+            operation,
+            parameters: Parameters::None,
+            wrap_for: None,
+        };
+        let is_spelled_out = match &self.0 {
+            AclKind::Root(_) => true,
+            AclKind::Ruled(rules) => {
+                rules.exact.contains_key(path) && !rules.rendered.iter().any(|rendered| rendered == path)
+            }
+        };
+        is_spelled_out && self.decide(&request).is_some()
+    }
+
+    /// Whether the decision on a read or write of this path depends on the request's parameters.
+    pub fn restricts_parameters(&self, namespace: &NamespacePath, path: &str) -> bool {
+        let AclKind::Ruled(rules) = &self.0 else {
+            return false;
+        };
+        let (rules, path) = rules.for_path(namespace, path);
+        rules
+            .deciding_rule(&path, false)
+            .is_some_and(Rule::restricts_parameters)
     }
 
     /// The capabilities on a path, by Vault's names: `deny` for none and `root` for all.

@@ -74,6 +74,18 @@ impl Rule {
         }
     }
 
+    /// Whether the rule allows or denies particular parameters, or requires any.
+    pub(super) fn restricts_parameters(&self) -> bool {
+        match self {
+            Self::Deny => false,
+            Self::Permit(permissions) => {
+                !(permissions.allowed.is_empty()
+                    && permissions.denied.is_empty()
+                    && permissions.required.is_empty())
+            }
+        }
+    }
+
     pub(super) fn decide(&self, request: &Request<'_>) -> Option<AllowedRequest<'_>> {
         match self {
             Self::Deny => None,

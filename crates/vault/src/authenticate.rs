@@ -11,6 +11,7 @@ use super::{
     token_namespace,
 };
 use conclave_api::{self as api, AppState, admission, failed_auth_limiter};
+use conclave_cluster::model::Action;
 use conclave_identity::{CallerAuthError, Identity};
 use conclave_proto::audit_entry::AuditedVaultRequest;
 use conclave_server::RequestContext;
@@ -48,31 +49,37 @@ pub(super) async fn admit_with_credential(
         let key = Zeroizing::new(key.to_vec());
         return Box::pin(api_key::admit_with_credential(edge, parts, &key, asked)).await;
     }
-    let deadline = edge.deadline();
     let target = RequestTarget::from_extensions(&parts.extensions).clone();
-    let (identified, held) = match look_up_token(edge, parts, &target, deadline).await? {
-        TokenLookup::As(identity, held) => (identity, held),
-        TokenLookup::Not(reason, refusal) => {
-            // Only logs and counts the failure.
-            let _ = admission::admit_as(edge, parts, Err(reason), ApiKind::Vault, asked.action);
-            return Err(refusal);
-        }
-    };
-    let account = held.as_ref().map(|held| token_principal(held.token.account()));
-    let mut caller = admission::admit_with_shared_limits(
-        edge,
-        parts,
-        Ok(identified),
-        account,
-        ApiKind::Vault,
-        asked.action,
-    )?;
+    let (mut caller, held) = admit_token(edge, parts, &target, ApiKind::Vault, asked.action).await?;
     let target = token_namespace::retarget(edge, parts, target, held.as_ref()).await?;
-    caller.asked = Some(describe_for_audit(held.as_ref(), &target, asked));
+    caller.asked = Some(describe_for_audit(held.as_ref(), &target, asked.operation));
     let bearer = authorize::authorize(edge, &mut caller, parts, target, held, asked).await?;
     parts.extensions.insert(bearer);
     parts.extensions.insert(AuthorizedCaller(caller));
     Ok(())
+}
+
+/// Authenticates the request's token and admits its bearer, who has all grants until the request is authorized.
+pub(super) async fn admit_token(
+    edge: &AppState,
+    parts: &Parts,
+    target: &RequestTarget,
+    api: ApiKind,
+    action: Action,
+) -> Result<(Caller, Option<PresentedToken>), VaultError> {
+    let deadline = edge.deadline();
+    let (identified, held) = match look_up_token(edge, parts, target, deadline).await? {
+        TokenLookup::As(identity, held) => (identity, held),
+        TokenLookup::Not(reason, refusal) => {
+            // Only logs and counts the failure.
+            let _ = admission::admit_as(edge, parts, Err(reason), api, action);
+            return Err(refusal);
+        }
+    };
+    let account = held.as_ref().map(|held| token_principal(held.token.account()));
+    let mut caller = admission::admit_with_shared_limits(edge, parts, Ok(identified), account, api, action)?;
+    caller.identity = held.as_ref().map(|held| held.token.audit_identity());
+    Ok((caller, held))
 }
 
 /// Admits a request that needs no token. Its handler gets a [`PublicCall`](crate::call::PublicCall).
@@ -109,23 +116,22 @@ pub(super) async fn admit_share_holder(
     let caller =
         admission::admit_with_shared_limits(edge, parts, Ok(identity), account, ApiKind::Vault, asked.action);
     let mut caller = caller?;
-    caller.asked = Some(describe_for_audit(held.as_ref(), &target, asked));
+    caller.identity = held.as_ref().map(|held| held.token.audit_identity());
+    caller.asked = Some(describe_for_audit(held.as_ref(), &target, asked.operation));
     authorize::authorize(edge, &mut caller, parts, target, None, asked).await?;
     parts.extensions.insert(AuthorizedCaller(caller));
     Ok(())
 }
 
 /// Describes the request for the audit log. `held` is `None` for the root token of a development cluster.
-fn describe_for_audit(
+pub(super) fn describe_for_audit(
     held: Option<&PresentedToken>,
     target: &RequestTarget,
-    asked: RouteOperation,
+    operation: Operation,
 ) -> Arc<AuditedVaultRequest> {
     match held {
-        Some(held) => {
-            target.audit_request(asked.operation, &held.token.content.policies, Some(held.token.id))
-        }
-        None => target.audit_request(asked.operation, &[Token::ROOT.to_owned()], None),
+        Some(held) => target.audit_request(operation, &held.token.content.policies, Some(held.token.id)),
+        None => target.audit_request(operation, &[Token::ROOT.to_owned()], None),
     }
 }
 

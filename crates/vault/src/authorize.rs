@@ -18,7 +18,7 @@ use conclave_cluster::{
     command::Precondition,
     model::{Action, LeaseId},
 };
-use conclave_identity::{Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, PreconditionGranularity};
+use conclave_identity::{Authorizer, AuthzDecision, AuthzError, PreconditionGranularity};
 use conclave_service::{
     leases::{self, Lease, Token},
     mounts::Namespace,
@@ -51,6 +51,7 @@ pub(super) struct RouteOperation {
 }
 
 /// A presented token and the namespace that issued it. Its policy names refer to that namespace.
+#[derive(Clone)]
 pub(super) struct PresentedToken {
     pub(super) token: Lease<Token>,
     pub(super) namespace: Namespace,
@@ -141,16 +142,24 @@ pub(super) async fn authorize(
     held: Option<PresentedToken>,
     asked: RouteOperation,
 ) -> Result<Bearer, VaultError> {
-    let question = Arc::new(PolicyRequest::read(edge, parts, target, held.as_ref(), asked).await?);
-    let deadline = edge.deadline();
-    let judge = Arc::new(PolicyAuthorizer {
-        edge: edge.clone(),
-        question: question.clone(),
-        held,
-        is_use_spent: AtomicBool::new(false),
-        lives_by: Mutex::default(),
-        permission: OnceLock::new(),
-    });
+    let question = PolicyRequest::read(edge, parts, target, held.as_ref(), asked).await?;
+    let (bearer, limit) = authorize_request(edge, caller, question, held).await?;
+    if let Some(limit) = limit {
+        parts.uri = query::with_limit(&parts.uri, limit)?;
+    }
+    Ok(bearer)
+}
+
+/// Like [`authorize`], for a request that is already parsed. Its preconditions are added to those that the caller has. Also
+/// returns the page size that a policy imposes on a list.
+pub(super) async fn authorize_request(
+    edge: &Arc<AppState>,
+    caller: &mut Caller,
+    question: PolicyRequest,
+    held: Option<PresentedToken>,
+) -> Result<(Bearer, Option<u64>), VaultError> {
+    let (asked, question, deadline) = (question.asked, Arc::new(question), edge.deadline());
+    let judge = Arc::new(PolicyAuthorizer::new(edge, question.clone(), held));
     let path_preconditions = question.target.by.clone();
     let mut decision = judge
         .decide(path_preconditions, PreconditionGranularity::Namespaces, deadline)
@@ -169,16 +178,14 @@ pub(super) async fn authorize(
             error => error.into(),
         });
     };
-    if let Some(limit) = permission.limit {
-        parts.uri = query::with_limit(&parts.uri, limit)?;
-    }
     let _ = judge.permission.set(permission);
-    caller.basis = AuthzPreconditions::new(judge.clone(), decision.by);
+    caller.basis = std::mem::take(&mut caller.basis).and(judge.clone(), decision.by);
     let (Some(mut token), Some(held)) = (decision.token, &judge.held) else {
-        return Ok(Bearer {
+        let bearer = Bearer {
             asked: Some(question),
             ..Bearer::for_dev_root_token()
-        });
+        };
+        return Ok((bearer, permission.limit));
     };
     // The preflight requests of clients spend no use.
     if token.uses_left.is_some() && !asked.options.allows_any_token {
@@ -188,17 +195,18 @@ pub(super) async fn authorize(
             token.uses_left = edge.operations.spend_use(caller, subject, deadline).await?;
         }
     }
-    Ok(Bearer {
+    let bearer = Bearer {
         token: Some(token),
         namespace: held.namespace.clone(),
         has_sudo: permission.has_sudo,
         acl: decision.acl,
         asked: Some(question),
-    })
+    };
+    Ok((bearer, permission.limit))
 }
 
 /// Everything about a request that policies can depend on.
-struct PolicyRequest {
+pub(super) struct PolicyRequest {
     asked: RouteOperation,
     target: Arc<RequestTarget>,
     /// The normalized path that policies match.
@@ -211,9 +219,11 @@ struct PolicyRequest {
 }
 
 /// The parameters that the handler will read. A write ignores its query, and a read ignores its body.
-enum RequestParameters {
+pub(super) enum RequestParameters {
     /// There are none, or no policy looks at them.
     None,
+    /// The request stands for writes with any parameters, so a rule that restricts parameters denies it.
+    Unknown,
     Query(String),
     Body {
         object: Arc<Object>,
@@ -222,6 +232,22 @@ enum RequestParameters {
 }
 
 impl PolicyRequest {
+    /// A request whose response is not wrapped.
+    pub(super) fn new(
+        target: Arc<RequestTarget>,
+        asked: RouteOperation,
+        parameters: RequestParameters,
+    ) -> Self {
+        Self {
+            asked,
+            secret: target_secret(&target),
+            path: paths::normalize_for_policies(&target.path, asked.operation),
+            target,
+            parameters,
+            wrap_for: None,
+        }
+    }
+
     async fn read(
         edge: &AppState,
         parts: &mut Parts,
@@ -249,12 +275,8 @@ impl PolicyRequest {
             RequestParameters::None
         };
         Ok(Self {
-            asked,
-            secret: target_secret(&target),
-            path: paths::normalize_for_policies(&target.path, asked.operation),
-            target,
-            parameters,
             wrap_for,
+            ..Self::new(target, asked, parameters)
         })
     }
 
@@ -264,7 +286,7 @@ impl PolicyRequest {
 
     fn request(&self, operation: Operation) -> Request<'_> {
         let parameters = match &self.parameters {
-            RequestParameters::None => Parameters::None,
+            RequestParameters::None | RequestParameters::Unknown => Parameters::None,
             RequestParameters::Query(query) => Parameters::Query(query),
             RequestParameters::Body { object, declared } => Parameters::Typed(TypedBody { object, declared }),
         };
@@ -317,7 +339,7 @@ pub(super) fn secret_exists<'a>(
 }
 
 /// Authorizes one request, and authorizes it again when a precondition fails.
-struct PolicyAuthorizer {
+pub(super) struct PolicyAuthorizer {
     edge: Arc<AppState>,
     question: Arc<PolicyRequest>,
     /// `None` if the request is allowed as long as its path resolves to the same mount.
@@ -338,19 +360,41 @@ struct AccessDetails {
     limit: Option<u64>,
 }
 
-struct Decision {
+pub(super) struct Decision {
     permission: Option<AccessDetails>,
     /// The token as of this decision.
-    token: Option<Lease<Token>>,
+    pub(super) token: Option<Lease<Token>>,
     /// The token turned out to be revoked or expired.
     is_token_invalid: bool,
-    acl: Option<Arc<Acl>>,
-    by: Vec<Precondition>,
+    /// `None` if policies do not restrict the caller.
+    pub(super) acl: Option<Arc<Acl>>,
+    pub(super) by: Vec<Precondition>,
+}
+
+impl Decision {
+    pub(super) fn is_allowed(&self) -> bool {
+        self.permission.is_some()
+    }
 }
 
 impl PolicyAuthorizer {
+    pub(super) fn new(
+        edge: &Arc<AppState>,
+        question: Arc<PolicyRequest>,
+        held: Option<PresentedToken>,
+    ) -> Self {
+        Self {
+            edge: edge.clone(),
+            question,
+            held,
+            is_use_spent: AtomicBool::new(false),
+            lives_by: Mutex::default(),
+            permission: OnceLock::new(),
+        }
+    }
+
     /// Decides from this node's applied state. `path_preconditions` come from path resolution.
-    async fn decide(
+    pub(super) async fn decide(
         &self,
         path_preconditions: Vec<Precondition>,
         by: PreconditionGranularity,
@@ -380,7 +424,7 @@ impl PolicyAuthorizer {
     }
 
     /// Decides after a read barrier.
-    async fn decide_after_barrier(
+    pub(super) async fn decide_after_barrier(
         &self,
         by: PreconditionGranularity,
         deadline: Instant,
@@ -447,6 +491,11 @@ impl PolicyAuthorizer {
         }
         if operation == Operation::Help {
             return Ok(self.has_any_capability(acl).then_some(ordinary));
+        }
+        if matches!(self.question.parameters, RequestParameters::Unknown)
+            && acl.restricts_parameters(self.question.namespace(), &self.question.path)
+        {
+            return Ok(None);
         }
         let allowed = |operation| {
             let request = self.question.request(operation);

@@ -10,6 +10,7 @@
 //! | `help`, `openapi` | path help and the OpenAPI document |
 //! | `authenticate`, `api_key` | authentication by token or by Tailscale API key |
 //! | `authorize` | authorization by policies |
+//! | `native_tokens` | tokens on the native and setec APIs |
 //! | `token_namespace`, `lease_id` | the namespace that owns a token or lease, and lease IDs |
 //! | `audit_path` | a path as the audit log records it |
 //! | `body`, `form`, `query` | a request's parameters, parsed once for policies and handlers |
@@ -47,6 +48,7 @@ pub mod identity;
 pub mod lease_id;
 pub mod listing;
 pub mod logins;
+pub mod native_tokens;
 pub mod openapi;
 pub mod paths;
 pub mod policies;

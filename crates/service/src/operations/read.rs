@@ -333,6 +333,10 @@ impl Operations {
         name: &FullName,
         have: Version,
     ) -> Result<bool, OperationError> {
+        // Only a command can spend a use of the caller's token.
+        if call.caller.basis.to_spend().is_some() {
+            return Ok(false);
+        }
         let freshness = self.cluster.poll_barrier(call.deadline).await?;
         let view = self.cluster.view();
         let now_ms = view.time_ms().max(freshness.time_ms);

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     metric_definitions,
     mounts::Mounts,
-    operations::{Caller, OperationError},
+    operations::{Caller, OperationError, StreamKind},
 };
 use bytes::Bytes;
 use conclave_audit::log_name;
@@ -132,7 +132,15 @@ impl StreamSession {
             };
             self.open.set_position(self.reader.position());
             let following = match following {
-                Ok(following) => self.refresh_permissions().await.map(|()| following),
+                Ok(following) => {
+                    let has_changes = following.as_ref().is_some_and(|following| {
+                        following
+                            .entries()
+                            .iter()
+                            .any(|entry| entry.change_event.is_some())
+                    });
+                    self.refresh_permissions(has_changes).await.map(|()| following)
+                }
                 Err(reason) => Err(reason),
             };
             let mut part = match following {
@@ -269,7 +277,12 @@ impl StreamSession {
     }
 
     /// Brings the caller's permissions up to date before a batch is filtered.
-    async fn refresh_permissions(&mut self) -> Result<(), ClosingReason> {
+    async fn refresh_permissions(&mut self, has_changes: bool) -> Result<(), ClosingReason> {
+        // A token's policies name mounts by path, and its preconditions do not cover the mounts of every namespace.
+        let is_token = self.caller.principal.kind() == PrincipalKind::Token;
+        if has_changes && is_token && self.filter.streamed == StreamKind::Changes {
+            self.look_due = Instant::now();
+        }
         self.recheck_caller().await?;
         // For every batch: it may hold the first change in a new mount.
         let names_mounts = self.caller.grants.mount_paths().next().is_some();
@@ -291,7 +304,11 @@ impl StreamSession {
             return Err(ClosingReason::Sealed);
         }
         let grants = match self.caller.basis.grants_now() {
-            Some(grants) => self.check_credential(now + CHECK_INTERVAL).await.map(|()| grants),
+            Some(before) => {
+                // The check also derives a token's grants again.
+                self.check_credential(now + CHECK_INTERVAL).await?;
+                Ok(self.caller.basis.grants_now().unwrap_or(before))
+            }
             // The connection does not identify a JWT caller. Its stream closes when the JWT expires.
             None if self.caller.principal.kind() == PrincipalKind::Jwt => Ok(self.caller.grants.clone()),
             None => self.reauthenticate(now + CHECK_INTERVAL).await,

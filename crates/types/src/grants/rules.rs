@@ -15,7 +15,7 @@ use super::{
     written::{GrantError, ITEMS_MAX, WrittenGrant},
 };
 use crate::name::{FullName, NamespacePath, Pattern, StoreName, StorePath};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 /// One rule.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -31,6 +31,26 @@ pub struct Grants {
     rules: Arc<[Grant]>,
     /// The stores at the mount paths that the rules name, as resolved for one request.
     mounts: BTreeMap<MountPath, StorePath>,
+    /// Further secrets on which `info` is allowed.
+    visible: Option<SecretFilter>,
+}
+
+/// A set of secrets that patterns cannot express. Two filters are equal only if they are clones.
+#[derive(Clone)]
+struct SecretFilter(Arc<dyn Fn(&FullName) -> bool + Send + Sync>);
+
+impl PartialEq for SecretFilter {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for SecretFilter {}
+
+impl fmt::Debug for SecretFilter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SecretFilter")
+    }
 }
 
 /// The secrets of a store on which an action is allowed.
@@ -48,7 +68,25 @@ impl Grants {
     fn from_rules(rules: Vec<Grant>) -> Self {
         Self {
             rules: rules.into(),
-            mounts: BTreeMap::new(),
+            ..Self::default()
+        }
+    }
+
+    /// `audit`, `operate`, both or neither, and nothing on any secret.
+    pub fn cluster_wide(actions: &[Action]) -> Self {
+        Self::from_rules(vec![Grant {
+            actions: actions.to_vec(),
+            patterns: Vec::new(),
+            scope: RuleScope::Everywhere,
+        }])
+    }
+
+    /// `info` on the secrets that `is_visible` accepts, and nothing else. For listings and streams of callers that have Vault
+    /// policies.
+    pub fn info_where(is_visible: impl Fn(&FullName) -> bool + Send + Sync + 'static) -> Self {
+        Self {
+            visible: Some(SecretFilter(Arc::new(is_visible))),
+            ..Self::default()
         }
     }
 
@@ -121,6 +159,9 @@ impl Grants {
 
     /// Whether an action on this secret is allowed. Always false for `audit` and `operate`.
     pub fn allows(&self, action: Action, name: &FullName) -> bool {
+        if action == Action::Info && self.visible.as_ref().is_some_and(|visible| (visible.0)(name)) {
+            return true;
+        }
         !action.is_cluster_wide()
             && self.rules.iter().any(|grant| {
                 grant.actions.contains(&action)
@@ -239,8 +280,11 @@ impl Grants {
 
     /// The same rules, with the stores that are at their mount paths.
     pub fn with_mounts(&self, mounts: BTreeMap<MountPath, StorePath>) -> Self {
-        let rules = self.rules.clone();
-        Self { rules, mounts }
+        Self {
+            rules: self.rules.clone(),
+            mounts,
+            visible: self.visible.clone(),
+        }
     }
 
     /// The same rules, with the mount paths that were resolved for `other`.
@@ -264,7 +308,7 @@ impl Grants {
 
     /// Whether nothing is allowed.
     pub fn is_empty(&self) -> bool {
-        self.rules.iter().all(|grant| grant.actions.is_empty())
+        self.visible.is_none() && self.rules.iter().all(|grant| grant.actions.is_empty())
     }
 
     fn build(written: &[WrittenGrant], strictness: Strictness) -> Result<Self, GrantError> {

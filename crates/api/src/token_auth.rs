@@ -1,0 +1,145 @@
+//! Admits the bearer of a Vault token to the native and setec APIs. The connection's identity is ignored.
+//!
+//! Tokens and policies belong to Vault's API, on which no other API may depend. That crate implements
+//! [`TokenAuthenticator`], and the root crate puts it into the [`AppState`].
+
+use super::{AppState, admission::CallerAdmissionError, api_key_auth};
+use axum::http::request::Parts;
+use conclave_cluster::model::{Action, Version};
+use conclave_server::RequestContext;
+use conclave_service::{
+    leases::Token,
+    operations::{ApiKind, Caller, OperationError},
+};
+use conclave_types::{name::FullName, plaintext::Plaintext};
+use futures::future::BoxFuture;
+use std::{borrow::Cow, sync::Arc};
+
+const TOKEN_HEADER: &str = "x-vault-token";
+
+/// Authenticates Vault tokens, and derives their permissions from their policies.
+pub trait TokenAuthenticator: Send + Sync {
+    /// Admits the bearer of the request's token, with the grants that `scope` describes.
+    fn admit<'a>(
+        &'a self,
+        edge: &'a Arc<AppState>,
+        parts: &'a Parts,
+        api: ApiKind,
+        action: Action,
+        scope: TokenScope,
+    ) -> BoxFuture<'a, Result<(Caller, Credential), TokenError>>;
+}
+
+/// An authenticated token, which can be asked about single secrets.
+pub trait AdmittedToken: Send + Sync {
+    /// Authorizes `access` as Vault's API authorizes the equivalent KV requests, and audits a denial. Returns the caller to
+    /// execute it as.
+    fn authorize<'a>(
+        &'a self,
+        caller: &'a Caller,
+        name: &'a FullName,
+        access: SecretAccess<'a>,
+    ) -> BoxFuture<'a, Result<Caller, OperationError>>;
+}
+
+/// What a route does, which decides the grants that a token is admitted with.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TokenScope {
+    /// `audit` and `operate`. Only a root token without any limit is an administrator.
+    Cluster,
+    /// The same, for as long as the stream is open.
+    AuditStream,
+    /// No grants. The handler calls [`Credential::authorize`].
+    Secret,
+    /// `info` on the secrets of the default mount whose names and metadata the token can see.
+    Listing,
+    /// The same in every KV mount, for as long as the stream is open.
+    ChangeStream,
+}
+
+/// An operation on one secret.
+#[derive(Clone, Copy)]
+pub enum SecretAccess<'a> {
+    /// Read or poll a value. `None`: the active version.
+    Read(Option<Version>),
+    ReadMetadata,
+    /// Add a version with this value.
+    Write(&'a Plaintext),
+    Activate(Version),
+    DestroyVersion(Version),
+    /// Destroy the secret with all its versions.
+    Destroy,
+    /// Set its versions, their states and its metadata.
+    Import,
+}
+
+/// Why a token was not admitted.
+#[derive(Debug, Clone)]
+pub enum TokenError {
+    /// A 403 with this message.
+    Rejected(&'static str),
+    NotAdmitted(CallerAdmissionError),
+}
+
+/// The token of a request. Empty for callers that have grants instead of policies.
+#[derive(Default)]
+pub struct Credential(Option<Box<dyn AdmittedToken>>);
+
+impl Credential {
+    pub fn from_token(token: Box<dyn AdmittedToken>) -> Self {
+        Self(Some(token))
+    }
+
+    pub fn is_token(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// The caller as whom to execute `access`. Grants are checked later, by the operation itself.
+    pub async fn authorize<'c>(
+        &self,
+        caller: &'c Caller,
+        name: &FullName,
+        access: SecretAccess<'_>,
+    ) -> Result<Cow<'c, Caller>, OperationError> {
+        Ok(match &self.0 {
+            Some(token) => Cow::Owned(token.authorize(caller, name, access).await?),
+            None => Cow::Borrowed(caller),
+        })
+    }
+}
+
+/// Whether a request presents a token. `Authorization` counts only if it holds something shaped like one, because proxies
+/// put their own credentials there.
+pub fn is_presented(edge: &AppState, parts: &Parts) -> bool {
+    let is_token = |bearer: &str| {
+        let connection = &RequestContext::of(&parts.extensions).connection;
+        let as_dev_root = || {
+            edge.identifier
+                .identify_by_token(connection, Some(bearer.as_bytes()))
+        };
+        bearer.starts_with(Token::PREFIX) || as_dev_root().is_ok()
+    };
+    token_header(parts).is_some() || api_key_auth::bearer(&parts.headers).is_some_and(is_token)
+}
+
+/// Admits a request for which [`is_presented`] holds. As in Vault's API, the header may hold a Tailscale API key instead.
+pub fn admit<'a>(
+    edge: &'a Arc<AppState>,
+    parts: &'a Parts,
+    api: ApiKind,
+    action: Action,
+    scope: TokenScope,
+) -> BoxFuture<'a, Result<(Caller, Credential), TokenError>> {
+    match token_header(parts).filter(|presented| api_key_auth::has_key_prefix(presented)) {
+        Some(key) => Box::pin(async move {
+            let caller = api_key_auth::admit(edge, parts, key, api, action).await;
+            Ok((caller.map_err(TokenError::NotAdmitted)?, Credential::default()))
+        }),
+        None => edge.tokens.admit(edge, parts, api, action, scope),
+    }
+}
+
+fn token_header(parts: &Parts) -> Option<&[u8]> {
+    let token = parts.headers.get(TOKEN_HEADER)?.as_bytes();
+    (!token.is_empty()).then_some(token)
+}

@@ -1,0 +1,219 @@
+//! Derives grants from a token's policies: `audit` and `operate`, or the secrets that a listing or stream may show.
+//!
+//! The grants are derived again whenever the request is reauthorized, so the service layer sees a revocation or a policy
+//! change as it sees a change of a device's tags.
+
+use super::{AUDIT_PATH, OPERATE_PATH, is_addressable, kv_mounts, locate};
+use crate::{
+    address::RequestTarget,
+    authorize::{
+        Decision, PolicyAuthorizer, PolicyRequest, PresentedToken, RequestParameters, RouteOperation,
+    },
+    routes::RouteOptions,
+};
+use conclave_api::{AppState, token_auth::TokenScope};
+use conclave_cluster::model::Action;
+use conclave_identity::{Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, PreconditionGranularity};
+use conclave_service::{
+    leases::{Lease, Token},
+    mounts::{Engine, LocatedMount, Namespace},
+    operations::{Caller, OperationError},
+};
+use conclave_types::{
+    grants::{Action as Right, Grants},
+    name::{FullName, StorePath},
+};
+use conclave_vault_policy::{Acl, Operation, Parameters, Request};
+use futures::future::BoxFuture;
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+};
+use tokio::time::Instant;
+
+/// Gives `caller` the grants of its token. `held` is `None` for the root token of a development cluster.
+pub(super) async fn grant(
+    edge: &Arc<AppState>,
+    caller: &mut Caller,
+    target: Arc<RequestTarget>,
+    held: Option<PresentedToken>,
+    action: Action,
+    scope: TokenScope,
+) -> Result<(), OperationError> {
+    let rules = GrantRules {
+        edge: edge.clone(),
+        scope,
+        namespace: held
+            .as_ref()
+            .map_or_else(Namespace::root, |held| held.namespace.clone()),
+    };
+    let limited = held.as_ref().filter(|held| held.token.uses_left.is_some());
+    let to_spend = limited.map(|held| held.token.id);
+    let asked = RouteOperation {
+        operation: Operation::Read,
+        action,
+        options: RouteOptions::ANY_TOKEN,
+    };
+    let path_preconditions = target.by.clone();
+    let question = Arc::new(PolicyRequest::new(target, asked, RequestParameters::None));
+    let policies = PolicyAuthorizer::new(edge, question, held);
+    let (by, deadline) = (PreconditionGranularity::Namespaces, edge.deadline());
+    let decision = policies.decide(path_preconditions, by, deadline).await?;
+    let initial = Arc::new(rules.apply(&decision, deadline).await?);
+    caller.grants = initial.clone();
+    let grants = Arc::new(TokenGrants {
+        policies,
+        rules,
+        current: Mutex::new(initial.clone()),
+        initial,
+    });
+    let basis = AuthzPreconditions::new(grants.clone(), decision.by).granting(move || grants.current());
+    caller.basis = match to_spend {
+        Some(lease) => basis.spending(lease),
+        None => basis,
+    };
+    Ok(())
+}
+
+/// Keeps one request's grants in line with its token.
+struct TokenGrants {
+    /// Checks that the token is valid, and compiles its policies.
+    policies: PolicyAuthorizer,
+    rules: GrantRules,
+    initial: Arc<Grants>,
+    current: Mutex<Arc<Grants>>,
+}
+
+impl TokenGrants {
+    fn current(&self) -> Arc<Grants> {
+        self.current
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+}
+
+impl Authorizer for TokenGrants {
+    fn judge(
+        &self,
+        by: PreconditionGranularity,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
+        Box::pin(async move {
+            let decision = self.policies.decide_after_barrier(by, deadline).await?;
+            let grants = Arc::new(self.rules.apply(&decision, deadline).await?);
+            *self.current.lock().unwrap_or_else(PoisonError::into_inner) = grants;
+            Ok(AuthzDecision {
+                is_allowed: decision.is_allowed(),
+                by: decision.by,
+            })
+        })
+    }
+
+    fn note_use_spent(&self) {
+        self.policies.note_use_spent();
+    }
+
+    fn changed_grants(&self, before: &Arc<Grants>) -> Option<Arc<Grants>> {
+        Arc::ptr_eq(before, &self.initial).then(|| self.current())
+    }
+}
+
+/// Turns a token's ACL into the grants for one kind of route.
+struct GrantRules {
+    edge: Arc<AppState>,
+    scope: TokenScope,
+    /// The namespace that issued the token.
+    namespace: Namespace,
+}
+
+impl GrantRules {
+    async fn apply(&self, decision: &Decision, deadline: Instant) -> Result<Grants, OperationError> {
+        if !decision.is_allowed() {
+            return Ok(Grants::none());
+        }
+        let is_about_names = matches!(self.scope, TokenScope::Listing | TokenScope::ChangeStream);
+        Ok(match &decision.acl {
+            Some(acl) if is_about_names => self.visible_secrets(acl, deadline).await?,
+            Some(acl) => self.cluster_permissions(acl),
+            // Only root tokens have no ACL.
+            None if is_about_names || decision.token.as_ref().is_none_or(is_unlimited) => Grants::all(),
+            None => Grants::cluster_wide(&[Right::Audit, Right::Operate]),
+        })
+    }
+
+    fn cluster_permissions(&self, acl: &Acl) -> Grants {
+        let mut rights = Vec::new();
+        for (right, path, operation) in [
+            (Right::Audit, AUDIT_PATH, Operation::Read),
+            (Right::Operate, OPERATE_PATH, Operation::Update),
+        ] {
+            if self.namespace.is_root() && acl.allows_by_exact_rule(path, operation) {
+                rights.push(right);
+            }
+        }
+        Grants::cluster_wide(&rights)
+    }
+
+    /// `info` on the visible secrets. No grants at all if the token has no capability in any mount concerned.
+    async fn visible_secrets(&self, acl: &Arc<Acl>, deadline: Instant) -> Result<Grants, OperationError> {
+        let mut mounts = Vec::new();
+        if self.scope == TokenScope::Listing {
+            mounts.extend(locate(&self.edge, &StorePath::setec(), deadline).await?);
+        } else {
+            let mut namespaces = self.edge.mounts.namespaces(&self.namespace, deadline).await?;
+            namespaces.push(self.namespace.clone());
+            for namespace in &namespaces {
+                mounts.extend(kv_mounts(&self.edge, namespace, deadline).await?);
+            }
+        }
+        mounts.retain(|mounted| acl.has_capability_below(&mounted.namespace.path, &mounted.path));
+        if mounts.is_empty() {
+            return Ok(Grants::none());
+        }
+        let by_store = mounts.into_iter().map(|mounted| (mounted.store(), mounted));
+        let (by_store, acl): (BTreeMap<_, _>, _) = (by_store.collect(), acl.clone());
+        Ok(Grants::info_where(move |secret: &FullName| {
+            let store = StorePath {
+                namespace: secret.namespace.clone(),
+                store: secret.store.clone(),
+            };
+            let mounted = by_store.get(&store);
+            mounted.is_some_and(|mounted| is_visible(&acl, mounted, secret.name.as_str()))
+        }))
+    }
+}
+
+/// Whether a root token may create credentials, none of which would inherit its limits.
+fn is_unlimited(token: &Lease<Token>) -> bool {
+    token.ends_ms.is_none() && token.uses_left.is_none() && token.content.bound_to.is_empty()
+}
+
+/// Whether the token finds the secret by listing its directory, and may read its metadata.
+fn is_visible(acl: &Acl, mounted: &LocatedMount, name: &str) -> bool {
+    let route = match mounted.mount.engine {
+        Engine::KvV2 => "metadata/",
+        _ => "",
+    };
+    let path = format!("{}{route}{name}", mounted.path);
+    let (directory, key) = path.split_at(path.rfind('/').map_or(0, |slash| slash + 1));
+    let read = Request {
+        namespace: &mounted.namespace.path,
+        path: &path,
+        operation: Operation::Read,
+        parameters: Parameters::None,
+        wrap_for: None,
+    };
+    let list = Request {
+        path: directory,
+        operation: Operation::List,
+        ..read
+    };
+    is_addressable(name)
+        && acl.decide(&read).is_some()
+        && acl.decide(&list).is_some_and(|allowed| {
+            allowed
+                .keys
+                .is_none_or(|filter| acl.passes_keys_filter(filter, &list, key))
+        })
+}

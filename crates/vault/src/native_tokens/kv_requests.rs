@@ -1,0 +1,237 @@
+//! Authorizes an operation on one secret by the KV requests that have the same effect.
+//!
+//! Each goes through the authorization of Vault's API, with its path, parameters and existence check, and adds its
+//! preconditions to the caller. All must be allowed.
+
+use super::{is_addressable, locate};
+use crate::{
+    address::RequestTarget,
+    authenticate,
+    authorize::{self, PolicyRequest, PresentedToken, RequestParameters, RouteOperation},
+    backend::Backends,
+    body::FieldTypes,
+    errors::VaultError,
+    fields::Location,
+    routes::RouteOptions,
+};
+use conclave_api::{
+    AppState,
+    token_auth::{AdmittedToken, SecretAccess},
+};
+use conclave_audit::Subject;
+use conclave_cluster::model::{Action, Version};
+use conclave_identity::AuthzPreconditions;
+use conclave_service::{
+    mounts::Engine,
+    operations::{Caller, OperationError},
+};
+use conclave_types::{
+    grants::Grants,
+    name::{FullName, StorePath},
+    object::Object,
+};
+use conclave_vault_policy::Operation;
+use futures::future::BoxFuture;
+use std::sync::Arc;
+use zeroize::Zeroizing;
+
+/// An admitted token on a route about one secret.
+pub(super) struct TokenOnSecrets {
+    pub(super) edge: Arc<AppState>,
+    pub(super) backends: Backends,
+    pub(super) fields: Arc<KvFields>,
+    /// `None` for the root token of a development cluster.
+    pub(super) held: Option<PresentedToken>,
+    /// The action under which a denial is audited.
+    pub(super) action: Action,
+}
+
+/// The body fields that the KV routes declare. Policies compare parameters as these types.
+pub(super) struct KvFields {
+    v1: FieldTypes,
+    data: FieldTypes,
+    destroy: FieldTypes,
+}
+
+/// A KV request for a secret.
+struct KvRequest {
+    /// The part of the path between the mount and the secret's name.
+    route: &'static str,
+    operation: Operation,
+    parameters: RequestParameters,
+}
+
+impl AdmittedToken for TokenOnSecrets {
+    fn authorize<'a>(
+        &'a self,
+        caller: &'a Caller,
+        name: &'a FullName,
+        access: SecretAccess<'a>,
+    ) -> BoxFuture<'a, Result<Caller, OperationError>> {
+        Box::pin(async move {
+            let authorized = self.authorize_kv_requests(caller, name, access).await;
+            authorized.map_err(|error| match error {
+                VaultError::Operation(error) => error,
+                _ => OperationError::Denied,
+            })
+        })
+    }
+}
+
+impl TokenOnSecrets {
+    async fn authorize_kv_requests(
+        &self,
+        caller: &Caller,
+        name: &FullName,
+        access: SecretAccess<'_>,
+    ) -> Result<Caller, VaultError> {
+        let (edge, deadline) = (&self.edge, self.edge.deadline());
+        let store = StorePath {
+            namespace: name.namespace.clone(),
+            store: name.store.clone(),
+        };
+        let mut mounted = locate(edge, &store, deadline).await?;
+        if mounted.is_none() {
+            // Another node may just have restored the mount.
+            let barrier = edge.cluster.read_barrier(deadline).await;
+            barrier.map_err(OperationError::from)?;
+            mounted = locate(edge, &store, deadline).await?;
+        }
+        let is_root = self.held.as_ref().is_none_or(|held| held.token.content.is_root());
+        let Some(mounted) = mounted.filter(|_| is_root || is_addressable(name.name.as_str())) else {
+            let denied = edge
+                .operations
+                .deny(caller, self.action, Subject::Secret(name), deadline);
+            return Err(denied.await.into());
+        };
+        let requests = match mounted.mount.engine {
+            Engine::KvV2 => self.fields.v2_requests(access)?,
+            _ => vec![self.fields.v1_request(access)],
+        };
+        // The policies authorize the request, so grants must not restrict it.
+        let mut caller = Caller {
+            grants: Arc::new(Grants::all()),
+            basis: AuthzPreconditions::default(),
+            ..caller.clone()
+        };
+        for request in requests {
+            let path = format!("{}{}{}", mounted.path, request.route, name.name.as_str());
+            let within = mounted.namespace.path.as_str();
+            let target = RequestTarget::resolve(edge, self.backends, within, &path).await?;
+            let is_same = target.mounted.as_ref().is_some_and(|found| {
+                found.store() == store
+                    && found.path == mounted.path
+                    && found.mount.engine == mounted.mount.engine
+            });
+            if !is_same {
+                return Err(OperationError::JudgedAnew.into());
+            }
+            let mut options = RouteOptions::CREATES_SECRETS;
+            if !matches!(request.route, "" | DATA | METADATA) {
+                options.existence_check = None;
+            }
+            let asked = RouteOperation {
+                operation: request.operation,
+                action: self.action,
+                options,
+            };
+            let held = self.held.as_ref();
+            caller.asked = Some(authenticate::describe_for_audit(held, &target, request.operation));
+            let question = PolicyRequest::new(Arc::new(target), asked, request.parameters);
+            authorize::authorize_request(edge, &mut caller, question, held.cloned()).await?;
+        }
+        Ok(caller)
+    }
+}
+
+const DATA: &str = "data/";
+const METADATA: &str = "metadata/";
+
+impl KvFields {
+    pub(super) fn from_routes(backends: Backends) -> Self {
+        let routes = backends.routes();
+        let declared = |wanted: &str| -> FieldTypes {
+            let route = routes.iter().filter(|(route, _)| *route == wanted);
+            let fields = route.flat_map(|(_, spec)| &spec.fields);
+            let in_body = fields.filter(|field| field.location == Location::Body);
+            in_body.map(|field| (field.name, field.kind)).collect()
+        };
+        Self {
+            v1: declared("/kv1/{*path}"),
+            data: declared("/kv2/data/{*path}"),
+            destroy: declared("/kv2/destroy/{*path}"),
+        }
+    }
+
+    /// The last request is the one that the audit entry names.
+    fn v2_requests(&self, access: SecretAccess<'_>) -> Result<Vec<KvRequest>, VaultError> {
+        use Operation::{Delete, Read, Update};
+        use RequestParameters::Unknown;
+        let request = |route, operation, parameters| KvRequest {
+            route,
+            operation,
+            parameters,
+        };
+        Ok(match access {
+            SecretAccess::Read(version) => vec![request(DATA, Read, version_query(version))],
+            SecretAccess::ReadMetadata => vec![request(METADATA, Read, RequestParameters::None)],
+            SecretAccess::Write(value) => {
+                let body = single_field("data", Object::of_value(value).as_str(), &self.data)?;
+                vec![request(DATA, Update, body)]
+            }
+            // As `vault kv rollback`, which reads the version and writes it again.
+            SecretAccess::Activate(version) => vec![
+                request(DATA, Read, version_query(Some(version))),
+                request(DATA, Update, Unknown),
+            ],
+            SecretAccess::DestroyVersion(version) => {
+                let body = single_field("versions", &format!("[{}]", version.get()), &self.destroy)?;
+                vec![request("destroy/", Update, body)]
+            }
+            SecretAccess::Destroy => vec![request(METADATA, Delete, RequestParameters::None)],
+            SecretAccess::Import => {
+                let routes = ["delete/", "undelete/", "destroy/", METADATA, DATA];
+                routes.map(|route| request(route, Update, Unknown)).into()
+            }
+        })
+    }
+
+    /// KV v1 has one path per secret, and a write replaces the value.
+    fn v1_request(&self, access: SecretAccess<'_>) -> KvRequest {
+        let (operation, parameters) = match access {
+            SecretAccess::Read(_) | SecretAccess::ReadMetadata => (Operation::Read, RequestParameters::None),
+            SecretAccess::Write(value) => {
+                let (object, declared) = (Arc::new(Object::of_value(value)), self.v1.clone());
+                (Operation::Update, RequestParameters::Body { object, declared })
+            }
+            SecretAccess::Activate(_) | SecretAccess::Import => {
+                (Operation::Update, RequestParameters::Unknown)
+            }
+            SecretAccess::DestroyVersion(_) | SecretAccess::Destroy => {
+                (Operation::Delete, RequestParameters::None)
+            }
+        };
+        KvRequest {
+            route: "",
+            operation,
+            parameters,
+        }
+    }
+}
+
+fn version_query(version: Option<Version>) -> RequestParameters {
+    match version {
+        Some(version) => RequestParameters::Query(format!("version={}", version.get())),
+        None => RequestParameters::None,
+    }
+}
+
+/// A body with one field. `json` may be a secret's value.
+fn single_field(name: &str, json: &str, declared: &FieldTypes) -> Result<RequestParameters, VaultError> {
+    let text = Zeroizing::new(["{\"", name, "\":", json, "}"].concat());
+    let object = Object::parse_around(1, text.as_bytes()).map_err(VaultError::Json)?;
+    Ok(RequestParameters::Body {
+        object: Arc::new(object),
+        declared: declared.clone(),
+    })
+}

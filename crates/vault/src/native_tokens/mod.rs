@@ -1,0 +1,153 @@
+//! Vault tokens on the native and setec APIs.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `grants` | `audit`, `operate` and the visible secrets, as grants that follow the token's policies |
+//! | `kv_requests` | the KV requests that are equivalent to an operation on one secret |
+
+mod grants;
+mod kv_requests;
+
+use super::{address::RequestTarget, authenticate, backend::Backends, errors::VaultError};
+use conclave_api::{
+    AppState,
+    admission::CallerAdmissionError,
+    token_auth::{Credential, TokenAuthenticator, TokenError, TokenScope},
+};
+use conclave_cluster::model::Action;
+use conclave_service::{
+    mounts::{Engine, LocatedMount, Namespace},
+    operations::{ApiKind, Caller, OperationError},
+};
+use conclave_types::name::StorePath;
+use conclave_vault_policy::Operation;
+use futures::future::BoxFuture;
+use hyper::http::request::Parts;
+use kv_requests::{KvFields, TokenOnSecrets};
+use std::sync::Arc;
+use tokio::time::Instant;
+
+/// `read` on exactly this path of the root namespace grants `audit`.
+pub const AUDIT_PATH: &str = "sys/conclave/audit";
+/// `update` on exactly this path of the root namespace grants `operate`.
+pub const OPERATE_PATH: &str = "sys/conclave/operate";
+
+const INVALID_TOKEN: &str = "access denied: the token is unknown, expired or revoked";
+const UNUSABLE_TOKEN: &str =
+    "access denied: the token is bound to other addresses, or is the root token of a child namespace";
+/// A spent use lets a request outlive its token, so a revocation could not close the stream.
+const LIMITED_USES: &str = "access denied: a token with a limited number of uses cannot open a stream";
+
+/// Admits Vault tokens to other APIs.
+pub struct NativeTokens {
+    backends: Backends,
+    fields: Arc<KvFields>,
+}
+
+impl NativeTokens {
+    pub fn new(backends: Backends) -> Self {
+        Self {
+            backends,
+            fields: Arc::new(KvFields::from_routes(backends)),
+        }
+    }
+
+    async fn admit_token(
+        &self,
+        edge: &Arc<AppState>,
+        parts: &Parts,
+        api: ApiKind,
+        action: Action,
+        scope: TokenScope,
+    ) -> Result<(Caller, Credential), TokenError> {
+        let (path, operation) = match action {
+            Action::AuditRead => (AUDIT_PATH, Operation::Read),
+            _ => (OPERATE_PATH, Operation::Update),
+        };
+        let target = Arc::new(RequestTarget::resolve(edge, self.backends, "", path).await?);
+        let (mut caller, held) = authenticate::admit_token(edge, parts, &target, api, action).await?;
+        let has_limited_uses = held.as_ref().is_some_and(|held| held.token.uses_left.is_some());
+        if has_limited_uses && matches!(scope, TokenScope::AuditStream | TokenScope::ChangeStream) {
+            return Err(TokenError::Rejected(LIMITED_USES));
+        }
+        if matches!(action, Action::AuditRead | Action::Operate) {
+            caller.asked = Some(authenticate::describe_for_audit(
+                held.as_ref(),
+                &target,
+                operation,
+            ));
+        }
+        caller.grants = Arc::default();
+        if scope != TokenScope::Secret {
+            let granting = grants::grant(edge, &mut caller, target, held.clone(), action, scope);
+            granting.await.map_err(VaultError::from)?;
+        }
+        let token = TokenOnSecrets {
+            edge: edge.clone(),
+            backends: self.backends,
+            fields: self.fields.clone(),
+            held,
+            action,
+        };
+        Ok((caller, Credential::from_token(Box::new(token))))
+    }
+}
+
+impl TokenAuthenticator for NativeTokens {
+    fn admit<'a>(
+        &'a self,
+        edge: &'a Arc<AppState>,
+        parts: &'a Parts,
+        api: ApiKind,
+        action: Action,
+        scope: TokenScope,
+    ) -> BoxFuture<'a, Result<(Caller, Credential), TokenError>> {
+        Box::pin(self.admit_token(edge, parts, api, action, scope))
+    }
+}
+
+impl From<VaultError> for TokenError {
+    fn from(error: VaultError) -> Self {
+        match error {
+            VaultError::NotAdmitted(CallerAdmissionError::Unidentified) => Self::Rejected(UNUSABLE_TOKEN),
+            VaultError::NotAdmitted(error) => Self::NotAdmitted(error),
+            VaultError::Operation(error) => Self::NotAdmitted(CallerAdmissionError::Limited(error)),
+            _ => Self::Rejected(INVALID_TOKEN),
+        }
+    }
+}
+
+/// The KV mounts of a namespace, in this node's applied state.
+async fn kv_mounts(
+    edge: &AppState,
+    namespace: &Namespace,
+    deadline: Instant,
+) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+    let mut mounts = edge.mounts.all(namespace, deadline).await?;
+    mounts.retain(|mounted| matches!(mounted.mount.engine, Engine::KvV1 | Engine::KvV2));
+    Ok(mounts)
+}
+
+/// Where a store is mounted, in this node's applied state. The default mount may have been moved.
+async fn locate(
+    edge: &AppState,
+    store: &StorePath,
+    deadline: Instant,
+) -> Result<Option<Arc<LocatedMount>>, OperationError> {
+    let find = |mounts: Vec<Arc<LocatedMount>>| mounts.into_iter().find(|mounted| mounted.store() == *store);
+    let root = Namespace::root();
+    if let Some(mounted) = find(kv_mounts(edge, &root, deadline).await?) {
+        return Ok(Some(mounted));
+    }
+    for namespace in edge.mounts.namespaces(&root, deadline).await? {
+        if namespace.home == store.namespace {
+            return Ok(find(kv_mounts(edge, &namespace, deadline).await?));
+        }
+    }
+    Ok(None)
+}
+
+/// Whether a Vault path can address this name. Other APIs can create names such as `a/../b`, which no policy is about.
+fn is_addressable(name: &str) -> bool {
+    name.split('/').all(super::paths::is_clean_segment)
+}
