@@ -1,0 +1,205 @@
+//! The `access` report: who can read, write or delete a secret now. It evaluates the current permissions, and
+//! does not read the audit log.
+
+mod grants;
+
+use crate::{call::Call, errors::NativeError};
+use conclave_api::{
+    ApiResponse, AppState,
+    secret_access::{AccessTarget, AllowedAccess, access_rows},
+};
+use conclave_audit_search::Selector;
+use conclave_cluster::model::NameHmac;
+use conclave_proto::{
+    audit_search::AuditSelection,
+    reports::{AccessRow, HolderKind, ReportSummary, SecretPermission},
+};
+use conclave_reports::{ReportError, ReportOutput};
+use conclave_service::operations::OperationError;
+use conclave_types::name::{FullName, StorePath};
+
+/// The most secrets of one report. Every credential is evaluated for each.
+const SECRETS_MAX: usize = 100;
+/// The number of secrets that are read together to match a pattern.
+const SECRETS_PER_PAGE: usize = 1024;
+
+pub(crate) async fn run(call: Call) -> Result<ApiResponse, NativeError> {
+    let (request, permit) = super::begin(&call, "access").await?;
+    check_filters(&request.selection)?;
+    let edge = call.edge.clone();
+    let barrier = edge.cluster.read_barrier(edge.deadline()).await;
+    let time_ms = barrier.map_err(OperationError::from)?.now_ms();
+    let selector = edge.audit_search.resolve(&request.selection, edge.deadline()).await?;
+    let job = move |output: &mut ReportOutput| report(&edge, &selector, time_ms, output);
+    Ok(super::respond(permit, Box::new(job)))
+}
+
+fn check_filters(selection: &AuditSelection) -> Result<(), ReportError> {
+    if selection.secret.is_none() {
+        return Err(ReportError::invalid("the access report needs a secret"));
+    }
+    let mut others = selection.clone();
+    (others.namespace, others.mount, others.secret) = (None, None, None);
+    others.all_mounts = false;
+    if others != AuditSelection::default() {
+        return Err(ReportError::invalid(
+            "the access report describes the current permissions, so its only filters are namespace, mount and secret",
+        ));
+    }
+    Ok(())
+}
+
+fn report(
+    edge: &AppState,
+    selector: &Selector,
+    time_ms: u64,
+    output: &mut ReportOutput,
+) -> Result<ReportSummary, ReportError> {
+    let mut summary = ReportSummary::default();
+    summary.time_ms = time_ms;
+    summary.notices.extend_from_slice(selector.notices());
+    let targets = targets(edge, selector, output, &mut summary.notices)?;
+    if targets.is_empty() {
+        summary.notices.push("No existing secret matches.".to_owned());
+        return Ok(summary);
+    }
+    let (mut holders, mut stopped) = (0, None);
+    let mut visit = |rows: Vec<AccessRow>| {
+        holders += 1;
+        let written = rows.iter().try_for_each(|row| output.row(row));
+        written.and_then(|()| output.progress(holders, 0)).map_err(|error| {
+            // A visitor can return only an `OperationError`. The real error replaces it below.
+            stopped = Some(error);
+            OperationError::Overloaded
+        })
+    };
+    let visited = grants::visit_holders(edge, &targets, &mut visit)
+        .and_then(|()| edge.policy_access.visit_holders(edge, &targets, &mut visit))
+        .and_then(|()| visit(unknown_rows(edge, &targets)));
+    visited.map_err(|error| stopped.unwrap_or_else(|| error.into()))?;
+    summary.notices.extend([
+        format!(
+            "Grants and settings are those of node {}. Other nodes may differ: compare their digests in `conclave status`.",
+            edge.node_name
+        ),
+        "Anyone who can change policies, roles, groups or tags, or create tokens or keys, may be able to gain access, \
+         and is not listed for that."
+            .to_owned(),
+    ]);
+    Ok(summary)
+}
+
+/// The selected secrets. One that is named exactly need not exist.
+fn targets(
+    edge: &AppState,
+    selector: &Selector,
+    output: &mut ReportOutput,
+    notices: &mut Vec<String>,
+) -> Result<Vec<AccessTarget>, ReportError> {
+    let names = match selector.exact_secrets() {
+        Some(names) => names,
+        None => matching_secrets(edge, selector, output)?,
+    };
+    let is_single = names.len() == 1;
+    let mut targets = Vec::new();
+    for name in names {
+        output.keep_alive()?;
+        let store = StorePath {
+            namespace: name.namespace.clone(),
+            store: name.store.clone(),
+        };
+        let (mount, path) = (selector.mounts().get(&store), selector.mounts().path_of(&name));
+        if mount.is_some_and(|mount| mount.is_deleted) && store != StorePath::setec() {
+            if is_single {
+                notices.push(format!("The mount of {path} is deleted."));
+            }
+            continue;
+        }
+        let exists = output.block_on(edge.operations.exists(&name, edge.deadline()))?;
+        if !exists && !is_single {
+            continue;
+        }
+        if !exists {
+            notices.push(format!("{path} does not exist. The rows show who could create it and use it then."));
+        }
+        if targets.len() == SECRETS_MAX {
+            return Err(too_many_secrets());
+        }
+        targets.push(AccessTarget {
+            mount: mount.and_then(|mount| mount.live.clone()),
+            name,
+            path,
+            exists,
+        });
+    }
+    targets.sort_by(|one, other| one.path.cmp(&other.path));
+    Ok(targets)
+}
+
+fn matching_secrets(
+    edge: &AppState,
+    selector: &Selector,
+    output: &mut ReportOutput,
+) -> Result<Vec<FullName>, ReportError> {
+    let view = edge.cluster.view();
+    let keyring = edge.sealer.keyring_as_of(view.applied_index().unwrap_or(0), edge.deadline());
+    let keyring = output.block_on(keyring).map_err(OperationError::from)?;
+    let (mut names, mut after) = (Vec::new(), None);
+    loop {
+        output.keep_alive()?;
+        let page = view.secrets(after, SECRETS_PER_PAGE)?;
+        let Some((last, _)) = page.last() else {
+            return Ok(names);
+        };
+        after = Some(*last);
+        for (id, secret) in &page {
+            if secret.place.is_none_or(|place| place.namespace == NameHmac::SYSTEM_NAMESPACE) {
+                continue;
+            }
+            let name = keyring.decrypt_name(*id, &secret.name);
+            let name = name.map_err(|error| OperationError::Damaged(error.to_string()))?;
+            if selector.matches_secret(&name) {
+                names.push(name);
+            }
+        }
+        if names.len() > SECRETS_MAX {
+            return Err(too_many_secrets());
+        }
+    }
+}
+
+fn too_many_secrets() -> ReportError {
+    ReportError::invalid(format!(
+        "more than {SECRETS_MAX} secrets match, which is the limit of the access report: use a narrower pattern"
+    ))
+}
+
+/// The callers whose permissions Conclave does not store.
+fn unknown_rows(edge: &AppState, targets: &[AccessTarget]) -> Vec<AccessRow> {
+    let sources = [
+        (
+            edge.identifier.uses_tailnet(),
+            "tailscale:*",
+            "the capability tailscale.com/cap/secrets in the tailnet's policy file",
+        ),
+        (edge.crud.decision_point.is_some(), "jwt:*", "the policy decision point"),
+    ];
+    let mut rows = Vec::new();
+    for (_, who, rule) in sources.into_iter().filter(|(is_enabled, ..)| *is_enabled) {
+        let allowed = every_permission(targets.iter(), rule);
+        rows.extend(access_rows(HolderKind::Unknown, who, "decided outside Conclave", allowed));
+    }
+    rows
+}
+
+fn every_permission<'t>(targets: impl Iterator<Item = &'t AccessTarget>, rule: &str) -> Vec<AllowedAccess> {
+    let allowed = targets.flat_map(|target| {
+        SecretPermission::ALL.map(|permission| AllowedAccess {
+            path: target.path.clone(),
+            permission,
+            rule: rule.to_owned(),
+            conditions: Vec::new(),
+        })
+    });
+    allowed.collect()
+}

@@ -1,0 +1,193 @@
+//! The part of the `access` report that grants decide: principals in the grants file, devices and API keys.
+
+use super::every_permission;
+use conclave_api::{
+    AppState,
+    secret_access::{AccessTarget, AccessVisitor, AllowedAccess, access_rows, with_condition},
+};
+use conclave_proto::{
+    reports::{HolderKind, SecretPermission},
+    tailnet_permissions::{Access, Scope},
+};
+use conclave_service::{
+    leases::{ApiKey, KeyPermissions, Lease, OauthClient, ProjectPermissions},
+    operations::OperationError,
+};
+use conclave_types::{
+    grants::{Action, Grants, Principal, PrincipalKind},
+    name::{NamespacePath, StoreName, StorePath, Tags},
+};
+use std::{collections::BTreeMap, slice, sync::Arc};
+use tokio::runtime::Handle;
+
+/// The number of devices or keys that are read together.
+const PAGE_SIZE: usize = 1024;
+
+/// The actions that give each permission.
+const ACTIONS: [(SecretPermission, &[Action]); 3] = [
+    (SecretPermission::Read, &[Action::Get]),
+    (SecretPermission::Write, &[Action::Put, Action::CreateVersion, Action::Activate]),
+    (SecretPermission::Delete, &[Action::Delete]),
+];
+
+/// What the grants file allows, by principal. A device or key has the union of its own grants and its tags'.
+struct GrantedAccess(BTreeMap<String, Vec<AllowedAccess>>);
+
+impl GrantedAccess {
+    fn of_tagged(&self, own: Option<&str>, tags: &Tags) -> Vec<AllowedAccess> {
+        let tags: Vec<Principal> = tags.iter().map(Principal::tagged).collect();
+        let principals = own.into_iter().chain(tags.iter().map(Principal::as_str));
+        let granted = principals.filter_map(|principal| self.0.get(principal));
+        granted.flatten().cloned().collect()
+    }
+}
+
+/// Visits every principal, device and key. It blocks.
+pub(super) fn visit_holders(
+    edge: &AppState,
+    targets: &[AccessTarget],
+    visit: &mut AccessVisitor<'_>,
+) -> Result<(), OperationError> {
+    let runtime = Handle::current();
+    let mut granted = GrantedAccess(BTreeMap::new());
+    for (principal, grants) in edge.grants.all() {
+        let grants = runtime.block_on(edge.mounts.resolve_grants(&grants, edge.deadline()))?;
+        let who = principal.as_str();
+        let mut allowed = allowed_by(&grants, targets, |position, pattern| {
+            format!("grant {position} of {who}: secret {pattern}")
+        });
+        if !allowed.is_empty() {
+            granted.0.insert(who.to_owned(), allowed.clone());
+        }
+        let description = match principal.kind() {
+            PrincipalKind::Uri | PrincipalKind::Email | PrincipalKind::Dns | PrincipalKind::Cn => "client certificate",
+            PrincipalKind::Tag => "any device or key with this tag",
+            PrincipalKind::Jwt if edge.crud.provider.is_some() => "JWT in the CRUD API",
+            // Devices and keys are listed below if they exist. The grants file gives the other kinds nothing.
+            _ => continue,
+        };
+        if grants.is_administrator() {
+            let is_missing = |access: &AllowedAccess| {
+                !allowed.iter().any(|known| known.path == access.path && known.permission == access.permission)
+            };
+            let mounted = targets.iter().filter(|target| target.mount.is_some());
+            let mut indirect = every_permission(mounted, "administrator");
+            indirect.retain(is_missing);
+            allowed.extend(with_condition(indirect, "after creating a Vault root token"));
+        }
+        visit(access_rows(HolderKind::Principal, who, description, allowed))?;
+    }
+    if edge.identifier.is_for_development() {
+        let allowed = every_permission(targets.iter(), "development cluster");
+        visit(access_rows(HolderKind::Principal, Principal::dev().as_str(), "any local process", allowed))?;
+    }
+    visit_devices(edge, &runtime, &granted, visit)?;
+    let (root, mut after) = (NamespacePath::root(), None::<Arc<str>>);
+    loop {
+        let page = edge.leases.list_page::<ApiKey>(&root, after.as_deref(), PAGE_SIZE, edge.deadline());
+        let (keys, has_more) = runtime.block_on(page)?;
+        for key in &keys {
+            let who = format!("key:{}", key.handle);
+            let allowed = allowed_for_key(edge, key, &who, &granted, targets);
+            visit(access_rows(HolderKind::Key, &who, &key.content.description, allowed))?;
+        }
+        if !has_more {
+            return Ok(());
+        }
+        after = keys.last().map(|key| key.handle.clone());
+    }
+}
+
+fn visit_devices(
+    edge: &AppState,
+    runtime: &Handle,
+    granted: &GrantedAccess,
+    visit: &mut AccessVisitor<'_>,
+) -> Result<(), OperationError> {
+    let mut after: Option<String> = None;
+    loop {
+        let page = edge.devices.list_page(after.as_deref(), PAGE_SIZE, |_, _| true, edge.deadline());
+        let page = runtime.block_on(page)?;
+        for known in page.devices.iter().filter(|known| known.device.is_authorized()) {
+            let who = format!("device:{}", known.id);
+            let allowed = granted.of_tagged(Some(&who), &known.device.tags);
+            visit(access_rows(HolderKind::Device, &who, &known.device.name, allowed))?;
+        }
+        if !page.has_more {
+            return Ok(());
+        }
+        after = page.devices.last().map(|known| known.device.name.clone());
+    }
+}
+
+fn allowed_for_key(
+    edge: &AppState,
+    key: &Lease<ApiKey>,
+    who: &str,
+    granted: &GrantedAccess,
+    targets: &[AccessTarget],
+) -> Vec<AllowedAccess> {
+    match &key.content.allows {
+        KeyPermissions::Project(project) => {
+            let mut allowed = Vec::new();
+            for target in targets.iter().filter(|target| is_in_project(edge, project, target)) {
+                let store = StorePath {
+                    namespace: target.name.namespace.clone(),
+                    store: target.name.store.clone(),
+                };
+                allowed.extend(allowed_by(&project.grants(&store), slice::from_ref(target), |_, pattern| {
+                    format!("Scaleway key of project {}: secret {pattern}", project.project)
+                }));
+            }
+            allowed
+        }
+        KeyPermissions::Machines(devices) => {
+            with_condition(granted.of_tagged(None, &devices.tags), "after enrolling a device")
+        }
+        KeyPermissions::Tailnet(rights) | KeyPermissions::Client(OauthClient { rights, .. }) => {
+            if rights.scopes.allow(Scope::Secrets, Access::Write) {
+                granted.of_tagged(Some(who), &rights.tags)
+            } else {
+                Vec::new()
+            }
+        }
+    }
+}
+
+/// Whether the secret's mount is a region that a Scaleway key may use.
+fn is_in_project(edge: &AppState, project: &ProjectPermissions, target: &AccessTarget) -> bool {
+    let default = StorePath::setec();
+    let is_region = |region: &StoreName| {
+        // This region is the default mount, wherever that is mounted.
+        if project.namespace == default.namespace && *region == default.store {
+            return target.name.namespace == default.namespace && target.name.store == default.store;
+        }
+        target.mount.as_ref().is_some_and(|mounted| {
+            mounted.namespace.path == project.namespace
+                && mounted.path.trim_end_matches('/') == region.as_str().trim_matches('/')
+        })
+    };
+    let mut regions = edge.scaleway.regions.values();
+    regions.any(|region| project.includes_mount(region) && is_region(region))
+}
+
+/// The permissions that these grants give. `describe` names a rule by its position and its matching pattern.
+fn allowed_by(
+    grants: &Grants,
+    targets: &[AccessTarget],
+    describe: impl Fn(usize, &str) -> String,
+) -> Vec<AllowedAccess> {
+    let mut allowed = Vec::new();
+    for target in targets {
+        for (permission, actions) in ACTIONS {
+            let rule = actions.iter().find_map(|action| grants.deciding_rule(*action, &target.name));
+            allowed.extend(rule.map(|(position, pattern)| AllowedAccess {
+                path: target.path.clone(),
+                permission,
+                rule: describe(position, pattern.as_str()),
+                conditions: Vec::new(),
+            }));
+        }
+    }
+    allowed
+}

@@ -1,0 +1,81 @@
+//! What the `access` report needs from Vault's API, on which the native API must not depend.
+
+use super::AppState;
+use conclave_proto::reports::{AccessRow, HolderKind, SecretPermission};
+use conclave_service::{mounts::LocatedMount, operations::OperationError};
+use conclave_types::name::FullName;
+use std::sync::Arc;
+
+/// A secret that the report is about.
+pub struct AccessTarget {
+    pub name: FullName,
+    /// Its full path, as users write it.
+    pub path: String,
+    /// `None` if its store is not mounted, so that no policy can reach it.
+    pub mount: Option<Arc<LocatedMount>>,
+    /// Whether it exists. Policies distinguish creating from updating.
+    pub exists: bool,
+}
+
+/// One permission on one secret, and the rule that gives it.
+#[derive(Clone)]
+pub struct AllowedAccess {
+    /// The secret's full path.
+    pub path: String,
+    pub permission: SecretPermission,
+    pub rule: String,
+    /// What else the access depends on.
+    pub conditions: Vec<String>,
+}
+
+/// Receives the rows of one holder. It is also called for holders without rows, so that it can report progress
+/// and end the report.
+pub type AccessVisitor<'a> = dyn FnMut(Vec<AccessRow>) -> Result<(), OperationError> + 'a;
+
+/// Finds out whom Vault policies give access to secrets.
+pub trait PolicyAccess: Send + Sync {
+    /// Visits every policy, role, group, entity and valid token. It blocks, so call it on a blocking thread of
+    /// the runtime.
+    fn visit_holders(
+        &self,
+        edge: &AppState,
+        targets: &[AccessTarget],
+        visit: &mut AccessVisitor<'_>,
+    ) -> Result<(), OperationError>;
+}
+
+/// Builds a holder's rows: one for each secret, rule and condition.
+pub fn access_rows(
+    kind: HolderKind,
+    who: &str,
+    description: &str,
+    allowed: Vec<AllowedAccess>,
+) -> Vec<AccessRow> {
+    let mut rows: Vec<AccessRow> = Vec::new();
+    for access in allowed {
+        let condition = access.conditions.join("; ");
+        let is_same = |row: &&mut AccessRow| {
+            row.path == access.path && row.rule == access.rule && row.condition == condition
+        };
+        if let Some(row) = rows.iter_mut().find(is_same) {
+            if !row.permissions.contains(&access.permission) {
+                row.permissions.push(access.permission);
+            }
+            continue;
+        }
+        let mut row = AccessRow::default();
+        (row.kind, row.who, row.description) = (kind, who.to_owned(), description.to_owned());
+        (row.path, row.rule, row.condition) = (access.path, access.rule, condition);
+        row.permissions.push(access.permission);
+        rows.push(row);
+    }
+    rows
+}
+
+/// Adds a condition to each of these permissions.
+pub fn with_condition(mut allowed: Vec<AllowedAccess>, condition: &str) -> Vec<AllowedAccess> {
+    for access in &mut allowed {
+        access.conditions.push(condition.to_owned());
+    }
+    allowed
+}

@@ -1,0 +1,338 @@
+//! Vault's part of the `access` report: whom policies allow to read, write or delete a secret.
+//!
+//! Each policy, role, group and entity is evaluated as a token that has its policies, by the code that
+//! authorizes requests. Only the secret's namespace and its ancestors can have such a token.
+
+use crate::{
+    backend::Backends,
+    identity::holders::{self, EntitySummary},
+    logins::RoleListing,
+    policies::{acl_for_token, separate},
+};
+use conclave_api::{
+    AppState,
+    secret_access::{AccessTarget, AccessVisitor, AllowedAccess, PolicyAccess, access_rows, with_condition},
+};
+use conclave_identity::PreconditionGranularity;
+use conclave_proto::reports::{HolderKind, SecretPermission};
+use conclave_service::{
+    leases::{Lease, Token},
+    mounts::{Engine, LocatedMount, Namespace},
+    operations::OperationError,
+};
+use conclave_types::name::NamespacePath;
+use conclave_vault_policy::{Acl, Operation, Parameters, Request};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+use tokio::runtime::Handle;
+
+const TOKENS_PER_PAGE: usize = 256;
+
+impl PolicyAccess for Backends {
+    fn visit_holders(
+        &self,
+        edge: &AppState,
+        targets: &[AccessTarget],
+        visit: &mut AccessVisitor<'_>,
+    ) -> Result<(), OperationError> {
+        let requests: Vec<KvRequest<'_>> = targets.iter().flat_map(kv_requests).collect();
+        let (runtime, root) = (Handle::current(), Namespace::root());
+        let descendants = runtime.block_on(edge.mounts.namespaces(&root, edge.deadline()))?;
+        for namespace in [root].into_iter().chain(descendants) {
+            let within = Acl::root(&namespace.path);
+            let is_within = |request: &&KvRequest<'_>| request.is_allowed_by(&within);
+            let requests: Vec<_> = requests.iter().filter(is_within).collect();
+            if !requests.is_empty() {
+                let evaluator = Evaluator {
+                    edge,
+                    runtime: &runtime,
+                    namespace: &namespace,
+                    requests: &requests,
+                };
+                evaluator.visit_all(*self, visit)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A request to a KV mount that reads, writes or deletes a secret.
+struct KvRequest<'a> {
+    target: &'a AccessTarget,
+    permission: SecretPermission,
+    namespace: &'a NamespacePath,
+    path: String,
+    operation: Operation,
+}
+
+impl KvRequest<'_> {
+    /// Whether the capabilities allow it, with suitable parameters.
+    fn is_allowed_by(&self, acl: &Acl) -> bool {
+        acl.may_allow(self.namespace, &self.path, self.operation)
+    }
+
+    fn is_allowed_without_parameters(&self, acl: &Acl) -> bool {
+        let request = Request {
+            namespace: self.namespace,
+            path: &self.path,
+            operation: self.operation,
+            parameters: Parameters::None,
+            wrap_for: None,
+        };
+        acl.decide(&request).is_some()
+    }
+
+    /// Names the rule that decides in `acl`, and those of `policies` that allow the request with that rule.
+    fn describe_rule(&self, acl: &Acl, policies: &[(String, Acl)]) -> String {
+        let Some(pattern) = acl.deciding_pattern(self.namespace, &self.path) else {
+            return "policy root".to_owned();
+        };
+        let deciding = policies.iter().filter(|(_, acl)| {
+            self.is_allowed_by(acl) && acl.deciding_pattern(self.namespace, &self.path).as_ref() == Some(&pattern)
+        });
+        let names: Vec<&str> = deciding.map(|(name, _)| name.as_str()).collect();
+        format!("policy {}: path {pattern}", names.join(", "))
+    }
+}
+
+/// All requests that read, write or delete a secret.
+fn kv_requests(target: &AccessTarget) -> Vec<KvRequest<'_>> {
+    use SecretPermission::{Delete, Read, Write};
+    let Some(mounted) = &target.mount else {
+        return Vec::new();
+    };
+    let write = if target.exists { Operation::Update } else { Operation::Create };
+    let mut routes = match mounted.mount.engine {
+        Engine::KvV1 => vec![(Read, "", Operation::Read), (Write, "", write), (Delete, "", Operation::Delete)],
+        Engine::KvV2 => vec![
+            (Read, "data/", Operation::Read),
+            (Write, "data/", write),
+            (Write, "data/", Operation::Patch),
+            (Delete, "data/", Operation::Delete),
+            (Delete, "delete/", Operation::Update),
+            (Delete, "destroy/", Operation::Update),
+            (Delete, "metadata/", Operation::Delete),
+        ],
+        _ => Vec::new(),
+    };
+    // A patch cannot create a secret.
+    routes.retain(|(_, _, operation)| target.exists || *operation != Operation::Patch);
+    let requests = routes.into_iter().map(|(permission, route, operation)| KvRequest {
+        target,
+        permission,
+        namespace: &mounted.namespace.path,
+        path: format!("{}{route}{}", mounted.path, target.name.name.as_str()),
+        operation,
+    });
+    requests.collect()
+}
+
+/// An auth mount's path, and the templated policies of its roles.
+struct TemplatedPolicies {
+    mount_path: String,
+    names: BTreeSet<String>,
+}
+
+/// Evaluates the holders of one namespace. Every method blocks.
+struct Evaluator<'a> {
+    edge: &'a AppState,
+    runtime: &'a Handle,
+    namespace: &'a Namespace,
+    requests: &'a [&'a KvRequest<'a>],
+}
+
+impl Evaluator<'_> {
+    fn visit_all(&self, backends: Backends, visit: &mut AccessVisitor<'_>) -> Result<(), OperationError> {
+        let (edge, namespace) = (self.edge, self.namespace);
+        let records = edge.operations.registry().records(&namespace.home, edge.deadline());
+        let records = self.runtime.block_on(records)?;
+        let mut templated = BTreeSet::new();
+        for (name, is_templated) in separate::policy_names(edge, namespace, &records)? {
+            let allowed = self.allowed_with(vec![name.clone()], None)?;
+            visit(access_rows(HolderKind::Policy, &format!("policy:{name}"), &self.describe(""), allowed))?;
+            templated.extend(is_templated.then_some(name));
+        }
+        let mut by_accessor = BTreeMap::new();
+        for mounted in self.runtime.block_on(edge.mounts.all(namespace, edge.deadline()))? {
+            let names = self.visit_roles(backends, &mounted, &templated, visit)?;
+            let mount_path = namespace.path_of(&mounted.path);
+            by_accessor.insert(mounted.mount.accessor.clone(), TemplatedPolicies { mount_path, names });
+        }
+        for (name, policies) in holders::group_policies(&records)? {
+            let allowed = self.allowed_with(policies, None)?;
+            visit(access_rows(HolderKind::Group, &format!("group:{name}"), &self.describe(""), allowed))?;
+        }
+        self.visit_entities(&by_accessor, visit)?;
+        self.visit_tokens(visit)
+    }
+
+    /// Visits a mount's users or roles. Returns those of the `templated` policies that a role has, because
+    /// what they allow depends on who logs in.
+    fn visit_roles(
+        &self,
+        backends: Backends,
+        mounted: &LocatedMount,
+        templated: &BTreeSet<String>,
+        visit: &mut AccessVisitor<'_>,
+    ) -> Result<BTreeSet<String>, OperationError> {
+        let (edge, home, engine) = (self.edge, &self.namespace.home, mounted.mount.engine);
+        let mut used = BTreeSet::new();
+        let Some(list) = backends.for_engine(engine).auth.and_then(|method| method.roles) else {
+            return Ok(used);
+        };
+        let (accessor, description) = (&mounted.mount.accessor, self.namespace.path_of(&mounted.path));
+        let mut after: Option<String> = None;
+        loop {
+            let listing = RoleListing {
+                edge,
+                home,
+                accessor,
+                after: after.as_deref(),
+            };
+            let page = self.runtime.block_on(list(listing))?;
+            after = page.picked.last().map(|role| role.name.clone());
+            for role in page.picked {
+                // A user is its own alias, so its entity is known.
+                let (kind, entity) = if engine == Engine::Userpass {
+                    let entity = holders::entity_of_alias(edge, home, accessor, &role.name);
+                    ("user", self.runtime.block_on(entity)?)
+                } else {
+                    used.extend(role.policies.iter().filter(|name| templated.contains(*name)).cloned());
+                    ("role", None)
+                };
+                let allowed = self.allowed_with(role.policies, entity)?;
+                visit(access_rows(HolderKind::Role, &format!("{kind}:{}", role.name), &description, allowed))?;
+            }
+            if !page.has_more {
+                return Ok(used);
+            }
+        }
+    }
+
+    fn visit_entities(
+        &self,
+        by_accessor: &BTreeMap<String, TemplatedPolicies>,
+        visit: &mut AccessVisitor<'_>,
+    ) -> Result<(), OperationError> {
+        let mut after: Option<String> = None;
+        loop {
+            let page = holders::entity_page(self.edge, &self.namespace.home, after.as_deref());
+            let page = self.runtime.block_on(page)?;
+            for entity in &page.picked {
+                let (who, allowed) = (format!("entity:{}", entity.id), self.allowed_for_entity(entity, by_accessor)?);
+                visit(access_rows(HolderKind::Entity, &who, &self.describe(&entity.name), allowed))?;
+            }
+            if !page.has_more {
+                return Ok(());
+            }
+            after = page.picked.last().map(|entity| entity.id.clone());
+        }
+    }
+
+    /// What the policies of an entity and its groups allow, and what a role's templates add for this entity.
+    fn allowed_for_entity(
+        &self,
+        entity: &EntitySummary,
+        by_accessor: &BTreeMap<String, TemplatedPolicies>,
+    ) -> Result<Vec<AllowedAccess>, OperationError> {
+        let own = self.allowed_with(Vec::new(), Some(entity.id.clone()))?;
+        let mut allowed = own.clone();
+        for mount in entity.mount_accessors.iter().filter_map(|accessor| by_accessor.get(accessor)) {
+            for name in &mount.names {
+                let mut added = self.allowed_with(vec![name.clone()], Some(entity.id.clone()))?;
+                if added.is_empty() {
+                    continue;
+                }
+                let for_anyone = self.allowed_with(vec![name.clone()], None)?;
+                added.retain(|access| {
+                    let mut known = own.iter().chain(&for_anyone);
+                    !known.any(|known| known.path == access.path && known.permission == access.permission)
+                });
+                let condition = format!("after a login at {} with a role that has this policy", mount.mount_path);
+                allowed.extend(with_condition(added, &condition));
+            }
+        }
+        Ok(allowed)
+    }
+
+    fn visit_tokens(&self, visit: &mut AccessVisitor<'_>) -> Result<(), OperationError> {
+        let (edge, home) = (self.edge, &self.namespace.home);
+        let mut after: Option<Arc<str>> = None;
+        loop {
+            let page = edge.leases.list_page::<Token>(home, after.as_deref(), TOKENS_PER_PAGE, edge.deadline());
+            let (tokens, has_more) = self.runtime.block_on(page)?;
+            for token in &tokens {
+                let role = token.content.role.as_ref();
+                let issuer = role.map_or_else(String::new, |role| format!("{} {}", role.method, role.name));
+                let (who, allowed) = (format!("token:{}", token.holder()), self.allowed_for_token(token)?);
+                visit(access_rows(HolderKind::Token, &who, &self.describe(&issuer), allowed))?;
+            }
+            if !has_more {
+                return Ok(());
+            }
+            after = tokens.last().map(|token| token.handle.clone());
+        }
+    }
+
+    fn allowed_for_token(&self, token: &Lease<Token>) -> Result<Vec<AllowedAccess>, OperationError> {
+        let mut allowed = self.allowed(&token.content)?;
+        if !token.content.bound_to.is_empty() {
+            let networks: Vec<String> = token.content.bound_to.iter().map(ToString::to_string).collect();
+            allowed = with_condition(allowed, &format!("from {}", networks.join(", ")));
+        }
+        if let Some(uses) = token.uses_left {
+            allowed = with_condition(allowed, &format!("uses left: {uses}"));
+        }
+        Ok(allowed)
+    }
+
+    fn allowed_with(&self, policies: Vec<String>, entity: Option<String>) -> Result<Vec<AllowedAccess>, OperationError> {
+        self.allowed(&Token {
+            policies,
+            entity,
+            ..Token::default()
+        })
+    }
+
+    /// Each permission of a token, with the rule of the first request that it allows.
+    fn allowed(&self, token: &Token) -> Result<Vec<AllowedAccess>, OperationError> {
+        let (edge, namespace) = (self.edge, self.namespace);
+        let acl = if token.is_root() {
+            Arc::new(Acl::root(&namespace.path))
+        } else {
+            let by = PreconditionGranularity::Namespaces;
+            self.runtime.block_on(acl_for_token(edge, namespace, token, by, edge.deadline()))?.0
+        };
+        let mut requests = self.requests.to_vec();
+        requests.retain(|request| request.is_allowed_by(&acl));
+        requests.dedup_by(|one, other| one.target.path == other.target.path && one.permission == other.permission);
+        if requests.is_empty() {
+            return Ok(Vec::new());
+        }
+        let policies = self.runtime.block_on(separate::separate_acls(edge, namespace, token))?;
+        let allowed = requests.into_iter().map(|request| {
+            let mut conditions = Vec::new();
+            if !request.is_allowed_without_parameters(&acl) {
+                conditions.push("with the parameters or response wrapping that the rule requires".to_owned());
+            }
+            AllowedAccess {
+                path: request.target.path.clone(),
+                permission: request.permission,
+                rule: request.describe_rule(&acl, &policies),
+                conditions,
+            }
+        });
+        Ok(allowed.collect())
+    }
+
+    /// Adds the namespace to a holder's description, unless it is the root.
+    fn describe(&self, holder: &str) -> String {
+        if self.namespace.is_root() {
+            return holder.to_owned();
+        }
+        let description = format!("{holder} in namespace {}", self.namespace.path.as_str());
+        description.trim_start().to_owned()
+    }
+}

@@ -1,0 +1,70 @@
+//! Lists entities and groups for the `access` report. Alias names are left out, because one can be a role ID.
+
+use super::{
+    entity::{self, Entity, EntityKey},
+    group::Groups,
+};
+use conclave_api::AppState;
+use conclave_catalog::registry::{Page, Records};
+use conclave_service::operations::OperationError;
+use conclave_types::name::NamespacePath;
+use std::sync::Arc;
+
+const PAGE_SIZE: usize = 256;
+
+/// An entity, and the auth mounts at which it has logged in.
+pub(crate) struct EntitySummary {
+    pub(crate) id: String,
+    pub(crate) name: String,
+    pub(crate) mount_accessors: Vec<String>,
+}
+
+/// One page of a namespace's entities, after the one with the ID `after`.
+pub(crate) async fn entity_page(
+    edge: &AppState,
+    home: &NamespacePath,
+    after: Option<&str>,
+) -> Result<Page<EntitySummary>, OperationError> {
+    let summarize = |entity: Arc<Entity>| {
+        let aliases = entity.aliases.iter();
+        Some(EntitySummary {
+            id: entity.id.clone(),
+            name: entity.name.clone(),
+            mount_accessors: aliases.map(|alias| alias.mount_accessor.clone()).collect(),
+        })
+    };
+    entity::page(edge, home, after, PAGE_SIZE, summarize, edge.deadline()).await
+}
+
+/// The ID of the entity that has this alias.
+pub(crate) async fn entity_of_alias(
+    edge: &AppState,
+    home: &NamespacePath,
+    mount_accessor: &str,
+    name: &str,
+) -> Result<Option<String>, OperationError> {
+    let by = EntityKey::Alias { mount_accessor, name };
+    let found = entity::find(edge, home, by, edge.deadline()).await?;
+    Ok(found.map(|entity| entity.id.clone()))
+}
+
+/// The name of each group, and the policies that it gives its members, including those of its ancestors.
+pub(crate) fn group_policies(records: &Records) -> Result<Vec<(String, Vec<String>)>, OperationError> {
+    let groups = Groups::load(records)?;
+    let mut all = Vec::new();
+    for group in groups.all() {
+        // Memberships are found by ID, so a stand-in with the group's ID has the group's ancestors.
+        let member = Entity {
+            id: group.id.clone(),
+            ..Entity::default()
+        };
+        let mut policies = group.policies.clone();
+        for ancestor in groups.memberships(&member).into_iter().flatten() {
+            policies.extend(ancestor.policies.iter().cloned());
+        }
+        policies.sort_unstable();
+        policies.dedup();
+        all.push((group.name.clone(), policies));
+    }
+    Ok(all)
+}
