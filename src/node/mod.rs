@@ -296,6 +296,7 @@ impl Node {
             sealer,
             key_files,
             grants,
+            policy_access: Box::new(backends),
             not_reloaded: ReloadErrors::default(),
             identifier,
             tokens: Box::new(conclave_vault::native_tokens::NativeTokens::new(backends)),

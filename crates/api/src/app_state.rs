@@ -40,6 +40,8 @@ pub struct AppState {
     pub key_files: Arc<KeyFiles>,
     /// The grants from the grants file.
     pub grants: Arc<ConfiguredGrants>,
+    /// Evaluates Vault policies for the `access` report.
+    pub policy_access: Box<dyn crate::secret_access::PolicyAccess>,
     /// The errors of the last reload, except those of the grants file.
     pub not_reloaded: ReloadErrors,
     /// Authenticates callers.

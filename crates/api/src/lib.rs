@@ -18,6 +18,7 @@ pub mod nested;
 pub mod query;
 pub mod retry;
 pub mod routes;
+pub mod secret_access;
 pub mod state_time;
 pub mod token_auth;
 

@@ -220,6 +220,11 @@ impl Authenticator {
         self.development.is_for_development()
     }
 
+    /// Whether callers can authenticate by their tailnet address.
+    pub fn uses_tailnet(&self) -> bool {
+        self.tailscale.is_some()
+    }
+
     /// The cache of identity providers, for APIs that verify JWTs.
     pub fn providers(&self) -> &jwt::ProviderCache {
         &self.providers

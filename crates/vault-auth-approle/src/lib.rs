@@ -45,6 +45,7 @@ pub static BACKEND: Backend = Backend {
     accessor_field: Some("secret_id_accessor"),
     auth: Some(AuthMethod {
         login_role: Some(login_role),
+        roles: Some(|listing| listing.with_parameters(|role: &Role| &role.parameters)),
         ..AuthMethod::new(|renewal| renewal.parameters_of(|role: &Role| &role.parameters))
     }),
     ..Backend::new(Engine::Approle, "approle", routes)

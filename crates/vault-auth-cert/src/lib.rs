@@ -35,6 +35,7 @@ use conclave_vault::{
 pub static BACKEND: Backend = Backend {
     auth: Some(AuthMethod {
         renewal_requires_same_policies: true,
+        roles: Some(|listing| listing.with_parameters(|role: &role::Role| &role.parameters)),
         ..AuthMethod::new(|request| Box::pin(renewal::current_parameters(request)))
     }),
     ..Backend::new(Engine::Cert, "cert", routes)

@@ -47,6 +47,7 @@ const AUTH: AuthMethod = AuthMethod {
     // Tokens are issued both at `login` and below `oidc/`.
     login_prefix: "",
     login_role: Some(login_role),
+    roles: Some(|listing| listing.with_parameters(|role: &Role| &role.parameters)),
     ..AuthMethod::new(|renewal| renewal.parameters_of(|role: &Role| &role.parameters))
 };
 

@@ -34,6 +34,7 @@ use role::Role;
 pub static BACKEND: Backend = Backend {
     auth: Some(AuthMethod {
         login_role: Some(login_role),
+        roles: Some(|listing| listing.with_parameters(|role: &Role| &role.parameters)),
         ..AuthMethod::new(|renewal| renewal.parameters_of(|role: &Role| &role.parameters))
     }),
     ..Backend::new(Engine::Kubernetes, "kubernetes", routes)

@@ -27,6 +27,7 @@ use users::User;
 pub static BACKEND: Backend = Backend {
     auth: Some(AuthMethod {
         renewal_requires_same_policies: true,
+        roles: Some(|listing| listing.with_parameters(|user: &User| &user.parameters)),
         ..AuthMethod::new(|renewal| renewal.parameters_of(|user: &User| &user.parameters))
     }),
     ..Backend::new(Engine::Userpass, "userpass", routes)

@@ -121,6 +121,24 @@ impl Acl {
         }
     }
 
+    /// The path of the rule that decides a request other than a list: from the root namespace, with its
+    /// wildcards, and with its templates filled in. `None` if no rule matches, and for the `root` policy.
+    pub fn deciding_pattern(&self, namespace: &NamespacePath, path: &str) -> Option<String> {
+        let AclKind::Ruled(rules) = &self.0 else {
+            return None;
+        };
+        let (rules, path) = rules.for_path(namespace, path);
+        let deciding = rules.deciding_rule(&path, false)?;
+        if rules.exact.contains_key(&*path) {
+            return Some(path.into_owned());
+        }
+        let mut wildcards = rules.wildcards.iter();
+        match wildcards.find(|(_, rule)| std::ptr::eq(rule, deciding)) {
+            Some((pattern, _)) => Some(pattern.as_written()),
+            None => rules.longest_prefix(&path).map(|(prefix, _)| format!("{prefix}*")),
+        }
+    }
+
     /// Evaluates a request. Returns `None` if it is denied.
     pub fn decide(&self, request: &Request<'_>) -> Option<AllowedRequest<'_>> {
         let rules = match &self.0 {

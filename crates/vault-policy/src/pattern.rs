@@ -76,6 +76,12 @@ impl Wildcards {
         &self.path
     }
 
+    /// The pattern with its final `*`, if it has one.
+    pub(super) fn as_written(&self) -> String {
+        let star = if self.weight.is_whole { "" } else { "*" };
+        format!("{}{star}", self.path)
+    }
+
     pub(super) fn matches(&self, path: &str) -> bool {
         let literal = &self.path.as_bytes()[..self.weight.literal_bytes];
         if !path.as_bytes().starts_with(literal) {

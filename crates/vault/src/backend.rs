@@ -5,7 +5,7 @@
 use crate::{
     address::MountAddress,
     fields::Fields,
-    logins::{Renewal, RenewalFuture},
+    logins::{Renewal, RenewalFuture, RoleListing, RolesFuture},
     routes::RouteSpec,
 };
 use conclave_api::AppState;
@@ -45,6 +45,8 @@ pub struct AuthMethod {
     pub login_prefix: &'static str,
     /// `None`: it does not support role-based quotas.
     pub login_role: Option<LoginRole>,
+    /// Lists its users or roles for the `access` report. `None`: the report shows only their tokens.
+    pub roles: Option<fn(RoleListing<'_>) -> RolesFuture<'_>>,
 }
 
 /// Returns the role that a login's fields ask for, whether or not it exists. The login itself reports malformed fields.
@@ -82,6 +84,7 @@ impl AuthMethod {
             renewal_requires_same_policies: false,
             login_prefix: "login/",
             login_role: None,
+            roles: None,
         }
     }
 }

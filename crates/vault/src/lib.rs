@@ -11,6 +11,7 @@
 //! | `authenticate`, `api_key` | authentication by token or by Tailscale API key |
 //! | `authorize` | authorization by policies |
 //! | `native_tokens` | tokens on the native and setec APIs |
+//! | `access_report` | whom policies give access to a secret |
 //! | `token_namespace`, `lease_id` | the namespace that owns a token or lease, and lease IDs |
 //! | `audit_path` | a path as the audit log records it |
 //! | `body`, `form`, `query` | a request's parameters, parsed once for policies and handlers |
@@ -29,6 +30,7 @@
 //! May depend on `conclave-vault-policy`, `conclave-api` and the crates below them, never on another API or
 //! on a backend's crate.
 
+mod access_report;
 pub mod address;
 mod api_key;
 mod audit_path;

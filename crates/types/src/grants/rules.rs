@@ -162,15 +162,22 @@ impl Grants {
         if action == Action::Info && self.visible.as_ref().is_some_and(|visible| (visible.0)(name)) {
             return true;
         }
-        !action.is_cluster_wide()
-            && self.rules.iter().any(|grant| {
-                grant.actions.contains(&action)
-                    && self.applies(grant, &name.namespace, &name.store)
-                    && grant
-                        .patterns
-                        .iter()
-                        .any(|pattern| pattern.matches(name.name.as_str()))
-            })
+        self.deciding_rule(action, name).is_some()
+    }
+
+    /// The 1-based position and the matching pattern of the first rule that allows an action on this secret.
+    pub fn deciding_rule(&self, action: Action, name: &FullName) -> Option<(usize, &Pattern)> {
+        if action.is_cluster_wide() {
+            return None;
+        }
+        (1..).zip(self.rules.iter()).find_map(|(position, grant)| {
+            if !grant.actions.contains(&action) || !self.applies(grant, &name.namespace, &name.store) {
+                return None;
+            }
+            let mut patterns = grant.patterns.iter();
+            let pattern = patterns.find(|pattern| pattern.matches(name.name.as_str()))?;
+            Some((position, pattern))
+        })
     }
 
     /// The secrets of a store on which an action is allowed, if that has a simple form.

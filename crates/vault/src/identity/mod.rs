@@ -5,6 +5,7 @@
 //! | `entity`, `group` | the stored records and their indexes |
 //! | `login` | finds or creates the entity for a login |
 //! | `token_entity` | a token's entity, for authorization |
+//! | `holders` | lists entities and groups for the `access` report |
 //! | `alias_cleanup` | removes the aliases of a destroyed auth mount |
 //! | `entities`, `merge`, `aliases` | the routes for entities and their aliases |
 //! | `groups`, `group_aliases` | the routes for groups and their aliases |
@@ -21,6 +22,7 @@ mod entity;
 mod group;
 mod group_aliases;
 mod groups;
+pub(crate) mod holders;
 mod login;
 mod lookup;
 mod merge;

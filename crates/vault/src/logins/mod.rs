@@ -9,6 +9,7 @@
 //! | `login_preconditions` | fails a login whose user or role changes before the token is issued |
 //! | `issue` | issues tokens and audits failed logins |
 //! | `renewal` | checks the user or role again when a token is renewed |
+//! | `role_listing` | lists users and roles with their policies |
 //! | `lockout` | user lockout after failed logins |
 //! | `method_roles` | role endpoints that several methods share |
 
@@ -21,10 +22,12 @@ pub mod networks;
 mod parameters;
 pub mod records;
 mod renewal;
+mod role_listing;
 
 pub use issue::{issue, reject_login};
 pub use parameters::{DeprecatedField, TokenParameters};
 pub use renewal::{Renewal, RenewalFuture, renewal_limits};
+pub use role_listing::{RoleListing, RolePolicies, RolesFuture};
 
 use super::{errors::VaultError, fields::Fields};
 use conclave_service::operations::OperationError;

@@ -1,6 +1,7 @@
 //! The routes for ACL policies, at `sys/policies/acl` and at the legacy path `sys/policy`. A policy's text
 //! reads back exactly as it was written.
 
+pub(crate) mod separate;
 mod stored;
 mod token_acl;
 mod write_request;

@@ -45,6 +45,7 @@ use role::TokenRole;
 pub static BACKEND: Backend = Backend {
     auth: Some(AuthMethod {
         login_prefix: "",
+        roles: Some(|listing| listing.with_policies(|role: &TokenRole| role.allowed.names.clone())),
         ..AuthMethod::new(|renewal| renewal.parameters_of(|role: &TokenRole| &role.parameters))
     }),
     ..Backend::new(Engine::Token, "token", routes)
