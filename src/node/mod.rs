@@ -10,6 +10,7 @@
 //! | `audit_events` | audit entries for the node's own actions |
 //! | `runtime_file` | `runtime.json`, with the process ID and addresses |
 //! | `metrics_listener` | serves Prometheus metrics over plain HTTP |
+//! | `stale_gauges` | counts unused and overdue secrets for the metrics |
 
 mod audit_events;
 #[cfg(test)]
@@ -20,6 +21,7 @@ mod open_files;
 mod reload;
 mod runtime_file;
 mod signals;
+mod stale_gauges;
 
 pub use config_source::ConfigSource;
 pub use runtime_file::RuntimeFile;
@@ -48,6 +50,7 @@ use conclave_service::{
     stream::Streams,
 };
 use conclave_types::grants::ConfiguredGrants;
+use conclave_usage::Usage;
 use conclave_vault::backend::Backends;
 use reload::Reloader;
 use signals::{SignalAction, Signals};
@@ -213,6 +216,8 @@ impl Node {
             config.node_name.clone(),
             operation_limits(&config),
         );
+        let usage = Usage::start(cluster.clone(), sealer.clone(), config.usage.clone(), &config.data_dir);
+        operations.track_usage(usage.clone());
         tokio::spawn(Cosigner::new(cluster.clone(), sealer.clone(), &config).run());
         if let Some(archiver) = Archiver::new(cluster.clone(), sealer.clone(), &config) {
             tokio::spawn(archiver.run());
@@ -329,6 +334,7 @@ impl Node {
         listeners.spawn(async move { measured.exposition.run_upkeep(stopped).await });
         listeners.spawn(audit_events::record_unsealing(edge.clone(), stop.clone()));
         listeners.spawn(reloader.clone().follow_grants(stop.clone()));
+        listeners.spawn(stale_gauges::run(edge.clone(), usage, stop.clone()));
         listeners.close();
         // Not cancelled by `stop`, because the node may remain the leader during shutdown.
         tokio::spawn(audit_events::record_membership(edge.clone()));
@@ -380,14 +386,19 @@ impl Node {
         }
     }
 
-    /// Drains the listeners, writes pending audit entries, then transfers leadership and stops. Requests that
+    /// Drains the listeners, writes pending audit entries and usage, then transfers leadership and stops. Requests that
     /// other nodes forward are served until there is a new leader.
     async fn stop(self) {
         let grace = Duration::from_millis(self.config.limits.shutdown_grace_ms);
         tracing::info!(target: LOG_TARGET, "stopping");
         self.stop.cancel();
         self.listeners.wait().await;
-        self.flush_audit(grace / 4).await;
+        let flush_usage = async {
+            if let Some(usage) = self.edge.operations.usage() {
+                usage.shutdown(Instant::now() + grace / 4).await;
+            }
+        };
+        tokio::join!(self.flush_audit(grace / 4), flush_usage);
         self.edge.cluster.shutdown(grace / 2).await;
         RuntimeFile::remove(&self.config.data_dir);
         tracing::info!(target: LOG_TARGET, "stopped");

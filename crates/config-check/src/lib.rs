@@ -661,6 +661,9 @@ impl<'a> Checker<'a> {
                 self.error(key, "must be greater than 0");
             }
         }
+        for (key, message) in config.usage.problems() {
+            self.error(key, message);
+        }
     }
 
     fn check_log(&mut self, config: &Config) {

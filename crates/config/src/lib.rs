@@ -20,6 +20,7 @@ mod root_token;
 mod scaleway;
 mod sections;
 mod tailnet;
+mod usage;
 
 pub use ca_bundles::{ClientCaBundle, check_ca_separation};
 pub use crud::CrudSection;
@@ -35,3 +36,4 @@ pub use sections::{
     NodeAddress, RejoinMode, SealSection, TailscaleSection, TlsSection, keep_days, keep_ms,
 };
 pub use tailnet::{InvalidTailnetNameError, TailnetName, TailnetSection};
+pub use usage::UsageSection;

@@ -1,6 +1,6 @@
 //! The sections and keys of the configuration file, with their defaults.
 
-use super::{CrudSection, LimitsSection, ScalewaySection, TailnetName, TailnetSection, listen_address};
+use super::{CrudSection, LimitsSection, ScalewaySection, TailnetName, TailnetSection, UsageSection, listen_address};
 use conclave_audit_retention::AuditLimitAction;
 use conclave_files::{FileContentError, FileError, text};
 use conclave_types::grants::GrantsTable;
@@ -51,6 +51,8 @@ pub struct Config {
     pub limits: LimitsSection,
     /// Audit log retention, archiving and checkpoints.
     pub audit: AuditSection,
+    /// Tracking of which caller uses which secret.
+    pub usage: UsageSection,
     /// Settings of the CRUD API.
     pub crud: CrudSection,
     /// Logging.
@@ -379,6 +381,7 @@ impl Default for Config {
             scaleway: ScalewaySection::default(),
             limits: LimitsSection::default(),
             audit: AuditSection::default(),
+            usage: UsageSection::default(),
             crud: CrudSection::default(),
             log: LogSection::default(),
         }

@@ -88,6 +88,8 @@ impl CredentialRetention {
         selection.preview(view, now_ms(), |id, lease, survives| {
             let kind = match (kinds.classify(lease), seal.keyring()) {
                 (LeaseKind::Internal, _) => return Ok(()),
+                // Without the keyring, only the ID shows that such a lease is not a credential.
+                _ if id.is_unaudited() => return Ok(()),
                 (LeaseKind::ApiKey, Some(keyring)) => kind_of_api_key(view, keyring, id)?,
                 (kind, _) => kind,
             };

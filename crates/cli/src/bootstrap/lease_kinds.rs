@@ -156,7 +156,8 @@ fn kind_of_own_store(keyring: &Keyring, lease: &LeaseView) -> LeaseKind {
     let cubbyhole = lease
         .parent
         .map(|token| keyring.lease_store_within(CUBBYHOLE_ENTRY, token.0));
-    if cubbyhole == Some(lease.store) {
+    // Unaudited leases, such as those of the usage table, are never credentials.
+    if cubbyhole == Some(lease.store) || lease.lease.is_unaudited() {
         LeaseKind::Internal
     } else if content_of::<SecretId>(keyring, lease).is_some() {
         LeaseKind::SecretId

@@ -9,6 +9,7 @@ use conclave_catalog::{
 use conclave_cluster::{command::StepRejection, model::VersionState, node::ProposeError};
 use conclave_identity::AuthzError;
 use conclave_seal::SealedReason;
+use conclave_usage::UsageError;
 use std::time::Duration;
 
 /// Why an operation failed, or why its outcome is unknown.
@@ -190,6 +191,18 @@ impl From<IndexError> for OperationError {
         match error {
             IndexError::Sealed(reason) => reason.into(),
             IndexError::State(error) => error.into(),
+        }
+    }
+}
+
+impl From<UsageError> for OperationError {
+    fn from(error: UsageError) -> Self {
+        match error {
+            UsageError::Sealed(reason) => reason.into(),
+            UsageError::Cluster(error) => error.into(),
+            UsageError::Storage(error) => error.into(),
+            UsageError::Conflict => Self::Overloaded,
+            UsageError::NewerFormat => Self::NeedsUpgrade,
         }
     }
 }

@@ -74,11 +74,12 @@ use conclave_catalog::{index::NameIndex, registry::Registry};
 use conclave_cluster::{model::Action, node::Cluster};
 use conclave_raft::identity::RaftId;
 use conclave_seal::{PlaintextCache, Sealer};
+use conclave_usage::Usage;
 use daily_limit::DailyEntryLimiter;
 pub use fair_semaphore::{FairPermit, FairSemaphore};
 use std::{
     num::NonZeroU32,
-    sync::{Arc, Weak},
+    sync::{Arc, OnceLock, Weak},
 };
 use tokio::{sync::Semaphore, time::Instant};
 pub use write::{ImportProgress, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions, Transfer};
@@ -107,6 +108,7 @@ pub struct Operations {
     commitments: CommitmentCache,
     background_records: Arc<Semaphore>,
     backups: Arc<Semaphore>,
+    usage: OnceLock<Arc<Usage>>,
     reports: FairSemaphore,
 }
 
@@ -143,6 +145,7 @@ impl Operations {
             background_records: Arc::new(Semaphore::new(Self::BACKGROUND_ENTRIES_MAX)),
             backups: Arc::new(Semaphore::new(Self::BACKUPS_MAX)),
             reports: FairSemaphore::new(Self::REPORTS_MAX),
+            usage: OnceLock::new(),
             cluster,
             sealer,
             node_name,
@@ -164,6 +167,16 @@ impl Operations {
             self.shared
                 .aggregate_rate_limited(caller, action, "over the rate")
         })
+    }
+
+    /// Records every later read and unchanged poll in `usage`. Only the first call has an effect.
+    pub fn track_usage(&self, usage: Arc<Usage>) {
+        let _ = self.usage.set(usage);
+    }
+
+    /// The usage tracking of [`Self::track_usage`], which every node has.
+    pub fn usage(&self) -> Option<&Arc<Usage>> {
+        self.usage.get()
     }
 
     /// This node's Raft ID.

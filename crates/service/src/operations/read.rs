@@ -10,7 +10,7 @@ use super::{
 use conclave_audit::Subject;
 use conclave_cluster::{
     command::{MetadataRead, Operation, SecretRead, SecretView, StepRejection, StepResult, VersionRef},
-    model::{Action, NameKey, Version},
+    model::{Action, NameKey, SecretId, Version},
     node::Freshness,
 };
 use conclave_seal::Keyring;
@@ -41,8 +41,13 @@ impl Operations {
             which,
             unless_active_is: None,
         };
-        match call.execute(operation).await? {
-            (StepResult::Disclosed(disclosed), index) => secret_value(&call, name, &disclosed, index).await,
+        let answer = call.propose(operation).await?;
+        let applied = LogPosition::from(&answer);
+        match single_step_result(answer.outcome)?? {
+            StepResult::Disclosed(disclosed) => {
+                self.record_read(caller, disclosed.secret, disclosed.version, applied.time_ms);
+                secret_value(&call, name, &disclosed, applied.index).await
+            }
             _ => Err(unexpected_response()),
         }
     }
@@ -107,6 +112,7 @@ impl Operations {
         let value = match &fetched.value {
             None => None,
             Some(value) => {
+                self.record_read(caller, secret, fetched.version.version, applied.time_ms);
                 let open = |keyring: &Keyring| keyring.decrypt_value(secret, &value.sealed, &value.digest);
                 Some(call.with_keys(applied.index, open).await?)
             }
@@ -154,12 +160,31 @@ impl Operations {
             which: VersionRef::Active,
             unless_active_is: Some(have),
         };
-        match call.execute(operation).await? {
-            (StepResult::NotModified { .. }, _) => Ok(PollResult::NotModified),
-            (StepResult::Disclosed(disclosed), index) => Ok(PollResult::Changed(
-                secret_value(&call, name, &disclosed, index).await?,
-            )),
+        let answer = call.propose(operation).await?;
+        let applied = LogPosition::from(&answer);
+        match single_step_result(answer.outcome)?? {
+            StepResult::NotModified { version } => {
+                if let Some(usage) = self.usage() {
+                    // A follower can get the outcome before it has applied the secret's creation.
+                    self.cluster.wait_applied(applied.index, deadline).await;
+                    let name_key = call.keyring.name_key(name);
+                    usage.record_poll(caller, &self.cluster.view(), &name_key, version, applied.time_ms);
+                }
+                Ok(PollResult::NotModified)
+            }
+            StepResult::Disclosed(disclosed) => {
+                self.record_read(caller, disclosed.secret, disclosed.version, applied.time_ms);
+                let value = secret_value(&call, name, &disclosed, applied.index).await?;
+                Ok(PollResult::Changed(value))
+            }
             _ => Err(unexpected_response()),
+        }
+    }
+
+    /// Records a read of a value as usage.
+    pub(super) fn record_read(&self, caller: &Caller, secret: SecretId, version: Version, time_ms: u64) {
+        if let Some(usage) = self.usage() {
+            usage.record_read(caller, secret, version, time_ms);
         }
     }
 
@@ -326,7 +351,7 @@ impl Operations {
     }
 
     /// Whether the caller's version is active and available, as of a state that a quorum confirmed
-    /// within the staleness bound.
+    /// within the staleness bound. If so, the poll is recorded as usage.
     async fn is_unchanged(
         &self,
         call: &Call<'_>,
@@ -344,8 +369,12 @@ impl Operations {
         if !call.preconditions_hold(&view, now_ms.max(freshness.now_ms()))? {
             return Ok(false);
         }
-        let active = view.active_version(&call.keyring.name_key(name), now_ms)?;
-        Ok(active == Some(have))
+        let name_key = call.keyring.name_key(name);
+        let is_unchanged = view.active_version(&name_key, now_ms)? == Some(have);
+        if is_unchanged && let Some(usage) = self.usage() {
+            usage.record_poll(call.caller, &view, &name_key, have, now_ms.max(freshness.now_ms()));
+        }
+        Ok(is_unchanged)
     }
 
     #[doc(hidden)]

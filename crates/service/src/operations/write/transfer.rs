@@ -163,7 +163,12 @@ impl Operations {
         };
         let rules = WriteRules::activating(Some(WriteRules::KEEP_VERSIONS)).following(CasCondition::Anything);
         match self.try_put(&writing, to, &present.value, &rules, &terms).await? {
-            Ok(stored) => self.read_after_write(&writing, to, stored).await,
+            Ok(stored) => {
+                let written = self.read_after_write(&writing, to, stored).await;
+                let time_ms = self.cluster.view().time_ms();
+                self.record_read(reader, present.secret, present.version, time_ms);
+                written
+            }
             Err(refusal) => Err(refusal.into()),
         }
     }

@@ -1,0 +1,42 @@
+//! A file in the data directory that exists while a node may hold observations that are not stored. A node that finds
+//! it at startup knows that its previous process lost some.
+
+use crate::LOG_TARGET;
+use std::{
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+};
+
+const FILE_NAME: &str = "usage-pending";
+
+pub(crate) struct RunMarker {
+    path: PathBuf,
+    /// Whether the previous process left the file behind, or this one cannot tell.
+    pub was_interrupted: bool,
+}
+
+impl RunMarker {
+    /// Creates the file durably. Call it before the first request. A failure does not stop the node.
+    pub fn create(data_dir: &Path) -> Self {
+        let path = data_dir.join(FILE_NAME);
+        let created = File::create_new(&path)
+            .and_then(|file| file.sync_all())
+            .and_then(|()| File::open(data_dir)?.sync_all());
+        if let Err(error) = &created
+            && error.kind() != io::ErrorKind::AlreadyExists
+        {
+            tracing::warn!(target: LOG_TARGET, %error, path = %path.display(), "failed to create the usage marker");
+        }
+        Self {
+            path,
+            was_interrupted: created.is_err(),
+        }
+    }
+
+    /// Call it once every observation is stored.
+    pub fn remove(&self) {
+        // A file that stays only shortens the covered period.
+        let _ = fs::remove_file(&self.path);
+    }
+}

@@ -1,0 +1,76 @@
+//! Counts the findings of the `stale` report in all mounts, for the gauges. Every unsealed node does so on its own.
+
+use super::LOG_TARGET;
+use conclave_api::AppState;
+use conclave_service::{mounts::Namespace, operations::OperationError};
+use conclave_types::name::StorePath;
+use conclave_usage::{StaleCriteria, Usage, metric_definitions::FindingCounts};
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
+use tokio_util::sync::CancellationToken;
+
+/// The pause after each page of secrets.
+const PAGE_PAUSE: Duration = Duration::from_millis(10);
+/// The minimum pause between two counts, as a multiple of the time that the last one took.
+const PAUSE_FACTOR: u32 = 50;
+
+/// Updates the gauges once per write interval of usage, or less often if there are many secrets.
+pub(super) async fn run(edge: Arc<AppState>, usage: Arc<Usage>, stop: CancellationToken) {
+    let counting = async {
+        let mut pause = usage.write_interval();
+        loop {
+            sleep(pause).await;
+            let started = Instant::now();
+            pause = usage.write_interval();
+            match count(&edge, &usage).await {
+                Ok(counts) => {
+                    counts.publish();
+                    pause = pause.max(started.elapsed() * PAUSE_FACTOR);
+                }
+                Err(error) => {
+                    FindingCounts::withdraw();
+                    tracing::debug!(target: LOG_TARGET, %error, "failed to count stale secrets");
+                }
+            }
+        }
+    };
+    stop.run_until_cancelled(counting).await;
+}
+
+async fn count(edge: &AppState, usage: &Usage) -> Result<FindingCounts, OperationError> {
+    let snapshot = usage.snapshot(edge.deadline()).await?;
+    let stores = snapshot.store_set(&mounted_stores(edge).await?);
+    let scan = Arc::new((snapshot, stores));
+    let criteria = StaleCriteria::unused_for_days(usage.settings().unused_after_days);
+    let (mut counts, mut after) = (FindingCounts::default(), None);
+    loop {
+        // The snapshot holds the keys, which a node must drop when it is sealed.
+        edge.sealer.keyring()?;
+        let scan = scan.clone();
+        let page = spawn_blocking(move || scan.0.stale_page(criteria, after, &scan.1)).await;
+        let page = page.map_err(|_| OperationError::Stopping)??;
+        for finding in page.secrets.iter().flat_map(|secret| &secret.findings) {
+            counts.add(*finding);
+        }
+        after = page.next;
+        if after.is_none() {
+            return Ok(counts);
+        }
+        sleep(PAGE_PAUSE).await;
+    }
+}
+
+async fn mounted_stores(edge: &AppState) -> Result<Vec<StorePath>, OperationError> {
+    let root = Namespace::root();
+    let mut namespaces = edge.mounts.namespaces(&root, edge.deadline()).await?;
+    namespaces.push(root);
+    let mut stores = Vec::new();
+    for namespace in &namespaces {
+        let mounts = edge.mounts.all(namespace, edge.deadline()).await?;
+        stores.extend(mounts.iter().map(|mount| mount.store()));
+    }
+    Ok(stores)
+}
