@@ -1,7 +1,7 @@
 //! Tests that the same entries give the same stored pairs and digests, however they are grouped into runs,
 //! and also across a snapshot installation.
 
-use super::{fixtures::*, model::commands};
+use super::{fixtures::*, identities::with_identities, model::commands};
 use crate::{apply::Order, command::Command, state::Store};
 use conclave_raft::state_machine::{CommittedPayload, StateMachine};
 use proptest::prelude::*;
@@ -22,9 +22,10 @@ fn fill(bench: &mut TestStateMachine, entries: &[(u64, Vec<Command>)]) {
             bench.apply_payload(CommittedPayload::Blank);
         } else {
             let sealed_at_index = bench.index - 1;
-            let commands = commands
-                .iter()
-                .map(|command| encrypted_at(sealed_at_index, command));
+            let identities: [Option<&[u8]>; 4] = [Some(&[2, 1]), None, Some(&[1]), Some(&[])];
+            let commands = commands.iter().zip(identities.into_iter().cycle());
+            let commands =
+                commands.map(|(command, by)| with_identities(encrypted_at(sealed_at_index, command), by));
             let proposals = commands.map(|command| bench.proposal(&command)).collect();
             bench.apply(proposals);
         }

@@ -16,6 +16,7 @@
 //! | `idempotency` | each proposal applies once, and retries get the same response |
 //! | `maintenance_limits` | one entry does little maintenance, and maintenance keeps up |
 //! | `audit_entries` | writing, chaining, pruning and querying audit entries |
+//! | `identities` | the index of audit entries by identity |
 //! | `inline_secrets` | inline fields in name key rows |
 //! | `retention` | pruning by age, and only after archiving |
 //! | `tree` | the Merkle tree and map, and their proofs |
@@ -34,6 +35,7 @@ pub(crate) mod fixtures;
 mod fuzz;
 mod golden;
 mod idempotency;
+mod identities;
 mod inline_secrets;
 mod leases;
 mod maintenance_limits;
