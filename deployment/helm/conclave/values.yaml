@@ -90,3 +90,29 @@ metrics:
     enabled: false
     labels: {}
     interval: 15s
+
+# A pod that sends the audit log to a SIEM; see docs/siem.md. Grant `audit` to its certificate.
+siem:
+  enabled: false
+  # The receiver's HTTPS URL.
+  url: ""
+  # "cloudevents", "splunk-hec" or "elastic-bulk".
+  format: cloudevents
+  # A Secret with the pod's certificate for Conclave, as tls.crt and tls.key. Default with cert-manager: one for cn:siem.
+  identitySecret: ""
+  # Secrets with credentials for the receiver; at least one is required. Their keys: headers; secret; tls.crt and tls.key.
+  headersSecret: ""
+  signingSecret: ""
+  clientCertificateSecret: ""
+  # A Secret with the receiver's CA, as ca.crt. Default: the system's CAs.
+  caSecret: ""
+  # More options for `conclave audit follow`, such as filters or --webhook-batch-size.
+  extraArgs: []
+  # The volume holds only the stream position. It uses storage.className.
+  storageSize: 1Gi
+  resources:
+    requests:
+      cpu: 50m
+      memory: 32Mi
+    limits:
+      memory: 256Mi

@@ -1,7 +1,9 @@
-//! Delivery of events to real consumers: a webhook receiver, rsyslog and a browser.
+//! Delivery of events to real consumers: webhook receivers, SIEM collectors, rsyslog and a browser.
 
 mod browser;
+mod collectors;
 pub mod server;
+mod siem;
 mod syslog;
 mod webhook;
 

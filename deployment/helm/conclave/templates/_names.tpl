@@ -35,3 +35,8 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | quote }}
 app.kubernetes.io/name: conclave-rollout
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end -}}
+
+{{- define "conclave.siemLabels" -}}
+app.kubernetes.io/name: conclave-siem
+app.kubernetes.io/instance: {{ .Release.Name }}
+{{- end -}}
