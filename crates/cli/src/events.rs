@@ -2,12 +2,12 @@
 
 use super::{
     CliError,
-    audit::time::Period,
+    audit::{coverage::print_default_mount_note, selection::MountArgs, time::Period},
     follow::{FollowOptions, data},
     output::Format,
 };
 use clap::{Args, Subcommand};
-use conclave_proto::events::{ChangeEvent, StreamRequest};
+use conclave_proto::{audit_search::AuditSelection, events::ChangeEvent};
 
 /// Stream changes to secrets
 #[derive(Args, Debug)]
@@ -33,9 +33,12 @@ struct Follow {
     action: Option<String>,
     #[command(flatten)]
     period: Period,
-    /// Only secrets whose names match this pattern; * matches anything
+    /// Only secrets whose names match this pattern; * matches anything. Without --mount, --namespace or
+    /// --all-mounts, they are in the secret/ mount
     #[arg(long, value_name = "PATTERN")]
     secret: Option<String>,
+    #[command(flatten)]
+    mounts: MountArgs,
     #[command(flatten)]
     following: FollowOptions,
 }
@@ -45,14 +48,15 @@ const HEADINGS: [&str; 4] = ["TIME", "SECRET", "VERSION", "CHANGE"];
 impl Events {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
         let Action::Follow(follow) = self.action;
-        let request = StreamRequest {
-            action: follow.action,
-            secret: follow.secret,
-            ..follow
-                .following
-                .request(follow.period.since_ms(), follow.period.until_ms())?
-        };
-        let follower = follow.following.connection.client()?.follow_events(request);
+        let mut selection = AuditSelection::default();
+        selection.secret = follow.secret;
+        selection.actions.extend(follow.action);
+        follow.mounts.apply(&mut selection);
+        let (since_ms, until_ms) = (follow.period.since_ms(), follow.period.until_ms());
+        let request = follow.following.request(since_ms, until_ms)?;
+        let client = follow.following.connection.client()?;
+        let follower = client.follow_events_matching(&selection, request);
+        print_default_mount_note(format, &selection);
         let shown = |received: &conclave_client::Received| {
             let change: ChangeEvent = data(received)?;
             let version = change.version.map(|version| version.to_string());

@@ -55,6 +55,11 @@ impl FollowOptions {
         })
     }
 
+    /// Whether events are posted instead of printed.
+    pub fn has_webhook(&self) -> bool {
+        self.webhook.is_set()
+    }
+
     /// Prints or posts events until the stream ends or standard output is closed.
     pub async fn deliver_all<const COLUMNS: usize>(
         &self,
@@ -116,7 +121,7 @@ fn print<const COLUMNS: usize>(
 }
 
 /// Reports a range of pruned events on standard error.
-fn report_pruned(received: &Received) -> Result<(), CliError> {
+pub fn report_pruned(received: &Received) -> Result<(), CliError> {
     let PrunedEvent { first, last } = data(received)?;
     eprintln!("Events {first} to {last} are missing because they were pruned.");
     Ok(())

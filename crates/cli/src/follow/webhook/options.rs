@@ -58,6 +58,11 @@ enum WebhookFormat {
 const BATCH_SIZE_DEFAULT: usize = 1000;
 
 impl WebhookOptions {
+    /// Whether a URL is given.
+    pub fn is_set(&self) -> bool {
+        self.webhook.is_some()
+    }
+
     /// Creates the webhook client, if a URL is given. `timeout` applies to each request.
     pub fn open(&self, timeout: Duration) -> Result<Option<Webhook>, CliError> {
         let Some(address) = self.webhook.clone() else {
