@@ -28,6 +28,7 @@ mod joining;
 mod manual;
 mod monitoring;
 mod native_api;
+mod native_tokens;
 mod operator_commands;
 mod providers;
 mod recovery;

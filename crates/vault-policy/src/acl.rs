@@ -135,7 +135,9 @@ impl Acl {
         let mut wildcards = rules.wildcards.iter();
         match wildcards.find(|(_, rule)| std::ptr::eq(rule, deciding)) {
             Some((pattern, _)) => Some(pattern.as_written()),
-            None => rules.longest_prefix(&path).map(|(prefix, _)| format!("{prefix}*")),
+            None => rules
+                .longest_prefix(&path)
+                .map(|(prefix, _)| format!("{prefix}*")),
         }
     }
 
@@ -457,6 +459,35 @@ mod tests {
 
     fn allows(acl: &Acl, operation: Operation, path: &str) -> bool {
         acl.decide(&request(operation, path)).is_some()
+    }
+
+    #[test]
+    fn only_a_spelled_out_path_is_an_exact_rule() {
+        let identity = Identity {
+            entity: Some(crate::Entity {
+                name: "audit".to_owned(),
+                ..Default::default()
+            }),
+            ..Identity::default()
+        };
+        for (path, is_exact) in [
+            ("sys/conclave/audit", true),
+            ("sys/conclave/audit*", false),
+            ("sys/+/audit", false),
+            ("*", false),
+            ("sys/conclave/{{identity.entity.name}}", false),
+        ] {
+            let policy = Policy::parse(&format!("path {path:?} {{ capabilities = [\"read\"] }}")).unwrap();
+            let granted = GrantedPolicy {
+                policy: &policy,
+                namespace: &NamespacePath::root(),
+                filling: TemplateOptions::default(),
+            };
+            let acl = Acl::from_policies([granted], &identity, 0);
+            assert!(allows(&acl, Operation::Read, "sys/conclave/audit"), "{path}");
+            let exactly = acl.allows_by_exact_rule("sys/conclave/audit", Operation::Read);
+            assert_eq!(exactly, is_exact, "{path}");
+        }
     }
 
     #[test]

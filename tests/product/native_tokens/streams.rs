@@ -1,0 +1,111 @@
+//! An open stream follows its token's validity and policies.
+
+use super::{AUDITOR, Bearer, OPERATOR, one_node};
+use conclave_testkit::{TIMEOUT, vault::Vault};
+use reqwest::{Method, Response};
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+struct Stream {
+    response: Response,
+    received: String,
+}
+
+impl Stream {
+    async fn open(bearer: &Bearer, route: &str) -> Self {
+        let response = bearer
+            .request(Method::GET, route)
+            .send()
+            .await
+            .expect("a response");
+        assert_eq!(response.status(), 200);
+        Self {
+            response,
+            received: String::new(),
+        }
+    }
+
+    async fn read_until(&mut self, text: &str) {
+        while !self.received.contains(text) {
+            let chunk = timeout(TIMEOUT, self.response.chunk())
+                .await
+                .expect("a chunk in time");
+            let Some(chunk) = chunk.expect("a chunk") else {
+                panic!("the stream ended before {text:?}: {}", self.received);
+            };
+            self.received += &String::from_utf8_lossy(&chunk);
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_audit_stream_closes_when_its_token_loses_access() {
+    let cluster = one_node().await;
+    let revoked = Bearer::with_policy(&cluster, "auditor", AUDITOR).await;
+    let demoted = Bearer::with_policy(&cluster, "demoted", AUDITOR).await;
+    let mut streams = [
+        Stream::open(&revoked, "audit/stream").await,
+        Stream::open(&demoted, "audit/stream").await,
+    ];
+    cluster
+        .client()
+        .put("seen-before", b"value")
+        .await
+        .expect("a put");
+    for stream in &mut streams {
+        stream.read_until("seen-before").await;
+    }
+    revoked.revoke(&cluster).await;
+    Vault::root(&cluster).write_policy("demoted", OPERATOR).await;
+    cluster.client().put("too-late", b"value").await.expect("a put");
+    for stream in &mut streams {
+        stream.read_until("dev.conclave.stream.closing").await;
+        assert!(
+            stream.received.contains("denied") && !stream.received.contains("too-late"),
+            "{}",
+            stream.received
+        );
+    }
+    demoted.call("audit/stream", &Value::Null).await.expect(403);
+
+    let counted = Bearer::create(&cluster, json!({"policies": ["auditor"], "num_uses": 5})).await;
+    let denial = counted
+        .call("audit/stream", &Value::Null)
+        .await
+        .expect(403)
+        .text();
+    assert!(denial.contains("limited number of uses"), "{denial}");
+}
+
+#[tokio::test]
+async fn a_change_stream_shows_the_secrets_that_the_policies_show_now() {
+    let cluster = one_node().await;
+    let root = Vault::root(&cluster);
+    let policy =
+        |directory: &str| format!(r#"path "+/metadata/{directory}/*" {{ capabilities = ["read", "list"] }}"#);
+    let bearer = Bearer::with_policy(&cluster, "watcher", &policy("app")).await;
+    let mut stream = Stream::open(&bearer, "events/stream").await;
+    root.put("other/unseen-1", json!({"a": "b"})).await;
+    root.put("app/seen-1", json!({"a": "b"})).await;
+    stream.read_until("app/seen-1").await;
+
+    let mount = json!({"type": "kv", "options": {"version": "2"}});
+    root.post("sys/mounts/later", mount).await.expect(204);
+    root.post("later/data/app/seen-2", json!({"data": {"a": "b"}}))
+        .await
+        .expect(200);
+    stream.read_until("app/seen-2").await;
+
+    root.write_policy("watcher", &policy("other")).await;
+    root.put("app/unseen-2", json!({"a": "b"})).await;
+    root.put("other/seen-3", json!({"a": "b"})).await;
+    stream.read_until("other/seen-3").await;
+
+    bearer.revoke(&cluster).await;
+    root.put("other/unseen-3", json!({"a": "b"})).await;
+    stream.read_until("dev.conclave.stream.closing").await;
+    assert!(!stream.received.contains("unseen"), "{}", stream.received);
+
+    let auditor = Bearer::with_policy(&cluster, "auditor", AUDITOR).await;
+    auditor.call("events/stream", &Value::Null).await.expect(403);
+}
