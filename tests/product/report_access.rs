@@ -4,7 +4,7 @@ use conclave_testkit::{TestCluster, setec::send, vault::Vault};
 use serde_json::{Value, json};
 
 async fn request(cluster: &TestCluster, principal: &str, selection: Value) -> (u16, String) {
-    let url = format!("https://{}/conclave/v1/reports/access", cluster.api(0));
+    let url = format!("{}/conclave/v1/reports/access", cluster.api(0));
     let response = cluster
         .http(Some(&cluster.identity(principal)))
         .post(url)

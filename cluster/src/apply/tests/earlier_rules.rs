@@ -15,9 +15,10 @@ const ENTRIES: usize = 40;
 
 /// Random entries under every version up to the given one, each with the resulting state digest, as written
 /// by the last build whose newest version that was.
-const LOGS: [(u32, &[u8]); 2] = [
+const LOGS: [(u32, &[u8]); 3] = [
     (6, include_bytes!("earlier_rules.log")),
     (7, include_bytes!("earlier_rules_7.log")),
+    (9, include_bytes!("earlier_rules_9.log")),
 ];
 
 #[test]
