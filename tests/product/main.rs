@@ -32,6 +32,7 @@ mod native_tokens;
 mod operator_commands;
 mod providers;
 mod recovery;
+mod report_access;
 mod reports;
 mod resource_limits;
 mod scaleway;
