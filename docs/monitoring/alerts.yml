@@ -282,6 +282,15 @@ groups:
           summary: The data key of {{ $labels.job }} was last rotated {{ $value | humanizeDuration }} ago
           runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavekeysold
 
+      - alert: ConclaveRotationOverdue
+        expr: max by (job) (conclave_secrets_rotation_overdue) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Secrets of {{ $labels.job }} that are overdue for rotation: {{ $value }}"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaverotationoverdue
+
       - alert: ConclaveGrantsDiffer
         expr: max by (job) (conclave_grants_digest) != min by (job) (conclave_grants_digest)
         for: 15m

@@ -747,3 +747,23 @@ tests:
             exp_annotations:
               summary: 'b is dropping log lines'
               runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveloglineslost
+
+  - name: secrets are overdue in one cluster, where one node has not counted them
+    interval: 1m
+    input_series:
+      - series: 'conclave_secrets_rotation_overdue{job="conclave",instance="a"}'
+        values: NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN
+      - series: 'conclave_secrets_rotation_overdue{job="conclave",instance="b"}'
+        values: 2x70
+      - series: 'conclave_secrets_rotation_overdue{job="conclave-test",instance="c"}'
+        values: 1x30 0x40
+    alert_rule_test:
+      - alertname: ConclaveRotationOverdue
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: conclave
+            exp_annotations:
+              summary: 'Secrets of conclave that are overdue for rotation: 2'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaverotationoverdue

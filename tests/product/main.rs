@@ -43,5 +43,6 @@ mod streams;
 mod tailscale;
 mod token_limits;
 mod unrouted;
+mod usage;
 mod vault;
 mod vault_reference;

@@ -14,8 +14,8 @@ pub struct UsageSection {
     /// How often this node stores the usage that it has collected, in milliseconds, from 100 to 86400000. Default
     /// 600000 (ten minutes).
     pub write_every_ms: u64,
-    /// The number of days without a read or poll after which the gauges count a secret as unused. At most
-    /// `keep_days`. Default 90.
+    /// The number of days without a read or poll after which the gauges count a secret as unused, and the
+    /// `stale` report by default. At most `keep_days`. Default 90.
     pub unused_after_days: u32,
 }
 

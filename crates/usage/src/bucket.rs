@@ -96,7 +96,8 @@ impl Bucket {
             let key = (caller, seen.version);
             let own = row.uses.range((caller, 0)..=(caller, u32::MAX));
             let latest = own.max_by_key(|(_, times)| times.latest_ms());
-            has_changed |= latest.is_some_and(|(other, times)| *other != key && times.latest_ms() < seen.time_ms);
+            has_changed |=
+                latest.is_some_and(|(other, times)| *other != key && times.latest_ms() < seen.time_ms);
             let times = row.uses.entry(key).or_default();
             let time_ms = if seen.is_poll {
                 &mut times.poll_ms
@@ -138,7 +139,11 @@ impl Bucket {
             };
             let mut uses = Vec::new();
             for (secret, row) in &self.secrets {
-                uses.extend(row.uses.iter().map(|(key, times)| (times.latest_ms(), *secret, *key)));
+                uses.extend(
+                    row.uses
+                        .iter()
+                        .map(|(key, times)| (times.latest_ms(), *secret, *key)),
+                );
             }
             if uses.is_empty() {
                 let mut times: Vec<u64> = self.secrets.values().map(|row| row.last_used_ms).collect();
@@ -231,7 +236,8 @@ mod tests {
 
     fn callers(bucket: &Bucket, secret: u8) -> Vec<String> {
         let uses = bucket.uses_of(id(secret)).into_iter();
-        uses.map(|used| used.principal.replace("uri:app://", "")).collect()
+        uses.map(|used| used.principal.replace("uri:app://", ""))
+            .collect()
     }
 
     fn stored(bucket: &mut Bucket, limit_bytes: usize) -> Bucket {

@@ -160,7 +160,9 @@ impl Collector {
                 entry.observation.identity = None;
                 // A new key, so that the caller's next access creates an entry with its name.
                 let key = match entry.observation.principal.take() {
-                    Some(_) => self.hasher.hash_one((key, entry.generation, entry.observation.time_ms)),
+                    Some(_) => self
+                        .hasher
+                        .hash_one((key, entry.generation, entry.observation.time_ms)),
                     None => key,
                 };
                 if entry.generation >= shard.first_unstored {

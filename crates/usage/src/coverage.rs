@@ -171,7 +171,10 @@ mod tests {
     #[test]
     fn the_period_ends_with_the_slowest_node_unless_it_is_overdue() {
         let coverage = two_nodes();
-        assert_eq!((coverage.since_ms, coverage.until_ms(1_310)), (1_000, Some(1_010)));
+        assert_eq!(
+            (coverage.since_ms, coverage.until_ms(1_310)),
+            (1_000, Some(1_010))
+        );
         assert_eq!(coverage.until_ms(1_311), None);
         assert!(coverage.notices(1_311)[1].starts_with("node n1 has not stored"));
     }
@@ -185,7 +188,10 @@ mod tests {
         };
         assert_eq!(since_after(&[1, 2], |_| {}), 1_000, "a clean restart");
         assert_eq!(since_after(&[1, 2, 3], |_| {}), 1_000, "a new member");
-        assert_eq!(since_after(&[1, 2], |report| report.was_interrupted = true), 1_990);
+        assert_eq!(
+            since_after(&[1, 2], |report| report.was_interrupted = true),
+            1_990
+        );
         assert_eq!(since_after(&[1, 2], |report| report.lost_until_ms = 1_500), 1_500);
         assert_eq!(since_after(&[1, 2], |report| report.cluster.0[0] = 2), 1_990);
         assert_eq!(since_after(&[1], |_| {}), 2_000, "a lost member");
@@ -197,6 +203,9 @@ mod tests {
         last.has_stopped = true;
         let stopped = Coverage::updated(Some(two_nodes()), &last);
         let coverage = Coverage::updated(Some(stopped), &report(1, &[1], 2_000));
-        assert_eq!((coverage.since_ms, coverage.until_ms(2_000)), (1_000, Some(2_000)));
+        assert_eq!(
+            (coverage.since_ms, coverage.until_ms(2_000)),
+            (1_000, Some(2_000))
+        );
     }
 }

@@ -73,7 +73,9 @@ pub struct StalePage {
 
 impl UsageSnapshot {
     pub fn store_set(&self, stores: &[StorePath]) -> StoreSet {
-        let keys = stores.iter().map(|store| self.storage.keyring.store_name_key(store));
+        let keys = stores
+            .iter()
+            .map(|store| self.storage.keyring.store_name_key(store));
         StoreSet(keys.map(|key| (key.namespace, key.store)).collect())
     }
 
@@ -101,7 +103,9 @@ impl UsageSnapshot {
     /// The start of the period in which an unused secret has no use. The period is `older_than_ms` long and ends where
     /// the covered period does, which is up to one write interval ago.
     pub fn unused_since_ms(&self, older_than_ms: u64) -> u64 {
-        let until_ms = self.covered_period_ms().map_or(self.now_ms(), |(_, until_ms)| until_ms);
+        let until_ms = self
+            .covered_period_ms()
+            .map_or(self.now_ms(), |(_, until_ms)| until_ms);
         until_ms.saturating_sub(older_than_ms)
     }
 
@@ -122,12 +126,16 @@ impl UsageSnapshot {
             let json = SecretMetadata::open(keyring, id, encrypted).map_err(decrypt_error)?;
             // Metadata in a newer format must not fail the whole report.
             let metadata = SecretMetadata::read(&json).unwrap_or_default();
-            let active = versions.iter().find(|version| Some(version.version) == secret.active);
+            let active = versions
+                .iter()
+                .find(|version| Some(version.version) == secret.active);
             match (rotate_every(&metadata).map(parse_interval_ms), active) {
                 (Some(None), _) => findings.push(Finding::InvalidRotateEvery),
                 (Some(Some(interval_ms)), Some(active)) => {
-                    let (version, due_ms) = (active.version.get(), active.made_ms.saturating_add(interval_ms));
-                    findings.extend((due_ms <= now_ms).then_some(Finding::RotationOverdue { version, due_ms }));
+                    let (version, due_ms) =
+                        (active.version.get(), active.made_ms.saturating_add(interval_ms));
+                    findings
+                        .extend((due_ms <= now_ms).then_some(Finding::RotationOverdue { version, due_ms }));
                 }
                 _ => {}
             }
@@ -159,7 +167,10 @@ fn usage_finding(usage: &SecretUsage, created_ms: u64, since_ms: u64) -> Option<
         .is_some_and(|used_ms| end_of_day_ms(used_ms) > since_ms);
     if is_used || created_ms > since_ms {
         None
-    } else if usage.covered_since_ms.is_some_and(|covered_ms| covered_ms <= since_ms) {
+    } else if usage
+        .covered_since_ms
+        .is_some_and(|covered_ms| covered_ms <= since_ms)
+    {
         Some(Finding::Unused)
     } else {
         Some(Finding::Unknown)
@@ -171,7 +182,11 @@ fn rotate_every(metadata: &SecretMetadata) -> Option<&str> {
         let mut tags = metadata.tags.iter();
         tags.find_map(|tag| tag.strip_prefix(ROTATE_EVERY)?.strip_prefix('='))
     };
-    metadata.custom.get(ROTATE_EVERY).map(String::as_str).or_else(tagged)
+    metadata
+        .custom
+        .get(ROTATE_EVERY)
+        .map(String::as_str)
+        .or_else(tagged)
 }
 
 /// Parses a positive duration in units up to weeks, such as `90d` or `2160h`.

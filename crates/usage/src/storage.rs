@@ -124,7 +124,10 @@ impl Storage {
                 size_bytes: 0,
             });
         };
-        let record = match self.keyring.decrypt_lease(lease.lease.0, lease.store, &lease.content) {
+        let record = match self
+            .keyring
+            .decrypt_lease(lease.lease.0, lease.store, &lease.content)
+        {
             Ok(plaintext) => match plaintext.split_first() {
                 Some((&FORMAT, encoded)) => codec::decode(encoded).ok(),
                 _ => return Err(UsageError::NewerFormat),

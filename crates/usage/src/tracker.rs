@@ -62,7 +62,12 @@ struct WriteProgress {
 
 impl Usage {
     /// Starts the background job, which runs until the last handle is dropped. Call it before the first request.
-    pub fn start(cluster: Cluster, sealer: Arc<Sealer>, settings: UsageSection, data_dir: &Path) -> Arc<Self> {
+    pub fn start(
+        cluster: Cluster,
+        sealer: Arc<Sealer>,
+        settings: UsageSection,
+        data_dir: &Path,
+    ) -> Arc<Self> {
         metric_definitions::register();
         let usage = Arc::new(Self {
             cluster,
@@ -229,7 +234,9 @@ impl Usage {
         Some(NodeReport {
             cluster: status.cluster_id?,
             node: status.raft_id.filter(|id| status.members.contains_key(id))?,
-            members: members.map(|(id, member)| (*id, member.record.name.clone())).collect(),
+            members: members
+                .map(|(id, member)| (*id, member.record.name.clone()))
+                .collect(),
             now_ms,
             tracking_since_ms: now_ms.saturating_sub(u64::try_from(tracked.as_millis()).ok()?),
             was_interrupted: self.marker.was_interrupted,

@@ -29,8 +29,14 @@ pub(crate) async fn run(call: Call) -> Result<ApiResponse, NativeError> {
         older_than_ms: request.older_than_ms.unwrap_or(defaults.older_than_ms),
         expires_within_ms: request.expiring_within_ms.unwrap_or(defaults.expires_within_ms),
     };
-    let selector = edge.audit_search.resolve(&request.selection, edge.deadline()).await?;
-    let snapshot = usage.snapshot(edge.deadline()).await.map_err(OperationError::from)?;
+    let selector = edge
+        .audit_search
+        .resolve(&request.selection, edge.deadline())
+        .await?;
+    let snapshot = usage
+        .snapshot(edge.deadline())
+        .await
+        .map_err(OperationError::from)?;
     let job = move |output: &mut ReportOutput| write_report(&snapshot, &selector, criteria, output);
     Ok(super::respond(permit, Box::new(job)))
 }
@@ -43,7 +49,9 @@ fn check_filters(selection: &AuditSelection) -> Result<(), NativeError> {
     if others == AuditSelection::default() {
         Ok(())
     } else {
-        Err(invalid("the stale report can be filtered only by namespace, mount and secret"))
+        Err(invalid(
+            "the stale report can be filtered only by namespace, mount and secret",
+        ))
     }
 }
 
@@ -65,8 +73,14 @@ fn write_report(
 
     let (mut rows, mut after, mut unknown) = (Vec::new(), None, 0);
     loop {
-        let page = snapshot.stale_page(criteria, after, &stores).map_err(OperationError::from)?;
-        for secret in page.secrets.iter().filter(|secret| selector.matches_secret(&secret.name)) {
+        let page = snapshot
+            .stale_page(criteria, after, &stores)
+            .map_err(OperationError::from)?;
+        for secret in page
+            .secrets
+            .iter()
+            .filter(|secret| selector.matches_secret(&secret.name))
+        {
             let path = mounts.path_of(&secret.name);
             rows.extend(secret.findings.iter().map(|finding| row(&path, secret, *finding)));
             unknown += usize::from(secret.findings.contains(&Finding::Unknown));
@@ -86,7 +100,9 @@ fn write_report(
     summary.usage_since_ms = snapshot.covered_period_ms().map(|(since_ms, _)| since_ms);
     summary.notices = selector.notices().to_vec();
     let since = time_cell(snapshot.unused_since_ms(criteria.older_than_ms));
-    summary.notices.push(format!("unused means neither read nor polled since {since}"));
+    summary
+        .notices
+        .push(format!("unused means neither read nor polled since {since}"));
     summary.notices.extend(snapshot.notices());
     if unknown > 0 {
         summary.notices.push(format!(
@@ -103,8 +119,12 @@ fn row(path: &str, secret: &StaleSecret, finding: Finding) -> StaleRow {
         Finding::Unused => (StaleFinding::Unused, active, None),
         Finding::Unknown => (StaleFinding::Unknown, active, None),
         Finding::InvalidRotateEvery => (StaleFinding::InvalidRotateEvery, active, None),
-        Finding::RotationOverdue { version, due_ms } => (StaleFinding::RotationOverdue, Some(version), Some(due_ms)),
-        Finding::Expiring { version, expires_ms } => (StaleFinding::Expiring, Some(version), Some(expires_ms)),
+        Finding::RotationOverdue { version, due_ms } => {
+            (StaleFinding::RotationOverdue, Some(version), Some(due_ms))
+        }
+        Finding::Expiring { version, expires_ms } => {
+            (StaleFinding::Expiring, Some(version), Some(expires_ms))
+        }
     };
     row.path = path.to_owned();
     row.last_used_day_ms = secret.last_used_ms.map(|used_ms| used_ms / DAY_MS * DAY_MS);

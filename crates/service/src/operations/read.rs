@@ -372,7 +372,13 @@ impl Operations {
         let name_key = call.keyring.name_key(name);
         let is_unchanged = view.active_version(&name_key, now_ms)? == Some(have);
         if is_unchanged && let Some(usage) = self.usage() {
-            usage.record_poll(call.caller, &view, &name_key, have, now_ms.max(freshness.now_ms()));
+            usage.record_poll(
+                call.caller,
+                &view,
+                &name_key,
+                have,
+                now_ms.max(freshness.now_ms()),
+            );
         }
         Ok(is_unchanged)
     }
