@@ -147,6 +147,23 @@ impl StateView {
         Ok(places)
     }
 
+    /// Visits the name keys in the store of `store`, or in all stores, until `visit` breaks. They include those
+    /// that have only audit entries.
+    pub fn visit_name_keys(
+        &self,
+        store: Option<NameKey>,
+        visit: &mut dyn FnMut(NameKey) -> io::Result<ControlFlow<()>>,
+    ) -> io::Result<()> {
+        let range = match store {
+            Some(store) => KeyRange::prefix(&[store.namespace.0, store.store.0].concat()),
+            None => KeyRange::from(Vec::new()),
+        };
+        self.scan(Table::Place, &range, Direction::Ascending, |key, _| {
+            let malformed = |_| self.corruption_error(Table::Place, "a key is malformed");
+            visit(NameKey::from_key(key.try_into().map_err(malformed)?))
+        })
+    }
+
     /// A secret's current record, including its inline fields.
     pub fn secret(&self, secret: &SecretId) -> io::Result<Option<SecretRecord>> {
         let Some(stored) = self.get(Table::Secret, &secret.0)? else {

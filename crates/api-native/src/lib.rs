@@ -10,6 +10,7 @@
 //! | `audit` | listing the audit log and setting its retention |
 //! | `proofs` | audit checkpoints, and entries with their proofs |
 //! | `reports` | reports over the audit log and the current state |
+//! | `export` | exports of many secrets under one checkpoint |
 //! | `streams` | live streams of audit entries and secret changes |
 //! | `cluster` | membership, leadership transfer and verification |
 //! | `backup` | downloading a backup |
@@ -38,6 +39,7 @@ mod cors;
 mod denial;
 mod devices;
 mod errors;
+mod export;
 #[cfg(test)]
 mod fuzz;
 mod health;
@@ -92,6 +94,9 @@ pub fn router() -> Router<Arc<AppState>> {
         .route("audit/tile/", AuditRead, get(proofs::tile))
         .route("audit/tile/{*tile}", AuditRead, get(proofs::tile))
         .route("audit/export", AuditRead, post(proofs::export))
+        .route("audit/export/plan", AuditRead, post(export::plan))
+        .route("audit/export/secret", AuditRead, post(export::secret))
+        .route("audit/export/entries", AuditRead, post(export::entries))
         .route("audit/archived", AuditRead, post(proofs::archived))
         .route("audit/stream", audited, get_cross_origin(streams::audit))
         .route("events/stream", changed, get_cross_origin(streams::changes))

@@ -18,6 +18,8 @@ use conclave_proto::{
         ErrorCode,
     },
 };
+use conclave_service::operations::NewCheckpoint;
+use conclave_types::name::FullName;
 use hyper::{StatusCode, Uri};
 
 pub(super) async fn key(call: Call) -> Result<Json<AuditKey>, NativeError> {
@@ -43,14 +45,18 @@ pub(super) async fn checkpoint(call: Call) -> Result<Json<AuditCheckpoint>, Nati
             call.edge.deadline(),
         )
         .await?;
+    Ok(Json(checkpoint_message(made)))
+}
+
+pub(super) fn checkpoint_message(made: NewCheckpoint) -> AuditCheckpoint {
     let written = |hashes: Vec<[u8; 32]>| hashes.into_iter().map(Hash).collect();
-    Ok(Json(AuditCheckpoint {
+    AuditCheckpoint {
         checkpoint: made.note,
         unsigned_by: made.unsigned_by,
         size: made.size,
         place_proof: made.place_proof.map(|proof| written(proof.siblings)),
         consistency_proof: made.consistency.map(written),
-    }))
+    }
 }
 
 /// Returns a new checkpoint as a plain signed note.
@@ -90,6 +96,15 @@ pub(super) async fn archived(call: Call) -> Result<Json<AuditArchived>, NativeEr
 pub(super) async fn export(call: Call) -> Result<Json<AuditExport>, NativeError> {
     let request: AuditExportRequest = call.parse_body()?;
     let about = parse_secret_name(request.secret.as_deref())?;
+    export_page(&call, about, &request).await
+}
+
+/// Returns one page of the entries about a secret, or of all entries.
+pub(super) async fn export_page(
+    call: &Call,
+    about: Option<FullName>,
+    request: &AuditExportRequest,
+) -> Result<Json<AuditExport>, NativeError> {
     let export = audit::AuditExport {
         size: request.size,
         place: None,

@@ -236,6 +236,7 @@ impl Archive {
                 continues: previous_size
                     .zip(made.consistency)
                     .map(|(size, proof)| ConsistencyProof { size, proof }),
+                scope: Default::default(),
             };
             let unfinished = self.write(source, &beginning, first..end, roots.size)?;
             let report = verify_bundle(&unfinished.0, &all_keys, previous)?;

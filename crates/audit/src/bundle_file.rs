@@ -2,11 +2,12 @@
 
 use super::{
     checkpoint::Checkpoint,
+    exported_selection::add_selection_faults,
     incremental_tree::IncrementalTree,
     verify::{Report, Verifier, VerifyError},
 };
 use conclave_cluster::audit::{HASH_BYTES, leaf_hash};
-use conclave_proto::bundle::{BundleHeader, BundleTrailer, ProvenRecord};
+use conclave_proto::bundle::{BundleHeader, BundleTrailer, FORMAT, ProvenRecord};
 use serde::Serialize;
 use std::{
     fs::File,
@@ -68,7 +69,56 @@ pub fn verify_bundles(
         }
     }
     reports.push(verifier.finish(allow_pruned));
+    add_selection_faults(&mut reports, allow_pruned);
     Ok(reports)
+}
+
+/// Reads the entries of the bundles in a file, without verifying them.
+pub struct BundleReader {
+    lines: BufReader<File>,
+    line_number: u64,
+}
+
+/// One line of a bundle.
+pub enum BundleLine {
+    /// The start of a bundle.
+    Header(Box<BundleHeader>),
+    /// An entry.
+    Entry(ProvenRecord),
+    /// The end of a bundle.
+    Trailer,
+}
+
+impl BundleReader {
+    /// Opens a file.
+    pub fn open(path: &Path) -> io::Result<Self> {
+        Ok(Self {
+            lines: BufReader::new(File::open(path)?),
+            line_number: 0,
+        })
+    }
+
+    /// Parses the next line. Returns `None` at the end of the file.
+    pub fn read(&mut self) -> Result<Option<BundleLine>, VerifyError> {
+        let Some(line) = next_line(&mut self.lines)? else {
+            return Ok(None);
+        };
+        self.line_number += 1;
+        let parsed = serde_json::from_str(&line)
+            .map(BundleLine::Entry)
+            .or_else(|_| serde_json::from_str(&line).map(BundleLine::Header))
+            .or_else(|_| serde_json::from_str(&line).map(|_: BundleTrailer| BundleLine::Trailer));
+        match parsed {
+            Ok(BundleLine::Header(header)) if header.conclave_audit_bundle != FORMAT => {
+                Err(VerifyError::Format(header.conclave_audit_bundle))
+            }
+            Ok(line) => Ok(Some(line)),
+            Err(_) => Err(VerifyError::NoBundle(format!(
+                "line {} is not a header, an entry or a trailer",
+                self.line_number
+            ))),
+        }
+    }
 }
 
 /// Like [`verify_bundles`], for a file with exactly one bundle.

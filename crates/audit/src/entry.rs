@@ -5,9 +5,11 @@ use super::{
     forged_records::{CommitmentCache, ForgeryDetector},
 };
 use conclave_cluster::{
+    audit::parse_preimage,
     model::{Action, AuditKey, AuditRecord, LeaseId, OutcomeKind, Version},
     state::StateView,
 };
+use conclave_proto::bundle::ProvenRecord;
 use conclave_seal::Keyring;
 use std::io;
 
@@ -55,6 +57,22 @@ impl AuditEntry {
         Ok(entries.collect())
     }
 
+    /// Reads an entry from a bundle, without checking its proof. Returns `None` if its preimage is malformed.
+    pub fn from_bundle(line: &ProvenRecord) -> Option<Self> {
+        let (key, record) = parse_preimage(&line.preimage)?;
+        let plain = match &line.opening {
+            Some(opening) => serde_json::from_str(&opening.plain)
+                .map(Some)
+                .map_err(|_| "the details are malformed".to_owned()),
+            None if record.commitment == [0; 32] => Ok(None),
+            None => Err("the bundle does not have the details".to_owned()),
+        };
+        let mut entry = Self::new(key, &record, plain);
+        let plain = entry.plain.as_ref().ok().and_then(Option::as_ref);
+        entry.doubt = plain.and_then(|plain| plain.forgery_evidence(&record));
+        Some(entry)
+    }
+
     fn decrypt(keyring: &Keyring, key: AuditKey, record: &AuditRecord) -> Self {
         let plain = if record.sealed.ciphertext.is_empty() {
             Ok(None)
@@ -63,6 +81,10 @@ impl AuditEntry {
                 .map(Some)
                 .map_err(|error| error.to_string())
         };
+        Self::new(key, record, plain)
+    }
+
+    fn new(key: AuditKey, record: &AuditRecord, plain: Result<Option<PlainRecord>, String>) -> Self {
         let sealed_attempts = plain.as_ref().ok().and_then(|plain| plain.as_ref()?.attempts);
         Self {
             key,

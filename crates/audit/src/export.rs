@@ -111,6 +111,29 @@ impl AuditExport {
         })
     }
 
+    /// Decrypts the entries with these keys and adds their proofs in the tree of `size` leaves. Omits those
+    /// that were pruned or are not in that tree.
+    pub fn prove_keys(
+        view: &StateView,
+        keyring: &Keyring,
+        size: u64,
+        keys: &[AuditKey],
+    ) -> io::Result<Vec<ProvenRecord>> {
+        let mut records = Vec::with_capacity(keys.len());
+        for key in keys {
+            records.extend(view.audit_record(*key)?.map(|record| (*key, record)));
+        }
+        let export = Self {
+            size,
+            place: None,
+            since_ms: None,
+            until_ms: None,
+            first: None,
+            cursor: None,
+        };
+        export.prove((view, &view.audit_tree()?), Some(keyring), &records)
+    }
+
     /// Adds proofs to the entries that are in the tree, and drops the rest. Decrypts them if `keyring` is
     /// given.
     fn prove(

@@ -23,6 +23,8 @@
 //! | `node_key` | a node's key for signing checkpoints |
 //! | `signatures` | storage and collection of the nodes' signatures |
 //! | `export` | entries with their inclusion proofs |
+//! | `audited_names` | the names of secrets that have entries |
+//! | `exported_selection` | the check that a file has every secret that its export selected |
 //! | `bundle_file` | streaming writer and reader of bundle files |
 //! | `verify` | offline verification of a bundle |
 //! | `incremental_tree` | a Merkle root from a stream of leaf hashes |
@@ -39,6 +41,7 @@ mod aggregated_entries;
 mod aggregated_reads;
 mod anonymous_budget;
 mod archive;
+mod audited_names;
 mod bundle_file;
 mod capacity;
 mod checkpoint;
@@ -46,6 +49,7 @@ mod command_binding;
 mod entry;
 pub mod entry_id;
 mod export;
+mod exported_selection;
 mod forged_records;
 mod incremental_tree;
 mod log;
@@ -66,12 +70,14 @@ pub use anonymous_budget::AnonymousBudget;
 pub use archive::{
     ARCHIVED_DETAIL_PREFIX, Archive, ArchiveError, ArchiveProgress, ArchiveSource, SignedCheckpoint,
 };
-pub use bundle_file::{BundleWriter, root_from_bundles, verify_bundles};
+pub use audited_names::AuditedNames;
+pub use bundle_file::{BundleLine, BundleReader, BundleWriter, root_from_bundles, verify_bundles};
 pub use capacity::AuditCapacity;
 pub use checkpoint::{Checkpoint, CheckpointError, CheckpointKey};
 pub use command_binding::ForgeryEvidence;
 pub use entry::AuditEntry;
 pub use export::{AuditExport, ExportPage};
+pub use exported_selection::ExportedSelection;
 pub use forged_records::CommitmentCache;
 pub use log::{ContinuedLog, Log, log_name};
 pub use mirror::{Mirror, MirrorError, MirrorUpdate};

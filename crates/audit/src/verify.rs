@@ -2,21 +2,24 @@
 //!
 //! Invariant: a bundle without faults holds every entry in its declared scope, unaltered. Each entry has its
 //! own proof, so a bad entry is identified and the others stay valid. No proof covers the scope itself, so
-//! the user must check that it is the one they requested.
+//! the user must check that it is the one they requested. A scope that cannot be proven complete is a fault.
 
 use super::{
     PlainRecord,
-    action_names::{action_name, outcome_name},
+    action_names::{action_name, outcome_name, parse_action, parse_outcome},
     checkpoint::{Checkpoint, CheckpointError},
     log::ContinuedLog,
     plain_record::commitment,
 };
 use conclave_cluster::{
     audit::{HASH_BYTES, NameKeyLeaf, NameKeyPath, NameKeyProof, leaf_hash, parse_preimage},
-    model::{AuditRecord, NameKey},
+    model::{Action, AuditRecord, NameKey},
 };
-use conclave_proto::bundle::{BundleHeader, BundleTrailer, FORMAT, Preimage, ProvenRecord};
-use conclave_types::{name::FullName, time::timestamp};
+use conclave_proto::bundle::{BundleHeader, BundleTrailer, ExportReceipt, FORMAT, Preimage, ProvenRecord};
+use conclave_types::{
+    name::{FullName, SecretName, StorePath},
+    time::timestamp,
+};
 use std::{
     cmp::Ordering,
     collections::{BTreeSet, HashSet},
@@ -39,6 +42,10 @@ pub struct Verifier {
     /// The number of entries before and after the requested time range. One neighbour is allowed on each
     /// side.
     neighbours: [u64; 2],
+    /// The number of entries in the time range whose action or outcome is not selected.
+    unselected: u64,
+    /// Whether an opened entry has tied the secret's name to the name key that all entries share.
+    is_named: bool,
     /// The leaf index and claimed position of each entry whose proof failed.
     altered: Vec<(u64, Option<u64>)>,
     faults: Vec<Fault>,
@@ -52,13 +59,23 @@ pub struct Report {
     pub checkpoint: Checkpoint,
     /// The secret that the bundle claims to cover. `None` means all entries.
     pub secret: Option<String>,
+    /// The secret's mount, as in the `store` field of entries. `None` is the default mount.
+    pub store: Option<String>,
+    /// The actions that the bundle claims to cover. Empty means all.
+    pub actions: Vec<String>,
+    /// The outcome that the bundle claims to cover. `None` means all.
+    pub outcome: Option<String>,
+    /// The unproven description of a filter that makes the bundle partial.
+    pub partial: Option<String>,
+    /// The proven receipts of the export.
+    pub receipts: Vec<ExportReceipt>,
     /// The start of the claimed time range, in Unix milliseconds.
     pub since_ms: Option<u64>,
     /// The exclusive end of the claimed time range, in Unix milliseconds.
     pub until_ms: Option<u64>,
     /// The range of leaves, if the bundle is part of an archive.
     pub leaves: Option<Range<u64>>,
-    /// The number of entries, not counting the neighbours of the time range.
+    /// The number of selected entries, not counting the neighbours of the time range.
     pub records: u64,
     /// The gap left by pruning, if pruning was allowed.
     pub allowed: Option<Fault>,
@@ -94,6 +111,8 @@ pub enum Fault {
     MissingAbout(RangeInclusive<u64>),
     #[error("record {leaf} is not shown to be about this secret")]
     OtherSecret { leaf: u64 },
+    #[error("no record is shown to be about this secret")]
+    SecretUnnamed,
     #[error("record {leaf} is from another time than was asked for")]
     OtherTime { leaf: u64 },
     #[error("record {leaf} belongs into another part of the archive")]
@@ -123,6 +142,24 @@ pub enum Fault {
     BeginningMissing,
     #[error("the mirror has another past: two were signed")]
     OtherThanMirrored,
+    #[error("record {leaf} is not the receipt of an export of this secret and period")]
+    InvalidReceipt { leaf: u64 },
+    #[error("{selection} matched {matched} secrets, but the file has {found} of them")]
+    SecretsMissing {
+        selection: String,
+        matched: u64,
+        found: u64,
+    },
+    #[error(
+        "{selection} may match more secrets: records up to {} are gone: pruned, or older than the tree",
+        format_time_ms(*.until_ms)
+    )]
+    SecretsPruned { selection: String, until_ms: u64 },
+    #[error(
+        "the bundle was filtered by caller or request, so nothing shows that it is complete: export without that \
+         filter, or accept it with --allow-partial"
+    )]
+    Partial,
 }
 
 /// Why a bundle could not be verified at all.
@@ -174,8 +211,8 @@ impl Verifier {
         checkpoint: Checkpoint,
         previous: Option<&Checkpoint>,
     ) -> Result<Self, VerifyError> {
-        let secret = beginning.secret.as_deref().map(FullName::setec).transpose();
-        let secret = secret.map_err(|error| VerifyError::NoBundle(format!("secret: {error}")))?;
+        let secret = claimed_secret(&beginning)?;
+        check_scope(&beginning)?;
         let is_about_more = secret.is_some() || beginning.since_ms.or(beginning.until_ms).is_some();
         if beginning.leaves.is_some() && is_about_more {
             let both = "its header combines a range of records with a secret or a time range";
@@ -191,6 +228,8 @@ impl Verifier {
             first: None,
             last: None,
             neighbours: [0; 2],
+            unselected: 0,
+            is_named: false,
             altered: Vec::new(),
             faults: broken.into_iter().collect(),
             has_ended: false,
@@ -243,6 +282,43 @@ impl Verifier {
                 Fault::Altered { leaf }
             });
         }
+        let allowed = if self.beginning.scope.partial.is_some() {
+            // Not `add_fault`, so that no number of other faults can displace it.
+            self.faults.push(Fault::Partial);
+            None
+        } else {
+            self.check_completeness(allow_pruned)
+        };
+        let mut receipts = Vec::new();
+        for line in mem::take(&mut self.beginning.scope.receipts) {
+            match self.open_receipt(&line) {
+                Some(receipt) => receipts.push(receipt),
+                None => self.add_fault(Fault::InvalidReceipt { leaf: line.leaf }),
+            }
+        }
+        let skipped = self.unselected + self.neighbours.iter().sum::<u64>();
+        Report {
+            checkpoint: self.checkpoint,
+            secret: self.beginning.secret,
+            store: self.secret.and_then(|name| name.store_path().store_field()),
+            actions: self.beginning.scope.actions,
+            outcome: self.beginning.scope.outcome,
+            partial: self.beginning.scope.partial,
+            receipts,
+            since_ms: self.beginning.since_ms,
+            until_ms: self.beginning.until_ms,
+            leaves: self.beginning.leaves,
+            records: (self.positions.len() as u64).saturating_sub(skipped),
+            allowed,
+            faults: self.faults,
+        }
+    }
+
+    /// Adds a fault for each gap. Returns the gap left by pruning instead, if that is allowed.
+    fn check_completeness(&mut self, allow_pruned: bool) -> Option<Fault> {
+        if self.secret.is_some() && self.last.is_some() && !self.is_named {
+            self.add_fault(Fault::SecretUnnamed);
+        }
         let positions: Vec<u64> = self.positions.iter().copied().collect();
         for neighbours in positions.windows(2) {
             if neighbours[0] + 1 < neighbours[1] {
@@ -264,16 +340,38 @@ impl Verifier {
             (false, Some(end), Some(last)) if last + 1 == end => {}
             (false, ..) => self.add_fault(Fault::EndUnproven),
         }
-        Report {
-            checkpoint: self.checkpoint,
-            secret: self.beginning.secret,
-            since_ms: self.beginning.since_ms,
-            until_ms: self.beginning.until_ms,
-            leaves: self.beginning.leaves,
-            records: (positions.len() as u64).saturating_sub(self.neighbours.iter().sum()),
-            allowed,
-            faults: self.faults,
-        }
+        allowed
+    }
+
+    /// Returns the receipt in an entry, if the entry is proven and is about this secret and time range.
+    fn open_receipt(&self, line: &ProvenRecord) -> Option<ExportReceipt> {
+        let (_, record) = parse_preimage(&line.preimage)?;
+        let opening = line.opening.as_ref()?;
+        let plain: PlainRecord = serde_json::from_str(&opening.plain).ok()?;
+        let receipt = ExportReceipt::from_detail(plain.detail.as_deref()?)?;
+        let period = (receipt.selection.since_ms, receipt.selection.until_ms);
+        let is_proven = self.is_in_tree(line, leaf_hash(&line.preimage))
+            && commitment(opening.salt.0, opening.plain.as_bytes()) == record.commitment
+            && record.action == Action::AuditRead
+            && plain.forgery_evidence(&record).is_none()
+            && plain.is_about(self.secret.as_ref()?)
+            && period == (self.beginning.since_ms, self.beginning.until_ms);
+        is_proven.then_some(receipt)
+    }
+
+    /// Whether the entry's inclusion proof leads to the checkpoint's root.
+    fn is_in_tree(&self, line: &ProvenRecord, leaf_hash: [u8; HASH_BYTES]) -> bool {
+        let roots = &self.checkpoint.roots;
+        let proof = line.proof.iter().map(|hash| Hash(hash.0)).collect();
+        line.leaf < roots.size
+            && tlog_tiles::check_record(&proof, roots.size, Hash(roots.tree), line.leaf, Hash(leaf_hash))
+                .is_ok()
+    }
+
+    /// Whether the entry has one of the claimed actions and the claimed outcome.
+    fn is_selected(&self, record: &AuditRecord) -> bool {
+        let scope = &self.beginning.scope;
+        scope.selects(action_name(record.action), outcome_name(record.outcome))
     }
 
     /// Verifies the next entry.
@@ -283,10 +381,7 @@ impl Verifier {
             return self.add_fault(Fault::Added { leaf, size });
         }
         let leaf_hash = leaf_hash(&line.preimage);
-        let proof = line.proof.iter().map(|hash| Hash(hash.0)).collect();
-        let root = Hash(self.checkpoint.roots.tree);
-        let is_in_tree = tlog_tiles::check_record(&proof, size, root, leaf, Hash(leaf_hash)).is_ok();
-        if !is_in_tree {
+        if !self.is_in_tree(line, leaf_hash) {
             let claimed = parse_preimage(&line.preimage).map(|(_, record)| record.place_count);
             let position = if self.secret.is_some() {
                 claimed
@@ -308,6 +403,7 @@ impl Verifier {
         if self.secret.is_some() && !self.is_about_the_secret(line, &record) {
             return self.add_fault(Fault::OtherSecret { leaf });
         }
+        self.is_named |= line.opening.is_some();
         let seen = VerifiedEntry {
             position: if self.secret.is_some() {
                 record.place_count
@@ -321,6 +417,9 @@ impl Verifier {
         };
         if self.check_order(leaf, seen) {
             self.check_caller(line, &record);
+            if !self.is_selected(&record) && self.outside(record.time_ms).is_none() {
+                self.unselected += 1;
+            }
         }
     }
 
@@ -346,7 +445,8 @@ impl Verifier {
             Some(opening) => commitment(opening.salt.0, opening.plain.as_bytes()) == record.commitment,
             None => {
                 // Entries that the cluster writes itself have no encrypted details.
-                if record.commitment != [0; HASH_BYTES] && self.outside(record.time_ms).is_none() {
+                let is_in_scope = self.outside(record.time_ms).is_none() && self.is_selected(record);
+                if record.commitment != [0; HASH_BYTES] && is_in_scope {
                     self.add_fault(Fault::Unopened { leaf });
                 }
                 true
@@ -376,14 +476,15 @@ impl Verifier {
     }
 
     /// Whether the entry has the secret's name in its decrypted details, and the same name key as the other
-    /// entries.
+    /// entries. An entry that is not selected needs no details.
     fn is_about_the_secret(&self, line: &ProvenRecord, record: &AuditRecord) -> bool {
         let plain = line.opening.as_ref();
         let plain = plain.and_then(|opening| serde_json::from_str::<PlainRecord>(&opening.plain).ok());
         let name = self.secret.as_ref();
         let is_named = plain.is_some_and(|plain| name.is_some_and(|name| plain.is_about(name)));
         let is_at_place = self.last.is_none_or(|last| last.place == record.place);
-        is_named && is_at_place && record.place.is_some()
+        let is_withheld = line.opening.is_none() && !self.is_selected(record);
+        (is_named || is_withheld) && is_at_place && record.place.is_some()
     }
 
     /// Checks that positions are unique and ascending. Returns whether this one is new.
@@ -498,6 +599,24 @@ impl Verifier {
 }
 
 impl Report {
+    /// The secret as users know it: its full path, and for any but the default mount also the accessor, because
+    /// several mounts can have had the same path.
+    pub fn secret_label(&self) -> Option<String> {
+        let name = self.secret.as_ref()?;
+        Some(match (self.path(), &self.store) {
+            (Some(path), None) => path,
+            (Some(path), Some(store)) => format!("{path} (mount {store})"),
+            (None, store) => format!("{name:?} in mount {}", store.as_deref().unwrap_or_default()),
+        })
+    }
+
+    /// The secret's full path, if it is in the default mount or a receipt proves it.
+    pub fn path(&self) -> Option<String> {
+        let name = self.secret.as_ref()?;
+        let proven = self.receipts.first().map(|receipt| receipt.path.clone());
+        proven.or_else(|| self.store.is_none().then(|| format!("secret/{name}")))
+    }
+
     /// Merges this report on an archive bundle with the report on the next bundle.
     pub fn followed_by(mut self, next: Self) -> Self {
         let parts = self.leaves.zip(next.leaves.clone());
@@ -519,6 +638,37 @@ impl Report {
             ..next
         }
     }
+}
+
+/// Parses the secret that a header names.
+fn claimed_secret(header: &BundleHeader) -> Result<Option<FullName>, VerifyError> {
+    let Some(name) = &header.secret else {
+        return Ok(None);
+    };
+    let invalid = |error| VerifyError::NoBundle(format!("secret: {error}"));
+    let store = header.scope.store.as_deref();
+    let store = store.map_or_else(|| Ok(StorePath::setec()), StorePath::from_store_field);
+    let name = SecretName::new(name.as_str()).map_err(invalid)?;
+    Ok(Some(store.map_err(invalid)?.secret(name)))
+}
+
+/// Rejects a scope that would be reported without being checked.
+fn check_scope(header: &BundleHeader) -> Result<(), VerifyError> {
+    let scope = &header.scope;
+    let is_known = scope.actions.iter().all(|action| parse_action(action).is_some())
+        && scope.outcome.iter().all(|name| parse_outcome(name).is_some());
+    let reason = if !is_known {
+        "its header has an unknown action or outcome"
+    } else if header.leaves.is_some() && !scope.is_empty() {
+        "its header combines a range of records with a filter"
+    } else if header.secret.is_none() && (scope.store.is_some() || !scope.receipts.is_empty()) {
+        "its header has a mount or a receipt but no secret"
+    } else if header.secret.is_some() && scope.partial.is_some() {
+        "its header combines a secret with a partial export"
+    } else {
+        return Ok(());
+    };
+    Err(VerifyError::NoBundle(reason.to_owned()))
 }
 
 fn not_a_bundle_error(reason: &serde_json::Error) -> VerifyError {

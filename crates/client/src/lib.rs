@@ -82,6 +82,7 @@
 
 #![warn(missing_docs)]
 
+mod audit_exports;
 mod audit_searches;
 mod backup;
 mod error;
@@ -101,7 +102,7 @@ pub mod types;
 
 pub use backup::Download;
 #[doc(inline)]
-pub use conclave_proto::{audit_search, events, messages};
+pub use conclave_proto::{audit_export, audit_search, events, messages};
 #[doc(inline)]
 pub use conclave_proto::reports;
 pub use error::ClientError;

@@ -42,6 +42,94 @@ pub struct BundleHeader {
     /// Proves that the checkpoint's tree extends an earlier one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub continues: Option<ConsistencyProof>,
+    /// The rest of what the bundle claims to cover. Omitted if empty, so that verifiers that predate it accept
+    /// exactly the bundles that they understand.
+    #[serde(default, skip_serializing_if = "BundleScope::is_empty")]
+    pub scope: BundleScope,
+}
+
+/// What a bundle covers, in addition to its secret's name and its time range.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct BundleScope {
+    /// The secret's mount, as in the `store` field of entries. Absent: the default mount.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub store: Option<String>,
+    /// The selected actions; empty selects all. Other entries are present but need no opening, which proves
+    /// that no selected one is missing.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub actions: Vec<String>,
+    /// The selected outcome, which is proven like `actions`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<String>,
+    /// A description of a filter on the encrypted part of entries. Such a bundle is never proven complete.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub partial: Option<String>,
+    /// Entries about the secret whose `detail` is an [`ExportReceipt`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub receipts: Vec<ProvenRecord>,
+}
+
+impl BundleScope {
+    /// Whether no field is set.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Whether `actions` and `outcome` select an entry.
+    pub fn selects(&self, action: &str, outcome: &str) -> bool {
+        (self.actions.is_empty() || self.actions.iter().any(|selected| selected == action))
+            && self.outcome.as_deref().is_none_or(|selected| selected == outcome)
+    }
+}
+
+/// A node's statement that a secret matched an export's selection.
+///
+/// Entries name a mount by its accessor, and the proofs cover one secret at a time. So neither shows the
+/// secret's path, nor that a file has every secret that matches a pattern. The node logs both facts in an entry
+/// about each secret before the checkpoint, which makes them as tamper-evident as any entry.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ExportReceipt {
+    /// The secret's full path as users write it: namespace, mount and name.
+    pub path: String,
+    /// The same in the receipts of all secrets that matched.
+    pub selection: SelectionMatch,
+}
+
+/// The result of matching an export's selection against the audit log.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SelectionMatch {
+    /// The namespace, mount and name or pattern that were requested.
+    pub description: String,
+    /// The start of the requested time range, in Unix milliseconds.
+    pub since_ms: Option<u64>,
+    /// Its exclusive end.
+    pub until_ms: Option<u64>,
+    /// The Raft index of the state that was searched.
+    pub index: u64,
+    /// The time of that state, in Unix milliseconds.
+    pub time_ms: u64,
+    /// Whether the names were read from entries, which misses a secret whose entries were all pruned.
+    pub scanned: bool,
+    /// The number of secrets that matched.
+    pub secrets: u64,
+}
+
+impl ExportReceipt {
+    const DETAIL_PREFIX: &str = "audit export ";
+
+    /// The `detail` of the receipt's entry.
+    pub fn to_detail(&self) -> String {
+        let json = serde_json::to_string(self).expect("strings and numbers always have a JSON form");
+        format!("{}{json}", Self::DETAIL_PREFIX)
+    }
+
+    /// Parses the result of [`Self::to_detail`].
+    pub fn from_detail(detail: &str) -> Option<Self> {
+        serde_json::from_str(detail.strip_prefix(Self::DETAIL_PREFIX)?).ok()
+    }
 }
 
 /// A proof that a tree extends an earlier one.

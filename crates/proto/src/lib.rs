@@ -4,6 +4,7 @@
 
 mod approval;
 pub mod audit_entry;
+pub mod audit_export;
 pub mod audit_search;
 pub mod bundle;
 pub mod events;

@@ -1,13 +1,17 @@
 //! `conclave audit callers`: shows which principals fill the audit log.
 
-use super::{pages::Pages, time::Period};
+use super::{
+    coverage::print_notice,
+    pages::{Pages, entry_limit},
+    selection::SelectionArgs,
+};
 use crate::{
     CliError,
     connection::Connection,
     output::{Format, table, write_line},
 };
 use clap::Args;
-use conclave_proto::messages::{AuditEntry, AuditListRequest};
+use conclave_proto::{audit_search::AuditSearchRequest, messages::AuditEntry};
 use serde::Serialize;
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -15,7 +19,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 #[derive(Args, Debug)]
 pub struct Callers {
     #[command(flatten)]
-    period: Period,
+    selection: SelectionArgs,
     /// Count at most this many entries; 0 means all
     #[arg(long, value_name = "N", default_value_t = 10_000)]
     limit: usize,
@@ -36,17 +40,20 @@ struct CallerCount {
 
 impl Callers {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
-        let request = AuditListRequest {
-            since_ms: self.period.since_ms(),
-            until_ms: self.period.until_ms(),
-            newest_first: true,
-            ..AuditListRequest::default()
-        };
-        let mut pages = Pages::new(self.connection.client()?, request, self.limit);
-        let mut counts = Counts::default();
-        while let Some(records) = pages.next().await? {
-            counts.add(records);
+        let mut request = AuditSearchRequest::new(self.selection.selection()?);
+        request.newest_first = true;
+        let mut pages = Pages::new(self.connection.client()?, request);
+        let (mut counts, mut left) = (Counts::default(), entry_limit(self.limit));
+        while let Some(entries) = pages.next(left).await? {
+            left = left.saturating_sub(entries.len());
+            counts.add(entries.into_iter().map(|found| found.entry).collect());
         }
+        if pages.remaining_cursor().is_some() {
+            let limit = self.limit;
+            let notice = format!("Only the newest {limit} entries are counted; use --limit 0 to count all.");
+            print_notice(format, &notice);
+        }
+        pages.print_coverage(format);
         let counted = counts.highest_first();
         if format == Format::Json {
             return counted

@@ -1,57 +1,108 @@
 //! `conclave audit follow`: streams the audit log.
 
 use super::{
-    filter::Filter,
-    list::{HEADINGS, row},
+    coverage::print_default_mount_note,
+    entry_row::{TABLE_HEADINGS, cells, headings, is_hidden, table_cells},
+    rows::{RowFormat, csv_line, table_cell},
+    selection::SelectionArgs,
 };
 use crate::{
     CliError,
-    follow::{AlternateFormat, FollowOptions, data, write_for_vault},
-    output::Format,
+    follow::{AlternateFormat, FollowOptions, data, report_pruned, write_for_vault},
+    output::{self, Columns, Format},
 };
-use clap::Args;
-use conclave_client::Received;
-use conclave_proto::events::{AuditEvent, StreamRequest};
+use clap::{Args, ValueEnum};
+use conclave_client::{Follower, Received};
+use conclave_proto::{audit_search::AuditSearchEntry, events::PrunedEvent};
 
 /// Stream audit entries as they are logged
 ///
-/// Prints a table, one CloudEvent per line (--json) or Vault's audit format (--format vault), or posts each
-/// entry to a webhook (--webhook). If a node fails, the stream resumes on another one without gaps.
+/// Prints a table, CSV, one CloudEvent per line (--json) or Vault's audit format (--format vault), or posts
+/// the entries to a webhook (--webhook). If a node fails, the stream resumes on another one without gaps.
 #[derive(Args, Debug)]
 pub struct Follow {
     #[command(flatten)]
-    filter: Filter,
-    /// Only this API: conclave, setec, vault, crud, scaleway or tailscale
+    selection: SelectionArgs,
+    /// Also show internal bookkeeping entries in the table. All other formats always have them
     #[arg(long)]
-    api: Option<String>,
-    /// Use another output format. vault: two JSON lines per entry, a request and a response
+    all: bool,
+    /// The output format. Default: table
     #[arg(long, value_enum, conflicts_with = "webhook")]
-    format: Option<AlternateFormat>,
+    format: Option<StreamFormat>,
     #[command(flatten)]
     following: FollowOptions,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+enum StreamFormat {
+    /// Aligned columns
+    Table,
+    /// CSV that is safe to open in a spreadsheet
+    Csv,
+    /// The format of Vault's audit devices: two JSON lines per entry, a request and a response
+    Vault,
+}
+
 impl Follow {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
-        let request = StreamRequest {
-            principal: self.filter.principal,
-            action: self.filter.action,
-            outcome: self.filter.outcome,
-            subject: self.filter.subject,
-            purpose: self.filter.purpose,
-            effect: self.filter.effect,
-            api: self.api,
-            format: self.format.map(|format| format.name().to_owned()),
-            ..self.following.request()?
-        };
-        let follower = self.following.connection.client()?.follow_audit(request);
-        if let Some(AlternateFormat::Vault) = self.format {
-            let write = async |received: &Received| write_for_vault(received);
-            return self.following.for_each_event(follower, write).await;
+        if format == Format::Json && matches!(self.format, Some(StreamFormat::Table | StreamFormat::Csv)) {
+            return Err(CliError::Usage(
+                "--format table and csv cannot be combined with --json".to_owned(),
+            ));
         }
-        let shown = |received: &Received| Ok(row(&data::<AuditEvent>(received)?.record));
-        self.following
-            .deliver_all(follower, format, HEADINGS, shown)
-            .await
+        let mut selection = self.selection.selection()?;
+        // The request takes over the period, because a stored position overrides `--since`.
+        let (since_ms, until_ms) = (selection.since_ms.take(), selection.until_ms.take());
+        let mut request = self.following.request(since_ms, until_ms)?;
+        if self.format == Some(StreamFormat::Vault) {
+            request.format = Some(AlternateFormat::Vault.name().to_owned());
+        }
+        let client = self.following.connection.client()?;
+        let follower = client.follow_audit_matching(&selection, request);
+        print_default_mount_note(format, &selection);
+        match self.format {
+            Some(StreamFormat::Vault) => {
+                let write = async |received: &Received| write_for_vault(received);
+                self.following.for_each_event(follower, write).await
+            }
+            Some(StreamFormat::Csv) => self.print_rows(follower, RowFormat::Csv).await,
+            _ if format == Format::Json || self.following.has_webhook() => {
+                let row = |received: &Received| Ok(table_cells(&data(received)?));
+                self.following
+                    .deliver_all(follower, format, TABLE_HEADINGS, row)
+                    .await
+            }
+            _ => self.print_rows(follower, RowFormat::Table).await,
+        }
+    }
+
+    /// Prints each entry as soon as it arrives.
+    async fn print_rows(&self, follower: Follower, row_format: RowFormat) -> Result<(), CliError> {
+        let mut columns = Columns::default();
+        let heading = match row_format {
+            RowFormat::Csv => csv_line(headings(row_format)),
+            RowFormat::Table | RowFormat::Json => columns.line(TABLE_HEADINGS),
+        };
+        if !Format::Text.write_line(&heading)? {
+            return Ok(());
+        }
+        let print = async |received: &Received| {
+            if received.event.kind == PrunedEvent::KIND {
+                return report_pruned(received).map(|()| true);
+            }
+            let found: AuditSearchEntry = data(received)?;
+            if is_hidden(row_format, self.all, &found) {
+                return Ok(true);
+            }
+            let line = match row_format {
+                RowFormat::Csv => csv_line(&cells(row_format, &found)),
+                RowFormat::Table | RowFormat::Json => {
+                    let row = table_cells(&found).map(|cell| table_cell(&cell));
+                    columns.line(output::cells(&row))
+                }
+            };
+            Format::Text.write_line(&line)
+        };
+        self.following.for_each_event(follower, print).await
     }
 }

@@ -10,22 +10,29 @@
 //! | `export` | writes entries with proofs to a file |
 //! | `archive` | appends all entries with proofs to a directory |
 //! | `verify` | verifies an export or an archive offline |
+//! | `show` | prints an export or an archive as a table |
 //! | `mirror` | copies the Merkle tree to a directory |
-//! | `filter` | the shared filter options |
+//! | `selection` | the shared filter options |
+//! | `coverage` | notices about what a result covers |
+//! | `rows` | table, CSV and JSON output |
+//! | `entry_row` | the columns of an entry |
 //! | `time` | the `--since` and `--until` options |
 //! | `pages` | pagination |
 
 mod archive;
 mod callers;
 mod checkpoint;
+pub mod coverage;
+mod entry_row;
 mod export;
-mod filter;
 mod follow;
 mod limit;
 mod list;
 mod mirror;
 mod pages;
 pub mod rows;
+pub mod selection;
+mod show;
 pub mod time;
 mod verify;
 
@@ -53,6 +60,7 @@ enum Action {
     Export(export::Export),
     Archive(archive::Archive),
     Verify(verify::Verify),
+    Show(show::Show),
     Mirror(mirror::Mirror),
 }
 
@@ -68,6 +76,7 @@ impl Audit {
             Action::Export(export) => export.run(format).await,
             Action::Archive(archive) => archive.run(format).await,
             Action::Verify(verify) => verify.run(format),
+            Action::Show(show) => show.run(format),
             Action::Mirror(mirror) => mirror.run(format).await,
         }
     }

@@ -132,7 +132,8 @@ fn lay_out(headings: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String
     lines.collect::<Vec<_>>().join("\n")
 }
 
-fn csv_line(cells: &[impl AsRef<str>]) -> String {
+/// Formats one row of a CSV file.
+pub fn csv_line(cells: &[impl AsRef<str>]) -> String {
     let cells: Vec<String> = cells.iter().map(|cell| csv_cell(cell.as_ref())).collect();
     cells.join(",")
 }

@@ -1,13 +1,17 @@
 //! `conclave audit verify`: checks offline that an export or archive is authentic and complete.
 
 use super::NOTE_BYTES_MAX;
-use crate::{CliError, output::Format};
+use crate::{
+    CliError,
+    output::{Format, write_line},
+};
 use clap::Args;
 use conclave_audit::{
-    Archive, Checkpoint, Fault, Mirror, Report, continuation_fault, format_time_ms, root_from_bundles,
+    Archive, Checkpoint, ExportedSelection, Fault, Mirror, Report, continuation_fault, format_time_ms, root_from_bundles,
     verify_bundles,
 };
 use conclave_files::text;
+use conclave_proto::bundle::SelectionMatch;
 use serde::Serialize;
 use std::{
     fmt::Display,
@@ -17,7 +21,8 @@ use std::{
 
 /// Verify an audit export or archive offline
 ///
-/// Checks that no entry was changed and that none is missing. Lists any problems and exits with 5.
+/// Checks that no entry was changed and that none is missing, and prints exactly what is proven complete.
+/// Lists any problems and exits with 5.
 #[derive(Args, Debug)]
 pub struct Verify {
     /// A file from `conclave audit export`, or a directory from `conclave audit archive`
@@ -35,14 +40,30 @@ pub struct Verify {
     /// Accept that older entries were pruned. The checkpoint states up to when
     #[arg(long)]
     allow_pruned: bool,
+    /// Accept an export by identity, principal or another filter whose result cannot be proven complete
+    #[arg(long)]
+    allow_partial: bool,
 }
 
 /// The output for `--json`.
 #[derive(Serialize)]
 struct VerificationSummary {
     verified: bool,
-    /// The scope that the bundle claims. The caller must check that it is the one they requested.
+    /// Whether every entry in the scope is proven to be present.
+    complete: bool,
+    /// The scope that the bundle claims, from here to `leaves`. The caller must check that it is the one they
+    /// requested. A secret outside the default mount is `NAME (in STORE)`, so that a script that reads only this
+    /// field cannot mistake it.
     secret: Option<String>,
+    /// The secret's full path, if it is proven.
+    path: Option<String>,
+    store: Option<String>,
+    actions: Vec<String>,
+    outcome: Option<String>,
+    /// The unproven description of the filter of a partial export.
+    partial: Option<String>,
+    /// The selections that the secret matched, as the cluster logged them.
+    selections: Vec<SelectionMatch>,
     since_ms: Option<u64>,
     until_ms: Option<u64>,
     /// For an archive, the range of leaf indexes.
@@ -71,16 +92,21 @@ impl Verify {
             }
             None => None,
         };
-        let reports = if self.bundle.is_dir() {
+        let mut reports = if self.bundle.is_dir() {
             vec![self.verify_archive(previous.as_ref())?]
         } else {
             self.verify_file(&self.bundle, previous.as_ref())?
         };
-        let mut faults = 0;
-        for report in reports {
-            faults += self.show(report, format)?;
+        self.apply_options(&mut reports)?;
+        match format {
+            Format::Json => {
+                for report in &reports {
+                    format.print(&summarize(report), String::new)?;
+                }
+            }
+            Format::Text => write_line(&describe_all(&reports))?,
         }
-        match faults {
+        match reports.iter().map(|report| report.faults.len()).sum::<usize>() {
             0 => Ok(()),
             1 => Err(CliError::Invalid(
                 "verification failed: the bundle has a fault".to_owned(),
@@ -91,30 +117,26 @@ impl Verify {
         }
     }
 
-    /// Prints the result for one bundle, and returns the number of problems.
-    fn show(&self, mut report: Report, format: Format) -> Result<usize, CliError> {
-        if let Some(folder) = &self.mirror {
+    /// Applies `--mirror` and `--allow-partial`.
+    fn apply_options(&self, reports: &mut [Report]) -> Result<(), CliError> {
+        // The bundles of one export share a checkpoint.
+        let mut mirrored = None;
+        for report in reports {
+            if self.allow_partial {
+                report.faults.retain(|fault| *fault != Fault::Partial);
+            }
+            let Some(folder) = &self.mirror else { continue };
             let roots = &report.checkpoint.roots;
-            if Mirror::new(folder.clone()).root(roots.size, &self.key)? != roots.tree {
+            let root = match mirrored {
+                Some((size, root)) if size == roots.size => root,
+                _ => Mirror::new(folder.clone()).root(roots.size, &self.key)?,
+            };
+            mirrored = Some((roots.size, root));
+            if root != roots.tree {
                 report.faults.push(Fault::OtherThanMirrored);
             }
         }
-        let verified = VerificationSummary {
-            verified: report.faults.is_empty(),
-            secret: report.secret.clone(),
-            since_ms: report.since_ms,
-            until_ms: report.until_ms,
-            leaves: report.leaves.clone(),
-            records: report.records,
-            size: report.checkpoint.roots.size,
-            time_ms: report.checkpoint.roots.time_ms,
-            gone_until_ms: report.checkpoint.roots.gone_until_ms,
-            allowed: report.allowed.as_ref().map(ToString::to_string),
-            faults: report.faults.iter().map(ToString::to_string).collect(),
-            log: report.checkpoint.origin.clone(),
-        };
-        format.print(&verified, || describe(&report))?;
-        Ok(verified.faults.len())
+        Ok(())
     }
 
     fn verify_file(&self, file: &Path, previous: Option<&Checkpoint>) -> Result<Vec<Report>, CliError> {
@@ -182,29 +204,108 @@ fn find_continuity_problem(
     })
 }
 
-fn describe(report: &Report) -> String {
-    let roots = &report.checkpoint.roots;
-    let mut lines: Vec<String> = report.faults.iter().map(ToString::to_string).collect();
+fn is_complete(report: &Report) -> bool {
+    report.faults.is_empty() && report.allowed.is_none() && report.partial.is_none()
+}
+
+fn summarize(report: &Report) -> VerificationSummary {
+    let (roots, receipts) = (&report.checkpoint.roots, report.receipts.iter());
+    VerificationSummary {
+        verified: report.faults.is_empty(),
+        complete: is_complete(report),
+        secret: report.secret.as_ref().map(|name| match &report.store {
+            Some(store) => format!("{name} (in {store})"),
+            None => name.clone(),
+        }),
+        path: report.path(),
+        store: report.store.clone(),
+        actions: report.actions.clone(),
+        outcome: report.outcome.clone(),
+        partial: report.partial.clone(),
+        selections: receipts.map(|receipt| receipt.selection.clone()).collect(),
+        since_ms: report.since_ms,
+        until_ms: report.until_ms,
+        leaves: report.leaves.clone(),
+        records: report.records,
+        size: roots.size,
+        time_ms: roots.time_ms,
+        gone_until_ms: roots.gone_until_ms,
+        allowed: report.allowed.as_ref().map(ToString::to_string),
+        faults: report.faults.iter().map(ToString::to_string).collect(),
+        log: report.checkpoint.origin.clone(),
+    }
+}
+
+/// Describes each bundle, each checkpoint after its last bundle, and then what is proven about the selections.
+fn describe_all(reports: &[Report]) -> String {
+    let mut lines = Vec::new();
+    for (position, report) in reports.iter().enumerate() {
+        lines.extend(describe(report, reports.len() > 1));
+        let checkpoint = describe_checkpoint(report);
+        let next = reports.get(position + 1).map(describe_checkpoint);
+        if next.as_ref() != Some(&checkpoint) {
+            lines.push(checkpoint);
+        }
+    }
+    let is_verified = |position: &usize| reports[*position].faults.is_empty();
+    for exported in ExportedSelection::all_in(reports) {
+        if exported.bundles.iter().all(is_verified) {
+            lines.push(describe_selection(&exported));
+        }
+    }
+    if reports.len() > 1 && reports.iter().any(|report| report.receipts.is_empty()) {
+        lines.push("only what is named above is proven: check that nothing you asked for is absent".to_owned());
+    }
+    lines.join("\n")
+}
+
+/// Describes one bundle. `names_faults` adds the secret to its faults.
+fn describe(report: &Report, names_faults: bool) -> Vec<String> {
+    let label = report.secret_label().filter(|_| names_faults);
+    let prefix = label.map(|label| format!("{label}: ")).unwrap_or_default();
+    let faults = report.faults.iter();
+    let mut lines: Vec<String> = faults.map(|fault| format!("{prefix}{fault}")).collect();
     if report.faults.is_empty() {
-        let secret = report.secret.as_ref().map(|secret| format!(" about {secret}"));
-        let since = report
-            .since_ms
-            .map(|time_ms| format!(" from {}", format_time_ms(time_ms)));
-        let until = report
-            .until_ms
-            .map(|time_ms| format!(" before {}", format_time_ms(time_ms)));
-        let leaves = report.leaves.as_ref();
-        let leaves = leaves.map(|leaves| format!(" from number {} to {}", leaves.start, leaves.end - 1));
-        let about: String = [secret, since, until, leaves].into_iter().flatten().collect();
-        let (records, all) = (report.records, if report.allowed.is_none() { "all " } else { "" });
-        lines.push(format!("{all}records{about}: {records}, each as it was recorded"));
+        let (records, scope) = (report.records, describe_scope(report));
+        let all = if is_complete(report) { "all " } else { "" };
+        lines.push(format!("{all}records{scope}: {records}, each as it was recorded"));
+        lines.extend(report.partial.iter().map(|filter| {
+            let filter = filter.replace(char::is_control, "\u{fffd}");
+            format!("NOT PROVEN COMPLETE: matching records may be missing. The filter was said to be {filter}")
+        }));
     }
     lines.extend(report.allowed.iter().map(|allowed| format!("({allowed})")));
-    let (size, time, origin) = (
-        roots.size,
-        format_time_ms(roots.time_ms),
-        &report.checkpoint.origin,
-    );
-    lines.push(format!("checkpoint: {size} records on {time}, {origin}"));
-    lines.join("\n")
+    lines
+}
+
+fn describe_scope(report: &Report) -> String {
+    let actions = Some(&report.actions).filter(|actions| !actions.is_empty());
+    let (outcome, leaves) = (report.outcome.as_ref(), report.leaves.as_ref());
+    let parts = [
+        actions.map(|actions| format!(" with action {}", actions.join(" or "))),
+        outcome.map(|outcome| format!(" with outcome {outcome}")),
+        report.secret_label().map(|secret| format!(" about {secret}")),
+        report.since_ms.map(|time_ms| format!(" from {}", format_time_ms(time_ms))),
+        report.until_ms.map(|time_ms| format!(" before {}", format_time_ms(time_ms))),
+        leaves.map(|leaves| format!(" from number {} to {}", leaves.start, leaves.end - 1)),
+    ];
+    parts.into_iter().flatten().collect()
+}
+
+fn describe_selection(exported: &ExportedSelection) -> String {
+    let (matched, found) = (&exported.matched, exported.found);
+    let (selection, time) = (&matched.description, format_time_ms(matched.time_ms));
+    match exported.pruned_until_ms.map(format_time_ms) {
+        None => format!("all secrets that the cluster found for {selection} on {time}: {found}"),
+        Some(pruned) => format!(
+            "secrets that the cluster found for {selection} on {time}: {found} (any that have no record after \
+             {pruned} are missing)"
+        ),
+    }
+}
+
+fn describe_checkpoint(report: &Report) -> String {
+    let Checkpoint { roots, origin, .. } = &report.checkpoint;
+    let (size, time) = (roots.size, format_time_ms(roots.time_ms));
+    format!("checkpoint: {size} records on {time}, {origin}")
 }

@@ -1,10 +1,7 @@
 //! Serves the audit log's proofs: checkpoints, their signing keys, Merkle tree tiles and exports. Reading
 //! them requires `audit` and is audited.
 
-use super::{
-    Caller, OperationError, Operations,
-    call::{Call, by_name_key},
-};
+use super::{Caller, OperationError, Operations, call::Call};
 use conclave_audit::{
     ARCHIVED_DETAIL_PREFIX, AuditExport, Checkpoint, CheckpointSignatures, ExportPage, Log, Subject,
     VerifierKeys, format_time_ms,
@@ -53,6 +50,23 @@ impl Operations {
             self.audit_history_read(&call, name).await?;
         }
         let (checkpoint, view) = self.save_roots(&call).await?;
+        let place_proof = about.map(|name| view.prove_name_key(&call.keyring.name_key(name)));
+        let place_proof = place_proof.transpose()?;
+        let signed = self.sign_checkpoint(&call, &checkpoint, &view, previous_size);
+        Ok(NewCheckpoint {
+            place_proof,
+            ..signed.await?
+        })
+    }
+
+    /// Collects the nodes' signatures, and proves that the log extends its state of `previous_size` entries.
+    pub(super) async fn sign_checkpoint(
+        &self,
+        call: &Call<'_>,
+        checkpoint: &Checkpoint,
+        view: &StateView,
+        previous_size: Option<u64>,
+    ) -> Result<NewCheckpoint, OperationError> {
         let size = checkpoint.roots.size;
         let consistency = match previous_size {
             Some(old_size) => {
@@ -67,20 +81,13 @@ impl Operations {
             }
             None => None,
         };
-        let place_proof = match about {
-            Some(name) => {
-                let place = call.keyring.name_key(name);
-                Some(view.prove_name_key(&place)?)
-            }
-            None => None,
-        };
         let cosigned =
-            CheckpointSignatures::collect(&self.cluster, &call.keyring, &checkpoint, deadline).await?;
+            CheckpointSignatures::collect(&self.cluster, &call.keyring, checkpoint, call.deadline).await?;
         Ok(NewCheckpoint {
-            note: cosigned.note(&call.keyring, &checkpoint),
+            note: cosigned.note(&call.keyring, checkpoint),
             unsigned_by: cosigned.unsigned_by,
             size,
-            place_proof,
+            place_proof: None,
             consistency,
         })
     }
@@ -94,12 +101,7 @@ impl Operations {
             call.audit_read(MetadataRead::Other).await?;
             return Err(OperationError::NotFound);
         }
-        let (action, subject) = (Action::AuditRead, Subject::Secret(name));
-        let look = Call::begin(self, call.caller, action, subject, call.deadline).await?;
-        // The entry is written even if the secret no longer exists.
-        look.propose(Operation::Look(MetadataRead::Secret(by_name_key(place))))
-            .await?;
-        Ok(())
+        self.audit_export_of(call, name, None).await
     }
 
     /// Exports one page of audit entries with their proofs.

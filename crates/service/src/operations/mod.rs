@@ -6,6 +6,7 @@
 //! denial is audited too; a malformed request is not.
 
 mod aggregated;
+mod audit_export_plan;
 mod audit_proofs;
 mod backup;
 mod call;
@@ -34,6 +35,7 @@ mod version_gate;
 mod write;
 mod write_rules;
 
+pub use audit_export_plan::{ExportedSecret, SecretProofs};
 pub use audit_proofs::NewCheckpoint;
 pub use backup::Backup;
 pub(crate) use call::{Call, single_step_result};

@@ -101,6 +101,7 @@ async fn forged_audit_entries_are_flagged() {
         place_proof: Vec::new(),
         pruned: None,
         continues: None,
+        scope: Default::default(),
     };
     let mut bundle = BundleWriter::begin(File::create(&path).unwrap(), &beginning).unwrap();
     records.iter().for_each(|record| bundle.add(record).unwrap());

@@ -1,0 +1,239 @@
+//! Handlers that export the audit entries of many secrets, in any mount, under one checkpoint. All require
+//! `audit`.
+
+use super::{
+    audit::invalid_field,
+    call::{Call, Json, operation_timeout},
+    errors::NativeError,
+    proofs::{checkpoint_message, export_page},
+};
+use conclave_audit::{AuditedNames, entry_id::{format_entry_id, parse_entry_id}};
+use conclave_audit_search::{LogSnapshot, Selector};
+use conclave_proto::{
+    audit_export::{
+        EntriesExportRequest, ExportPlan, ExportPlanRequest, PlannedSecret, SecretExportRequest,
+    },
+    audit_search::AuditSelection,
+    bundle::{ExportReceipt, Hash, SelectionMatch},
+    messages::AuditExport,
+};
+use conclave_service::operations::{ExportedSecret, OperationError};
+use conclave_types::name::{FullName, SecretName, StorePath};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+};
+use tokio::time::Instant;
+
+const SECRETS_MAX: usize = ExportPlanRequest::SECRETS_MAX;
+
+pub(super) async fn plan(call: Call) -> Result<Json<ExportPlan>, NativeError> {
+    let request: ExportPlanRequest = call.parse_body()?;
+    if !(1..=SECRETS_MAX).contains(&request.selections.len()) {
+        let reason = format!("must have 1 to {SECRETS_MAX} elements");
+        return Err(invalid_field("selections", &reason));
+    }
+    if !request.selections.iter().all(selects_only_secrets) {
+        let reason = "each needs `secret`, and may otherwise have only namespace, mount and time filters";
+        return Err(invalid_field("selections", reason));
+    }
+    let now = Instant::now();
+    let usual_timeout = call.edge.deadline().saturating_duration_since(now);
+    let deadline = now + operation_timeout(request.timeout_ms, usual_timeout);
+    let search = &call.edge.audit_search;
+    search.authorize(&call.caller, "audit export plan", deadline).await?;
+    let (mut selectors, mut notices) = (Vec::new(), BTreeSet::new());
+    for selection in request.selections {
+        let selector = search.resolve(&selection, deadline).await?;
+        notices.extend(selector.notices().iter().cloned());
+        selectors.push((selection, selector));
+    }
+    let snapshot = search.snapshot(&call.caller, deadline).await?;
+    // The rest of the time is for logging the receipts and signing.
+    let search_deadline = now + (deadline - now) / 2;
+    let matching = tokio::task::spawn_blocking(move || match_all(&snapshot, &selectors, search_deadline));
+    let interrupted = |_| OperationError::Damaged("the query was interrupted".to_owned());
+    let (secrets, matches) = matching.await.map_err(interrupted)??;
+    let operations = &call.edge.operations;
+    let (checkpoint, proofs) = operations
+        .audit_checkpoint_of_secrets(&call.caller, secrets, request.previous_size, deadline)
+        .await?;
+    let mut plan = ExportPlan::new(checkpoint_message(checkpoint));
+    (plan.matches, plan.notices) = (matches, notices.into_iter().collect());
+    for proven in proofs {
+        let mut secret = PlannedSecret::default();
+        proven.name.name.as_str().clone_into(&mut secret.secret);
+        secret.store = proven.name.store_path().store_field();
+        secret.place_proof = proven.place_proof.siblings.into_iter().map(Hash).collect();
+        secret.receipts = proven.receipts.iter().map(format_entry_id).collect();
+        plan.secrets.push(secret);
+    }
+    Ok(Json(plan))
+}
+
+pub(super) async fn secret(call: Call) -> Result<Json<AuditExport>, NativeError> {
+    let SecretExportRequest { store, page, .. } = call.parse_body()?;
+    let store = StorePath::from_store_field(&store);
+    let store = store.map_err(|error| invalid_field("store", &error.to_string()))?;
+    let name = SecretName::new(page.secret.clone().unwrap_or_default());
+    let name = name.map_err(|error| invalid_field("secret", &error.to_string()))?;
+    export_page(&call, Some(store.secret(name)), &page).await
+}
+
+pub(super) async fn entries(call: Call) -> Result<Json<AuditExport>, NativeError> {
+    let request: EntriesExportRequest = call.parse_body()?;
+    let invalid = || {
+        let reason = format!("must be at most {} entry IDs", EntriesExportRequest::IDS_MAX);
+        invalid_field("ids", &reason)
+    };
+    let keys = request.ids.iter().map(|id| parse_entry_id(id));
+    let keys: Vec<_> = keys.collect::<Option<_>>().ok_or_else(invalid)?;
+    if keys.len() > EntriesExportRequest::IDS_MAX {
+        return Err(invalid());
+    }
+    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let records = operations.audit_export_entries(&call.caller, request.size, keys, deadline);
+    Ok(Json(AuditExport {
+        records: records.await?,
+        next: None,
+        pruned: None,
+    }))
+}
+
+fn selects_only_secrets(selection: &AuditSelection) -> bool {
+    let mut allowed = AuditSelection::default();
+    allowed.namespace.clone_from(&selection.namespace);
+    allowed.mount.clone_from(&selection.mount);
+    allowed.secret.clone_from(&selection.secret);
+    allowed.all_mounts = selection.all_mounts;
+    (allowed.since_ms, allowed.until_ms) = (selection.since_ms, selection.until_ms);
+    selection.secret.is_some() && allowed == *selection
+}
+
+/// Returns the secrets that match any selection, with their receipts, and the number of matches of each.
+fn match_all(
+    snapshot: &LogSnapshot,
+    selectors: &[(AuditSelection, Selector)],
+    deadline: Instant,
+) -> Result<(Vec<ExportedSecret>, Vec<u64>), OperationError> {
+    let mut secrets = BTreeMap::<FullName, BTreeSet<String>>::new();
+    let (mut matches, mut total) = (Vec::new(), 0);
+    for (selection, selector) in selectors {
+        let exact_names = selector.exact_secrets();
+        let scanned = exact_names.is_none();
+        let names = match exact_names {
+            Some(names) => with_history(snapshot, names)?,
+            None => scan_names(snapshot, selection, selector, deadline)?,
+        };
+        total += names.len();
+        if total > SECRETS_MAX {
+            return Err(too_many_secrets());
+        }
+        let matched = SelectionMatch {
+            description: describe(selection),
+            since_ms: selection.since_ms,
+            until_ms: selection.until_ms,
+            index: snapshot.view().applied_index().unwrap_or_default(),
+            time_ms: snapshot.view().time_ms(),
+            scanned,
+            secrets: names.len() as u64,
+        };
+        matches.push(matched.secrets);
+        for name in names {
+            let path = selector.mounts().path_of(&name);
+            // A verifier derives this path itself. Without a receipt, older verifiers accept the bundle too.
+            let is_self_evident = !scanned
+                && matched.secrets == 1
+                && name.store_path() == StorePath::setec()
+                && path.strip_prefix("secret/") == selection.secret.as_deref();
+            let receipts = secrets.entry(name).or_default();
+            if !is_self_evident {
+                let selection = matched.clone();
+                receipts.insert(ExportReceipt { path, selection }.to_detail());
+            }
+        }
+    }
+    let secrets = secrets.into_iter().map(|(name, receipts)| ExportedSecret {
+        name,
+        receipts: receipts.into_iter().collect(),
+    });
+    Ok((secrets.collect(), matches))
+}
+
+/// The names that ever had an audit entry, even if it was pruned.
+fn with_history(snapshot: &LogSnapshot, names: Vec<FullName>) -> Result<BTreeSet<FullName>, OperationError> {
+    let mut known = BTreeSet::new();
+    for name in names {
+        let place = snapshot.keyring().name_key(&name);
+        let record = snapshot.view().name_key_record(&place)?;
+        if record.is_some_and(|record| record.audit_count > 0) {
+            known.insert(name);
+        }
+    }
+    Ok(known)
+}
+
+/// The matching names that have an entry in the selected period.
+fn scan_names(
+    snapshot: &LogSnapshot,
+    selection: &AuditSelection,
+    selector: &Selector,
+    deadline: Instant,
+) -> Result<BTreeSet<FullName>, OperationError> {
+    let audited = AuditedNames {
+        view: snapshot.view(),
+        keyring: snapshot.keyring(),
+        since_ms: selection.since_ms,
+        until_ms: selection.until_ms,
+    };
+    let stores: Vec<Option<&StorePath>> = match selector.stores() {
+        Some(stores) => stores.iter().map(Some).collect(),
+        None => vec![None],
+    };
+    let (mut names, mut is_late) = (BTreeSet::new(), false);
+    for store in stores {
+        audited.visit(store, &|name| selector.matches_secret(name), &mut |name| {
+            names.extend(name);
+            is_late = Instant::now() >= deadline;
+            if is_late || names.len() > SECRETS_MAX {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        })?;
+        if names.len() > SECRETS_MAX {
+            return Err(too_many_secrets());
+        }
+        if is_late {
+            return Err(OperationError::Invalid(
+                "the selected mounts have too many secrets to search within the timeout: raise it \
+                 (--timeout-s), or select fewer mounts"
+                    .to_owned(),
+            ));
+        }
+    }
+    Ok(names)
+}
+
+fn too_many_secrets() -> OperationError {
+    OperationError::Invalid(format!(
+        "more than {SECRETS_MAX} secrets match: narrow the pattern or the period, or export the whole period \
+         without selecting secrets"
+    ))
+}
+
+/// Describes a selection for a receipt. Each part is quoted, so that no name can imitate a wider selection.
+fn describe(selection: &AuditSelection) -> String {
+    let name = selection.secret.as_deref().unwrap_or_default();
+    let mounts = match (&selection.mount, selection.all_mounts, &selection.namespace) {
+        (Some(mount), ..) => format!("mount {mount:?}"),
+        (None, false, None) => "mount \"secret/\"".to_owned(),
+        (None, ..) => "all mounts".to_owned(),
+    };
+    let namespaces = match (&selection.namespace, selection.all_mounts) {
+        (Some(namespace), true) => format!(" of namespace {namespace:?} and its descendants"),
+        (Some(namespace), false) => format!(" of namespace {namespace:?}"),
+        (None, _) => String::new(),
+    };
+    format!("{name:?} in {mounts}{namespaces}")
+}

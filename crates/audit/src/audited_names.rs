@@ -1,0 +1,84 @@
+//! Finds the names of secrets that have audit entries, including deleted secrets.
+//!
+//! It visits name keys instead of entries, so its cost grows with the number of secrets and not with the log.
+
+use super::PlainRecord;
+use conclave_cluster::{
+    model::{NameHmac, NameKey},
+    state::{AuditFilter, StateView},
+};
+use conclave_seal::Keyring;
+use conclave_types::name::{FullName, StorePath};
+use std::{io, ops::ControlFlow};
+
+/// The secrets that have entries in a time range.
+pub struct AuditedNames<'a> {
+    /// The state to search.
+    pub view: &'a StateView,
+    /// The keys that decrypt its entries.
+    pub keyring: &'a Keyring,
+    /// The start in state time, in milliseconds, inclusive.
+    pub since_ms: Option<u64>,
+    /// The end in state time, in milliseconds, exclusive.
+    pub until_ms: Option<u64>,
+}
+
+impl AuditedNames<'_> {
+    /// Calls `visit` for each name key in a store, or in all stores, until it breaks. It gets the secret's name if
+    /// that is `wanted` and has an entry in the time range.
+    pub fn visit(
+        &self,
+        store: Option<&StorePath>,
+        wanted: &dyn Fn(&FullName) -> bool,
+        visit: &mut dyn FnMut(Option<FullName>) -> ControlFlow<()>,
+    ) -> io::Result<()> {
+        let store = store.map(|store| self.keyring.store_name_key(store));
+        self.view.visit_name_keys(store, &mut |place| {
+            // The name first, because the search for the time range costs more.
+            let name = match self.name_of(place)?.filter(wanted) {
+                Some(name) if self.has_entry_in_period(place)? => Some(name),
+                _ => None,
+            };
+            Ok(visit(name))
+        })
+    }
+
+    /// Reads a name from the newest entry that has it. An entry that an attacker wrote may have none, or another.
+    fn name_of(&self, place: NameKey) -> io::Result<Option<FullName>> {
+        if place.name == NameHmac::NONE {
+            return Ok(None);
+        }
+        let filter = AuditFilter {
+            place: Some(place),
+            ..AuditFilter::default()
+        };
+        let (mut cursor, mut limit) = (None, 1);
+        loop {
+            let page = self.view.audit(&filter, cursor, limit, true)?;
+            for (_, record) in &page.records {
+                let plain = PlainRecord::open(self.keyring, &record.sealed, &record.commitment);
+                let name = plain.ok().and_then(|plain| plain.full_name());
+                if let Some(name) = name.filter(|name| self.keyring.name_key(name) == place) {
+                    return Ok(Some(name));
+                }
+            }
+            if page.next.is_none() {
+                return Ok(None);
+            }
+            (cursor, limit) = (page.next, 1_000);
+        }
+    }
+
+    fn has_entry_in_period(&self, place: NameKey) -> io::Result<bool> {
+        if self.since_ms.is_none() && self.until_ms.is_none() {
+            return Ok(true);
+        }
+        let filter = AuditFilter {
+            place: Some(place),
+            since_ms: self.since_ms,
+            until_ms: self.until_ms,
+            ..AuditFilter::default()
+        };
+        Ok(!self.view.audit(&filter, None, 1, false)?.records.is_empty())
+    }
+}

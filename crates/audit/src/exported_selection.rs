@@ -1,0 +1,64 @@
+//! Checks that a file of bundles has every secret that its export selected, according to the receipts.
+
+use super::verify::{Fault, Report};
+use conclave_proto::bundle::SelectionMatch;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The bundles in a file whose receipts name the same selection.
+#[derive(Debug)]
+pub struct ExportedSelection {
+    /// What the node logged about the selection.
+    pub matched: SelectionMatch,
+    /// The positions of the bundles in the file. Never empty.
+    pub bundles: Vec<usize>,
+    /// The number of different secrets in those bundles.
+    pub found: u64,
+    /// The time up to which entries were pruned, if that can have hidden a matching secret.
+    pub pruned_until_ms: Option<u64>,
+}
+
+impl ExportedSelection {
+    /// Groups the bundles of one file. Bundles with different action or outcome filters are in different
+    /// groups, so that narrowing one bundle among many makes the selection incomplete.
+    pub fn all_in(reports: &[Report]) -> Vec<Self> {
+        let mut groups = BTreeMap::<_, Vec<usize>>::new();
+        for (position, report) in reports.iter().enumerate() {
+            for receipt in &report.receipts {
+                let key = (&receipt.selection, &report.actions, &report.outcome);
+                groups.entry(key).or_default().push(position);
+            }
+        }
+        let selections = groups.into_iter().map(|((matched, ..), bundles)| {
+            let members = || bundles.iter().map(|position| &reports[*position]);
+            let secrets: BTreeSet<_> = members().map(|report| (&report.store, &report.secret)).collect();
+            let gone_ms = members().map(|report| report.checkpoint.roots.gone_until_ms);
+            let is_in_period = |until_ms: &u64| *until_ms > 0 && matched.since_ms.unwrap_or(0) <= *until_ms;
+            let pruned_until_ms = gone_ms.max().filter(is_in_period).filter(|_| matched.scanned);
+            Self {
+                matched: matched.clone(),
+                found: secrets.len() as u64,
+                pruned_until_ms,
+                bundles,
+            }
+        });
+        selections.collect()
+    }
+}
+
+/// Adds the faults of each selection to the report of its first bundle.
+pub(super) fn add_selection_faults(reports: &mut [Report], allow_pruned: bool) {
+    for exported in ExportedSelection::all_in(reports) {
+        let faults = &mut reports[exported.bundles[0]].faults;
+        let selection = exported.matched.description;
+        if exported.found != exported.matched.secrets {
+            faults.push(Fault::SecretsMissing {
+                selection: selection.clone(),
+                matched: exported.matched.secrets,
+                found: exported.found,
+            });
+        }
+        if let Some(until_ms) = exported.pruned_until_ms.filter(|_| !allow_pruned) {
+            faults.push(Fault::SecretsPruned { selection, until_ms });
+        }
+    }
+}

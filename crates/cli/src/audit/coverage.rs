@@ -1,0 +1,90 @@
+//! States on standard error what a result covers, so that standard output has only the rows.
+
+use crate::output::Format;
+use conclave_audit::format_time_ms;
+use conclave_proto::audit_search::{AuditCoverage, AuditSelection};
+use serde_json::json;
+
+pub(super) const DEFAULT_MOUNT_NOTE: &str =
+    "Only the secret/ mount is selected; use --mount, --namespace or --all-mounts for others.";
+
+/// Prints the period, the notices and, last, what is missing. With `--json`, prints `{"coverage": …}`.
+pub fn print_coverage(format: Format, selection: &AuditSelection, coverage: &AuditCoverage) {
+    let mut coverage = coverage.clone();
+    if selection.implies_default_mount() {
+        coverage.add_notice(DEFAULT_MOUNT_NOTE.to_owned());
+    }
+    match format {
+        Format::Json => format.print_stderr(&json!({"coverage": coverage}).to_string()),
+        Format::Text => format.print_stderr(&describe(&coverage)),
+    }
+}
+
+/// Says that `--secret` means the default mount, if it does.
+pub fn print_default_mount_note(format: Format, selection: &AuditSelection) {
+    if selection.implies_default_mount() {
+        print_notice(format, DEFAULT_MOUNT_NOTE);
+    }
+}
+
+/// Prints a sentence. With `--json`, prints `{"notice": …}`.
+pub fn print_notice(format: Format, notice: &str) {
+    match format {
+        Format::Json => format.print_stderr(&json!({"notice": notice}).to_string()),
+        Format::Text => format.print_stderr(notice),
+    }
+}
+
+/// The warning that the period starts before entries named identities.
+pub(super) fn unknown_identities_warning(since_ms: u64) -> String {
+    let time = format_time_ms(since_ms);
+    format!("WARNING: entries before {time} may name no identity; search for those by --principal.")
+}
+
+fn describe(coverage: &AuditCoverage) -> String {
+    let (since, until) = (
+        format_time_ms(coverage.since_ms),
+        format_time_ms(coverage.until_ms),
+    );
+    let source = if coverage.is_archive_used {
+        ", partly from the archive"
+    } else {
+        ""
+    };
+    let mut lines = vec![if coverage.since_ms <= coverage.until_ms {
+        format!("Covers {since} to {until}{source}.")
+    } else {
+        "The audit log has no entries from the requested period.".to_owned()
+    }];
+    lines.extend(coverage.notices.iter().cloned());
+    lines.extend(coverage.identities_since_ms.map(unknown_identities_warning));
+    lines.extend(coverage.pruned.iter().map(|period| {
+        let from = period.since_ms.map(format_time_ms);
+        let from = from.map(|time| format!(" from {time}")).unwrap_or_default();
+        let until = format_time_ms(period.until_ms);
+        format!("WARNING: INCOMPLETE. Entries{from} up to {until} were pruned and are not in a readable archive.")
+    }));
+    lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_proto::audit_search::PrunedPeriod;
+
+    #[test]
+    fn pruning_is_the_last_line() {
+        let mut coverage = AuditCoverage::default();
+        (coverage.since_ms, coverage.until_ms) = (1_000, 2_000);
+        coverage.add_notice("The mount was moved.".to_owned());
+        coverage.add_pruned(PrunedPeriod {
+            since_ms: None,
+            until_ms: 1_000,
+        });
+        assert_eq!(
+            describe(&coverage),
+            "Covers 1970-01-01T00:00:01.000Z to 1970-01-01T00:00:02.000Z.\nThe mount was moved.\nWARNING: \
+             INCOMPLETE. Entries up to 1970-01-01T00:00:01.000Z were pruned and are not in a readable archive."
+        );
+    }
+}

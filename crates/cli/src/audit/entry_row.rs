@@ -1,0 +1,243 @@
+//! An audit entry as a row of a table or of a CSV file.
+
+use super::rows::RowFormat;
+use conclave_audit::format_time_ms;
+use conclave_identity::Decision;
+use conclave_proto::{audit_search::AuditSearchEntry, bundle::ExportReceipt, messages::AuditEntry};
+
+pub(super) const TABLE_HEADINGS: [&str; 9] = [
+    "TIME",
+    "PRINCIPAL",
+    "FROM",
+    "ACTION",
+    "SECRET",
+    "VERSION",
+    "OUTCOME",
+    "TIMES",
+    "DETAIL",
+];
+
+const CSV_HEADINGS: [&str; 19] = [
+    "TIME",
+    "PRINCIPAL",
+    "IDENTITY",
+    "AUTH_MOUNT",
+    "ENTITY",
+    "FROM",
+    "DEVICE",
+    "API",
+    "ACTION",
+    "PATH",
+    "STORE",
+    "SECRET",
+    "VERSION",
+    "OUTCOME",
+    "TIMES",
+    "DETAIL",
+    "NODE",
+    "REQUEST_ID",
+    "ID",
+];
+
+/// The headings of [`cells`].
+pub(super) fn headings(format: RowFormat) -> &'static [&'static str] {
+    match format {
+        RowFormat::Csv => &CSV_HEADINGS,
+        RowFormat::Table | RowFormat::Json => &TABLE_HEADINGS,
+    }
+}
+
+/// The cells of an entry. CSV has one fact per column, where a table combines or omits them.
+pub(super) fn cells(format: RowFormat, found: &AuditSearchEntry) -> Vec<String> {
+    match format {
+        RowFormat::Csv => csv_cells(found).into(),
+        RowFormat::Table | RowFormat::Json => table_cells(found).into(),
+    }
+}
+
+/// Whether an entry is left out. Only tables hide bookkeeping, and never an entry without a caller or with an
+/// error, which can reveal a stolen node certificate.
+pub(super) fn is_hidden(format: RowFormat, shows_all: bool, found: &AuditSearchEntry) -> bool {
+    let is_routine = found.is_internal && found.entry.principal.is_some() && found.entry.error.is_none();
+    format == RowFormat::Table && !shows_all && is_routine
+}
+
+/// The notice about `count` hidden entries.
+pub(super) fn hidden_notice(count: u64) -> Option<String> {
+    (count > 0).then(|| format!("Internal entries hidden: {count}; use --all to show them."))
+}
+
+pub(super) fn table_cells(found: &AuditSearchEntry) -> [String; 9] {
+    let entry = &found.entry;
+    // The default mount's secrets have bare names. Others always name their store, so the two cannot be confused.
+    let secret = match &entry.store {
+        None => text(&entry.secret),
+        Some(store) => {
+            let name = found.path.as_ref().or(entry.secret.as_ref());
+            name.map_or_else(|| format!("(in {store})"), |name| format!("{name} (in {store})"))
+        }
+    };
+    [
+        format_time_ms(entry.time_ms),
+        annotated(text(&entry.principal), identity(found)),
+        annotated(text(&entry.remote), text(&entry.device)),
+        entry.action.clone(),
+        secret,
+        version(entry),
+        entry.outcome.clone(),
+        entry.attempts.to_string(),
+        detail(entry),
+    ]
+}
+
+fn csv_cells(found: &AuditSearchEntry) -> [String; 19] {
+    let entry = &found.entry;
+    // A child token has no auth mount or entity of its own, so the first creator's comes first.
+    let chain = || found.identity.iter().flat_map(|identity| identity.chain());
+    let auth_mount = chain().filter_map(|link| link.auth_mount.clone()).last();
+    let entity = chain().find_map(|link| link.entity_name.clone().or_else(|| link.entity_id.clone()));
+    [
+        format_time_ms(entry.time_ms),
+        text(&entry.principal),
+        identity(found),
+        auth_mount.unwrap_or_default(),
+        entity.unwrap_or_default(),
+        text(&entry.remote),
+        text(&entry.device),
+        text(&entry.api),
+        entry.action.clone(),
+        text(&found.path),
+        text(&entry.store),
+        text(&entry.secret),
+        version(entry),
+        entry.outcome.clone(),
+        entry.attempts.to_string(),
+        detail(entry),
+        text(&entry.node),
+        text(&entry.request_id),
+        entry.id.clone(),
+    ]
+}
+
+fn text(field: &Option<String>) -> String {
+    field.clone().unwrap_or_default()
+}
+
+fn annotated(main: String, note: String) -> String {
+    match (main.is_empty(), note.is_empty() || note == main) {
+        (_, true) => main,
+        (true, false) => note,
+        (false, false) => format!("{main} ({note})"),
+    }
+}
+
+fn identity(found: &AuditSearchEntry) -> String {
+    let identity = found.identity.as_ref();
+    identity.map(ToString::to_string).unwrap_or_default()
+}
+
+fn version(entry: &AuditEntry) -> String {
+    let version = entry.version;
+    version.map(|version| version.to_string()).unwrap_or_default()
+}
+
+fn detail(entry: &AuditEntry) -> String {
+    match (&entry.error, &entry.principal) {
+        (Some(error), Some(_)) => format!("FORGED, {error}"),
+        (Some(error), None) => format!("cannot be opened: {error}"),
+        (None, _) => {
+            let receipt = entry.detail.as_deref().filter(|_| entry.action == "audit-read");
+            if let Some(receipt) = receipt.and_then(ExportReceipt::from_detail) {
+                return format!("audit export of {}", receipt.selection.description);
+            }
+            let parts = entry.detail.iter().cloned().chain(describe_decision(entry));
+            parts.collect::<Vec<_>>().join("; ")
+        }
+    }
+}
+
+/// Describes the authorization decision, unless the caller's grants alone made it.
+fn describe_decision(entry: &AuditEntry) -> Option<String> {
+    let access = &entry.access;
+    let (by, effect) = (access.decided_by.as_deref()?, access.effect.as_deref()?);
+    match by {
+        Decision::GRANTS => None,
+        Decision::SCOPE => Some("the token lacks the scope".to_owned()),
+        by => {
+            let id = access.decision_id.as_deref().unwrap_or_default();
+            Some(format!("{effect} by {by} ({id})"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn entry(fields: Value) -> AuditSearchEntry {
+        let mut entry = json!({
+            "id": "7-0-0", "time_ms": 1_000, "action": "get", "outcome": "done", "node_id": 1, "attempts": 1,
+            "principal": "token:ada/A", "remote": "100.64.0.1:7",
+        });
+        for (name, value) in fields.as_object().unwrap() {
+            entry[name] = value.clone();
+        }
+        serde_json::from_value(entry).unwrap()
+    }
+
+    #[test]
+    fn a_table_row_shows_identity_source_and_path() {
+        let row = table_cells(&entry(json!({
+            "identity": {"user": "ada"}, "device": "laptop", "secret": "db", "store": "kv_1", "path": "team/db",
+        })));
+        assert_eq!(
+            row[1..5],
+            [
+                "token:ada/A (user:ada)",
+                "100.64.0.1:7 (laptop)",
+                "get",
+                "team/db (in kv_1)"
+            ]
+        );
+        let default_mount = entry(json!({"secret": "team/db", "path": "secret/team/db"}));
+        assert_eq!(table_cells(&default_mount)[4], "team/db");
+        assert_eq!(csv_cells(&default_mount)[9], "secret/team/db");
+    }
+
+    #[test]
+    fn the_detail_shows_errors_and_decisions() {
+        let decided_by = |by: &str| json!({"decided_by": by, "decision_id": "d-1", "effect": "deny"});
+        for (fields, expected) in [
+            (json!({}), ""),
+            (json!({"detail": "cluster remove 3"}), "cluster remove 3"),
+            (
+                json!({"principal": null, "error": "wrong key"}),
+                "cannot be opened: wrong key",
+            ),
+            (
+                json!({"detail": "status", "error": "not this caller's"}),
+                "FORGED, not this caller's",
+            ),
+            (decided_by("pdp.example"), "deny by pdp.example (d-1)"),
+            (decided_by("grants"), ""),
+        ] {
+            assert_eq!(table_cells(&entry(fields))[8], expected);
+        }
+    }
+
+    #[test]
+    fn only_tables_hide_entries_and_never_suspicious_ones() {
+        let internal = entry(json!({"is_internal": true}));
+        assert!(is_hidden(RowFormat::Table, false, &internal));
+        assert!(!is_hidden(RowFormat::Table, true, &internal));
+        assert!(!is_hidden(RowFormat::Csv, false, &internal));
+        assert!(!is_hidden(RowFormat::Json, false, &internal));
+        for suspicious in [
+            json!({"is_internal": true, "principal": null}),
+            json!({"is_internal": true, "error": "forged"}),
+        ] {
+            assert!(!is_hidden(RowFormat::Table, false, &entry(suspicious)));
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Writes one bundle, and verifies while writing that it is complete.
+
+use super::{Exporter, Written, unverifiable};
+use crate::{new_file::NewFile, output::print_stderr};
+use conclave_audit::{BundleWriter, Fault, Verifier};
+use conclave_client::ClientError;
+use conclave_proto::{
+    audit_export::SecretExportRequest,
+    bundle::BundleHeader,
+    messages::{AuditExport, AuditExportRequest},
+};
+
+impl Exporter<'_> {
+    /// Appends the bundle that `header` describes. The header's checkpoint must be the one in the summary.
+    pub(super) async fn write_complete(&mut self, file: NewFile, mut header: BundleHeader) -> Written {
+        let (scope, secret) = (header.scope.clone(), header.secret.clone());
+        let mut request = AuditExportRequest {
+            size: self.summary.size,
+            secret: secret.clone(),
+            since_ms: header.since_ms,
+            until_ms: header.until_ms,
+            ..AuditExportRequest::default()
+        };
+        let mut page = self.page(scope.store.as_ref(), &request).await?;
+        header.pruned = page.pruned.take();
+        let has_pruned = header.pruned.is_some();
+        let mut bundle = BundleWriter::begin(file, &header)?;
+        let mut verifier = Verifier::of_own(header).map_err(unverifiable)?;
+        // One entry stays opened even if it is not selected: it shows which secret the others are about.
+        let mut needs_name = secret.is_some();
+        loop {
+            for mut record in page.records {
+                if !needs_name && !scope.selects(&record.action, &record.outcome) {
+                    record.opening = None;
+                }
+                needs_name &= record.opening.is_none();
+                verifier.add(&record);
+                bundle.add(&record)?;
+            }
+            request.cursor = page.next;
+            if request.cursor.is_none() {
+                break;
+            }
+            page = self.page(scope.store.as_ref(), &request).await?;
+        }
+        let (file, _) = bundle.finish()?;
+        verifier.end();
+        let report = verifier.finish(true);
+        for fault in &report.faults {
+            match fault {
+                // An entry that cannot be decrypted is exported as it is.
+                Fault::Unopened { .. } => {}
+                // So is a forged one.
+                Fault::Forged { .. } => eprintln!("{fault}. `conclave audit verify` will report this."),
+                // Entries that were pruned before the cluster had proofs left no trace.
+                Fault::MissingAbout(_) if !has_pruned => print_stderr(&format!(
+                    "{}: {fault}. They were pruned before the cluster had proofs, so `conclave audit \
+                     verify` will report them as missing.",
+                    report.secret_label().unwrap_or_default()
+                )),
+                Fault::Missing(_) | Fault::MissingAbout(_) | Fault::EndUnproven => return Ok(None),
+                fault => return Err(unverifiable(fault)),
+            }
+        }
+        self.summary.records += report.records;
+        Ok(Some(file))
+    }
+
+    async fn page(
+        &self,
+        store: Option<&String>,
+        request: &AuditExportRequest,
+    ) -> Result<AuditExport, ClientError> {
+        let Some(store) = store else {
+            return self.client.audit_export(request).await;
+        };
+        let mut in_store = SecretExportRequest::default();
+        (in_store.store, in_store.page) = (store.clone(), request.clone());
+        self.client.audit_export_secret(&in_store).await
+    }
+}

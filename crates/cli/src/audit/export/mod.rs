@@ -1,0 +1,254 @@
+//! `conclave audit export`: writes decrypted audit entries with proofs that they are authentic and complete.
+//!
+//! | selection | file | proven complete |
+//! |---|---|---|
+//! | a period | one bundle | yes |
+//! | secrets or mounts | one bundle per secret, under one checkpoint | yes, with receipts for paths and patterns |
+//! | also actions or an outcome | the same, but other entries have no opening | yes |
+//! | a caller, an API or a decision | one partial bundle | no: these are in the encrypted part |
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `complete` | writes and checks a bundle that is proven complete |
+//! | `secrets` | the export of secrets and mounts |
+//! | `partial` | the export with a filter that cannot be proven |
+
+mod complete;
+mod partial;
+mod secrets;
+
+use super::{
+    NOTE_BYTES_MAX,
+    checkpoint::warn_about_missing_signatures,
+    coverage::{DEFAULT_MOUNT_NOTE, print_notice},
+    selection::SelectionArgs,
+};
+use crate::{CliError, connection::Connection, new_file::NewFile, output::Format};
+use clap::Args;
+use conclave_audit::{Checkpoint, format_time_ms, parse_action, parse_outcome};
+use conclave_client::{Client, ClientError};
+use conclave_files::text;
+use conclave_proto::{
+    audit_search::AuditSelection,
+    bundle::{BundleHeader, BundleScope, ConsistencyProof, FORMAT},
+    messages::{AuditCheckpoint, AuditCheckpointRequest},
+};
+use serde::Serialize;
+use std::path::{Path, PathBuf};
+
+/// Export audit entries with proofs, for `conclave audit verify`
+///
+/// --secret can be repeated. An export by secret, mount, action, outcome and time is proven complete. With any
+/// other filter, only the entries themselves are proven, and `verify` needs --allow-partial.
+#[derive(Args, Debug)]
+pub struct Export {
+    /// The file to write, or "-" for standard output. It names callers and secrets but contains no values
+    #[arg(long, short, value_name = "FILE")]
+    output: PathBuf,
+    #[command(flatten)]
+    selection: SelectionArgs,
+    /// An earlier checkpoint. The export then proves that the log extends it
+    #[arg(long, value_name = "FILE")]
+    previous: Option<PathBuf>,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// The summary of an export.
+#[derive(Default, Serialize)]
+struct ExportSummary {
+    records: u64,
+    /// The number of entries in the whole log.
+    size: u64,
+    /// The nodes that have not signed the checkpoint.
+    unsigned_by: Vec<String>,
+    /// The number of secrets, if secrets or mounts were selected.
+    secrets: Option<usize>,
+    /// The start of the period, if one was requested.
+    since_ms: Option<u64>,
+    /// The end of the period: the requested one, or the checkpoint's time if that is earlier.
+    until_ms: u64,
+    /// The time up to which entries of the period were pruned, if any were.
+    pruned_until_ms: Option<u64>,
+    /// Whether a filter prevents a proof of completeness.
+    partial: bool,
+    notices: Vec<String>,
+}
+
+/// One attempt at an export.
+struct Exporter<'a> {
+    client: &'a Client,
+    format: Format,
+    /// The filters. With several secrets, those of the first.
+    selection: &'a AuditSelection,
+    previous_size: Option<u64>,
+    summary: ExportSummary,
+}
+
+/// The result of writing. `None`: entries were pruned before they were read, so the export must start again.
+type Written = Result<Option<NewFile>, CliError>;
+
+/// The maximum number of attempts if entries are pruned during the export.
+const ATTEMPTS_MAX: usize = 5;
+
+impl Export {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
+        let selections = self.selection.selections()?;
+        let selection = &selections[0];
+        check_actions_and_outcome(selection)?;
+        let is_partial = partial::is_required(selection);
+        if is_partial && selections.len() > 1 {
+            return Err(CliError::Usage(
+                "--secret can be repeated only with mount, action, outcome and time filters".to_owned(),
+            ));
+        }
+        let client = self.connection.client()?;
+        let previous_size = self.previous.as_deref().map(size_of_checkpoint).transpose()?;
+        for _ in 0..ATTEMPTS_MAX {
+            let file = NewFile::begin(&self.output, 0o600)?;
+            let (can_be_repeated, stream) = (file.is_restartable(), file.summary_stream());
+            let mut exporter = Exporter {
+                client: &client,
+                format,
+                selection,
+                previous_size,
+                summary: ExportSummary::default(),
+            };
+            let written = if is_partial {
+                Some(exporter.write_partial(file).await?)
+            } else if secrets::are_selected(selection) {
+                exporter.write_secrets(file, &selections).await?
+            } else {
+                let checkpoint = exporter.checkpoint(None).await?;
+                let header = exporter.header(&checkpoint)?;
+                exporter.write_complete(file, header).await?
+            };
+            let Some(file) = written else {
+                if can_be_repeated {
+                    continue;
+                }
+                let reason =
+                    "audit entries were pruned during the export, so the output is incomplete; run it again";
+                return Err(ClientError::Unavailable(reason.to_owned()).into());
+            };
+            file.finish()?;
+            let mut summary = exporter.summary;
+            if selection.implies_default_mount() {
+                summary.notices.push(DEFAULT_MOUNT_NOTE.to_owned());
+            }
+            format.print_to(stream, &summary, || {
+                let ExportSummary { records, size, .. } = summary;
+                format!("{records} records of {size}, in {}", self.output.display())
+            })?;
+            if format == Format::Text {
+                print_notice(format, &summary.describe());
+            }
+            return Ok(());
+        }
+        let reason = "audit entries are pruned faster than they are read: raise the limit (`conclave audit \
+             limit`), or archive them";
+        Err(ClientError::Unavailable(reason.to_owned()).into())
+    }
+}
+
+impl Exporter<'_> {
+    /// Requests a checkpoint, with the proof for a secret in the default mount if one is named.
+    async fn checkpoint(&self, secret: Option<String>) -> Result<AuditCheckpoint, ClientError> {
+        let request = AuditCheckpointRequest {
+            secret,
+            previous_size: self.previous_size,
+        };
+        self.client.audit_checkpoint(&request).await
+    }
+
+    /// Builds the header of a bundle without a secret, and notes the checkpoint in the summary.
+    fn header(&mut self, signed: &AuditCheckpoint) -> Result<BundleHeader, CliError> {
+        let AuditSelection {
+            since_ms, until_ms, ..
+        } = *self.selection;
+        let checkpoint = Checkpoint::read_unverified(&signed.checkpoint).map_err(unverifiable)?;
+        let time_ms = checkpoint.roots.time_ms;
+        if since_ms.is_some_and(|since_ms| since_ms > time_ms) {
+            return Err(CliError::Usage("--since is in the future".to_owned()));
+        }
+        if self.summary.unsigned_by != signed.unsigned_by {
+            warn_about_missing_signatures(self.format, signed);
+            self.summary.unsigned_by.clone_from(&signed.unsigned_by);
+        }
+        self.summary.size = signed.size;
+        self.summary.since_ms = since_ms;
+        self.summary.until_ms = until_ms.map_or(time_ms, |until_ms| until_ms.min(time_ms));
+        let gone_ms = checkpoint.roots.gone_until_ms;
+        self.summary.pruned_until_ms = (gone_ms > 0 && since_ms.unwrap_or(0) <= gone_ms).then_some(gone_ms);
+        let continues = self.previous_size.zip(signed.consistency_proof.clone());
+        Ok(BundleHeader {
+            conclave_audit_bundle: FORMAT,
+            checkpoint: signed.checkpoint.clone(),
+            secret: None,
+            since_ms,
+            until_ms,
+            leaves: None,
+            place_proof: Vec::new(),
+            pruned: None,
+            continues: continues.map(|(size, proof)| ConsistencyProof { size, proof }),
+            scope: BundleScope {
+                actions: self.selection.actions.clone(),
+                outcome: self.selection.outcome.clone(),
+                ..BundleScope::default()
+            },
+        })
+    }
+}
+
+impl ExportSummary {
+    /// The period, the notices and the warnings.
+    fn describe(&self) -> String {
+        let since = self.since_ms.max(self.pruned_until_ms);
+        let since = since.map_or_else(|| "the start of the log".to_owned(), format_time_ms);
+        let mut lines = Vec::new();
+        if self.pruned_until_ms.is_none_or(|pruned_ms| pruned_ms < self.until_ms) {
+            lines.push(format!("Covers {since} to {}.", format_time_ms(self.until_ms)));
+        }
+        lines.extend(self.notices.iter().cloned());
+        lines.extend(self.pruned_until_ms.map(|time_ms| {
+            format!(
+                "WARNING: the log was pruned up to {}. Earlier entries are not exported; an archive has them \
+                 with their own proofs.",
+                format_time_ms(time_ms)
+            )
+        }));
+        if self.partial {
+            lines.push(
+                "WARNING: this export cannot be proven complete, so `verify` needs --allow-partial. Only \
+                 secret, mount, action, outcome and time filters can be proven."
+                    .to_owned(),
+            );
+        }
+        lines.join("\n")
+    }
+}
+
+/// Rejects unknown names here, because the CLI applies these filters itself.
+fn check_actions_and_outcome(selection: &AuditSelection) -> Result<(), CliError> {
+    if let Some(action) = selection.actions.iter().find(|name| parse_action(name).is_none()) {
+        return Err(CliError::Invalid(format!("--action: {action:?} is not an action")));
+    }
+    match selection.outcome.iter().find(|name| parse_outcome(name).is_none()) {
+        Some(outcome) => Err(CliError::Invalid(format!("--outcome: {outcome:?} is not an outcome"))),
+        None => Ok(()),
+    }
+}
+
+fn unverifiable(reason: impl std::fmt::Display) -> CliError {
+    CliError::Other(format!(
+        "the exported entries do not match the cluster's signed checkpoint: {reason}"
+    ))
+}
+
+/// The log size in a checkpoint file. The signature is left to `audit verify`.
+fn size_of_checkpoint(path: &Path) -> Result<u64, CliError> {
+    let named = |error: &dyn std::fmt::Display| CliError::Invalid(format!("{}: {error}", path.display()));
+    let note = text::read(path, NOTE_BYTES_MAX).map_err(|fault| CliError::Invalid(fault.to_string()))?;
+    let checkpoint = Checkpoint::read_unverified(&note).map_err(|error| named(&error))?;
+    Ok(checkpoint.roots.size)
+}

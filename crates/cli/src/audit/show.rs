@@ -1,0 +1,154 @@
+//! `conclave audit show`: prints the entries of an export or an archive, offline.
+
+use super::{
+    coverage::print_notice,
+    entry_row::{cells, headings, hidden_notice, is_hidden},
+    rows::{RowFormat, RowFormatArgs, RowWriter},
+};
+use crate::{CliError, output::Format};
+use clap::Args;
+use conclave_audit::{Archive, AuditEntry, BundleLine, BundleReader, PlainRecord, format_time_ms};
+use conclave_proto::{
+    audit_search::AuditSearchEntry,
+    bundle::{BundleHeader, ExportReceipt, ProvenRecord},
+};
+use std::{
+    fmt::Display,
+    path::{Path, PathBuf},
+};
+
+/// Print the entries of an audit export or archive
+///
+/// Works offline, and verifies nothing: use `conclave audit verify` for that. An export of several secrets is
+/// printed secret by secret, each in the order of the log.
+#[derive(Args, Debug)]
+pub struct Show {
+    /// A file from `conclave audit export`, or a directory from `conclave audit archive`
+    bundle: PathBuf,
+    /// Also show internal bookkeeping entries in the table. CSV and JSON always have them
+    #[arg(long)]
+    all: bool,
+    #[command(flatten)]
+    rows: RowFormatArgs,
+}
+
+/// Prints the entries of bundles, and remembers what to say about them.
+struct BundlePrinter {
+    writer: RowWriter,
+    format: RowFormat,
+    shows_all: bool,
+    hidden: u64,
+    /// The times of the earliest and the latest selected entry.
+    period_ms: Option<(u64, u64)>,
+    is_partial: bool,
+}
+
+impl Show {
+    pub fn run(self, format: Format) -> Result<(), CliError> {
+        let row_format = self.rows.resolve(format)?;
+        let files = if self.bundle.is_dir() {
+            Archive::new(self.bundle, false).bundles()?
+        } else {
+            vec![self.bundle]
+        };
+        if files.is_empty() {
+            return Err(CliError::Invalid("the directory contains no audit bundle".to_owned()));
+        }
+        let mut printer = BundlePrinter {
+            writer: RowWriter::new(row_format, headings(row_format)),
+            format: row_format,
+            shows_all: self.all,
+            hidden: 0,
+            period_ms: None,
+            is_partial: false,
+        };
+        for file in &files {
+            if !printer.print_file(file)? {
+                return Ok(());
+            }
+        }
+        printer.writer.finish()?;
+        let mut notices = Vec::from_iter(hidden_notice(printer.hidden));
+        notices.extend(printer.period_ms.map(|(first_ms, last_ms)| {
+            let (first, last) = (format_time_ms(first_ms), format_time_ms(last_ms));
+            format!("The entries are from {first} to {last}.")
+        }));
+        if printer.is_partial {
+            notices.push("WARNING: this export was filtered, and cannot be proven complete.".to_owned());
+        }
+        notices.push("Not verified: `conclave audit verify` shows what is complete and unaltered.".to_owned());
+        print_notice(format, &notices.join("\n"));
+        Ok(())
+    }
+}
+
+impl BundlePrinter {
+    /// Returns false if standard output is closed.
+    fn print_file(&mut self, path: &Path) -> Result<bool, CliError> {
+        let invalid = |error: &dyn Display| CliError::Invalid(format!("{}: {error}", path.display()));
+        let mut reader = BundleReader::open(path).map_err(|error| invalid(&error))?;
+        let (mut current, mut is_empty) = (None, true);
+        while let Some(line) = reader.read().map_err(|error| invalid(&error))? {
+            is_empty = false;
+            match (line, &current) {
+                (BundleLine::Header(header), None) => {
+                    self.is_partial |= header.scope.partial.is_some();
+                    current = Some((receipt_path(&header), header));
+                }
+                (BundleLine::Trailer, Some(_)) => current = None,
+                (BundleLine::Entry(record), Some((secret_path, header))) => {
+                    if !is_selected(header, &record) {
+                        continue;
+                    }
+                    let entry = AuditEntry::from_bundle(&record);
+                    let entry = entry.ok_or_else(|| invalid(&format!("record {} is malformed", record.leaf)))?;
+                    if !self.print(&to_search_entry(&entry, secret_path.as_ref()))? {
+                        return Ok(false);
+                    }
+                }
+                _ => return Err(invalid(&"a header or trailer is missing")),
+            }
+        }
+        if is_empty || current.is_some() {
+            return Err(invalid(&"the bundle was cut off"));
+        }
+        Ok(true)
+    }
+
+    fn print(&mut self, found: &AuditSearchEntry) -> Result<bool, CliError> {
+        let (format, time_ms) = (self.format, found.entry.time_ms);
+        let (first_ms, last_ms) = self.period_ms.unwrap_or((time_ms, time_ms));
+        self.period_ms = Some((first_ms.min(time_ms), last_ms.max(time_ms)));
+        if is_hidden(format, self.shows_all, found) {
+            self.hidden += 1;
+            return Ok(true);
+        }
+        self.writer.write(found, || cells(format, found))
+    }
+}
+
+/// Whether an entry was selected, and is not only there to prove that none is missing.
+fn is_selected(header: &BundleHeader, record: &ProvenRecord) -> bool {
+    header.since_ms.is_none_or(|since_ms| since_ms <= record.time_ms)
+        && header.until_ms.is_none_or(|until_ms| record.time_ms < until_ms)
+        && header.scope.selects(&record.action, &record.outcome)
+}
+
+/// The path of the bundle's secret, according to its first receipt.
+fn receipt_path(header: &BundleHeader) -> Option<String> {
+    let opening = header.scope.receipts.first()?.opening.as_ref()?;
+    let plain: PlainRecord = serde_json::from_str(&opening.plain).ok()?;
+    Some(ExportReceipt::from_detail(plain.detail.as_deref()?)?.path)
+}
+
+/// Converts an entry. Without the cluster, only a receipt tells the path of a mount other than the default one.
+fn to_search_entry(entry: &AuditEntry, secret_path: Option<&String>) -> AuditSearchEntry {
+    let plain = entry.plain.as_ref().ok().and_then(Option::as_ref);
+    let mut found = AuditSearchEntry::from(conclave_proto::messages::AuditEntry::from(entry));
+    let in_default_mount = found.entry.secret.as_ref().filter(|_| found.entry.store.is_none());
+    let default_path = in_default_mount.map(|name| format!("secret/{name}"));
+    found.path = secret_path.cloned().or(default_path);
+    found.identity = plain.and_then(|plain| plain.identity.as_deref().cloned());
+    found.is_internal = entry.is_internal();
+    found
+}
