@@ -10,7 +10,8 @@ PREIMAGE = struct.Struct(">BQIHQBBB48s16sIQ16sIQ32s32s")
 ACTIONS = """get info list put create-version activate delete-version delete restore move configure reseal audit-read
 operate login prune grant redeem renew refill revoke""".split()
 OUTCOMES = "done not-found denied refused abandoned".split()
-HEAD = set("conclave_audit_bundle checkpoint secret since_ms until_ms leaves place_proof pruned continues".split())
+HEAD = set("conclave_audit_bundle checkpoint secret since_ms until_ms leaves place_proof pruned continues scope".split())
+SCOPE = set("store actions outcome partial receipts".split())
 RECORD = set("leaf time_ms action outcome preimage proof opening".split())
 
 
@@ -114,16 +115,61 @@ def is_forged(plain, preimage):
     return plain.get("action", ACTIONS[action]) != ACTIONS[action] or plain.get("operation", named[0]) not in named
 
 
-def verify(bundle, keys, previous, allow_pruned):
-    """Verifies one bundle, given as lines. Returns whether it is complete and unaltered."""
+def is_about(plain, store, secret):
+    """Whether an entry's details name this secret. `store` is the mount's accessor, after its namespace if it has one."""
+    namespace, _, mount = store.rpartition("/")
+    return (plain.get("namespace"), plain.get("store"), plain.get("name")) == (namespace, mount, secret)
+
+
+def open_receipt(line, head, store, size, root):
+    """Returns the receipt in an entry, if the entry is proven and is about the bundle's secret and period."""
+    preimage, number, text = base64.b64decode(line["preimage"]), line["leaf"], line["opening"]["plain"]
+    proof = [base64.b64decode(hash) for hash in line["proof"]]
+    if not 0 <= number < size or root_of(sha256(b"\0", preimage), number, size, proof) != root:
+        return None
+    fields, plain, prefix = PREIMAGE.unpack(preimage), json.loads(text), "audit export "
+    if hmac.digest(base64.b64decode(line["opening"]["salt"]), text.encode(), "sha256") != fields[-1]:
+        return None
+    if ACTIONS[fields[5]] != "audit-read" or is_forged(plain, preimage) or not is_about(plain, store, head["secret"]):
+        return None
+    if not plain.get("detail", "").startswith(prefix + "{"):
+        return None
+    receipt = json.loads(plain["detail"][len(prefix):])
+    return receipt if all(receipt["selection"][end] == head.get(end) for end in ("since_ms", "until_ms")) else None
+
+
+def verify_selection(key, members, allow_pruned):
+    """Verifies that the file has every secret that the cluster found for a selection, according to the receipts."""
+    selection, found = json.loads(key)[0], len({(store, secret) for store, secret, _, _ in members})
+    name, gone = selection["description"], max(gone for _, _, gone, _ in members)
+    is_pruned = selection["scanned"] and gone > 0 and gone >= (selection["since_ms"] or 0)
+    if found != selection["secrets"]:
+        print(f"{name} matched {selection['secrets']} secrets, but the file has {found} of them")
+    elif is_pruned:
+        print(f"{name} may match more than these {found} secrets: records up to {gone} are gone")
+    elif all(is_whole for *_, is_whole in members):
+        print(f"all secrets that the cluster found for {name} at {selection['time_ms']}: {found}")
+    return found == selection["secrets"] and (allow_pruned or not is_pruned)
+
+
+def verify(bundle, keys, previous, options, selections):
+    """Verifies one bundle, given as lines. Returns whether it is complete and unaltered, and adds it to `selections`."""
     decoded = lambda hashes: [base64.b64decode(hash) for hash in hashes]
     head, *lines, end = bundle
     head, lines, end = read(head, HEAD), [read(line, RECORD) for line in lines], read(end, {"records"})
     _, size, root, places, first_left, gone_until_ms, logs = open_checkpoint(head["checkpoint"], keys)
     secret, since, until = head.get("secret"), head.get("since_ms", 0), head.get("until_ms", float("inf"))
     part = head.get("leaves", {"start": first_left, "end": size})  # of an archive
-    if "leaves" in head and {"secret", "since_ms", "until_ms"} & head.keys():
-        sys.exit("the bundle has both a range of entry numbers and a secret or time filter")
+    if "leaves" in head and {"secret", "since_ms", "until_ms", "scope"} & head.keys():
+        sys.exit("the bundle has both a range of entry numbers and a filter")
+    scope = read(json.dumps(head.get("scope", {})), SCOPE)
+    store, is_partial = scope.get("store", "secret"), "partial" in scope
+    actions, outcomes = scope.get("actions") or ACTIONS, [scope["outcome"]] if "outcome" in scope else OUTCOMES
+    if not (set(actions) <= set(ACTIONS) and set(outcomes) <= set(OUTCOMES)):
+        sys.exit("the bundle has an unknown action or outcome")
+    if is_partial if secret else {"store", "receipts"} & scope.keys():
+        sys.exit("the bundle's scope does not fit its secret")
+    selected, is_named = 0, False
     faults, seen, outside, gone, commitments = [], [], [0, 0], None, set()
     if end.get("records") != len(lines):
         faults.append("the bundle was cut off")
@@ -143,20 +189,32 @@ def verify(bundle, keys, previous, allow_pruned):
             faults.append(f"record {number} was re-dated, or its action or outcome altered")
         is_neighbour = not since <= time < until
         outside[time >= until] += is_neighbour
+        is_selected = ACTIONS[action] in actions and OUTCOMES[outcome] in outcomes
+        selected += is_selected and not is_neighbour
         plain = {}
         if "opening" in line:
             salt, text = base64.b64decode(line["opening"]["salt"]), line["opening"]["plain"]
             plain = json.loads(text)
             if hmac.digest(salt, text.encode(), "sha256") != commitment:
                 faults.append(f"record {number} was altered: who, from where, or about what")
-        elif commitment != bytes(32) and (secret or not is_neighbour):
+        elif commitment != bytes(32) and is_selected and (secret or not is_neighbour):
             faults.append(f"record {number} does not say who, from where, and about what")
-        if secret and (plain.get("name") != secret or seen and seen[-1][2] != place):
+        is_withheld, is_named = "opening" not in line and not is_selected, is_named or bool(plain)
+        if secret and (not (is_withheld or is_about(plain, store, secret)) or seen and seen[-1][2] != place):
             faults.append(f"record {number} is not about this secret")
         if plain and (is_forged(plain, preimage) or commitment in commitments):
             faults.append(f"record {number} is forged: what it says of its caller belongs to another record")
         commitments.add(commitment)
         seen.append((count if secret else number, time, place, leaf, before))
+    about = f"{since} to {until}" + "".join(f", {field} {scope[field]}" for field in ("actions", "outcome") if field in scope)
+    if is_partial:
+        faults += [] if options.allow_partial else ["the bundle was filtered, so nothing shows that it is complete"]
+        if any(before[0] >= after[0] for before, after in zip(seen, seen[1:])):
+            faults.append("records were moved or doubled")
+        print("\n".join(faults) or f"{selected} records, {about}: unaltered, but NOT PROVEN COMPLETE")
+        return not faults
+    if secret and not is_named:
+        faults.append("no record is shown to be about this secret")
     if not seen or max(outside) > 1:
         sys.exit("the bundle has no entry, or more than one entry on a side of its time range")
     for before, after in zip(seen, seen[1:]):
@@ -174,10 +232,22 @@ def verify(bundle, keys, previous, allow_pruned):
         proof = decoded(head.get("place_proof", []))
         if secret and root_of_places(last[2], last[0], last[3], proof) != places or not secret and last[0] != part["end"] - 1:
             faults.append("the last record is missing")
-    if gone and gone >= since and not allow_pruned:
+    is_pruned = gone and gone >= since
+    if is_pruned and not options.allow_pruned:
         faults.append(f"records up to {gone} are gone: pruned, or older than the tree")
-    about = f"{secret or 'all'}, {since} to {until}" + (f", numbers {first[0]} to {last[0]}" if "leaves" in head else "")
-    print("\n".join(faults) or f"{len(lines) - sum(outside)} records about {about}: all there")
+    receipts = [open_receipt(line, head, store, size, root) for line in scope.get("receipts", [])]
+    if None in receipts:
+        faults.append("a receipt is not that of an export of this secret and period")
+    receipts = [receipt for receipt in receipts if receipt]
+    for receipt in receipts:
+        key = json.dumps([receipt["selection"], actions, outcomes], sort_keys=True)
+        selections.setdefault(key, []).append((store, secret, gone_until_ms, not faults))
+    # Only a receipt proves the path of another mount. Several mounts can have had it, so the accessor is printed too.
+    path = receipts[0]["path"] if receipts else f"secret/{secret}" if store == "secret" else json.dumps(secret)
+    name = "all" if not secret else path if store == "secret" else f"{path} (mount {store})"
+    about += f", numbers {first[0]} to {last[0]}" if "leaves" in head else ""
+    verdict = f"those up to {gone} are gone, the rest are there" if is_pruned else "all there"
+    print("\n".join(faults) or f"{selected} records about {name}, {about}: {verdict}")
     return not faults
 
 
@@ -187,15 +257,17 @@ def main():
     parser.add_argument("keys", nargs="+", help="the output of `conclave audit key`")
     parser.add_argument("--previous", type=argparse.FileType(), help="a checkpoint that the log must continue")
     parser.add_argument("--allow-pruned", action="store_true", help="accept that older entries were pruned")
+    parser.add_argument("--allow-partial", action="store_true", help="accept an export that cannot be proven complete")
     options = parser.parse_args()
-    bundles = []
+    bundles, selections = [], {}
     for line in open(options.bundle, encoding="utf-8"):
         if not bundles or "conclave_audit_bundle" in json.loads(line):
             bundles.append([])
         bundles[-1].append(line)
     previous = options.previous and options.previous.read()
-    whole = [verify(bundle, " ".join(options.keys).split(), previous, options.allow_pruned) for bundle in bundles]
-    return 0 if all(whole) else 1
+    whole = [verify(bundle, " ".join(options.keys).split(), previous, options, selections) for bundle in bundles]
+    whole += [verify_selection(key, members, options.allow_pruned) for key, members in selections.items()]
+    return 0 if whole and all(whole) else 1
 
 
 if __name__ == "__main__":

@@ -140,7 +140,7 @@ async fn a_bundle_about_one_secret_has_all_of_it_and_nothing_else() {
     let verify = ["audit", "verify", &team.name(), "--key", &auditor.keys];
     let said = auditor.cluster.succeed(&verify);
     assert!(
-        said.contains("all records about other/7: 3, each as it was recorded"),
+        said.contains("all records about secret/other/7: 3, each as it was recorded"),
         "{said}"
     );
     assert!(!has_python() || auditor.verify_in_python(&team).0);

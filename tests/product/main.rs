@@ -5,6 +5,7 @@
 //! compile and link time.
 
 mod api_layer;
+mod audit_export;
 mod audit_identity;
 mod audit_mirror;
 mod audit_proofs;
