@@ -7,18 +7,19 @@ use super::{
     errors::NativeError,
     proofs::{checkpoint_message, export_page},
 };
-use conclave_audit::{AuditedNames, entry_id::{format_entry_id, parse_entry_id}};
+use conclave_audit::{
+    AuditedNames,
+    entry_id::{format_entry_id, parse_entry_id},
+};
 use conclave_audit_search::{LogSnapshot, Selector};
 use conclave_proto::{
-    audit_export::{
-        EntriesExportRequest, ExportPlan, ExportPlanRequest, PlannedSecret, SecretExportRequest,
-    },
+    audit_export::{EntriesExportRequest, ExportPlan, ExportPlanRequest, PlannedSecret, SecretExportRequest},
     audit_search::AuditSelection,
     bundle::{ExportReceipt, Hash, SelectionMatch},
     messages::AuditExport,
 };
 use conclave_service::operations::{ExportedSecret, OperationError};
-use conclave_types::name::{FullName, SecretName, StorePath};
+use conclave_types::name::{FullName, Pattern, SecretName, StorePath, matches_glob};
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
@@ -33,33 +34,33 @@ pub(super) async fn plan(call: Call) -> Result<Json<ExportPlan>, NativeError> {
         let reason = format!("must have 1 to {SECRETS_MAX} elements");
         return Err(invalid_field("selections", &reason));
     }
-    if !request.selections.iter().all(selects_only_secrets) {
-        let reason = "each needs `secret`, and may otherwise have only namespace, mount and time filters";
-        return Err(invalid_field("selections", reason));
-    }
+    let location = common_location(&request.selections)?;
     let now = Instant::now();
     let usual_timeout = call.edge.deadline().saturating_duration_since(now);
     let deadline = now + operation_timeout(request.timeout_ms, usual_timeout);
     let search = &call.edge.audit_search;
-    search.authorize(&call.caller, "audit export plan", deadline).await?;
-    let (mut selectors, mut notices) = (Vec::new(), BTreeSet::new());
-    for selection in request.selections {
-        let selector = search.resolve(&selection, deadline).await?;
-        notices.extend(selector.notices().iter().cloned());
-        selectors.push((selection, selector));
-    }
+    search
+        .authorize(&call.caller, "audit export plan", deadline)
+        .await?;
+    let selector = search.resolve(&location, deadline).await?;
+    let mut notices = selector.notices().to_vec();
     let snapshot = search.snapshot(&call.caller, deadline).await?;
     // The rest of the time is for logging the receipts and signing.
     let search_deadline = now + (deadline - now) / 2;
-    let matching = tokio::task::spawn_blocking(move || match_all(&snapshot, &selectors, search_deadline));
+    let selections = request.selections;
+    let matching = tokio::task::spawn_blocking(move || {
+        let history = snapshot.history_notices(&selector)?;
+        match_all(&snapshot, &selections, &selector, search_deadline).map(|matched| (matched, history))
+    });
     let interrupted = |_| OperationError::Damaged("the query was interrupted".to_owned());
-    let (secrets, matches) = matching.await.map_err(interrupted)??;
+    let ((secrets, matches), history) = matching.await.map_err(interrupted)??;
+    notices.extend(history);
     let operations = &call.edge.operations;
     let (checkpoint, proofs) = operations
         .audit_checkpoint_of_secrets(&call.caller, secrets, request.previous_size, deadline)
         .await?;
     let mut plan = ExportPlan::new(checkpoint_message(checkpoint));
-    (plan.matches, plan.notices) = (matches, notices.into_iter().collect());
+    (plan.matches, plan.notices) = (matches, notices);
     for proven in proofs {
         let mut secret = PlannedSecret::default();
         proven.name.name.as_str().clone_into(&mut secret.secret);
@@ -100,30 +101,46 @@ pub(super) async fn entries(call: Call) -> Result<Json<AuditExport>, NativeError
     }))
 }
 
-fn selects_only_secrets(selection: &AuditSelection) -> bool {
-    let mut allowed = AuditSelection::default();
-    allowed.namespace.clone_from(&selection.namespace);
-    allowed.mount.clone_from(&selection.mount);
-    allowed.secret.clone_from(&selection.secret);
-    allowed.all_mounts = selection.all_mounts;
-    (allowed.since_ms, allowed.until_ms) = (selection.since_ms, selection.until_ms);
-    selection.secret.is_some() && allowed == *selection
+/// The filters that the selections share. With several selections, its secret is a pattern for all names.
+fn common_location(selections: &[AuditSelection]) -> Result<AuditSelection, NativeError> {
+    let first = &selections[0];
+    let mut common = AuditSelection::default();
+    common.namespace.clone_from(&first.namespace);
+    common.mount.clone_from(&first.mount);
+    common.all_mounts = first.all_mounts;
+    (common.since_ms, common.until_ms) = (first.since_ms, first.until_ms);
+    for selection in selections {
+        let name = SecretName::new(selection.secret.clone().unwrap_or_default());
+        name.map_err(|error| invalid_field("secret", &error.to_string()))?;
+        common.secret.clone_from(&selection.secret);
+        if common != *selection {
+            let reason =
+                "may have only secret, namespace, mount and time filters, and differ only in `secret`";
+            return Err(invalid_field("selections", reason));
+        }
+    }
+    if selections.len() > 1 {
+        common.secret = Some(Pattern::EVERYTHING.to_owned());
+    }
+    Ok(common)
 }
 
 /// Returns the secrets that match any selection, with their receipts, and the number of matches of each.
 fn match_all(
     snapshot: &LogSnapshot,
-    selectors: &[(AuditSelection, Selector)],
+    selections: &[AuditSelection],
+    selector: &Selector,
     deadline: Instant,
 ) -> Result<(Vec<ExportedSecret>, Vec<u64>), OperationError> {
     let mut secrets = BTreeMap::<FullName, BTreeSet<String>>::new();
     let (mut matches, mut total) = (Vec::new(), 0);
-    for (selection, selector) in selectors {
-        let exact_names = selector.exact_secrets();
-        let scanned = exact_names.is_none();
-        let names = match exact_names {
-            Some(names) => with_history(snapshot, names)?,
-            None => scan_names(snapshot, selection, selector, deadline)?,
+    for selection in selections {
+        let pattern = selection.secret.as_deref().unwrap_or_default();
+        let scanned = pattern.contains('*');
+        let names = if scanned {
+            scan_names(snapshot, selection, selector, deadline)?
+        } else {
+            with_history(snapshot, selector, pattern)?
         };
         total += names.len();
         if total > SECRETS_MAX {
@@ -160,10 +177,24 @@ fn match_all(
     Ok((secrets.collect(), matches))
 }
 
-/// The names that ever had an audit entry, even if it was pruned.
-fn with_history(snapshot: &LogSnapshot, names: Vec<FullName>) -> Result<BTreeSet<FullName>, OperationError> {
+/// The secrets with this name in the selected mounts that ever had an audit entry, even if it was pruned.
+fn with_history(
+    snapshot: &LogSnapshot,
+    selector: &Selector,
+    name: &str,
+) -> Result<BTreeSet<FullName>, OperationError> {
+    let name = SecretName::new(name).map_err(|error| OperationError::Invalid(error.to_string()))?;
+    let stores: Vec<&StorePath> = match selector.stores() {
+        Some(stores) => stores.iter().collect(),
+        None => selector
+            .mounts()
+            .iter()
+            .filter(|mount| mount.has_secrets)
+            .map(|mount| &mount.store)
+            .collect(),
+    };
     let mut known = BTreeSet::new();
-    for name in names {
+    for name in stores.into_iter().map(|store| store.secret(name.clone())) {
         let place = snapshot.keyring().name_key(&name);
         let record = snapshot.view().name_key_record(&place)?;
         if record.is_some_and(|record| record.audit_count > 0) {
@@ -190,9 +221,12 @@ fn scan_names(
         Some(stores) => stores.iter().map(Some).collect(),
         None => vec![None],
     };
+    let pattern = selection.secret.as_deref().unwrap_or_default();
+    let is_wanted =
+        |name: &FullName| matches_glob(pattern, name.name.as_str()) && selector.matches_secret(name);
     let (mut names, mut is_late) = (BTreeSet::new(), false);
     for store in stores {
-        audited.visit(store, &|name| selector.matches_secret(name), &mut |name| {
+        audited.visit(store, &is_wanted, &mut |name| {
             names.extend(name);
             is_late = Instant::now() >= deadline;
             if is_late || names.len() > SECRETS_MAX {

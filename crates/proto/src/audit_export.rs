@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct ExportPlanRequest {
-    /// The secrets. Each selection has `secret`, and otherwise only namespace, mount and time filters.
+    /// The secrets. The selections differ only in `secret`, and have no other filters than namespace, mount and time.
     pub selections: Vec<AuditSelection>,
     /// Also prove that the log extends its earlier state of this size.
     pub previous_size: Option<u64>,
