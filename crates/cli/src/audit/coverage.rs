@@ -62,7 +62,9 @@ fn describe(coverage: &AuditCoverage) -> String {
         let from = period.since_ms.map(format_time_ms);
         let from = from.map(|time| format!(" from {time}")).unwrap_or_default();
         let until = format_time_ms(period.until_ms);
-        format!("WARNING: INCOMPLETE. Entries{from} up to {until} were pruned and are not in a readable archive.")
+        format!(
+            "WARNING: INCOMPLETE. Entries{from} up to {until} were pruned and are not in a readable archive."
+        )
     }));
     lines.join("\n")
 }

@@ -52,7 +52,11 @@ impl List {
         (request.cursor, request.newest_first) = (self.cursor, !self.oldest_first);
         let mut pages = Pages::new(self.connection.client()?, request).in_store(self.store);
         let mut writer = RowWriter::new(row_format, headings(row_format));
-        let default_limit = if row_format == RowFormat::Csv { 0 } else { DEFAULT_LIMIT };
+        let default_limit = if row_format == RowFormat::Csv {
+            0
+        } else {
+            DEFAULT_LIMIT
+        };
         let (mut left, mut hidden) = (entry_limit(self.limit.unwrap_or(default_limit)), 0);
         while let Some(entries) = pages.next(left).await? {
             for found in &entries {
@@ -74,7 +78,9 @@ impl List {
             (Some(next), Format::Json) => format.print(&serde_json::json!({"next": next}), String::new)?,
             (Some(next), Format::Text) => print_notice(
                 format,
-                &format!("There are more entries: use --limit 0 to show all, or --cursor {next} to continue."),
+                &format!(
+                    "There are more entries: use --limit 0 to show all, or --cursor {next} to continue."
+                ),
             ),
         }
         pages.print_coverage(format);

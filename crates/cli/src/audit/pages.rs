@@ -88,7 +88,7 @@ impl Pages {
                 coverage.merge(page.coverage);
                 Ok(Some((page.records, page.next)))
             }
-            Err(ClientError::NotFound(_)) => {
+            Err(error) if is_unknown_route(&error) => {
                 self.coverage = None;
                 Ok(None)
             }
@@ -133,6 +133,11 @@ fn is_simple(selection: &AuditSelection) -> bool {
         && !selection.all_mounts
         && selection.actions.len() <= 1
         && !literals.any(|text| text.contains('*'))
+}
+
+/// Whether a node lacks the route, because it runs an older version. It then responds in plain text.
+pub(super) fn is_unknown_route(error: &ClientError) -> bool {
+    matches!(error, ClientError::Other(message) if message.starts_with("the node returned 404"))
 }
 
 /// The error for filters that a node does not know.

@@ -52,7 +52,9 @@ impl Show {
             vec![self.bundle]
         };
         if files.is_empty() {
-            return Err(CliError::Invalid("the directory contains no audit bundle".to_owned()));
+            return Err(CliError::Invalid(
+                "the directory contains no audit bundle".to_owned(),
+            ));
         }
         let mut printer = BundlePrinter {
             writer: RowWriter::new(row_format, headings(row_format)),
@@ -76,7 +78,8 @@ impl Show {
         if printer.is_partial {
             notices.push("WARNING: this export was filtered, and cannot be proven complete.".to_owned());
         }
-        notices.push("Not verified: `conclave audit verify` shows what is complete and unaltered.".to_owned());
+        notices
+            .push("Not verified: `conclave audit verify` shows what is complete and unaltered.".to_owned());
         print_notice(format, &notices.join("\n"));
         Ok(())
     }
@@ -101,7 +104,8 @@ impl BundlePrinter {
                         continue;
                     }
                     let entry = AuditEntry::from_bundle(&record);
-                    let entry = entry.ok_or_else(|| invalid(&format!("record {} is malformed", record.leaf)))?;
+                    let entry =
+                        entry.ok_or_else(|| invalid(&format!("record {} is malformed", record.leaf)))?;
                     if !self.print(&to_search_entry(&entry, secret_path.as_ref()))? {
                         return Ok(false);
                     }
@@ -145,7 +149,11 @@ fn receipt_path(header: &BundleHeader) -> Option<String> {
 fn to_search_entry(entry: &AuditEntry, secret_path: Option<&String>) -> AuditSearchEntry {
     let plain = entry.plain.as_ref().ok().and_then(Option::as_ref);
     let mut found = AuditSearchEntry::from(conclave_proto::messages::AuditEntry::from(entry));
-    let in_default_mount = found.entry.secret.as_ref().filter(|_| found.entry.store.is_none());
+    let in_default_mount = found
+        .entry
+        .secret
+        .as_ref()
+        .filter(|_| found.entry.store.is_none());
     let default_path = in_default_mount.map(|name| format!("secret/{name}"));
     found.path = secret_path.cloned().or(default_path);
     found.identity = plain.and_then(|plain| plain.identity.as_deref().cloned());

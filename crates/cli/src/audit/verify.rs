@@ -7,8 +7,8 @@ use crate::{
 };
 use clap::Args;
 use conclave_audit::{
-    Archive, Checkpoint, ExportedSelection, Fault, Mirror, Report, continuation_fault, format_time_ms, root_from_bundles,
-    verify_bundles,
+    Archive, Checkpoint, ExportedSelection, Fault, Mirror, Report, continuation_fault, format_time_ms,
+    root_from_bundles, verify_bundles,
 };
 use conclave_files::text;
 use conclave_proto::bundle::SelectionMatch;
@@ -254,7 +254,9 @@ fn describe_all(reports: &[Report]) -> String {
         }
     }
     if reports.len() > 1 && reports.iter().any(|report| report.receipts.is_empty()) {
-        lines.push("only what is named above is proven: check that nothing you asked for is absent".to_owned());
+        lines.push(
+            "only what is named above is proven: check that nothing you asked for is absent".to_owned(),
+        );
     }
     lines.join("\n")
 }
@@ -271,7 +273,9 @@ fn describe(report: &Report, names_faults: bool) -> Vec<String> {
         lines.push(format!("{all}records{scope}: {records}, each as it was recorded"));
         lines.extend(report.partial.iter().map(|filter| {
             let filter = filter.replace(char::is_control, "\u{fffd}");
-            format!("NOT PROVEN COMPLETE: matching records may be missing. The filter was said to be {filter}")
+            format!(
+                "NOT PROVEN COMPLETE: matching records may be missing. The filter was said to be {filter}"
+            )
         }));
     }
     lines.extend(report.allowed.iter().map(|allowed| format!("({allowed})")));
@@ -285,8 +289,12 @@ fn describe_scope(report: &Report) -> String {
         actions.map(|actions| format!(" with action {}", actions.join(" or "))),
         outcome.map(|outcome| format!(" with outcome {outcome}")),
         report.secret_label().map(|secret| format!(" about {secret}")),
-        report.since_ms.map(|time_ms| format!(" from {}", format_time_ms(time_ms))),
-        report.until_ms.map(|time_ms| format!(" before {}", format_time_ms(time_ms))),
+        report
+            .since_ms
+            .map(|time_ms| format!(" from {}", format_time_ms(time_ms))),
+        report
+            .until_ms
+            .map(|time_ms| format!(" before {}", format_time_ms(time_ms))),
         leaves.map(|leaves| format!(" from number {} to {}", leaves.start, leaves.end - 1)),
     ];
     parts.into_iter().flatten().collect()

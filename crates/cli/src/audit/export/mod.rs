@@ -206,7 +206,10 @@ impl ExportSummary {
         let since = self.since_ms.max(self.pruned_until_ms);
         let since = since.map_or_else(|| "the start of the log".to_owned(), format_time_ms);
         let mut lines = Vec::new();
-        if self.pruned_until_ms.is_none_or(|pruned_ms| pruned_ms < self.until_ms) {
+        if self
+            .pruned_until_ms
+            .is_none_or(|pruned_ms| pruned_ms < self.until_ms)
+        {
             lines.push(format!("Covers {since} to {}.", format_time_ms(self.until_ms)));
         }
         lines.extend(self.notices.iter().cloned());
@@ -231,10 +234,18 @@ impl ExportSummary {
 /// Rejects unknown names here, because the CLI applies these filters itself.
 fn check_actions_and_outcome(selection: &AuditSelection) -> Result<(), CliError> {
     if let Some(action) = selection.actions.iter().find(|name| parse_action(name).is_none()) {
-        return Err(CliError::Invalid(format!("--action: {action:?} is not an action")));
+        return Err(CliError::Invalid(format!(
+            "--action: {action:?} is not an action"
+        )));
     }
-    match selection.outcome.iter().find(|name| parse_outcome(name).is_none()) {
-        Some(outcome) => Err(CliError::Invalid(format!("--outcome: {outcome:?} is not an outcome"))),
+    match selection
+        .outcome
+        .iter()
+        .find(|name| parse_outcome(name).is_none())
+    {
+        Some(outcome) => Err(CliError::Invalid(format!(
+            "--outcome: {outcome:?} is not an outcome"
+        ))),
         None => Ok(()),
     }
 }

@@ -2,9 +2,15 @@
 //! could check that none is missing only by reading all other entries too.
 
 use super::{Exporter, unverifiable};
-use crate::{CliError, audit::{coverage::unknown_identities_warning, pages::older_node_error}, new_file::NewFile};
+use crate::{
+    CliError,
+    audit::{
+        coverage::unknown_identities_warning,
+        pages::{is_unknown_route, older_node_error},
+    },
+    new_file::NewFile,
+};
 use conclave_audit::{BundleWriter, Fault, Verifier};
-use conclave_client::ClientError;
 use conclave_proto::{
     audit_export::EntriesExportRequest,
     audit_search::{AuditCoverage, AuditSearchRequest, AuditSelection},
@@ -38,7 +44,7 @@ impl Exporter<'_> {
         request.selection.until_ms = Some(header.until_ms.map_or(end_ms, |until_ms| until_ms.min(end_ms)));
         // Request the first page before writing, so that a bad filter leaves standard output empty.
         let mut page = match self.client.audit_search(&request).await {
-            Err(ClientError::NotFound(_)) => return Err(older_node_error()),
+            Err(error) if is_unknown_route(&error) => return Err(older_node_error()),
             page => page?,
         };
         let mut bundle = BundleWriter::begin(file, &header)?;

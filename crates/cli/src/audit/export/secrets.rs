@@ -3,7 +3,7 @@
 use super::{Exporter, Written};
 use crate::{
     CliError,
-    audit::pages::{PAGE_ENTRIES, older_node_error},
+    audit::pages::{PAGE_ENTRIES, is_unknown_route, older_node_error},
     new_file::NewFile,
     progress::Progress,
 };
@@ -27,13 +27,19 @@ pub(super) fn are_selected(selection: &AuditSelection) -> bool {
 
 impl Exporter<'_> {
     /// Writes the bundles of all selected secrets, under one checkpoint.
-    pub(super) async fn write_secrets(&mut self, mut file: NewFile, selections: &[AuditSelection]) -> Written {
+    pub(super) async fn write_secrets(
+        &mut self,
+        mut file: NewFile,
+        selections: &[AuditSelection],
+    ) -> Written {
         let mut request = ExportPlanRequest::default();
         request.previous_size = self.previous_size;
         request.selections = selections.iter().map(of_secrets).collect();
         let progress = Progress::start(self.format, "Finding the secrets".to_owned());
         let plan = match self.client.audit_export_plan(&request).await {
-            Err(ClientError::NotFound(_)) => return self.write_from_older_node(file, selections).await,
+            Err(error) if is_unknown_route(&error) => {
+                return self.write_from_older_node(file, selections).await;
+            }
             plan => plan?,
         };
         self.note_plan(&request.selections, &plan)?;
@@ -66,7 +72,8 @@ impl Exporter<'_> {
         self.summary.secrets = Some(plan.secrets.len());
         self.summary.notices.clone_from(&plan.notices);
         if self.selection.secret.is_none() {
-            let notice = "Only entries about secrets are exported, not those about a whole mount, such as listings.";
+            let notice =
+                "Only entries about secrets are exported, not those about a whole mount, such as listings.";
             self.summary.notices.push(notice.to_owned());
         }
         let counted = selections.iter().zip(&plan.matches);
@@ -78,9 +85,12 @@ impl Exporter<'_> {
                 "the selected mounts"
             };
             if !name.contains('*') {
-                return Err(not_found(format!("no audit entry names the secret {name:?} in {mounts}")));
+                return Err(not_found(format!(
+                    "no audit entry names the secret {name:?} in {mounts}"
+                )));
             }
-            let reason = format!("no audit entry of the period names a secret that matches {name:?} in {mounts}");
+            let reason =
+                format!("no audit entry of the period names a secret that matches {name:?} in {mounts}");
             if plan.secrets.is_empty() {
                 return Err(not_found(reason));
             }
@@ -128,7 +138,10 @@ impl Exporter<'_> {
         Ok(Some(file))
     }
 
-    async fn names_from_older_node(&self, selections: &[AuditSelection]) -> Result<BTreeSet<String>, CliError> {
+    async fn names_from_older_node(
+        &self,
+        selections: &[AuditSelection],
+    ) -> Result<BTreeSet<String>, CliError> {
         let requested = selections.iter().filter_map(|selection| selection.secret.clone());
         let (patterns, mut names): (BTreeSet<String>, BTreeSet<String>) =
             requested.partition(|name| name.contains('*'));
@@ -161,7 +174,9 @@ impl Exporter<'_> {
 fn of_secrets(selection: &AuditSelection) -> AuditSelection {
     let mut secrets = selection.clone();
     (secrets.actions, secrets.outcome) = (Vec::new(), None);
-    secrets.secret.get_or_insert_with(|| Pattern::EVERYTHING.to_owned());
+    secrets
+        .secret
+        .get_or_insert_with(|| Pattern::EVERYTHING.to_owned());
     secrets
 }
 
