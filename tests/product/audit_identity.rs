@@ -175,7 +175,7 @@ async fn devices_and_keys_have_their_names_and_tags() {
     );
     assert_eq!(by_key["identity"]["key"], "deploy");
     assert_eq!(by_key["principal"], format!("key:{}", id(&client)));
-    for name in ["device:build-7", "key:deploy"] {
+    for name in ["device:build-7", "key:deploy", text(&enrolled_by["principal"])] {
         assert_eq!(entries(&cluster, name, "get").await.len(), 1, "{name}");
     }
 }

@@ -79,7 +79,7 @@ impl AuditIdentity {
 
     /// The strings by which the entry is indexed, without duplicates: `user:NAME`, `role:NAME`, `entity:ID`,
     /// `device:NAME`, `key:NAME` and `tag:NAME` of this identity and its creators, and `accessor:ACCESSOR` if the
-    /// request creates a token. They name no mount, so moving or deleting one does not affect them.
+    /// request creates a token. A creator that is a key adds `key:ID`. They name no mount, so moving or deleting one does not affect them.
     pub fn index_keys(&self) -> Vec<String> {
         let issued = self
             .issued_accessor()
@@ -150,7 +150,12 @@ impl AuditIdentity {
         ];
         let named = named.into_iter();
         let named = named.filter_map(|(kind, name)| Some(format!("{kind}:{}", name.as_ref()?)));
-        named.chain(self.tags.iter().cloned())
+        // The entries of a device are also found by the ID of the auth key that enrolled it.
+        let enrolled_by = self
+            .principal
+            .iter()
+            .filter(|principal| principal.starts_with("key:"));
+        named.chain(self.tags.iter().chain(enrolled_by).cloned())
     }
 
     /// The most specific name of this identity without its creators, such as `user:ada`.

@@ -4,7 +4,7 @@ use crate::leases::{ApiKey, LeaseContent, random_characters};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use conclave_catalog::registry::Record;
 use conclave_cluster::{model::LeaseId, state::StateView};
-use conclave_proto::Approval;
+use conclave_proto::{Approval, identity::AuditIdentity};
 use conclave_types::{name::Tags, plaintext};
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -60,6 +60,15 @@ impl Device {
     /// The maximum length of a DNS host name.
     const NAME_BYTES_MAX: usize = 253;
     const KIND_BYTES_MAX: usize = 32;
+
+    /// Its name, its tags and the auth key that enrolled it, for the audit log.
+    pub(super) fn audit_identity(&self) -> AuditIdentity {
+        let mut identity = AuditIdentity::of_method("device");
+        identity.device = Some(self.name.clone());
+        identity.tags = self.tags.iter().map(|tag| tag.as_str().to_owned()).collect();
+        identity.created_by = Some(AuditIdentity::as_creator(None, &format!("key:{}", self.key)));
+        identity
+    }
 
     /// Generates a new device ID.
     pub(super) fn random_id() -> String {

@@ -112,7 +112,13 @@ impl Devices {
         };
         // Joins with the same single-use key are serialized, because only the first can succeed.
         let about = if enrols.reusable { &*id } else { &*key.handle };
-        let (caller, what) = (&Self::on_behalf_of(caller), format!("joining with {about}"));
+        let mut identity = new.audit_identity();
+        identity.issued = Some(format!("device:{id}"));
+        let caller = &Caller {
+            identity: Some(identity.into()),
+            ..Self::on_behalf_of(caller)
+        };
+        let what = format!("joining with {about}");
         let joined = self
             .operations
             .change_records(caller, &what, change, deadline)

@@ -11,7 +11,6 @@ use conclave_identity::{
     AuthenticatedCaller, Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, DeviceRegistry, Identity,
     PreconditionGranularity, PresentedDeviceCertificate,
 };
-use conclave_proto::identity::AuditIdentity;
 use conclave_types::{
     grants::{ConfiguredGrants, Grants, Principal, PrincipalKind},
     name::NamespacePath,
@@ -133,14 +132,6 @@ fn principal(shown: &PresentedDeviceCertificate) -> Principal {
     Principal::new(PrincipalKind::Device, shown.name.device()).expect("device IDs are valid principal names")
 }
 
-fn audit_identity(device: &Device) -> Arc<AuditIdentity> {
-    let mut identity = AuditIdentity::of_method("device");
-    identity.device = Some(device.name.clone());
-    identity.tags = device.tags.iter().map(|tag| tag.as_str().to_owned()).collect();
-    identity.created_by = Some(AuditIdentity::as_creator(None, &format!("key:{}", device.key)));
-    Arc::new(identity)
-}
-
 impl DeviceRegistry for DeviceAuthenticator {
     fn recognise(
         &self,
@@ -168,7 +159,7 @@ impl DeviceRegistry for DeviceAuthenticator {
             Ok(Some(AuthenticatedCaller {
                 identity,
                 basis: AuthzPreconditions::new(Arc::new(judge), by),
-                audit_identity: Some(audit_identity(&device)),
+                audit_identity: Some(Arc::new(device.audit_identity())),
             }))
         })
     }
