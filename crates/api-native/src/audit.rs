@@ -1,4 +1,4 @@
-//! Handlers that list the audit log and set its retention. Listing requires `audit` and changing the limit
+//! Handlers that search and list the audit log and set its retention. Listing requires `audit` and changing the limit
 //! requires `operate`; the service layer checks and audits both.
 
 use super::{
@@ -10,9 +10,13 @@ use conclave_audit::{
     entry_id::{format_entry_id, parse_entry_id},
     parse_action, parse_outcome,
 };
+use conclave_audit_search::Selector;
 use conclave_cluster::model::AuditKey;
 use conclave_identity::Effect;
-use conclave_proto::messages::{AuditEntry, AuditLimit, AuditList, AuditListRequest, ErrorCode};
+use conclave_proto::{
+    audit_search::{AuditSearchPage, AuditSearchRequest},
+    messages::{AuditEntry, AuditLimit, AuditList, AuditListRequest, ErrorCode},
+};
 use conclave_service::mounts::{Engine, Namespace};
 use conclave_types::name::{FullName, SecretName, StorePath};
 use std::collections::BTreeMap;
@@ -20,10 +24,40 @@ use std::collections::BTreeMap;
 /// The default number of entries per page.
 const DEFAULT_LIMIT: usize = 100;
 
+pub(super) async fn search(call: Call) -> Result<Json<AuditSearchPage>, NativeError> {
+    let request: AuditSearchRequest = call.parse_body()?;
+    let (search, deadline) = (&call.edge.audit_search, call.edge.deadline());
+    Ok(Json(
+        search
+            .page(&call.caller, "audit list", &request, deadline)
+            .await?,
+    ))
+}
+
 pub(super) async fn list(call: Call) -> Result<Json<AuditList>, NativeError> {
-    let query = parse_audit_query(&call.parse_body()?)?;
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
-    let page = operations.audit_list(&call.caller, &query, deadline).await?;
+    let request: AuditListRequest = call.parse_body()?;
+    let (search, deadline) = (&call.edge.audit_search, call.edge.deadline());
+    let search_request = to_search(&request);
+    Selector::check(&search_request.selection)?;
+    let is_pattern = |text: &Option<String>| text.as_ref().is_some_and(|text| text.contains('*'));
+    if request.store.is_some() || is_pattern(&request.secret) || is_pattern(&request.principal) {
+        let page = search
+            .page(&call.caller, "audit list", &search_request, deadline)
+            .await?;
+        return Ok(Json(AuditList {
+            records: page.records.into_iter().map(|found| found.entry).collect(),
+            next: page.next,
+        }));
+    }
+    let query = parse_audit_query(&request)?;
+    let page = call
+        .edge
+        .operations
+        .audit_list(&call.caller, &query, deadline)
+        .await?;
+    if let Some(secret) = request.secret.as_deref().filter(|_| page.entries.is_empty()) {
+        search.reject_mount_path(&call.caller, secret, deadline).await?;
+    }
     let mounts = mounts_by_store(&call).await?;
     let mount_of = |store: &StorePath| mounts.get(store).cloned();
     let records = page.entries.iter();
@@ -33,6 +67,22 @@ pub(super) async fn list(call: Call) -> Result<Json<AuditList>, NativeError> {
             .collect(),
         next: page.next.map(|key| format_entry_id(&key)),
     }))
+}
+
+/// The search that is equivalent to a listing.
+fn to_search(request: &AuditListRequest) -> AuditSearchRequest {
+    let request = request.clone();
+    let mut search = AuditSearchRequest::default();
+    (search.limit, search.cursor, search.newest_first) =
+        (request.limit, request.cursor, request.newest_first);
+    let selection = &mut search.selection;
+    (selection.since_ms, selection.until_ms) = (request.since_ms, request.until_ms);
+    (selection.mount, selection.secret) = (request.store, request.secret);
+    (selection.principal, selection.subject) = (request.principal, request.subject);
+    (selection.purpose, selection.effect) = (request.purpose, request.effect);
+    selection.actions = Vec::from_iter(request.action);
+    selection.outcome = request.outcome;
+    search
 }
 
 /// The paths of the mounts that canonical URIs can name, by store: KV version 2 mounts in the root namespace
@@ -112,7 +162,7 @@ pub(super) fn parse_audit_query(request: &AuditListRequest) -> Result<AuditQuery
 }
 
 /// Parses the filter on a policy decision's subject, purpose and effect.
-pub(super) fn parse_access_filter(
+fn parse_access_filter(
     subject: &Option<String>,
     purpose: &Option<String>,
     effect: Option<&str>,

@@ -1,21 +1,13 @@
 //! Handlers that stream audit entries and secret changes as server-sent events. The service layer authorizes
 //! a stream and audits its opening and closing.
 
-use super::{
-    audit::{invalid_field, parse_access_filter},
-    call::Call,
-    errors::NativeError,
-};
+use super::{audit::invalid_field, call::Call, errors::NativeError};
 use conclave_api::ApiResponse;
-use conclave_audit::{parse_action, parse_outcome};
-use conclave_proto::{events::StreamRequest, messages::ErrorCode};
+use conclave_audit_search::Selector;
+use conclave_proto::{audit_search::AuditSelection, events::StreamRequest, messages::ErrorCode};
 use conclave_service::{
-    operations::{ApiKind, StreamKind},
+    operations::StreamKind,
     stream::{Filter, StreamLimitError, StreamSession, StreamStart},
-};
-use conclave_types::{
-    grants::{Principal, PrincipalError},
-    name::Pattern,
 };
 use hyper::{HeaderMap, StatusCode, Uri, header::HeaderValue};
 
@@ -38,9 +30,9 @@ async fn open_stream(
 ) -> Result<ApiResponse, NativeError> {
     let (edge, caller) = (&call.edge, &call.caller);
     let query = uri.query().unwrap_or_default();
-    let request = StreamRequest::from_query(query);
-    let request = request.map_err(|error| invalid_field(&error.parameter, error.reason))?;
-    let filter = filter(streamed, &request)?;
+    let parsed = AuditSelection::from_stream_query(query);
+    let (request, selection) = parsed.map_err(|error| invalid_field(&error.parameter, error.reason))?;
+    let mut filter = filter(streamed, &request, &selection)?;
     let beginning = stream_start(&request, headers)?;
     if last_event_id(headers).is_some() && has_stream_ended(&call, &filter, beginning) {
         return Ok(ApiResponse::empty(StatusCode::NO_CONTENT));
@@ -50,6 +42,12 @@ async fn open_stream(
         .open_stream(caller, streamed, edge.deadline())
         .await?;
     let position = edge.streams.position(beginning)?;
+    // Resolve after taking the position, so that every later change of the mounts is in the stream.
+    let selector = edge
+        .audit_search
+        .stream_selector(caller, selection, edge.deadline())
+        .await;
+    filter.selector = selector.inspect_err(|_| edge.operations.record_stream_end(caller, streamed))?;
     let connection = call.arrival.connection.clone();
     let telling = StreamSession::new(&edge.streams, connection, caller.clone(), filter, position, open)?;
     Ok(ApiResponse::events(
@@ -66,16 +64,23 @@ fn has_stream_ended(call: &Call, filter: &Filter, beginning: StreamStart) -> boo
             .is_some_and(|until_ms| matches!(call.edge.streams.is_over(beginning, until_ms), Ok(true)))
 }
 
-fn filter(streamed: StreamKind, request: &StreamRequest) -> Result<Filter, NativeError> {
+/// Validates the filters. The selection is resolved later, once the caller is authorized.
+fn filter(
+    streamed: StreamKind,
+    request: &StreamRequest,
+    selection: &AuditSelection,
+) -> Result<Filter, NativeError> {
     if streamed == StreamKind::Changes {
         // These parameters would reveal who made a change.
         for (parameter, given) in [
-            ("outcome", &request.outcome),
-            ("principal", &request.principal),
-            ("api", &request.api),
-            ("subject", &request.subject),
-            ("purpose", &request.purpose),
-            ("effect", &request.effect),
+            ("outcome", &selection.outcome),
+            ("identity", &selection.identity),
+            ("auth_mount", &selection.auth_mount),
+            ("principal", &selection.principal),
+            ("api", &selection.api),
+            ("subject", &selection.subject),
+            ("purpose", &selection.purpose),
+            ("effect", &selection.effect),
             ("format", &request.format),
         ] {
             if given.is_some() {
@@ -83,32 +88,16 @@ fn filter(streamed: StreamKind, request: &StreamRequest) -> Result<Filter, Nativ
             }
         }
     }
-    let unknown = |parameter| move || invalid_field(parameter, "is not a known value");
-    let action = request.action.as_deref();
-    let action = action.map(|word| parse_action(word).ok_or_else(unknown("action")));
-    let outcome = request.outcome.as_deref();
-    let outcome = outcome.map(|word| parse_outcome(word).ok_or_else(unknown("outcome")));
-    let principal = request.principal.as_deref().map(|principal| {
-        let principal = principal.parse::<Principal>();
-        principal.map_err(|error: PrincipalError| invalid_field("principal", &error.to_string()))
-    });
+    Selector::check(selection)?;
     let is_for_vault = match request.format.as_deref() {
         None => false,
         Some("vault") => true,
         Some(_) => return Err(invalid_field("format", "must be vault or omitted")),
     };
-    let api = request.api.as_deref();
-    let api = api.map(|word| ApiKind::named(word).ok_or_else(unknown("api")));
     Ok(Filter {
-        streamed,
         until_ms: request.until_ms,
-        secret: request.secret.as_deref().map(Pattern::new),
-        action: action.transpose()?,
-        outcome: outcome.transpose()?,
-        principal: principal.transpose()?.map(|principal| principal.to_string()),
-        api: api.transpose()?,
-        access: parse_access_filter(&request.subject, &request.purpose, request.effect.as_deref())?,
         is_for_vault,
+        ..Filter::of(streamed)
     })
 }
 
@@ -142,7 +131,8 @@ mod tests {
     use super::*;
 
     fn parse_test_filter(streamed: StreamKind, query: &str) -> Result<Filter, NativeError> {
-        filter(streamed, &StreamRequest::from_query(query).unwrap())
+        let (request, selection) = AuditSelection::from_stream_query(query).unwrap();
+        filter(streamed, &request, &selection)
     }
 
     #[test]
@@ -158,6 +148,7 @@ mod tests {
             (StreamKind::Audit, "format=xml"),
             (StreamKind::Changes, "format=vault"),
             (StreamKind::Changes, "principal=cn:app"),
+            (StreamKind::Changes, "identity=user:ada"),
             (StreamKind::Changes, "api=setec"),
             (StreamKind::Changes, "outcome=done"),
         ] {

@@ -15,6 +15,7 @@
 //! | `namespace_changes` | creating, updating and deleting namespaces |
 //! | `offline` | listing the namespaces of a state that no node is serving |
 //! | `removed` | disabled mounts, and restoring them |
+//! | `deleted` | the paths of deleted mounts, for audit searches |
 //! | `sweep` | destroying their data after the recovery period |
 //! | `uuid` | random UUIDs |
 //! | `role_certificates` | the certificates that cert auth roles trust |
@@ -24,6 +25,7 @@
 //! unique name, so a later mount at the same path never sees an earlier one's data.
 
 mod change;
+mod deleted;
 mod drafts;
 mod find;
 mod grants;
@@ -40,6 +42,7 @@ mod table;
 mod unchanged;
 mod uuid;
 
+pub use deleted::DeletedMount;
 pub use find::PathResolution;
 pub use mount::{CleanUpHook, Engine, EngineType, LocatedMount, Mount, MountMove, MountSettings};
 pub use namespace::{Metadata, Namespace};

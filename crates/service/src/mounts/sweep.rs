@@ -107,6 +107,7 @@ impl Mounts {
         if !self.mark_final(caller, id, removed).await? {
             return Ok(());
         }
+        self.retain_paths(caller, removed).await?;
         self.destroy_stored(caller, removed).await?;
         let root = NamespacePath::root();
         let forget = self.operations.change_record::<RemovalRecord>(

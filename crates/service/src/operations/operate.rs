@@ -49,19 +49,23 @@ impl Operations {
                 AuditQuery::LIMIT
             )));
         }
-        let call = Call::begin(
-            self,
-            caller,
-            Action::AuditRead,
-            Subject::Other("audit list"),
-            deadline,
-        )
-        .await?;
-        call.require(Right::Audit, None).await?;
-        call.audit_read(MetadataRead::Other).await?;
+        self.authorize_audit_read(caller, "audit list", deadline).await?;
         let (query, commitments) = (query.clone(), self.commitments.clone());
         let read = move |view: &StateView, keyring: &Keyring| query.run(view, keyring, &commitments);
         self.read_audit(caller, deadline, read).await
+    }
+
+    /// Checks `audit` and audits its use as `what`. Once this returns, this node has applied everything that
+    /// was committed before.
+    pub async fn authorize_audit_read(
+        &self,
+        caller: &Caller,
+        what: &str,
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
+        let call = Call::begin(self, caller, Action::AuditRead, Subject::Other(what), deadline).await?;
+        call.require(Right::Audit, None).await?;
+        call.audit_read(MetadataRead::Other).await
     }
 
     /// Runs an audit query on a blocking thread, within the concurrency limit.

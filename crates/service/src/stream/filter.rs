@@ -1,14 +1,31 @@
 //! Selects the events of a stream, by the caller's filter and permissions.
 
 use super::batch::BatchEntry;
-use crate::operations::{ApiKind, StreamKind};
-use conclave_audit::AccessFilter;
+use crate::operations::{ApiKind, OperationError, StreamKind};
+use conclave_audit::{AccessFilter, AuditEntry};
 use conclave_cluster::model::{Action, OutcomeKind};
 use conclave_types::{
     grants::{Action as Right, Grants},
     name::{FullName, Pattern, StorePath},
 };
-use std::ops::Range;
+use futures::future::BoxFuture;
+use std::{ops::Range, sync::Arc};
+use tokio::time::Instant;
+
+/// A filter that was resolved against the state, such as one that names a mount by its path.
+pub trait EntrySelector: Send + Sync {
+    /// Whether an entry matches.
+    fn matches(&self, entry: &AuditEntry) -> bool;
+
+    /// Whether an entry records a change after which the filter may resolve differently.
+    fn is_outdated_by(&self, entry: &AuditEntry) -> bool;
+
+    /// Resolves the filter against this node's applied state.
+    fn resolve_again(
+        &self,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Arc<dyn EntrySelector>, OperationError>>;
+}
 
 /// The caller's filter. An unset field matches everything.
 #[derive(Clone)]
@@ -31,6 +48,8 @@ pub struct Filter {
     pub access: AccessFilter,
     /// Whether entries use the format of Vault's audit devices.
     pub is_for_vault: bool,
+    /// Only entries that this selects.
+    pub selector: Option<Arc<dyn EntrySelector>>,
 }
 
 impl Filter {
@@ -46,7 +65,24 @@ impl Filter {
             api: None,
             access: AccessFilter::default(),
             is_for_vault: false,
+            selector: None,
         }
+    }
+
+    /// Brings the selector up to date before these entries are filtered.
+    pub(super) async fn refresh(
+        &mut self,
+        records: &[BatchEntry],
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
+        if let Some(selector) = self.selector.clone()
+            && records
+                .iter()
+                .any(|record| selector.is_outdated_by(&record.entry))
+        {
+            self.selector = Some(selector.resolve_again(deadline).await?);
+        }
+        Ok(())
     }
 
     /// Whether an entry is at or after the end time. All later ones are too, because state time is monotonic.
@@ -88,6 +124,10 @@ impl Filter {
                 .api
                 .is_none_or(|api| plain.is_some_and(|plain| plain.api == api.as_str()))
             && self.access.matches(entry)
+            && self
+                .selector
+                .as_ref()
+                .is_none_or(|selector| selector.matches(entry))
     }
 }
 

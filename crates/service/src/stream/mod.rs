@@ -28,7 +28,7 @@ mod session;
 mod source;
 mod vault_entries;
 
-pub use filter::Filter;
+pub use filter::{EntrySelector, Filter};
 pub use open_streams::{OpenStream, StreamLimitError};
 pub use session::StreamSession;
 pub use source::StreamStart;

@@ -3,7 +3,10 @@
 
 use conclave_api::AppState;
 use conclave_catalog::registry::{Draft, Page, Record, RecordLookup};
-use conclave_service::{mounts::Engine, operations::OperationError};
+use conclave_service::{
+    mounts::Engine,
+    operations::{OperationError, Operations},
+};
 use conclave_types::{name::NamespacePath, plaintext};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
@@ -191,6 +194,33 @@ pub(super) async fn find(
             .record),
         None => Ok(None),
     }
+}
+
+/// The IDs under which the audit log knows an entity: its own, then those that were merged into it. `text` is any of
+/// them, or its name. Empty if there is no such entity in this node's applied state.
+pub async fn audited_ids(
+    operations: Arc<Operations>,
+    home: NamespacePath,
+    text: String,
+    deadline: Instant,
+) -> Result<Vec<String>, OperationError> {
+    let registry = operations.registry();
+    let mut ids = vec![text.clone()];
+    for key in [EntityKey::FormerId(&text), EntityKey::Name(&text)] {
+        let index = registry
+            .lookup::<EntityIndex>(&home, &key.path(), deadline)
+            .await?;
+        ids.extend(index.record.map(|index| index.entity.clone()));
+    }
+    for id in &ids {
+        let found = registry
+            .lookup::<Entity>(&home, &EntityKey::Id(id).path(), deadline)
+            .await?;
+        if let Some(entity) = found.record {
+            return Ok([&entity.id].into_iter().chain(&entity.merged).cloned().collect());
+        }
+    }
+    Ok(Vec::new())
 }
 
 /// Like [`find`], within a change.

@@ -31,7 +31,7 @@ mod validation;
 mod views;
 
 pub use alias_cleanup::alias_cleanup_hook;
-pub use entity::{audit_alias, count as count_entities};
+pub use entity::{audit_alias, audited_ids as audited_entity_ids, count as count_entities};
 pub(crate) use login::{LoginAlias, find_or_create_entity};
 pub(crate) use token_entity::{TokenEntity, policies_of};
 

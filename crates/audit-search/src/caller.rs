@@ -1,0 +1,203 @@
+//! The filters on identity and principal.
+
+use crate::{invalid, mounts::MountDirectory};
+use conclave_audit::PlainRecord;
+use conclave_proto::identity::AuditIdentity;
+use conclave_service::operations::OperationError;
+use conclave_types::{grants::Principal, name::matches_glob};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The principals that an entry's caller must be one of.
+#[derive(Clone)]
+pub(crate) enum PrincipalFilter {
+    /// By their written form.
+    OneOf(BTreeMap<String, Principal>),
+    Pattern(String),
+}
+
+/// Who must be behind an entry's credential.
+#[derive(Clone)]
+pub(crate) enum IdentityFilter {
+    /// An identity with one of these [index keys](AuditIdentity::index_keys), or this principal.
+    Indexed {
+        keys: Vec<String>,
+        principal: Option<Principal>,
+    },
+    /// The token with this accessor. The entry that created it matches too.
+    Accessor(String),
+    /// A pattern for an index key or the principal.
+    Pattern(String),
+}
+
+/// The prefix of an entity's index key.
+pub(crate) const ENTITY: &str = "entity:";
+/// The prefix of the index key of the entry that creates a token.
+pub(crate) const ACCESSOR: &str = "accessor:";
+/// The prefixes of the other index keys.
+const KEY_PREFIXES: [&str; 6] = ["user:", "role:", ENTITY, "device:", "key:", "tag:"];
+/// The minimum length of an accessor. It tells one from a name whose prefix was forgotten.
+const ACCESSOR_BYTES_MIN: usize = 20;
+
+impl PrincipalFilter {
+    pub(crate) fn parse(text: &str) -> Result<Self, OperationError> {
+        if text.starts_with('*') {
+            return Ok(Self::Pattern(text.to_owned()));
+        }
+        let principal: Principal = text.parse().map_err(|error| invalid("principal", error))?;
+        Ok(match text.contains('*') {
+            true => Self::Pattern(text.to_owned()),
+            false => Self::one_of([principal]),
+        })
+    }
+
+    pub(crate) fn one_of(principals: impl IntoIterator<Item = Principal>) -> Self {
+        let named = principals.into_iter();
+        Self::OneOf(
+            named
+                .map(|principal| (principal.to_string(), principal))
+                .collect(),
+        )
+    }
+
+    pub(crate) fn matches(&self, principal: &str) -> bool {
+        match self {
+            Self::OneOf(principals) => principals.contains_key(principal),
+            Self::Pattern(pattern) => matches_glob(pattern, principal),
+        }
+    }
+}
+
+impl IdentityFilter {
+    /// Parses the text without looking up entities. An error does not quote it, because it may be a token.
+    pub(crate) fn parse(text: &str) -> Result<Self, OperationError> {
+        let accessor = text.strip_prefix(ACCESSOR).unwrap_or(text);
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+        if accessor.len() >= ACCESSOR_BYTES_MIN && accessor.bytes().all(is_allowed) {
+            return Ok(Self::Accessor(accessor.to_owned()));
+        }
+        let principal = text.parse::<Principal>().ok();
+        let mut names = KEY_PREFIXES.iter().filter_map(|prefix| text.strip_prefix(prefix));
+        let is_key = names.any(|name| !name.is_empty());
+        if !is_key && principal.is_none() {
+            return Err(invalid(
+                "identity",
+                "must be user:NAME, role:NAME, entity:ID, entity:NAME, device:NAME, key:NAME, tag:NAME, a principal such \
+                 as cn:NAME, or the accessor of a token (not the token itself)",
+            ));
+        }
+        if text.contains('*') {
+            return Ok(Self::Pattern(text.to_owned()));
+        }
+        Ok(Self::Indexed {
+            keys: Vec::from_iter(is_key.then(|| text.to_owned())),
+            principal,
+        })
+    }
+
+    /// Whether it depends on the identity in entries, which old ones lack.
+    pub(crate) fn needs_identities(&self) -> bool {
+        match self {
+            Self::Indexed { keys, .. } => !keys.is_empty(),
+            Self::Accessor(_) => false,
+            Self::Pattern(pattern) => KEY_PREFIXES.iter().any(|prefix| pattern.starts_with(prefix)),
+        }
+    }
+
+    pub(crate) fn matches(&self, details: &PlainRecord) -> bool {
+        let identity = details.identity.as_deref();
+        let index_keys = || identity.into_iter().flat_map(AuditIdentity::index_keys);
+        match self {
+            Self::Indexed { keys, principal } => {
+                principal.as_ref().map(Principal::as_str) == Some(details.principal.as_str())
+                    || index_keys().any(|key| keys.contains(&key))
+            }
+            Self::Accessor(accessor) => {
+                let issued = identity.and_then(AuditIdentity::issued_accessor);
+                [AuditIdentity::accessor_of(&details.principal), issued].contains(&Some(accessor.as_str()))
+            }
+            Self::Pattern(pattern) => {
+                let entities = identity.into_iter().flat_map(AuditIdentity::chain);
+                let entities =
+                    entities.filter_map(|link| Some(format!("{ENTITY}{}", link.entity_name.as_ref()?)));
+                matches_glob(pattern, &details.principal)
+                    || index_keys()
+                        .chain(entities)
+                        .any(|key| matches_glob(pattern, &key))
+            }
+        }
+    }
+}
+
+/// The accessors of the current and deleted auth mounts that `text` names. A path without a namespace matches in all.
+pub(crate) fn find_auth_mounts(
+    text: &str,
+    directory: &MountDirectory,
+) -> Result<BTreeSet<String>, OperationError> {
+    let name = text.trim_matches('/');
+    let (path, prefixed) = (format!("{name}/"), format!("auth/{name}/"));
+    let mounts = directory.iter().filter(|mount| {
+        let mut paths = mount.former_path.iter().chain([&mount.path]);
+        mount.path.starts_with("auth/")
+            && (paths.any(|known| matches_glob(&path, known) || matches_glob(&prefixed, known))
+                || mount.full_path() == path
+                || mount.accessor == name)
+    });
+    let accessors: BTreeSet<String> = mounts.map(|mount| mount.accessor.clone()).collect();
+    if accessors.is_empty() {
+        return Err(invalid(
+            "auth_mount",
+            format!("no current or deleted auth mount matches {text:?}"),
+        ));
+    }
+    Ok(accessors)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn an_identity_matches_by_key_principal_accessor_or_pattern() {
+        let (own, child) = ("A".repeat(24), "B".repeat(24));
+        let details: PlainRecord = serde_json::from_value(json!({
+            "api": "vault", "format": 2, "node": "n1", "remote": "192.0.2.7:1", "request_id": "r",
+            "principal": format!("token:token/{own}"),
+            "identity": {
+                "issued": format!("token:token/{child}"),
+                "created_by": {"user": "ada", "entity_id": "e1", "entity_name": "lovelace"},
+            },
+        }))
+        .unwrap();
+        let matches = |text: &str| IdentityFilter::parse(text).unwrap().matches(&details);
+        for text in [
+            "user:ada",
+            "user:a*",
+            "entity:e1",
+            "entity:love*",
+            "token:token/*",
+            &own,
+            &child,
+        ] {
+            assert!(matches(text), "{text}");
+        }
+        for text in ["user:ad", "role:ada", "cn:ada", "device:ada", &"C".repeat(24)] {
+            assert!(!matches(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_malformed_identity_is_rejected_without_being_quoted() {
+        for text in [
+            "",
+            "ada",
+            "user:",
+            "person:ada",
+            "accessor:x",
+            "hvs.AAAAAAAAAAAAAAAAAAAAAAAA",
+        ] {
+            let error = IdentityFilter::parse(text).err().expect(text).to_string();
+            assert!(error.contains("identity:") && !error.contains("AAAA"), "{error}");
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Searches of the audit log: resolves an [`AuditSelection`](conclave_proto::audit_search::AuditSelection), and scans the
+//! archive and the live log for its entries. Listings, streams, exports and reports all select entries here.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `search` | the entry point: authorization, snapshots and pages |
+//! | `mounts` | the paths of all current and deleted mounts |
+//! | `location` | the filters on namespace, mount and secret |
+//! | `caller` | the filters on identity and principal |
+//! | `selector` | a resolved selection, and the test whether an entry matches it |
+//! | `scan` | the scan over one snapshot, and its coverage |
+//! | `live` | candidates from the indexes of the live log |
+//! | `prefilter` | skips candidates without decrypting them |
+//! | `archive` | which bundles hold the pruned entries |
+//! | `bundle` | verifies and reads one bundle |
+//! | `secret_history` | notices about renamed, deleted and unknown secrets |
+//! | `stream` | a selection for an open stream |
+//!
+//! May depend on `conclave-service` and the crates below it.
+
+mod archive;
+mod bundle;
+mod caller;
+mod live;
+mod location;
+mod mounts;
+mod prefilter;
+mod scan;
+mod search;
+mod secret_history;
+mod selector;
+mod stream;
+
+pub use mounts::{KnownMount, MountDirectory};
+pub use scan::{FoundEntry, LogSnapshot, ScanOptions, ScanProgress, ScanResult};
+pub use search::{AuditSearch, EntityLookup};
+pub use selector::Selector;
+
+use conclave_service::operations::OperationError;
+
+/// The error for a filter that cannot match.
+fn invalid(field: &str, reason: impl std::fmt::Display) -> OperationError {
+    OperationError::Invalid(format!("invalid request: {field}: {reason}"))
+}

@@ -1,0 +1,108 @@
+//! Reads candidates from the live log: the union of several index queries, in log order.
+
+use conclave_cluster::{
+    model::{AuditKey, AuditRecord},
+    state::{AuditFilter, StateView},
+};
+use std::{
+    cmp::Reverse,
+    collections::{BinaryHeap, VecDeque},
+    io,
+};
+
+/// Merges the results of several filters. An entry that matches more than one is returned once.
+pub(crate) struct LiveCandidates<'v> {
+    view: &'v StateView,
+    newest_first: bool,
+    queries: Vec<Query>,
+    /// The unfinished queries, by the rank of their positions.
+    order: BinaryHeap<Reverse<(u128, usize)>>,
+    page_entries: usize,
+}
+
+struct Query {
+    filter: AuditFilter,
+    buffered: VecDeque<(AuditKey, AuditRecord)>,
+    /// Where its next page starts.
+    next: Option<AuditKey>,
+}
+
+/// The maximum number of filters in one scan. With more, the scan uses fewer indexes.
+pub(crate) const FILTERS_MAX: usize = 10_000;
+/// The number of entries per batch.
+const BATCH_ENTRIES: usize = 256;
+/// The number of entries that all queries buffer together, unless that leaves each too few.
+const BUFFERED_ENTRIES: usize = 16_384;
+
+impl<'v> LiveCandidates<'v> {
+    pub(crate) fn new(
+        view: &'v StateView,
+        filters: Vec<AuditFilter>,
+        start: AuditKey,
+        newest_first: bool,
+    ) -> Self {
+        let query = |filter| Query {
+            filter,
+            buffered: VecDeque::new(),
+            next: Some(start),
+        };
+        Self {
+            view,
+            newest_first,
+            order: (0..filters.len())
+                .map(|at| Reverse((rank(start, newest_first), at)))
+                .collect(),
+            page_entries: (BUFFERED_ENTRIES / filters.len().max(1)).clamp(4, BATCH_ENTRIES),
+            queries: filters.into_iter().map(query).collect(),
+        }
+    }
+
+    /// Where the next batch starts. `None` at the end.
+    pub(crate) fn position(&self) -> Option<AuditKey> {
+        let Reverse((_, at)) = self.order.peek()?;
+        self.queries[*at].position()
+    }
+
+    /// The next entries. The batch can be empty, but it always advances the position.
+    pub(crate) fn next_batch(&mut self) -> io::Result<Vec<(AuditKey, AuditRecord)>> {
+        let mut batch = Vec::<(AuditKey, AuditRecord)>::new();
+        let (mut previous, mut pages) = (None, 0);
+        while let Some(&Reverse((position, at))) = self.order.peek() {
+            // A batch ends only between two keys, so that no entry is in two batches.
+            if previous != Some(position) && (batch.len() >= BATCH_ENTRIES || pages > 0 && batch.is_empty()) {
+                break;
+            }
+            previous = Some(position);
+            self.order.pop();
+            let query = &mut self.queries[at];
+            match query.buffered.pop_front() {
+                Some((key, _)) if batch.last().is_some_and(|(last, _)| *last == key) => {}
+                Some(found) => batch.push(found),
+                None => {
+                    let page =
+                        self.view
+                            .audit(&query.filter, query.next, self.page_entries, self.newest_first)?;
+                    (query.buffered, query.next) = (page.records.into(), page.next);
+                    pages += 1;
+                }
+            }
+            if let Some(key) = query.position() {
+                self.order.push(Reverse((rank(key, self.newest_first), at)));
+            }
+        }
+        Ok(batch)
+    }
+}
+
+impl Query {
+    /// No result that is still to come precedes this key.
+    fn position(&self) -> Option<AuditKey> {
+        self.buffered.front().map(|(key, _)| *key).or(self.next)
+    }
+}
+
+/// A number that increases in the direction of the scan.
+fn rank(key: AuditKey, newest_first: bool) -> u128 {
+    let packed = (u128::from(key.index) << 48) | (u128::from(key.position) << 16) | u128::from(key.step);
+    if newest_first { !packed } else { packed }
+}

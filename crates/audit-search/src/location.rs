@@ -1,0 +1,299 @@
+//! The filters on namespace, mount and secret.
+
+use crate::{
+    invalid,
+    mounts::{KnownMount, MountDirectory, join, namespace_path},
+};
+use conclave_audit::PlainRecord;
+use conclave_proto::audit_search::AuditSelection;
+use conclave_service::operations::OperationError;
+use conclave_types::name::{FullName, SecretName, StorePath, matches_glob};
+use std::collections::BTreeSet;
+
+/// Where an entry's subject must be.
+#[derive(Clone, Default)]
+pub(crate) struct LocationFilter {
+    /// The stores of the selected mounts. `None`: any store.
+    pub(crate) stores: Option<BTreeSet<StorePath>>,
+    /// The namespaces that are selected as a whole.
+    namespaces: BTreeSet<String>,
+    /// The full paths of the selected mounts. They match Vault requests that are about no store, such as logins.
+    paths: Vec<String>,
+    pub(crate) secret: Option<SecretFilter>,
+}
+
+/// A secret's name in its mount.
+#[derive(Clone)]
+pub(crate) enum SecretFilter {
+    Exact(SecretName),
+    Pattern(String),
+}
+
+/// Tells whether any secret was ever named in a store.
+pub(crate) type StoreProbe<'a> = &'a dyn Fn(&StorePath) -> bool;
+
+/// The maximum number of notices about deleted and moved mounts.
+const MOUNT_NOTICES_MAX: usize = 10;
+
+impl SecretFilter {
+    pub(crate) fn parse(text: &str) -> Result<Self, OperationError> {
+        let name = SecretName::new(text).map_err(|error| invalid("secret", error))?;
+        Ok(match text.contains('*') {
+            true => Self::Pattern(text.to_owned()),
+            false => Self::Exact(name),
+        })
+    }
+
+    pub(crate) fn matches(&self, name: &str) -> bool {
+        match self {
+            Self::Exact(exact) => exact.as_str() == name,
+            Self::Pattern(pattern) => matches_glob(pattern, name),
+        }
+    }
+}
+
+impl LocationFilter {
+    /// Resolves the paths in a selection.
+    pub(crate) fn resolve(
+        selection: &AuditSelection,
+        directory: &MountDirectory,
+        was_used: StoreProbe<'_>,
+        notices: &mut Vec<String>,
+    ) -> Result<Self, OperationError> {
+        let mut filter = Self {
+            secret: selection.secret.as_deref().map(SecretFilter::parse).transpose()?,
+            ..Self::default()
+        };
+        let namespaces = selection.namespace.as_deref();
+        let namespaces = namespaces.map(|text| find_namespaces(text, selection.all_mounts, directory));
+        match (selection.mount.as_deref(), namespaces.transpose()?) {
+            (Some(text), namespaces) => {
+                let namespaces = namespaces.unwrap_or_else(|| [String::new()].into());
+                let mut mounts = find_mounts(text, &namespaces, directory, was_used);
+                if mounts.is_empty() {
+                    return Err(unknown_mount(text));
+                }
+                mounts.retain(|mount| mount.has_secrets || filter.secret.is_none());
+                if mounts.is_empty() {
+                    return Err(invalid(
+                        "mount",
+                        format!("{text:?} is not a KV mount, so it has no secrets"),
+                    ));
+                }
+                notices.extend(mounts.iter().filter_map(history_notice).take(MOUNT_NOTICES_MAX));
+                for mount in &mounts {
+                    let former = mount.former_path.iter();
+                    filter
+                        .paths
+                        .extend(former.map(|path| join(&mount.namespace, path)));
+                    filter.paths.push(mount.full_path());
+                }
+                filter.stores = Some(mounts.into_iter().map(|mount| mount.store).collect());
+            }
+            (None, Some(namespaces)) => {
+                let mounts = directory.iter();
+                let mounts =
+                    mounts.filter(|mount| mount.has_secrets && namespaces.contains(&mount.namespace));
+                let stores: BTreeSet<_> = mounts.map(|mount| mount.store.clone()).collect();
+                if stores.is_empty() && filter.secret.is_some() {
+                    return Err(invalid("namespace", "it has no KV mount, so it has no secrets"));
+                }
+                filter.stores = Some(stores);
+                filter.namespaces = namespaces;
+            }
+            (None, None) if selection.implies_default_mount() => {
+                filter.stores = Some([StorePath::setec()].into());
+            }
+            (None, None) => {}
+        }
+        Ok(filter)
+    }
+
+    pub(crate) fn matches_all(&self) -> bool {
+        self.stores.is_none() && self.secret.is_none()
+    }
+
+    fn has_store(&self, store: &StorePath) -> bool {
+        self.stores.as_ref().is_none_or(|stores| stores.contains(store))
+            || self.namespaces.contains(namespace_path(&store.namespace))
+    }
+
+    pub(crate) fn matches_secret(&self, name: &FullName) -> bool {
+        let secret = self.secret.as_ref();
+        secret.is_none_or(|secret| secret.matches(name.name.as_str())) && self.has_store(&name.store_path())
+    }
+
+    pub(crate) fn matches(&self, details: &PlainRecord) -> bool {
+        if let Some(secret) = &self.secret
+            && !details.name.as_deref().is_some_and(|name| secret.matches(name))
+        {
+            return false;
+        }
+        if self.stores.is_none() {
+            return true;
+        }
+        if let Some(store) = details.store_path() {
+            return self.has_store(&store);
+        }
+        details.asked.as_ref().is_some_and(|request| {
+            let namespace = request.namespace.as_deref().unwrap_or_default().trim_matches('/');
+            let path = join(namespace, &request.path) + "/";
+            self.namespaces.contains(namespace) || self.paths.iter().any(|mount| path.starts_with(mount))
+        })
+    }
+}
+
+/// The error for a mount that never existed.
+pub(crate) fn unknown_mount(text: &str) -> OperationError {
+    invalid("mount", format!("no current or deleted mount matches {text:?}"))
+}
+
+/// The paths of the current and deleted namespaces that match.
+fn find_namespaces(
+    text: &str,
+    with_descendants: bool,
+    directory: &MountDirectory,
+) -> Result<BTreeSet<String>, OperationError> {
+    let pattern = match text.trim_matches('/') {
+        "root" => "",
+        pattern => pattern,
+    };
+    let below = join(pattern, "*");
+    // Every namespace has built-in mounts, so the directory names them all.
+    let found: BTreeSet<String> = directory
+        .iter()
+        .map(|mount| &mount.namespace)
+        .filter(|path| matches_glob(pattern, path) || with_descendants && matches_glob(&below, path))
+        .cloned()
+        .collect();
+    if found.is_empty() {
+        return Err(invalid(
+            "namespace",
+            format!("no current or deleted namespace matches {text:?}"),
+        ));
+    }
+    Ok(found)
+}
+
+/// The mounts that `text` names. As in a Vault request, a path may start with child namespaces. A pattern does not reach
+/// into them, and matches only KV mounts.
+fn find_mounts(
+    text: &str,
+    namespaces: &BTreeSet<String>,
+    directory: &MountDirectory,
+    was_used: StoreProbe<'_>,
+) -> Vec<KnownMount> {
+    let name = text.trim_matches('/');
+    let full_paths: BTreeSet<String> = namespaces.iter().map(|namespace| join(namespace, name)).collect();
+    let is_named = |mount: &&KnownMount| {
+        if name.contains('*') {
+            return mount.has_secrets
+                && namespaces.contains(&mount.namespace)
+                && matches_glob(name, mount.path.trim_end_matches('/'));
+        }
+        let mut paths = mount.former_path.iter().chain([&mount.path]);
+        paths.any(|path| full_paths.contains(&join(&mount.namespace, path.trim_end_matches('/'))))
+            || mount.accessor == name
+    };
+    let found: Vec<KnownMount> = directory.iter().filter(is_named).cloned().collect();
+    if !found.is_empty() {
+        return found;
+    }
+    // The `store` field of an entry also names a mount of which no record is left.
+    let store = StorePath::from_store_field(name).ok();
+    let mount = store.and_then(|store| match directory.get(&store) {
+        Some(mount) => namespaces.contains("").then(|| mount.clone()),
+        None => was_used(&store).then(|| KnownMount::of_store(store)),
+    });
+    mount.into_iter().collect()
+}
+
+/// Says that a selected mount was deleted or moved.
+fn history_notice(mount: &KnownMount) -> Option<String> {
+    let (path, accessor) = (mount.full_path(), &mount.accessor);
+    if mount.is_deleted {
+        return Some(format!("the deleted mount {path} ({accessor}) is included"));
+    }
+    let former = join(&mount.namespace, mount.former_path.as_ref()?);
+    Some(format!(
+        "the mount {former} ({accessor}) was moved to {path}; entries from before and after the move are included, under \
+         the new path"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn resolve(selection: Value) -> Result<(Vec<String>, usize), String> {
+        let mut directory = MountDirectory::default();
+        for (store, path, former_path, is_deleted) in [
+            ("secret", "secret/", None, false),
+            ("kv_1", "team/", None, true),
+            ("kv_2", "team/", None, false),
+            ("kv_3", "new/", Some("old/"), false),
+            ("eu~1/kv_4", "team/", None, false),
+            ("eu/west~2/kv_5", "app/", None, false),
+        ] {
+            directory.insert(KnownMount {
+                path: path.to_owned(),
+                former_path: former_path.map(str::to_owned),
+                is_deleted,
+                ..KnownMount::of_store(StorePath::from_store_field(store).unwrap())
+            });
+        }
+        let (selection, mut notices) = (serde_json::from_value(selection).unwrap(), Vec::new());
+        let was_used = |store: &StorePath| store.store.as_str() == "kv_9";
+        let filter = LocationFilter::resolve(&selection, &directory, &was_used, &mut notices);
+        let stores = filter
+            .map_err(|error| error.to_string())?
+            .stores
+            .unwrap_or_default();
+        let mut stores: Vec<_> = stores
+            .iter()
+            .map(|store| store.store.as_str().to_owned())
+            .collect();
+        stores.sort();
+        Ok((stores, notices.len()))
+    }
+
+    #[test]
+    fn paths_resolve_to_current_moved_and_deleted_mounts() {
+        for (selection, stores, notices) in [
+            (json!({"secret": "team/db"}), "secret", 0),
+            (json!({"mount": "team/"}), "kv_1 kv_2", 1),
+            (json!({"mount": "t*"}), "kv_1 kv_2", 1),
+            (json!({"mount": "old"}), "kv_3", 1),
+            (json!({"mount": "eu/team"}), "kv_4", 0),
+            (json!({"mount": "team", "namespace": "eu/"}), "kv_4", 0),
+            (json!({"mount": "kv_4"}), "kv_4", 0),
+            (json!({"mount": "eu~1/kv_4"}), "kv_4", 0),
+            (json!({"mount": "kv_9"}), "kv_9", 0),
+            (json!({"namespace": "eu"}), "kv_4", 0),
+            (json!({"namespace": "eu", "all_mounts": true}), "kv_4 kv_5", 0),
+            (json!({"namespace": "root"}), "kv_1 kv_2 kv_3 secret", 0),
+        ] {
+            let (found, said) = resolve(selection.clone()).unwrap();
+            assert_eq!((found.join(" ").as_str(), said), (stores, notices), "{selection}");
+        }
+    }
+
+    #[test]
+    fn a_location_that_never_existed_is_an_error() {
+        for (selection, field) in [
+            (json!({"mount": "teem"}), "mount:"),
+            (json!({"mount": ""}), "mount:"),
+            (json!({"mount": "x*"}), "mount:"),
+            (json!({"mount": "app"}), "mount:"),
+            (json!({"mount": "secret", "namespace": "eu"}), "mount:"),
+            (json!({"namespace": "us"}), "namespace:"),
+            (json!({"secret": ""}), "secret:"),
+        ] {
+            assert!(
+                resolve(selection.clone()).unwrap_err().contains(field),
+                "{selection}"
+            );
+        }
+    }
+}

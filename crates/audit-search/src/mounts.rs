@@ -1,0 +1,157 @@
+//! The paths of all current and deleted mounts. Audit entries record only a mount's store.
+
+use conclave_service::{
+    mounts::{Engine, LocatedMount, Mounts, Namespace},
+    operations::OperationError,
+};
+use conclave_types::{
+    grants::path_of_stored_namespace,
+    name::{FullName, NamespacePath, StoreName, StorePath},
+};
+use std::{collections::BTreeMap, sync::Arc};
+use tokio::time::Instant;
+
+/// A mount that exists or existed.
+#[derive(Clone)]
+pub struct KnownMount {
+    /// Its store.
+    pub store: StorePath,
+    /// The path of its namespace; empty for the root namespace.
+    pub namespace: String,
+    /// Its current or last path in that namespace, which ends in a slash.
+    pub path: String,
+    /// Its path before its last move.
+    pub former_path: Option<String>,
+    /// Its accessor.
+    pub accessor: String,
+    /// Whether it can contain secrets.
+    pub has_secrets: bool,
+    /// Whether it, or its namespace, was deleted.
+    pub is_deleted: bool,
+    /// The mount, if it is in a mount table now.
+    pub live: Option<Arc<LocatedMount>>,
+}
+
+/// All mounts that exist or existed, by store.
+#[derive(Default)]
+pub struct MountDirectory(BTreeMap<StorePath, KnownMount>);
+
+/// The store of the CRUD API's `yaml://` secrets, which has no mount.
+const YAML_STORE: &str = "yaml";
+
+impl KnownMount {
+    /// Its path from the root namespace.
+    pub fn full_path(&self) -> String {
+        join(&self.namespace, &self.path)
+    }
+
+    /// Describes a store that has no mount record by its own name.
+    pub(crate) fn of_store(store: StorePath) -> Self {
+        Self {
+            namespace: namespace_path(&store.namespace).to_owned(),
+            path: format!("{}/", store.store.as_str()),
+            former_path: None,
+            accessor: store.store.as_str().to_owned(),
+            has_secrets: true,
+            is_deleted: false,
+            live: None,
+            store,
+        }
+    }
+}
+
+impl MountDirectory {
+    /// Reads the mounts from this node's applied state.
+    pub(crate) async fn read(mounts: &Mounts, deadline: Instant) -> Result<Self, OperationError> {
+        let mut directory = Self::default();
+        directory.insert(KnownMount::of_store(StorePath::setec()));
+        directory.insert(KnownMount {
+            path: format!("{YAML_STORE}://"),
+            ..KnownMount::of_store(StorePath {
+                namespace: NamespacePath::root(),
+                store: StoreName::new(YAML_STORE).expect("`yaml` is a valid store name"),
+            })
+        });
+        let root = Namespace::root();
+        let mut namespaces = mounts.namespaces(&root, deadline).await?;
+        namespaces.push(root);
+        for namespace in &namespaces {
+            for mounted in mounts.all(namespace, deadline).await? {
+                directory.insert(KnownMount {
+                    store: mounted.store(),
+                    namespace: namespace.path.as_str().to_owned(),
+                    path: mounted.path.clone(),
+                    former_path: mounted.mount.moved.as_ref().map(|moved| moved.from.clone()),
+                    accessor: mounted.mount.accessor.clone(),
+                    has_secrets: matches!(mounted.mount.engine, Engine::KvV1 | Engine::KvV2),
+                    is_deleted: false,
+                    live: Some(mounted),
+                });
+            }
+        }
+        // Read these last, so that a mount that is deleted concurrently is in one of the two lists.
+        for deleted in mounts.deleted(deadline).await? {
+            let store = deleted.store()?;
+            directory.insert(KnownMount {
+                namespace: namespace_path(&store.namespace).to_owned(),
+                store,
+                path: deleted.path,
+                former_path: deleted.former_path,
+                accessor: deleted.accessor,
+                has_secrets: deleted.has_secrets,
+                is_deleted: true,
+                live: None,
+            });
+        }
+        Ok(directory)
+    }
+
+    pub(crate) fn insert(&mut self, mount: KnownMount) {
+        self.0.insert(mount.store.clone(), mount);
+    }
+
+    /// All mounts, including auth methods and the built-in ones.
+    pub fn iter(&self) -> impl Iterator<Item = &KnownMount> {
+        self.0.values()
+    }
+
+    /// The mount of a store.
+    pub fn get(&self, store: &StorePath) -> Option<&KnownMount> {
+        self.0.get(store)
+    }
+
+    /// The full path of a store's mount, which ends in a slash. If the path is unknown, the accessor stands in for it.
+    pub fn mount_path(&self, store: &StorePath) -> String {
+        match self.get(store) {
+            Some(mount) => mount.full_path(),
+            None => KnownMount::of_store(store.clone()).full_path(),
+        }
+    }
+
+    /// A secret's full path, such as `secret/team/prod/db`.
+    pub fn path_of(&self, name: &FullName) -> String {
+        self.mount_path(&name.store_path()) + name.name.as_str()
+    }
+
+    /// The name of a store's mount in canonical URIs. Only KV version 2 mounts in the root namespace whose path has one
+    /// segment have one.
+    pub fn uri_mount(&self, store: &StorePath) -> Option<String> {
+        let mounted = self.get(store)?.live.as_ref()?;
+        let path = mounted.path.strip_suffix('/')?;
+        let has_uri = mounted.namespace.is_root() && mounted.mount.engine == Engine::KvV2;
+        (has_uri && !path.contains('/')).then(|| path.to_owned())
+    }
+}
+
+/// The path of a namespace, given its storage path.
+pub(crate) fn namespace_path(home: &NamespacePath) -> &str {
+    path_of_stored_namespace(home).unwrap_or(home.as_str())
+}
+
+/// Converts a path in a namespace to a path from the root namespace.
+pub(crate) fn join(namespace: &str, path: &str) -> String {
+    match namespace {
+        "" => path.to_owned(),
+        namespace => format!("{namespace}/{path}"),
+    }
+}

@@ -1,0 +1,120 @@
+//! Decides what it can about an entry from its keyed hashes, so that a scan without a fitting index decrypts few entries.
+
+use crate::{
+    caller::{IdentityFilter, PrincipalFilter},
+    selector::{KeyMatch, Selector},
+};
+use conclave_audit::AuditEntry;
+use conclave_cluster::model::{Action, AuditRecord, NameHmac, NameKey};
+use conclave_proto::identity::AuditIdentity;
+use conclave_seal::Keyring;
+use std::collections::HashSet;
+
+/// A selector's filters as keyed hashes, and the hashes that one scan has found not to match.
+pub(crate) struct Prefilter<'a> {
+    selector: &'a Selector,
+    keyring: &'a Keyring,
+    /// The selected name keys, if the secret is named exactly.
+    pub(crate) names: Option<HashSet<NameKey>>,
+    /// The selected principals, if they are named exactly.
+    pub(crate) principals: Option<HashSet<NameHmac>>,
+    /// The principal that the identity filter names.
+    pub(crate) identity_principal: Option<NameHmac>,
+    /// The namespace and store hashes of the mounts that are not selected.
+    other_stores: HashSet<(NameHmac, NameHmac)>,
+    other_names: HashSet<NameKey>,
+    other_principals: HashSet<NameHmac>,
+}
+
+/// The maximum number of names, and of principals, that a scan remembers as not matching.
+const REMEMBERED_MAX: usize = 200_000;
+
+impl<'a> Prefilter<'a> {
+    pub(crate) fn new(selector: &'a Selector, keyring: &'a Keyring) -> Self {
+        let names = selector.exact_secrets();
+        let is_other = |store| selector.stores().is_some_and(|stores| !stores.contains(store));
+        let others = selector
+            .mounts
+            .iter()
+            .filter(|mount| mount.has_secrets && is_other(&mount.store));
+        let others = others.map(|mount| keyring.store_name_key(&mount.store));
+        Self {
+            selector,
+            keyring,
+            names: names.map(|names| names.iter().map(|name| keyring.name_key(name)).collect()),
+            principals: match &selector.principal {
+                Some(PrincipalFilter::OneOf(all)) => {
+                    Some(all.values().map(|one| keyring.principal(one)).collect())
+                }
+                Some(PrincipalFilter::Pattern(_)) | None => None,
+            },
+            identity_principal: match &selector.identity {
+                Some(IdentityFilter::Indexed { principal, .. }) => {
+                    principal.as_ref().map(|one| keyring.principal(one))
+                }
+                _ => None,
+            },
+            other_stores: others.map(|key| (key.namespace, key.store)).collect(),
+            other_names: HashSet::new(),
+            other_principals: HashSet::new(),
+        }
+    }
+
+    /// Whether an entry can match, judging by its unencrypted part.
+    pub(crate) fn may_match(&self, record: &AuditRecord) -> bool {
+        let is_elsewhere = |key: NameKey| {
+            self.other_stores.contains(&(key.namespace, key.store)) || self.other_names.contains(&key)
+        };
+        // Any caller may have created the selected token.
+        let may_create_token = matches!(record.action, Action::Grant | Action::Login);
+        let known = self.key_match(record);
+        self.selector
+            .matches_plaintext(record.time_ms, record.action, record.outcome)
+            && (self.names.is_none() || known.location)
+            && (self.principals.is_none() || known.principal)
+            && !record.place.is_some_and(is_elsewhere)
+            && (may_create_token || !self.other_principals.contains(&record.principal))
+    }
+
+    /// Whether a decrypted entry matches. If not, remembers why, as far as that applies to other entries.
+    pub(crate) fn matches(&mut self, record: &AuditRecord, entry: &AuditEntry) -> bool {
+        if self.selector.matches_given(entry, self.key_match(record)) {
+            return true;
+        }
+        // Forged details must not hide the other entries of a secret or caller.
+        let (Ok(Some(details)), None) = (&entry.plain, &entry.doubt) else {
+            return false;
+        };
+        if self.other_names.len() < REMEMBERED_MAX
+            && let Some(name) = details
+                .full_name()
+                .filter(|name| !self.selector.matches_secret(name))
+        {
+            self.other_names.insert(self.keyring.name_key(&name));
+        }
+        let principal = self.selector.principal.as_ref();
+        let is_other_token = matches!(
+            &self.selector.identity,
+            Some(IdentityFilter::Accessor(accessor)) if AuditIdentity::accessor_of(&details.principal) != Some(accessor.as_str())
+        );
+        if self.other_principals.len() < REMEMBERED_MAX
+            && (is_other_token || principal.is_some_and(|filter| !filter.matches(&details.principal)))
+            && let Ok(principal) = details.principal.parse()
+        {
+            self.other_principals.insert(self.keyring.principal(&principal));
+        }
+        false
+    }
+
+    fn key_match(&self, record: &AuditRecord) -> KeyMatch {
+        let names = self.names.as_ref().zip(record.place);
+        KeyMatch {
+            location: names.is_some_and(|(names, key)| names.contains(&key)),
+            principal: self
+                .principals
+                .as_ref()
+                .is_some_and(|all| all.contains(&record.principal)),
+            identity: self.identity_principal == Some(record.principal),
+        }
+    }
+}

@@ -1,0 +1,476 @@
+//! Scans one snapshot of the audit log, and the archive for what was pruned from it.
+//!
+//! Invariant: each matching entry of the period is visited once and in order, or its time is in a pruned period of the
+//! coverage. Pruning does not affect a snapshot. Memory use does not depend on the number of entries.
+
+use crate::{
+    archive::{ArchivePart, ArchivePlan, ArchiveReader, LiveStart, report_unreadable},
+    caller::{ACCESSOR, IdentityFilter},
+    live::{FILTERS_MAX, LiveCandidates},
+    mounts::MountDirectory,
+    prefilter::Prefilter,
+    secret_history,
+    selector::Selector,
+};
+use conclave_audit::{AuditEntry, CommitmentCache, Log, PlainRecord, VerifierKeys};
+use conclave_cluster::{
+    model::{AuditKey, AuditRecord, NameHmac, NameKey, SecretId},
+    node::Cluster,
+    state::{AuditFilter, StateView},
+};
+use conclave_proto::{
+    audit_entry::DecryptedEntry,
+    audit_search::{AuditCoverage, AuditSearchEntry, PrunedPeriod},
+};
+use conclave_seal::Keyring;
+use conclave_service::operations::{FairPermit, OperationError};
+use std::{
+    io,
+    ops::ControlFlow,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// The audit log at one moment. It holds one of the node's scan slots.
+pub struct LogSnapshot {
+    pub(crate) cluster: Cluster,
+    pub(crate) view: Arc<StateView>,
+    pub(crate) keyring: Arc<Keyring>,
+    pub(crate) commitments: CommitmentCache,
+    pub(crate) archive: Option<Arc<ArchiveReader>>,
+    pub(crate) _slot: FairPermit,
+}
+
+/// The direction and limits of a scan.
+#[derive(Clone, Copy, Default)]
+pub struct ScanOptions {
+    /// Newest first; otherwise oldest first.
+    pub newest_first: bool,
+    /// Where to start: a [`ScanResult::next`].
+    pub cursor: Option<AuditKey>,
+    /// Stop after about this long.
+    pub time_limit: Option<Duration>,
+}
+
+/// How far a scan is.
+#[derive(Clone, Copy, Debug)]
+pub struct ScanProgress {
+    /// The number of candidates so far.
+    pub examined: u64,
+    /// The part of the period that is done, from 0 to 1.
+    pub fraction: f64,
+}
+
+/// The result of a scan.
+pub struct ScanResult {
+    /// What the scan covers, including the parts before its cursor and after `next`.
+    pub coverage: AuditCoverage,
+    /// Where to resume. `None` if the scan reached the end.
+    pub next: Option<AuditKey>,
+}
+
+/// A matching entry.
+pub struct FoundEntry {
+    /// The decrypted entry.
+    pub entry: AuditEntry,
+    /// The ID of the secret that it is about, if that existed.
+    pub secret: Option<SecretId>,
+    /// The name key that it is about.
+    pub name_key: Option<NameKey>,
+}
+
+/// The state of one scan.
+struct Scan<'a> {
+    log: &'a LogSnapshot,
+    selector: &'a Selector,
+    prefilter: Prefilter<'a>,
+    newest_first: bool,
+    start: AuditKey,
+    stop_at: Option<Instant>,
+    visit: &'a mut dyn FnMut(FoundEntry) -> ControlFlow<()>,
+    progress: &'a mut dyn FnMut(ScanProgress) -> ControlFlow<()>,
+    examined: u64,
+    /// The time of the last candidate.
+    reached_ms: Option<u64>,
+    coverage: AuditCoverage,
+}
+
+/// Whether a scan continues. `Break` has the key at which to resume.
+type Flow = ControlFlow<AuditKey>;
+
+const FIRST_KEY: AuditKey = AuditKey {
+    index: 0,
+    position: 0,
+    step: 0,
+};
+const LAST_KEY: AuditKey = AuditKey {
+    index: u64::MAX,
+    position: u32::MAX,
+    step: u16::MAX,
+};
+
+impl FoundEntry {
+    /// The decrypted details, unless the entry has none or they cannot be decrypted.
+    pub fn details(&self) -> Option<&PlainRecord> {
+        self.entry.plain.as_ref().ok()?.as_ref()
+    }
+
+    /// The entry as a search returns it.
+    pub fn to_wire(&self, mounts: &MountDirectory) -> AuditSearchEntry {
+        let mut wire = AuditSearchEntry::from(self.entry.with_access(|store| mounts.uri_mount(store)));
+        wire.is_internal = self.entry.is_internal();
+        if let Some(details) = self.details() {
+            let name = details.name.as_deref().unwrap_or_default();
+            wire.path = details.store_path().map(|store| mounts.mount_path(&store) + name);
+            wire.identity = details.identity.as_deref().cloned();
+        }
+        wire
+    }
+}
+
+impl LogSnapshot {
+    /// The state at the snapshot.
+    pub fn view(&self) -> &Arc<StateView> {
+        &self.view
+    }
+
+    /// The keys that decrypt that state.
+    pub fn keyring(&self) -> &Arc<Keyring> {
+        &self.keyring
+    }
+
+    /// Calls `visit` for each matching entry, and `progress` after each batch of candidates. Either can stop the scan. The
+    /// entry at which `visit` stops is the first one after resuming. This blocks.
+    pub fn scan(
+        &self,
+        selector: &Selector,
+        options: ScanOptions,
+        visit: &mut dyn FnMut(FoundEntry) -> ControlFlow<()>,
+        progress: &mut dyn FnMut(ScanProgress) -> ControlFlow<()>,
+    ) -> Result<ScanResult, OperationError> {
+        let end_of_log = if options.newest_first { LAST_KEY } else { FIRST_KEY };
+        let mut scan = Scan {
+            log: self,
+            selector,
+            prefilter: Prefilter::new(selector, &self.keyring),
+            newest_first: options.newest_first,
+            start: options.cursor.unwrap_or(end_of_log),
+            stop_at: options.time_limit.map(|limit| Instant::now() + limit),
+            visit,
+            progress,
+            examined: 0,
+            reached_ms: None,
+            coverage: AuditCoverage::default(),
+        };
+        scan.coverage.notices.clone_from(&selector.notices);
+        if options.cursor.is_none() {
+            scan.coverage
+                .notices
+                .extend(secret_history::notices(self, selector)?);
+        }
+        let next = scan.run()?.break_value();
+        let coverage = scan.coverage;
+        Ok(ScanResult { coverage, next })
+    }
+
+    pub(crate) fn decrypt(&self, records: &[(AuditKey, AuditRecord)]) -> io::Result<Vec<AuditEntry>> {
+        AuditEntry::open_all(&self.view, &self.keyring, &self.commitments, records)
+    }
+}
+
+impl Scan<'_> {
+    fn run(&mut self) -> io::Result<Flow> {
+        let (parts, keys) = self.plan()?;
+        if self.newest_first
+            && let stopped @ Flow::Break(_) = self.scan_live()?
+        {
+            return Ok(stopped);
+        }
+        for part in in_order(parts, self.newest_first) {
+            match self.scan_bundle(&part, &keys) {
+                Ok(Flow::Continue(())) => {}
+                Ok(stopped) => return Ok(stopped),
+                Err(error) => self.skip_bundle(&part, &error),
+            }
+        }
+        if self.newest_first {
+            return Ok(Flow::Continue(()));
+        }
+        self.scan_live()
+    }
+
+    /// Works out the coverage. Returns the parts of the archive that are left to read, and the keys that verify them.
+    fn plan(&mut self) -> io::Result<(Vec<ArchivePart>, Vec<String>)> {
+        let (log, selector) = (self.log, self.selector);
+        let (since_ms, now_ms) = (selector.since_ms.unwrap_or(0), log.view.time_ms());
+        let oldest = log
+            .view
+            .audit(&AuditFilter::default(), None, 1, false)?
+            .records
+            .pop();
+        let live_ms = oldest.as_ref().map_or(now_ms, |(_, record)| record.time_ms);
+        let (mut plan, mut keys) = (ArchivePlan::default(), Vec::new());
+        if log.view.meta().audit.pruned_through.is_some() && since_ms <= live_ms {
+            let leaf = match &oldest {
+                Some((key, _)) => log.view.audit_tree()?.leaf_of(*key)?,
+                None => None,
+            };
+            match log.archive.as_ref().zip(leaf) {
+                Some((archive, leaf)) => {
+                    keys = VerifierKeys::read(&log.cluster, &log.keyring)?.of_log();
+                    let live = LiveStart {
+                        leaf,
+                        time_ms: live_ms,
+                    };
+                    plan = archive.plan(&Log::of(&log.view, &log.keyring)?, &keys, live);
+                }
+                None => plan.gaps.push(PrunedPeriod {
+                    since_ms: None,
+                    until_ms: live_ms,
+                }),
+            }
+        }
+        let available_ms = plan
+            .parts
+            .first()
+            .map_or(live_ms, |part| part.bundle.first.time_ms);
+        self.coverage.until_ms = selector.until_ms.map_or(now_ms, |until_ms| until_ms.min(now_ms));
+        self.coverage.since_ms = since_ms.max(available_ms).min(self.coverage.until_ms);
+        self.coverage.notices.extend(plan.notices);
+        for gap in plan.gaps {
+            self.add_gap(gap);
+        }
+        if selector.needs_identities() {
+            let indexed_ms = log.view.identities_indexed_since_ms()?;
+            if indexed_ms.is_none() {
+                let notice = "entries name an identity only if their node has been upgraded, and not all nodes have been";
+                self.coverage.notices.push(notice.to_owned());
+            }
+            let indexed_ms = Some(indexed_ms.unwrap_or(now_ms));
+            self.coverage.identities_since_ms =
+                indexed_ms.filter(|time_ms| *time_ms > self.coverage.since_ms);
+        }
+
+        let mut parts = plan.parts;
+        parts.retain(|part| self.overlaps(part.bundle.first.time_ms, part.until_ms));
+        self.coverage.is_archive_used = !parts.is_empty();
+        // The parts that start at or before the cursor.
+        let begun = parts.partition_point(|part| part.bundle.first.key <= self.start);
+        if self.newest_first {
+            parts.truncate(begun);
+        } else if Some(self.start) > log.view.meta().audit.pruned_through {
+            parts.clear();
+        } else {
+            parts.drain(..begun.saturating_sub(1));
+        }
+        Ok((parts, keys))
+    }
+
+    /// Whether the selected period includes any time from `first_ms` through `last_ms`.
+    fn overlaps(&self, first_ms: u64, last_ms: u64) -> bool {
+        self.selector.since_ms.is_none_or(|since_ms| since_ms <= last_ms)
+            && self.selector.until_ms.is_none_or(|until_ms| first_ms < until_ms)
+    }
+
+    /// Adds the part of a gap that is in the selected period to the coverage.
+    fn add_gap(&mut self, gap: PrunedPeriod) {
+        if self.overlaps(gap.since_ms.unwrap_or(0), gap.until_ms) {
+            self.coverage.add_pruned(PrunedPeriod {
+                since_ms: gap.since_ms.max(self.selector.since_ms),
+                until_ms: gap.until_ms.min(self.selector.until_ms.unwrap_or(u64::MAX)),
+            });
+        }
+    }
+
+    fn skip_bundle(&mut self, part: &ArchivePart, error: &io::Error) {
+        if let Some(archive) = &self.log.archive {
+            archive.forget(&part.bundle);
+        }
+        self.coverage
+            .add_notice(report_unreadable(&part.bundle.path, error));
+        self.add_gap(PrunedPeriod {
+            since_ms: Some(part.bundle.first.time_ms),
+            until_ms: part.until_ms,
+        });
+    }
+
+    fn scan_bundle(&mut self, part: &ArchivePart, keys: &[String]) -> io::Result<Flow> {
+        let (mut file, index) = part.bundle.open(keys)?;
+        for chunk in in_order(index.chunks.iter().collect(), self.newest_first) {
+            let (from, to) = match self.newest_first {
+                true => (chunk.last, chunk.first),
+                false => (chunk.first, chunk.last),
+            };
+            if chunk.leaves.start >= part.end
+                || self.precedes_start(to.key)
+                || !self.overlaps(chunk.first.time_ms, chunk.last.time_ms)
+            {
+                continue;
+            }
+            // A chunk that extends into the live log has no key at which a scan towards older entries could resume.
+            if chunk.leaves.end <= part.end && self.should_stop_at(from.key) {
+                return Ok(Flow::Break(from.key));
+            }
+            for archived in in_order(chunk.read(&mut file, part.end)?, self.newest_first) {
+                if self.precedes_start(archived.key) || !self.count_candidate(&archived.record) {
+                    continue;
+                }
+                let entry = AuditEntry::from_bundle(&archived.line).ok_or(io::ErrorKind::InvalidData)?;
+                if self.offer(&archived.record, entry).is_break() {
+                    return Ok(Flow::Break(archived.key));
+                }
+            }
+        }
+        Ok(Flow::Continue(()))
+    }
+
+    fn scan_live(&mut self) -> io::Result<Flow> {
+        let log = self.log;
+        if self.newest_first && Some(self.start) <= log.view.meta().audit.pruned_through {
+            return Ok(Flow::Continue(()));
+        }
+        let mut candidates =
+            LiveCandidates::new(&log.view, self.index_filters()?, self.start, self.newest_first);
+        while let Some(position) = candidates.position() {
+            if self.should_stop_at(position) {
+                return Ok(Flow::Break(position));
+            }
+            let mut batch = candidates.next_batch()?;
+            batch.retain(|(_, record)| self.count_candidate(record));
+            for ((key, record), entry) in batch.iter().zip(log.decrypt(&batch)?) {
+                if self.offer(record, entry).is_break() {
+                    return Ok(Flow::Break(*key));
+                }
+            }
+        }
+        Ok(Flow::Continue(()))
+    }
+
+    /// The index queries whose union contains all matching entries of the live log.
+    fn index_filters(&mut self) -> io::Result<Vec<AuditFilter>> {
+        let any = AuditFilter {
+            since_ms: self.selector.since_ms,
+            until_ms: self.selector.until_ms,
+            actions: self.selector.actions.clone(),
+            outcome: self.selector.outcome,
+            ..AuditFilter::default()
+        };
+        let mut filters = vec![any.clone()];
+        if let Some((principals, identities)) = self.indexed_callers()? {
+            let by_principal = |principal| AuditFilter {
+                principal: Some(principal),
+                ..any.clone()
+            };
+            filters = principals.into_iter().map(by_principal).collect();
+            if !identities.is_empty() {
+                filters.push(AuditFilter { identities, ..any });
+            }
+        }
+        let names = self.prefilter.names.as_ref();
+        let Some(names) = names.filter(|names| names.len() * filters.len() <= FILTERS_MAX) else {
+            return Ok(filters);
+        };
+        let by_name = names.iter().flat_map(|name| {
+            filters.iter().map(move |filter| AuditFilter {
+                place: Some(*name),
+                ..filter.clone()
+            })
+        });
+        Ok(by_name.collect())
+    }
+
+    /// The principals and identities under which all matching entries are indexed, if those are known.
+    fn indexed_callers(&mut self) -> io::Result<Option<(Vec<NameHmac>, Vec<NameHmac>)>> {
+        let (log, selector) = (self.log, self.selector);
+        if let Some(principals) = self
+            .prefilter
+            .principals
+            .as_ref()
+            .filter(|all| all.len() <= FILTERS_MAX)
+        {
+            return Ok(Some((principals.iter().copied().collect(), Vec::new())));
+        }
+        let has_index = log.view.identities_indexed_since_ms()?.is_some();
+        match &selector.identity {
+            Some(IdentityFilter::Indexed { keys, .. }) if has_index || keys.is_empty() => {
+                let identities = keys.iter().map(|key| log.keyring.identity(key)).collect();
+                Ok(Some((
+                    Vec::from_iter(self.prefilter.identity_principal),
+                    identities,
+                )))
+            }
+            Some(IdentityFilter::Accessor(accessor)) if has_index => {
+                let creation = AuditFilter {
+                    identities: vec![log.keyring.identity(&format!("{ACCESSOR}{accessor}"))],
+                    ..AuditFilter::default()
+                };
+                let entries = log.decrypt(&log.view.audit(&creation, None, 64, false)?.records)?;
+                let principal = entries.iter().find_map(|entry| {
+                    let identity = entry.plain.as_ref().ok()?.as_ref()?.identity.as_ref()?;
+                    let issued = identity.issued.as_ref()?;
+                    (identity.issued_accessor() == Some(accessor.as_str())).then(|| issued.parse().ok())?
+                });
+                if principal.is_none() {
+                    let notice = "the live log does not record the creation of a token with this accessor; check that \
+                                  it is correct";
+                    self.coverage.add_notice(notice.to_owned());
+                }
+                Ok(principal.map(|principal| (vec![log.keyring.principal(&principal)], creation.identities)))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Whether a key comes before the cursor in the direction of the scan.
+    fn precedes_start(&self, key: AuditKey) -> bool {
+        if self.newest_first {
+            key > self.start
+        } else {
+            key < self.start
+        }
+    }
+
+    /// Counts a candidate, and returns whether it needs to be decrypted.
+    fn count_candidate(&mut self, record: &AuditRecord) -> bool {
+        self.examined += 1;
+        self.reached_ms = Some(record.time_ms);
+        self.prefilter.may_match(record)
+    }
+
+    /// Visits an entry if it matches.
+    fn offer(&mut self, record: &AuditRecord, entry: AuditEntry) -> ControlFlow<()> {
+        if !self.prefilter.matches(record, &entry) {
+            return ControlFlow::Continue(());
+        }
+        (self.visit)(FoundEntry {
+            entry,
+            secret: record.secret.filter(|_| record.lease().is_none()),
+            name_key: record.place,
+        })
+    }
+
+    /// Reports progress, and returns whether to stop before `position`. A scan never stops where it started.
+    fn should_stop_at(&mut self, position: AuditKey) -> bool {
+        if position == self.start || self.precedes_start(position) {
+            return false;
+        }
+        let (since_ms, until_ms) = (self.coverage.since_ms, self.coverage.until_ms);
+        let done_ms = self.reached_ms.map_or(0, |reached_ms| match self.newest_first {
+            true => until_ms.saturating_sub(reached_ms),
+            false => reached_ms.saturating_sub(since_ms),
+        });
+        let progress = ScanProgress {
+            examined: self.examined,
+            fraction: (done_ms as f64 / (until_ms - since_ms).max(1) as f64).min(1.0),
+        };
+        (self.progress)(progress).is_break() || self.stop_at.is_some_and(|stop_at| Instant::now() >= stop_at)
+    }
+}
+
+/// Puts items that are in log order into the order of the scan.
+fn in_order<T>(mut items: Vec<T>, newest_first: bool) -> Vec<T> {
+    if newest_first {
+        items.reverse();
+    }
+    items
+}

@@ -1,0 +1,271 @@
+//! The entry point for searches: authorization, resolving a selection, snapshots and pages.
+
+use crate::{
+    archive::ArchiveReader,
+    caller::{ENTITY, IdentityFilter, find_auth_mounts},
+    invalid,
+    location::LocationFilter,
+    mounts::MountDirectory,
+    scan::{FoundEntry, LogSnapshot, ScanOptions},
+    secret_history::mistaken_mount,
+    selector::Selector,
+};
+use conclave_audit::{
+    AuditQuery, CommitmentCache,
+    entry_id::{format_entry_id, parse_entry_id},
+};
+use conclave_cluster::node::Cluster;
+use conclave_process::telemetry::in_current_span;
+use conclave_proto::audit_search::{AuditSearchPage, AuditSearchRequest, AuditSelection};
+use conclave_seal::Sealer;
+use conclave_service::{
+    mounts::Mounts,
+    operations::{Caller, FairSemaphore, OperationError, Operations},
+};
+use conclave_types::name::{NamespacePath, StorePath, Uuid};
+use futures::future::BoxFuture;
+use std::{collections::BTreeSet, ops::ControlFlow, path::PathBuf, sync::Arc, time::Duration};
+use tokio::time::{Instant, timeout_at};
+
+/// Finds an entity by ID, merged ID or name, given its namespace's storage path. Returns its ID and then those of the
+/// entities that were merged into it, or nothing. Entities belong to the Vault API, which this crate cannot depend on.
+pub type EntityLookup = dyn Fn(NamespacePath, String, Instant) -> BoxFuture<'static, Result<Vec<String>, OperationError>>
+    + Send
+    + Sync;
+
+/// The audit log searches of one node.
+pub struct AuditSearch {
+    cluster: Cluster,
+    sealer: Arc<Sealer>,
+    operations: Arc<Operations>,
+    mounts: Arc<Mounts>,
+    entities: Box<EntityLookup>,
+    archive: Option<Arc<ArchiveReader>>,
+    commitments: CommitmentCache,
+    slots: FairSemaphore,
+}
+
+/// The maximum number of concurrent scans. Each uses a thread. It is twice the number of reports, so that reports cannot
+/// block searches.
+const SCANS_MAX: usize = 8;
+/// The default number of entries per page.
+const DEFAULT_LIMIT: usize = 100;
+/// How long a search looks for more entries before it returns a short page.
+const PAGE_TIME_LIMIT: Duration = Duration::from_secs(1);
+
+impl AuditSearch {
+    /// `archive` is the directory of the audit archive, if there is one.
+    pub fn new(
+        cluster: Cluster,
+        sealer: Arc<Sealer>,
+        operations: Arc<Operations>,
+        mounts: Arc<Mounts>,
+        entities: Box<EntityLookup>,
+        archive: Option<PathBuf>,
+    ) -> Self {
+        Self {
+            cluster,
+            sealer,
+            operations,
+            mounts,
+            entities,
+            archive: archive.map(|directory| Arc::new(ArchiveReader::new(directory))),
+            commitments: CommitmentCache::default(),
+            slots: FairSemaphore::new(SCANS_MAX),
+        }
+    }
+
+    /// Checks `audit` and audits its use as `what`. Call it before [`Self::resolve`], whose errors reveal what exists.
+    pub async fn authorize(
+        &self,
+        caller: &Caller,
+        what: &str,
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
+        Box::pin(self.operations.authorize_audit_read(caller, what, deadline)).await
+    }
+
+    /// The current and deleted mounts, from this node's applied state.
+    pub async fn mounts(&self, deadline: Instant) -> Result<Arc<MountDirectory>, OperationError> {
+        Ok(Arc::new(
+            Box::pin(MountDirectory::read(&self.mounts, deadline)).await?,
+        ))
+    }
+
+    /// Resolves the paths and names in a selection, against this node's applied state.
+    ///
+    /// # Errors
+    /// `Invalid`: a filter cannot match.
+    pub async fn resolve(
+        &self,
+        selection: &AuditSelection,
+        deadline: Instant,
+    ) -> Result<Selector, OperationError> {
+        let mut selector = Selector::parse(selection)?;
+        let mounts = self.mounts(deadline).await?;
+        let keyring = self.sealer.keyring()?;
+        let was_used = |store: &StorePath| {
+            let key = keyring.store_name_key(store);
+            let names = self
+                .cluster
+                .view()
+                .name_keys_after(key.namespace, key.store, &[], None, 1);
+            names.is_ok_and(|names| !names.is_empty())
+        };
+        selector.location = LocationFilter::resolve(selection, &mounts, &was_used, &mut selector.notices)?;
+        if let Some(text) = &selection.auth_mount {
+            selector.auth_mounts = Some(find_auth_mounts(text, &mounts)?);
+        }
+        let entity = selection
+            .identity
+            .as_deref()
+            .and_then(|text| text.strip_prefix(ENTITY));
+        if let (Some(entity), Some(IdentityFilter::Indexed { keys, .. })) = (entity, &mut selector.identity) {
+            *keys = self
+                .entity_keys(entity, &mounts, &mut selector.notices, deadline)
+                .await?;
+        }
+        selector.mounts = mounts;
+        Ok(selector)
+    }
+
+    /// The index keys of the entities with this ID or name in any namespace, and of those that they were merged with.
+    async fn entity_keys(
+        &self,
+        entity: &str,
+        mounts: &MountDirectory,
+        notices: &mut Vec<String>,
+        deadline: Instant,
+    ) -> Result<Vec<String>, OperationError> {
+        let homes = BTreeSet::from_iter(mounts.iter().map(|mount| mount.store.namespace.clone()));
+        let (mut ids, mut entities) = (Vec::new(), 0);
+        for home in homes {
+            let found = (self.entities)(home, entity.to_owned(), deadline).await?;
+            if let [id, merged @ ..] = &found[..] {
+                entities += 1;
+                if !merged.is_empty() {
+                    let merged = merged.join(", ");
+                    notices.push(format!(
+                        "the entity {id} was merged with {merged}; the entries of all are included"
+                    ));
+                }
+            }
+            ids.extend(found);
+        }
+        match entities {
+            0 if Uuid::is_valid(entity.as_bytes()) => {
+                notices.push(format!("no entity has the ID {entity} now"));
+                ids.push(entity.to_owned());
+            }
+            0 => {
+                return Err(invalid(
+                    "identity",
+                    "no entity has this name; select a deleted entity by its ID",
+                ));
+            }
+            1 => {}
+            _ => notices.push(format!(
+                "{entities} namespaces have an entity with this name; all are included"
+            )),
+        }
+        Ok(ids.iter().map(|id| format!("{ENTITY}{id}")).collect())
+    }
+
+    /// Waits for a scan slot, and takes a snapshot of this node's applied state.
+    pub async fn snapshot(&self, caller: &Caller, deadline: Instant) -> Result<LogSnapshot, OperationError> {
+        let slot = self.slots.acquire(caller.account(), deadline).await?;
+        let view = self.cluster.view();
+        let keyring = self
+            .sealer
+            .keyring_as_of(view.applied_index().unwrap_or(0), deadline)
+            .await?;
+        Ok(LogSnapshot {
+            cluster: self.cluster.clone(),
+            view,
+            keyring,
+            commitments: self.commitments.clone(),
+            archive: self.archive.clone(),
+            _slot: slot,
+        })
+    }
+
+    /// Returns one page of a search. Requires `audit`. The request is audited as `what`, and may find its own entry.
+    pub async fn page(
+        &self,
+        caller: &Caller,
+        what: &str,
+        request: &AuditSearchRequest,
+        deadline: Instant,
+    ) -> Result<AuditSearchPage, OperationError> {
+        let limit = request.limit.unwrap_or(DEFAULT_LIMIT);
+        if !(1..=AuditQuery::LIMIT).contains(&limit) {
+            return Err(invalid("limit", format!("must be 1 to {}", AuditQuery::LIMIT)));
+        }
+        let cursor = request.cursor.as_deref().map(|text| {
+            parse_entry_id(text)
+                .ok_or_else(|| invalid("cursor", "must be the `next` value of a previous page"))
+        });
+        let options = ScanOptions {
+            newest_first: request.newest_first,
+            cursor: cursor.transpose()?,
+            time_limit: Some(PAGE_TIME_LIMIT.min(deadline.saturating_duration_since(Instant::now()) / 4)),
+        };
+        Selector::check(&request.selection)?;
+        self.authorize(caller, what, deadline).await?;
+        let selector = self.resolve(&request.selection, deadline).await?;
+        let log = self.snapshot(caller, deadline).await?;
+        let read = move || read_page(&log, &selector, options, limit);
+        match timeout_at(deadline, tokio::task::spawn_blocking(in_current_span(read))).await {
+            Err(_) => Err(OperationError::Overloaded),
+            Ok(Err(_)) => Err(OperationError::Damaged("the search was interrupted".to_owned())),
+            Ok(Ok(page)) => page,
+        }
+    }
+
+    /// Fails if a secret of the default mount does not exist and its name starts with the path of a mount. This explains an
+    /// empty result to an authorized caller who cannot be sent a notice.
+    pub async fn reject_mount_path(
+        &self,
+        caller: &Caller,
+        secret: &str,
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
+        let mut selection = AuditSelection::default();
+        selection.secret = Some(secret.to_owned());
+        let selector = self.resolve(&selection, deadline).await?;
+        let log = self.snapshot(caller, deadline).await?;
+        let names = selector.exact_secrets().unwrap_or_default();
+        let row = names
+            .first()
+            .map(|name| log.view.name_key_record(&log.keyring.name_key(name)));
+        match (row.transpose()?.flatten(), mistaken_mount(&log, &selector)?) {
+            (None, Some((mount, rest))) => Err(invalid(
+                "secret",
+                format!(
+                    "the default mount never had this name; for the mount {mount}, set store to {mount:?} and secret to {rest:?}"
+                ),
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn read_page(
+    log: &LogSnapshot,
+    selector: &Selector,
+    options: ScanOptions,
+    limit: usize,
+) -> Result<AuditSearchPage, OperationError> {
+    let mut page = AuditSearchPage::default();
+    let mut add = |found: FoundEntry| {
+        if page.records.len() == limit {
+            return ControlFlow::Break(());
+        }
+        page.records.push(found.to_wire(selector.mounts()));
+        ControlFlow::Continue(())
+    };
+    let result = log.scan(selector, options, &mut add, &mut |_| ControlFlow::Continue(()))?;
+    page.next = result.next.as_ref().map(format_entry_id);
+    page.coverage = result.coverage;
+    Ok(page)
+}

@@ -1,0 +1,122 @@
+//! Notices about a secret that was renamed, was deleted or never existed. Entries are found by the name that a secret had
+//! at the time, so without these a result could look complete.
+
+use crate::{scan::LogSnapshot, selector::Selector};
+use conclave_audit::format_time_ms;
+use conclave_cluster::{
+    model::{Action, OutcomeKind, SecretId},
+    state::AuditFilter,
+};
+use conclave_types::name::{FullName, StorePath};
+use std::io;
+
+/// The maximum number of renames that are examined for one name.
+const RENAMES_MAX: usize = 2000;
+/// The maximum number of mounts in which a name is examined.
+const NAMES_MAX: usize = 16;
+
+/// The notices about the secret that a selector names exactly.
+pub(crate) fn notices(log: &LogSnapshot, selector: &Selector) -> io::Result<Vec<String>> {
+    let names = selector.exact_secrets().unwrap_or_default();
+    let (mut notices, mut used) = (Vec::new(), 0);
+    for name in &names {
+        let row = log.view.name_key_record(&log.keyring.name_key(name))?;
+        let Some(row) = row.filter(|_| used < NAMES_MAX) else {
+            continue;
+        };
+        used += 1;
+        let path = selector.mounts.path_of(name);
+        notices.extend(later_names(log, selector, name)?);
+        match row.secret {
+            Some(secret) => notices.extend(earlier_names(log, selector, name, secret)?),
+            None => notices.push(format!("no secret exists at {path} now")),
+        }
+    }
+    let Some(name) = names.first() else {
+        return Ok(notices);
+    };
+    if used == 0 {
+        notices.push(format!(
+            "no secret named {:?} has ever been used in the selected mounts",
+            name.name.as_str()
+        ));
+    }
+    if let Some((mount, rest)) = mistaken_mount(log, selector)? {
+        notices.push(format!(
+            "the name was looked up in the default mount; for the mount {mount}, select it and the secret {rest:?}"
+        ));
+    }
+    Ok(notices)
+}
+
+/// If the selector names a secret that does not exist in the default mount, and the name starts with the path of a mount:
+/// that path and the rest of the name.
+pub(crate) fn mistaken_mount(log: &LogSnapshot, selector: &Selector) -> io::Result<Option<(String, String)>> {
+    let names = selector.exact_secrets().unwrap_or_default();
+    let [name] = &names[..] else {
+        return Ok(None);
+    };
+    let row = log.view.name_key_record(&log.keyring.name_key(name))?;
+    if !StorePath::setec().contains(name) || row.is_some_and(|row| row.secret.is_some()) {
+        return Ok(None);
+    }
+    let mut mounts = selector.mounts.iter().filter(|mount| mount.has_secrets);
+    Ok(mounts.find_map(|mount| {
+        let path = mount.full_path();
+        let rest = name.name.as_str().strip_prefix(&path)?.to_owned();
+        Some((path, rest))
+    }))
+}
+
+fn renames() -> AuditFilter {
+    AuditFilter {
+        actions: vec![Action::Move],
+        outcome: Some(OutcomeKind::Done),
+        ..AuditFilter::default()
+    }
+}
+
+/// Names the secrets that were renamed from `name`. The entry of a rename has the old name.
+fn later_names(log: &LogSnapshot, selector: &Selector, name: &FullName) -> io::Result<Vec<String>> {
+    let filter = AuditFilter {
+        place: Some(log.keyring.name_key(name)),
+        ..renames()
+    };
+    let mut notices = Vec::new();
+    for (_, record) in log.view.audit(&filter, None, NAMES_MAX, true)?.records {
+        let Some(secret) = record.secret else { continue };
+        let description = log.view.secret_description(&secret)?;
+        let now = description.and_then(|found| log.keyring.decrypt_name(secret, &found.name).ok());
+        let now = now.map_or_else(|| "deleted".to_owned(), |now| selector.mounts.path_of(&now));
+        let (path, time) = (selector.mounts.path_of(name), format_time_ms(record.time_ms));
+        notices.push(format!(
+            "{path} was renamed at {time} and is now {now}; entries under other names are not included"
+        ));
+    }
+    Ok(notices)
+}
+
+/// Lists the earlier names of the secret that is at `name`.
+fn earlier_names(
+    log: &LogSnapshot,
+    selector: &Selector,
+    name: &FullName,
+    secret: SecretId,
+) -> io::Result<Vec<String>> {
+    let filter = AuditFilter {
+        since_ms: log.view.secret_description(&secret)?.map(|found| found.made_ms),
+        ..renames()
+    };
+    let mut records = log.view.audit(&filter, None, RENAMES_MAX, true)?.records;
+    records.retain(|(_, record)| record.secret == Some(secret));
+    records.truncate(NAMES_MAX);
+    let notices = log.decrypt(&records)?.into_iter().filter_map(|entry| {
+        let earlier = entry.plain.as_ref().ok()?.as_ref()?.full_name()?;
+        let (path, time) = (selector.mounts.path_of(name), format_time_ms(entry.time_ms));
+        let earlier_path = selector.mounts.path_of(&earlier);
+        (earlier != *name).then(|| {
+            format!("{path} was named {earlier_path} until {time}; entries under that name are not included")
+        })
+    });
+    Ok(notices.collect())
+}

@@ -1,0 +1,269 @@
+//! A resolved selection, and the test whether an entry matches it.
+
+use crate::{
+    caller::{IdentityFilter, PrincipalFilter},
+    invalid,
+    location::{LocationFilter, SecretFilter},
+    mounts::MountDirectory,
+};
+use conclave_audit::{AccessFilter, AuditEntry, PlainRecord, format_time_ms, parse_action, parse_outcome};
+use conclave_cluster::model::{Action, OutcomeKind};
+use conclave_identity::{ApiKind, Effect};
+use conclave_proto::audit_search::AuditSelection;
+use conclave_service::operations::OperationError;
+use conclave_types::{
+    grants::Principal,
+    name::{FullName, StorePath},
+};
+use std::{collections::BTreeSet, sync::Arc};
+
+/// A selection whose paths and names are resolved. [`AuditSearch::resolve`](crate::AuditSearch::resolve) returns it.
+#[derive(Clone)]
+pub struct Selector {
+    pub(crate) location: LocationFilter,
+    pub(crate) identity: Option<IdentityFilter>,
+    pub(crate) principal: Option<PrincipalFilter>,
+    /// The accessors of the selected auth mounts.
+    pub(crate) auth_mounts: Option<BTreeSet<String>>,
+    pub(crate) actions: Vec<Action>,
+    pub(crate) outcome: Option<OutcomeKind>,
+    api: Option<ApiKind>,
+    access: AccessFilter,
+    pub(crate) since_ms: Option<u64>,
+    pub(crate) until_ms: Option<u64>,
+    pub(crate) mounts: Arc<MountDirectory>,
+    pub(crate) notices: Vec<String>,
+}
+
+/// The maximum length of a filter's text.
+const FILTER_BYTES_MAX: usize = 2048;
+
+impl Selector {
+    /// Fails if a selection is malformed. It reads no state, so it needs no authorization.
+    pub fn check(selection: &AuditSelection) -> Result<(), OperationError> {
+        Self::parse(selection).map(drop)
+    }
+
+    /// Parses the filters that do not depend on the state.
+    pub(crate) fn parse(selection: &AuditSelection) -> Result<Self, OperationError> {
+        for (field, text) in [
+            ("namespace", &selection.namespace),
+            ("mount", &selection.mount),
+            ("identity", &selection.identity),
+            ("auth_mount", &selection.auth_mount),
+            ("principal", &selection.principal),
+        ] {
+            if text.as_ref().is_some_and(|text| text.len() > FILTER_BYTES_MAX) {
+                return Err(invalid(field, format!("has more than {FILTER_BYTES_MAX} bytes")));
+            }
+        }
+        if selection.all_mounts && selection.mount.is_some() {
+            return Err(invalid("all_mounts", "cannot be combined with mount"));
+        }
+        if let (Some(since_ms), Some(until_ms)) = (selection.since_ms, selection.until_ms)
+            && since_ms > until_ms
+        {
+            let (since, until) = (format_time_ms(since_ms), format_time_ms(until_ms));
+            return Err(invalid(
+                "since_ms",
+                format!("the period starts at {since}, after its end at {until}"),
+            ));
+        }
+        selection.secret.as_deref().map(SecretFilter::parse).transpose()?;
+        let actions = selection.actions.iter();
+        let actions = actions.map(|word| parse_action(word).ok_or_else(|| unknown_value("action")));
+        Ok(Self {
+            location: LocationFilter::default(),
+            identity: selection
+                .identity
+                .as_deref()
+                .map(IdentityFilter::parse)
+                .transpose()?,
+            principal: selection
+                .principal
+                .as_deref()
+                .map(PrincipalFilter::parse)
+                .transpose()?,
+            auth_mounts: None,
+            actions: Vec::from_iter(actions.collect::<Result<BTreeSet<_>, _>>()?),
+            outcome: parse_word("outcome", &selection.outcome, parse_outcome)?,
+            api: parse_word("api", &selection.api, ApiKind::named)?,
+            access: AccessFilter {
+                subject: selection.subject.clone(),
+                purpose: selection.purpose.clone(),
+                effect: parse_word("effect", &selection.effect, Effect::named)?,
+            },
+            since_ms: selection.since_ms,
+            until_ms: selection.until_ms,
+            mounts: Arc::default(),
+            notices: Vec::new(),
+        })
+    }
+
+    /// Whether an entry matches all filters.
+    pub fn matches(&self, entry: &AuditEntry) -> bool {
+        self.matches_given(entry, KeyMatch::default())
+    }
+
+    /// Like [`Self::matches`], if the entry's keyed hashes already show that some filters match. An entry whose details are
+    /// forged or cannot be decrypted is found only that way.
+    pub(crate) fn matches_given(&self, entry: &AuditEntry, known: KeyMatch) -> bool {
+        let details = entry.plain.as_ref().ok().and_then(Option::as_ref);
+        let has_principal = |filter: &PrincipalFilter| {
+            known.principal || details.is_some_and(|details| filter.matches(&details.principal))
+        };
+        let has_identity = |filter: &IdentityFilter| {
+            known.identity || details.is_some_and(|details| filter.matches(details))
+        };
+        self.matches_plaintext(entry.time_ms, entry.action, entry.outcome)
+            && (known.location
+                || self.location.matches_all()
+                || details.is_some_and(|details| self.location.matches(details)))
+            && self.principal.as_ref().is_none_or(has_principal)
+            && self.identity.as_ref().is_none_or(has_identity)
+            && self.matches_auth_mount(details)
+            && self
+                .api
+                .is_none_or(|api| details.is_some_and(|details| details.api == api.as_str()))
+            && self.access.matches(entry)
+    }
+
+    /// Whether the fields that are stored unencrypted match.
+    pub(crate) fn matches_plaintext(&self, time_ms: u64, action: Action, outcome: OutcomeKind) -> bool {
+        self.since_ms.is_none_or(|since_ms| time_ms >= since_ms)
+            && self.until_ms.is_none_or(|until_ms| time_ms < until_ms)
+            && (self.actions.is_empty() || self.actions.contains(&action))
+            && self.outcome.is_none_or(|wanted| outcome == wanted)
+    }
+
+    fn matches_auth_mount(&self, details: Option<&PlainRecord>) -> bool {
+        let Some(accessors) = &self.auth_mounts else {
+            return true;
+        };
+        let identity = details.and_then(|details| details.identity.as_deref());
+        identity.is_some_and(|identity| {
+            let mut used = identity.chain().filter_map(|link| link.auth_accessor.as_ref());
+            used.any(|accessor| accessors.contains(accessor))
+        })
+    }
+
+    /// Whether a secret matches the filters on namespace, mount and secret.
+    pub fn matches_secret(&self, name: &FullName) -> bool {
+        self.location.matches_secret(name)
+    }
+
+    /// The selected stores. `None`: all.
+    pub fn stores(&self) -> Option<&BTreeSet<StorePath>> {
+        self.location.stores.as_ref()
+    }
+
+    /// The selected name in each selected mount, whether or not it exists there. `None` for a pattern or no name.
+    pub fn exact_secrets(&self) -> Option<Vec<FullName>> {
+        let Some(SecretFilter::Exact(name)) = &self.location.secret else {
+            return None;
+        };
+        let in_store = |store: &StorePath| store.secret(name.clone());
+        Some(match self.stores() {
+            Some(stores) => stores.iter().map(in_store).collect(),
+            None => {
+                let mounts = self.mounts.iter().filter(|mount| mount.has_secrets);
+                mounts.map(|mount| in_store(&mount.store)).collect()
+            }
+        })
+    }
+
+    /// The mounts as of the time when it was resolved.
+    pub fn mounts(&self) -> &Arc<MountDirectory> {
+        &self.mounts
+    }
+
+    /// What the user should know about how it was resolved. A scan's coverage includes these.
+    pub fn notices(&self) -> &[String] {
+        &self.notices
+    }
+
+    /// Replaces all filters on the caller with a set of principals.
+    pub fn with_principals(&self, principals: impl IntoIterator<Item = Principal>) -> Self {
+        Self {
+            identity: None,
+            principal: Some(PrincipalFilter::one_of(principals)),
+            auth_mounts: None,
+            ..self.clone()
+        }
+    }
+
+    /// Replaces the actions. Empty selects all.
+    pub fn with_actions(&self, actions: &[Action]) -> Self {
+        Self {
+            actions: actions.to_vec(),
+            ..self.clone()
+        }
+    }
+
+    /// Replaces the period.
+    pub fn with_period(&self, since_ms: Option<u64>, until_ms: Option<u64>) -> Self {
+        Self {
+            since_ms,
+            until_ms,
+            ..self.clone()
+        }
+    }
+
+    /// Whether it depends on the identity in entries, which old ones lack.
+    pub(crate) fn needs_identities(&self) -> bool {
+        self.auth_mounts.is_some()
+            || self
+                .identity
+                .as_ref()
+                .is_some_and(IdentityFilter::needs_identities)
+    }
+}
+
+/// The filters that an entry's keyed hashes match.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct KeyMatch {
+    pub(crate) location: bool,
+    pub(crate) principal: bool,
+    pub(crate) identity: bool,
+}
+
+fn parse_word<T>(
+    field: &str,
+    word: &Option<String>,
+    parse: fn(&str) -> Option<T>,
+) -> Result<Option<T>, OperationError> {
+    let parsed = word
+        .as_deref()
+        .map(|word| parse(word).ok_or_else(|| unknown_value(field)));
+    parsed.transpose()
+}
+
+fn unknown_value(field: &str) -> OperationError {
+    invalid(field, "is not a known value")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_malformed_selection_is_an_error_that_names_the_field() {
+        for (field, selection) in [
+            ("action", json!({"actions": ["get", "fetch"]})),
+            ("outcome", json!({"outcome": "Done"})),
+            ("api", json!({"api": "ftp"})),
+            ("effect", json!({"effect": "allow"})),
+            ("principal", json!({"principal": "app"})),
+            ("principal", json!({"principal": "app*"})),
+            ("identity", json!({"identity": "ada"})),
+            ("secret", json!({"secret": ""})),
+            ("mount", json!({"mount": "m".repeat(3000)})),
+            ("all_mounts", json!({"mount": "team", "all_mounts": true})),
+            ("since_ms", json!({"since_ms": u64::MAX, "until_ms": 1})),
+        ] {
+            let error = Selector::check(&serde_json::from_value(selection).unwrap()).unwrap_err();
+            assert!(error.to_string().contains(&format!(" {field}: ")), "{error}");
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Recognizes the audit entries that are only bookkeeping.
+
+use super::{ARCHIVED_DETAIL_PREFIX, AuditEntry};
+use conclave_cluster::model::{Action, OutcomeKind};
+
+/// How the details of bookkeeping writes start: counters, indexes and the parents of leases. Each accompanies an entry
+/// that describes the change itself. None may be a prefix that a user's choice of name can give another entry.
+const BOOKKEEPING_DETAILS: [&str; 10] = [
+    "a change of rights was counted",
+    "approle role-id ",
+    "certificates for handshakes ",
+    "certificates that roles name ",
+    "changes of vault groups ",
+    "life of device ",
+    "name of device ",
+    "vault entity found by ",
+    "what its tokens hang on",
+    "what the secret-ids of ",
+];
+
+impl AuditEntry {
+    /// Whether the entry is routine bookkeeping, which tables hide by default. An entry without a caller never is, because
+    /// it can reveal a stolen node certificate. Nor is one that failed, is forged or concerns a secret.
+    pub fn is_internal(&self) -> bool {
+        let (Ok(Some(plain)), None, OutcomeKind::Done) = (&self.plain, &self.doubt, self.outcome) else {
+            return false;
+        };
+        let Some(detail) = plain.detail.as_deref().filter(|_| plain.store.is_none()) else {
+            return false;
+        };
+        match self.action {
+            Action::Put | Action::Delete | Action::Grant => {
+                BOOKKEEPING_DETAILS.iter().any(|start| detail.starts_with(start))
+            }
+            // Archive progress permits pruning, so it is routine only if a node reports it.
+            Action::AuditRead => {
+                detail.starts_with(ARCHIVED_DETAIL_PREFIX) && plain.principal.starts_with("uri:conclave://")
+            }
+            _ => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ForgeryEvidence;
+    use conclave_cluster::model::AuditKey;
+    use serde_json::json;
+
+    fn put(detail: &str) -> AuditEntry {
+        let plain = json!({
+            "api": "vault", "format": 2, "node": "n1", "principal": "cn:ann", "remote": "192.0.2.7:1", "request_id": "r",
+            "detail": detail,
+        });
+        AuditEntry {
+            key: AuditKey {
+                index: 1,
+                position: 0,
+                step: 0,
+            },
+            time_ms: 1,
+            action: Action::Put,
+            outcome: OutcomeKind::Done,
+            version: None,
+            lease: None,
+            node_id: 1,
+            attempts: 1,
+            plain: Ok(Some(serde_json::from_value(plain).unwrap())),
+            doubt: None,
+        }
+    }
+
+    #[test]
+    fn only_successful_bookkeeping_with_a_caller_is_internal() {
+        let counter = || put("a change of rights was counted");
+        assert!(counter().is_internal());
+        for visible in [
+            put("vault policy a change of rights was counted"),
+            AuditEntry {
+                plain: Ok(None),
+                ..counter()
+            },
+            AuditEntry {
+                outcome: OutcomeKind::Denied,
+                ..counter()
+            },
+            AuditEntry {
+                doubt: Some(ForgeryEvidence::OtherCaller),
+                ..counter()
+            },
+        ] {
+            assert!(!visible.is_internal());
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! The paths of deleted mounts. Audit entries record only a mount's store and outlive its data, so its path is retained
+//! when the data is destroyed.
+
+use super::{
+    Engine, Mount, Mounts, Namespace,
+    removed::{REMOVED_PREFIX, RemovalRecord, RemovedItem},
+};
+use crate::operations::{Caller, OperationError, sweep::COMMAND_TIMEOUT};
+use conclave_catalog::registry::Record;
+use conclave_types::{
+    name::{NamespacePath, StorePath},
+    plaintext,
+};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use tokio::time::Instant;
+use zeroize::Zeroizing;
+
+/// A mount that was disabled, or whose namespace was deleted. New fields must have defaults.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct DeletedMount {
+    /// Its store, as in [`StorePath::store_field`].
+    store: Option<String>,
+    /// Its accessor.
+    pub accessor: String,
+    /// Its last path in its namespace.
+    pub path: String,
+    /// Its path before its last move.
+    pub former_path: Option<String>,
+    /// Whether it was a KV mount.
+    pub has_secrets: bool,
+}
+
+/// The directory of the records of destroyed mounts, in the root namespace. They are named by accessor.
+const DESTROYED_PREFIX: &str = "destroyed";
+/// The number of records that are read together.
+const PAGE_SIZE: usize = 1_000;
+
+impl Record for DeletedMount {
+    const KIND: &'static str = "destroyed mount";
+    const ARE_MANY: bool = true;
+
+    fn write(&self) -> Zeroizing<Vec<u8>> {
+        plaintext::json(self)
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        serde_json::from_slice(bytes).ok()
+    }
+}
+
+impl DeletedMount {
+    fn new(home: &NamespacePath, path: &str, mount: &Mount) -> Self {
+        Self {
+            store: mount.store_in(home).store_field(),
+            accessor: mount.accessor.clone(),
+            path: path.to_owned(),
+            former_path: mount.moved.as_ref().map(|moved| moved.from.clone()),
+            has_secrets: matches!(mount.engine, Engine::KvV1 | Engine::KvV2),
+        }
+    }
+
+    /// The store that held its secrets.
+    pub fn store(&self) -> Result<StorePath, OperationError> {
+        let store = self
+            .store
+            .as_deref()
+            .map_or_else(|| Ok(StorePath::setec()), StorePath::from_store_field);
+        store.map_err(|error| OperationError::Damaged(error.to_string()))
+    }
+}
+
+impl Mounts {
+    /// All deleted mounts, restorable or destroyed, from this node's applied state. A mount may be listed twice. This checks
+    /// no permission.
+    pub async fn deleted(&self, deadline: Instant) -> Result<Vec<DeletedMount>, OperationError> {
+        let mut deleted = Vec::new();
+        for removed in self.all_in::<RemovalRecord>(REMOVED_PREFIX, deadline).await? {
+            deleted.extend(self.mounts_removed_by(&removed, deadline).await?);
+        }
+        let destroyed = self.all_in::<DeletedMount>(DESTROYED_PREFIX, deadline).await?;
+        deleted.extend(destroyed.into_iter().map(Arc::unwrap_or_clone));
+        Ok(deleted)
+    }
+
+    /// Stores the paths of the mounts whose data is about to be destroyed. It is idempotent.
+    pub(super) async fn retain_paths(
+        &self,
+        caller: &Caller,
+        removed: &RemovalRecord,
+    ) -> Result<(), OperationError> {
+        let (root, deadline) = (NamespacePath::root(), || Instant::now() + COMMAND_TIMEOUT);
+        for mount in self.mounts_removed_by(removed, deadline()).await? {
+            let name = format!("{DESTROYED_PREFIX}/{}", mount.accessor);
+            self.operations
+                .change_record::<DeletedMount>(caller, &root, &name, &|_| Ok(Some(mount.clone())), deadline())
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn mounts_removed_by(
+        &self,
+        removed: &RemovalRecord,
+        deadline: Instant,
+    ) -> Result<Vec<DeletedMount>, OperationError> {
+        let home = NamespacePath::new(removed.home.as_str());
+        let home = home.map_err(|error| OperationError::Damaged(error.to_string()))?;
+        let uuid = match &removed.what {
+            RemovedItem::Mount { path, mount } => return Ok(vec![DeletedMount::new(&home, path, mount)]),
+            RemovedItem::Namespace { uuid } => uuid.clone(),
+        };
+        // The token mount stands for the namespace, which may have had no other.
+        let tokens = Mount::new_built_in(
+            Engine::Token,
+            &Namespace {
+                uuid,
+                ..Namespace::root()
+            },
+        );
+        let mut mounts = vec![DeletedMount::new(&home, "auth/token/", &tokens)];
+        let records = self.operations.registry().records(&home, deadline).await?;
+        for path in records.names::<Mount>() {
+            if let Some(mount) = records.get::<Mount>(&path)? {
+                mounts.push(DeletedMount::new(&home, &path, &mount));
+            }
+        }
+        Ok(mounts)
+    }
+
+    /// All records in a directory of the root namespace.
+    async fn all_in<R: Record>(
+        &self,
+        directory: &str,
+        deadline: Instant,
+    ) -> Result<Vec<Arc<R>>, OperationError> {
+        let (root, registry) = (NamespacePath::root(), self.operations.registry());
+        let (mut all, mut after) = (Vec::new(), None::<String>);
+        loop {
+            let pick = |name: &str, record: Arc<R>| Some((name.to_owned(), record));
+            let page = registry
+                .page(&root, directory, after.as_deref(), PAGE_SIZE, pick, deadline)
+                .await?;
+            for (name, record) in page.picked {
+                after = Some(name);
+                all.push(record);
+            }
+            if !page.has_more {
+                return Ok(all);
+            }
+        }
+    }
+}
