@@ -28,6 +28,7 @@ pub use runtime_file::RuntimeFile;
 
 use crate::{backends::BACKENDS, router::router_with};
 use conclave_api::{AppState, FailedAuthLimiter, MetricsRenderer, ReloadErrors};
+use conclave_audit_search::AuditSearch;
 use conclave_cluster::{
     command::AuditRetention,
     node::{Cluster, ClusterOptions, RejoinPolicy, StartError},
@@ -51,7 +52,7 @@ use conclave_service::{
 };
 use conclave_types::grants::ConfiguredGrants;
 use conclave_usage::Usage;
-use conclave_vault::backend::Backends;
+use conclave_vault::{backend::Backends, identity::audited_entity_ids};
 use reload::Reloader;
 use signals::{SignalAction, Signals};
 use std::{
@@ -216,7 +217,12 @@ impl Node {
             config.node_name.clone(),
             operation_limits(&config),
         );
-        let usage = Usage::start(cluster.clone(), sealer.clone(), config.usage.clone(), &config.data_dir);
+        let usage = Usage::start(
+            cluster.clone(),
+            sealer.clone(),
+            config.usage.clone(),
+            &config.data_dir,
+        );
         operations.track_usage(usage.clone());
         tokio::spawn(Cosigner::new(cluster.clone(), sealer.clone(), &config).run());
         if let Some(archiver) = Archiver::new(cluster.clone(), sealer.clone(), &config) {
@@ -290,7 +296,19 @@ impl Node {
             scaleway: scaleway.clone(),
             patience: Duration::from_millis(config.limits.request_timeout_ms),
         };
+        let entities = operations.clone();
+        let audit_search = AuditSearch::new(
+            cluster.clone(),
+            sealer.clone(),
+            operations.clone(),
+            mounts.clone(),
+            Box::new(move |home, text, deadline| {
+                Box::pin(audited_entity_ids(entities.clone(), home, text, deadline))
+            }),
+            config.audit.archive.clone(),
+        );
         let edge = Arc::new(AppState {
+            audit_search: Arc::new(audit_search),
             leases,
             devices,
             mounts,

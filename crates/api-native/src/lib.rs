@@ -83,6 +83,7 @@ pub fn router() -> Router<Arc<AppState>> {
         .unauthenticated_route("health", same_origin_route("GET, HEAD, OPTIONS", health))
         .route("status", Operate, get(status::show))
         .route("audit/list", AuditRead, post(audit::list))
+        .route("audit/search", AuditRead, post(audit::search))
         .route("audit/limit", Operate, post(audit::limit))
         .route("audit/key", AuditRead, get(proofs::key))
         .route(

@@ -1,6 +1,7 @@
 //! The router state that the handlers of all APIs share.
 
 use super::{FailedAuthLimiter, MetricsRenderer, token_auth::TokenAuthenticator};
+use conclave_audit_search::AuditSearch;
 use conclave_cluster::node::Cluster;
 use conclave_config::{LimitsSection, ScalewaySection};
 use conclave_identity::{Authenticator, CrudSettings, Revocations};
@@ -32,6 +33,8 @@ pub struct AppState {
     pub operator: Operator,
     /// Streams of audit entries and changes.
     pub streams: Arc<Streams>,
+    /// Searches of the audit log and its archive.
+    pub audit_search: Arc<AuditSearch>,
     /// The cluster node, for its status and read barriers.
     pub cluster: Cluster,
     /// The seal and the keyring.

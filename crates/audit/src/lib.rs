@@ -15,6 +15,7 @@
 //! | `anonymous_budget` | one budget for the entries of all unauthenticated callers |
 //! | `entry`, `entry_id` | a decrypted entry, and its ID as text |
 //! | `wire_entry` | conversion of an entry to its JSON form |
+//! | `internal_entries` | which entries are only bookkeeping |
 //! | `access` | an entry's subject, purpose and effect |
 //! | `query` | filtered listing of entries |
 //! | `action_names` | the names of actions and outcomes |
@@ -52,6 +53,7 @@ mod export;
 mod exported_selection;
 mod forged_records;
 mod incremental_tree;
+mod internal_entries;
 mod log;
 mod mirror;
 mod node_key;

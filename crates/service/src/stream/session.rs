@@ -144,7 +144,13 @@ impl StreamSession {
                 Err(reason) => Err(reason),
             };
             let mut part = match following {
-                Ok(Some(following)) => self.chunk_for_caller(&following),
+                Ok(Some(following)) => {
+                    let deadline = Instant::now() + TIMEOUT;
+                    match self.filter.refresh(following.entries(), deadline).await {
+                        Ok(()) => self.chunk_for_caller(&following),
+                        Err(error) => self.close(closing_reason(&error)).into(),
+                    }
+                }
                 Ok(None) => Bytes::new(),
                 Err(reason) => self.close(reason).into(),
             };
