@@ -3,7 +3,10 @@
 use super::vault_entries;
 use conclave_audit::{AuditEntry, action_name};
 use conclave_cluster::model::{Action, OutcomeKind, Version};
-use conclave_proto::events::{AuditEvent, ChangeEvent, ClosingEvent, ClosingReason, CloudEvent, PrunedEvent};
+use conclave_proto::{
+    events::{AuditEvent, ChangeEvent, ClosingEvent, ClosingReason, CloudEvent, PrunedEvent},
+    identity::AuditIdentity,
+};
 use conclave_seal::Keyring;
 use conclave_types::time::saturating_timestamp;
 use jiff::Timestamp;
@@ -24,20 +27,33 @@ pub(super) struct EntryPosition<'l> {
     pub(super) number: u64,
 }
 
+/// The `data` of an audit event.
+#[derive(Serialize)]
+struct AuditEventData<'e> {
+    #[serde(flatten)]
+    event: AuditEvent,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    identity: Option<&'e AuditIdentity>,
+}
+
 /// The audit event for an entry.
 pub(super) fn render_audit_event(
     EntryPosition { log, leaf, number }: EntryPosition<'_>,
     entry: &AuditEntry,
 ) -> String {
     let record = entry.into();
+    let plain = entry.plain.as_ref().ok().and_then(Option::as_ref);
     let mut event = CloudEvent::new(
         number.to_string(),
         format!("{log}/audit"),
         format!("dev.conclave.audit.{}", action_name(entry.action)),
         saturating_timestamp(entry.time_ms),
-        AuditEvent { leaf, record },
+        AuditEventData {
+            event: AuditEvent { leaf, record },
+            identity: plain.and_then(|plain| plain.identity.as_deref()),
+        },
     );
-    event.subject = event.data.record.secret.clone();
+    event.subject = event.data.event.record.secret.clone();
     with_event_id(number, &event)
 }
 
