@@ -4,13 +4,25 @@
 //! | module | purpose |
 //! |---|---|
 //! | `output` | runs a report on a blocking thread and streams its lines |
+//! | `exposure` | what an identity has read and done |
+//! | `consumers` | who reads a secret |
+//! | `log_scan` | scans the audit log with progress |
+//! | `current_state` | what became of a secret and its versions |
 //! | `error` | why a report failed |
+//!
+//! The `access` and `stale` reports use `output` from their handlers in the native API.
 //!
 //! May depend on `conclave-audit-search`, `conclave-usage`, `conclave-service` and the crates below them, never
 //! on an API.
 
+mod consumers;
+mod current_state;
 mod error;
+mod exposure;
+mod log_scan;
 mod output;
 
+pub use consumers::prepare_consumers;
 pub use error::ReportError;
+pub use exposure::prepare_exposure;
 pub use output::{ReportJob, ReportOutput, stream_report};

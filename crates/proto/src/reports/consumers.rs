@@ -1,6 +1,7 @@
 //! The rows of the `consumers` report: who reads a secret.
 
 use super::{ReportRow, optional_cell, time_cell};
+use crate::identity::AuditIdentity;
 use serde::{Deserialize, Serialize};
 
 /// One caller of one secret.
@@ -8,16 +9,18 @@ use serde::{Deserialize, Serialize};
 #[serde(default)]
 #[non_exhaustive]
 pub struct ConsumerRow {
-    /// The secret's full path.
+    /// The secret's full path: the current one if it was renamed.
     pub path: String,
     /// Who reads it: the user, role, device or key behind a credential, or otherwise the principal. All tokens
     /// of one identity share a row.
     pub consumer: String,
     /// The IP address of its reads. Replicas that share an identity have a row each. `None` for a consumer
-    /// that is known only from its polls.
+    /// that is known only from usage, because it only polled or its entries were pruned.
     pub address: Option<String>,
     /// The principal of its last request.
     pub principal: String,
+    /// The identity behind that principal.
+    pub identity: Option<AuditIdentity>,
     /// The version that it read or polled last.
     pub version: u32,
     /// The secret's active version, if it has one that can be read.

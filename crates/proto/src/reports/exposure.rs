@@ -20,7 +20,7 @@ pub struct ExposureRow {
     pub version: Option<u32>,
     /// For a read, what became of the value.
     pub status: Option<ValueStatus>,
-    /// Whether the value that was read is still the active one, so that the secret must be rotated.
+    /// Whether the value that was read is or may be the active one, so that the secret must be rotated.
     pub must_rotate: bool,
     /// The number of requests.
     pub count: u64,
@@ -69,6 +69,8 @@ pub enum ValueStatus {
     Recoverable,
     /// The version or its secret is destroyed.
     Destroyed,
+    /// The value may be the active one: the entry names no version, or the digests cannot be compared.
+    Unknown,
 }
 
 impl ExposureKind {
@@ -86,6 +88,11 @@ impl ExposureKind {
 }
 
 impl ValueStatus {
+    /// Whether the value is or may be the active one.
+    pub fn must_rotate(self) -> bool {
+        matches!(self, Self::Active | Self::SameValue | Self::Unknown)
+    }
+
     /// Its name in JSON and tables.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -94,6 +101,7 @@ impl ValueStatus {
             Self::Inactive => "inactive",
             Self::Recoverable => "recoverable",
             Self::Destroyed => "destroyed",
+            Self::Unknown => "unknown",
         }
     }
 }

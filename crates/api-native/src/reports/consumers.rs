@@ -1,0 +1,12 @@
+//! The handler of the `consumers` report.
+
+use crate::{call::Call, errors::NativeError};
+use conclave_api::ApiResponse;
+use conclave_reports::prepare_consumers;
+
+pub(crate) async fn run(call: Call) -> Result<ApiResponse, NativeError> {
+    let (request, permit) = super::begin(&call, "consumers").await?;
+    let (edge, caller) = (&call.edge, &call.caller);
+    let job = prepare_consumers(&edge.operations, &edge.audit_search, caller, request.selection, edge.deadline()).await?;
+    Ok(super::respond(permit, job))
+}

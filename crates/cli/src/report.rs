@@ -1,0 +1,226 @@
+//! `conclave report`: answers from the audit log, usage and the current permissions.
+//!
+//! Rows go to standard output. Progress, the covered period and notices go to standard error.
+
+use crate::{
+    CliError,
+    audit::{
+        coverage::{print_coverage, print_default_mount_note, print_notice},
+        rows::{RowFormatArgs, RowWriter},
+        selection::{EntryFilterArgs, MountArgs},
+        time::{Period, parse_duration},
+    },
+    connection::Connection,
+    output::Format,
+    progress::Progress,
+};
+use clap::{Args, Subcommand};
+use conclave_proto::reports::{
+    AccessRow, ConsumerRow, ExposureRow, ReportLine, ReportProgress, ReportRequest, ReportRow, ReportSummary,
+    StaleRow,
+};
+use std::{
+    io::{self, IsTerminal},
+    time::Duration,
+};
+
+/// Find out what a leaked token read, who uses or can read a secret, and which secrets are stale
+///
+/// Reports require the audit permission, are audited, and never show a value.
+#[derive(Args, Debug)]
+pub struct Report {
+    #[command(subcommand)]
+    command: ReportCommand,
+}
+
+#[derive(Subcommand, Debug)]
+enum ReportCommand {
+    Exposure(Box<Exposure>),
+    Consumers(Box<Consumers>),
+    Access(Box<Access>),
+    Stale(Box<Stale>),
+}
+
+/// List what an identity or token read and changed, and which secrets must be rotated
+///
+/// Includes the tokens that it created, and the backups and audit exports that it took. Covers all mounts and
+/// namespaces unless you select some.
+#[derive(Args, Debug)]
+#[command(mut_arg("identity", |arg| arg.hide(true)), mut_arg("outcome", |arg| arg.hide(true)))]
+struct Exposure {
+    /// A token's accessor, a principal, or user:NAME, role:NAME, entity:NAME, entity:ID, device:NAME, key:NAME or
+    /// tag:NAME
+    #[arg(value_name = "IDENTITY", conflicts_with = "identity")]
+    who: String,
+    /// Only this secret, by its name in the mount; * matches anything. Without --mount, --namespace or
+    /// --all-mounts, it is in the secret/ mount
+    #[arg(long, value_name = "NAME")]
+    secret: Option<String>,
+    #[command(flatten)]
+    period: Period,
+    #[command(flatten)]
+    entries: EntryFilterArgs,
+    #[command(flatten)]
+    shared: SharedArgs,
+}
+
+/// List who reads or polls a secret, which version each one has, and when it last asked
+#[derive(Args, Debug)]
+#[command(mut_arg("action", |arg| arg.hide(true)), mut_arg("outcome", |arg| arg.hide(true)))]
+struct Consumers {
+    /// The secret's name in its mount; * matches anything. Without --mount, --namespace or --all-mounts, it is in
+    /// the secret/ mount
+    secret: String,
+    #[command(flatten)]
+    period: Period,
+    #[command(flatten)]
+    entries: EntryFilterArgs,
+    #[command(flatten)]
+    shared: SharedArgs,
+}
+
+/// List who can read, write or delete a secret now, with the deciding grant or policy rule
+#[derive(Args, Debug)]
+struct Access {
+    /// The secret's name in its mount; * matches anything. Without --mount, --namespace or --all-mounts, it is in
+    /// the secret/ mount
+    secret: String,
+    #[command(flatten)]
+    shared: SharedArgs,
+}
+
+/// List unused secrets, secrets past their rotate_every metadata, and versions that expire soon
+///
+/// Covers all mounts and namespaces unless you select some.
+#[derive(Args, Debug)]
+struct Stale {
+    /// List secrets that were neither read nor polled for this long, such as 30d. Default: the node's
+    /// usage.unused_after_days
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    older_than: Option<Duration>,
+    /// List versions that expire within this time. Default: 7d
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    expires_within: Option<Duration>,
+    /// Only this secret, by its name in the mount; * matches anything. Without --mount, --namespace or
+    /// --all-mounts, it is in the secret/ mount
+    #[arg(long, value_name = "NAME")]
+    secret: Option<String>,
+    #[command(flatten)]
+    shared: SharedArgs,
+}
+
+// The options of every report. No doc comment: clap would make it the description of each command.
+#[derive(Args, Debug)]
+struct SharedArgs {
+    #[command(flatten)]
+    mounts: MountArgs,
+    #[command(flatten)]
+    rows: RowFormatArgs,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// The width of the progress bar, in characters.
+const BAR_WIDTH: usize = 30;
+
+impl Report {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
+        let mut request = ReportRequest::default();
+        let selection = &mut request.selection;
+        match self.command {
+            ReportCommand::Exposure(command) => {
+                command.entries.apply(selection);
+                selection.identity = Some(command.who);
+                selection.secret = command.secret;
+                (selection.since_ms, selection.until_ms) = (command.period.since_ms(), command.period.until_ms());
+                command.shared.print::<ExposureRow>(request, format).await
+            }
+            ReportCommand::Consumers(command) => {
+                command.entries.apply(selection);
+                selection.secret = Some(command.secret);
+                (selection.since_ms, selection.until_ms) = (command.period.since_ms(), command.period.until_ms());
+                command.shared.print::<ConsumerRow>(request, format).await
+            }
+            ReportCommand::Access(command) => {
+                selection.secret = Some(command.secret);
+                command.shared.print::<AccessRow>(request, format).await
+            }
+            ReportCommand::Stale(command) => {
+                selection.secret = command.secret;
+                request.older_than_ms = command.older_than.map(to_ms);
+                request.expiring_within_ms = command.expires_within.map(to_ms);
+                command.shared.print::<StaleRow>(request, format).await
+            }
+        }
+    }
+}
+
+impl SharedArgs {
+    async fn print<Row: ReportRow>(&self, mut request: ReportRequest, format: Format) -> Result<(), CliError> {
+        self.mounts.apply(&mut request.selection);
+        let mut writer = RowWriter::new(self.rows.resolve(format)?, Row::COLUMNS);
+        let client = self.connection.client()?;
+        let mut progress = Some(Progress::start(format, Row::REPORT.to_owned()));
+        let mut report = client.report::<Row>(&request).await?;
+        let shares_terminal = io::stdout().is_terminal();
+        let mut summary = ReportSummary::default();
+        while let Some(line) = report.next().await? {
+            match line {
+                ReportLine::Progress(done) => {
+                    if let Some(progress) = &progress {
+                        progress.set_message(progress_bar(Row::REPORT, done));
+                    }
+                }
+                ReportLine::Row(row) => {
+                    // The bar would be drawn over the rows.
+                    progress = progress.filter(|_| !shares_terminal);
+                    if !writer.write(&row, || row.cells())? {
+                        return Ok(());
+                    }
+                }
+                ReportLine::Summary(last) => summary = *last,
+                _ => {}
+            }
+        }
+        drop(progress);
+        writer.finish()?;
+        print_summary(format, &request, &summary);
+        Ok(())
+    }
+}
+
+/// Prints the notices, and then the coverage, so that a warning about pruning is the last line.
+fn print_summary(format: Format, request: &ReportRequest, summary: &ReportSummary) {
+    for notice in &summary.notices {
+        print_notice(format, notice);
+    }
+    match &summary.coverage {
+        Some(coverage) => print_coverage(format, &request.selection, coverage),
+        None => print_default_mount_note(format, &request.selection),
+    }
+}
+
+fn progress_bar(report: &str, ReportProgress { done, total }: ReportProgress) -> String {
+    let Some(percent) = done.min(total).saturating_mul(100).checked_div(total) else {
+        return format!("{report}: {done} examined");
+    };
+    let filled = "#".repeat(percent as usize * BAR_WIDTH / 100);
+    format!("{report} [{filled:-<BAR_WIDTH$}] {percent}%")
+}
+
+fn to_ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bar_shows_the_share_that_is_done() {
+        let bar = |done, total| progress_bar("stale", ReportProgress { done, total });
+        assert_eq!(bar(1, 10), "stale [###---------------------------] 10%");
+        assert_eq!(bar(11, 10), "stale [##############################] 100%");
+        assert_eq!(bar(7, 0), "stale: 7 examined");
+    }
+}

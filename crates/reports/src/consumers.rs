@@ -1,0 +1,350 @@
+//! The `consumers` report: who reads a secret, which version each one has, and when it last asked.
+//!
+//! The audit log has every read with its address. Usage adds unchanged polls, and reads whose entries were
+//! pruned, but knows neither addresses nor exact times.
+
+use crate::{
+    ReportError, ReportJob, ReportOutput,
+    current_state::{CurrentSecret, decrypt_name},
+    log_scan::scan_log,
+};
+use conclave_audit::PlainRecord;
+use conclave_audit_search::{AuditSearch, FoundEntry, LogSnapshot, Selector};
+use conclave_cluster::model::{NameHmac, SecretId, Version};
+use conclave_proto::{
+    audit_search::AuditSelection,
+    identity::AuditIdentity,
+    reports::{ConsumerRow, ReportSummary, time_cell},
+};
+use conclave_service::operations::{Caller, OperationError, Operations};
+use conclave_types::name::FullName;
+use conclave_usage::{UsageSnapshot, VersionUse};
+use futures::future::BoxFuture;
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, btree_map::Entry},
+    net::SocketAddr,
+    sync::Arc,
+};
+use tokio::time::Instant;
+
+/// A validated request.
+struct Consumers {
+    snapshot: LogSnapshot,
+    /// `None` if the period has ended, because usage has only the latest times.
+    usage: Option<UsageSnapshot>,
+    reads: Selector,
+    since_ms: u64,
+    /// Whether a filter needs an audit entry. Usage then only updates the consumers that have one.
+    filters_callers: bool,
+}
+
+/// The readers by secret. A secret that was destroyed and created again under its name counts as one.
+#[derive(Default)]
+struct Readers {
+    by_secret: BTreeMap<FullName, SecretReaders>,
+    /// The current or last name of each secret that was read or is selected.
+    names: BTreeMap<SecretId, FullName>,
+    /// The number of rows with audited reads.
+    rows: usize,
+}
+
+/// The readers of one secret, each with one entry per address.
+type SecretReaders = BTreeMap<Consumer, BTreeMap<Option<String>, LastUse>>;
+
+/// A consumer's name, and the auth mount that tells users or roles of one name apart.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Consumer {
+    name: String,
+    auth_accessor: Option<String>,
+}
+
+#[derive(Default)]
+struct LastUse {
+    principal: String,
+    identity: Option<Arc<AuditIdentity>>,
+    version: u32,
+    reads: u64,
+    last_read_ms: Option<u64>,
+    last_used_ms: u64,
+}
+
+/// The maximum number of secrets plus rows with audited reads, all of which are in memory.
+const READERS_MAX: usize = 300_000;
+/// The number of secrets that are read from the state at a time.
+const PAGE_SECRETS: usize = 1000;
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// Validates the filters and prepares the report. The caller must already be authorized.
+pub fn prepare_consumers<'a>(
+    operations: &'a Operations,
+    search: &'a AuditSearch,
+    caller: &'a Caller,
+    mut selection: AuditSelection,
+    deadline: Instant,
+) -> BoxFuture<'a, Result<ReportJob, ReportError>> {
+    Box::pin(async move {
+        if selection.secret.is_none() {
+            return Err(ReportError::invalid("secret: the consumers report requires one"));
+        }
+        if selection.outcome.is_some() || !selection.actions.is_empty() {
+            return Err(ReportError::invalid(
+                "action, outcome: the consumers report covers only successful reads",
+            ));
+        }
+        selection.actions = vec!["get".to_owned()];
+        selection.outcome = Some("done".to_owned());
+        let reads = search.resolve(&selection, deadline).await?;
+        let usage = match operations.usage().filter(|_| selection.until_ms.is_none()) {
+            Some(usage) => Some(usage.snapshot(deadline).await.map_err(OperationError::from)?),
+            None => None,
+        };
+        let caller_filters = [
+            &selection.identity,
+            &selection.auth_mount,
+            &selection.principal,
+            &selection.api,
+            &selection.subject,
+            &selection.purpose,
+            &selection.effect,
+        ];
+        let consumers = Consumers {
+            snapshot: search.snapshot(caller, deadline).await?,
+            usage,
+            reads,
+            since_ms: selection.since_ms.unwrap_or(0),
+            filters_callers: caller_filters.iter().any(|filter| filter.is_some()),
+        };
+        let job: ReportJob = Box::new(move |output| consumers.run(output));
+        Ok(job)
+    })
+}
+
+/// How much of the polling of the reported secrets is known.
+#[derive(Default)]
+struct PollCoverage {
+    since_ms: Option<u64>,
+    is_partial: bool,
+}
+
+impl Consumers {
+    fn run(&self, output: &mut ReportOutput) -> Result<ReportSummary, ReportError> {
+        let mut readers = Readers::default();
+        let coverage = scan_log(
+            &self.snapshot,
+            &self.reads,
+            output,
+            0..900,
+            &mut |found, details, _| readers.add(&self.snapshot, found, details),
+        )?;
+        self.add_selected_secrets(&mut readers, output)?;
+        let has_secret = !readers.names.is_empty();
+        if !has_secret && self.reads.exact_secrets().is_some() {
+            return Err(OperationError::NotFound.into());
+        }
+        let polls = self.add_polls(&mut readers, output)?;
+        for (name, of_secret) in readers.by_secret {
+            self.write_secret(&name, of_secret, output)?;
+        }
+        let mut summary = ReportSummary::default();
+        summary.time_ms = self.snapshot.view().time_ms();
+        summary.coverage = Some(coverage);
+        summary.usage_since_ms = polls.since_ms;
+        summary.notices = match has_secret {
+            true => self.notices(&polls),
+            false => vec!["No secret matches the pattern.".to_owned()],
+        };
+        Ok(summary)
+    }
+
+    /// Adds the existing secrets that the request selects. One without audited reads can still be polled.
+    fn add_selected_secrets(&self, readers: &mut Readers, output: &mut ReportOutput) -> Result<(), ReportError> {
+        if let Some(names) = self.reads.exact_secrets() {
+            for name in names {
+                if let Some(secret) = CurrentSecret::by_name(&self.snapshot, &name)? {
+                    readers.names.insert(secret.id, name);
+                }
+            }
+            return Ok(());
+        }
+        let mut after = None;
+        loop {
+            let page = self.snapshot.view().secrets(after, PAGE_SECRETS)?;
+            for (id, secret) in &page {
+                // The system namespace has the records of policies, roles and mounts.
+                if secret.place.is_none_or(|key| key.namespace == NameHmac::SYSTEM_NAMESPACE) {
+                    continue;
+                }
+                let name = decrypt_name(&self.snapshot, *id, &secret.name)?;
+                if self.reads.matches_secret(&name) {
+                    readers.names.insert(*id, name);
+                }
+            }
+            readers.check_size()?;
+            output.keep_alive()?;
+            match page.last() {
+                Some((id, _)) => after = Some(*id),
+                None => return Ok(()),
+            }
+        }
+    }
+
+    /// Merges usage into the readers. It is fastest to read in the order of IDs.
+    fn add_polls(&self, readers: &mut Readers, output: &mut ReportOutput) -> Result<PollCoverage, ReportError> {
+        let mut polls = PollCoverage::default();
+        let Some(usage) = &self.usage else {
+            return Ok(polls);
+        };
+        for (id, name) in &readers.names {
+            let usage = usage.secret(*id).map_err(OperationError::from)?;
+            polls.since_ms = polls.since_ms.max(usage.covered_since_ms);
+            polls.is_partial |= !usage.callers_complete;
+            let of_secret = readers.by_secret.entry(name.clone()).or_default();
+            add_usage(of_secret, usage.uses, self.since_ms, !self.filters_callers);
+            output.keep_alive()?;
+        }
+        Ok(polls)
+    }
+
+    fn write_secret(
+        &self,
+        name: &FullName,
+        readers: SecretReaders,
+        output: &mut ReportOutput,
+    ) -> Result<(), ReportError> {
+        let current = CurrentSecret::by_name(&self.snapshot, name)?;
+        let active_version = current.and_then(|secret| secret.active_version());
+        for (consumer, by_address) in readers {
+            for (address, used) in by_address {
+                let mut row = ConsumerRow::default();
+                row.path = self.reads.mounts().path_of(name);
+                row.consumer.clone_from(&consumer.name);
+                row.address = address;
+                row.principal = used.principal;
+                row.identity = used.identity.map(Arc::unwrap_or_clone);
+                row.version = used.version;
+                row.active_version = active_version.map(Version::get);
+                row.reads = used.reads;
+                row.last_read_ms = used.last_read_ms;
+                row.last_used_day_ms = start_of_day(used.last_used_ms);
+                output.row(&row)?;
+            }
+        }
+        output.keep_alive()
+    }
+
+    fn notices(&self, polls: &PollCoverage) -> Vec<String> {
+        let Some(usage) = &self.usage else {
+            return vec!["Unchanged polls are not included, because the period has an end.".to_owned()];
+        };
+        let mut notices = vec![match polls.since_ms {
+            Some(since_ms) => format!("Unchanged polls are known since {}.", time_cell(since_ms)),
+            None => "Unchanged polls may be missing, because usage does not cover these secrets.".to_owned(),
+        }];
+        if polls.is_partial {
+            notices.push("INCOMPLETE: usage reached its limit, so callers that only poll may be missing.".to_owned());
+        }
+        if self.filters_callers {
+            notices.push(
+                "Callers that only polled are left out, because the filters need an audit entry.".to_owned(),
+            );
+        }
+        notices.extend(usage.notices());
+        notices
+    }
+}
+
+impl Readers {
+    /// Adds an audited read. Reads must be added oldest first.
+    fn add(
+        &mut self,
+        snapshot: &LogSnapshot,
+        found: &FoundEntry,
+        details: &PlainRecord,
+    ) -> Result<(), ReportError> {
+        // An unwrapped response names no version. The read that it came from has its own entry.
+        let (Some(id), Some(version), Some(name)) = (found.secret, found.entry.version, details.full_name())
+        else {
+            return Ok(());
+        };
+        let name = match self.names.entry(id) {
+            Entry::Occupied(known) => known.get().clone(),
+            Entry::Vacant(new) => {
+                let current = CurrentSecret::by_id(snapshot, id)?;
+                new.insert(current.map_or(name, |secret| secret.name)).clone()
+            }
+        };
+        let consumer = Consumer::new(&details.principal, details.identity.as_deref());
+        let address = details.remote.parse::<SocketAddr>();
+        let address = address.map_or_else(|_| details.remote.clone(), |address| address.ip().to_string());
+        let by_address = self.by_secret.entry(name).or_default().entry(consumer).or_default();
+        let used = by_address.entry(Some(address)).or_default();
+        self.rows += usize::from(used.last_read_ms.is_none());
+        used.principal.clone_from(&details.principal);
+        used.identity.clone_from(&details.identity);
+        used.version = version.get();
+        used.reads += u64::from(found.entry.attempts);
+        used.last_read_ms = Some(found.entry.time_ms);
+        used.last_used_ms = found.entry.time_ms;
+        self.check_size()
+    }
+
+    fn check_size(&self) -> Result<(), ReportError> {
+        if self.names.len() + self.rows > READERS_MAX {
+            return Err(ReportError::invalid(format!(
+                "more than {READERS_MAX} secrets and consumers match; narrow the pattern or the period"
+            )));
+        }
+        Ok(())
+    }
+}
+
+impl Consumer {
+    fn new(principal: &str, identity: Option<&AuditIdentity>) -> Self {
+        // A token without a name of its own stays separate: its creator may have given it to anyone.
+        let named = identity.filter(|identity| {
+            let names = [&identity.user, &identity.role, &identity.device, &identity.key];
+            names.iter().any(|name| name.is_some())
+        });
+        Self {
+            name: named.map_or_else(|| principal.to_owned(), AuditIdentity::to_string),
+            auth_accessor: named.and_then(|identity| identity.auth_accessor.clone()),
+        }
+    }
+}
+
+/// Merges a secret's usage since the day of `since_ms` into its audited readers.
+fn add_usage(readers: &mut SecretReaders, mut uses: Vec<VersionUse>, since_ms: u64, adds_consumers: bool) {
+    let last_ms = |used: &VersionUse| used.last_read_ms.max(used.last_poll_ms).unwrap_or(0);
+    uses.retain(|used| last_ms(used) >= start_of_day(since_ms));
+    uses.sort_by_key(|used| Reverse((last_ms(used), used.version)));
+    for used in uses {
+        let consumer = Consumer::new(&used.principal, used.identity.as_ref());
+        if !adds_consumers && !readers.contains_key(&consumer) {
+            continue;
+        }
+        let by_address = readers.entry(consumer).or_default();
+        let newest_ms = by_address.values().map(|known| known.last_used_ms).max();
+        let mut is_known = false;
+        for known in by_address.values_mut().filter(|known| known.version == used.version) {
+            known.last_used_ms = known.last_used_ms.max(last_ms(&used));
+            is_known = true;
+        }
+        // Otherwise the consumer has moved on to another version.
+        let is_newest = newest_ms.is_none() || used.last_poll_ms > newest_ms;
+        if !is_known && is_newest {
+            let last_used_ms = last_ms(&used);
+            by_address.insert(None, LastUse {
+                principal: used.principal,
+                identity: used.identity.map(Arc::new),
+                version: used.version,
+                last_used_ms,
+                ..LastUse::default()
+            });
+        }
+    }
+}
+
+fn start_of_day(time_ms: u64) -> u64 {
+    time_ms - time_ms % DAY_MS
+}

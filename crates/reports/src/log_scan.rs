@@ -1,0 +1,63 @@
+//! Scans the audit log for a report, and keeps its client informed.
+
+use crate::{ReportError, ReportOutput};
+use conclave_audit::PlainRecord;
+use conclave_audit_search::{FoundEntry, LogSnapshot, ScanOptions, ScanProgress, Selector};
+use conclave_proto::audit_search::AuditCoverage;
+use std::{
+    cell::RefCell,
+    ops::{ControlFlow, Range},
+};
+
+/// The total of the progress lines. Each scan of a report covers a part of it.
+pub(crate) const PROGRESS_TOTAL: u64 = 1000;
+
+/// Receives an entry and its decrypted details.
+pub(crate) type Visitor<'a> =
+    dyn FnMut(&FoundEntry, &PlainRecord, &mut ReportOutput) -> Result<(), ReportError> + 'a;
+
+/// Visits the selected entries, oldest first. Entries whose caller is unknown or forged are left out, and the
+/// coverage says so.
+pub(crate) fn scan_log(
+    snapshot: &LogSnapshot,
+    selector: &Selector,
+    output: &mut ReportOutput,
+    progress: Range<u64>,
+    visit: &mut Visitor<'_>,
+) -> Result<AuditCoverage, ReportError> {
+    let (output, failure) = (RefCell::new(output), RefCell::new(None));
+    let stop_on_error = |result: Result<(), ReportError>| match result {
+        Ok(()) => ControlFlow::Continue(()),
+        Err(error) => {
+            failure.replace(Some(error));
+            ControlFlow::Break(())
+        }
+    };
+    let mut unattributed = 0_u64;
+    let mut on_entry = |found: FoundEntry| match found.details() {
+        Some(details) if found.entry.doubt.is_none() => {
+            stop_on_error(visit(&found, details, &mut output.borrow_mut()))
+        }
+        _ => {
+            unattributed += 1;
+            ControlFlow::Continue(())
+        }
+    };
+    let mut on_progress = |scanned: ScanProgress| {
+        let share = scanned.fraction.clamp(0.0, 1.0) * (progress.end - progress.start) as f64;
+        let done = progress.start + share as u64;
+        stop_on_error(output.borrow_mut().progress(done, PROGRESS_TOTAL))
+    };
+    let scanned = snapshot.scan(selector, ScanOptions::default(), &mut on_entry, &mut on_progress)?;
+    if let Some(error) = failure.take() {
+        return Err(error);
+    }
+    let mut coverage = scanned.coverage;
+    if unattributed > 0 {
+        coverage.add_notice(format!(
+            "{unattributed} matching entries are forged or have no readable caller, and are left out. \
+             `conclave audit list` shows them."
+        ));
+    }
+    Ok(coverage)
+}
