@@ -65,7 +65,7 @@ async fn exposure_follows_revoked_tokens_that_are_older_than_the_period() {
 #[tokio::test]
 async fn exposure_lists_unwrapped_values_backups_and_exports() {
     let builder = TestCluster::builder().nodes(1);
-    let cluster = builder.grant("cn:thief", &["audit", "operate"], &["*"]).start().await;
+    let cluster = builder.grant("cn:thief", &["audit", "operate"], &[]).start().await;
     let thief = cluster.client_as(Some(&cluster.identity("cn:thief")));
     let mut backup = thief.backup().await.expect("a backup");
     while backup.next().await.expect("a chunk").is_some() {}
