@@ -132,13 +132,15 @@ impl Report {
                 command.entries.apply(selection);
                 selection.identity = Some(command.who);
                 selection.secret = command.secret;
-                (selection.since_ms, selection.until_ms) = (command.period.since_ms(), command.period.until_ms());
+                (selection.since_ms, selection.until_ms) =
+                    (command.period.since_ms(), command.period.until_ms());
                 command.shared.print::<ExposureRow>(request, format).await
             }
             ReportCommand::Consumers(command) => {
                 command.entries.apply(selection);
                 selection.secret = Some(command.secret);
-                (selection.since_ms, selection.until_ms) = (command.period.since_ms(), command.period.until_ms());
+                (selection.since_ms, selection.until_ms) =
+                    (command.period.since_ms(), command.period.until_ms());
                 command.shared.print::<ConsumerRow>(request, format).await
             }
             ReportCommand::Access(command) => {
@@ -156,7 +158,11 @@ impl Report {
 }
 
 impl SharedArgs {
-    async fn print<Row: ReportRow>(&self, mut request: ReportRequest, format: Format) -> Result<(), CliError> {
+    async fn print<Row: ReportRow>(
+        &self,
+        mut request: ReportRequest,
+        format: Format,
+    ) -> Result<(), CliError> {
         self.mounts.apply(&mut request.selection);
         let mut writer = RowWriter::new(self.rows.resolve(format)?, Row::COLUMNS);
         let client = self.connection.client()?;

@@ -39,7 +39,9 @@ async fn exposure_follows_revoked_tokens_that_are_older_than_the_period() {
     sibling.fields("sibling").await;
     root.put("rotated", json!({ "password": "new" })).await;
     root.put("rewritten", json!({ "password": "hunter2" })).await;
-    root.post("auth/token/revoke-accessor", json!({ "accessor": accessor })).await.expect(204);
+    root.post("auth/token/revoke-accessor", json!({ "accessor": accessor }))
+        .await
+        .expect(204);
 
     let mut request = about_identity(&accessor);
     let all = rows::<ExposureRow>(&cluster, &request).await;
@@ -57,15 +59,24 @@ async fn exposure_follows_revoked_tokens_that_are_older_than_the_period() {
     assert_eq!(reads(&rows(&cluster, &request).await), expected[1..]);
 
     let output = cluster.run(&["report", "exposure", &accessor]);
-    let (table, notices) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let (table, notices) = (
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr),
+    );
     assert!(table.starts_with("KIND") && !table.contains("hunter2"), "{table}");
-    assert!(notices.contains("must be rotated: 3") && notices.contains("Covers "), "{notices}");
+    assert!(
+        notices.contains("must be rotated: 3") && notices.contains("Covers "),
+        "{notices}"
+    );
 }
 
 #[tokio::test]
 async fn exposure_lists_unwrapped_values_backups_and_exports() {
     let builder = TestCluster::builder().nodes(1);
-    let cluster = builder.grant("cn:thief", &["audit", "operate"], &[]).start().await;
+    let cluster = builder
+        .grant("cn:thief", &["audit", "operate"], &[])
+        .start()
+        .await;
     let thief = cluster.client_as(Some(&cluster.identity("cn:thief")));
     let mut backup = thief.backup().await.expect("a backup");
     while backup.next().await.expect("a chunk").is_some() {}
@@ -76,7 +87,9 @@ async fn exposure_lists_unwrapped_values_backups_and_exports() {
 
     let root = Vault::root(&cluster);
     root.put("wrapped", json!({ "n": 1 })).await;
-    let wrapping = root.request("GET", "secret/data/wrapped").header("X-Vault-Wrap-TTL", "60");
+    let wrapping = root
+        .request("GET", "secret/data/wrapped")
+        .header("X-Vault-Wrap-TTL", "60");
     let wrapped = send(wrapping).await.expect(200).json();
     let (receiver, accessor) = root.create_token(json!({ "policies": ["default"] })).await;
     let body = json!({ "token": wrapped["wrap_info"]["token"] });
@@ -92,7 +105,10 @@ async fn exposure_lists_unwrapped_values_backups_and_exports() {
 async fn reports_follow_a_renamed_secret_and_outlive_a_deleted_one() {
     let builder = TestCluster::builder().nodes(1);
     let cluster = builder.grant("cn:app", &["get"], &["*"]).start().await;
-    let (scaleway, app) = (Scaleway::full(&cluster).await, Setec::principal(&cluster, "cn:app"));
+    let (scaleway, app) = (
+        Scaleway::full(&cluster).await,
+        Setec::principal(&cluster, "cn:app"),
+    );
     let secret = scaleway.create("before", json!({})).await;
     scaleway.add(id(&secret), b"value").await;
     cluster.client().put("gone", b"value").await.expect("a put");
@@ -100,9 +116,15 @@ async fn reports_follow_a_renamed_secret_and_outlive_a_deleted_one() {
         app.json("get", json!({ "Name": name })).await.expect(200);
     }
     let path = format!("secrets/{}", id(&secret));
-    scaleway.patch(&path, json!({ "name": "after" })).await.expect(200);
+    scaleway
+        .patch(&path, json!({ "name": "after" }))
+        .await
+        .expect(200);
     let administrator = Setec::administrator(&cluster);
-    administrator.json("delete", json!({ "Name": "gone" })).await.expect(200);
+    administrator
+        .json("delete", json!({ "Name": "gone" }))
+        .await
+        .expect(200);
 
     let exposed = rows::<ExposureRow>(&cluster, &about_identity("cn:app")).await;
     let expected = [
@@ -117,7 +139,9 @@ async fn reports_follow_a_renamed_secret_and_outlive_a_deleted_one() {
         ("gone", "secret/gone", None),
     ] {
         let consumers = rows::<ConsumerRow>(&cluster, &about_secret(name)).await;
-        let found = consumers.iter().map(|row| (&*row.path, &*row.consumer, row.active_version));
+        let found = consumers
+            .iter()
+            .map(|row| (&*row.path, &*row.consumer, row.active_version));
         assert_eq!(found.collect::<Vec<_>>(), [(path, "cn:app", active)], "{name}");
     }
 }
@@ -129,13 +153,18 @@ async fn the_cli_prints_csv_and_json_and_rejects_bad_input() {
     let root = Vault::root(&cluster);
     let mount = json!({ "type": "kv", "options": { "version": "2" } });
     root.post("sys/mounts/=team", mount).await.expect(204);
-    root.post("=team/data/db", json!({ "data": { "n": 1 } })).await.expect(200);
+    root.post("=team/data/db", json!({ "data": { "n": 1 } }))
+        .await
+        .expect(200);
     root.get("=team/data/db").await.expect(200);
 
     let csv = cluster.succeed(&["report", "consumers", "db", "--mount", "=team", "--format", "csv"]);
     let lines: Vec<_> = csv.lines().collect();
     assert_eq!(lines.len(), 2, "{csv}");
-    assert!(lines[0].starts_with("SECRET,CONSUMER,") && lines[1].starts_with("'=team/db,token:"), "{csv}");
+    assert!(
+        lines[0].starts_with("SECRET,CONSUMER,") && lines[1].starts_with("'=team/db,token:"),
+        "{csv}"
+    );
     let printed = json_lines(&cluster.run(&["--json", "report", "consumers", "d*", "--all-mounts"]));
     assert_eq!((printed.len(), &printed[0]["path"]), (1, &json!("=team/db")));
 
@@ -153,14 +182,28 @@ async fn the_cli_prints_csv_and_json_and_rejects_bad_input() {
     }
 
     let app = cluster.identity("cn:app");
-    for arguments in [&["exposure", "cn:app"][..], &["consumers", "*"], &["access", "db"], &["stale"]] {
-        let denied = cluster.command_as(Some(&app)).arg("report").args(arguments).output();
+    for arguments in [
+        &["exposure", "cn:app"][..],
+        &["consumers", "*"],
+        &["access", "db"],
+        &["stale"],
+    ] {
+        let denied = cluster
+            .command_as(Some(&app))
+            .arg("report")
+            .args(arguments)
+            .output();
         assert_eq!(denied.expect("it runs").status.code(), Some(4), "{arguments:?}");
         cluster.succeed(&[&["report"], arguments].concat());
         let detail = format!("report {}", arguments[0]);
         let mut entries = audit(&cluster).await;
         entries.retain(|entry| entry.detail.as_ref() == Some(&detail));
-        let outcomes: Vec<_> = entries.iter().rev().take(2).map(|entry| &*entry.outcome).collect();
+        let outcomes: Vec<_> = entries
+            .iter()
+            .rev()
+            .take(2)
+            .map(|entry| &*entry.outcome)
+            .collect();
         assert_eq!(outcomes, ["done", "denied"], "{detail}");
     }
 }

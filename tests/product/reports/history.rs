@@ -100,7 +100,10 @@ impl History {
 
     /// A random number below `bound`, from a linear congruential generator.
     fn below(&mut self, bound: usize) -> usize {
-        self.random_state = self.random_state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        self.random_state = self
+            .random_state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1);
         (self.random_state >> 33) as usize % bound
     }
 
@@ -180,7 +183,9 @@ impl History {
         let response = match self.below(5) {
             0 => self.root.post(&format!("secret/delete/{name}"), versions).await,
             1 => self.root.post(&format!("secret/destroy/{name}"), versions).await,
-            2 if NAMES[2..].contains(&name) => self.administrator.json("delete", json!({ "Name": name })).await,
+            2 if NAMES[2..].contains(&name) => {
+                self.administrator.json("delete", json!({ "Name": name })).await
+            }
             _ => {
                 let request = json!({ "Name": name, "Version": version });
                 self.apps[0].1.json("activate", request).await
@@ -208,16 +213,28 @@ impl History {
             }
             kind => {
                 let parent = self.below(self.tokens.len());
-                let request = if kind == 2 { json!({ "policies": ["narrow"] }) } else { json!({}) };
+                let request = if kind == 2 {
+                    json!({ "policies": ["narrow"] })
+                } else {
+                    json!({})
+                };
                 let (client, accessor) = self.tokens[parent].client.create_token(request).await;
-                self.tokens.push(Token { client, accessor, parent: Some(parent) });
+                self.tokens.push(Token {
+                    client,
+                    accessor,
+                    parent: Some(parent),
+                });
             }
         }
     }
 
     async fn add_login(&mut self) {
         let (client, accessor) = log_in(&self.root).await;
-        self.tokens.push(Token { client, accessor, parent: None });
+        self.tokens.push(Token {
+            client,
+            accessor,
+            parent: None,
+        });
     }
 }
 
@@ -225,7 +242,9 @@ impl History {
 #[track_caller]
 fn body(response: TestResponse) -> Option<Value> {
     assert!(response.status < 500, "{}", response.text());
-    serde_json::from_slice(&response.body).ok().filter(|_| response.status == 200)
+    serde_json::from_slice(&response.body)
+        .ok()
+        .filter(|_| response.status == 200)
 }
 
 fn number(value: &Value) -> Option<u32> {

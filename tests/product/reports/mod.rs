@@ -11,7 +11,11 @@ use serde_json::json;
 
 /// Runs a report as the administrator, and returns its rows.
 async fn rows<Row: ReportRow>(cluster: &TestCluster, request: &ReportRequest) -> Vec<Row> {
-    let mut report = cluster.client().report::<Row>(request).await.expect("the report starts");
+    let mut report = cluster
+        .client()
+        .report::<Row>(request)
+        .await
+        .expect("the report starts");
     let mut rows = Vec::new();
     while let Some(line) = report.next().await.expect("the report completes") {
         match line {
@@ -43,7 +47,9 @@ async fn create_ada(root: &Vault) {
     let narrow = r#"path "secret/data/s0" { capabilities = ["read"] }"#;
     root.write_policy("wide", &format!("{tokens}\n{wide}")).await;
     root.write_policy("narrow", &format!("{tokens}\n{narrow}")).await;
-    root.post("sys/auth/userpass", json!({ "type": "userpass" })).await.expect(204);
+    root.post("sys/auth/userpass", json!({ "type": "userpass" }))
+        .await
+        .expect(204);
     let user = json!({ "password": "correct horse", "token_policies": ["wide", "narrow"] });
     root.post("auth/userpass/users/ada", user).await.expect(204);
 }

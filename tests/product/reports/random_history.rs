@@ -83,7 +83,11 @@ async fn check_exposure(history: &History, log: &[AuditEntry]) {
     for (identity, entries) in cases {
         let mut expected = BTreeMap::new();
         for entry in entries {
-            let key = (format!("secret/{}", name(entry)), entry.action.clone(), entry.version);
+            let key = (
+                format!("secret/{}", name(entry)),
+                entry.action.clone(),
+                entry.version,
+            );
             let (count, last_ms) = expected.entry(key).or_insert((0, 0));
             (*count, *last_ms) = (*count + 1, entry.time_ms);
         }
@@ -157,14 +161,21 @@ async fn check_consumers(history: &History, log: &[AuditEntry]) {
         of_secret.retain(|row| row.path == format!("secret/{name}"));
         let active = history.active_version(name).await;
         assert!(of_secret.iter().all(|row| row.active_version == active), "{name}");
-        assert_eq!(rows::<ConsumerRow>(&history.cluster, &about_secret(name)).await, of_secret);
+        assert_eq!(
+            rows::<ConsumerRow>(&history.cluster, &about_secret(name)).await,
+            of_secret
+        );
     }
 }
 
 async fn check_stale(history: &History, log: &[AuditEntry]) {
     history.root.put("idle", json!({ "n": 0 })).await;
     let metadata = json!({ "custom_metadata": { "rotate_every": "1s" } });
-    history.root.post("secret/metadata/idle", metadata).await.expect(204);
+    history
+        .root
+        .post("secret/metadata/idle", metadata)
+        .await
+        .expect(204);
     let finding = |name: &str, finding: StaleFinding| (format!("secret/{name}"), finding.as_str());
     let mut expected = BTreeSet::from([
         finding("idle", StaleFinding::Unused),
@@ -182,7 +193,10 @@ async fn check_stale(history: &History, log: &[AuditEntry]) {
     request.older_than_ms = Some(1);
     eventually("usage covers the newest secret", TIMEOUT, async || {
         let rows = rows::<StaleRow>(&history.cluster, &request).await;
-        let reported: BTreeSet<_> = rows.into_iter().map(|row| (row.path, row.finding.as_str())).collect();
+        let reported: BTreeSet<_> = rows
+            .into_iter()
+            .map(|row| (row.path, row.finding.as_str()))
+            .collect();
         match reported == expected {
             true => Ok(()),
             false => Err(format!("{reported:?} instead of {expected:?}")),
@@ -197,12 +211,20 @@ async fn check_access(history: &History) {
         let check = |who: &str, permission, status: u16| {
             let mut of_holder = reported.iter().filter(|row| row.who.ends_with(who));
             let is_reported = of_holder.any(|row| row.permissions.contains(&permission));
-            assert_eq!(is_reported, status != 403, "{who} {permission:?} {name}: {reported:?}");
+            assert_eq!(
+                is_reported,
+                status != 403,
+                "{who} {permission:?} {name}: {reported:?}"
+            );
         };
         for (who, app) in &history.apps {
             let requests = [
                 (SecretPermission::Read, "get", json!({ "Name": name })),
-                (SecretPermission::Write, "put", json!({ "Name": name, "Value": "e30=" })),
+                (
+                    SecretPermission::Write,
+                    "put",
+                    json!({ "Name": name, "Value": "e30=" }),
+                ),
                 (SecretPermission::Delete, "delete", json!({ "Name": name })),
             ];
             for (permission, method, request) in requests {

@@ -7,6 +7,13 @@ use conclave_reports::prepare_consumers;
 pub(crate) async fn run(call: Call) -> Result<ApiResponse, NativeError> {
     let (request, permit) = super::begin(&call, "consumers").await?;
     let (edge, caller) = (&call.edge, &call.caller);
-    let job = prepare_consumers(&edge.operations, &edge.audit_search, caller, request.selection, edge.deadline()).await?;
+    let job = prepare_consumers(
+        &edge.operations,
+        &edge.audit_search,
+        caller,
+        request.selection,
+        edge.deadline(),
+    )
+    .await?;
     Ok(super::respond(permit, job))
 }

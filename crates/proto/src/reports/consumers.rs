@@ -37,7 +37,14 @@ pub struct ConsumerRow {
 impl ReportRow for ConsumerRow {
     const REPORT: &'static str = "consumers";
     const COLUMNS: &'static [&'static str] = &[
-        "SECRET", "CONSUMER", "FROM", "VERSION", "ACTIVE", "READS", "LAST_READ", "LAST_USED",
+        "SECRET",
+        "CONSUMER",
+        "FROM",
+        "VERSION",
+        "ACTIVE",
+        "READS",
+        "LAST_READ",
+        "LAST_USED",
     ];
 
     fn cells(&self) -> Vec<String> {

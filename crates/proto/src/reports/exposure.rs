@@ -109,7 +109,16 @@ impl ValueStatus {
 impl ReportRow for ExposureRow {
     const REPORT: &'static str = "exposure";
     const COLUMNS: &'static [&'static str] = &[
-        "KIND", "ACTION", "SECRET", "VERSION", "STATUS", "ROTATE", "TIMES", "LAST", "PRINCIPAL", "DETAIL",
+        "KIND",
+        "ACTION",
+        "SECRET",
+        "VERSION",
+        "STATUS",
+        "ROTATE",
+        "TIMES",
+        "LAST",
+        "PRINCIPAL",
+        "DETAIL",
     ];
 
     fn cells(&self) -> Vec<String> {

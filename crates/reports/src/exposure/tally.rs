@@ -30,7 +30,7 @@ struct RowKey {
     version: Option<Version>,
     action: Action,
     secret: Option<SecretId>,
-    /// The subject, if that is not a secret.
+    /// The subject, if the other fields do not identify it.
     subject: Option<String>,
 }
 
@@ -84,6 +84,8 @@ impl<'a> Tally<'a> {
             Action::Login => None,
             _ => issued.or(details.detail.as_deref()),
         };
+        // A change of several versions lists them in its detail.
+        let is_named_by_detail = name.is_none() || (kind == ExposureKind::Change && entry.version.is_none());
         let mount_path = || Some(self.mounts.mount_path(&details.store_path()?));
         let key = RowKey {
             kind,
@@ -91,7 +93,7 @@ impl<'a> Tally<'a> {
             version: entry.version.filter(|_| name.is_some()),
             action: entry.action,
             secret: found.secret.filter(|_| name.is_some()),
-            subject: detail.filter(|_| name.is_none()).map(str::to_owned),
+            subject: detail.filter(|_| is_named_by_detail).map(str::to_owned),
         };
         let requests = self.rows.entry(key).or_insert_with(|| Requests {
             name,
