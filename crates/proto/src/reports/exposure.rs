@@ -48,8 +48,10 @@ pub enum ExposureKind {
     Credential,
     /// It took a backup.
     Backup,
-    /// It exported or read the audit log.
+    /// It exported audit entries with their proofs.
     Export,
+    /// It read the audit log in another way, such as a search, a stream or a report.
+    AuditRead,
     /// It used another operator route.
     Operation,
 }
@@ -82,6 +84,7 @@ impl ExposureKind {
             Self::Credential => "credential",
             Self::Backup => "backup",
             Self::Export => "export",
+            Self::AuditRead => "audit-read",
             Self::Operation => "operation",
         }
     }

@@ -61,7 +61,7 @@ impl Descendants {
             if children.is_empty() {
                 return Ok(all);
             }
-            creators = exposure.history_of_all.with_principals(children);
+            creators = exposure.history.with_principals(children);
         }
         all.is_truncated = true;
         Ok(all)

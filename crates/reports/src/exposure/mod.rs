@@ -22,12 +22,10 @@ struct Exposure {
     identity: String,
     /// The identity's successful requests, at any time before the period's end.
     history: Selector,
-    /// The same of all callers.
-    history_of_all: Selector,
     /// The identity's successful requests that the user's filters select.
     activity: Selector,
-    /// The same of all callers.
-    activity_of_all: Selector,
+    /// Whether those filters can exclude the entries of backups.
+    hides_backups: bool,
 }
 
 /// Validates the filters and prepares the report. The caller must already be authorized.
@@ -49,19 +47,18 @@ pub fn prepare_exposure<'a>(
         let activity = search.resolve(&selection, deadline).await?;
 
         let mut history = AuditSelection::default();
-        history.outcome.clone_from(&selection.outcome);
-        history.until_ms = selection.until_ms;
-        let history_of_all = search.resolve(&history, deadline).await?;
+        history.outcome = selection.outcome.take();
+        history.until_ms = selection.until_ms.take();
         history.identity = selection.identity.take();
         history.principal = selection.principal.take();
         history.auth_mount = selection.auth_mount.take();
+        selection.since_ms = None;
 
         let exposure = Exposure {
             identity,
             history: search.resolve(&history, deadline).await?,
-            history_of_all,
             activity,
-            activity_of_all: search.resolve(&selection, deadline).await?,
+            hides_backups: selection != AuditSelection::default(),
             snapshot: search.snapshot(caller, deadline).await?,
         };
         let job: ReportJob = Box::new(move |output| exposure.run(output));
@@ -89,7 +86,7 @@ impl Exposure {
         if !descendants.is_empty() {
             coverage.merge(scan_log(
                 &self.snapshot,
-                &self.activity_of_all.with_principals(descendants.principals()),
+                &self.activity.with_principals(descendants.principals()),
                 output,
                 800..1000,
                 &mut |found, details, output| tally.add(found, details, output),
@@ -99,6 +96,10 @@ impl Exposure {
         summary.time_ms = self.snapshot.view().time_ms();
         summary.notices = tally.finish(output)?;
         summary.notices.extend(descendants.notices(&coverage));
+        if self.hides_backups {
+            let notice = "The filters can hide backups, exports and created credentials, which belong to no mount.";
+            summary.notices.push(notice.to_owned());
+        }
         summary.coverage = Some(coverage);
         Ok(summary)
     }

@@ -202,7 +202,10 @@ fn kind_of(action: Action, detail: Option<&str>, creates_credential: bool) -> Op
         Action::Operate if creates_credential => ExposureKind::Credential,
         Action::Operate if detail == Some("backup") => ExposureKind::Backup,
         Action::Operate => ExposureKind::Operation,
-        Action::AuditRead => ExposureKind::Export,
+        Action::AuditRead if detail.is_some_and(|detail| detail.starts_with("audit export")) => {
+            ExposureKind::Export
+        }
+        Action::AuditRead => ExposureKind::AuditRead,
         Action::Put
         | Action::CreateVersion
         | Action::Activate
