@@ -158,7 +158,11 @@ impl Consumers {
     }
 
     /// Adds the existing secrets that the request selects. One without audited reads can still be polled.
-    fn add_selected_secrets(&self, readers: &mut Readers, output: &mut ReportOutput) -> Result<(), ReportError> {
+    fn add_selected_secrets(
+        &self,
+        readers: &mut Readers,
+        output: &mut ReportOutput,
+    ) -> Result<(), ReportError> {
         if let Some(names) = self.reads.exact_secrets() {
             for name in names {
                 if let Some(secret) = CurrentSecret::by_name(&self.snapshot, &name)? {
@@ -172,7 +176,10 @@ impl Consumers {
             let page = self.snapshot.view().secrets(after, PAGE_SECRETS)?;
             for (id, secret) in &page {
                 // The system namespace has the records of policies, roles and mounts.
-                if secret.place.is_none_or(|key| key.namespace == NameHmac::SYSTEM_NAMESPACE) {
+                if secret
+                    .place
+                    .is_none_or(|key| key.namespace == NameHmac::SYSTEM_NAMESPACE)
+                {
                     continue;
                 }
                 let name = decrypt_name(&self.snapshot, *id, &secret.name)?;
@@ -190,7 +197,11 @@ impl Consumers {
     }
 
     /// Merges usage into the readers. It is fastest to read in the order of IDs.
-    fn add_polls(&self, readers: &mut Readers, output: &mut ReportOutput) -> Result<PollCoverage, ReportError> {
+    fn add_polls(
+        &self,
+        readers: &mut Readers,
+        output: &mut ReportOutput,
+    ) -> Result<PollCoverage, ReportError> {
         let mut polls = PollCoverage::default();
         let Some(usage) = &self.usage else {
             return Ok(polls);
@@ -242,7 +253,9 @@ impl Consumers {
             None => "Unchanged polls may be missing, because usage does not cover these secrets.".to_owned(),
         }];
         if polls.is_partial {
-            notices.push("INCOMPLETE: usage reached its limit, so callers that only poll may be missing.".to_owned());
+            notices.push(
+                "INCOMPLETE: usage reached its limit, so callers that only poll may be missing.".to_owned(),
+            );
         }
         if self.filters_callers {
             notices.push(
@@ -277,7 +290,12 @@ impl Readers {
         let consumer = Consumer::new(&details.principal, details.identity.as_deref());
         let address = details.remote.parse::<SocketAddr>();
         let address = address.map_or_else(|_| details.remote.clone(), |address| address.ip().to_string());
-        let by_address = self.by_secret.entry(name).or_default().entry(consumer).or_default();
+        let by_address = self
+            .by_secret
+            .entry(name)
+            .or_default()
+            .entry(consumer)
+            .or_default();
         let used = by_address.entry(Some(address)).or_default();
         self.rows += usize::from(used.last_read_ms.is_none());
         used.principal.clone_from(&details.principal);
@@ -326,7 +344,10 @@ fn add_usage(readers: &mut SecretReaders, mut uses: Vec<VersionUse>, since_ms: u
         let by_address = readers.entry(consumer).or_default();
         let newest_ms = by_address.values().map(|known| known.last_used_ms).max();
         let mut is_known = false;
-        for known in by_address.values_mut().filter(|known| known.version == used.version) {
+        for known in by_address
+            .values_mut()
+            .filter(|known| known.version == used.version)
+        {
             known.last_used_ms = known.last_used_ms.max(last_ms(&used));
             is_known = true;
         }
@@ -334,13 +355,16 @@ fn add_usage(readers: &mut SecretReaders, mut uses: Vec<VersionUse>, since_ms: u
         let is_newest = newest_ms.is_none() || used.last_poll_ms > newest_ms;
         if !is_known && is_newest {
             let last_used_ms = last_ms(&used);
-            by_address.insert(None, LastUse {
-                principal: used.principal,
-                identity: used.identity.map(Arc::new),
-                version: used.version,
-                last_used_ms,
-                ..LastUse::default()
-            });
+            by_address.insert(
+                None,
+                LastUse {
+                    principal: used.principal,
+                    identity: used.identity.map(Arc::new),
+                    version: used.version,
+                    last_used_ms,
+                    ..LastUse::default()
+                },
+            );
         }
     }
 }

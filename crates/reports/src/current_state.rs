@@ -39,7 +39,9 @@ impl CurrentSecret {
 
     /// The secret that has this name.
     pub fn by_name(snapshot: &LogSnapshot, name: &FullName) -> Result<Option<Self>, ReportError> {
-        let record = snapshot.view().name_key_record(&snapshot.keyring().name_key(name))?;
+        let record = snapshot
+            .view()
+            .name_key_record(&snapshot.keyring().name_key(name))?;
         match record.and_then(|record| record.secret) {
             Some(id) => Self::by_id(snapshot, id),
             None => Ok(None),

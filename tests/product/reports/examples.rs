@@ -87,7 +87,10 @@ async fn exposure_lists_unwrapped_values_backups_and_exports() {
     let bundle = cluster.path().join("all.bundle");
     cluster.succeed(&["audit", "export", "-o", bundle.to_str().expect("a UTF-8 path")]);
     let taken = rows::<ExposureRow>(&cluster, &about_identity("uri:conclave-dev://client")).await;
-    assert!(taken.iter().any(|row| row.kind == ExposureKind::Export), "{taken:?}");
+    assert!(
+        taken.iter().any(|row| row.kind == ExposureKind::Export),
+        "{taken:?}"
+    );
 
     let root = Vault::root(&cluster);
     root.put("wrapped", json!({ "n": 1 })).await;

@@ -38,7 +38,11 @@ impl Descendants {
         let mut creators = exposure.history.clone();
         for generation in 0..GENERATIONS_MAX {
             let mut children = Vec::new();
-            let start = if generation == 0 { progress.start } else { progress.end };
+            let start = if generation == 0 {
+                progress.start
+            } else {
+                progress.end
+            };
             let coverage = scan_log(
                 &exposure.snapshot,
                 &creators.with_actions(&CREATING_ACTIONS),
@@ -99,7 +103,9 @@ impl Descendants {
         let mut notices = Vec::new();
         if !self.is_empty() {
             let count = self.principals.len();
-            notices.push(format!("Tokens and keys that it created, and that are included: {count}."));
+            notices.push(format!(
+                "Tokens and keys that it created, and that are included: {count}."
+            ));
         }
         if self.is_truncated {
             notices.push(format!(

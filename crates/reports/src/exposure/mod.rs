@@ -97,7 +97,8 @@ impl Exposure {
         summary.notices = tally.finish(output)?;
         summary.notices.extend(descendants.notices(&coverage));
         if self.hides_backups {
-            let notice = "The filters can hide backups, exports and created credentials, which belong to no mount.";
+            let notice =
+                "The filters can hide backups, exports and created credentials, which belong to no mount.";
             summary.notices.push(notice.to_owned());
         }
         summary.coverage = Some(coverage);

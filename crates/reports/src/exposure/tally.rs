@@ -89,7 +89,10 @@ impl<'a> Tally<'a> {
         let mount_path = || Some(self.mounts.mount_path(&details.store_path()?));
         let key = RowKey {
             kind,
-            path: name.as_ref().map(|name| self.mounts.path_of(name)).or_else(mount_path),
+            path: name
+                .as_ref()
+                .map(|name| self.mounts.path_of(name))
+                .or_else(mount_path),
             version: entry.version.filter(|_| name.is_some()),
             action: entry.action,
             secret: found.secret.filter(|_| name.is_some()),
