@@ -5,7 +5,10 @@ use crate::{ReportError, ReportOutput, current_state::CurrentSecret};
 use conclave_audit::{PlainRecord, action_name};
 use conclave_audit_search::{FoundEntry, LogSnapshot, MountDirectory};
 use conclave_cluster::model::{Action, SecretId, Version};
-use conclave_proto::reports::{ExposureKind, ExposureRow, ValueStatus};
+use conclave_proto::{
+    bundle::ExportReceipt,
+    reports::{ExposureKind, ExposureRow, ValueStatus},
+};
 use conclave_types::name::FullName;
 use std::{collections::BTreeMap, mem};
 
@@ -68,7 +71,11 @@ impl<'a> Tally<'a> {
         details: &PlainRecord,
         output: &mut ReportOutput,
     ) -> Result<(), ReportError> {
-        let (entry, name) = (&found.entry, details.full_name());
+        let entry = &found.entry;
+        // An export leaves a receipt for each of its secrets. They share one row.
+        let receipt = details.detail.as_deref().and_then(ExportReceipt::from_detail);
+        let receipt = receipt.filter(|_| entry.action == Action::AuditRead);
+        let name = details.full_name().filter(|_| receipt.is_none());
         let issued = issued_principal(details);
         let Some(kind) = kind_of(entry.action, details.detail.as_deref(), issued.is_some()) else {
             return Ok(());
@@ -76,23 +83,25 @@ impl<'a> Tally<'a> {
         let may_be_bookkeeping = name.is_none()
             && issued.is_none()
             && matches!(kind, ExposureKind::Change | ExposureKind::Credential);
-        if may_be_bookkeeping && found.to_wire(self.mounts).is_internal {
+        if may_be_bookkeeping && entry.is_internal() {
             return Ok(());
         }
-        let detail = match entry.action {
+        let detail = match (entry.action, &receipt) {
             // All logins share a row.
-            Action::Login => None,
-            _ => issued.or(details.detail.as_deref()),
+            (Action::Login, _) => None,
+            (_, Some(receipt)) => Some(receipt.selection.description.as_str()),
+            (_, None) => issued.or(details.detail.as_deref()),
         };
         // A change of several versions lists them in its detail.
         let is_named_by_detail = name.is_none() || (kind == ExposureKind::Change && entry.version.is_none());
-        let mount_path = || Some(self.mounts.mount_path(&details.store_path()?));
+        let path = match &name {
+            Some(name) => Some(self.mounts.path_of(name)),
+            None if receipt.is_some() => None,
+            None => details.store_path().map(|store| self.mounts.mount_path(&store)),
+        };
         let key = RowKey {
             kind,
-            path: name
-                .as_ref()
-                .map(|name| self.mounts.path_of(name))
-                .or_else(mount_path),
+            path,
             version: entry.version.filter(|_| name.is_some()),
             action: entry.action,
             secret: found.secret.filter(|_| name.is_some()),
