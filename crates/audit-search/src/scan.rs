@@ -164,13 +164,17 @@ impl LogSnapshot {
         };
         scan.coverage.notices.clone_from(&selector.notices);
         if options.cursor.is_none() {
-            scan.coverage
-                .notices
-                .extend(secret_history::notices(self, selector)?);
+            scan.coverage.notices.extend(self.history_notices(selector)?);
         }
         let next = scan.run()?.break_value();
         let coverage = scan.coverage;
         Ok(ScanResult { coverage, next })
+    }
+
+    /// Says whether the secret that a selector names exactly was renamed, was deleted or never existed. A scan's coverage
+    /// includes these notices. This blocks.
+    pub fn history_notices(&self, selector: &Selector) -> io::Result<Vec<String>> {
+        secret_history::notices(self, selector)
     }
 
     pub(crate) fn decrypt(&self, records: &[(AuditKey, AuditRecord)]) -> io::Result<Vec<AuditEntry>> {

@@ -1,0 +1,79 @@
+//! A search reaches into the archive, and says what is in neither the archive nor the live log.
+
+use super::reads;
+use conclave_testkit::TestCluster;
+use serde_json::json;
+use std::fs;
+
+/// Enough reads to fill the smallest audit log.
+const READS: usize = 250;
+
+#[tokio::test]
+async fn pruned_entries_come_from_the_archive_or_are_reported() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let archive = directory.path().to_str().expect("a path in UTF-8");
+    let cluster = TestCluster::builder()
+        .nodes(1)
+        .setting("audit.archive", archive)
+        .start()
+        .await;
+    let client = cluster.client();
+    for name in ["first", "second"] {
+        client.put(name, b"value").await.expect("a put");
+        for _ in 0..READS {
+            client.get(name, None).await.expect("a get");
+        }
+        cluster.succeed(&["audit", "archive", archive]);
+    }
+    let before = reads(&cluster, json!({})).await;
+    assert_eq!(before.entries.len(), 2 * READS);
+    assert!(!before.coverage.is_archive_used);
+
+    // Each entry prunes a few older ones. The searches add entries too, so pruning continues between their pages.
+    cluster.succeed(&["audit", "limit", "--bytes", "65536", "--yes"]);
+    for _ in 0..20 {
+        client.put("filler", b"value").await.expect("a put");
+    }
+    cluster.succeed(&["audit", "archive", archive]);
+    let after = reads(&cluster, json!({})).await;
+    assert_eq!(after.entries, before.entries);
+    assert!(
+        after.coverage.is_archive_used && after.coverage.pruned.is_empty(),
+        "{:?}",
+        after.coverage
+    );
+    assert_eq!(after.coverage.since_ms, before.coverage.since_ms);
+    assert_eq!(
+        reads(&cluster, json!({"secret": "first"})).await.entries.len(),
+        READS
+    );
+
+    // An altered bundle is not used.
+    for file in fs::read_dir(archive).expect("the archive") {
+        let path = file.expect("a file").path();
+        let text = fs::read_to_string(&path).expect("a bundle");
+        fs::write(
+            &path,
+            text.replace(r#"\"name\":\"first\""#, r#"\"name\":\"altered\""#),
+        )
+        .expect("it is written");
+    }
+    let altered = reads(&cluster, json!({"secret": "altered"})).await;
+    assert!(
+        altered.entries.is_empty() && !altered.coverage.pruned.is_empty(),
+        "{altered:?}"
+    );
+    altered.assert_notice("was skipped");
+
+    cluster.succeed(&["audit", "limit", "--bytes", "10000000", "--yes"]);
+    fs::remove_dir_all(archive).expect("it is removed");
+    let missing = reads(&cluster, json!({})).await;
+    assert!(missing.entries.len() < 2 * READS);
+    missing.assert_notice("cannot read the archive");
+    let [gap] = missing.coverage.pruned[..] else {
+        panic!("{:?}", missing.coverage)
+    };
+    assert_eq!((gap.since_ms, gap.until_ms), (None, missing.coverage.since_ms));
+    let recent = reads(&cluster, json!({"since_ms": gap.until_ms + 1})).await;
+    assert!(recent.coverage.pruned.is_empty());
+}

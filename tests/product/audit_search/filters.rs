@@ -1,0 +1,237 @@
+//! Filters name mounts, secrets and people as users do, and are rejected if they cannot match.
+
+use super::{all_pages, reads, request};
+use conclave_client::Follower;
+use conclave_proto::{events::StreamRequest, messages::AuditListRequest};
+use conclave_testkit::{TIMEOUT, TestCluster, vault::Vault};
+use serde_json::{Value, json};
+
+async fn start() -> (TestCluster, Vault) {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    (cluster, root)
+}
+
+/// Mounts a KV engine at `namespace` + `mount`, then writes and reads `prod/db` there.
+async fn mount_and_read(root: &Vault, namespace: &str, mount: &str) {
+    let kv = json!({"type": "kv", "options": {"version": "2"}});
+    root.post(&format!("{namespace}sys/mounts/{mount}"), kv)
+        .await
+        .expect(204);
+    write_and_read(root, &format!("{namespace}{mount}/data/prod/db")).await;
+}
+
+async fn write_and_read(root: &Vault, path: &str) {
+    root.post(path, json!({"data": {"a": "1"}})).await.expect(200);
+    root.get(path).await.expect(200);
+}
+
+async fn next_data(follower: &mut Follower) -> Value {
+    loop {
+        let next = tokio::time::timeout(TIMEOUT, follower.next())
+            .await
+            .expect("an event in time");
+        if let Some(received) = next.expect("a stream").expect("it is open").event {
+            return received.event.data;
+        }
+    }
+}
+
+#[tokio::test]
+async fn paths_select_current_moved_and_deleted_mounts() {
+    let (cluster, root) = start().await;
+    write_and_read(&root, "secret/data/prod/db").await;
+    mount_and_read(&root, "", "team").await;
+    root.post("sys/namespaces/eu", json!({})).await.expect(200);
+    mount_and_read(&root, "eu/", "team").await;
+
+    let everywhere = ["secret/prod/db", "team/prod/db", "eu/team/prod/db"];
+    for (selection, paths) in [
+        (json!({}), &everywhere[..]),
+        (json!({"secret": "prod/db", "all_mounts": true}), &everywhere[..]),
+        (json!({"secret": "*/db", "all_mounts": true}), &everywhere[..]),
+        (json!({"secret": "prod/db"}), &everywhere[..1]),
+        (json!({"secret": "prod/*"}), &everywhere[..1]),
+        (json!({"namespace": "root"}), &everywhere[..2]),
+        (json!({"mount": "team", "secret": "prod/db"}), &everywhere[1..2]),
+        (json!({"mount": "te*"}), &everywhere[1..2]),
+        (json!({"mount": "team/", "namespace": "eu"}), &everywhere[2..]),
+        (json!({"mount": "eu/team", "api": "vault"}), &everywhere[2..]),
+        (json!({"mount": "team", "api": "setec"}), &everywhere[..0]),
+    ] {
+        assert_eq!(
+            reads(&cluster, selection.clone()).await.paths(),
+            paths,
+            "{selection}"
+        );
+    }
+    let mistaken = reads(&cluster, json!({"secret": "team/prod/db"})).await;
+    assert!(mistaken.entries.is_empty());
+    mistaken.assert_notice("for the mount team/");
+
+    root.post("sys/remount", json!({"from": "team", "to": "crew"}))
+        .await
+        .expect(200);
+    for mount in ["team", "crew"] {
+        let moved = reads(&cluster, json!({"mount": mount})).await;
+        assert_eq!(moved.paths(), ["crew/prod/db"]);
+        moved.assert_notice("was moved to crew/");
+    }
+    root.delete("sys/mounts/crew").await.expect(204);
+    mount_and_read(&root, "", "crew").await;
+    let both = reads(&cluster, json!({"mount": "crew", "secret": "prod/db"})).await;
+    assert_eq!(both.paths(), ["crew/prod/db"; 2]);
+    both.assert_notice("the deleted mount crew/");
+
+    let deleted = root.delete("sys/namespaces/eu").await;
+    let of_namespace = reads(&cluster, json!({"namespace": "eu", "mount": "team"})).await;
+    assert_eq!(of_namespace.paths(), ["eu/team/prod/db"], "{}", deleted.text());
+    of_namespace.assert_notice("the deleted mount eu/team/");
+}
+
+#[tokio::test]
+async fn a_filter_that_cannot_match_is_an_error() {
+    let (cluster, _) = start().await;
+    for (selection, field) in [
+        (json!({"mount": "teem"}), "mount"),
+        (json!({"mount": "sys", "secret": "a"}), "mount"),
+        (json!({"namespace": "us"}), "namespace"),
+        (json!({"auth_mount": "people"}), "auth_mount"),
+        (json!({"identity": "entity:nobody"}), "identity"),
+        (json!({"principal": "ada"}), "principal"),
+        (json!({"since_ms": 2, "until_ms": 1}), "since_ms"),
+    ] {
+        let request = request(selection);
+        let mut stream = cluster
+            .client()
+            .follow_audit_matching(&request.selection, StreamRequest::default());
+        let errors = [
+            all_pages(&cluster, request).await.expect_err("it is rejected"),
+            stream.next().await.err().expect("it is rejected"),
+        ];
+        for error in errors {
+            assert!(error.to_string().contains(&format!(" {field}: ")), "{error}");
+        }
+    }
+    // A caller without the permission does not learn which mounts exist.
+    let stranger = cluster.client_as(Some(&cluster.identity("cn:stranger")));
+    let denial = stranger.audit_search(&request(json!({"mount": "teem"}))).await;
+    assert!(!denial.expect_err("it is denied").to_string().contains("teem"));
+}
+
+#[tokio::test]
+async fn the_released_listing_takes_mount_paths_and_patterns() {
+    let (cluster, root) = start().await;
+    write_and_read(&root, "secret/data/app/db").await;
+    mount_and_read(&root, "", "team").await;
+    let list = async |store: Option<&str>, secret: &str| {
+        let request = AuditListRequest {
+            store: store.map(str::to_owned),
+            secret: Some(secret.to_owned()),
+            action: Some("get".to_owned()),
+            ..AuditListRequest::default()
+        };
+        let page = cluster.client().audit_list(&request).await;
+        page.map(|page| page.records).map_err(|error| error.to_string())
+    };
+    let by_path = list(Some("team"), "prod/db").await.expect("a page");
+    assert_eq!(by_path.len(), 1);
+    assert_eq!(
+        list(by_path[0].store.as_deref(), "prod/db").await.as_ref(),
+        Ok(&by_path)
+    );
+    assert_eq!(list(None, "app/*").await.expect("a page").len(), 1);
+    assert_eq!(list(None, "never/used").await, Ok(Vec::new()));
+    for (store, secret, hint) in [
+        (Some("teem"), "prod/db", "no current or deleted mount"),
+        (None, "team/prod/db", "set store to \"team/\""),
+        (None, "secret/app/db", "secret to \"app/db\""),
+    ] {
+        let error = list(store, secret).await.expect_err("it is rejected");
+        assert!(error.contains(hint), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn people_are_found_by_user_entity_accessor_and_auth_mount() {
+    let (cluster, root) = start().await;
+    root.write_policy("read", r#"path "secret/*" { capabilities = ["read"] }"#)
+        .await;
+    root.post("sys/auth/people", json!({"type": "userpass"}))
+        .await
+        .expect(204);
+    root.post("sys/auth/robots", json!({"type": "userpass"}))
+        .await
+        .expect(204);
+    let mut logins = Vec::new();
+    for (mount, user) in [("people", "ada"), ("robots", "bot")] {
+        root.put(user, json!({"a": "1"})).await;
+        let account = json!({"password": "right-password", "policies": "read"});
+        root.post(&format!("auth/{mount}/users/{user}"), account)
+            .await
+            .expect(204);
+        let password = json!({"password": "right-password"});
+        let login = root.post(&format!("auth/{mount}/login/{user}"), password).await;
+        let auth = login.expect(200).json()["auth"].clone();
+        let [token, accessor, entity] = ["client_token", "accessor", "entity_id"]
+            .map(|field| auth[field].as_str().expect(field).to_owned());
+        root.with(&token)
+            .get(&format!("secret/data/{user}"))
+            .await
+            .expect(200);
+        logins.push((accessor, entity));
+    }
+    let [(accessor, ada), (_, bot)] = &logins[..] else {
+        unreachable!()
+    };
+    for selection in [
+        json!({"identity": "user:ada"}),
+        json!({"identity": "user:a*"}),
+        json!({"identity": "user:ada", "secret": "ada"}),
+        json!({"identity": format!("entity:{ada}")}),
+        json!({"identity": accessor}),
+        json!({"auth_mount": "people"}),
+        json!({"principal": "token:*ada/*"}),
+    ] {
+        assert_eq!(
+            reads(&cluster, selection.clone()).await.paths(),
+            ["secret/ada"],
+            "{selection}"
+        );
+    }
+    let unknown = reads(&cluster, json!({"identity": "A".repeat(24)})).await;
+    assert!(unknown.entries.is_empty());
+    unknown.assert_notice("check that it is correct");
+
+    let merge = json!({"to_entity_id": ada, "from_entity_ids": [bot]});
+    root.post("identity/entity/merge", merge).await.expect(204);
+    root.post(&format!("identity/entity/id/{ada}"), json!({"name": "lovelace"}))
+        .await
+        .expect(204);
+    for entity in [ada.as_str(), bot.as_str(), "lovelace"] {
+        let merged = reads(&cluster, json!({"identity": format!("entity:{entity}")})).await;
+        assert_eq!(merged.paths(), ["secret/ada", "secret/bot"]);
+        merged.assert_notice("was merged with");
+    }
+}
+
+#[tokio::test]
+async fn a_stream_follows_a_mount_path_to_a_new_mount() {
+    let (cluster, root) = start().await;
+    mount_and_read(&root, "", "team").await;
+    let selection = request(json!({"mount": "team", "actions": ["get"]})).selection;
+    let from_the_start = StreamRequest {
+        after: Some(0),
+        ..StreamRequest::default()
+    };
+    let mut stream = cluster.client().follow_audit_matching(&selection, from_the_start);
+    let first = next_data(&mut stream).await;
+    assert_eq!(first["secret"], "prod/db");
+
+    write_and_read(&root, "secret/data/other").await;
+    root.delete("sys/mounts/team").await.expect(204);
+    mount_and_read(&root, "", "team").await;
+    let second = next_data(&mut stream).await;
+    assert_eq!(second["secret"], "prod/db");
+    assert_ne!(second["store"], first["store"]);
+}
