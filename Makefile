@@ -4,7 +4,7 @@
 .DEFAULT_GOAL := help
 BUILT = $(or $(CARGO_TARGET_DIR),target)/release
 DISTRIBUTION = $(or $(CARGO_TARGET_DIR),target)/distribution
-.PHONY: help dev test test-all clients references openbao lint bench bench-hour jepsen soak planted simulate fuzz properties helm-rollout distribution package install needs
+.PHONY: help dev test test-all clients references openbao lint bench bench-hour bench-siem jepsen soak planted simulate fuzz properties helm-rollout distribution package install needs
 
 # Options for `conclave dev`, as in: make dev DEV="--fresh --nodes 5"
 DEV ?=
@@ -52,6 +52,7 @@ help:
 	@echo 'Measure:'
 	@echo '  make bench                  compare with etcd and a minimal handler; writes docs/dev/benchmark-report.md (needs root)'
 	@echo '  make bench-hour MINUTES=60  run a mixed load and report memory, files and latency over time'
+	@echo '  make bench-siem             measure the delivery of audit entries to a slow receiver'
 	@echo 'Release:'
 	@echo '  make distribution           build the optimized binary, man pages, shell completions and licence file'
 	@echo '  make package                build a Debian package in target/debian'
@@ -75,7 +76,7 @@ test-all: needs
 
 # Tests with large third-party programs that call the APIs or that nodes call. Building them takes minutes.
 clients: needs
-	@scripts/test --test product -- --ignored vault::clients:: scaleway::clients:: crud::decision_point:: import_vault::
+	@scripts/test --test product -- --ignored vault::clients:: scaleway::clients:: crud::decision_point:: import_vault:: bridges::collectors::
 
 # Tests against a real Vault 2.0, Vault Agent and kube-apiserver, from conda-forge.
 references: needs
@@ -97,6 +98,9 @@ bench-hour: needs
 	@scripts/install-bench-needs
 	scripts/build-distribution
 	@scripts/with-many-files $(DISTRIBUTION)/conclave-benchmark hour --minutes $(MINUTES) $(BENCH)
+
+bench-siem: needs
+	@scripts/test --test product --no-capture -- --ignored bridges::siem::throughput
 
 # The harness's exit code 2 (too few operations for a verdict) is also a failure. See docs/dev/testing.md.
 jepsen: needs
