@@ -9,6 +9,7 @@ mod audit_export;
 mod audit_identity;
 mod audit_mirror;
 mod audit_proofs;
+mod audit_search;
 mod authorization;
 mod backup;
 mod bad_input;
