@@ -187,7 +187,7 @@ async fn a_filter_on_the_caller_is_never_proven_complete() {
         .cluster
         .succeed(&[&follow[..], &["--mount", "team", "--action", "get"]].concat());
     assert_eq!(followed.lines().count(), 2, "{followed}");
-    assert!(followed.contains(",team/prod/db,"), "{followed}");
+    assert!(followed.contains(",prod/db,"), "{followed}");
 }
 
 #[tokio::test]

@@ -106,7 +106,7 @@ fn csv_cells(found: &AuditSearchEntry) -> [String; 19] {
         text(&entry.device),
         text(&entry.api),
         entry.action.clone(),
-        text(&found.path),
+        path(found).unwrap_or_default(),
         text(&entry.store),
         text(&entry.secret),
         version(entry),
@@ -117,6 +117,14 @@ fn csv_cells(found: &AuditSearchEntry) -> [String; 19] {
         text(&entry.request_id),
         entry.id.clone(),
     ]
+}
+
+/// The full path. Streams and bundles may not have it, and then only the default mount's is known.
+pub(super) fn path(found: &AuditSearchEntry) -> Option<String> {
+    let entry = &found.entry;
+    let in_default_mount = entry.secret.as_ref().filter(|_| entry.store.is_none());
+    let default_path = || in_default_mount.map(|name| format!("secret/{name}"));
+    found.path.clone().or_else(default_path)
 }
 
 fn text(field: &Option<String>) -> String {

@@ -2,7 +2,7 @@
 
 use super::{
     coverage::print_notice,
-    entry_row::{cells, headings, hidden_notice, is_hidden},
+    entry_row::{self, cells, headings, hidden_notice, is_hidden},
     rows::{RowFormat, RowFormatArgs, RowWriter},
 };
 use crate::{CliError, output::Format};
@@ -149,13 +149,7 @@ fn receipt_path(header: &BundleHeader) -> Option<String> {
 fn to_search_entry(entry: &AuditEntry, secret_path: Option<&String>) -> AuditSearchEntry {
     let plain = entry.plain.as_ref().ok().and_then(Option::as_ref);
     let mut found = AuditSearchEntry::from(conclave_proto::messages::AuditEntry::from(entry));
-    let in_default_mount = found
-        .entry
-        .secret
-        .as_ref()
-        .filter(|_| found.entry.store.is_none());
-    let default_path = in_default_mount.map(|name| format!("secret/{name}"));
-    found.path = secret_path.cloned().or(default_path);
+    found.path = secret_path.cloned().or_else(|| entry_row::path(&found));
     found.identity = plain.and_then(|plain| plain.identity.as_deref().cloned());
     found.is_internal = entry.is_internal();
     found
