@@ -126,7 +126,7 @@ async fn a_denial_names_the_caller_the_action_and_the_path() {
         ),
         // The native API sends them itself.
         (&["delete", "shared/a", "--yes"], "delete", shared),
-        (&["audit", "list"], "audit-read", "/conclave/v1/audit/list"),
+        (&["audit", "list"], "audit-read", "/conclave/v1/audit/search"),
         (&["cluster", "list"], "operate", "/conclave/v1/cluster"),
     ] {
         let output = run(cluster.command_as(Some(&reader)), arguments, b"value");
