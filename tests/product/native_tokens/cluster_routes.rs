@@ -14,6 +14,12 @@ fn audit_routes() -> Vec<(&'static str, Value)> {
         ("audit/checkpoint", json!({})),
         ("audit/tile/0/000.p/1", Value::Null),
         ("audit/export", json!({"size": 1})),
+        ("audit/export/plan", json!({"selections": [{"secret": "a"}]})),
+        (
+            "audit/export/secret",
+            json!({"store": "secret", "page": {"size": 1, "secret": "a"}}),
+        ),
+        ("audit/export/entries", json!({"size": 1, "ids": []})),
         (
             "reports/exposure",
             json!({"selection": {"identity": "cn:nobody"}}),
