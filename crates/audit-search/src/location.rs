@@ -102,6 +102,11 @@ impl LocationFilter {
                 filter.namespaces = namespaces;
             }
             (None, None) if selection.implies_default_mount() => {
+                let default = directory.get(&StorePath::setec());
+                if default.is_some_and(|mount| mount.is_deleted || mount.path != "secret/") {
+                    let notice = "the default mount was moved or deleted; to search a later mount at secret/, select it";
+                    notices.push(notice.to_owned());
+                }
                 filter.stores = Some([StorePath::setec()].into());
             }
             (None, None) => {}

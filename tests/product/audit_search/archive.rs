@@ -11,7 +11,9 @@ const READS: usize = 250;
 #[tokio::test]
 async fn pruned_entries_come_from_the_archive_or_are_reported() {
     let directory = tempfile::tempdir().expect("a directory");
-    let archive = directory.path().to_str().expect("a path in UTF-8");
+    let archive = directory.path().join("archive");
+    fs::create_dir(&archive).expect("a directory");
+    let archive = archive.to_str().expect("a path in UTF-8");
     let cluster = TestCluster::builder()
         .nodes(1)
         .setting("audit.archive", archive)
@@ -51,6 +53,10 @@ async fn pruned_entries_come_from_the_archive_or_are_reported() {
     // An altered bundle is not used.
     for file in fs::read_dir(archive).expect("the archive") {
         let path = file.expect("a file").path();
+        // The node archives too, so a temporary file can disappear.
+        if path.extension().is_none_or(|extension| extension != "bundle") {
+            continue;
+        }
         let text = fs::read_to_string(&path).expect("a bundle");
         fs::write(
             &path,
@@ -66,7 +72,7 @@ async fn pruned_entries_come_from_the_archive_or_are_reported() {
     altered.assert_notice("was skipped");
 
     cluster.succeed(&["audit", "limit", "--bytes", "10000000", "--yes"]);
-    fs::remove_dir_all(archive).expect("it is removed");
+    fs::rename(archive, directory.path().join("unmounted")).expect("it is moved");
     let missing = reads(&cluster, json!({})).await;
     assert!(missing.entries.len() < 2 * READS);
     missing.assert_notice("cannot read the archive");

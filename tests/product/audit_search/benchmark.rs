@@ -17,7 +17,8 @@ use tokio::task::JoinSet;
 
 /// The number of entries per secret. As many entries as there are secrets belong to one user, and to one secret.
 const ENTRIES_PER_SECRET: u64 = 40;
-const WORKERS: usize = 200;
+/// Below the limit on one caller's concurrent requests.
+const WORKERS: usize = 120;
 
 /// Writes the secrets, then reads them until the log has `entries` entries.
 async fn fill(client: &Client, user: &Vault, entries: u64) {
@@ -67,7 +68,8 @@ async fn measure_searches_and_reports() {
         env::var("CONCLAVE_AUDIT_ENTRIES").map_or(4_000_000, |text| text.parse().expect("a number"));
     let builder = TestCluster::builder()
         .nodes(1)
-        .setting("audit.limit_bytes", "17179869184");
+        .setting("audit.limit_bytes", "17179869184")
+        .setting("limits.requests_per_s_per_principal", "1000000");
     let cluster = builder
         .setting("limits.audit_records_per_day_per_principal", "0")
         .start()

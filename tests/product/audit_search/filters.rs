@@ -3,7 +3,11 @@
 use super::{all_pages, reads, request};
 use conclave_client::Follower;
 use conclave_proto::{events::StreamRequest, messages::AuditListRequest};
-use conclave_testkit::{TIMEOUT, TestCluster, vault::Vault};
+use conclave_testkit::{
+    TIMEOUT, TestCluster,
+    scaleway::{Scaleway, id},
+    vault::Vault,
+};
 use serde_json::{Value, json};
 
 async fn start() -> (TestCluster, Vault) {
@@ -87,6 +91,28 @@ async fn paths_select_current_moved_and_deleted_mounts() {
     let of_namespace = reads(&cluster, json!({"namespace": "eu", "mount": "team"})).await;
     assert_eq!(of_namespace.paths(), ["eu/team/prod/db"], "{}", deleted.text());
     of_namespace.assert_notice("the deleted mount eu/team/");
+}
+
+#[tokio::test]
+async fn a_renamed_or_unknown_secret_is_labelled() {
+    let (cluster, _) = start().await;
+    let scaleway = Scaleway::full(&cluster).await;
+    let secret = scaleway.create("old", json!({})).await;
+    scaleway.add(id(&secret), b"value").await;
+    scaleway.data(id(&secret), "latest").await;
+    let path = format!("secrets/{}", id(&secret));
+    scaleway.patch(&path, json!({"name": "new"})).await.expect(200);
+
+    let old = reads(&cluster, json!({"secret": "old"})).await;
+    assert_eq!(old.paths(), ["secret/old"]);
+    old.assert_notice("is now secret/new");
+    old.assert_notice("no secret exists at secret/old now");
+    reads(&cluster, json!({"secret": "new"}))
+        .await
+        .assert_notice("was named secret/old");
+    reads(&cluster, json!({"secret": "=never"}))
+        .await
+        .assert_notice("has ever been used");
 }
 
 #[tokio::test]

@@ -177,6 +177,14 @@ async fn removed_mounts_are_destroyed_after_their_recovery_period() {
     let removed = mounts.restorable(&root(), None, deadline()).await.unwrap();
     assert_eq!(removed.len(), 4);
     mounts.destroy_due(&root(), Duration::ZERO).await.unwrap();
+    // The audit log outlives the data, so the paths are still known.
+    let deleted = mounts.deleted(deadline()).await.unwrap();
+    for (secret, path) in [(&ours, "kv/"), (&theirs, "kv/"), (&later, "secret/")] {
+        let mount = deleted
+            .iter()
+            .find(|mount| mount.store().unwrap().contains(secret));
+        assert_eq!(mount.map(|mount| mount.path.as_str()), Some(path));
+    }
     let speaking: Vec<_> = holders.iter().map(|holder| places.is_trusted(holder)).collect();
     assert_eq!(speaking, [false, false, true]);
     for secret in [&ours, &theirs, &later] {
