@@ -34,6 +34,8 @@ struct AuditEventData<'e> {
     event: AuditEvent,
     #[serde(skip_serializing_if = "Option::is_none")]
     identity: Option<&'e AuditIdentity>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_internal: bool,
 }
 
 /// The audit event for an entry.
@@ -51,6 +53,7 @@ pub(super) fn render_audit_event(
         AuditEventData {
             event: AuditEvent { leaf, record },
             identity: plain.and_then(|plain| plain.identity.as_deref()),
+            is_internal: entry.is_internal(),
         },
     );
     event.subject = event.data.event.record.secret.clone();
