@@ -51,7 +51,7 @@ fn describe(coverage: &AuditCoverage) -> String {
     } else {
         ""
     };
-    let mut lines = vec![if coverage.since_ms <= coverage.until_ms {
+    let mut lines = vec![if coverage.since_ms < coverage.until_ms {
         format!("Covers {since} to {until}{source}.")
     } else {
         "The audit log has no entries from the requested period.".to_owned()

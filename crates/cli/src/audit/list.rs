@@ -65,6 +65,8 @@ impl List {
                 } else if writer.write(found, || cells(row_format, found))? {
                     left = left.saturating_sub(1);
                 } else {
+                    // The reader has gone, but a warning about pruning still applies to what it got.
+                    pages.print_coverage(format);
                     return Ok(());
                 }
             }
