@@ -661,7 +661,7 @@ async fn wrong_requests_change_nothing(cluster: &TestCluster) {
         (
             json!({"versions": [{"version": 1}, {"version": 1}]}),
             400,
-            "twice",
+            "more than once",
         ),
         (json!({"versions": [{}]}), 400, "value"),
         (json!({"versions": [{"version": 1, "value": "?"}]}), 400, "base64"),
