@@ -14,7 +14,7 @@ use crate::{
 };
 use conclave_audit::{AuditEntry, CommitmentCache, Log, PlainRecord, VerifierKeys};
 use conclave_cluster::{
-    model::{AuditKey, AuditRecord, NameHmac, NameKey, SecretId},
+    model::{Action, AuditKey, AuditRecord, NameHmac, NameKey, SecretId},
     node::Cluster,
     state::{AuditFilter, StateView},
 };
@@ -406,9 +406,11 @@ impl Scan<'_> {
             Some(IdentityFilter::Accessor(accessor)) if has_index => {
                 let creation = AuditFilter {
                     identities: vec![log.keyring.identity(&format!("{ACCESSOR}{accessor}"))],
+                    actions: vec![Action::Grant, Action::Login],
                     ..AuditFilter::default()
                 };
-                let entries = log.decrypt(&log.view.audit(&creation, None, 64, false)?.records)?;
+                // The index also lists entries whose identities are unknown. Those are from an upgrade, so they are old.
+                let entries = log.decrypt(&log.view.audit(&creation, None, 64, true)?.records)?;
                 let principal = entries.iter().find_map(|entry| {
                     let identity = entry.plain.as_ref().ok()?.as_ref()?.identity.as_ref()?;
                     let issued = identity.issued.as_ref()?;
