@@ -27,8 +27,8 @@ const CROWDED_ENTRIES: usize = 2_500;
 
 /// One read or unchanged poll.
 pub(crate) struct Access<'a> {
-    /// The secret's ID for a read, and the HMAC of its name for a poll, which does not look up the ID. Under one
-    /// name, a version number never refers to two secrets (rule 10).
+    /// The secret's ID for a read, and the HMAC of its namespace, store and name for a poll, which does not look up
+    /// the ID. Under one name, a version number never refers to two secrets (rule 10).
     pub subject: [u8; 16],
     pub caller: &'a Caller,
     pub version: u32,

@@ -57,6 +57,7 @@ pub(crate) struct Loaded<T> {
     /// `None` if it is not stored yet.
     pub revision: Option<u64>,
     pub size_bytes: usize,
+    pub is_corrupt: bool,
 }
 
 impl Storage {
@@ -122,6 +123,7 @@ impl Storage {
                 record: None,
                 revision: None,
                 size_bytes: 0,
+                is_corrupt: false,
             });
         };
         let record = match self
@@ -139,6 +141,7 @@ impl Storage {
             tracing::error!(target: LOG_TARGET, lease = %lease.lease, "a usage record is corrupt; its usage counts as unknown");
         }
         Ok(Loaded {
+            is_corrupt: record.is_none(),
             record,
             revision: Some(lease.revision),
             size_bytes: lease.content.ciphertext.len(),
@@ -153,6 +156,7 @@ impl<T> Loaded<T> {
             record: convert(self.record, self.revision.is_some()),
             revision: self.revision,
             size_bytes: self.size_bytes,
+            is_corrupt: self.is_corrupt,
         }
     }
 }

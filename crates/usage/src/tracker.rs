@@ -7,7 +7,7 @@ use crate::{
     coverage::NodeReport,
     metric_definitions,
     run_marker::RunMarker,
-    storage::Storage,
+    storage::{RecordId, Storage},
     writer::Batch,
 };
 use conclave_cluster::{
@@ -214,6 +214,13 @@ impl Usage {
         self.measure().await
     }
 
+    /// Whether the coverage may still describe this node's previous process, for example as stopped.
+    async fn is_restart_unreported(&self) -> bool {
+        let has_written = self.progress.lock().await.last_day.is_some();
+        let stored_bytes = || self.local_storage(0)?.size_bytes(RecordId::Coverage);
+        !has_written && stored_bytes().is_ok_and(|size_bytes| size_bytes > 0)
+    }
+
     async fn begin_batch(&self, is_sweep: bool) -> Result<Arc<Batch>, UsageError> {
         let collector = self.collector.clone();
         Ok(Arc::new(Batch {
@@ -289,7 +296,7 @@ async fn write_periodically(usage: Weak<Usage>, interval: Duration) {
     let mut runner = JobRunner::new(usage, schedule);
     let (mut due, mut is_failing) = (Instant::now() + interval, false);
     while let Some(run) = runner.next_run().await {
-        if !run.is_due(due) && !run.owner.collector.is_crowded() {
+        if !run.is_due(due) && !run.owner.collector.is_crowded() && !run.owner.is_restart_unreported().await {
             continue;
         }
         let started = Instant::now();

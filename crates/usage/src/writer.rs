@@ -49,7 +49,7 @@ impl Batch {
             let mut loaded = storage.bucket(number)?;
             let has_news = loaded.record.merge(observations);
             let has_expired = loaded.record.expire(cutoff_ms);
-            if has_news || has_expired || loaded.size_bytes > limit_bytes {
+            if has_news || has_expired || loaded.is_corrupt || loaded.size_bytes > limit_bytes {
                 let encoded = loaded
                     .record
                     .encode_within(limit_bytes.saturating_sub(OVERHEAD_BYTES));
