@@ -66,7 +66,7 @@ pub async fn check_invalid_requests(scaleway: &Scaleway) {
     let copied = scaleway.post(&versions, json!({ "your-data": "aGk=" })).await;
     assert_argument_error(&copied, "data", "your-data");
     assert!(
-        copied.text().contains("rename the field `your-data` to `data`"),
+        copied.text().contains("rename `your-data` to `data`"),
         "{}",
         copied.text()
     );
