@@ -1,13 +1,15 @@
 //! `conclave audit show`: prints the entries of an export or an archive, offline.
 
 use super::{
-    coverage::print_notice,
+    coverage::{print_notice, pruned_export_warning, pruned_until_ms},
     entry_row::{self, cells, headings, hidden_notice, is_hidden},
     rows::{RowFormat, RowFormatArgs, RowWriter},
 };
 use crate::{CliError, output::Format};
 use clap::Args;
-use conclave_audit::{Archive, AuditEntry, BundleLine, BundleReader, PlainRecord, format_time_ms};
+use conclave_audit::{
+    Archive, AuditEntry, BundleLine, BundleReader, Checkpoint, PlainRecord, format_time_ms,
+};
 use conclave_proto::{
     audit_search::AuditSearchEntry,
     bundle::{BundleHeader, ExportReceipt, ProvenRecord},
@@ -41,6 +43,7 @@ struct BundlePrinter {
     /// The times of the earliest and the latest selected entry.
     period_ms: Option<(u64, u64)>,
     is_partial: bool,
+    pruned_until_ms: Option<u64>,
 }
 
 impl Show {
@@ -63,6 +66,7 @@ impl Show {
             hidden: 0,
             period_ms: None,
             is_partial: false,
+            pruned_until_ms: None,
         };
         for file in &files {
             if !printer.print_file(file)? {
@@ -75,6 +79,7 @@ impl Show {
             let (first, last) = (format_time_ms(first_ms), format_time_ms(last_ms));
             format!("The entries are from {first} to {last}.")
         }));
+        notices.extend(printer.pruned_until_ms.map(pruned_export_warning));
         if printer.is_partial {
             notices.push("WARNING: this export was filtered, and cannot be proven complete.".to_owned());
         }
@@ -96,6 +101,13 @@ impl BundlePrinter {
             match (line, &current) {
                 (BundleLine::Header(header), None) => {
                     self.is_partial |= header.scope.partial.is_some();
+                    // Pruning does not affect an archive.
+                    if header.leaves.is_none() {
+                        let checkpoint = Checkpoint::read_unverified(&header.checkpoint);
+                        let checkpoint = checkpoint.map_err(|error| invalid(&error))?;
+                        let pruned_ms = pruned_until_ms(&checkpoint, header.since_ms);
+                        self.pruned_until_ms = self.pruned_until_ms.max(pruned_ms);
+                    }
                     current = Some((receipt_path(&header), header));
                 }
                 (BundleLine::Trailer, Some(_)) => current = None,

@@ -20,7 +20,7 @@ mod secrets;
 use super::{
     NOTE_BYTES_MAX,
     checkpoint::warn_about_missing_signatures,
-    coverage::{DEFAULT_MOUNT_NOTE, print_notice},
+    coverage::{DEFAULT_MOUNT_NOTE, print_notice, pruned_export_warning, pruned_until_ms},
     selection::SelectionArgs,
 };
 use crate::{CliError, connection::Connection, new_file::NewFile, output::Format};
@@ -178,8 +178,7 @@ impl Exporter<'_> {
         self.summary.size = signed.size;
         self.summary.since_ms = since_ms;
         self.summary.until_ms = until_ms.map_or(time_ms, |until_ms| until_ms.min(time_ms));
-        let gone_ms = checkpoint.roots.gone_until_ms;
-        self.summary.pruned_until_ms = (gone_ms > 0 && since_ms.unwrap_or(0) <= gone_ms).then_some(gone_ms);
+        self.summary.pruned_until_ms = pruned_until_ms(&checkpoint, since_ms);
         let continues = self.previous_size.zip(signed.consistency_proof.clone());
         Ok(BundleHeader {
             conclave_audit_bundle: FORMAT,
@@ -213,13 +212,7 @@ impl ExportSummary {
             lines.push(format!("Covers {since} to {}.", format_time_ms(self.until_ms)));
         }
         lines.extend(self.notices.iter().cloned());
-        lines.extend(self.pruned_until_ms.map(|time_ms| {
-            format!(
-                "WARNING: the log was pruned up to {}. Earlier entries are not exported; an archive has them \
-                 with their own proofs.",
-                format_time_ms(time_ms)
-            )
-        }));
+        lines.extend(self.pruned_until_ms.map(pruned_export_warning));
         if self.partial {
             lines.push(
                 "WARNING: this export cannot be proven complete, so `verify` needs --allow-partial. Only \
