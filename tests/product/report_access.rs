@@ -48,6 +48,7 @@ async fn grants_are_listed_with_their_deciding_rule() {
         .nodes(1)
         .grant("cn:auditor", &["audit"], &[])
         .grant("cn:web", &["get", "put"], &["dev/*", "prod/*"])
+        .grant("tag:ci", &["get"], &["prod/db"])
         .grant("cn:viewer", &["info"], &["*"])
         .grant("cn:other", &["get"], &["dev/*"])
         .start()
@@ -72,6 +73,18 @@ async fn grants_are_listed_with_their_deciding_rule() {
     }
     assert!(access_of(&found, &keys.access_key)[0].starts_with("read,write,delete by Scaleway key"));
     assert!(access_of(&found, &keys.read_only_access_key)[0].starts_with("read by Scaleway key"));
+
+    // A key that can enroll devices has the access of their tags.
+    let key_file = cluster.path().join("ci.key");
+    let key_file = key_file.to_str().unwrap();
+    cluster.succeed(&["keys", "create", "--tag", "tag:ci", "--out", key_file]);
+    let found = rows(&cluster, json!({"secret": "prod/db"})).await;
+    let by_tag = "grant 1 of tag:ci: secret prod/db";
+    assert_eq!(access_of(&found, "tag:ci"), [format!("read by {by_tag}")]);
+    let key = found
+        .iter()
+        .find(|row| row["kind"] == "key" && row["rule"] == by_tag);
+    assert_eq!(key.unwrap()["condition"], "after enrolling a device");
 
     let found = rows(&cluster, json!({"secret": "prod/*"})).await;
     assert_eq!(access_of(&found, "cn:web").len(), 2);

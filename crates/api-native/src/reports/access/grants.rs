@@ -26,7 +26,10 @@ const PAGE_SIZE: usize = 1024;
 /// The actions that give each permission.
 const ACTIONS: [(SecretPermission, &[Action]); 3] = [
     (SecretPermission::Read, &[Action::Get]),
-    (SecretPermission::Write, &[Action::Put, Action::CreateVersion, Action::Activate]),
+    (
+        SecretPermission::Write,
+        &[Action::Put, Action::CreateVersion, Action::Activate],
+    ),
     (SecretPermission::Delete, &[Action::Delete]),
 ];
 
@@ -60,7 +63,9 @@ pub(super) fn visit_holders(
             granted.0.insert(who.to_owned(), allowed.clone());
         }
         let description = match principal.kind() {
-            PrincipalKind::Uri | PrincipalKind::Email | PrincipalKind::Dns | PrincipalKind::Cn => "client certificate",
+            PrincipalKind::Uri | PrincipalKind::Email | PrincipalKind::Dns | PrincipalKind::Cn => {
+                "client certificate"
+            }
             PrincipalKind::Tag => "any device or key with this tag",
             PrincipalKind::Jwt if edge.crud.provider.is_some() => "JWT in the CRUD API",
             // Devices and keys are listed below if they exist. The grants file gives the other kinds nothing.
@@ -68,7 +73,9 @@ pub(super) fn visit_holders(
         };
         if grants.is_administrator() {
             let is_missing = |access: &AllowedAccess| {
-                !allowed.iter().any(|known| known.path == access.path && known.permission == access.permission)
+                !allowed
+                    .iter()
+                    .any(|known| known.path == access.path && known.permission == access.permission)
             };
             let mounted = targets.iter().filter(|target| target.mount.is_some());
             let mut indirect = every_permission(mounted, "administrator");
@@ -79,17 +86,29 @@ pub(super) fn visit_holders(
     }
     if edge.identifier.is_for_development() {
         let allowed = every_permission(targets.iter(), "development cluster");
-        visit(access_rows(HolderKind::Principal, Principal::dev().as_str(), "any local process", allowed))?;
+        visit(access_rows(
+            HolderKind::Principal,
+            Principal::dev().as_str(),
+            "any local process",
+            allowed,
+        ))?;
     }
     visit_devices(edge, &runtime, &granted, visit)?;
     let (root, mut after) = (NamespacePath::root(), None::<Arc<str>>);
     loop {
-        let page = edge.leases.list_page::<ApiKey>(&root, after.as_deref(), PAGE_SIZE, edge.deadline());
+        let page = edge
+            .leases
+            .list_page::<ApiKey>(&root, after.as_deref(), PAGE_SIZE, edge.deadline());
         let (keys, has_more) = runtime.block_on(page)?;
         for key in &keys {
             let who = format!("key:{}", key.handle);
             let allowed = allowed_for_key(edge, key, &who, &granted, targets);
-            visit(access_rows(HolderKind::Key, &who, &key.content.description, allowed))?;
+            visit(access_rows(
+                HolderKind::Key,
+                &who,
+                &key.content.description,
+                allowed,
+            ))?;
         }
         if !has_more {
             return Ok(());
@@ -106,11 +125,19 @@ fn visit_devices(
 ) -> Result<(), OperationError> {
     let mut after: Option<String> = None;
     loop {
-        let page = edge.devices.list_page(after.as_deref(), PAGE_SIZE, |_, _| true, edge.deadline());
+        let page = edge
+            .devices
+            .list_page(after.as_deref(), PAGE_SIZE, |_, _| true, edge.deadline());
         let page = runtime.block_on(page)?;
-        for known in page.devices.iter().filter(|known| known.device.is_authorized()) {
-            let who = format!("device:{}", known.id);
-            let allowed = granted.of_tagged(Some(&who), &known.device.tags);
+        let now_ms = edge.cluster.view().time_ms();
+        for known in &page.devices {
+            let (who, device) = (format!("device:{}", known.id), &known.device);
+            let has_expired = device.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms);
+            let allowed = if device.is_authorized() && !has_expired {
+                granted.of_tagged(Some(&who), &device.tags)
+            } else {
+                Vec::new()
+            };
             visit(access_rows(HolderKind::Device, &who, &known.device.name, allowed))?;
         }
         if !page.has_more {
@@ -130,14 +157,19 @@ fn allowed_for_key(
     match &key.content.allows {
         KeyPermissions::Project(project) => {
             let mut allowed = Vec::new();
-            for target in targets.iter().filter(|target| is_in_project(edge, project, target)) {
+            for target in targets
+                .iter()
+                .filter(|target| is_in_project(edge, project, target))
+            {
                 let store = StorePath {
                     namespace: target.name.namespace.clone(),
                     store: target.name.store.clone(),
                 };
-                allowed.extend(allowed_by(&project.grants(&store), slice::from_ref(target), |_, pattern| {
-                    format!("Scaleway key of project {}: secret {pattern}", project.project)
-                }));
+                allowed.extend(allowed_by(
+                    &project.grants(&store),
+                    slice::from_ref(target),
+                    |_, pattern| format!("Scaleway key of project {}: secret {pattern}", project.project),
+                ));
             }
             allowed
         }
@@ -180,7 +212,9 @@ fn allowed_by(
     let mut allowed = Vec::new();
     for target in targets {
         for (permission, actions) in ACTIONS {
-            let rule = actions.iter().find_map(|action| grants.deciding_rule(*action, &target.name));
+            let rule = actions
+                .iter()
+                .find_map(|action| grants.deciding_rule(*action, &target.name));
             allowed.extend(rule.map(|(position, pattern)| AllowedAccess {
                 path: target.path.clone(),
                 permission,
