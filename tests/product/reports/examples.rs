@@ -214,3 +214,30 @@ async fn the_cli_prints_csv_and_json_and_rejects_bad_input() {
         assert_eq!(outcomes, ["done", "denied"], "{detail}");
     }
 }
+
+#[tokio::test]
+async fn after_pruning_exposure_warns_and_consumers_are_still_known() {
+    let builder = TestCluster::builder().nodes(1);
+    let cluster = builder.grant("cn:app", &["get"], &["*"]).start().await;
+    let (client, app) = (cluster.client(), Setec::principal(&cluster, "cn:app"));
+    for name in ["old", "filler"] {
+        client.put(name, b"value").await.expect("a put");
+    }
+    app.json("get", json!({ "Name": "old" })).await.expect(200);
+    cluster.succeed(&["audit", "limit", "--bytes", "65536", "--yes"]);
+    for _ in 0..300 {
+        client.get("filler", None).await.expect("a get");
+    }
+
+    let output = cluster.run(&["report", "exposure", "cn:app"]);
+    let notices = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.success() && notices.contains("WARNING: INCOMPLETE"),
+        "{output:?}"
+    );
+    let consumers = rows::<ConsumerRow>(&cluster, &about_secret("old")).await;
+    let found = consumers
+        .iter()
+        .map(|row| (&*row.consumer, row.version, row.reads));
+    assert_eq!(found.collect::<Vec<_>>(), [("cn:app", 1, 0)]);
+}

@@ -25,7 +25,7 @@ pub struct History {
     pub apps: [(&'static str, Setec); 2],
     pub tokens: Vec<Token>,
     pub tailnet: Tailnet,
-    pub auth_keys_created: usize,
+    pub auth_keys_created: u64,
     /// The number that each version holds.
     pub values: BTreeMap<(String, u32), u64>,
     /// The version that [`POLLER`] last polled, by secret.

@@ -112,7 +112,11 @@ async fn check_exposure(history: &History, log: &[AuditEntry]) {
     let created = of_key.iter().filter(|row| {
         row.kind == ExposureKind::Credential && row.detail.as_ref().is_some_and(|key| key.starts_with("key:"))
     });
-    assert_eq!(created.count(), history.auth_keys_created, "{of_key:?}");
+    assert_eq!(
+        created.map(|row| row.count).sum::<u64>(),
+        history.auth_keys_created,
+        "{of_key:?}"
+    );
 }
 
 async fn naive_status(history: &History, name: &str, version: u32) -> ValueStatus {

@@ -83,7 +83,12 @@ impl<'a> Tally<'a> {
         let may_be_bookkeeping = name.is_none()
             && issued.is_none()
             && matches!(kind, ExposureKind::Change | ExposureKind::Credential);
-        if may_be_bookkeeping && entry.is_internal() {
+        // Creating a key also stores its trace, in a second entry that names the same key.
+        let is_key_trace = details
+            .detail
+            .as_deref()
+            .is_some_and(|detail| detail.starts_with("trace of "));
+        if (is_key_trace && name.is_none()) || (may_be_bookkeeping && entry.is_internal()) {
             return Ok(());
         }
         let detail = match (entry.action, &receipt) {
