@@ -27,6 +27,8 @@ use std::{
 use tokio::time::Instant;
 
 const SECRETS_MAX: usize = ExportPlanRequest::SECRETS_MAX;
+/// The number of selections that are checked for renamed and deleted secrets.
+const HISTORY_NOTICES_MAX: usize = 16;
 
 pub(super) async fn plan(call: Call) -> Result<Json<ExportPlan>, NativeError> {
     let request: ExportPlanRequest = call.parse_body()?;
@@ -44,12 +46,23 @@ pub(super) async fn plan(call: Call) -> Result<Json<ExportPlan>, NativeError> {
         .await?;
     let selector = search.resolve(&location, deadline).await?;
     let mut notices = selector.notices().to_vec();
+    let mut named = Vec::new();
+    for selection in request.selections.iter().take(HISTORY_NOTICES_MAX) {
+        named.push(search.resolve(selection, deadline).await?);
+    }
+    if request.selections.len() > HISTORY_NOTICES_MAX {
+        notices
+            .push("if a secret was renamed, the entries under its other names are not included".to_owned());
+    }
     let snapshot = search.snapshot(&call.caller, deadline).await?;
     // The rest of the time is for logging the receipts and signing.
     let search_deadline = now + (deadline - now) / 2;
     let selections = request.selections;
     let matching = tokio::task::spawn_blocking(move || {
-        let history = snapshot.history_notices(&selector)?;
+        let mut history = Vec::new();
+        for named in &named {
+            history.extend(snapshot.history_notices(named)?);
+        }
         match_all(&snapshot, &selections, &selector, search_deadline).map(|matched| (matched, history))
     });
     let interrupted = |_| OperationError::Damaged("the query was interrupted".to_owned());

@@ -43,6 +43,8 @@ struct BundlePrinter {
     /// The times of the earliest and the latest selected entry.
     period_ms: Option<(u64, u64)>,
     is_partial: bool,
+    /// Whether a bundle selects only some actions or one outcome.
+    is_narrowed: bool,
     pruned_until_ms: Option<u64>,
 }
 
@@ -66,6 +68,7 @@ impl Show {
             hidden: 0,
             period_ms: None,
             is_partial: false,
+            is_narrowed: false,
             pruned_until_ms: None,
         };
         for file in &files {
@@ -79,6 +82,9 @@ impl Show {
             let (first, last) = (format_time_ms(first_ms), format_time_ms(last_ms));
             format!("The entries are from {first} to {last}.")
         }));
+        if printer.is_narrowed {
+            notices.push("The export selects only some actions or outcomes.".to_owned());
+        }
         notices.extend(printer.pruned_until_ms.map(pruned_export_warning));
         if printer.is_partial {
             notices.push("WARNING: this export was filtered, and cannot be proven complete.".to_owned());
@@ -101,6 +107,7 @@ impl BundlePrinter {
             match (line, &current) {
                 (BundleLine::Header(header), None) => {
                     self.is_partial |= header.scope.partial.is_some();
+                    self.is_narrowed |= !header.scope.actions.is_empty() || header.scope.outcome.is_some();
                     // Pruning does not affect an archive.
                     if header.leaves.is_none() {
                         let checkpoint = Checkpoint::read_unverified(&header.checkpoint);
