@@ -29,7 +29,10 @@ pub(crate) async fn run(call: Call) -> Result<ApiResponse, NativeError> {
     let edge = call.edge.clone();
     let barrier = edge.cluster.read_barrier(edge.deadline()).await;
     let time_ms = barrier.map_err(OperationError::from)?.now_ms();
-    let selector = edge.audit_search.resolve(&request.selection, edge.deadline()).await?;
+    let selector = edge
+        .audit_search
+        .resolve(&request.selection, edge.deadline())
+        .await?;
     let job = move |output: &mut ReportOutput| report(&edge, &selector, time_ms, output);
     Ok(super::respond(permit, Box::new(job)))
 }
@@ -67,11 +70,13 @@ fn report(
     let mut visit = |rows: Vec<AccessRow>| {
         holders += 1;
         let written = rows.iter().try_for_each(|row| output.row(row));
-        written.and_then(|()| output.progress(holders, 0)).map_err(|error| {
-            // A visitor can return only an `OperationError`. The real error replaces it below.
-            stopped = Some(error);
-            OperationError::Overloaded
-        })
+        written
+            .and_then(|()| output.progress(holders, 0))
+            .map_err(|error| {
+                // A visitor can return only an `OperationError`. The real error replaces it below.
+                stopped = Some(error);
+                OperationError::Overloaded
+            })
     };
     let visited = grants::visit_holders(edge, &targets, &mut visit)
         .and_then(|()| edge.policy_access.visit_holders(edge, &targets, &mut visit))
@@ -84,6 +89,9 @@ fn report(
         ),
         "Anyone who can change policies, roles, groups or tags, or create tokens or keys, may be able to gain access, \
          and is not listed for that."
+            .to_owned(),
+        "Templated policies are evaluated only for existing entities, so a first login may gain access that is not \
+         listed. Wrapping tokens that already hold a value are not listed either."
             .to_owned(),
     ]);
     Ok(summary)
@@ -120,7 +128,9 @@ fn targets(
             continue;
         }
         if !exists {
-            notices.push(format!("{path} does not exist. The rows show who could create it and use it then."));
+            notices.push(format!(
+                "{path} does not exist. The rows show who could create it and use it then."
+            ));
         }
         if targets.len() == SECRETS_MAX {
             return Err(too_many_secrets());
@@ -142,7 +152,9 @@ fn matching_secrets(
     output: &mut ReportOutput,
 ) -> Result<Vec<FullName>, ReportError> {
     let view = edge.cluster.view();
-    let keyring = edge.sealer.keyring_as_of(view.applied_index().unwrap_or(0), edge.deadline());
+    let keyring = edge
+        .sealer
+        .keyring_as_of(view.applied_index().unwrap_or(0), edge.deadline());
     let keyring = output.block_on(keyring).map_err(OperationError::from)?;
     let (mut names, mut after) = (Vec::new(), None);
     loop {
@@ -153,7 +165,10 @@ fn matching_secrets(
         };
         after = Some(*last);
         for (id, secret) in &page {
-            if secret.place.is_none_or(|place| place.namespace == NameHmac::SYSTEM_NAMESPACE) {
+            if secret
+                .place
+                .is_none_or(|place| place.namespace == NameHmac::SYSTEM_NAMESPACE)
+            {
                 continue;
             }
             let name = keyring.decrypt_name(*id, &secret.name);
@@ -182,12 +197,21 @@ fn unknown_rows(edge: &AppState, targets: &[AccessTarget]) -> Vec<AccessRow> {
             "tailscale:*",
             "the capability tailscale.com/cap/secrets in the tailnet's policy file",
         ),
-        (edge.crud.decision_point.is_some(), "jwt:*", "the policy decision point"),
+        (
+            edge.crud.decision_point.is_some(),
+            "jwt:*",
+            "the policy decision point",
+        ),
     ];
     let mut rows = Vec::new();
     for (_, who, rule) in sources.into_iter().filter(|(is_enabled, ..)| *is_enabled) {
         let allowed = every_permission(targets.iter(), rule);
-        rows.extend(access_rows(HolderKind::Unknown, who, "decided outside Conclave", allowed));
+        rows.extend(access_rows(
+            HolderKind::Unknown,
+            who,
+            "decided outside Conclave",
+            allowed,
+        ));
     }
     rows
 }
