@@ -2,8 +2,7 @@
 
 use super::LOG_TARGET;
 use conclave_api::AppState;
-use conclave_service::{mounts::Namespace, operations::OperationError};
-use conclave_types::name::StorePath;
+use conclave_service::operations::OperationError;
 use conclave_usage::{StaleCriteria, Usage, metric_definitions::FindingCounts};
 use std::{sync::Arc, time::Duration};
 use tokio::{
@@ -42,7 +41,12 @@ pub(super) async fn run(edge: Arc<AppState>, usage: Arc<Usage>, stop: Cancellati
 
 async fn count(edge: &AppState, usage: &Usage) -> Result<FindingCounts, OperationError> {
     let snapshot = usage.snapshot(edge.deadline()).await?;
-    let stores = snapshot.store_set(&mounted_stores(edge).await?);
+    let mounts = edge.audit_search.mounts(edge.deadline()).await?;
+    let live = mounts
+        .iter()
+        .filter(|mount| mount.has_secrets && !mount.is_deleted);
+    let stores: Vec<_> = live.map(|mount| mount.store.clone()).collect();
+    let stores = snapshot.store_set(&stores);
     let scan = Arc::new((snapshot, stores));
     let criteria = StaleCriteria::unused_for_days(usage.settings().unused_after_days);
     let (mut counts, mut after) = (FindingCounts::default(), None);
@@ -50,7 +54,7 @@ async fn count(edge: &AppState, usage: &Usage) -> Result<FindingCounts, Operatio
         // The snapshot holds the keys, which a node must drop when it is sealed.
         edge.sealer.keyring()?;
         let scan = scan.clone();
-        let page = spawn_blocking(move || scan.0.stale_page(criteria, after, &scan.1)).await;
+        let page = spawn_blocking(move || scan.0.stale_page(criteria, after, &scan.1, &|_| true)).await;
         let page = page.map_err(|_| OperationError::Stopping)??;
         for finding in page.secrets.iter().flat_map(|secret| &secret.findings) {
             counts.add(*finding);
@@ -61,16 +65,4 @@ async fn count(edge: &AppState, usage: &Usage) -> Result<FindingCounts, Operatio
         }
         sleep(PAGE_PAUSE).await;
     }
-}
-
-async fn mounted_stores(edge: &AppState) -> Result<Vec<StorePath>, OperationError> {
-    let root = Namespace::root();
-    let mut namespaces = edge.mounts.namespaces(&root, edge.deadline()).await?;
-    namespaces.push(root);
-    let mut stores = Vec::new();
-    for namespace in &namespaces {
-        let mounts = edge.mounts.all(namespace, edge.deadline()).await?;
-        stores.extend(mounts.iter().map(|mount| mount.store()));
-    }
-    Ok(stores)
 }

@@ -152,6 +152,10 @@ async fn overdue_and_expiring_secrets_of_all_mounts_are_reported_and_counted() {
     let by_pattern = || json!({"selection": {"all_mounts": true, "secret": "exp*"}});
     expect_rows(&cluster, 0, by_pattern, &all[1..2]).await;
 
+    let missing = || json!({"selection": {"secret": "missing"}});
+    let summary = expect_rows(&cluster, 0, missing, &[]).await;
+    assert!(summary.contains("no secret matches"), "{summary}");
+
     vault.get("team/data/overdue").await.expect(200);
     let briefly = || json!({"selection": {"mount": "team"}, "older_than_ms": 1});
     expect_rows(&cluster, 0, briefly, &["team/expiring unused", all[1], all[2]]).await;

@@ -67,6 +67,8 @@ pub struct StaleSecret {
 /// The result for a range of secret IDs.
 pub struct StalePage {
     pub secrets: Vec<StaleSecret>,
+    /// The number of selected secrets, with or without findings.
+    pub examined: usize,
     /// The `after` of the next page; `None` at the end.
     pub next: Option<SecretId>,
 }
@@ -79,23 +81,32 @@ impl UsageSnapshot {
         StoreSet(keys.map(|key| (key.namespace, key.store)).collect())
     }
 
-    /// Examines the next secrets in ID order. Soft-deleted ones and those outside `stores` are skipped. Blocks.
+    /// Examines the next secrets in ID order. It skips those that are soft-deleted, outside `stores` or not wanted.
+    /// Blocks.
     pub fn stale_page(
         &self,
         criteria: StaleCriteria,
         after: Option<SecretId>,
         stores: &StoreSet,
+        is_wanted: &dyn Fn(&FullName) -> bool,
     ) -> Result<StalePage, UsageError> {
         let stored = self.storage.view.secrets(after, PAGE_SECRETS)?;
         let is_selected = |key: &NameKey| stores.0.contains(&(key.namespace, key.store));
-        let mut secrets = Vec::new();
+        let (mut secrets, mut examined) = (Vec::new(), 0);
         for (id, secret) in &stored {
-            if secret.place.as_ref().is_some_and(is_selected) {
-                secrets.extend(self.examine(criteria, *id, secret)?);
+            if !secret.place.as_ref().is_some_and(is_selected) {
+                continue;
+            }
+            let name = self.storage.keyring.decrypt_name(*id, &secret.name);
+            let name = name.map_err(decrypt_error)?;
+            if is_wanted(&name) {
+                examined += 1;
+                secrets.extend(self.examine(criteria, *id, secret, name)?);
             }
         }
         Ok(StalePage {
             secrets,
+            examined,
             next: stored.last().map(|(id, _)| *id),
         })
     }
@@ -114,6 +125,7 @@ impl UsageSnapshot {
         criteria: StaleCriteria,
         id: SecretId,
         secret: &SecretDescription,
+        name: FullName,
     ) -> Result<Option<StaleSecret>, UsageError> {
         let (now_ms, keyring) = (self.now_ms(), &self.storage.keyring);
         let usage = self.summary(id)?;
@@ -151,7 +163,7 @@ impl UsageSnapshot {
             return Ok(None);
         }
         Ok(Some(StaleSecret {
-            name: keyring.decrypt_name(id, &secret.name).map_err(decrypt_error)?,
+            name,
             active_version: secret.active.map(|version| version.get()),
             last_used_ms: usage.last_used_ms,
             covered_since_ms: usage.covered_since_ms,

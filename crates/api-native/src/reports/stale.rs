@@ -66,21 +66,20 @@ fn write_report(
     output: &mut ReportOutput,
 ) -> Result<ReportSummary, ReportError> {
     let mounts = selector.mounts();
-    let live = mounts.iter().filter(|mount| mount.live.is_some());
+    let live = mounts
+        .iter()
+        .filter(|mount| mount.has_secrets && !mount.is_deleted);
     let mut stores: Vec<_> = live.map(|mount| mount.store.clone()).collect();
     stores.retain(|store| selector.stores().is_none_or(|selected| selected.contains(store)));
     let stores = snapshot.store_set(&stores);
 
-    let (mut rows, mut after, mut unknown) = (Vec::new(), None, 0);
+    let (mut rows, mut after, mut examined, mut unknown) = (Vec::new(), None, 0, 0);
     loop {
         let page = snapshot
-            .stale_page(criteria, after, &stores)
+            .stale_page(criteria, after, &stores, &|name| selector.matches_secret(name))
             .map_err(OperationError::from)?;
-        for secret in page
-            .secrets
-            .iter()
-            .filter(|secret| selector.matches_secret(&secret.name))
-        {
+        examined += page.examined;
+        for secret in &page.secrets {
             let path = mounts.path_of(&secret.name);
             rows.extend(secret.findings.iter().map(|finding| row(&path, secret, *finding)));
             unknown += usize::from(secret.findings.contains(&Finding::Unknown));
@@ -99,10 +98,19 @@ fn write_report(
     summary.time_ms = snapshot.now_ms();
     summary.usage_since_ms = snapshot.covered_period_ms().map(|(since_ms, _)| since_ms);
     summary.notices = selector.notices().to_vec();
-    let since = time_cell(snapshot.unused_since_ms(criteria.older_than_ms));
-    summary
-        .notices
-        .push(format!("unused means neither read nor polled since {since}"));
+    if examined == 0 {
+        let notice = "no secret matches the filters; deleted secrets and mounts are not examined";
+        summary.notices.push(notice.to_owned());
+    }
+    let since_ms = snapshot.unused_since_ms(criteria.older_than_ms);
+    let until_ms = snapshot
+        .covered_period_ms()
+        .map_or(snapshot.now_ms(), |(_, until_ms)| until_ms);
+    summary.notices.push(format!(
+        "secrets examined: {examined}; unused means neither read nor polled from {} to {}",
+        time_cell(since_ms),
+        time_cell(until_ms)
+    ));
     summary.notices.extend(snapshot.notices());
     if unknown > 0 {
         summary.notices.push(format!(
