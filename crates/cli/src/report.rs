@@ -15,6 +15,7 @@ use crate::{
     progress::Progress,
 };
 use clap::{Args, Subcommand};
+use conclave_client::ClientError;
 use conclave_proto::reports::{
     AccessRow, ConsumerRow, ExposureRow, ReportLine, ReportProgress, ReportRequest, ReportRow, ReportSummary,
     StaleRow,
@@ -170,7 +171,7 @@ impl SharedArgs {
         let mut report = client.report::<Row>(&request).await?;
         let shares_terminal = io::stdout().is_terminal();
         let mut summary = ReportSummary::default();
-        while let Some(line) = report.next().await? {
+        while let Some(line) = report.next().await.map_err(explain_not_found)? {
             match line {
                 ReportLine::Progress(done) => {
                     if let Some(progress) = &progress {
@@ -203,6 +204,16 @@ fn print_summary(format: Format, request: &ReportRequest, summary: &ReportSummar
     match &summary.coverage {
         Some(coverage) => print_coverage(format, &request.selection, coverage),
         None => print_default_mount_note(format, &request.selection),
+    }
+}
+
+/// Adds how to name a secret, because rows show full paths, which are not accepted as names.
+fn explain_not_found(error: ClientError) -> ClientError {
+    match error {
+        ClientError::NotFound(message) => ClientError::NotFound(format!(
+            "{message}; give the name without its mount, and select a mount other than secret/ with --mount"
+        )),
+        other => other,
     }
 }
 

@@ -136,6 +136,11 @@ impl<'a> Tally<'a> {
 
     /// Writes the remaining rows, and returns the notices of the summary.
     pub fn finish(mut self, output: &mut ReportOutput) -> Result<Vec<String>, ReportError> {
+        if self.rows.is_empty() && self.early_batches == 0 {
+            // A misspelled name must not look like a harmless identity.
+            let notice = "No read, change or login matches. Check the identity's spelling and the period.";
+            return Ok(vec![notice.to_owned()]);
+        }
         self.write_rows(output)?;
         let mut notices = vec![format!(
             "Versions read: {}. Still active, so that they must be rotated: {}.",
