@@ -276,7 +276,7 @@ fn print(
         let signed = match is_signed {
             None => String::new(),
             Some(true) => format!("\nsigned by {}", checkpoint.origin),
-            Some(false) => "\nwho wrote it was not checked: give --key".to_owned(),
+            Some(false) => "\nthe signature was not verified: pass --key to verify it".to_owned(),
         };
         let seal_key = described.seal_key_id.as_deref();
         let seal_key = seal_key.map_or_else(|| "none".to_owned(), describe_seal_key);

@@ -87,11 +87,11 @@ pub fn report(
         );
         text += &format!("seal key {}\n{}", seal.required_key_description(), counts.to_text());
         if let Some(path) = set_aside {
-            text += &format!("what the node had before lies in {path}\n");
+            text += &format!("the node's previous data was moved to {path}\n");
         }
         text + NEXT_STEPS
     })
 }
 
-const NEXT_STEPS: &str = "Start it. Then empty the other nodes' data directories, start them, and let them in one by one: \
+const NEXT_STEPS: &str = "Start this node. Then empty the other nodes' data directories, start them, and add them one by one: \
                     conclave cluster add NAME, conclave cluster promote NAME";

@@ -77,7 +77,7 @@ impl Devices {
                     let now = if approved {
                         "is approved"
                     } else {
-                        "may do nothing any more"
+                        "is no longer approved and has no access"
                     };
                     format!("{} ({}) {now}.", device.name, device.id)
                 })

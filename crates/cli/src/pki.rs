@@ -334,10 +334,10 @@ impl Pki {
                 format.print(&rotated, || {
                     let until = rotated.earlier_until_ms.and_then(timestamp);
                     let earlier = match until {
-                        Some(until) => format!("certificates of earlier ones count until {until:.0}"),
-                        None => "no certificate counts that another one signed".to_owned(),
+                        Some(until) => format!("certificates from earlier CAs stay valid until {until:.0}"),
+                        None => "certificates from earlier CAs are no longer accepted".to_owned(),
                     };
-                    format!("a new CA signs for machines that join; {earlier}")
+                    format!("a new CA now signs device certificates; {earlier}")
                 })
             }
             Action::Init {

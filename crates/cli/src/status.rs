@@ -204,9 +204,12 @@ fn node_warnings(answer: &Result<NodeStatus, ClientError>) -> Vec<String> {
     let mut notes = Vec::new();
     notes.extend(status.halted.as_ref().map(|reason| format!("halted: {reason}")));
     if status.removed {
-        notes.push("this node was removed from the cluster; it takes part in nothing".to_owned());
+        notes.push("this node was removed from the cluster and no longer takes part in Raft".to_owned());
     } else if status.quorum_lost {
-        notes.push("no majority of the nodes answers this one; it serves nothing".to_owned());
+        notes.push(
+            "no majority of the nodes is reachable, so this node has no quorum and cannot serve requests"
+                .to_owned(),
+        );
     }
     notes.extend(
         status
@@ -220,27 +223,27 @@ fn node_warnings(answer: &Result<NodeStatus, ClientError>) -> Vec<String> {
         status
             .grants_error
             .as_ref()
-            .map(|error| format!("the grants are old: {error}")),
+            .map(|error| format!("the grants could not be reloaded: {error}")),
     );
     notes.extend(status.grants_warning.clone());
     notes.extend(status.reload_errors.iter().cloned());
     if let Some(progress) = status.verification {
         let (scanned, total) = (progress.scanned_bytes, progress.total_bytes);
-        notes.push(format!("verifying: {scanned} of about {total} bytes are read"));
+        notes.push(format!("verifying: {scanned} of about {total} bytes read"));
     }
     if status.joint && !status.removed {
-        notes.push("a change of the membership is between its two steps".to_owned());
+        notes.push("a membership change is in progress (joint consensus)".to_owned());
     }
     if let Some(full_in_ms) = status.audit_full_in_ms.filter(|ms| *ms < AUDIT_WARNING_MS) {
         let when = match full_in_ms {
-            0 => "now: the audit is full, with".to_owned(),
+            0 => "now: the audit log has reached its limit of".to_owned(),
             _ => format!(
-                "in {:.1} days, when the audit has",
+                "in {:.1} days, when the audit log reaches its limit of",
                 full_in_ms as f64 / DAY_MS as f64
             ),
         };
         notes.push(format!(
-            "values are refused {when} {} bytes (it has {}; {} of {} records are archived)",
+            "secret reads are rejected {when} {} bytes ({} used; {} of {} entries are archived)",
             status.audit_limit_bytes, status.audit_bytes, status.audit_archived_records, status.audit_records
         ));
     }
@@ -250,7 +253,7 @@ fn node_warnings(answer: &Result<NodeStatus, ClientError>) -> Vec<String> {
     if status.clock_refuses_lead {
         let skew_ms = status.clock_skew_ms.unwrap_or_default();
         notes.push(format!(
-            "its clock is {skew_ms} ms from the voters' median; it does not lead"
+            "its clock is {skew_ms} ms from the voters' median, so it will not become the leader"
         ));
     }
     notes

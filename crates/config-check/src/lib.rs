@@ -192,7 +192,10 @@ impl<'a> Checker<'a> {
     fn check_addresses(&mut self, config: &Config) {
         let cluster = &config.cluster;
         if cluster.nodes.is_empty() {
-            self.error("cluster.nodes", "is required: name and address of every node");
+            self.error(
+                "cluster.nodes",
+                "is required: list the name and address of every node",
+            );
         } else if config.own_node().is_none() {
             self.error(
                 "cluster.nodes",
@@ -225,7 +228,7 @@ impl<'a> Checker<'a> {
         if cluster.listen.port() == 0 {
             self.error(
                 "cluster.listen",
-                "needs a port that other nodes can know; 0 is none",
+                "needs a fixed port, not 0, so that other nodes can connect",
             );
         }
         if config.dev && config.tailscale.enabled {
@@ -244,7 +247,7 @@ impl<'a> Checker<'a> {
         if !config.metrics.listen.ip().is_loopback() {
             self.warning(
                 "metrics.listen",
-                "is not on loopback; metrics are served in clear to anybody",
+                "is not on loopback; metrics are served without TLS or authentication",
             );
         }
         for (position, host) in config.api.allowed_hosts.iter().enumerate() {
@@ -307,7 +310,7 @@ impl<'a> Checker<'a> {
         if tls.client_authority.is_none() && !config.tailscale.enabled && !config.dev {
             self.warning(
                 "tls.client_authority",
-                "is missing and Tailscale is off: nobody can be identified",
+                "is missing and Tailscale is disabled, so callers cannot authenticate with a client certificate or a tailnet identity",
             );
         }
     }
@@ -334,7 +337,7 @@ impl<'a> Checker<'a> {
             let path = tls.node_certificate.display();
             self.warning(
                 "tls.node_certificate",
-                format!("{path}: {flaw}; it serves while this node is the only one"),
+                format!("{path}: {flaw}; it works only while the cluster has a single node"),
             );
         }
         let [api, clients] = server::check_api_certificates(tls);
@@ -456,7 +459,7 @@ impl<'a> Checker<'a> {
         if config.seal.shares {
             self.error(
                 "seal.shares",
-                "lets people open the node, and seal.key_file opens it by itself: leave one of them out",
+                "cannot be combined with seal.key_file: choose unseal keys or automatic unsealing",
             );
             return;
         }
@@ -476,7 +479,7 @@ impl<'a> Checker<'a> {
         if device_of(&config.data_dir).is_ok_and(|device| device == metadata.dev()) {
             self.warning(
                 "seal.key_file",
-                "lies on the file system of data_dir: whoever takes that disk has both",
+                "is on the same file system as data_dir: anyone who steals that disk can decrypt the data",
             );
         }
     }
@@ -487,13 +490,13 @@ impl<'a> Checker<'a> {
             return;
         };
         if !config.dev {
-            self.error(KEY, "is for development clusters: it needs dev = true");
+            self.error(KEY, "is for development clusters and requires dev = true");
         }
         if let Err(fault) = RootToken::read(path) {
             // Only a warning, because the node still serves callers that need no token.
             self.warning(
                 KEY,
-                format!("{fault}; nobody has the root token until the node starts again"),
+                format!("{fault}; the root token is not accepted until the file is fixed and the node is restarted"),
             );
         }
     }
@@ -515,7 +518,7 @@ impl<'a> Checker<'a> {
                 Err(message) => {
                     self.warning(
                         "grants.file",
-                        format!("{message}; nobody has rights until it is read"),
+                        format!("{message}; no grants apply until the file is fixed and reloaded"),
                     );
                     return;
                 }
@@ -542,10 +545,10 @@ impl<'a> Checker<'a> {
             return;
         }
         match table.permission_summary() {
-            (false, _) => self.warning(key, "gives nobody any right: every request but health is refused"),
+            (false, _) => self.warning(key, "grants no permissions, so only health checks and callers with their own permissions, such as Vault tokens, are allowed"),
             (true, false) => self.warning(
                 key,
-                "gives nobody the right `operate`: nobody can see the status, back up, or change the members",
+                "grants `operate` to no principal; status, backups and membership changes require it",
             ),
             (true, true) => {}
         }
@@ -562,7 +565,7 @@ impl<'a> Checker<'a> {
                     origin: Some(format!("environment variable {variable}")),
                     key: String::new(),
                     message: format!(
-                        "sets nothing: two underscores stand between a section and its key, as in {meant}"
+                        "has no effect: separate the section and the key with two underscores, as in {meant}"
                     ),
                     may_pass: false,
                 });
@@ -584,7 +587,7 @@ impl<'a> Checker<'a> {
         {
             self.error(
                 "limits.body_bytes",
-                "is too small for limits.value_bytes in base64 and 4096 bytes more",
+                "is too small: it must fit limits.value_bytes in base64 plus 4096 bytes",
             );
         }
         if limits.value_bytes.saturating_add(64 << 10) > cluster.batch_bytes {
@@ -615,7 +618,7 @@ impl<'a> Checker<'a> {
         if !cluster.sync && !config.dev {
             self.error(
                 "cluster.sync",
-                "can be false only with dev = true: it loses acknowledged writes",
+                "can be false only with dev = true, because a crash can then lose acknowledged writes",
             );
         }
         let positive = [
@@ -708,7 +711,10 @@ impl<'a> Checker<'a> {
 }
 
 fn group_readable_warning(path: &Path) -> String {
-    format!("{} can be read by its group, as root wants it", path.display())
+    format!(
+        "{} can be read by its group; this is allowed because root owns it",
+        path.display()
+    )
 }
 
 /// The last override that set this key, or a table or array that contains it.
@@ -876,7 +882,7 @@ key_file = "seal.key"
         let findings = findings_of(GOOD);
         assert_eq!(findings.len(), 1, "{findings:?}");
         assert!(
-            findings[0].starts_with("node.toml:17: warning: seal.key_file: lies on"),
+            findings[0].starts_with("node.toml:17: warning: seal.key_file: is on the same file system"),
             "{findings:?}"
         );
     }
@@ -968,7 +974,7 @@ key_file = "seal.key"
             (
                 "[seal]",
                 "[seal]\nshares = true",
-                "node.toml:17: error: seal.shares: lets people open the node",
+                "node.toml:17: error: seal.shares: cannot be combined with seal.key_file",
             ),
             (
                 "[seal]",
@@ -1041,7 +1047,7 @@ key_file = "seal.key"
         for expected in [
             "--set tls.api_certificate: error: tls.api_certificate: seal.key:",
             "environment variable CONCLAVE_CLUSTER__NODES: error: cluster.nodes[0].address: \"nowhere\"",
-            "node.toml:17: warning: seal.key_file: lies on",
+            "node.toml:17: warning: seal.key_file: is on the same file system",
         ] {
             assert!(
                 findings.iter().any(|finding| finding.starts_with(expected)),

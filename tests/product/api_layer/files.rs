@@ -155,7 +155,7 @@ async fn reloading_empty_or_missing_grants_causes_no_lockout() {
     let checked = check(&cluster);
     assert!(checked.status.success(), "{checked:?}");
     assert!(
-        text(&checked.stdout).contains("gives nobody any right"),
+        text(&checked.stdout).contains("grants no permissions"),
         "{checked:?}"
     );
     fs::remove_file(&grants).expect("the grants file exists");
@@ -168,7 +168,7 @@ async fn reloading_empty_or_missing_grants_causes_no_lockout() {
     cluster.spawn(0);
     eventually("the node warns about the missing grants", TIMEOUT, async || {
         let log = requests::log(&cluster, 0);
-        let warned = log.contains("nobody has rights until it is read");
+        let warned = log.contains("no grants apply until the file is fixed");
         if warned { Ok(()) } else { Err(log) }
     })
     .await;

@@ -108,7 +108,7 @@ async fn a_ca_rotation_keeps_devices_unless_it_follows_a_leak() {
     let (cluster, tailnet) = &start().await;
     let old = join(cluster, tailnet, "old", "tag:ci").await;
     let said = cluster.succeed(&["pki", "rotate"]);
-    assert!(said.contains("count until"), "{said}");
+    assert!(said.contains("stay valid until"), "{said}");
     let new = join(cluster, tailnet, "new", "tag:ci").await;
     for node in 0..3 {
         for machine in [&old, &new] {

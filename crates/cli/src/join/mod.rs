@@ -313,7 +313,7 @@ fn report(joined: &Enrollment, certificate: &Certificate, format: Format) -> Res
     let printed = json!({"state": "joined", "device": device, "name": name, "certificate_ends": ends});
     format.print(&printed, || {
         format!(
-            "This machine has joined as {name} (device {device}). Its certificate ends on {ends}, and is renewed before."
+            "This machine has joined as {name} (device {device}). Its certificate expires on {ends} and is renewed before then."
         )
     })
 }
