@@ -146,7 +146,7 @@ def verify_selection(key, members, allow_pruned):
     if found != selection["secrets"]:
         print(f"{name} matched {selection['secrets']} secrets, but the file has {found} of them")
     elif is_pruned:
-        print(f"{name} may match more than these {found} secrets: records up to {gone} are gone")
+        print(f"{name} may match more than these {found} secrets: the log was pruned up to {gone}")
     elif all(is_whole for *_, is_whole in members):
         print(f"all secrets that the cluster found for {name} at {selection['time_ms']}: {found}")
     return found == selection["secrets"] and (allow_pruned or not is_pruned)
@@ -172,12 +172,12 @@ def verify(bundle, keys, previous, options, selections):
     selected, is_named = 0, False
     faults, seen, outside, gone, commitments = [], [], [0, 0], None, set()
     if end.get("records") != len(lines):
-        faults.append("the bundle was cut off")
+        faults.append("the bundle is truncated")
     if previous:
         old_log, old_size, old_root, *_ = open_checkpoint(previous, keys)
         proof = decoded(head.get("continues", {}).get("proof", []))
         if old_size > int(logs.get(old_log, -1)) or not continues(old_size, old_root, size, root, proof):
-            faults.append("the log is not shown to continue the earlier checkpoint")
+            faults.append("the log is not proven to extend the earlier checkpoint")
     for line in lines:
         preimage, number = base64.b64decode(line["preimage"]), line["leaf"]
         leaf = sha256(b"\0", preimage)
@@ -196,21 +196,21 @@ def verify(bundle, keys, previous, options, selections):
             salt, text = base64.b64decode(line["opening"]["salt"]), line["opening"]["plain"]
             plain = json.loads(text)
             if hmac.digest(salt, text.encode(), "sha256") != commitment:
-                faults.append(f"record {number} was altered: who, from where, or about what")
+                faults.append(f"record {number} was altered: its caller, address or subject differs from what was logged")
         elif commitment != bytes(32) and is_selected and (secret or not is_neighbour):
-            faults.append(f"record {number} does not say who, from where, and about what")
+            faults.append(f"record {number} has no caller, address or subject")
         is_withheld, is_named = "opening" not in line and not is_selected, is_named or bool(plain)
         if secret and (not (is_withheld or is_about(plain, store, secret)) or seen and seen[-1][2] != place):
             faults.append(f"record {number} is not about this secret")
         if plain and (is_forged(plain, preimage) or commitment in commitments):
-            faults.append(f"record {number} is forged: what it says of its caller belongs to another record")
+            faults.append(f"record {number} is forged: its caller was copied from another record")
         commitments.add(commitment)
         seen.append((count if secret else number, time, place, leaf, before))
     about = f"{since} to {until}" + "".join(f", {field} {scope[field]}" for field in ("actions", "outcome") if field in scope)
     if is_partial:
-        faults += [] if options.allow_partial else ["the bundle was filtered, so nothing shows that it is complete"]
+        faults += [] if options.allow_partial else ["the bundle was filtered, so it cannot be proven complete"]
         if any(before[0] >= after[0] for before, after in zip(seen, seen[1:])):
-            faults.append("records were moved or doubled")
+            faults.append("records are out of order or duplicated")
         print("\n".join(faults) or f"{selected} records, {about}: unaltered, but NOT PROVEN COMPLETE")
         return not faults
     if secret and not is_named:
@@ -219,7 +219,7 @@ def verify(bundle, keys, previous, options, selections):
         sys.exit("the bundle has no entry, or more than one entry on a side of its time range")
     for before, after in zip(seen, seen[1:]):
         if after[0] != before[0] + 1:
-            faults.append(f"after record {before[0]} comes {after[0]}: some are missing, moved or doubled")
+            faults.append(f"after record {before[0]} comes {after[0]}: some are missing, out of order or duplicated")
     first, last = seen[0], seen[-1]
     if first[1] >= since:  # otherwise this entry precedes the time range and proves that its start is complete
         pruned = base64.b64decode(head.get("pruned", ""))  # the pruned entry that the first one links to
@@ -234,7 +234,7 @@ def verify(bundle, keys, previous, options, selections):
             faults.append("the last record is missing")
     is_pruned = gone and gone >= since
     if is_pruned and not options.allow_pruned:
-        faults.append(f"records up to {gone} are gone: pruned, or older than the tree")
+        faults.append(f"records up to {gone} were pruned, or were written before the log had proofs")
     receipts = [open_receipt(line, head, store, size, root) for line in scope.get("receipts", [])]
     if None in receipts:
         faults.append("a receipt is not that of an export of this secret and period")
@@ -246,7 +246,7 @@ def verify(bundle, keys, previous, options, selections):
     path = receipts[0]["path"] if receipts else f"secret/{secret}" if store == "secret" else json.dumps(secret)
     name = "all" if not secret else path if store == "secret" else f"{path} (mount {store})"
     about += f", numbers {first[0]} to {last[0]}" if "leaves" in head else ""
-    verdict = f"those up to {gone} are gone, the rest are there" if is_pruned else "all there"
+    verdict = f"complete except for those pruned up to {gone}" if is_pruned else "all there"
     print("\n".join(faults) or f"{selected} records about {name}, {about}: {verdict}")
     return not faults
 

@@ -131,7 +131,7 @@ async fn a_pattern_has_one_checkpoint_and_cannot_lose_a_secret() {
     assert!(reads[get + 1].get("opening").is_none(), "{reads:?}");
     let mut hidden = reads.clone();
     hidden[get].as_object_mut().expect("an entry").remove("opening");
-    auditor.reject(&hidden, "does not say who");
+    auditor.reject(&hidden, "has no caller");
     hidden.remove(get);
     auditor.reject(&hidden, "missing");
 }

@@ -151,12 +151,12 @@ pub enum Fault {
         found: u64,
     },
     #[error(
-        "{selection} may match more secrets: records up to {} are gone: pruned, or older than the tree",
+        "{selection} may match more secrets: the log was pruned up to {}",
         format_time_ms(*.until_ms)
     )]
     SecretsPruned { selection: String, until_ms: u64 },
     #[error(
-        "the bundle was filtered by caller or request, so nothing shows that it is complete: export without that \
+        "the bundle was filtered by caller or request, so it cannot be proven complete: export without that \
          filter, or accept it with --allow-partial"
     )]
     Partial,

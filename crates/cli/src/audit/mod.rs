@@ -11,6 +11,7 @@
 //! | `archive` | appends all entries with proofs to a directory |
 //! | `verify` | verifies an export or an archive offline |
 //! | `show` | prints an export or an archive as a table |
+//! | `fault_text` | explanations of verification faults |
 //! | `mirror` | copies the Merkle tree to a directory |
 //! | `selection` | the shared filter options |
 //! | `coverage` | notices about what a result covers |
@@ -25,6 +26,7 @@ mod checkpoint;
 pub mod coverage;
 mod entry_row;
 mod export;
+mod fault_text;
 mod follow;
 mod limit;
 mod list;

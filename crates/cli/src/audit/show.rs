@@ -133,7 +133,7 @@ impl BundlePrinter {
             }
         }
         if is_empty || current.is_some() {
-            return Err(invalid(&"the bundle was cut off"));
+            return Err(invalid(&"the bundle is truncated"));
         }
         Ok(true)
     }

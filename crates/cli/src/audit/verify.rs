@@ -1,6 +1,6 @@
 //! `conclave audit verify`: checks offline that an export or archive is authentic and complete.
 
-use super::NOTE_BYTES_MAX;
+use super::{NOTE_BYTES_MAX, fault_text::explain};
 use crate::{
     CliError,
     output::{Format, write_line},
@@ -266,19 +266,24 @@ fn describe(report: &Report, names_faults: bool) -> Vec<String> {
     let label = report.secret_label().filter(|_| names_faults);
     let prefix = label.map(|label| format!("{label}: ")).unwrap_or_default();
     let faults = report.faults.iter();
-    let mut lines: Vec<String> = faults.map(|fault| format!("{prefix}{fault}")).collect();
+    let mut lines: Vec<String> = faults
+        .map(|fault| format!("{prefix}{}", explain(fault)))
+        .collect();
     if report.faults.is_empty() {
         let (records, scope) = (report.records, describe_scope(report));
         let all = if is_complete(report) { "all " } else { "" };
         lines.push(format!("{all}records{scope}: {records}, each as it was recorded"));
         lines.extend(report.partial.iter().map(|filter| {
             let filter = filter.replace(char::is_control, "\u{fffd}");
-            format!(
-                "NOT PROVEN COMPLETE: matching records may be missing. The filter was said to be {filter}"
-            )
+            format!("NOT PROVEN COMPLETE: matching records may be missing. Unverified filter: {filter}")
         }));
     }
-    lines.extend(report.allowed.iter().map(|allowed| format!("({allowed})")));
+    lines.extend(
+        report
+            .allowed
+            .iter()
+            .map(|allowed| format!("({})", explain(allowed))),
+    );
     lines
 }
 

@@ -1,7 +1,7 @@
 //! Writes one bundle, and verifies while writing that it is complete.
 
 use super::{Exporter, Written, unverifiable};
-use crate::{new_file::NewFile, output::print_stderr};
+use crate::{audit::fault_text::explain, new_file::NewFile, output::print_stderr};
 use conclave_audit::{BundleWriter, Fault, Verifier};
 use conclave_client::ClientError;
 use conclave_proto::{
@@ -51,12 +51,15 @@ impl Exporter<'_> {
                 // An entry that cannot be decrypted is exported as it is.
                 Fault::Unopened { .. } => {}
                 // So is a forged one.
-                Fault::Forged { .. } => eprintln!("{fault}. `conclave audit verify` will report this."),
+                Fault::Forged { .. } => {
+                    eprintln!("{}. `conclave audit verify` will report this.", explain(fault))
+                }
                 // Entries that were pruned before the cluster had proofs left no trace.
                 Fault::MissingAbout(_) if !has_pruned => print_stderr(&format!(
-                    "{}: {fault}. They were pruned before the cluster had proofs, so `conclave audit \
+                    "{}: {}. They were pruned before the cluster had proofs, so `conclave audit \
                      verify` will report them as missing.",
-                    report.secret_label().unwrap_or_default()
+                    report.secret_label().unwrap_or_default(),
+                    explain(fault)
                 )),
                 Fault::Missing(_) | Fault::MissingAbout(_) | Fault::EndUnproven => return Ok(None),
                 fault => return Err(unverifiable(fault)),

@@ -6,6 +6,7 @@ use crate::{
     CliError,
     audit::{
         coverage::unknown_identities_warning,
+        fault_text::explain,
         pages::{is_unknown_route, older_node_error},
     },
     new_file::NewFile,
@@ -76,7 +77,9 @@ impl Exporter<'_> {
         for fault in &report.faults {
             match fault {
                 Fault::Partial | Fault::Unopened { .. } => {}
-                Fault::Forged { .. } => eprintln!("{fault}. `conclave audit verify` will report this."),
+                Fault::Forged { .. } => {
+                    eprintln!("{}. `conclave audit verify` will report this.", explain(fault))
+                }
                 fault => return Err(unverifiable(fault)),
             }
         }
