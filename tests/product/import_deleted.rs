@@ -51,7 +51,10 @@ async fn deleted_versions_are_imported_as_deleted_and_can_be_undeleted() {
 
     let moved = import(&undelete).await;
     assert!(moved.status.success(), "{moved:?}");
-    assert!(stdout_text(&moved).contains("is deleted again"), "{moved:?}");
+    assert!(
+        stdout_text(&moved).contains("has now been deleted again"),
+        "{moved:?}"
+    );
     assert_eq!(
         outcome(&moved, "a"),
         json!({"name": "a", "versions": [1, 2, 3], "outcome": "copied"})

@@ -109,7 +109,7 @@ async fn a_project_is_imported_with_its_history() {
     assert_eq!(outcome(&again, "app/api")["versions"], json!([4]));
     assert_eq!(outcome(&again, "empty")["outcome"], "alike");
     assert!(
-        stdout_text(&again).contains("removed or renamed there"),
+        stdout_text(&again).contains("removed or renamed at the source"),
         "{again:?}"
     );
     assert_eq!(here.data(id(api_here), "latest").await, b"four");

@@ -192,14 +192,17 @@ async fn a_mount_is_imported_with_its_history() {
     let later = import(&["--json"]).await;
     assert_eq!(later.status.code(), Some(5), "{later:?}");
     assert!(
-        stdout_text(&later).contains(r#"policy \"default\" has another text"#),
+        stdout_text(&later).contains(r#"policy \"default\" is different at the source"#),
         "{later:?}"
     );
-    assert!(!stdout_text(&moved).contains("another text"), "{moved:?}");
+    assert!(
+        !stdout_text(&moved).contains("is different at the source"),
+        "{moved:?}"
+    );
     for (name, expected) in [
         ("large", "copied"),
         ("shared", "another text"),
-        ("auth/approle/batch", "is not here as it is there"),
+        ("auth/approle/batch", "missing or different in this cluster"),
         ("auth/approle/web", "alike"),
         ("default", "it grants more here"),
     ] {
@@ -284,7 +287,7 @@ async fn a_namespace_is_imported_with_its_mount() {
     let without = import(&[]).await;
     for (output, is_said) in [(&tried, false), (&moved, false), (&without, true)] {
         assert_eq!(
-            stdout_text(output).contains("removed or renamed there"),
+            stdout_text(output).contains("removed or renamed at the source"),
             is_said,
             "{output:?}"
         );
@@ -572,6 +575,7 @@ async fn a_real_server_is_imported() {
     assert!(stdout_text(&again).contains("copied: 0"), "{again:?}");
     for absent in [
         "another text",
+        "is different at the source",
         "default-ceiling",
         "not checked against their entities",
     ] {

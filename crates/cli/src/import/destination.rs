@@ -35,8 +35,8 @@ pub(super) struct Destination {
 const NEW_SECRET_STREAK: usize = 8;
 
 /// The final note of every import into a mount that an earlier import may have written to.
-pub(super) const DESTINATION_ONLY_NOTE: &str = "Secrets that lie only here were not looked at: one that was removed or renamed there since an \
-                                    earlier import can be read here until you delete it.";
+pub(super) const DESTINATION_ONLY_NOTE: &str = "Secrets that exist only in this cluster were not checked. \
+    One that was removed or renamed at the source since an earlier import stays readable until you delete it.";
 
 /// Why the copy of a secret stops early.
 pub(super) enum CopyError {
@@ -350,7 +350,7 @@ pub(super) fn source_error(error: ClientError) -> CopyError {
 
 /// The outcome for an object that was changed or removed at the source during the import.
 pub(super) fn changed_at_source() -> Outcome {
-    Outcome::Differs("it was changed there meanwhile: import once more".to_owned())
+    Outcome::Differs("it changed at the source during the import; run the import again".to_owned())
 }
 
 fn cluster_error(error: ClientError) -> CopyError {

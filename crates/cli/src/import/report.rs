@@ -269,14 +269,14 @@ impl Report {
             }
             let left_out = self.plain.left_out + self.attention.left_out;
             if left_out > 0 {
-                text += &format!("and {left_out} more; --json tells of each\n");
+                text += &format!("and {left_out} more; --json lists them all\n");
             }
             for (kind, names) in &self.summary.not_copied {
                 let (shown, more) = names.split_at(names.len().min(NOT_COPIED_NAMES_MAX));
                 // The source chose these names: they must not control the terminal.
                 text += &format!("\nNot copied, {kind}: {}", shown.join(", ").escape_debug());
                 if !more.is_empty() {
-                    text += &format!(", and {} more; --json names each", more.len());
+                    text += &format!(", and {} more; --json lists them all", more.len());
                 }
             }
             for note in &self.summary.notes {

@@ -152,7 +152,7 @@ fn source_error(error: ClientError) -> CopyError {
     match error {
         ClientError::Denied(_) => CopyError::Secret(Outcome::Unreadable),
         ClientError::NotFound(_) => {
-            let reason = "it was changed on the old server meanwhile: import once more".to_owned();
+            let reason = "it changed at the source during the import; run the import again".to_owned();
             CopyError::Secret(Outcome::Differs(reason))
         }
         error => CopyError::All(error),

@@ -265,10 +265,12 @@ impl Source {
         let mut value = Zeroizing::new(vec![0; accessed.data.len() / 4 * 3 + 3]);
         let length = STANDARD.decode_slice(accessed.data, &mut value).ok();
         let broken = |what: &str| CopyError::Secret(Outcome::Refused(format!("version {version}: {what}")));
-        value.truncate(length.ok_or_else(|| broken("its data is not in base64"))?);
+        value.truncate(length.ok_or_else(|| broken("the source returned data that is not valid base64"))?);
         let is_whole = |crc32: u32| crc32 == crc32fast::hash(&value);
         if !accessed.data_crc32.is_none_or(is_whole) {
-            return Err(broken("its data does not have its checksum"));
+            return Err(broken(
+                "the source returned data that does not match its checksum",
+            ));
         }
         Ok(value.into())
     }

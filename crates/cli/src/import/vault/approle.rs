@@ -20,8 +20,9 @@ use conclave_vault_policy::RuleOutline;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-const ENTITIES_UNCHECKED: &str = "Roles were not checked against their entities: the token needs `update` on identity/lookup/entity and \
-    `read` on identity/group/id/* there. A role whose entity is disabled or has a restricting policy grants more here.";
+const ENTITIES_UNCHECKED: &str = "Roles were not checked against their entities: the source token needs \
+    `update` on identity/lookup/entity and `read` on identity/group/id/*. If a role's entity is disabled or \
+    has a restricting policy, the copied role grants more than the original.";
 
 pub(super) async fn copy(
     there: &Server,
@@ -111,7 +112,7 @@ impl Servers<'_> {
             };
             let (Some(folder), Some(roles)) = (folder, roles) else {
                 report.note(format!(
-                    "Roles of auth/{mount} were left out: the token may not list them there."
+                    "Roles of auth/{mount} were left out: the source token may not list them."
                 ));
                 continue;
             };
@@ -159,7 +160,7 @@ impl Servers<'_> {
         let here = mounts.auth.get(&format!("{mount}/"));
         let outcome = match here {
             Some(mounted) if mounted["type"] != "approle" => {
-                Outcome::Differs("another way to log in lies there".to_owned())
+                Outcome::Differs("a different auth method is enabled at this path".to_owned())
             }
             _ => match self.mount_ttls(&path, there, here).await? {
                 (there, None) => {
@@ -168,7 +169,7 @@ impl Servers<'_> {
                 }
                 (there, Some(here)) if there == here => return Ok(true),
                 (there, Some(_)) => Outcome::Differs(format!(
-                    "tokens live for other times here, so that its roles stay out: there it has default_lease_ttl={} \
+                    "its token TTLs are different, so its roles were not copied; the source has default_lease_ttl={} \
                      max_lease_ttl={}",
                     there.default_lease_ttl, there.max_lease_ttl
                 )),
@@ -235,7 +236,7 @@ impl RoleCopier<'_> {
                         self.copy(mount, &name, &format!("{}/{path}", mount.folder))
                             .await?
                     }
-                    None => Outcome::Refused("no path leads to it".to_owned()),
+                    None => Outcome::Refused("its name is not valid in a Vault path".to_owned()),
                 };
                 has_copied |= outcome == Outcome::Copied;
                 report.record(&ImportResult::other("role", name, outcome))?;
@@ -256,7 +257,9 @@ impl RoleCopier<'_> {
             report.note(ENTITIES_UNCHECKED);
         }
         if has_copied {
-            report.note("Roles keep their role-ids. Secret-ids no server shows: make new ones.");
+            report.note(
+                "Roles keep their role-ids. Secret-ids cannot be read from the source, so create new ones.",
+            );
         }
         Ok(())
     }
@@ -292,7 +295,7 @@ impl RoleCopier<'_> {
             .collect();
         Ok(match others.as_slice() {
             [] => Outcome::Alike,
-            others => Outcome::Differs(format!("it has another {} here", others.join(", "))),
+            others => Outcome::Differs(format!("these fields are different: {}", others.join(", "))),
         })
     }
 
@@ -316,7 +319,7 @@ impl RoleCopier<'_> {
             let policy = self.policies.copy(name).await?;
             if !matches!(policy.outcome, Outcome::Alike | Outcome::Copied) {
                 return Ok(Some(format!(
-                    "policy {name:?} is not here as it is there, and the role names it"
+                    "the role uses policy {name:?}, which is missing or different in this cluster"
                 )));
             }
             own_rules.extend(policy.rules.iter().flatten().cloned());

@@ -63,7 +63,7 @@ pub(super) async fn report_not_copied(
     }
     if !unlisted.is_empty() {
         report.note(format!(
-            "Not copied, and the token cannot list them there: {}.",
+            "Not copied, and the source token cannot list them: {}.",
             unlisted.join(", ")
         ));
     }

@@ -104,12 +104,13 @@ pub struct Vault {
 
 /// The source's name in errors and in the summary.
 const SERVER: &str = "the source server";
-const DELETED_VALUES_NOTE: &str = "Values of versions that are deleted there were not copied, and a number that is here without its value \
-                              stays so. A first import with --undelete copies them too.";
+const DELETED_VALUES_NOTE: &str = "Versions that are deleted at the source were copied without their \
+    values, and a later import cannot add those. To copy them, use --undelete on the first import.";
 const MOUNT_CONFIG_SKIPPED_NOTE: &str =
-    "The store's max_versions, cas_required and delete_version_after were left out";
-const MOUNT_CONFIG_ADVICE: &str =
-    "Set them here before programs write: a write destroys the versions beyond max_versions.";
+    "The mount's max_versions, cas_required and delete_version_after were left out";
+const ADMINISTRATOR_NEEDED: &str = "copying them requires an administrator of this cluster (`operate` and every action \
+                                    on all secrets, or a root token without limits).";
+const MOUNT_CONFIG_ADVICE: &str = "Set them in this cluster before applications write, because a write destroys the versions beyond max_versions.";
 
 impl Vault {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
@@ -148,10 +149,10 @@ impl Vault {
         };
         match &source.rules {
             None => report.note(format!(
-                "{MOUNT_CONFIG_SKIPPED_NOTE}: the token may not read {mount}/config there. {MOUNT_CONFIG_ADVICE}"
+                "{MOUNT_CONFIG_SKIPPED_NOTE}: the source token may not read {mount}/config. {MOUNT_CONFIG_ADVICE}"
             )),
             Some(rules) if here.is_none() && !rules.are_default() => report.note(format!(
-                "{MOUNT_CONFIG_SKIPPED_NOTE}: copying them needs `operate`, and all rights on all secrets, here. {MOUNT_CONFIG_ADVICE}"
+                "{MOUNT_CONFIG_SKIPPED_NOTE}: {ADMINISTRATOR_NEEDED} {MOUNT_CONFIG_ADVICE}"
             )),
             Some(_) => {}
         }
@@ -168,10 +169,10 @@ impl Vault {
                     scope.has_policies_and_roles = true;
                 }
                 Some(_) => report.note(format!(
-                    "Policies and roles were left out: they name {mount}/, which is another store here."
+                    "Policies and roles were left out: they refer to {mount}/, but --to names a different mount."
                 )),
                 None => report.note(
-                    "Policies and roles were left out: copying them needs `operate`, and all rights on all secrets, here.",
+                    format!("Policies and roles were left out: {ADMINISTRATOR_NEEDED}"),
                 ),
             }
         }

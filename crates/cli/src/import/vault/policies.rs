@@ -70,7 +70,7 @@ impl<'a> PolicyCopier<'a> {
 
     pub(super) async fn copy_all(&mut self, report: &mut Report) -> Result<(), CliError> {
         let Some(names) = self.servers.there.names(POLICIES).await? else {
-            report.note("Policies were left out: the token may not list them there.");
+            report.note("Policies were left out: the source token may not list them.");
             return Ok(());
         };
         for name in names {
@@ -94,7 +94,9 @@ impl<'a> PolicyCopier<'a> {
     async fn copy_once(&self, name: &str) -> Result<CopiedPolicy, ClientError> {
         let unread = |outcome| Ok(CopiedPolicy { outcome, rules: None });
         let Some(path) = encode_path(name).map(|path| format!("{POLICIES}/{path}")) else {
-            return unread(Outcome::Refused("no path leads to it".to_owned()));
+            return unread(Outcome::Refused(
+                "its name is not valid in a Vault path".to_owned(),
+            ));
         };
         let there: Option<PolicyText> = match self.servers.there.read(&path).await {
             Err(ClientError::Denied(_)) => return unread(Outcome::Unreadable),
@@ -113,7 +115,7 @@ impl<'a> PolicyCopier<'a> {
                  mount at the same path and import again"
             )),
             (_, None, None) => Outcome::Alike,
-            (_, None, Some(_)) => Outcome::Differs("it is here alone".to_owned()),
+            (_, None, Some(_)) => Outcome::Differs("it exists only in this cluster".to_owned()),
             (_, Some(text), None) => self.servers.create(&path, &json!({ "policy": text })).await?,
             (_, Some(text), Some(here)) if text.trim() == here.policy.trim() => Outcome::Alike,
             (_, Some(_), Some(_)) => Outcome::Differs("it has another text here".to_owned()),
@@ -137,7 +139,7 @@ impl<'a> PolicyCopier<'a> {
             Ok(Some(there)) => outline(&self.accessors.rewrite(&there.policy)),
             Ok(None) => return Ok(default),
             Err(ClientError::Denied(_)) => {
-                report.note("The policy \"default\" was not compared: the token may not read it there.");
+                report.note("The policy \"default\" was not compared: the source token may not read it.");
                 return Ok(default);
             }
             Err(error) => return Err(error),
@@ -169,7 +171,7 @@ impl<'a> PolicyCopier<'a> {
         };
         if !lost.is_empty() {
             report.note(format!(
-                "The policy \"default\" has another text there, and is not copied. These rules are missing here: {lost}"
+                "The policy \"default\" is different at the source and is not copied. This cluster lacks these rules: {lost}"
             ));
         }
         Ok(default)

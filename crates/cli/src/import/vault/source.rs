@@ -137,7 +137,7 @@ impl Source {
     /// Copies one secret.
     pub(super) async fn copy(&self, name: &str, to: &Destination) -> Result<ImportResult, ClientError> {
         let Some(path) = encode_path(name) else {
-            let reason = "no path leads to it".to_owned();
+            let reason = "its name is not valid in a Vault path".to_owned();
             return Ok(ImportResult::secret(name, Outcome::Refused(reason)));
         };
         let found = match self.has_versions {
@@ -270,8 +270,11 @@ impl Source {
         if self.has_versions
             && let Some(around) = found.data
         {
-            let unclear =
-                |_| CopyError::Secret(Outcome::Refused("its value cannot be understood".to_owned()));
+            let unclear = |_| {
+                CopyError::Secret(Outcome::Refused(
+                    "the source returned a value that cannot be parsed".to_owned(),
+                ))
+            };
             found = serde_json::from_str(around.get()).map_err(unclear)?;
         }
         // Some servers have versions without data.

@@ -103,7 +103,8 @@ impl TargetCluster {
                 let here = mounted["options"]["version"].as_str().unwrap_or("1");
                 if here != version {
                     report.note(format!(
-                        "{name} is a store of version {version} there, and of version {here} here: its clients ask for other paths."
+                        "{name} is KV version {version} at the source but version {here} in this cluster, \
+                         so its clients must use different paths."
                     ));
                 }
                 MountState::Found
@@ -147,7 +148,7 @@ impl TargetCluster {
             }
             Outcome::Copied
         } else {
-            Outcome::Differs("other rules for all its secrets are set here".to_owned())
+            Outcome::Differs("the mount has a different configuration in this cluster".to_owned())
         };
         report.record(&ImportResult::other("rules of", name, outcome))
     }

@@ -72,7 +72,7 @@ impl Source {
             }
             undeletions.end(&left)?;
             report.note(format!(
-                "{secret}: version {versions} was left undeleted there, and is deleted again."
+                "{secret}: version {versions} was left undeleted at the source, and has now been deleted again."
             ));
         }
         self.undeletions = Some(undeletions);
@@ -89,7 +89,7 @@ impl Source {
     ) -> Result<Plaintext, CopyError> {
         let refused = |error| match error {
             ClientError::Denied(_) => {
-                let reason = "the token may not undelete it there, and delete it again";
+                let reason = "the source token may not undelete it and delete it again";
                 CopyError::Secret(Outcome::Refused(reason.to_owned()))
             }
             error => source_error(error),

@@ -160,7 +160,7 @@ impl Comparison {
         let Some(present) = present else {
             if is_readable {
                 self.add_conflict(format!(
-                    "version {number} has no value here, and can be read there"
+                    "version {number} has no value here, but is readable at the source"
                 ));
             } else if there.state != ImportedState::Destroyed {
                 self.only_numbers.push(number);
@@ -183,12 +183,12 @@ impl Comparison {
         }
         let has_ended = present.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms);
         if is_copy && present.expires_ms != there.expires_ms {
-            self.add_conflict(format!("version {number} ends at another time here"));
+            self.add_conflict(format!("version {number} has a different expiry time here"));
         } else if is_copy && present.metadata.hidden_there {
             self.to_follow.push((number, VersionChange::Enable));
         } else if is_hidden(present.state) && !has_ended {
             self.add_conflict(format!(
-                "version {number} is deleted or disabled here, and not there"
+                "version {number} is deleted or disabled here, but not at the source"
             ));
         }
         if present.metadata.description != there.description {
@@ -220,10 +220,12 @@ impl Comparison {
     ) {
         match change_to_hide(there, here.state) {
             _ if !is_copy => self.add_conflict(format!(
-                "version {number} has a value here, and cannot be read there"
+                "version {number} has a value here, but is not readable at the source"
             )),
             Some(_) if here.metadata.hidden_there && !is_hidden(here.state) => {
-                self.add_conflict(format!("version {number} was brought back here, and not there"));
+                self.add_conflict(format!(
+                    "version {number} was restored here, but not at the source"
+                ));
             }
             Some(change) => self.to_follow.push((number, change)),
             None => {}
@@ -299,7 +301,7 @@ impl Comparison {
             let advice = match is_same_value {
                 true => "see `conclave activate`",
                 false => {
-                    "do not activate it before comparing the values: the secret may have been created again there"
+                    "do not activate it before comparing the values: the secret may have been recreated at the source"
                 }
             };
             self.add_conflict(format!(
@@ -320,7 +322,7 @@ impl Comparison {
         if is_unfinished || here.metadata.imported == present.fingerprint() || here.has_no_metadata() {
             self.copies_metadata = true;
         } else if wanted.said == present.said {
-            self.add_conflict("it has other rules for its versions here");
+            self.add_conflict("it has different version settings here");
         } else {
             self.add_conflict("its metadata is not the same here");
         }
