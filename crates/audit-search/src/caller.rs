@@ -88,10 +88,13 @@ impl IdentityFilter {
         if text.contains('*') {
             return Ok(Self::Pattern(text.to_owned()));
         }
-        Ok(Self::Indexed {
-            keys: Vec::from_iter(is_key.then(|| text.to_owned())),
-            principal,
-        })
+        let mut keys = Vec::from_iter(is_key.then(|| text.to_owned()));
+        // Most auth methods store the names of users and roles in lowercase, however they were typed.
+        if text.starts_with("user:") || text.starts_with("role:") {
+            keys.push(text.to_lowercase());
+            keys.dedup();
+        }
+        Ok(Self::Indexed { keys, principal })
     }
 
     /// Whether it depends on the identity in entries, which old ones lack.
@@ -128,7 +131,8 @@ impl IdentityFilter {
     }
 }
 
-/// The accessors of the current and deleted auth mounts that `text` names. A path without a namespace matches in all.
+/// The accessors and paths of the current and deleted auth mounts that `text` names. A path without a namespace matches in
+/// all.
 pub(crate) fn find_auth_mounts(
     text: &str,
     directory: &MountDirectory,
@@ -142,14 +146,16 @@ pub(crate) fn find_auth_mounts(
                 || mount.full_path() == path
                 || mount.accessor == name)
     });
-    let accessors: BTreeSet<String> = mounts.map(|mount| mount.accessor.clone()).collect();
-    if accessors.is_empty() {
+    let names: BTreeSet<String> = mounts
+        .flat_map(|mount| [mount.accessor.clone(), mount.path.clone()])
+        .collect();
+    if names.is_empty() {
         return Err(invalid(
             "auth_mount",
             format!("no current or deleted auth mount matches {text:?}"),
         ));
     }
-    Ok(accessors)
+    Ok(names)
 }
 
 #[cfg(test)]
@@ -172,6 +178,7 @@ mod tests {
         let matches = |text: &str| IdentityFilter::parse(text).unwrap().matches(&details);
         for text in [
             "user:ada",
+            "user:Ada",
             "user:a*",
             "entity:e1",
             "entity:love*",

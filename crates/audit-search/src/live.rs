@@ -35,18 +35,35 @@ const BATCH_ENTRIES: usize = 256;
 const BUFFERED_ENTRIES: usize = 16_384;
 
 impl<'v> LiveCandidates<'v> {
+    /// All filters must have the same period.
     pub(crate) fn new(
         view: &'v StateView,
-        filters: Vec<AuditFilter>,
-        start: AuditKey,
+        mut filters: Vec<AuditFilter>,
+        mut start: AuditKey,
         newest_first: bool,
-    ) -> Self {
+    ) -> io::Result<Self> {
+        // Each page of a filter with a start time would search for that time again.
+        if let Some(since_ms) = filters
+            .first()
+            .and_then(|filter| filter.since_ms)
+            .filter(|_| !newest_first)
+        {
+            let period = AuditFilter {
+                since_ms: Some(since_ms),
+                ..AuditFilter::default()
+            };
+            match view.audit(&period, None, 1, false)?.records.first() {
+                Some((first, _)) => start = start.max(*first),
+                None => filters.clear(),
+            }
+            filters.iter_mut().for_each(|filter| filter.since_ms = None);
+        }
         let query = |filter| Query {
             filter,
             buffered: VecDeque::new(),
             next: Some(start),
         };
-        Self {
+        Ok(Self {
             view,
             newest_first,
             order: (0..filters.len())
@@ -54,7 +71,7 @@ impl<'v> LiveCandidates<'v> {
                 .collect(),
             page_entries: (BUFFERED_ENTRIES / filters.len().max(1)).clamp(4, BATCH_ENTRIES),
             queries: filters.into_iter().map(query).collect(),
-        }
+        })
     }
 
     /// Where the next batch starts. `None` at the end.

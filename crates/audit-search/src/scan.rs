@@ -14,7 +14,7 @@ use crate::{
 };
 use conclave_audit::{AuditEntry, CommitmentCache, Log, PlainRecord, VerifierKeys};
 use conclave_cluster::{
-    model::{Action, AuditKey, AuditRecord, NameHmac, NameKey, SecretId},
+    model::{Action, AuditKey, AuditRecord, NameHmac, NameKey, OutcomeKind, SecretId},
     node::Cluster,
     state::{AuditFilter, StateView},
 };
@@ -334,7 +334,7 @@ impl Scan<'_> {
             return Ok(Flow::Continue(()));
         }
         let mut candidates =
-            LiveCandidates::new(&log.view, self.index_filters()?, self.start, self.newest_first);
+            LiveCandidates::new(&log.view, self.index_filters()?, self.start, self.newest_first)?;
         while let Some(position) = candidates.position() {
             if self.should_stop_at(position) {
                 return Ok(Flow::Break(position));
@@ -352,11 +352,13 @@ impl Scan<'_> {
 
     /// The index queries whose union contains all matching entries of the live log.
     fn index_filters(&mut self) -> io::Result<Vec<AuditFilter>> {
+        let (actions, outcome) = (&self.selector.actions, self.selector.outcome);
         let any = AuditFilter {
             since_ms: self.selector.since_ms,
             until_ms: self.selector.until_ms,
-            actions: self.selector.actions.clone(),
-            outcome: self.selector.outcome,
+            actions: actions.clone(),
+            // Nearly all entries are `done`, so that index alone would cost more than it saves.
+            outcome: outcome.filter(|outcome| *outcome != OutcomeKind::Done || !actions.is_empty()),
             ..AuditFilter::default()
         };
         let mut filters = vec![any.clone()];

@@ -23,7 +23,7 @@ pub struct Selector {
     pub(crate) location: LocationFilter,
     pub(crate) identity: Option<IdentityFilter>,
     pub(crate) principal: Option<PrincipalFilter>,
-    /// The accessors of the selected auth mounts.
+    /// The accessors and paths of the selected auth mounts.
     pub(crate) auth_mounts: Option<BTreeSet<String>>,
     pub(crate) actions: Vec<Action>,
     pub(crate) outcome: Option<OutcomeKind>,
@@ -137,13 +137,16 @@ impl Selector {
     }
 
     fn matches_auth_mount(&self, details: Option<&PlainRecord>) -> bool {
-        let Some(accessors) = &self.auth_mounts else {
+        let Some(names) = &self.auth_mounts else {
             return true;
         };
         let identity = details.and_then(|details| details.identity.as_deref());
         identity.is_some_and(|identity| {
-            let mut used = identity.chain().filter_map(|link| link.auth_accessor.as_ref());
-            used.any(|accessor| accessors.contains(accessor))
+            // Root tokens and those from version 0.1.0 have only the path.
+            let mut used = identity
+                .chain()
+                .filter_map(|link| link.auth_accessor.as_ref().or(link.auth_mount.as_ref()));
+            used.any(|name| names.contains(name))
         })
     }
 

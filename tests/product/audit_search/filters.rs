@@ -212,6 +212,7 @@ async fn people_are_found_by_user_entity_accessor_and_auth_mount() {
     };
     for selection in [
         json!({"identity": "user:ada"}),
+        json!({"identity": "user:Ada", "since_ms": 1, "outcome": "done"}),
         json!({"identity": "user:a*"}),
         json!({"identity": "user:ada", "secret": "ada"}),
         json!({"identity": format!("entity:{ada}")}),
@@ -225,6 +226,12 @@ async fn people_are_found_by_user_entity_accessor_and_auth_mount() {
             "{selection}"
         );
     }
+    assert!(
+        reads(&cluster, json!({"since_ms": u64::MAX}))
+            .await
+            .entries
+            .is_empty()
+    );
     let unknown = reads(&cluster, json!({"identity": "A".repeat(24)})).await;
     assert!(unknown.entries.is_empty());
     unknown.assert_notice("check that it is correct");
