@@ -1,12 +1,35 @@
 //! A search reaches into the archive, and says what is in neither the archive nor the live log.
 
 use super::reads;
-use conclave_testkit::TestCluster;
+use conclave_proto::messages::AuditCheckpointRequest;
+use conclave_testkit::{TIMEOUT, TestCluster, eventually};
 use serde_json::json;
 use std::fs;
 
 /// Enough reads to fill the smallest audit log.
 const READS: usize = 250;
+
+/// Waits until the node has archived all entries so far. A checkpoint starts its archiver.
+async fn archive_all(cluster: &TestCluster) {
+    let checkpoint = cluster
+        .client()
+        .audit_checkpoint(&AuditCheckpointRequest::default())
+        .await;
+    let size = checkpoint.expect("a checkpoint").size;
+    eventually(
+        "the node archives the checkpoint",
+        TIMEOUT,
+        async || match cluster
+            .status(0)
+            .await
+            .map(|status| status.audit_archived_records)
+        {
+            Some(archived) if archived >= size => Ok(()),
+            archived => Err(format!("{archived:?} of {size}")),
+        },
+    )
+    .await;
+}
 
 #[tokio::test]
 async fn pruned_entries_come_from_the_archive_or_are_reported() {
@@ -25,7 +48,7 @@ async fn pruned_entries_come_from_the_archive_or_are_reported() {
         for _ in 0..READS {
             client.get(name, None).await.expect("a get");
         }
-        cluster.succeed(&["audit", "archive", archive]);
+        archive_all(&cluster).await;
     }
     let before = reads(&cluster, json!({})).await;
     assert_eq!(before.entries.len(), 2 * READS);
@@ -36,7 +59,7 @@ async fn pruned_entries_come_from_the_archive_or_are_reported() {
     for _ in 0..20 {
         client.put("filler", b"value").await.expect("a put");
     }
-    cluster.succeed(&["audit", "archive", archive]);
+    archive_all(&cluster).await;
     let after = reads(&cluster, json!({})).await;
     assert_eq!(after.entries, before.entries);
     assert!(
@@ -53,7 +76,7 @@ async fn pruned_entries_come_from_the_archive_or_are_reported() {
     // An altered bundle is not used.
     for file in fs::read_dir(archive).expect("the archive") {
         let path = file.expect("a file").path();
-        // The node archives too, so a temporary file can disappear.
+        // A temporary file can disappear.
         if path.extension().is_none_or(|extension| extension != "bundle") {
             continue;
         }
