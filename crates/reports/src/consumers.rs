@@ -47,6 +47,8 @@ struct Readers {
     names: BTreeMap<SecretId, FullName>,
     /// The number of rows with audited reads.
     rows: usize,
+    /// The number of secrets that could not be matched, because their names cannot be decrypted.
+    unreadable_names: u64,
 }
 
 /// The readers of one secret, each with one entry per address.
@@ -139,7 +141,9 @@ impl Consumers {
         )?;
         self.add_selected_secrets(&mut readers, output)?;
         let has_secret = !readers.names.is_empty();
-        if !has_secret && self.reads.exact_secrets().is_some() {
+        // A destroyed secret may have been read before the period, or in pruned entries.
+        let has_seen_all = self.since_ms == 0 && self.usage.is_some() && coverage.pruned.is_empty();
+        if !has_secret && has_seen_all && self.reads.exact_secrets().is_some() {
             return Err(OperationError::NotFound.into());
         }
         let polls = self.add_polls(&mut readers, output)?;
@@ -152,8 +156,14 @@ impl Consumers {
         summary.usage_since_ms = polls.since_ms;
         summary.notices = match has_secret {
             true => self.notices(&polls),
-            false => vec!["No secret matches the pattern.".to_owned()],
+            false => vec!["No existing secret matches, and no read in the covered period.".to_owned()],
         };
+        if readers.unreadable_names > 0 {
+            summary.notices.push(format!(
+                "INCOMPLETE: the names of {} secrets cannot be decrypted, so their polls are left out.",
+                readers.unreadable_names
+            ));
+        }
         Ok(summary)
     }
 
@@ -182,7 +192,10 @@ impl Consumers {
                 {
                     continue;
                 }
-                let name = decrypt_name(&self.snapshot, *id, &secret.name)?;
+                let Ok(name) = decrypt_name(&self.snapshot, *id, &secret.name) else {
+                    readers.unreadable_names += 1;
+                    continue;
+                };
                 if self.reads.matches_secret(&name) {
                     readers.names.insert(*id, name);
                 }
