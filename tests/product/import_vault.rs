@@ -675,8 +675,8 @@ async fn wrong_requests_change_nothing(cluster: &TestCluster) {
             "readable version",
         ),
         (json!({"versions": [], "secret": "a\n"}), 400, "control character"),
-        (json!({"versions": [], "mount": "nowhere"}), 404, "mounted"),
-        (json!({"versions": [], "mount": "sys"}), 404, "mounted"),
+        (json!({"versions": [], "mount": "nowhere"}), 404, "no KV mount"),
+        (json!({"versions": [], "mount": "sys"}), 404, "no KV mount"),
         (
             json!({"versions": [{"version": 1, "value": "YQ=="}], "secret": "used"}),
             200,

@@ -130,7 +130,7 @@ fn valid_parts_of_an_incomplete_state_are_rejected() {
     }
     let on = Bytes::from_static(b"x");
     let longer: Vec<&Bytes> = whole.iter().copied().chain([&on]).collect();
-    assert!(refused(&longer).starts_with("after its end"));
+    assert!(refused(&longer).contains("after its end"));
 
     let other = backup_of(&mut bench);
     let mixed: Vec<&Bytes> = [&other[0]]

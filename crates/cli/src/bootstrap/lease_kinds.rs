@@ -215,7 +215,7 @@ mod tests {
                 }
                 // Implementations in test modules are indented.
                 let source = fs::read_to_string(&path).unwrap_or_default();
-                for implementation in source.split("\nimpl Kept for ").skip(1) {
+                for implementation in source.split("\nimpl LeaseContent for ").skip(1) {
                     let (_, rest) = implementation.split_once("str = \"").unwrap();
                     let (kind, _) = rest.split_once('"').unwrap();
                     let is_known = [CUBBYHOLE_ENTRY, "secret-id"].contains(&kind)
