@@ -198,7 +198,7 @@ fn find_mounts(
         }
         let mut paths = mount.former_path.iter().chain([&mount.path]);
         paths.any(|path| full_paths.contains(&join(&mount.namespace, path.trim_end_matches('/'))))
-            || mount.accessor == name
+            || mount.accessor == name && (namespaces.contains("") || namespaces.contains(&mount.namespace))
     };
     let found: Vec<KnownMount> = directory.iter().filter(is_named).cloned().collect();
     if !found.is_empty() {
