@@ -30,16 +30,16 @@ use hyper::{Method, StatusCode};
 use std::sync::Arc;
 
 /// Routes requests to all APIs.
-pub fn router(edge: Arc<AppState>) -> Router {
-    router_with(edge, BACKENDS)
+pub fn router(app: Arc<AppState>) -> Router {
+    router_with(app, BACKENDS)
 }
 
 /// Like [`router`], with these secrets engines and auth methods.
-pub(crate) fn router_with(edge: Arc<AppState>, backends: Backends) -> Router {
+pub(crate) fn router_with(app: Arc<AppState>, backends: Backends) -> Router {
     let vault = NestedRouter {
         entering: middleware_settings(ApiKind::Vault.as_str(), None, conclave_vault::error_response),
         is_by_any_name: conclave_vault_sys::is_health_check,
-        router: conclave_vault_sys::router(edge.clone(), backends),
+        router: conclave_vault_sys::router(app.clone(), backends),
     };
     let at_root = GuardedHandler {
         entering: MiddlewareSettings {
@@ -61,7 +61,7 @@ pub(crate) fn router_with(edge: Arc<AppState>, backends: Backends) -> Router {
         .nest_service("/v1", vault)
         .route("/", any(at_root))
         .fallback(elsewhere)
-        .with_state(edge)
+        .with_state(app)
 }
 
 fn middleware_settings(
@@ -82,8 +82,8 @@ fn middleware_settings(
 }
 
 /// Serves `/`, which load balancers check by default.
-async fn serve_root(State(edge): State<Arc<AppState>>, method: Method) -> ApiResponse {
-    native::root_health_response(&edge, &method).unwrap_or_else(not_found)
+async fn serve_root(State(app): State<Arc<AppState>>, method: Method) -> ApiResponse {
+    native::root_health_response(&app, &method).unwrap_or_else(not_found)
 }
 
 fn not_found() -> ApiResponse {

@@ -19,22 +19,22 @@ type Members = BTreeMap<RaftId, Member>;
 const PENDING_CHANGES_MAX: usize = 64;
 
 /// Audits an action of this node, with the digest of the grants in effect.
-pub(super) fn record(edge: &AppState, what: &str) {
-    let caller = Caller::node_itself(&edge.cluster_name, &edge.node_name);
-    let what = format!("{what}, grants {}", edge.grants.status().digest);
-    edge.operations.record_own(&caller, &what);
+pub(super) fn record(app: &AppState, what: &str) {
+    let caller = Caller::node_itself(&app.cluster_name, &app.node_name);
+    let what = format!("{what}, grants {}", app.grants.status().digest);
+    app.operations.record_own(&caller, &what);
 }
 
 /// Audits each unsealing, because from then on the node can decrypt everything.
-pub(super) async fn record_unsealing(edge: Arc<AppState>, stop: CancellationToken) {
-    let (mut seal, mut was_sealed) = (edge.sealer.status(), true);
+pub(super) async fn record_unsealing(app: Arc<AppState>, stop: CancellationToken) {
+    let (mut seal, mut was_sealed) = (app.sealer.status(), true);
     loop {
         let is_sealed = seal.borrow_and_update().sealed.is_some();
         if was_sealed && !is_sealed {
             // Include the Raft ID, because a node with a wiped disk returns as a different member.
-            let member = edge.cluster.raft_id();
+            let member = app.cluster.raft_id();
             let member = member.map_or_else(String::new, |raft_id| format!(" as member {raft_id}"));
-            record(&edge, &format!("unsealed{member}"));
+            record(&app, &format!("unsealed{member}"));
         }
         was_sealed = is_sealed;
         tokio::select! {
@@ -45,8 +45,8 @@ pub(super) async fn record_unsealing(edge: Arc<AppState>, stop: CancellationToke
 }
 
 /// Audits membership changes while this node is the leader.
-pub(super) async fn record_membership(edge: Arc<AppState>) {
-    let (mut status, mut seal) = (edge.cluster.status(), edge.sealer.status());
+pub(super) async fn record_membership(app: Arc<AppState>) {
+    let (mut status, mut seal) = (app.cluster.status(), app.sealer.status());
     let (mut known, mut pending) = (Members::new(), Vec::new());
     loop {
         {
@@ -63,7 +63,7 @@ pub(super) async fn record_membership(edge: Arc<AppState>) {
         }
         let has_keys = seal.borrow_and_update().sealed.is_none();
         if has_keys && !pending.is_empty() {
-            record(&edge, &pending.join(", "));
+            record(&app, &pending.join(", "));
             pending.clear();
         }
         let changed = tokio::select! {

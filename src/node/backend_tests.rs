@@ -174,11 +174,11 @@ impl TestNode {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_registered_engine_is_mounted_routed_tuned_and_cleaned_up() {
     let test = TestNode::start().await;
-    let edge = test.node.edge.clone();
-    let (root, mounts) = (Namespace::root(), &edge.mounts);
+    let app = test.node.app.clone();
+    let (root, mounts) = (Namespace::root(), &app.mounts);
     let operator = Caller {
         grants: Arc::new(Grants::all()),
-        ..Caller::node_itself(&edge.cluster_name, &edge.node_name)
+        ..Caller::node_itself(&app.cluster_name, &app.node_name)
     };
 
     assert!(
@@ -204,7 +204,7 @@ async fn a_registered_engine_is_mounted_routed_tuned_and_cleaned_up() {
     // A type that this node does not have fails its own mount only.
     let unknown = Mount::new(Engine::Registered(&UNKNOWN_TYPE));
     mounts
-        .enable(&operator, &root, "unknown/", &unknown, edge.deadline())
+        .enable(&operator, &root, "unknown/", &unknown, app.deadline())
         .await
         .unwrap();
     let (status, error) = test.get("unknown/note/a").await;
@@ -220,21 +220,17 @@ async fn a_registered_engine_is_mounted_routed_tuned_and_cleaned_up() {
     assert_eq!(notes["description"], "tuned");
 
     let accessor = notes["accessor"].as_str().unwrap();
-    let (registry, record) = (edge.operations.registry(), format!("{accessor}/a"));
+    let (registry, record) = (app.operations.registry(), format!("{accessor}/a"));
     mounts
-        .disable(&operator, &root, "team/notes/", edge.deadline())
+        .disable(&operator, &root, "team/notes/", app.deadline())
         .await
         .unwrap();
     assert_eq!(test.get("team/notes/note/a").await.0, 404);
-    let before = registry
-        .lookup::<Note>(&root.home, &record, edge.deadline())
-        .await;
+    let before = registry.lookup::<Note>(&root.home, &record, app.deadline()).await;
     assert!(before.unwrap().record.is_some());
     mounts.destroy_due(&operator, Duration::ZERO).await.unwrap();
     assert_eq!(*CLEANED_UP.lock().unwrap(), [accessor]);
-    let after = registry
-        .lookup::<Note>(&root.home, &record, edge.deadline())
-        .await;
+    let after = registry.lookup::<Note>(&root.home, &record, app.deadline()).await;
     assert!(after.unwrap().record.is_none());
 
     test.node.stop().await;

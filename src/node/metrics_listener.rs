@@ -26,7 +26,7 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Serves until `stop` is cancelled.
 pub(super) async fn serve(
     socket: TcpListener,
-    edge: Arc<AppState>,
+    app: Arc<AppState>,
     entrance: RequestGuard,
     stop: CancellationToken,
 ) {
@@ -50,13 +50,13 @@ pub(super) async fn serve(
             continue;
         };
         let Ok(local) = stream.local_addr() else { continue };
-        let (edge, entrance, stop) = (edge.clone(), entrance.clone(), stop.clone());
+        let (app, entrance, stop) = (app.clone(), entrance.clone(), stop.clone());
         tokio::spawn(async move {
             let service = service_fn(move |request: Request<Incoming>| {
-                let (edge, entrance) = (edge.clone(), entrance.clone());
+                let (app, entrance) = (app.clone(), entrance.clone());
                 // A scrape has no body.
                 let (request, _) = request.into_parts();
-                async move { Ok::<_, Infallible>(handle_request(&request, &edge, &entrance, local.ip()).await) }
+                async move { Ok::<_, Infallible>(handle_request(&request, &app, &entrance, local.ip()).await) }
             });
             let connection = hyper::server::conn::http1::Builder::new()
                 .timer(TokioTimer::new())
@@ -73,7 +73,7 @@ pub(super) async fn serve(
 
 async fn handle_request(
     request: &Parts,
-    edge: &Arc<AppState>,
+    app: &Arc<AppState>,
     entrance: &RequestGuard,
     local: IpAddr,
 ) -> Response<Full<Bytes>> {
@@ -88,12 +88,12 @@ async fn handle_request(
         &request.uri,
         &request.headers,
         local,
-        &edge.exposition.certificate_names(),
+        &app.exposition.certificate_names(),
     ) {
         return text(refused.status(), format!("{}\n", refused.message()));
     }
     match (&request.method, request.uri.path()) {
-        (&Method::GET, "/metrics") => match edge.metrics().await {
+        (&Method::GET, "/metrics") => match app.metrics().await {
             Some(metrics) => text(StatusCode::OK, metrics),
             None => text(StatusCode::INTERNAL_SERVER_ERROR, "internal error\n".to_owned()),
         },

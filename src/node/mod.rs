@@ -150,7 +150,7 @@ pub async fn run_with_raft_on(raft: Handle, source: ConfigSource, rescan: bool) 
 /// A running node.
 struct Node {
     config: Config,
-    edge: Arc<AppState>,
+    app: Arc<AppState>,
     reloader: Arc<Reloader>,
     /// Stops the listeners and the streams.
     stop: CancellationToken,
@@ -307,7 +307,7 @@ impl Node {
             }),
             config.audit.archive.clone(),
         );
-        let edge = Arc::new(AppState {
+        let app = Arc::new(AppState {
             audit_search: Arc::new(audit_search),
             leases,
             devices,
@@ -336,27 +336,27 @@ impl Node {
             node_name: config.node_name.clone(),
             cluster_name: config.cluster_name.clone(),
         });
-        metrics::set_grants_gauges(&edge.grants.status());
-        let reloader = Arc::new(Reloader::new(source, config.clone(), edge.clone(), tls.clone()));
+        metrics::set_grants_gauges(&app.grants.status());
+        let reloader = Arc::new(Reloader::new(source, config.clone(), app.clone(), tls.clone()));
 
         let listeners = tokio_util::task::TaskTracker::new();
-        let router = router_with(edge.clone(), backends);
+        let router = router_with(app.clone(), backends);
         listeners.spawn(listener.serve(router, request_guard(&config), stop.clone()));
         listeners.spawn(metrics_listener::serve(
             metrics_socket,
-            edge.clone(),
+            app.clone(),
             request_guard(&config),
             stop.clone(),
         ));
-        let (measured, stopped) = (edge.clone(), stop.clone());
+        let (measured, stopped) = (app.clone(), stop.clone());
         listeners.spawn(async move { measured.exposition.run_upkeep(stopped).await });
-        listeners.spawn(audit_events::record_unsealing(edge.clone(), stop.clone()));
+        listeners.spawn(audit_events::record_unsealing(app.clone(), stop.clone()));
         listeners.spawn(reloader.clone().follow_grants(stop.clone()));
-        listeners.spawn(stale_gauges::run(edge.clone(), usage, stop.clone()));
+        listeners.spawn(stale_gauges::run(app.clone(), usage, stop.clone()));
         listeners.close();
         // Not cancelled by `stop`, because the node may remain the leader during shutdown.
-        tokio::spawn(audit_events::record_membership(edge.clone()));
-        tokio::spawn(metrics::follow_elections(edge.cluster.clone()));
+        tokio::spawn(audit_events::record_membership(app.clone()));
+        tokio::spawn(metrics::follow_elections(app.cluster.clone()));
 
         let runtime = RuntimeFile {
             node_name: config.node_name.clone(),
@@ -371,7 +371,7 @@ impl Node {
         tracing::info!(target: LOG_TARGET, node = config.node_name, %api, cluster = %config.cluster.listen, metrics = %metrics_address, "listening");
         Ok(Self {
             config,
-            edge,
+            app,
             reloader,
             stop,
             listeners,
@@ -379,7 +379,7 @@ impl Node {
     }
 
     async fn run(&self, signals: &mut Signals) -> Result<(), RunError> {
-        let mut status = self.edge.cluster.status();
+        let mut status = self.app.cluster.status();
         loop {
             let halted = async {
                 match status.wait_for(|status| status.raft.halted.is_some()).await {
@@ -412,26 +412,26 @@ impl Node {
         self.stop.cancel();
         self.listeners.wait().await;
         let flush_usage = async {
-            if let Some(usage) = self.edge.operations.usage() {
+            if let Some(usage) = self.app.operations.usage() {
                 usage.shutdown(Instant::now() + grace / 4).await;
             }
         };
         tokio::join!(self.flush_audit(grace / 4), flush_usage);
-        self.edge.cluster.shutdown(grace / 2).await;
+        self.app.cluster.shutdown(grace / 2).await;
         RuntimeFile::remove(&self.config.data_dir);
         tracing::info!(target: LOG_TARGET, "stopped");
     }
 
     /// Writes the pending aggregated audit entries, unless there is no quorum.
     async fn flush_audit(&self, timeout: Duration) {
-        let mut status = self.edge.cluster.status();
+        let mut status = self.app.cluster.status();
         let in_vain = async {
             let is_alone = status.wait_for(|status| status.raft.leader.is_none() || status.quorum_lost);
             drop(is_alone.await);
             sleep(AUDIT_FLUSH_GRACE).await;
         };
         tokio::select! {
-            () = self.edge.operations.shutdown(Instant::now() + timeout) => {}
+            () = self.app.operations.shutdown(Instant::now() + timeout) => {}
             () = in_vain => tracing::error!(
                 target: LOG_TARGET,
                 "stopping without a quorum: the last aggregated audit entries (denials and status \

@@ -21,7 +21,7 @@ pub(super) struct Reloader {
     source: ConfigSource,
     /// The configuration at startup. Certificate paths change only with a restart.
     config: Config,
-    edge: Arc<AppState>,
+    app: Arc<AppState>,
     tls: Arc<Tls>,
 }
 
@@ -29,11 +29,11 @@ pub(super) struct Reloader {
 const GRANTS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Reloader {
-    pub(super) fn new(source: ConfigSource, config: Config, edge: Arc<AppState>, tls: Arc<Tls>) -> Self {
+    pub(super) fn new(source: ConfigSource, config: Config, app: Arc<AppState>, tls: Arc<Tls>) -> Self {
         Self {
             source,
             config,
-            edge,
+            app,
             tls,
         }
     }
@@ -54,13 +54,13 @@ impl Reloader {
             tracing::error!(target: LOG_TARGET, error, "the grants were not reloaded");
         }
         let succeeded = not_reloaded.is_empty() && grants.is_ok();
-        self.edge.not_reloaded.set(not_reloaded);
+        self.app.not_reloaded.set(not_reloaded);
         metrics::count_reload(succeeded);
         if let Ok(config) = config {
-            self.edge.key_files.configure(config.seal.key_file);
+            self.app.key_files.configure(config.seal.key_file);
         }
-        self.edge.sealer.retry();
-        audit_events::record(&self.edge, "reloaded");
+        self.app.sealer.retry();
+        audit_events::record(&self.app, "reloaded");
     }
 
     /// Loads a grants file that was unreadable at startup as soon as it is valid: its volume may be mounted
@@ -68,22 +68,22 @@ impl Reloader {
     /// changes.
     pub(super) async fn follow_grants(self: Arc<Self>, stop: CancellationToken) {
         let mut read = None;
-        while self.edge.grants.are_missing() || self.config.grants.follow {
+        while self.app.grants.are_missing() || self.config.grants.follow {
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = sleep(GRANTS_POLL_INTERVAL) => {}
             }
-            let were_missing = self.edge.grants.are_missing();
+            let were_missing = self.app.grants.are_missing();
             let present = self.config.grants.file.as_deref().and_then(file_state);
             if present == read && !were_missing {
                 continue;
             }
             read = present;
-            let before = self.edge.grants.status().digest;
+            let before = self.app.grants.status().digest;
             match self.reload_grants(&self.read_config()) {
-                Ok(()) if were_missing || self.edge.grants.status().digest != before => {
+                Ok(()) if were_missing || self.app.grants.status().digest != before => {
                     tracing::info!(target: LOG_TARGET, "loaded the grants");
-                    audit_events::record(&self.edge, "read its grants");
+                    audit_events::record(&self.app, "read its grants");
                 }
                 Err(error) if !were_missing => {
                     tracing::error!(target: LOG_TARGET, error, "the grants were not reloaded")
@@ -113,7 +113,7 @@ impl Reloader {
             Err(error) if self.config.grants.file.is_none() => Err(error.clone()),
             Err(_) => self.config.grants.read_table(),
         };
-        let status = self.edge.grants.reload(table);
+        let status = self.app.grants.reload(table);
         metrics::set_grants_gauges(&status);
         if let Some(warning) = &status.warning {
             tracing::warn!(target: LOG_TARGET, "{warning}");
@@ -148,7 +148,7 @@ impl Reloader {
                 "the node's certificates",
                 separate
                     .and_then(|()| check("tls.node_"))
-                    .and_then(|()| self.edge.cluster.reload_certificates()),
+                    .and_then(|()| self.app.cluster.reload_certificates()),
             ),
         ];
         let errors = results

@@ -17,14 +17,14 @@ const PAGE_PAUSE: Duration = Duration::from_millis(10);
 const PAUSE_FACTOR: u32 = 50;
 
 /// Updates the gauges once per write interval of usage, or less often if there are many secrets.
-pub(super) async fn run(edge: Arc<AppState>, usage: Arc<Usage>, stop: CancellationToken) {
+pub(super) async fn run(app: Arc<AppState>, usage: Arc<Usage>, stop: CancellationToken) {
     let counting = async {
         let mut pause = usage.write_interval();
         loop {
             sleep(pause).await;
             let started = Instant::now();
             pause = usage.write_interval();
-            match count(&edge, &usage).await {
+            match count(&app, &usage).await {
                 Ok(counts) => {
                     counts.publish();
                     pause = pause.max(started.elapsed() * PAUSE_FACTOR);
@@ -39,9 +39,9 @@ pub(super) async fn run(edge: Arc<AppState>, usage: Arc<Usage>, stop: Cancellati
     stop.run_until_cancelled(counting).await;
 }
 
-async fn count(edge: &AppState, usage: &Usage) -> Result<FindingCounts, OperationError> {
-    let snapshot = usage.snapshot(edge.deadline()).await?;
-    let mounts = edge.audit_search.mounts(edge.deadline()).await?;
+async fn count(app: &AppState, usage: &Usage) -> Result<FindingCounts, OperationError> {
+    let snapshot = usage.snapshot(app.deadline()).await?;
+    let mounts = app.audit_search.mounts(app.deadline()).await?;
     let live = mounts
         .iter()
         .filter(|mount| mount.has_secrets && !mount.is_deleted);
@@ -52,7 +52,7 @@ async fn count(edge: &AppState, usage: &Usage) -> Result<FindingCounts, Operatio
     let (mut counts, mut after) = (FindingCounts::default(), None);
     loop {
         // The snapshot holds the keys, which a node must drop when it is sealed.
-        edge.sealer.keyring()?;
+        app.sealer.keyring()?;
         let scan = scan.clone();
         let page = spawn_blocking(move || scan.0.stale_page(criteria, after, &scan.1, &|_| true)).await;
         let page = page.map_err(|_| OperationError::Stopping)??;

@@ -42,7 +42,7 @@ impl Authorization {
     pub(super) fn merge_preconditions(self, call: &Call, other: &Self) -> Self {
         let place = self.place.merge_preconditions(&other.place);
         Self {
-            caller: place.bind(&call.edge, self.caller),
+            caller: place.bind(&call.app, self.caller),
             name: self.name,
             place,
         }
@@ -56,13 +56,13 @@ impl Call {
         purpose: CrudOperation,
         uri: &SecretUri,
     ) -> Result<Authorization, CrudError> {
-        let place = Location::resolve(&self.edge, uri).await?;
+        let place = Location::resolve(&self.app, uri).await?;
         let name = place.secret(uri)?;
-        let standing = match &self.edge.crud.decision_point {
+        let standing = match &self.app.crud.decision_point {
             Some(_) => Some(
-                self.edge
+                self.app
                     .operations
-                    .same_secret_precondition(&name, self.edge.deadline())
+                    .same_secret_precondition(&name, self.app.deadline())
                     .await?,
             ),
             None => None,
@@ -73,7 +73,7 @@ impl Call {
             .await?;
         let place = place.with_precondition(standing);
         Ok(Authorization {
-            caller: place.bind(&self.edge, caller),
+            caller: place.bind(&self.app, caller),
             name,
             place,
         })
@@ -81,13 +81,13 @@ impl Call {
 
     /// Authorizes listing a mount, or a directory in it.
     pub(super) async fn authorize_listing(&self, uri: &SecretUri) -> Result<(Caller, StorePath), CrudError> {
-        let place = Location::resolve(&self.edge, uri).await?;
+        let place = Location::resolve(&self.app, uri).await?;
         let decision = self.decide(CrudOperation::ReadMetadata, uri, None, None).await;
         let subject = Subject::Store(&place.store);
         let caller = self
             .enforce_decision(CrudOperation::ReadMetadata, subject, decision)
             .await?;
-        Ok((place.bind(&self.edge, caller), place.store))
+        Ok((place.bind(&self.app, caller), place.store))
     }
 
     /// Returns the caller with the decision attached if it permits. Otherwise audits the denial.
@@ -106,9 +106,9 @@ impl Call {
             Err(refused) => refused,
         };
         let recorded = self
-            .edge
+            .app
             .operations
-            .deny(&caller(decision), purpose.action(), subject, self.edge.deadline())
+            .deny(&caller(decision), purpose.action(), subject, self.app.deadline())
             .await;
         match recorded {
             OperationError::Denied => Err(refusal),
@@ -142,14 +142,14 @@ impl Call {
                 refusal: CrudError::ScopeMissing(purpose.scope()),
             });
         }
-        let Some(point) = &self.edge.crud.decision_point else {
+        let Some(point) = &self.app.crud.decision_point else {
             let is_allowed = self.is_granted(purpose, uri, name) || {
                 // Another node may have just granted the permission. If that cannot be checked, the denial
                 // cannot be audited either.
                 let judging = self
                     .caller
                     .basis
-                    .reauthorize(PreconditionGranularity::Records, self.edge.deadline());
+                    .reauthorize(PreconditionGranularity::Records, self.app.deadline());
                 judging.await.is_ok() && self.is_granted(purpose, uri, name)
             };
             let effect = if is_allowed { Effect::Permit } else { Effect::Deny };
@@ -172,8 +172,8 @@ impl Call {
                 Some(foreseen) => foreseen.verdict.clone(),
                 None => {
                     let question = self.evaluation_request(purpose, uri, name).await?;
-                    let (calls, id) = (self.edge.identifier.providers().calls(), &self.caller.request_id);
-                    point.ask(calls, &question, id, self.edge.deadline()).await
+                    let (calls, id) = (self.app.identifier.providers().calls(), &self.caller.request_id);
+                    point.ask(calls, &question, id, self.app.deadline()).await
                 }
             };
             verdict.map_err(|error| {
@@ -209,12 +209,12 @@ impl Call {
         wanted: &[Option<(CrudOperation, SecretUri)>],
     ) -> Vec<Self> {
         let mut calls = vec![self.clone(); wanted.len()];
-        let Some(point) = &self.edge.crud.decision_point else {
+        let Some(point) = &self.app.crud.decision_point else {
             return calls;
         };
         let (mut asked, mut questions) = (Vec::new(), Vec::new());
         // One deadline for all operations.
-        let deadline = self.edge.deadline();
+        let deadline = self.app.deadline();
         for (position, wanted) in wanted.iter().enumerate() {
             let Some((purpose, uri)) = wanted
                 .as_ref()
@@ -223,14 +223,14 @@ impl Call {
                 continue;
             };
             // Skip on error; the operation reports it when it runs.
-            let Ok(name) = Location::resolve(&self.edge, uri)
+            let Ok(name) = Location::resolve(&self.app, uri)
                 .await
                 .and_then(|place| place.secret(uri))
             else {
                 continue;
             };
             let Ok(standing) = self
-                .edge
+                .app
                 .operations
                 .same_secret_precondition(&name, deadline)
                 .await
@@ -245,8 +245,8 @@ impl Call {
         if questions.len() < 2 {
             return calls;
         }
-        let (providers, id) = (self.edge.identifier.providers(), &self.caller.request_id);
-        let answered = point.ask_all(providers.calls(), &questions, id, self.edge.deadline());
+        let (providers, id) = (self.app.identifier.providers(), &self.caller.request_id);
+        let answered = point.ask_all(providers.calls(), &questions, id, self.app.deadline());
         let verdicts = match answered.await {
             Ok(verdicts) => verdicts,
             // The batch endpoint is optional. Without it, each operation is authorized separately.
@@ -275,9 +275,9 @@ impl Call {
     ) -> Result<EvaluationRequest, OperationError> {
         let said = match name {
             Some(name) => {
-                self.edge
+                self.app
                     .operations
-                    .metadata_for_authorization(name, self.edge.deadline())
+                    .metadata_for_authorization(name, self.app.deadline())
                     .await?
             }
             None => None,
@@ -300,7 +300,7 @@ impl Call {
             context.extend(value.map(|value| (field.to_owned(), value)));
         }
         let action = match purpose {
-            CrudOperation::Read => &self.edge.crud.read_purpose,
+            CrudOperation::Read => &self.app.crud.read_purpose,
             purpose => purpose.as_str(),
         };
         Ok(EvaluationRequest {

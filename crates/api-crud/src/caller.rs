@@ -21,7 +21,7 @@ use std::{net::IpAddr, sync::Arc};
 /// A request that is authenticated and within its caller's limits. Extract it before reading the body.
 #[derive(Clone)]
 pub(super) struct Call {
-    pub(super) edge: Arc<AppState>,
+    pub(super) app: Arc<AppState>,
     pub(super) caller: Caller,
     /// The claims of the caller's JWT. `None` if the caller authenticated without one.
     pub(super) claims: Option<Arc<Claims>>,
@@ -32,62 +32,62 @@ pub(super) struct Call {
 impl FromRequestParts<Arc<AppState>> for Call {
     type Rejection = CrudError;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<AppState>) -> Result<Self, CrudError> {
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, CrudError> {
         let action = RequestContext::of(&parts.extensions)
             .route_labels()
             .action
             .unwrap_or(Action::Info);
         // A sealed node must report that it is sealed, not that the caller is unknown.
-        let keyring = edge.sealer.keyring_by(edge.deadline()).await;
+        let keyring = app.sealer.keyring_by(app.deadline()).await;
         keyring.map_err(OperationError::from)?;
-        let needs_token = edge.crud.needs_token || !edge.identifier.is_for_development();
+        let needs_token = app.crud.needs_token || !app.identifier.is_for_development();
         // Ignore the token if none is required and there is no provider to verify it with.
-        let is_looked_at = needs_token || edge.crud.provider.is_some();
+        let is_looked_at = needs_token || app.crud.provider.is_some();
         let presented = api_key_auth::bearer(&parts.headers);
         let presented =
             presented.filter(|token| is_looked_at || api_key_auth::has_key_prefix(token.as_bytes()));
         let (caller, claims) = match presented {
             // An API key is authorized by its grants, even if a policy decision point is configured.
             Some(key) if api_key_auth::has_key_prefix(key.as_bytes()) => {
-                let admitting = api_key_auth::admit(edge, parts, key.as_bytes(), ApiKind::Crud, action);
+                let admitting = api_key_auth::admit(app, parts, key.as_bytes(), ApiKind::Crud, action);
                 (Box::pin(admitting).await?, None)
             }
             None if needs_token => {
                 // Called only to log and count the failure.
                 let missing = Err(CallerAuthError::TokenMissing);
-                let _ = admission::admit_as(edge, parts, missing, ApiKind::Crud, action);
+                let _ = admission::admit_as(app, parts, missing, ApiKind::Crud, action);
                 return Err(CrudError::TokenMissing);
             }
-            None => (admission::admit(edge, parts, ApiKind::Crud, action).await?, None),
+            None => (admission::admit(app, parts, ApiKind::Crud, action).await?, None),
             Some(token) => {
                 let from = RequestContext::of(&parts.extensions).connection.remote.ip();
-                let verified = verify(edge, token, from).await;
+                let verified = verify(app, token, from).await;
                 if let Err(CrudError::TokenInvalid(_)) = &verified {
                     let unknown = Err(CallerAuthError::TokenUnknown);
-                    let _ = admission::admit_as(edge, parts, unknown, ApiKind::Crud, action);
+                    let _ = admission::admit_as(app, parts, unknown, ApiKind::Crud, action);
                 }
                 let (principal, claims) = verified?;
                 let identity = Identity {
-                    grants: match &edge.crud.decision_point {
+                    grants: match &app.crud.decision_point {
                         // The decision point authorizes each request, but only for secrets.
-                        Some(_) => Arc::new(edge.grants.of(&principal).with_every_secret()),
-                        None => edge.grants.of(&principal),
+                        Some(_) => Arc::new(app.grants.of(&principal).with_every_secret()),
+                        None => app.grants.of(&principal),
                     },
                     principal,
                     device: None,
                 };
-                let mut caller = admission::admit_as(edge, parts, Ok(identity), ApiKind::Crud, action)?;
+                let mut caller = admission::admit_as(app, parts, Ok(identity), ApiKind::Crud, action)?;
                 let mut user = AuditIdentity::of_method("jwt");
                 user.user = Some(caller.principal.name().to_owned());
                 caller.identity = Some(Arc::new(user));
                 (
-                    admission::resolve_mounts(edge, caller).await?,
+                    admission::resolve_mounts(app, caller).await?,
                     Some(Arc::new(claims)),
                 )
             }
         };
         Ok(Self {
-            edge: edge.clone(),
+            app: app.clone(),
             caller,
             claims,
             foreseen: None,
@@ -106,7 +106,7 @@ impl Call {
     /// `scp`, each a space-separated string or a list.
     pub(super) fn has_scope(&self, scope: &str) -> bool {
         let Some(claims) = &self.claims else { return true };
-        if !self.edge.crud.needs_scope && self.edge.identifier.is_for_development() {
+        if !self.app.crud.needs_scope && self.app.identifier.is_for_development() {
             return true;
         }
         let says = |claim: &str| {
@@ -119,11 +119,11 @@ impl Call {
 }
 
 /// Verifies a JWT's signature, issuer, audience and validity period, and returns its subject and claims.
-async fn verify(edge: &AppState, token: &str, from: IpAddr) -> Result<(Principal, Claims), CrudError> {
+async fn verify(app: &AppState, token: &str, from: IpAddr) -> Result<(Principal, Claims), CrudError> {
     let invalid = |reason: &dyn std::fmt::Display| CrudError::TokenInvalid(reason.to_string());
     let CrudSettings {
         provider, audiences, ..
-    } = &edge.crud;
+    } = &app.crud;
     let Some(provider) = provider else {
         return Err(invalid(
             &"cannot verify the token: no identity provider is configured (crud.issuer)",
@@ -131,17 +131,17 @@ async fn verify(edge: &AppState, token: &str, from: IpAddr) -> Result<(Principal
     };
     let jwt = Jwt::read(token).map_err(|error| invalid(&error))?;
     let keys = VerificationKeys::Published(provider.keys.clone());
-    let providers = edge.identifier.providers();
+    let providers = app.identifier.providers();
     // An unknown key ID causes a request to the provider, so failures are rate-limited per address.
     let is_asked = !providers.hold_key_of(&jwt, &keys);
     if is_asked {
-        edge.guesses.allow(from)?;
+        app.guesses.allow(from)?;
     }
     let verified = providers
-        .verify(&jwt, &keys, &Algorithm::ALL, edge.deadline())
+        .verify(&jwt, &keys, &Algorithm::ALL, app.deadline())
         .await;
     if is_asked && matches!(verified, Err(VerifyError::Jwt(_))) {
-        edge.guesses.count(from);
+        app.guesses.count(from);
     }
     let claims = verified.map_err(|error| match error {
         VerifyError::Jwt(error) => invalid(&error),

@@ -24,13 +24,13 @@ pub(super) async fn events(call: Call, Extension(arrival): Extension<Arc<Request
     let (caller, _) = call
         .authorize_listing(&SecretUri::parse(ALL_SECRETS_RESOURCE)?)
         .await?;
-    let (edge, deadline) = (&call.edge, call.edge.deadline());
-    let open = edge.streams.open(&caller.principal);
+    let (app, deadline) = (&call.app, call.app.deadline());
+    let open = app.streams.open(&caller.principal);
     let open = open.map_err(|refusal| CrudError::Busy(refusal.to_string()))?;
-    edge.operations
+    app.operations
         .open_stream(&caller, StreamKind::Changes, deadline)
         .await?;
-    let position = edge.streams.position(StreamStart::Now)?;
+    let position = app.streams.position(StreamStart::Now)?;
     let expires_s = call
         .claims
         .as_ref()
@@ -40,7 +40,7 @@ pub(super) async fn events(call: Call, Extension(arrival): Extension<Arc<Request
         ..Filter::of(StreamKind::Changes)
     };
     let connection = arrival.connection.clone();
-    let telling = StreamSession::new(&edge.streams, connection, caller, filter, position, open)?;
+    let telling = StreamSession::new(&app.streams, connection, caller, filter, position, open)?;
     Ok(ApiResponse::events(telling.parts()))
 }
 
@@ -54,14 +54,14 @@ pub(super) async fn audit(call: Call, query: CrudQuery) -> HandlerResult {
         newest_first: true,
         ..AuditQuery::default()
     };
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let page = operations.audit_list(&call.caller, &wanted, deadline).await?;
     let records: Vec<AuditEntry> = page.entries.iter().map(AuditEntry::from).collect();
     ok(json!({ "records": records }))
 }
 
 fn require_development(call: Call) -> Result<Call, CrudError> {
-    if call.edge.crud.is_for_development {
+    if call.app.crud.is_for_development {
         Ok(call)
     } else {
         Err(CrudError::NoSuchRoute)

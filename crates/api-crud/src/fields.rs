@@ -16,8 +16,8 @@ pub(super) struct CrudBody(Fields);
 impl FromRequest<Arc<AppState>> for CrudBody {
     type Rejection = CrudError;
 
-    async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, CrudError> {
-        let body = body::read(edge, RequestContext::of(request.extensions())).await?;
+    async fn from_request(request: Request, app: &Arc<AppState>) -> Result<Self, CrudError> {
+        let body = body::read(app, RequestContext::of(request.extensions())).await?;
         Ok(Object::parse(&body)?.into())
     }
 }

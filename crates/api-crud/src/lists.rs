@@ -25,7 +25,7 @@ pub(super) async fn search(call: Call, query: CrudQuery) -> HandlerResult {
 /// Responds with one page of URIs. The `after` parameter is the last URI of the previous page.
 async fn list_page(call: &Call, query: &CrudQuery, piece: String) -> HandlerResult {
     let (uri, prefix) = parse_prefix(query.text(PREFIX)?.unwrap_or_default())?;
-    let most = call.edge.crud.list_limit;
+    let most = call.app.crud.list_limit;
     let limit = query.number("limit")?.unwrap_or(most);
     if limit == 0 || limit > most {
         return Err(CrudError::field("limit", format!("must be from 1 to {most}")));
@@ -37,7 +37,7 @@ async fn list_page(call: &Call, query: &CrudQuery, piece: String) -> HandlerResu
     let (caller, store) = call.authorize_listing(&uri).await?;
     // A decision covers this directory only: neither names that merely start like it, nor its subdirectories.
     let is_folder = prefix.is_empty() || prefix.ends_with('/');
-    let prefix = match call.edge.crud.decision_point {
+    let prefix = match call.app.crud.decision_point {
         Some(_) if !is_folder => prefix + "/",
         _ => prefix,
     };
@@ -47,8 +47,8 @@ async fn list_page(call: &Call, query: &CrudQuery, piece: String) -> HandlerResu
         after,
         limit: limit as usize,
     };
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
-    let page_query = match call.edge.crud.decision_point {
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
+    let page_query = match call.app.crud.decision_point {
         Some(_) => PageQuery::SearchInFolder(search),
         None => PageQuery::Search(search),
     };

@@ -38,7 +38,7 @@ struct ResolvedMount {
 const YAML: &str = "yaml";
 
 impl Location {
-    pub(super) async fn resolve(edge: &AppState, uri: &SecretUri) -> Result<Self, CrudError> {
+    pub(super) async fn resolve(app: &AppState, uri: &SecretUri) -> Result<Self, CrudError> {
         if uri.provider == Provider::Yaml {
             return Ok(Self {
                 store: StorePath {
@@ -50,12 +50,12 @@ impl Location {
             });
         }
         let path = format!("{}/", uri.mount);
-        let mut led = find_store(edge, &path).await?;
+        let mut led = find_store(app, &path).await?;
         if led.is_none() {
             // Another node may just have upgraded the mount to version 2.
-            let barrier = edge.cluster.read_barrier(edge.deadline()).await;
+            let barrier = app.cluster.read_barrier(app.deadline()).await;
             barrier.map_err(OperationError::from)?;
-            led = find_store(edge, &path).await?;
+            led = find_store(app, &path).await?;
         }
         let foreign = || {
             UriCode::TenantMountMismatch
@@ -95,17 +95,17 @@ impl Location {
     }
 
     /// Attaches the preconditions to `caller`, so that its commands fail if a URI resolves differently.
-    pub(super) fn bind(&self, edge: &Arc<AppState>, mut caller: Caller) -> Caller {
+    pub(super) fn bind(&self, app: &Arc<AppState>, mut caller: Caller) -> Caller {
         // Checked first, so that a client is told to retry if both the secret and the mount have changed.
         if !self.decided.is_empty() {
             let judge = SecretsUnchanged {
-                edge: edge.clone(),
+                app: app.clone(),
                 decided: self.decided.clone(),
             };
             caller.basis = caller.basis.and(Arc::new(judge), self.decided.clone());
         }
         for mount in &self.mounts {
-            caller = MountUnchanged::require(&edge.mounts, mount.path.clone(), mount.by.clone(), caller);
+            caller = MountUnchanged::require(&app.mounts, mount.path.clone(), mount.by.clone(), caller);
         }
         caller
     }
@@ -122,8 +122,8 @@ pub(super) fn name_in_store(uri: &SecretUri) -> String {
 }
 
 /// The KV version 2 store at a mount path of the root namespace.
-async fn find_store(edge: &AppState, path: &str) -> Result<Option<(StorePath, ResolvedMount)>, CrudError> {
-    let found = edge.mounts.find("", path, edge.deadline()).await?;
+async fn find_store(app: &AppState, path: &str) -> Result<Option<(StorePath, ResolvedMount)>, CrudError> {
+    let found = app.mounts.find("", path, app.deadline()).await?;
     Ok(found.and_then(|found| {
         let mounted = found.kv_mount();
         let mounted = mounted.filter(|mounted| mounted.path == path && mounted.mount.engine == Engine::KvV2);
@@ -134,7 +134,7 @@ async fn find_store(edge: &AppState, path: &str) -> Result<Option<(StorePath, Re
 
 /// Checks that each name still refers to the secret that was authorized. If one does not, the client must retry.
 struct SecretsUnchanged {
-    edge: Arc<AppState>,
+    app: Arc<AppState>,
     decided: Vec<Precondition>,
 }
 
@@ -145,8 +145,8 @@ impl Authorizer for SecretsUnchanged {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
-            self.edge.cluster.read_barrier(deadline).await?;
-            let view = self.edge.cluster.view();
+            self.app.cluster.read_barrier(deadline).await?;
+            let view = self.app.cluster.view();
             for condition in &self.decided {
                 if let Precondition::StillThere { place, secret } = condition
                     && view.name_key_record(place)?.and_then(|place| place.secret) != *secret

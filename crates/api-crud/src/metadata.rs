@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 pub(super) async fn detail(call: Call, query: CrudQuery) -> HandlerResult {
     let uri = query.uri_without_fragment()?;
     let allowed = call.authorize(CrudOperation::ReadMetadata, &uri).await?;
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let seen = operations
         .describe(&allowed.caller, &allowed.name, deadline)
         .await?;
@@ -40,7 +40,7 @@ pub(super) async fn detail(call: Call, query: CrudQuery) -> HandlerResult {
 pub(super) async fn versions(call: Call, query: CrudQuery) -> HandlerResult {
     let uri = query.uri_without_fragment()?;
     let allowed = call.authorize(CrudOperation::ReadMetadata, &uri).await?;
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let seen = operations
         .describe(&allowed.caller, &allowed.name, deadline)
         .await?;
@@ -61,7 +61,7 @@ pub(super) async fn keys(call: Call, query: CrudQuery) -> HandlerResult {
         return Err(CrudError::NotServed(reason));
     }
     let allowed = call.authorize(CrudOperation::ReadMetadata, &uri).await?;
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let fetched = operations
         .fetch(&allowed.caller, &allowed.name, VersionRef::Active, deadline)
         .await?;
@@ -92,7 +92,7 @@ pub(super) async fn change_versions(
         CrudOperation::Undelete => UNDELETE,
         _ => VersionChange::Destroy,
     };
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     operations
         .change(
             &allowed.caller,
@@ -118,7 +118,7 @@ pub(super) async fn set_owner(call: Call, fields: CrudBody) -> HandlerResult {
             .insert(OWNER.to_owned(), owner.to_string());
         Ok(configuration)
     };
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let change = Change::Configure(&configure);
     operations
         .change(&allowed.caller, &allowed.name, change, deadline)

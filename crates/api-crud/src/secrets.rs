@@ -107,7 +107,7 @@ pub(super) async fn remove(call: &Call, uri: &SecretUri, destroy: bool) -> Resul
         let written = write_version(call, &allowed, NewValue::Of(&without), CasCondition::Anything).await?;
         return Ok(json!({ "uri": uri.to_string(), "version": written.version.version.get() }));
     }
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let mut changes = vec![Change::Delete(VersionSelection::Active)];
     if destroy {
         let versions = operations.versions_of(&allowed.name, deadline).await?.with_value;
@@ -132,7 +132,7 @@ pub(super) async fn authorize_write(
     purpose: CrudOperation,
     uri: &SecretUri,
 ) -> Result<Authorization, CrudError> {
-    if uri.provider == Provider::Yaml && !call.edge.crud.is_for_development {
+    if uri.provider == Provider::Yaml && !call.app.crud.is_for_development {
         return Err(CrudError::ReadOnly);
     }
     call.authorize(purpose, uri).await
@@ -142,9 +142,9 @@ async fn read_value(call: &Call, uri: &SecretUri) -> Result<(Zeroizing<Vec<u8>>,
     let allowed = call.authorize(CrudOperation::Read, uri).await?;
     let which = uri.version.map_or(VersionRef::Active, VersionRef::Number);
     let fetched = call
-        .edge
+        .app
         .operations
-        .fetch(&allowed.caller, &allowed.name, which, call.edge.deadline())
+        .fetch(&allowed.caller, &allowed.name, which, call.app.deadline())
         .await?;
     let value = fetched.value.ok_or(OperationError::NotAvailable)?;
     let object = Object::of_value(&value);
@@ -190,7 +190,7 @@ async fn put_field(
             OperationError::NotFound | OperationError::VersionNotFound => CasCondition::Nothing,
             // The active version is deleted or expired, so the new one inherits no fields.
             OperationError::NotAvailable => {
-                let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+                let (operations, deadline) = (&call.app.operations, call.app.deadline());
                 let active = operations.versions_of(&allowed.name, deadline).await?.active;
                 active.map_or(CasCondition::Nothing, CasCondition::Version)
             }
@@ -220,9 +220,9 @@ async fn write_version(
         ..NewVersion::from(new)
     };
     Ok(call
-        .edge
+        .app
         .operations
-        .write(caller, name, new, &rules, call.edge.deadline())
+        .write(caller, name, new, &rules, call.app.deadline())
         .await?)
 }
 

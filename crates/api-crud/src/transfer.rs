@@ -35,7 +35,7 @@ async fn transfer(call: &Call, fields: &CrudBody, is_moved: bool) -> HandlerResu
     let transfer = leaving.as_ref().map_or(Transfer::Copy, |leaving| Transfer::Move {
         deleter: &leaving.caller,
     });
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let written = operations
         .transfer_with_initial_metadata(
             (&from.caller, &from.name),

@@ -26,7 +26,7 @@ const DEFAULT_LIMIT: usize = 100;
 
 pub(super) async fn search(call: Call) -> Result<Json<AuditSearchPage>, NativeError> {
     let request: AuditSearchRequest = call.parse_body()?;
-    let (search, deadline) = (&call.edge.audit_search, call.edge.deadline());
+    let (search, deadline) = (&call.app.audit_search, call.app.deadline());
     Ok(Json(
         search
             .page(&call.caller, "audit list", &request, deadline)
@@ -36,7 +36,7 @@ pub(super) async fn search(call: Call) -> Result<Json<AuditSearchPage>, NativeEr
 
 pub(super) async fn list(call: Call) -> Result<Json<AuditList>, NativeError> {
     let request: AuditListRequest = call.parse_body()?;
-    let (search, deadline) = (&call.edge.audit_search, call.edge.deadline());
+    let (search, deadline) = (&call.app.audit_search, call.app.deadline());
     let search_request = to_search(&request);
     Selector::check(&search_request.selection)?;
     let is_pattern = |text: &Option<String>| text.as_ref().is_some_and(|text| text.contains('*'));
@@ -51,7 +51,7 @@ pub(super) async fn list(call: Call) -> Result<Json<AuditList>, NativeError> {
     }
     let query = parse_audit_query(&request)?;
     let page = call
-        .edge
+        .app
         .operations
         .audit_list(&call.caller, &query, deadline)
         .await?;
@@ -88,8 +88,8 @@ fn to_search(request: &AuditListRequest) -> AuditSearchRequest {
 /// The paths of the mounts that canonical URIs can name, by store: KV version 2 mounts in the root namespace
 /// whose path has one segment.
 async fn mounts_by_store(call: &Call) -> Result<BTreeMap<StorePath, String>, NativeError> {
-    let (root, deadline) = (Namespace::root(), call.edge.deadline());
-    let all = call.edge.mounts.all(&root, deadline).await?;
+    let (root, deadline) = (Namespace::root(), call.app.deadline());
+    let all = call.app.mounts.all(&root, deadline).await?;
     let named = all.iter().filter_map(|mounted| {
         let path = mounted.path.strip_suffix('/')?;
         let is_named = mounted.mount.engine == Engine::KvV2 && !path.contains('/');
@@ -104,14 +104,14 @@ pub(super) async fn limit(call: Call) -> Result<Json<AuditLimit>, NativeError> {
         at_limit,
         keep_days,
     } = call.parse_body()?;
-    let operations = &call.edge.operations;
+    let operations = &call.app.operations;
     let (now, days) = operations
         .set_audit_limit(
             &call.caller,
             limit_bytes,
             at_limit.map(Into::into),
             keep_days,
-            call.edge.deadline(),
+            call.app.deadline(),
         )
         .await?;
     Ok(Json(AuditLimit {

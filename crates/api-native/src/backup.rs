@@ -4,8 +4,8 @@ use super::{call::Call, errors::NativeError};
 use conclave_api::ApiResponse;
 
 pub(super) async fn download(call: Call) -> Result<ApiResponse, NativeError> {
-    let edge = &call.edge;
-    let open = edge.streams.open(&call.caller.principal)?;
-    let backup = edge.operations.backup(&call.caller, edge.deadline()).await?;
+    let app = &call.app;
+    let open = app.streams.open(&call.caller.principal)?;
+    let backup = app.operations.backup(&call.caller, app.deadline()).await?;
     Ok(ApiResponse::file(backup, open))
 }

@@ -25,7 +25,7 @@ use zeroize::Zeroizing;
 
 /// An authenticated request with its body.
 pub(super) struct Call {
-    pub(super) edge: Arc<AppState>,
+    pub(super) app: Arc<AppState>,
     pub(super) caller: Caller,
     pub(super) credential: Credential,
     pub(super) arrival: Arc<RequestContext>,
@@ -44,32 +44,32 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(60 * 60);
 impl FromRequest<Arc<AppState>> for Call {
     type Rejection = NativeError;
 
-    async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, NativeError> {
+    async fn from_request(request: Request, app: &Arc<AppState>) -> Result<Self, NativeError> {
         let (parts, _) = request.into_parts();
-        if token_auth::is_presented(edge, &parts) {
-            return Self::from_token(edge, &parts).await;
+        if token_auth::is_presented(app, &parts) {
+            return Self::from_token(app, &parts).await;
         }
         let arrival = RequestContext::of(&parts.extensions);
-        let caller = admission::admit(edge, &parts, ApiKind::Conclave, audit_action(arrival)).await?;
+        let caller = admission::admit(app, &parts, ApiKind::Conclave, audit_action(arrival)).await?;
         note_attempt(&parts.extensions, &caller.principal, audit_action(arrival));
-        Self::from_caller(edge, caller, arrival).await
+        Self::from_caller(app, caller, arrival).await
     }
 }
 
 impl FromRequest<Arc<AppState>> for PartitionTolerantCall {
     type Rejection = NativeError;
 
-    async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, NativeError> {
+    async fn from_request(request: Request, app: &Arc<AppState>) -> Result<Self, NativeError> {
         let (parts, _) = request.into_parts();
         // A token's request is always audited by a command, whose preconditions need a quorum.
-        if token_auth::is_presented(edge, &parts) {
-            return Call::from_token(edge, &parts).await.map(Self);
+        if token_auth::is_presented(app, &parts) {
+            return Call::from_token(app, &parts).await.map(Self);
         }
         let arrival = RequestContext::of(&parts.extensions);
         let api = ApiKind::Conclave;
-        let caller = admission::admit_without_quorum(edge, &parts, api, audit_action(arrival)).await?;
+        let caller = admission::admit_without_quorum(app, &parts, api, audit_action(arrival)).await?;
         note_attempt(&parts.extensions, &caller.principal, audit_action(arrival));
-        Ok(Self(Call::from_caller(edge, caller, arrival).await?))
+        Ok(Self(Call::from_caller(app, caller, arrival).await?))
     }
 }
 
@@ -81,25 +81,25 @@ impl<T: Serialize> IntoResponse for Json<T> {
 
 impl Call {
     pub(super) async fn from_caller(
-        edge: &Arc<AppState>,
+        app: &Arc<AppState>,
         caller: Caller,
         arrival: &Arc<RequestContext>,
     ) -> Result<Self, NativeError> {
         Ok(Self {
-            body: body::read(edge, arrival).await?,
-            edge: edge.clone(),
+            body: body::read(app, arrival).await?,
+            app: app.clone(),
             caller,
             credential: Credential::default(),
             arrival: arrival.clone(),
         })
     }
 
-    async fn from_token(edge: &Arc<AppState>, parts: &Parts) -> Result<Self, NativeError> {
+    async fn from_token(app: &Arc<AppState>, parts: &Parts) -> Result<Self, NativeError> {
         let arrival = RequestContext::of(&parts.extensions);
         let (action, scope) = (audit_action(arrival), token_scope(parts.uri.path()));
-        let (caller, credential) = token_auth::admit(edge, parts, ApiKind::Conclave, action, scope).await?;
+        let (caller, credential) = token_auth::admit(app, parts, ApiKind::Conclave, action, scope).await?;
         note_attempt(&parts.extensions, &caller.principal, action);
-        let call = Self::from_caller(edge, caller, arrival).await?;
+        let call = Self::from_caller(app, caller, arrival).await?;
         Ok(Self { credential, ..call })
     }
 
@@ -109,7 +109,7 @@ impl Call {
         if !self.credential.is_token() || self.caller.current_grants().is_administrator() {
             return Ok(());
         }
-        let (operations, deadline) = (&self.edge.operations, self.edge.deadline());
+        let (operations, deadline) = (&self.app.operations, self.app.deadline());
         let denied = operations.deny(&self.caller, Action::Operate, Subject::Other(what), deadline);
         Err(match denied.await {
             OperationError::Denied => {

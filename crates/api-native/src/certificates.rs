@@ -25,7 +25,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 pub(super) async fn list(
     PartitionTolerantCall(call): PartitionTolerantCall,
 ) -> Result<Json<CertificateList>, NativeError> {
-    let found = call.edge.operator.certificates(&call.caller).await?;
+    let found = call.app.operator.certificates(&call.caller).await?;
     Ok(Json(CertificateList {
         certificates: merge_certificates(&found.revoked, &found.shown),
     }))
@@ -46,7 +46,7 @@ pub(super) async fn revoke(call: Call) -> Result<Json<CertificateRevoked>, Nativ
         own: own.map(|own| &own.fingerprint),
         although_in_use: request.although_in_use,
     };
-    let (name, was_revoked) = call.edge.operator.revoke(&call.caller, revoking).await?;
+    let (name, was_revoked) = call.app.operator.revoke(&call.caller, revoking).await?;
     Ok(Json(CertificateRevoked {
         fingerprint: fingerprint.to_string(),
         name,
@@ -60,7 +60,7 @@ pub(super) async fn rotate(call: Call) -> Result<Json<AuthorityRotated>, NativeE
         true => PreviousCaTrust::IsDistrusted,
         false => PreviousCaTrust::StaysTrusted,
     };
-    let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
+    let (devices, deadline) = (&call.app.devices, call.app.deadline());
     let rotated = devices.rotate_authority(&call.caller, replaced, deadline).await?;
     Ok(Json(AuthorityRotated {
         earlier_until_ms: rotated.earlier_until_ms,

@@ -29,7 +29,7 @@ pub(super) async fn members(
         are_confirmed,
         snapshots,
         disks,
-    } = call.edge.operator.members(&call.caller).await?;
+    } = call.app.operator.members(&call.caller).await?;
     let shown = |(id, member): (&RaftId, &conclave_raft::node::Member)| MemberEntry {
         snapshot_sent_bytes: snapshots.get(id).map(|progress| progress.sent_bytes),
         snapshot_total_bytes: snapshots.get(id).map(|progress| progress.total_bytes),
@@ -60,9 +60,9 @@ pub(super) async fn versions(
 
 /// Asks every member which state machine version it supports.
 pub(super) async fn query_member_versions(call: &Call) -> Result<ClusterVersions, NativeError> {
-    let members = call.edge.operator.supported_versions(&call.caller).await?;
+    let members = call.app.operator.supported_versions(&call.caller).await?;
     Ok(ClusterVersions::new(
-        call.edge.cluster.state_machine_version(),
+        call.app.cluster.state_machine_version(),
         members,
     ))
 }
@@ -76,34 +76,34 @@ pub(super) async fn add(call: Call) -> MemberResult {
         ));
     }
     let timeout = operation_timeout(timeout_ms, CHANGE_TIMEOUT);
-    let added = call.edge.operator.add_member(&call.caller, &name, timeout);
+    let added = call.app.operator.add_member(&call.caller, &name, timeout);
     Ok(member_changed_response(added.await?))
 }
 
 pub(super) async fn promote(call: Call) -> MemberResult {
     let (id, timeout) = parse_member_request(&call)?;
-    let promoted = call.edge.operator.promote_member(&call.caller, id, timeout);
+    let promoted = call.app.operator.promote_member(&call.caller, id, timeout);
     promoted.await?;
     Ok(member_changed_response(id))
 }
 
 pub(super) async fn remove(call: Call) -> MemberResult {
     let (id, timeout) = parse_member_request(&call)?;
-    let removed = call.edge.operator.remove_member(&call.caller, id, timeout);
+    let removed = call.app.operator.remove_member(&call.caller, id, timeout);
     removed.await?;
     Ok(member_changed_response(id))
 }
 
 pub(super) async fn replace(call: Call) -> MemberResult {
     let (id, timeout) = parse_member_request(&call)?;
-    let replaced = call.edge.operator.replace_member(&call.caller, id, timeout);
+    let replaced = call.app.operator.replace_member(&call.caller, id, timeout);
     Ok(member_changed_response(replaced.await?))
 }
 
 pub(super) async fn transfer(call: Call) -> MemberResult {
     let TransferLeadership { to, timeout_ms } = call.parse_body()?;
     let timeout = operation_timeout(timeout_ms, CHANGE_TIMEOUT);
-    let operator = &call.edge.operator;
+    let operator = &call.app.operator;
     let transferred = operator.transfer_leadership(&call.caller, to.map(RaftId), timeout);
     Ok(member_changed_response(transferred.await?))
 }
@@ -111,7 +111,7 @@ pub(super) async fn transfer(call: Call) -> MemberResult {
 pub(super) async fn verify(call: Call) -> Result<Json<Verification>, NativeError> {
     let Verify { timeout_ms } = call.parse_body()?;
     let timeout = operation_timeout(timeout_ms, VERIFY_TIMEOUT);
-    let verification = call.edge.operator.verify(&call.caller, timeout).await?;
+    let verification = call.app.operator.verify(&call.caller, timeout).await?;
     Ok(Json(summarize_verification(verification)))
 }
 

@@ -23,7 +23,7 @@ pub(super) async fn list(call: Call) -> Result<Json<DeviceList>, NativeError> {
         let message = format!("limit: must be 1 to {PAGE_SIZE_MAX}");
         return Err(NativeError::new(ErrorCode::InvalidRequest, message));
     }
-    let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
+    let (devices, deadline) = (&call.app.devices, call.app.deadline());
     let _turn = devices.begin_listing(&call.caller, deadline).await?;
     let all = |_: &str, _: &Device| true;
     let page = devices
@@ -62,7 +62,7 @@ async fn change_device(
     id_or_name: &str,
     change: impl AsyncFnOnce(&Devices, &str, Instant) -> Result<KnownDevice, OperationError>,
 ) -> Result<Json<DeviceEntry>, NativeError> {
-    let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
+    let (devices, deadline) = (&call.app.devices, call.app.deadline());
     let changed = match devices.id_of(&call.caller, id_or_name, deadline).await {
         Ok(id) => change(devices, &id, deadline).await,
         Err(error) => Err(error),

@@ -38,9 +38,9 @@ pub(super) async fn plan(call: Call) -> Result<Json<ExportPlan>, NativeError> {
     }
     let location = common_location(&request.selections)?;
     let now = Instant::now();
-    let usual_timeout = call.edge.deadline().saturating_duration_since(now);
+    let usual_timeout = call.app.deadline().saturating_duration_since(now);
     let deadline = now + operation_timeout(request.timeout_ms, usual_timeout);
-    let search = &call.edge.audit_search;
+    let search = &call.app.audit_search;
     search
         .authorize(&call.caller, "audit export plan", deadline)
         .await?;
@@ -68,7 +68,7 @@ pub(super) async fn plan(call: Call) -> Result<Json<ExportPlan>, NativeError> {
     let interrupted = |_| OperationError::Damaged("the query was interrupted".to_owned());
     let ((secrets, matches), history) = matching.await.map_err(interrupted)??;
     notices.extend(history);
-    let operations = &call.edge.operations;
+    let operations = &call.app.operations;
     let (checkpoint, proofs) = operations
         .audit_checkpoint_of_secrets(&call.caller, secrets, request.previous_size, deadline)
         .await?;
@@ -105,7 +105,7 @@ pub(super) async fn entries(call: Call) -> Result<Json<AuditExport>, NativeError
     if keys.len() > EntriesExportRequest::IDS_MAX {
         return Err(invalid());
     }
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let records = operations.audit_export_entries(&call.caller, request.size, keys, deadline);
     Ok(Json(AuditExport {
         records: records.await?,

@@ -14,9 +14,9 @@ const METHODS: [Method; 3] = [Method::GET, Method::HEAD, Method::OPTIONS];
 
 /// Reports the node's state, each with its own HTTP status. With `voter=true` a learner is unhealthy, so that
 /// a rolling restart waits until the node votes.
-pub(super) async fn show(State(edge): State<Arc<AppState>>, uri: Uri) -> ApiResponse {
-    let state = state(&edge);
-    let is_learner = edge.cluster.status().borrow().raft.role == Role::Learner;
+pub(super) async fn show(State(app): State<Arc<AppState>>, uri: Uri) -> ApiResponse {
+    let state = state(&app);
+    let is_learner = app.cluster.status().borrow().raft.role == Role::Learner;
     if is_learner && status_of(state).is_success() && wants_voter(&uri) {
         let state = HealthState::Learner;
         return ApiResponse::json(StatusCode::TOO_EARLY, &Health { state });
@@ -31,8 +31,8 @@ fn wants_voter(uri: &Uri) -> bool {
 
 /// The health check at `/`, which load balancers probe by default. Many accept only 200, so every healthy
 /// node returns that. `None` if the method is not one of a health check.
-pub fn root_health_response(edge: &AppState, method: &Method) -> Option<ApiResponse> {
-    let state = state(edge);
+pub fn root_health_response(app: &AppState, method: &Method) -> Option<ApiResponse> {
+    let state = state(app);
     let answer = || ApiResponse::json(normalize_success_status(status_of(state)), &Health { state });
     METHODS.contains(method).then(answer)
 }
@@ -49,9 +49,9 @@ fn normalize_success_status(status: StatusCode) -> StatusCode {
     }
 }
 
-fn state(edge: &AppState) -> HealthState {
-    let without_keys = edge.sealer.status().borrow().sealed.clone();
-    state_of(&edge.cluster.status().borrow(), without_keys.as_ref())
+fn state(app: &AppState) -> HealthState {
+    let without_keys = app.sealer.status().borrow().sealed.clone();
+    state_of(&app.cluster.status().borrow(), without_keys.as_ref())
 }
 
 /// `without_keys` is the reason why the node is sealed, if it is.

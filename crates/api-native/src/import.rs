@@ -26,12 +26,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 pub(super) async fn import_secret(call: Call) -> Result<Json<SecretImported>, NativeError> {
     let request: ImportSecret<&RawValue> = call.parse_body()?;
-    let edge = &call.edge;
+    let app = &call.app;
     if let Some((key, _)) = request
         .about
         .custom
         .iter()
-        .find(|(key, _)| edge.crud.decides_by(key))
+        .find(|(key, _)| app.crud.decides_by(key))
     {
         let reason = format!("{key:?} is used for authorization, so only the CRUD secrets API may set it");
         return Err(invalid_field("custom", &reason));
@@ -52,9 +52,9 @@ pub(super) async fn import_secret(call: Call) -> Result<Json<SecretImported>, Na
     let on_secret = |error: OperationError| NativeError::from(error).on_secret(&request.secret);
     let authorizing = call.credential.authorize(&caller, &name, SecretAccess::Import);
     let caller = authorizing.await.map_err(on_secret)?;
-    let imported = edge
+    let imported = app
         .operations
-        .import(&caller, &name, &there, request.dry_run, edge.deadline())
+        .import(&caller, &name, &there, request.dry_run, app.deadline())
         .await
         .map_err(on_secret)?;
     let numbers = |versions: Vec<Version>| versions.into_iter().map(Version::get).collect();
@@ -71,18 +71,18 @@ pub(super) async fn import_secret(call: Call) -> Result<Json<SecretImported>, Na
 /// The store at a mount path, and the caller, whose request succeeds only while it is mounted there. An administrator can
 /// create a root token, and so may import into every mount.
 async fn resolve_mount(call: &Call, mount: &str) -> Result<(StorePath, Caller), NativeError> {
-    let (edge, caller) = (&call.edge, &call.caller);
+    let (app, caller) = (&call.app, &call.caller);
     let path = format!("{}/", mount.trim_matches('/'));
-    let deadline = edge.deadline();
-    let mut found = edge.mounts.find("", &path, deadline).await?;
+    let deadline = app.deadline();
+    let mut found = app.mounts.find("", &path, deadline).await?;
     // `find` confirms only that a path has no mount. Another node may just have replaced the one that is known here.
     if found
         .as_ref()
         .is_some_and(|found| found.mounted.is_some() && found.kv_mount().is_none())
     {
-        let barrier = edge.cluster.read_barrier(deadline).await;
+        let barrier = app.cluster.read_barrier(deadline).await;
         barrier.map_err(OperationError::from)?;
-        found = edge
+        found = app
             .mounts
             .find_local("", &path, PreconditionGranularity::Namespaces, deadline)
             .await?;
@@ -92,7 +92,7 @@ async fn resolve_mount(call: &Call, mount: &str) -> Result<(StorePath, Caller), 
         // As in Vault's API, an ordinary token does not learn which mounts exist.
         if call.credential.is_token() && !caller.current_grants().allows_cluster(Right::Operate) {
             let subject = Subject::Other("import into an unknown mount");
-            let denied = edge
+            let denied = app
                 .operations
                 .deny(caller, Action::CreateVersion, subject, deadline);
             return Err(denied.await.into());
@@ -111,7 +111,7 @@ async fn resolve_mount(call: &Call, mount: &str) -> Result<(StorePath, Caller), 
     let resolved = Arc::new(KvMountPath::from_resolution(&found));
     Ok((
         store,
-        MountUnchanged::require(&edge.mounts, resolved, found.by, caller),
+        MountUnchanged::require(&app.mounts, resolved, found.by, caller),
     ))
 }
 

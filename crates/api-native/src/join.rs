@@ -33,7 +33,7 @@ use zeroize::Zeroizing;
 
 /// An unauthenticated request.
 pub(super) struct AnonymousCall {
-    edge: Arc<AppState>,
+    app: Arc<AppState>,
     parts: Parts,
     caller: Caller,
     body: Zeroizing<Vec<u8>>,
@@ -49,14 +49,14 @@ const ANONYMOUS_BODY_BYTES_MAX: usize = 16 << 10;
 impl FromRequest<Arc<AppState>> for AnonymousCall {
     type Rejection = NativeError;
 
-    async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, NativeError> {
+    async fn from_request(request: Request, app: &Arc<AppState>) -> Result<Self, NativeError> {
         let (parts, _) = request.into_parts();
-        let caller = admission::admit_anonymous(edge, &parts, ApiKind::Conclave, Action::Login)?;
-        let limit_ms = edge.limits.body_timeout_ms;
+        let caller = admission::admit_anonymous(app, &parts, ApiKind::Conclave, Action::Login)?;
+        let limit_ms = app.limits.body_timeout_ms;
         let reading = RequestContext::of(&parts.extensions).read_body(ANONYMOUS_BODY_BYTES_MAX, limit_ms);
         Ok(Self {
             body: reading.await?,
-            edge: edge.clone(),
+            app: app.clone(),
             parts,
             caller,
         })
@@ -66,15 +66,14 @@ impl FromRequest<Arc<AppState>> for AnonymousCall {
 impl FromRequest<Arc<AppState>> for DeviceCall {
     type Rejection = NativeError;
 
-    async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, NativeError> {
+    async fn from_request(request: Request, app: &Arc<AppState>) -> Result<Self, NativeError> {
         let (parts, _) = request.into_parts();
-        if token_auth::is_presented(edge, &parts) {
+        if token_auth::is_presented(app, &parts) {
             return Err(not_a_device());
         }
         let arrival = RequestContext::of(&parts.extensions);
-        let admitted = admission::admit(edge, &parts, ApiKind::Conclave, Action::Login).await;
-        if matches!(admitted, Err(CallerAdmissionError::UnknownDevice))
-            && is_unapproved(edge, arrival).await?
+        let admitted = admission::admit(app, &parts, ApiKind::Conclave, Action::Login).await;
+        if matches!(admitted, Err(CallerAdmissionError::UnknownDevice)) && is_unapproved(app, arrival).await?
         {
             let message = "this device waits for approval; an operator must run `conclave devices approve`";
             return Err(NativeError::new(ErrorCode::Conflict, message));
@@ -83,24 +82,21 @@ impl FromRequest<Arc<AppState>> for DeviceCall {
         if caller.principal.kind() != PrincipalKind::Device {
             return Err(not_a_device());
         }
-        Ok(Self(Call::from_caller(edge, caller, arrival).await?))
+        Ok(Self(Call::from_caller(app, caller, arrival).await?))
     }
 }
 
 /// Returns the CA certificates that verify the nodes. They are public; a device checks them against a digest
 /// that it was given.
-pub(super) async fn ca_certificates(
-    State(edge): State<Arc<AppState>>,
-    _: AnonymousCall,
-) -> Json<Authorities> {
+pub(super) async fn ca_certificates(State(app): State<Arc<AppState>>, _: AnonymousCall) -> Json<Authorities> {
     Json(Authorities {
-        authorities: edge.api_authorities.to_pem(),
+        authorities: app.api_authorities.to_pem(),
     })
 }
 
 pub(super) async fn join(call: AnonymousCall) -> Result<ApiResponse, NativeError> {
     let AnonymousCall {
-        edge,
+        app,
         parts,
         caller,
         body,
@@ -108,16 +104,16 @@ pub(super) async fn join(call: AnonymousCall) -> Result<ApiResponse, NativeError
     let request: Join = parse_message(body)?;
     let public_key = parse_csr(&request.csr)?;
     let from = caller.remote.ip();
-    edge.guesses.allow(from)?;
+    app.guesses.allow(from)?;
     let joining = JoinRequest {
         key: &request.key,
         public_key: &public_key,
         name: &request.name,
         kind: &request.kind,
     };
-    match edge.devices.join(caller, joining, edge.deadline()).await {
+    match app.devices.join(caller, joining, app.deadline()).await {
         Ok(JoinOutcome::Admitted(certificate)) => {
-            let answer = JoinResponse::Joined(certificate_response(edge, certificate));
+            let answer = JoinResponse::Joined(certificate_response(app, certificate));
             Ok(ApiResponse::json(StatusCode::OK, &answer))
         }
         Ok(JoinOutcome::Waiting { device }) => {
@@ -125,10 +121,10 @@ pub(super) async fn join(call: AnonymousCall) -> Result<ApiResponse, NativeError
             Ok(ApiResponse::json(StatusCode::ACCEPTED, &answer).retry_after(retry::AWAITING_OPERATOR))
         }
         Err(JoinError::Key) => {
-            edge.guesses.count(from);
+            app.guesses.count(from);
             // Called only to log and count the failure.
             let unknown = Err(CallerAuthError::TokenUnknown);
-            let _ = admission::admit_as(edge, parts, unknown, ApiKind::Conclave, Action::Login);
+            let _ = admission::admit_as(app, parts, unknown, ApiKind::Conclave, Action::Login);
             Err(NativeError::new(
                 ErrorCode::UnknownKey,
                 unusable_key_reason(&request.key),
@@ -159,39 +155,39 @@ pub(super) async fn renew(
 ) -> Result<Json<IssuedDeviceCertificate>, NativeError> {
     let request: Renew = call.parse_body()?;
     let public_key = parse_csr(&request.csr)?;
-    let deadline = call.edge.deadline();
-    let renewing = call.edge.devices.renew(&call.caller, &public_key, deadline);
-    Ok(Json(certificate_response(&call.edge, renewing.await?)))
+    let deadline = call.app.deadline();
+    let renewing = call.app.devices.renew(&call.caller, &public_key, deadline);
+    Ok(Json(certificate_response(&call.app, renewing.await?)))
 }
 
 /// Returns the calling device's record and the API's CAs. Not audited, because devices poll it to check their
 /// enrollment.
 pub(super) async fn own_device(DeviceCall(call): DeviceCall) -> Result<Json<OwnDevice>, NativeError> {
     let id = call.caller.principal.name();
-    let device = call.edge.devices.own(id, call.edge.deadline()).await?;
+    let device = call.app.devices.own(id, call.app.deadline()).await?;
     let device = device.ok_or(CallerAdmissionError::UnknownDevice)?;
     Ok(Json(OwnDevice {
         device: id.to_owned(),
         name: device.name.clone(),
         tags: device.tags.iter().map(ToString::to_string).collect(),
-        authorities: call.edge.api_authorities.to_pem(),
+        authorities: call.app.api_authorities.to_pem(),
     }))
 }
 
 /// Whether the rejected device only lacks approval. Anyone can present a forged certificate, so a negative
 /// result counts as a failed authentication attempt.
-async fn is_unapproved(edge: &AppState, arrival: &RequestContext) -> Result<bool, OperationError> {
-    let (connection, devices) = (&arrival.connection, &edge.devices);
+async fn is_unapproved(app: &AppState, arrival: &RequestContext) -> Result<bool, OperationError> {
+    let (connection, devices) = (&arrival.connection, &app.devices);
     let Some(shown) = &connection.certificate else {
         return Ok(false);
     };
     let from = connection.remote.ip();
-    edge.guesses.allow(from)?;
+    app.guesses.allow(from)?;
     let is_unapproved = devices
-        .is_unapproved(shown.principal.name(), edge.deadline())
+        .is_unapproved(shown.principal.name(), app.deadline())
         .await?;
     if !is_unapproved {
-        edge.guesses.count(from);
+        app.guesses.count(from);
     }
     Ok(is_unapproved)
 }
@@ -227,12 +223,12 @@ fn parse_csr(csr: &str) -> Result<CsrPublicKey, NativeError> {
     })
 }
 
-fn certificate_response(edge: &AppState, certificate: DeviceCertificate) -> IssuedDeviceCertificate {
+fn certificate_response(app: &AppState, certificate: DeviceCertificate) -> IssuedDeviceCertificate {
     IssuedDeviceCertificate {
         device: certificate.device,
         name: certificate.name,
         certificate: certificate.certificate_pem,
         expires_ms: certificate.expires_ms,
-        authorities: edge.api_authorities.to_pem(),
+        authorities: app.api_authorities.to_pem(),
     }
 }

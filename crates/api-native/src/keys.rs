@@ -19,7 +19,7 @@ use conclave_types::name::Folder;
 use std::time::Duration;
 
 pub(super) async fn list(call: Call) -> Result<Json<ApiKeyList>, NativeError> {
-    let found = call.edge.operator.api_keys(&call.caller).await?;
+    let found = call.app.operator.api_keys(&call.caller).await?;
     let mut keys: Vec<_> = found.keys.iter().map(to_key_entry).collect();
     keys.sort_unstable_by(|a, b| (a.created_ms, &a.id).cmp(&(b.created_ms, &b.id)));
     Ok(Json(ApiKeyList {
@@ -43,7 +43,7 @@ pub(super) async fn create_scaleway(call: Call) -> Result<Json<ScalewayKey>, Nat
         folder: folder.map_err(|error| invalid(format!("path: {error}")))?,
         lifetime: request.ttl_ms.map(Duration::from_millis),
     };
-    let (granted, project) = call.edge.operator.make_scaleway_key(&call.caller, new).await?;
+    let (granted, project) = call.app.operator.make_scaleway_key(&call.caller, new).await?;
     Ok(Json(ScalewayKey {
         access_key: granted.lease.handle.to_string(),
         secret_key: granted.bearer,
@@ -82,7 +82,7 @@ pub(super) async fn create_api(call: Call) -> Result<Json<CreatedKey>, NativeErr
 
 pub(super) async fn delete(call: Call) -> Result<Json<DeletedApiKey>, NativeError> {
     let request: DeleteApiKey = call.parse_body()?;
-    let operator = &call.edge.operator;
+    let operator = &call.app.operator;
     let devices = operator.delete_api_key(&call.caller, &request.id, request.with_devices);
     let devices = devices.await;
     Ok(Json(DeletedApiKey {
@@ -102,7 +102,7 @@ async fn create(
         allows,
         lifetime: ttl_ms.map(Duration::from_millis),
     };
-    let granted = call.edge.operator.make_tailnet_key(&call.caller, new).await?;
+    let granted = call.app.operator.make_tailnet_key(&call.caller, new).await?;
     Ok(Json(CreatedKey {
         id: granted.lease.handle.to_string(),
         key: granted.bearer,

@@ -8,7 +8,7 @@ use conclave_proto::messages::{ErrorCode, RemovedMount, RemovedMounts, RestoreMo
 use conclave_service::{mounts::RestorableMount, operations::OperationError};
 
 pub(super) async fn list_removed(call: Call) -> Result<Json<RemovedMounts>, NativeError> {
-    let (mounts, deadline) = (&call.edge.mounts, call.edge.deadline());
+    let (mounts, deadline) = (&call.app.mounts, call.app.deadline());
     let found = mounts.restorable(&call.caller, None, deadline).await?;
     let mounts = found.iter().map(to_removed_mount).collect();
     Ok(Json(RemovedMounts { mounts }))
@@ -17,7 +17,7 @@ pub(super) async fn list_removed(call: Call) -> Result<Json<RemovedMounts>, Nati
 pub(super) async fn restore(call: Call) -> Result<Json<RemovedMount>, NativeError> {
     call.require_unlimited_root("mount restore").await?;
     let request: RestoreMount = call.parse_body()?;
-    let (mounts, deadline) = (&call.edge.mounts, call.edge.deadline());
+    let (mounts, deadline) = (&call.app.mounts, call.app.deadline());
     // Without a slash the argument may be an accessor.
     if !request.mount.contains('/') {
         match mounts.restore(&call.caller, &request.mount, deadline).await {

@@ -23,8 +23,8 @@ use conclave_types::name::FullName;
 use hyper::{StatusCode, Uri};
 
 pub(super) async fn key(call: Call) -> Result<Json<AuditKey>, NativeError> {
-    let operations = &call.edge.operations;
-    let keys = operations.audit_key(&call.caller, call.edge.deadline()).await?;
+    let operations = &call.app.operations;
+    let keys = operations.audit_key(&call.caller, call.app.deadline()).await?;
     Ok(Json(AuditKey {
         key: keys.log,
         nodes: keys.nodes,
@@ -36,13 +36,13 @@ pub(super) async fn key(call: Call) -> Result<Json<AuditKey>, NativeError> {
 pub(super) async fn checkpoint(call: Call) -> Result<Json<AuditCheckpoint>, NativeError> {
     let request: AuditCheckpointRequest = call.parse_body()?;
     let about = parse_secret_name(request.secret.as_deref())?;
-    let operations = &call.edge.operations;
+    let operations = &call.app.operations;
     let made = operations
         .audit_checkpoint(
             &call.caller,
             about.as_ref(),
             request.previous_size,
-            call.edge.deadline(),
+            call.app.deadline(),
         )
         .await?;
     Ok(Json(checkpoint_message(made)))
@@ -61,9 +61,9 @@ pub(super) fn checkpoint_message(made: NewCheckpoint) -> AuditCheckpoint {
 
 /// Returns a new checkpoint as a plain signed note.
 pub(super) async fn checkpoint_note(call: Call) -> Result<ApiResponse, NativeError> {
-    let operations = &call.edge.operations;
+    let operations = &call.app.operations;
     let made = operations
-        .audit_checkpoint(&call.caller, None, None, call.edge.deadline())
+        .audit_checkpoint(&call.caller, None, None, call.app.deadline())
         .await?;
     Ok(ApiResponse::text(StatusCode::OK, made.note.trim_end()))
 }
@@ -77,17 +77,17 @@ pub(super) async fn tile(uri: Uri, call: Call) -> Result<ApiResponse, NativeErro
     };
     let (_, below) = path.split_once("/audit/").ok_or_else(none)?;
     let tile = parse_tile_path(below).ok_or_else(none)?;
-    let operations = &call.edge.operations;
+    let operations = &call.app.operations;
     let hashes = operations
-        .audit_tile(&call.caller, tile, call.edge.deadline())
+        .audit_tile(&call.caller, tile, call.app.deadline())
         .await?;
     hashes.map(ApiResponse::bytes).ok_or_else(none)
 }
 
 pub(super) async fn archived(call: Call) -> Result<Json<AuditArchived>, NativeError> {
     let AuditArchived { records } = call.parse_body()?;
-    let operations = &call.edge.operations;
-    let noted = operations.note_archived(&call.caller, records, call.edge.deadline());
+    let operations = &call.app.operations;
+    let noted = operations.note_archived(&call.caller, records, call.app.deadline());
     Ok(Json(AuditArchived {
         records: noted.await?,
     }))
@@ -113,9 +113,9 @@ pub(super) async fn export_page(
         first: request.first,
         cursor: parse_cursor(request.cursor.as_deref())?,
     };
-    let operations = &call.edge.operations;
+    let operations = &call.app.operations;
     let page = operations
-        .audit_export(&call.caller, about.as_ref(), export, call.edge.deadline())
+        .audit_export(&call.caller, about.as_ref(), export, call.app.deadline())
         .await?;
     Ok(Json(AuditExport {
         records: page.records,

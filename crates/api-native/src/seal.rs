@@ -14,24 +14,24 @@ type SealResult = Result<Json<SealStatus>, NativeError>;
 
 pub(super) async fn show(PartitionTolerantCall(call): PartitionTolerantCall) -> SealResult {
     Ok(Json(to_seal_status(
-        call.edge.operator.seal_status(&call.caller).await?,
+        call.app.operator.seal_status(&call.caller).await?,
     )))
 }
 
 pub(super) async fn retry(PartitionTolerantCall(call): PartitionTolerantCall) -> SealResult {
     Ok(Json(to_seal_status(
-        call.edge.operator.retry_seal(&call.caller).await?,
+        call.app.operator.retry_seal(&call.caller).await?,
     )))
 }
 
 pub(super) async fn rotate(call: Call) -> SealResult {
     Ok(rotation_response(
-        call.edge.operator.rotate_keys(&call.caller).await?,
+        call.app.operator.rotate_keys(&call.caller).await?,
     ))
 }
 
 pub(super) async fn rotate_after_leak(call: Call) -> SealResult {
-    let operator = &call.edge.operator;
+    let operator = &call.app.operator;
     Ok(rotation_response(
         operator.rotate_keys_after_leak(&call.caller).await?,
     ))
@@ -53,7 +53,7 @@ pub(super) async fn rekey(call: Call) -> SealResult {
             "invalid request: key_file: must be an absolute path on the node that receives the request";
         return Err(NativeError::new(ErrorCode::InvalidRequest, message));
     }
-    let standing = call.edge.operator.rekey(&call.caller, key_file).await?;
+    let standing = call.app.operator.rekey(&call.caller, key_file).await?;
     Ok(Json(to_seal_status(standing)))
 }
 

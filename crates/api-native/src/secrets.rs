@@ -21,15 +21,15 @@ pub(super) async fn create(call: Call) -> Result<Json<VersionCreated>, NativeErr
     let value = base64_value::read(request.value.get());
     let value = value.ok_or_else(|| invalid_field("value", "must be a string in standard base64"))?;
     let activate = request.activate;
-    let edge = &call.edge;
+    let app = &call.app;
     let on_secret = |error: OperationError| NativeError::from(error).on_secret(&request.secret);
     let authorizing = call
         .credential
         .authorize(&call.caller, &name, SecretAccess::Write(&value));
     let caller = authorizing.await.map_err(on_secret)?;
-    let made = edge
+    let made = app
         .operations
-        .add_version(&caller, &name, version, value, activate, edge.deadline())
+        .add_version(&caller, &name, version, value, activate, app.deadline())
         .await
         .map_err(on_secret)?;
     Ok(Json(VersionCreated {
@@ -42,7 +42,7 @@ pub(super) async fn delete(call: Call) -> Result<Json<SecretDeleted>, NativeErro
     let request: DeleteSecret = call.parse_body()?;
     let name = FullName::setec(request.secret.as_str())
         .map_err(|error| invalid_field("secret", &error.to_string()))?;
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let on_secret = |error: OperationError| NativeError::from(error).on_secret(&request.secret);
     let authorizing = call
         .credential

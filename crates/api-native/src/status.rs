@@ -14,21 +14,21 @@ use conclave_raft::node::Role;
 pub(super) async fn show(
     PartitionTolerantCall(call): PartitionTolerantCall,
 ) -> Result<Json<Status>, NativeError> {
-    call.edge.operator.look_at_status(&call.caller).await?;
-    let edge = &call.edge;
-    let unmatched = edge.operator.unmatched_grants_warning(&edge.grants).await;
-    let mut status = status(edge);
+    call.app.operator.look_at_status(&call.caller).await?;
+    let app = &call.app;
+    let unmatched = app.operator.unmatched_grants_warning(&app.grants).await;
+    let mut status = status(app);
     let warnings = status.grants_warning.take().into_iter().chain(unmatched);
     status.grants_warning = warnings.reduce(|first, second| format!("{first}; {second}"));
     Ok(Json(status))
 }
 
-fn status(edge: &AppState) -> Status {
-    let status = edge.cluster.current_status();
-    let seal = edge.sealer.status().borrow().clone();
-    let grants = edge.grants.status();
+fn status(app: &AppState) -> Status {
+    let status = app.cluster.current_status();
+    let seal = app.sealer.status().borrow().clone();
+    let grants = app.grants.status();
     // Read errors are ignored here, because the node detects and reports corruption itself.
-    let view = edge.cluster.view();
+    let view = app.cluster.view();
     let room = AuditCapacity::of(&view).unwrap_or_default();
     let keeping = view
         .audit_retention_state()
@@ -38,9 +38,9 @@ fn status(edge: &AppState) -> Status {
     let without_keys = SealFields::from_status(seal.sealed.as_ref(), &raft);
     Status {
         cluster_id: raft.cluster_id.map(|id| id.to_string()),
-        cluster_name: edge.cluster_name.clone(),
+        cluster_name: app.cluster_name.clone(),
         node_id: raft.raft_id.map(|id| id.0),
-        node_name: edge.node_name.clone(),
+        node_name: app.node_name.clone(),
         role: role(raft.role),
         removed: status.removed,
         quorum_lost: status.quorum_lost,
@@ -64,7 +64,7 @@ fn status(edge: &AppState) -> Status {
         state_time_ms: status.state_time_ms,
         clock_skew_ms: status.clock_skew_ms,
         clock_refuses_lead: status.clock_refuses_lead,
-        verification: edge
+        verification: app
             .cluster
             .verification_progress()
             .map(|progress| VerificationProgress {
@@ -75,7 +75,7 @@ fn status(edge: &AppState) -> Status {
         grants_digest: grants.digest,
         grants_error: grants.load_error,
         grants_warning: grants.warning,
-        reload_errors: edge.not_reloaded.reasons(),
+        reload_errors: app.not_reloaded.reasons(),
         audit_bytes: status.audit_bytes,
         audit_limit_bytes: status.audit_limit_bytes,
         audit_at_limit: view.meta().retention.at_limit.into(),

@@ -28,7 +28,7 @@ async fn open_stream(
     headers: &HeaderMap,
     call: Call,
 ) -> Result<ApiResponse, NativeError> {
-    let (edge, caller) = (&call.edge, &call.caller);
+    let (app, caller) = (&call.app, &call.caller);
     let query = uri.query().unwrap_or_default();
     let parsed = AuditSelection::from_stream_query(query);
     let (request, selection) = parsed.map_err(|error| invalid_field(&error.parameter, error.reason))?;
@@ -37,21 +37,21 @@ async fn open_stream(
     if last_event_id(headers).is_some() && has_stream_ended(&call, &filter, beginning) {
         return Ok(ApiResponse::empty(StatusCode::NO_CONTENT));
     }
-    let open = edge.streams.open(&caller.principal)?;
-    edge.operations
-        .open_stream(caller, streamed, edge.deadline())
+    let open = app.streams.open(&caller.principal)?;
+    app.operations
+        .open_stream(caller, streamed, app.deadline())
         .await?;
-    let position = edge.streams.position(beginning)?;
+    let position = app.streams.position(beginning)?;
     // Resolve after taking the position, so that every later change of the mounts is in the stream.
-    let selector = edge
+    let selector = app
         .audit_search
-        .stream_selector(caller, selection, edge.deadline())
+        .stream_selector(caller, selection, app.deadline())
         .await;
-    filter.selector = selector.inspect_err(|_| edge.operations.record_stream_end(caller, streamed))?;
+    filter.selector = selector.inspect_err(|_| app.operations.record_stream_end(caller, streamed))?;
     let connection = call.arrival.connection.clone();
-    let telling = StreamSession::new(&edge.streams, connection, caller.clone(), filter, position, open)?;
+    let telling = StreamSession::new(&app.streams, connection, caller.clone(), filter, position, open)?;
     Ok(ApiResponse::events(
-        telling.with_mounts(edge.mounts.clone()).parts(),
+        telling.with_mounts(app.mounts.clone()).parts(),
     ))
 }
 
@@ -61,7 +61,7 @@ fn has_stream_ended(call: &Call, filter: &Filter, beginning: StreamStart) -> boo
     filter.streamed.is_allowed(&call.caller.grants)
         && filter
             .until_ms
-            .is_some_and(|until_ms| matches!(call.edge.streams.is_over(beginning, until_ms), Ok(true)))
+            .is_some_and(|until_ms| matches!(call.app.streams.is_over(beginning, until_ms), Ok(true)))
 }
 
 /// Validates the filters. The selection is resolved later, once the caller is authorized.

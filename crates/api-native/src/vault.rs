@@ -11,7 +11,7 @@ use conclave_service::operations::OperationError;
 
 pub(super) async fn root_token(call: Call) -> Result<Json<RootToken>, NativeError> {
     call.require_unlimited_root("vault root-token").await?;
-    let made = call.edge.operator.make_root_token(&call.caller).await;
+    let made = call.app.operator.make_root_token(&call.caller).await;
     if matches!(made, Err(OperationError::NeedsUpgrade))
         && let Some(reason) = query_member_versions(&call).await?.waiting_for()
     {

@@ -67,7 +67,7 @@ pub(super) async fn access_by_path(
 }
 
 async fn read_version(call: &Call, target: Target<'_>, which: VersionRef) -> HandlerResult {
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let fetched = operations.fetch(&call.caller, target, which, deadline).await?;
     match &fetched.value {
         Some(value) => Ok(access_response(&fetched, value)),

@@ -19,8 +19,8 @@ pub(super) struct ScalewayBody(Fields);
 impl FromRequest<Arc<AppState>> for ScalewayBody {
     type Rejection = ScalewayError;
 
-    async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, ScalewayError> {
-        Self::parse(&body::read(edge, RequestContext::of(request.extensions())).await?)
+    async fn from_request(request: Request, app: &Arc<AppState>) -> Result<Self, ScalewayError> {
+        Self::parse(&body::read(app, RequestContext::of(request.extensions())).await?)
     }
 }
 

@@ -39,7 +39,7 @@ use zeroize::Zeroizing;
 /// A request that is authenticated and within its caller's limits, with its project and region. Extract it
 /// before reading the body.
 pub(super) struct Call {
-    pub(super) edge: Arc<AppState>,
+    pub(super) app: Arc<AppState>,
     pub(super) caller: Caller,
     pub(super) place: Location,
 }
@@ -49,8 +49,8 @@ const HEADER: &str = "x-auth-token";
 impl FromRequestParts<Arc<AppState>> for Call {
     type Rejection = ScalewayError;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<AppState>) -> Result<Self, ScalewayError> {
-        Ok(Self::admit_request(parts, edge).await?)
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, ScalewayError> {
+        Ok(Self::admit_request(parts, app).await?)
     }
 }
 
@@ -61,23 +61,23 @@ impl Call {
         let judging = self
             .caller
             .basis
-            .reauthorize(PreconditionGranularity::Namespaces, self.edge.deadline());
+            .reauthorize(PreconditionGranularity::Namespaces, self.app.deadline());
         let is_known = judging.await.map_err(OperationError::from)?;
         is_known
             .then_some(())
             .ok_or_else(|| AuthenticationError::Unknown.into())
     }
 
-    async fn admit_request(parts: &Parts, edge: &Arc<AppState>) -> Result<Self, AdmissionError> {
+    async fn admit_request(parts: &Parts, app: &Arc<AppState>) -> Result<Self, AdmissionError> {
         let presented = parts.headers.get(HEADER).map(HeaderValue::as_bytes);
         if let Some(presented) = presented.filter(|presented| api_key_auth::has_key_prefix(presented)) {
-            return Box::pin(Self::admit_to_default_project(parts, edge, presented)).await;
+            return Box::pin(Self::admit_to_default_project(parts, app, presented)).await;
         }
-        let deadline = edge.deadline();
-        let (key, rights) = authenticate(edge, parts, deadline).await?;
-        key_recheck::remember_key(&parts.extensions, edge, &key);
-        let (region, mounted_at) = region(edge, parts)?;
-        let led = location::resolve_region(edge, &rights, &mounted_at, deadline).await?;
+        let deadline = app.deadline();
+        let (key, rights) = authenticate(app, parts, deadline).await?;
+        key_recheck::remember_key(&parts.extensions, app, &key);
+        let (region, mounted_at) = region(app, parts)?;
+        let led = location::resolve_region(app, &rights, &mounted_at, deadline).await?;
         let mut led = led.ok_or(AuthenticationError::Unknown)?;
         let is_included = rights.includes_mount(&mounted_at);
         let identity = Identity {
@@ -89,42 +89,37 @@ impl Call {
                 Arc::default()
             },
         };
-        let mut caller = admission::admit_as(
-            edge,
-            parts,
-            Ok(identity),
-            ApiKind::Scaleway,
-            request_action(parts),
-        )?;
+        let mut caller =
+            admission::admit_as(app, parts, Ok(identity), ApiKind::Scaleway, request_action(parts))?;
         caller.identity = Some(key.content.audit_identity());
         let holder = KeyStillValid {
-            edge: edge.clone(),
+            app: app.clone(),
             key: key.id,
         };
         caller.basis = AuthzPreconditions::new(Arc::new(holder.clone()), holder.preconditions());
         let may_make = is_included && rights.permission >= Permission::Write && creates_a_secret(parts);
         if let Some(namespace) = led.free.take().filter(|_| may_make) {
-            let maker = led.bind(edge, caller.clone());
+            let maker = led.bind(app, caller.clone());
             let made =
-                location::create_mount(edge, &maker, &rights, &mounted_at, &namespace, deadline).await?;
+                location::create_mount(app, &maker, &rights, &mounted_at, &namespace, deadline).await?;
             led = made.ok_or(AuthenticationError::Unknown)?;
             caller.grants = rights.grants(&led.store).into();
         }
-        Ok(Self::new(edge, rights.project, region, led, caller))
+        Ok(Self::new(app, rights.project, region, led, caller))
     }
 
     async fn admit_to_default_project(
         parts: &Parts,
-        edge: &Arc<AppState>,
+        app: &Arc<AppState>,
         presented: &[u8],
     ) -> Result<Self, AdmissionError> {
         let caller =
-            api_key_auth::admit(edge, parts, presented, ApiKind::Scaleway, request_action(parts)).await?;
-        let (region, mounted_at) = region(edge, parts)?;
-        let project = edge.scaleway.default_project;
+            api_key_auth::admit(app, parts, presented, ApiKind::Scaleway, request_action(parts)).await?;
+        let (region, mounted_at) = region(app, parts)?;
+        let project = app.scaleway.default_project;
         let rights = ProjectPermissions {
             project,
-            namespace: edge
+            namespace: app
                 .scaleway
                 .namespace_of(project)
                 .ok_or(AuthenticationError::Unknown)?,
@@ -132,27 +127,27 @@ impl Call {
             folder: Folder::new("/").expect("`/` is a valid directory"),
             only_mounts: None,
         };
-        let deadline = edge.deadline();
-        let led = location::resolve_region(edge, &rights, &mounted_at, deadline).await?;
+        let deadline = app.deadline();
+        let led = location::resolve_region(app, &rights, &mounted_at, deadline).await?;
         let led = led.ok_or(AuthenticationError::Unknown)?;
-        Ok(Self::new(edge, project, region, led, caller))
+        Ok(Self::new(app, project, region, led, caller))
     }
 
     fn new(
-        edge: &Arc<AppState>,
+        app: &Arc<AppState>,
         project_id: Uuid,
         region: Arc<str>,
         led: ResolvedRegion,
         caller: Caller,
     ) -> Self {
         Self {
-            edge: edge.clone(),
-            caller: led.bind(edge, caller),
+            app: app.clone(),
+            caller: led.bind(app, caller),
             place: Location {
                 project_id,
                 region,
                 store: led.store,
-                organization_id: edge.scaleway.default_project,
+                organization_id: app.scaleway.default_project,
             },
         }
     }
@@ -160,12 +155,12 @@ impl Call {
 
 /// Looks up the presented key and its permissions.
 async fn authenticate(
-    edge: &AppState,
+    app: &AppState,
     parts: &Parts,
     deadline: Instant,
 ) -> Result<(Lease<ApiKey>, ProjectPermissions), AdmissionError> {
     // A sealed node cannot look up keys, and must not report that the key is unknown.
-    edge.sealer
+    app.sealer
         .keyring_by(deadline)
         .await
         .map_err(OperationError::from)?;
@@ -175,7 +170,7 @@ async fn authenticate(
             _ => CallerAuthError::TokenUnknown,
         };
         // Called only to log and count the failure.
-        let _ = admission::admit_as(edge, parts, Err(reason), ApiKind::Scaleway, request_action(parts));
+        let _ = admission::admit_as(app, parts, Err(reason), ApiKind::Scaleway, request_action(parts));
         AdmissionError::from(denied)
     };
     let presented = presented_key(&parts.headers).map_err(denied)?;
@@ -190,23 +185,23 @@ async fn authenticate(
         }
         _ => None,
     };
-    let found = edge.leases.find::<ApiKey>(&root, by, 0, deadline).await?;
+    let found = app.leases.find::<ApiKey>(&root, by, 0, deadline).await?;
     if let Some(found) = found.and_then(with_rights) {
         return Ok(found);
     }
     // Another node may have just created the key. Checking takes a read barrier, so it is rate-limited per
     // address.
-    admission::admit_anonymous(edge, parts, ApiKind::Scaleway, Action::Login)?;
+    admission::admit_anonymous(app, parts, ApiKind::Scaleway, Action::Login)?;
     let from = RequestContext::of(&parts.extensions).connection.remote.ip();
-    failed_auth_limiter::allow_lookup(edge, presented.as_bytes(), from, deadline).await?;
-    let found = edge.leases.find_now::<ApiKey>(&root, by, deadline).await?;
+    failed_auth_limiter::allow_lookup(app, presented.as_bytes(), from, deadline).await?;
+    let found = app.leases.find_now::<ApiKey>(&root, by, deadline).await?;
     if let Some(found) = found.and_then(with_rights) {
         return Ok(found);
     }
-    edge.guesses.count(from);
+    app.guesses.count(from);
     let reminder = ExpiredKeyMarker::bearer(&presented);
     let by = leases::LeaseSelector::Bearer(reminder.as_bytes());
-    let expired = edge
+    let expired = app
         .leases
         .find::<ExpiredKeyMarker>(&root, by, 0, deadline)
         .await?;
@@ -232,9 +227,9 @@ fn presented_key(headers: &HeaderMap) -> Result<Zeroizing<String>, Authenticatio
     }
 }
 
-fn region(edge: &AppState, parts: &Parts) -> Result<(Arc<str>, StoreName), AdmissionError> {
+fn region(app: &AppState, parts: &Parts) -> Result<(Arc<str>, StoreName), AdmissionError> {
     let region = path_segments::decoded_segment_after(parts, path_segments::REGIONS);
-    let (region, mounted_at) = edge
+    let (region, mounted_at) = app
         .scaleway
         .region(&region)
         .ok_or(AdmissionError::UnknownRegion)?;
@@ -268,7 +263,7 @@ fn key_principal(key: &Lease<ApiKey>) -> Principal {
 /// Makes a request's commands conditional on its API key still being valid.
 #[derive(Clone)]
 struct KeyStillValid {
-    edge: Arc<AppState>,
+    app: Arc<AppState>,
     key: LeaseId,
 }
 
@@ -286,7 +281,7 @@ impl Authorizer for KeyStillValid {
     ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
             let (root, id) = (NamespacePath::root(), leases::LeaseSelector::Id(self.key));
-            let key = self.edge.leases.find_now::<ApiKey>(&root, id, deadline).await?;
+            let key = self.app.leases.find_now::<ApiKey>(&root, id, deadline).await?;
             Ok(AuthzDecision {
                 is_allowed: key.is_some(),
                 by: self.preconditions(),

@@ -24,9 +24,9 @@ use std::sync::{Arc, OnceLock};
 struct AuthenticatedKey(Arc<OnceLock<(Arc<AppState>, Lease<ApiKey>)>>);
 
 /// Remembers the request's key for the recheck.
-pub(super) fn remember_key(extensions: &Extensions, edge: &Arc<AppState>, key: &Lease<ApiKey>) {
+pub(super) fn remember_key(extensions: &Extensions, app: &Arc<AppState>, key: &Lease<ApiKey>) {
     if let Some(known_by) = extensions.get::<AuthenticatedKey>() {
-        let _ = known_by.0.set((edge.clone(), key.clone()));
+        let _ = known_by.0.set((app.clone(), key.clone()));
     }
 }
 
@@ -37,10 +37,10 @@ pub(super) async fn recheck_key(mut request: Request, next: Next) -> Response {
     let response = next.run(request).await;
     let status = response.status();
     let is_refused = status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS;
-    let Some((edge, key)) = known_by.0.get().filter(|_| is_refused) else {
+    let Some((app, key)) = known_by.0.get().filter(|_| is_refused) else {
         return response;
     };
-    let refusal = match key_rejection(edge, key).await {
+    let refusal = match key_rejection(app, key).await {
         Ok(None) => return response,
         Ok(Some(denied)) => AdmissionError::from(denied),
         Err(error) => error.into(),
@@ -51,11 +51,11 @@ pub(super) async fn recheck_key(mut request: Request, next: Next) -> Response {
 
 /// Looks the key up after a read barrier. `None` if it is still valid.
 async fn key_rejection(
-    edge: &AppState,
+    app: &AppState,
     key: &Lease<ApiKey>,
 ) -> Result<Option<AuthenticationError>, OperationError> {
-    let (root, deadline) = (NamespacePath::root(), edge.deadline());
-    let living = edge
+    let (root, deadline) = (NamespacePath::root(), app.deadline());
+    let living = app
         .leases
         .find_now::<ApiKey>(&root, LeaseSelector::Id(key.id), deadline);
     if living.await?.is_some() {
@@ -64,7 +64,7 @@ async fn key_rejection(
     // The reminder outlives an expired key, but is deleted together with a deleted one.
     let reminder = match key.parent {
         Some(parent) => {
-            let found = edge
+            let found = app
                 .leases
                 .find::<ExpiredKeyMarker>(&root, LeaseSelector::Id(parent), 0, deadline);
             found.await?

@@ -30,7 +30,7 @@ pub(super) async fn secrets(call: Call, query: ScalewayQuery) -> HandlerResult {
         ..parse_selection(&query)?
     };
     let is_deleted = selection.is_deleted;
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let selected = operations
         .select(&call.caller, &place.store, selection, deadline)
         .await?;
@@ -51,7 +51,7 @@ pub(super) async fn browse(call: Call, query: ScalewayQuery) -> HandlerResult {
     names_project(place, &query)?;
     let folder = folder(&query, "prefix")?.unwrap_or_default();
     let (current_path, selection) = (folder.to_string(), parse_selection(&query)?);
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let level = operations
         .browse(&call.caller, &place.store, folder, selection, deadline)
         .await?;
@@ -68,7 +68,7 @@ pub(super) async fn browse(call: Call, query: ScalewayQuery) -> HandlerResult {
 pub(super) async fn tags(call: Call, query: ScalewayQuery) -> HandlerResult {
     check_project(&call.place, &query)?;
     let page = query.page()?;
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let tags = operations.tags(&call.caller, &call.place.store, deadline).await?;
     Ok(responses::json_response(&TagList {
         tags: paginate(&tags, page),

@@ -37,9 +37,9 @@ pub(super) struct ResolvedRegion {
 
 impl ResolvedRegion {
     /// A caller whose request succeeds only while the region resolves to this store.
-    pub(super) fn bind(&self, edge: &AppState, caller: Caller) -> Caller {
+    pub(super) fn bind(&self, app: &AppState, caller: Caller) -> Caller {
         match &self.mount {
-            Some((path, by)) => MountUnchanged::require(&edge.mounts, path.clone(), by.clone(), caller),
+            Some((path, by)) => MountUnchanged::require(&app.mounts, path.clone(), by.clone(), caller),
             None => caller,
         }
     }
@@ -60,7 +60,7 @@ impl Location {
 
 /// Resolves a region in the key's namespace. `None` if the namespace was deleted.
 pub(super) async fn resolve_region(
-    edge: &AppState,
+    app: &AppState,
     rights: &ProjectPermissions,
     region: &StoreName,
     deadline: Instant,
@@ -74,7 +74,7 @@ pub(super) async fn resolve_region(
         }));
     }
     let (within, path) = (rights.namespace.as_str(), mount_path(region));
-    let Some(found) = edge.mounts.find(within, &path, deadline).await? else {
+    let Some(found) = app.mounts.find(within, &path, deadline).await? else {
         return Ok(None);
     };
     let mounted = found.kv_mount();
@@ -96,7 +96,7 @@ pub(super) async fn resolve_region(
 
 /// Creates the region's mount for its first secret, and resolves the region again.
 pub(super) async fn create_mount(
-    edge: &AppState,
+    app: &AppState,
     caller: &Caller,
     rights: &ProjectPermissions,
     region: &StoreName,
@@ -114,7 +114,7 @@ pub(super) async fn create_mount(
         ..caller.clone()
     };
     let path = mount_path(region);
-    let refused = match edge
+    let refused = match app
         .mounts
         .enable(&caller, namespace, &path, &mount, deadline)
         .await
@@ -124,7 +124,7 @@ pub(super) async fn create_mount(
         Err(refused @ OperationError::Invalid(_)) => Some(refused),
         Err(error) => return Err(error),
     };
-    let led = resolve_region(edge, rights, region, deadline).await?;
+    let led = resolve_region(app, rights, region, deadline).await?;
     let is_still_free = led.as_ref().is_some_and(|led| led.free.is_some());
     match refused.filter(|_| is_still_free) {
         Some(refused) => Err(refused),

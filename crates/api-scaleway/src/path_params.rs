@@ -61,9 +61,9 @@ impl FromRequestParts<Arc<AppState>> for Revision {
 impl FromRequestParts<Arc<AppState>> for VersionParams {
     type Rejection = ScalewayError;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<AppState>) -> Result<Self, ScalewayError> {
-        let secret = SecretParam::from_request_parts(parts, edge).await?;
-        let Revision(which) = Revision::from_request_parts(parts, edge).await?;
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, ScalewayError> {
+        let secret = SecretParam::from_request_parts(parts, app).await?;
+        let Revision(which) = Revision::from_request_parts(parts, app).await?;
         Ok(Self { secret, which })
     }
 }

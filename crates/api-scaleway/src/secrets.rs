@@ -18,7 +18,7 @@ use conclave_types::name::{Folder, FullName};
 
 pub(super) async fn create(call: Call, fields: ScalewayBody) -> HandlerResult {
     let NewSecret { name, configuration } = NewSecret::parse(&fields, &call.place)?;
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     match operations
         .create(&call.caller, &name, configuration, deadline)
         .await
@@ -50,7 +50,7 @@ pub(super) async fn delete(call: Call, secret: SecretParam) -> HandlerResult {
     let change = Change::Remove {
         recoverable_ms: RESTORABLE_MS,
     };
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     match operations
         .change(&call.caller, secret.target(&call.place), change, deadline)
         .await
@@ -135,7 +135,7 @@ async fn configure_secret(call: &Call, secret: SecretParam, configure: &Configur
 }
 
 async fn apply_change(call: &Call, secret: SecretParam, change: Change<'_>) -> HandlerResult {
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let target = secret.target(&call.place);
     let seen = operations
         .change_and_see(&call.caller, target, change, deadline)
@@ -144,7 +144,7 @@ async fn apply_change(call: &Call, secret: SecretParam, change: Change<'_>) -> H
 }
 
 async fn read_metadata(call: &Call, secret: SecretParam) -> Result<SecretDetails, OperationError> {
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     operations
         .describe(&call.caller, secret.target(&call.place), deadline)
         .await
@@ -160,7 +160,7 @@ const NAME_TAKEN_HELP: &str = "choose another name or path, or add a version to 
 
 /// The error for a name that is taken. It includes the other secret's ID if the caller may see it.
 async fn name_taken_error(call: &Call, name: &FullName, instead: &str) -> ScalewayError {
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let seen = operations.describe(&call.caller, name, deadline).await;
     let id = seen.map_or_else(
         |_| String::new(),

@@ -35,7 +35,7 @@ struct VersionList<'a> {
 pub(super) async fn list(call: Call, secret: SecretParam, query: ScalewayQuery) -> HandlerResult {
     let page = query.page()?;
     let statuses = parse_status_filter(&query)?;
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let seen = operations
         .describe(&call.caller, secret.target(&call.place), deadline)
         .await?;
@@ -57,7 +57,7 @@ pub(super) async fn list(call: Call, secret: SecretParam, query: ScalewayQuery) 
 /// Creates a version and activates it for all APIs.
 pub(super) async fn create(call: Call, secret: SecretParam, fields: ScalewayBody) -> HandlerResult {
     let said = CreateVersionRequest::parse(&fields)?;
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let rules = WriteRules {
         disable_previous: said.disables_previous,
         ..WriteRules::activating(None)
@@ -83,7 +83,7 @@ pub(super) async fn create(call: Call, secret: SecretParam, fields: ScalewayBody
 }
 
 pub(super) async fn show(call: Call, version: VersionParams) -> HandlerResult {
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let secret = version.secret.target(&call.place);
     let seen = operations.describe(&call.caller, secret, deadline).await?;
     version_response(&call, &seen, version.which)
@@ -142,7 +142,7 @@ async fn change_status(call: &Call, version: VersionParams, change: VersionChang
 
 /// Applies a change and responds with the changed version, which `latest_enabled` may no longer name.
 async fn apply_change(call: &Call, version: VersionParams, change: Change<'_>) -> HandlerResult {
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let secret = version.secret.target(&call.place);
     let seen = operations
         .change_and_see(&call.caller, secret, change, deadline)

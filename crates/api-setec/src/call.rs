@@ -22,7 +22,7 @@ use zeroize::Zeroizing;
 
 /// A well-formed, authenticated request with its body.
 pub(super) struct Call {
-    pub(super) edge: Arc<AppState>,
+    pub(super) app: Arc<AppState>,
     pub(super) caller: Caller,
     credential: Credential,
     body: Zeroizing<Vec<u8>>,
@@ -31,7 +31,7 @@ pub(super) struct Call {
 impl FromRequest<Arc<AppState>> for Call {
     type Rejection = SetecError;
 
-    async fn from_request(request: extract::Request, edge: &Arc<AppState>) -> Result<Self, SetecError> {
+    async fn from_request(request: extract::Request, app: &Arc<AppState>) -> Result<Self, SetecError> {
         let (parts, _) = request.into_parts();
         check_method_and_headers(&parts.method, &parts.headers)?;
         let arrival = RequestContext::of(&parts.extensions);
@@ -39,19 +39,19 @@ impl FromRequest<Arc<AppState>> for Call {
             .route_labels()
             .action
             .expect("every setec route has an audit action");
-        let (caller, credential) = if token_auth::is_presented(edge, &parts) {
+        let (caller, credential) = if token_auth::is_presented(app, &parts) {
             let scope = match action {
                 Action::List => TokenScope::Listing,
                 _ => TokenScope::Secret,
             };
-            token_auth::admit(edge, &parts, ApiKind::Setec, action, scope).await?
+            token_auth::admit(app, &parts, ApiKind::Setec, action, scope).await?
         } else {
-            let caller = admission::admit(edge, &parts, ApiKind::Setec, action).await?;
+            let caller = admission::admit(app, &parts, ApiKind::Setec, action).await?;
             (caller, Credential::default())
         };
         Ok(Self {
-            body: body::read(edge, arrival).await?,
-            edge: edge.clone(),
+            body: body::read(app, arrival).await?,
+            app: app.clone(),
             caller,
             credential,
         })

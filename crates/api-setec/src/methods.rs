@@ -11,20 +11,20 @@ type HandlerResult = Result<ApiResponse, SetecError>;
 
 pub(super) async fn list(call: Call) -> HandlerResult {
     call.validate_list_body()?;
-    let (store, deadline) = (StorePath::setec(), call.edge.deadline());
-    let infos = call.edge.operations.list(&call.caller, &store, deadline).await?;
+    let (store, deadline) = (StorePath::setec(), call.app.deadline());
+    let infos = call.app.operations.list(&call.caller, &store, deadline).await?;
     Ok(responses::list(&infos))
 }
 
 pub(super) async fn get(call: Call) -> HandlerResult {
     let request = call.parse_request()?;
-    let (name, deadline) = (request.name()?, call.edge.deadline());
+    let (name, deadline) = (request.name()?, call.app.deadline());
     // A poll reads the active version, whichever one the client has.
     let numbered = request
         .optional_version()
         .filter(|_| !request.update_if_changed());
     let caller = call.caller_for(&name, SecretAccess::Read(numbered)).await?;
-    let operations = &call.edge.operations;
+    let operations = &call.app.operations;
     Ok(match request.optional_version() {
         Some(have) if request.update_if_changed() => {
             match operations.poll(&caller, &name, have, deadline).await? {
@@ -42,8 +42,8 @@ pub(super) async fn get(call: Call) -> HandlerResult {
 pub(super) async fn info(call: Call) -> HandlerResult {
     let name = call.parse_request()?.name()?;
     let caller = call.caller_for(&name, SecretAccess::ReadMetadata).await?;
-    let deadline = call.edge.deadline();
-    let info = call.edge.operations.info(&caller, &name, deadline).await?;
+    let deadline = call.app.deadline();
+    let info = call.app.operations.info(&caller, &name, deadline).await?;
     Ok(responses::info(&info))
 }
 
@@ -51,8 +51,8 @@ pub(super) async fn put(call: Call) -> HandlerResult {
     let request = call.parse_request()?;
     let (name, value) = (request.name()?, request.into_value());
     let caller = call.caller_for(&name, SecretAccess::Write(&value)).await?;
-    let deadline = call.edge.deadline();
-    let put = call.edge.operations.put(&caller, &name, value, deadline).await?;
+    let deadline = call.app.deadline();
+    let put = call.app.operations.put(&caller, &name, value, deadline).await?;
     Ok(responses::version(put.version))
 }
 
@@ -60,8 +60,8 @@ pub(super) async fn create_version(call: Call) -> HandlerResult {
     let request = call.parse_request()?;
     let (name, version, value) = (request.name()?, request.version()?, request.into_value());
     let caller = call.caller_for(&name, SecretAccess::Write(&value)).await?;
-    let deadline = call.edge.deadline();
-    call.edge
+    let deadline = call.app.deadline();
+    call.app
         .operations
         .create_version(&caller, &name, version, value, deadline)
         .await?;
@@ -72,8 +72,8 @@ pub(super) async fn activate(call: Call) -> HandlerResult {
     let request = call.parse_request()?;
     let (name, version) = (request.name()?, request.version()?);
     let caller = call.caller_for(&name, SecretAccess::Activate(version)).await?;
-    let deadline = call.edge.deadline();
-    call.edge
+    let deadline = call.app.deadline();
+    call.app
         .operations
         .activate(&caller, &name, version, deadline)
         .await?;
@@ -83,8 +83,8 @@ pub(super) async fn activate(call: Call) -> HandlerResult {
 pub(super) async fn delete(call: Call) -> HandlerResult {
     let name = call.parse_request()?.name()?;
     let caller = call.caller_for(&name, SecretAccess::Destroy).await?;
-    let deadline = call.edge.deadline();
-    call.edge.operations.delete(&caller, &name, deadline).await?;
+    let deadline = call.app.deadline();
+    call.app.operations.delete(&caller, &name, deadline).await?;
     Ok(responses::null())
 }
 
@@ -94,8 +94,8 @@ pub(super) async fn delete_version(call: Call) -> HandlerResult {
     let caller = call
         .caller_for(&name, SecretAccess::DestroyVersion(version))
         .await?;
-    let deadline = call.edge.deadline();
-    call.edge
+    let deadline = call.app.deadline();
+    call.app
         .operations
         .delete_version(&caller, &name, version, deadline)
         .await?;

@@ -26,7 +26,7 @@ use zeroize::Zeroizing;
 /// A request that is authenticated and within its caller's limits. Extract it before reading the body. Each
 /// handler authorizes it with [`Self::require`].
 pub(super) struct Call {
-    pub(super) edge: Arc<AppState>,
+    pub(super) app: Arc<AppState>,
     pub(super) caller: Caller,
     pub(super) holder: KeyHolder,
     /// The action for audit entries.
@@ -38,20 +38,20 @@ pub(super) struct Call {
 impl FromRequestParts<Arc<AppState>> for Call {
     type Rejection = TailscaleError;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<AppState>) -> Result<Self, TailscaleError> {
-        let deadline = edge.deadline();
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, TailscaleError> {
+        let deadline = app.deadline();
         // A sealed node cannot look up keys, and must not report that the key is unknown.
-        let keyring = edge.sealer.keyring_by(deadline).await;
+        let keyring = app.sealer.keyring_by(deadline).await;
         keyring.map_err(OperationError::from)?;
         let action = request_action(parts);
         let unknown = |reason: CallerAuthError| {
             // Called only to log and count the failure.
-            let _ = admission::admit_as(edge, parts, Err(reason), ApiKind::Tailscale, action);
+            let _ = admission::admit_as(app, parts, Err(reason), ApiKind::Tailscale, action);
             TailscaleError::UnknownCaller
         };
         let presented =
             presented_key(&parts.headers).ok_or_else(|| unknown(CallerAuthError::TokenMissing))?;
-        let holder = authenticate(edge, parts, presented.as_bytes(), deadline).await?;
+        let holder = authenticate(app, parts, presented.as_bytes(), deadline).await?;
         let holder = holder.ok_or_else(|| unknown(CallerAuthError::TokenUnknown))?;
         let identity = Identity {
             principal: holder.principal(),
@@ -62,21 +62,21 @@ impl FromRequestParts<Arc<AppState>> for Call {
         let caller = Caller {
             basis: holder.basis(),
             identity: Some(holder.identity.clone()),
-            ..admission::admit_as(edge, parts, Ok(identity), ApiKind::Tailscale, action)?
+            ..admission::admit_as(app, parts, Ok(identity), ApiKind::Tailscale, action)?
         };
-        let path = RawPathParams::from_request_parts(parts, edge).await;
+        let path = RawPathParams::from_request_parts(parts, app).await;
         let path = path.map_err(|_| TailscaleError::NoSuchPath)?;
         let path = path
             .iter()
             .map(|(name, value)| (name.to_owned(), value.to_owned()));
         let call = Self {
-            edge: edge.clone(),
+            app: app.clone(),
             caller,
             holder,
             action,
             path: path.collect(),
         };
-        let is_ours = |tailnet: &str| tailnet == OWN_TAILNET || tailnet == edge.tailnet;
+        let is_ours = |tailnet: &str| tailnet == OWN_TAILNET || tailnet == app.tailnet;
         if call
             .find_path_parameter("tailnet")
             .is_some_and(|tailnet| !is_ours(tailnet))
@@ -118,8 +118,8 @@ impl Call {
 
     /// Audits a denial and returns an error with `message`. `audit_detail` is stored and must not change.
     pub(super) async fn deny(&self, audit_detail: &str, message: &str) -> TailscaleError {
-        let (subject, deadline) = (Subject::Other(audit_detail), self.edge.deadline());
-        let operations = &self.edge.operations;
+        let (subject, deadline) = (Subject::Other(audit_detail), self.app.deadline());
+        let operations = &self.app.operations;
         let denied = operations.deny(&self.caller, self.action, subject, deadline);
         match denied.await {
             OperationError::Denied => TailscaleError::Denied(message.to_owned()),
@@ -136,15 +136,15 @@ fn request_action(parts: &Parts) -> Action {
 
 /// Looks up a key after a read barrier, so that an acknowledged deletion applies on every node.
 async fn authenticate(
-    edge: &AppState,
+    app: &AppState,
     parts: &Parts,
     presented: &[u8],
     deadline: Instant,
 ) -> Result<Option<KeyHolder>, TailscaleError> {
-    if api_key_auth::find(edge, parts, presented).await?.is_none() {
+    if api_key_auth::find(app, parts, presented).await?.is_none() {
         return Ok(None);
     }
-    Ok(edge.leases.holder_now(presented, deadline).await?)
+    Ok(app.leases.holder_now(presented, deadline).await?)
 }
 
 /// The presented key: the bearer token, or else the user name of basic authentication.

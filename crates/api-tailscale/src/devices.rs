@@ -46,15 +46,15 @@ const PAGE_SIZE: usize = 1_024;
 pub(super) async fn list(call: Call, query: Query) -> HandlerResult {
     call.require(Scope::Devices, Access::Read).await?;
     let wanted = DeviceFilter::parse(&query)?;
-    let devices = &call.edge.devices;
-    let _turn = devices.begin_listing(&call.caller, call.edge.deadline()).await?;
+    let devices = &call.app.devices;
+    let _turn = devices.begin_listing(&call.caller, call.app.deadline()).await?;
     let (mut body, mut after) = (b"{\"devices\":[".to_vec(), None::<String>);
     loop {
         let wanted = wanted.clone();
         let are_wanted = move |id: &str, device: &Device| wanted.matches(id, device);
         let page = devices
             // Each page gets a new deadline, because 100,000 devices take longer than one request timeout.
-            .list_page(after.as_deref(), PAGE_SIZE, are_wanted, call.edge.deadline())
+            .list_page(after.as_deref(), PAGE_SIZE, are_wanted, call.app.deadline())
             .await?;
         for device in &page.devices {
             if !body.ends_with(b"[") {
@@ -74,7 +74,7 @@ pub(super) async fn list(call: Call, query: Query) -> HandlerResult {
 
 pub(super) async fn show(call: Call) -> HandlerResult {
     call.require(Scope::Devices, Access::Read).await?;
-    let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
+    let (devices, deadline) = (&call.app.devices, call.app.deadline());
     let device = devices.find(&call.caller, device_id(&call)?, deadline).await?;
     Ok(ApiResponse::json(StatusCode::OK, &device_view(&device)))
 }
@@ -82,7 +82,7 @@ pub(super) async fn show(call: Call) -> HandlerResult {
 /// Deletes a device. After the response, every node rejects it.
 pub(super) async fn delete(call: Call) -> HandlerResult {
     call.require(Scope::Devices, Access::Write).await?;
-    let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
+    let (devices, deadline) = (&call.app.devices, call.app.deadline());
     devices.delete(&call.caller, device_id(&call)?, deadline).await?;
     Ok(empty_response())
 }
@@ -97,7 +97,7 @@ pub(super) async fn authorize(call: Call, body: TailscaleBody) -> HandlerResult 
         ));
     }
     let is_authorized = body.flag("authorized")?;
-    let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
+    let (devices, deadline) = (&call.app.devices, call.app.deadline());
     devices
         .approve(&call.caller, device_id(&call)?, is_authorized, deadline)
         .await?;
@@ -119,7 +119,7 @@ pub(super) async fn set_tags(call: Call, body: TailscaleBody) -> HandlerResult {
         let message = "the device must get at least one tag, and only tags that the caller has";
         return Err(call.deny(audit_detail, message).await);
     }
-    let (devices, deadline) = (&call.edge.devices, call.edge.deadline());
+    let (devices, deadline) = (&call.app.devices, call.app.deadline());
     devices
         .set_tags(&call.caller, device_id(&call)?, &tags, deadline)
         .await?;

@@ -23,19 +23,19 @@ const BODY_BYTES_MAX: usize = 64 << 10;
 impl FromRequest<Arc<AppState>> for TailscaleBody {
     type Rejection = TailscaleError;
 
-    async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, TailscaleError> {
-        let body = read_body(edge, RequestContext::of(request.extensions())).await?;
+    async fn from_request(request: Request, app: &Arc<AppState>) -> Result<Self, TailscaleError> {
+        let body = read_body(app, RequestContext::of(request.extensions())).await?;
         Ok(Self(Object::parse(&body)?.into()))
     }
 }
 
 /// Reads a body, within this API's smaller limit.
 pub(super) async fn read_body(
-    edge: &AppState,
+    app: &AppState,
     arrival: &RequestContext,
 ) -> Result<Zeroizing<Vec<u8>>, TailscaleError> {
-    let limit_bytes = BODY_BYTES_MAX.min(edge.limits.body_bytes);
-    let read = arrival.read_body(limit_bytes, edge.limits.body_timeout_ms);
+    let limit_bytes = BODY_BYTES_MAX.min(app.limits.body_bytes);
+    let read = arrival.read_body(limit_bytes, app.limits.body_timeout_ms);
     Ok(read.await?)
 }
 

@@ -35,7 +35,7 @@ pub(super) async fn list(call: Call, query: Query) -> HandlerResult {
             (all || is_own) && call.has_scope(kind.scope(), Access::Read)
         })
     };
-    let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
+    let (leases, deadline) = (&call.app.leases, call.app.deadline());
     leases.record_listing::<ApiKey>(&call.caller, deadline).await?;
     let mut found = Vec::new();
     let take = |lease: Lease<ApiKey>| {
@@ -64,7 +64,7 @@ pub(super) async fn create(call: Call, body: TailscaleBody) -> HandlerResult {
             call.require(Scope::OauthKeys, Access::Write).await?;
             let (description, rights) = client_fields(&call, &body).await?;
             let about = (call.holder.owner.clone(), description);
-            let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
+            let (leases, deadline) = (&call.app.leases, call.app.deadline());
             let made = leases.make_client(&call.caller, about, rights, deadline);
             key_response_with_secret(made.await?)
         }
@@ -108,7 +108,7 @@ async fn create_auth_key(call: &Call, body: &TailscaleBody) -> HandlerResult {
         description,
         allows: KeyPermissions::Machines(enrols),
     };
-    let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
+    let (leases, deadline) = (&call.app.leases, call.app.deadline());
     key_response_with_secret(leases.make_key(&call.caller, key, lifetime, deadline).await?)
 }
 
@@ -116,7 +116,7 @@ async fn create_auth_key(call: &Call, body: &TailscaleBody) -> HandlerResult {
 /// read its own.
 pub(super) async fn show(call: Call) -> HandlerResult {
     let key = find(&call, Access::Read).await?;
-    let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
+    let (leases, deadline) = (&call.app.leases, call.app.deadline());
     leases.record_look_at_key(&call.caller, &key, deadline).await?;
     key_response(&key)
 }
@@ -138,7 +138,7 @@ pub(super) async fn update(call: Call, body: TailscaleBody) -> HandlerResult {
     }
     let said = client_fields(&call, &body).await?;
     let client = key.living.as_ref().ok_or(TailscaleError::NotFound("key"))?;
-    let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
+    let (leases, deadline) = (&call.app.leases, call.app.deadline());
     let changed = leases.change_client(&call.caller, client, said, deadline).await?;
     key_response(&changed.into())
 }
@@ -147,7 +147,7 @@ pub(super) async fn update(call: Call, body: TailscaleBody) -> HandlerResult {
 pub(super) async fn delete(call: Call) -> HandlerResult {
     let key = find(&call, Access::Write).await?;
     if key.deleted_ms.is_none() {
-        let (leases, deadline) = (&call.edge.leases, call.edge.deadline());
+        let (leases, deadline) = (&call.app.leases, call.app.deadline());
         leases.delete_key(&call.caller, &key, deadline).await?;
     }
     Ok(ApiResponse::json(StatusCode::OK, &json!({})))
@@ -156,7 +156,7 @@ pub(super) async fn delete(call: Call) -> HandlerResult {
 /// The key that the path names, if the caller's scopes cover its kind.
 async fn find(call: &Call, access: Access) -> Result<KnownKey, TailscaleError> {
     let id = call.path_parameter("key");
-    let found = call.edge.leases.known_key(id, call.edge.deadline()).await?;
+    let found = call.app.leases.known_key(id, call.app.deadline()).await?;
     let kind = found.as_ref().and_then(|key| KeyType::from_key(&key.key));
     let is_own = access == Access::Read && id == &*call.holder.key_id;
     let is_reached = |kind: KeyType| call.has_scope(kind.scope(), access);

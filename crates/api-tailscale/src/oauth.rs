@@ -32,7 +32,7 @@ use zeroize::Zeroizing;
 
 /// A token request from an authenticated OAuth client.
 pub(super) struct TokenRequest {
-    edge: Arc<AppState>,
+    app: Arc<AppState>,
     caller: Caller,
     client_id: Arc<str>,
     client: OauthClient,
@@ -51,26 +51,23 @@ struct TokenResponse<'a> {
 impl FromRequest<Arc<AppState>> for TokenRequest {
     type Rejection = TailscaleError;
 
-    async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, TailscaleError> {
+    async fn from_request(request: Request, app: &Arc<AppState>) -> Result<Self, TailscaleError> {
         let (parts, _) = request.into_parts();
-        let deadline = edge.deadline();
+        let deadline = app.deadline();
         // A sealed node cannot look up clients, and must not report that the client is unknown.
-        let keyring = edge.sealer.keyring_by(deadline).await;
+        let keyring = app.sealer.keyring_by(deadline).await;
         keyring.map_err(OperationError::from)?;
         let arrival = RequestContext::of(&parts.extensions);
         let from = arrival.connection.remote.ip();
-        edge.guesses.allow(from)?;
-        admission::admit_anonymous(edge, &parts, ApiKind::Tailscale, Action::Login)?;
-        let form = TokenForm::parse(&read_body(edge, arrival).await?)?;
+        app.guesses.allow(from)?;
+        admission::admit_anonymous(app, &parts, ApiKind::Tailscale, Action::Login)?;
+        let form = TokenForm::parse(&read_body(app, arrival).await?)?;
         let secret = presented_secret(&parts.headers, &form)?;
-        let found = edge
-            .leases
-            .oauth_client(secret.as_bytes(), from, deadline)
-            .await?;
+        let found = app.leases.oauth_client(secret.as_bytes(), from, deadline).await?;
         let Some((client_id, client, basis)) = found else {
-            edge.guesses.count(from);
+            app.guesses.count(from);
             // Called only to log and count the failure.
-            let _ = admit(edge, &parts, Err(CallerAuthError::TokenUnknown));
+            let _ = admit(app, &parts, Err(CallerAuthError::TokenUnknown));
             let help = "the OAuth client secret is unknown, or its client was deleted";
             return Err(oauth_error(OauthError::InvalidClient, help));
         };
@@ -82,10 +79,10 @@ impl FromRequest<Arc<AppState>> for TokenRequest {
         };
         let caller = Caller {
             basis,
-            ..admit(edge, &parts, Ok(identity))?
+            ..admit(app, &parts, Ok(identity))?
         };
         Ok(Self {
-            edge: edge.clone(),
+            app: app.clone(),
             caller,
             client_id,
             client,
@@ -95,18 +92,18 @@ impl FromRequest<Arc<AppState>> for TokenRequest {
 }
 
 fn admit(
-    edge: &AppState,
+    app: &AppState,
     parts: &Parts,
     identified: Result<Identity, CallerAuthError>,
 ) -> Result<Caller, TailscaleError> {
-    let admitted = admission::admit_as(edge, parts, identified, ApiKind::Tailscale, Action::Login);
+    let admitted = admission::admit_as(app, parts, identified, ApiKind::Tailscale, Action::Login);
     Ok(admitted?)
 }
 
 /// Issues a token with the requested scopes and tags, or by default with all of the client's.
 pub(super) async fn token(asking: TokenRequest) -> HandlerResult {
     let TokenRequest {
-        edge,
+        app,
         caller,
         client_id,
         client,
@@ -114,9 +111,9 @@ pub(super) async fn token(asking: TokenRequest) -> HandlerResult {
     } = asking;
     let rights = requested_permissions(&form, &client.rights)?;
     let scope = rights.scopes.to_string();
-    let made = edge
+    let made = app
         .leases
-        .make_token(&caller, (&client_id, client.tokens), rights, edge.deadline())
+        .make_token(&caller, (&client_id, client.tokens), rights, app.deadline())
         .await;
     let made = made.map_err(|error| match error {
         // The client was changed concurrently. A retry sees the new version.

@@ -16,21 +16,21 @@ use conclave_types::grants::PrincipalKind;
 /// Admits the caller that the connection identifies, or the bearer of a Tailscale API key. `action` is the
 /// requested action.
 pub async fn admit(
-    edge: &AppState,
+    app: &AppState,
     parts: &Parts,
     api: ApiKind,
     action: Action,
 ) -> Result<Caller, CallerAdmissionError> {
-    let caller = admit_caller(edge, parts, api, action).await?;
+    let caller = admit_caller(app, parts, api, action).await?;
     // A client certificate is accepted only if this node's revocation list is current. A sealed node is
     // exempt because it reads and changes nothing, unless it is merely waiting for the keyring.
-    let keyring = edge.sealer.keyring();
+    let keyring = app.sealer.keyring();
     if RequestContext::of(&parts.extensions)
         .connection
         .certificate
         .is_some()
         && keyring.map_or_else(|reason| reason.is_awaited(), |_| true)
-        && !edge.revocations.are_known(edge.deadline()).await
+        && !app.revocations.are_known(app.deadline()).await
     {
         return Err(CallerAdmissionError::Limited(OperationError::NoMajority));
     }
@@ -38,24 +38,24 @@ pub async fn admit(
     if caller.principal.kind() == PrincipalKind::Key {
         return Ok(caller);
     }
-    resolve_mounts(edge, caller).await
+    resolve_mounts(app, caller).await
 }
 
 /// Like [`admit`], but also succeeds while this node may have missed revocations. For diagnostic routes that
 /// are needed most without a quorum, and that neither return a secret nor change stored data.
 pub async fn admit_without_quorum(
-    edge: &AppState,
+    app: &AppState,
     parts: &Parts,
     api: ApiKind,
     action: Action,
 ) -> Result<Caller, CallerAdmissionError> {
-    let caller = admit_caller(edge, parts, api, action).await?;
+    let caller = admit_caller(app, parts, api, action).await?;
     // The permissions of a device or key are stored in the cluster, and this request may run no command whose
     // preconditions would check them.
     if !caller.basis.is_empty() {
         let judging = caller
             .basis
-            .reauthorize(PreconditionGranularity::Records, edge.deadline());
+            .reauthorize(PreconditionGranularity::Records, app.deadline());
         let is_allowed = judging
             .await
             .map_err(|error| CallerAdmissionError::Limited(error.into()))?;
@@ -67,7 +67,7 @@ pub async fn admit_without_quorum(
 }
 
 async fn admit_caller(
-    edge: &AppState,
+    app: &AppState,
     parts: &Parts,
     api: ApiKind,
     action: Action,
@@ -76,10 +76,10 @@ async fn admit_caller(
         api_key_auth::bearer(&parts.headers).filter(|key| api_key_auth::has_key_prefix(key.as_bytes()))
     {
         // Boxed, because most callers use a certificate.
-        return Box::pin(api_key_auth::admit(edge, parts, key.as_bytes(), api, action)).await;
+        return Box::pin(api_key_auth::admit(app, parts, key.as_bytes(), api, action)).await;
     }
     let connection = &RequestContext::of(&parts.extensions).connection;
-    match edge.identifier.authenticate(connection, edge.deadline()).await {
+    match app.identifier.authenticate(connection, app.deadline()).await {
         Ok(AuthenticatedCaller {
             identity,
             basis,
@@ -87,12 +87,12 @@ async fn admit_caller(
         }) => Ok(Caller {
             basis,
             identity: audit_identity,
-            ..admit_as(edge, parts, Ok(identity), api, action)?
+            ..admit_as(app, parts, Ok(identity), api, action)?
         }),
         Err(CallerAuthError::Unjudged(error)) => Err(CallerAdmissionError::Limited(error.into())),
         Err(unidentified) => {
             let is_device = matches!(unidentified, CallerAuthError::DeviceUnknown);
-            let refused = admit_as(edge, parts, Err(unidentified), api, action);
+            let refused = admit_as(app, parts, Err(unidentified), api, action);
             refused.map_err(|refusal| {
                 if is_device {
                     CallerAdmissionError::UnknownDevice

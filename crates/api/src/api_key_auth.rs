@@ -36,15 +36,15 @@ pub fn bearer(headers: &HeaderMap) -> Option<&str> {
 
 /// Admits the bearer of the presented key.
 pub async fn admit(
-    edge: &AppState,
+    app: &AppState,
     parts: &Parts,
     presented: &[u8],
     api: ApiKind,
     action: Action,
 ) -> Result<Caller, CallerAdmissionError> {
-    let Some(holder) = find(edge, parts, presented).await? else {
+    let Some(holder) = find(app, parts, presented).await? else {
         // Called only to log and count the failure.
-        let _ = caller_limits::admit_as(edge, parts, Err(CallerAuthError::TokenUnknown), api, action);
+        let _ = caller_limits::admit_as(app, parts, Err(CallerAuthError::TokenUnknown), api, action);
         return Err(CallerAdmissionError::UnknownKey);
     };
     let principal = holder.principal();
@@ -52,25 +52,25 @@ pub async fn admit(
     let identity = Identity {
         device: None,
         grants: match is_caller {
-            true => edge.grants.of_tagged(&principal, &holder.rights.tags),
+            true => app.grants.of_tagged(&principal, &holder.rights.tags),
             false => Default::default(),
         },
         principal: principal.clone(),
     };
-    let (grants, tags) = (edge.grants.clone(), holder.rights.tags.clone());
+    let (grants, tags) = (app.grants.clone(), holder.rights.tags.clone());
     let named = principal.clone();
     let caller = Caller {
         basis: holder.basis().granting(move || grants.of_tagged(&named, &tags)),
         identity: Some(holder.identity.clone()),
-        ..caller_limits::admit_as(edge, parts, Ok(identity), api, action)?
+        ..caller_limits::admit_as(app, parts, Ok(identity), api, action)?
     };
     if is_caller {
-        return caller_limits::resolve_mounts(edge, caller).await;
+        return caller_limits::resolve_mounts(app, caller).await;
     }
     let subject = Subject::Other("an API that a key without the scope secrets does not open");
-    let denied = edge
+    let denied = app
         .operations
-        .deny(&caller, action, subject, edge.deadline())
+        .deny(&caller, action, subject, app.deadline())
         .await;
     Err(match denied {
         OperationError::Denied => CallerAdmissionError::KeyWithoutSecrets,
@@ -82,21 +82,21 @@ pub async fn admit(
 /// Looks up a key locally and then, because another node may have just created it, after a read barrier.
 /// Failures of the second lookup are rate-limited per address.
 pub async fn find(
-    edge: &AppState,
+    app: &AppState,
     parts: &Parts,
     presented: &[u8],
 ) -> Result<Option<KeyHolder>, CallerAdmissionError> {
-    let deadline = edge.deadline();
-    let known = edge.leases.holder_here(presented, deadline).await;
+    let deadline = app.deadline();
+    let known = app.leases.holder_here(presented, deadline).await;
     if let Some(holder) = known.map_err(CallerAdmissionError::Limited)? {
         return Ok(Some(holder));
     }
     let from = RequestContext::of(&parts.extensions).connection.remote.ip();
-    edge.guesses.allow(from).map_err(CallerAdmissionError::Limited)?;
-    let found = edge.leases.tailnet_key(presented, from, deadline).await;
+    app.guesses.allow(from).map_err(CallerAdmissionError::Limited)?;
+    let found = app.leases.tailnet_key(presented, from, deadline).await;
     let found = found.map_err(CallerAdmissionError::Limited)?;
     if found.is_none() {
-        edge.guesses.count(from);
+        app.guesses.count(from);
     }
     Ok(found)
 }

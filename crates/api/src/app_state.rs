@@ -96,8 +96,8 @@ impl ReloadErrors {
 impl AppState {
     /// All metrics in Prometheus's text format. `None` if rendering panicked.
     pub async fn metrics(self: &Arc<Self>) -> Option<String> {
-        let edge = self.clone();
-        let render = move || edge.exposition.render(&edge.cluster, &edge.sealer, &edge.streams);
+        let app = self.clone();
+        let render = move || app.exposition.render(&app.cluster, &app.sealer, &app.streams);
         // Rendering queries the databases and the file system, which blocks.
         spawn_blocking(in_current_span(render)).await.ok()
     }

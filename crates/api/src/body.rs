@@ -21,9 +21,9 @@ pub struct Body<Refusal> {
 impl<Refusal: From<BodyError> + IntoResponse> FromRequest<Arc<AppState>> for Body<Refusal> {
     type Rejection = Refusal;
 
-    async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, Refusal> {
+    async fn from_request(request: Request, app: &Arc<AppState>) -> Result<Self, Refusal> {
         let (bytes, refusal) = (
-            read(edge, RequestContext::of(request.extensions())).await?,
+            read(app, RequestContext::of(request.extensions())).await?,
             PhantomData,
         );
         Ok(Self { bytes, refusal })
@@ -31,8 +31,8 @@ impl<Refusal: From<BodyError> + IntoResponse> FromRequest<Arc<AppState>> for Bod
 }
 
 /// Reads a request's body.
-pub async fn read(edge: &AppState, arrival: &RequestContext) -> Result<Zeroizing<Vec<u8>>, BodyError> {
-    let limits = &edge.limits;
+pub async fn read(app: &AppState, arrival: &RequestContext) -> Result<Zeroizing<Vec<u8>>, BodyError> {
+    let limits = &app.limits;
     arrival.read_body(limits.body_bytes, limits.body_timeout_ms).await
 }
 

@@ -49,15 +49,15 @@ pub enum CallerAdmissionError {
 
 /// Binds the caller's `mount` rules to the stores at their paths. The read barrier makes every mount change that was
 /// acknowledged before the request count. A caller without such a rule pays nothing.
-pub async fn resolve_mounts(edge: &AppState, mut caller: Caller) -> Result<Caller, CallerAdmissionError> {
+pub async fn resolve_mounts(app: &AppState, mut caller: Caller) -> Result<Caller, CallerAdmissionError> {
     if caller.grants.mount_paths().next().is_none() {
         return Ok(caller);
     }
-    let deadline = edge.deadline();
+    let deadline = app.deadline();
     let resolving = async {
-        edge.sealer.keyring_by(deadline).await?;
-        edge.cluster.read_barrier(deadline).await?;
-        edge.mounts.resolve_grants(&caller.grants, deadline).await
+        app.sealer.keyring_by(deadline).await?;
+        app.cluster.read_barrier(deadline).await?;
+        app.mounts.resolve_grants(&caller.grants, deadline).await
     };
     // Boxed, because few callers get here.
     let resolved = Box::pin(resolving).await.map_err(CallerAdmissionError::Limited)?;
@@ -68,7 +68,7 @@ pub async fn resolve_mounts(edge: &AppState, mut caller: Caller) -> Result<Calle
 /// Admits an unauthenticated caller, for a login or a credential lookup. All callers at one address share its
 /// limits. It gets all grants, so the API must restrict what it does.
 pub fn admit_anonymous(
-    edge: &AppState,
+    app: &AppState,
     parts: &Parts,
     api: ApiKind,
     action: Action,
@@ -80,24 +80,24 @@ pub fn admit_anonymous(
         device: None,
         grants: Arc::new(Grants::all()),
     };
-    admit_as(edge, parts, Ok(identity), api, action)
+    admit_as(app, parts, Ok(identity), api, action)
 }
 
 /// Admits a caller that the API authenticated by a credential in the request. The connection's own identity
 /// is ignored, because the permissions of two identities are never combined.
 pub fn admit_as(
-    edge: &AppState,
+    app: &AppState,
     parts: &Parts,
     identified: Result<Identity, CallerAuthError>,
     api: ApiKind,
     action: Action,
 ) -> Result<Caller, CallerAdmissionError> {
-    admit_with_shared_limits(edge, parts, identified, None, api, action)
+    admit_with_shared_limits(app, parts, identified, None, api, action)
 }
 
 /// Like [`admit_as`], but the limits apply to `account`, so that one user's credentials share them.
 pub fn admit_with_shared_limits(
-    edge: &AppState,
+    app: &AppState,
     parts: &Parts,
     identified: Result<Identity, CallerAuthError>,
     account: Option<Principal>,
@@ -124,9 +124,9 @@ pub fn admit_with_shared_limits(
         api,
         request_id: arrival.request_id.clone(),
     };
-    let permit = edge.operations.admit(&caller, action);
+    let permit = app.operations.admit(&caller, action);
     let permit = permit.map_err(CallerAdmissionError::Limited)?;
-    let slot = edge.slots.take(&caller, permit);
+    let slot = app.slots.take(&caller, permit);
     arrival.hold_slot(slot.ok_or(CallerAdmissionError::Busy)?);
     Ok(caller)
 }

@@ -22,28 +22,28 @@ const REPLICATION_WAIT: Duration = Duration::from_millis(100);
 /// An address over its limit causes no read barrier. Its valid credentials still work, because they are found in this node's
 /// own state: many clients can share the address of one that is misconfigured.
 pub async fn allow_lookup(
-    edge: &AppState,
+    app: &AppState,
     presented: &[u8],
     from: IpAddr,
     deadline: Instant,
 ) -> Result<(), OperationError> {
-    let Err(limited) = edge.guesses.allow(from) else {
+    let Err(limited) = app.guesses.allow(from) else {
         return Ok(());
     };
-    let lease = LeaseId(edge.sealer.keyring_by(deadline).await?.lease_id(presented));
-    if is_valid_locally(edge, lease)? {
+    let lease = LeaseId(app.sealer.keyring_by(deadline).await?.lease_id(presented));
+    if is_valid_locally(app, lease)? {
         return Ok(());
     }
     sleep(REPLICATION_WAIT).await;
-    if is_valid_locally(edge, lease)? {
+    if is_valid_locally(app, lease)? {
         Ok(())
     } else {
         Err(limited)
     }
 }
 
-fn is_valid_locally(edge: &AppState, lease: LeaseId) -> Result<bool, OperationError> {
-    let view = edge.cluster.view();
+fn is_valid_locally(app: &AppState, lease: LeaseId) -> Result<bool, OperationError> {
+    let view = app.cluster.view();
     let found = view.lease(lease, view.time_ms())?;
     Ok(found.is_some_and(|found| found.is_living))
 }

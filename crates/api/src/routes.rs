@@ -207,14 +207,14 @@ where
 {
     type Future = RenderErrorFuture<R, H::Future>;
 
-    fn call(self, request: Request, edge: Arc<AppState>) -> Self::Future {
+    fn call(self, request: Request, app: Arc<AppState>) -> Self::Future {
         let about = RequestInfo {
             action: self.action,
             uri: request.uri().clone(),
         };
         RenderErrorFuture {
             about,
-            answering: self.handler.call(request, edge),
+            answering: self.handler.call(request, app),
             refusal: PhantomData,
         }
     }

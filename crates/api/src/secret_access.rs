@@ -38,7 +38,7 @@ pub trait PolicyAccess: Send + Sync {
     /// the runtime.
     fn visit_holders(
         &self,
-        edge: &AppState,
+        app: &AppState,
         targets: &[AccessTarget],
         visit: &mut AccessVisitor<'_>,
     ) -> Result<(), OperationError>;

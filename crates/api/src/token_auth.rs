@@ -22,7 +22,7 @@ pub trait TokenAuthenticator: Send + Sync {
     /// Admits the bearer of the request's token, with the grants that `scope` describes.
     fn admit<'a>(
         &'a self,
-        edge: &'a Arc<AppState>,
+        app: &'a Arc<AppState>,
         parts: &'a Parts,
         api: ApiKind,
         action: Action,
@@ -110,11 +110,11 @@ impl Credential {
 
 /// Whether a request presents a token. `Authorization` counts only if it holds something shaped like one, because proxies
 /// put their own credentials there.
-pub fn is_presented(edge: &AppState, parts: &Parts) -> bool {
+pub fn is_presented(app: &AppState, parts: &Parts) -> bool {
     let is_token = |bearer: &str| {
         let connection = &RequestContext::of(&parts.extensions).connection;
         let as_dev_root = || {
-            edge.identifier
+            app.identifier
                 .identify_by_token(connection, Some(bearer.as_bytes()))
         };
         bearer.starts_with(Token::PREFIX) || as_dev_root().is_ok()
@@ -124,7 +124,7 @@ pub fn is_presented(edge: &AppState, parts: &Parts) -> bool {
 
 /// Admits a request for which [`is_presented`] holds. As in Vault's API, the header may hold a Tailscale API key instead.
 pub fn admit<'a>(
-    edge: &'a Arc<AppState>,
+    app: &'a Arc<AppState>,
     parts: &'a Parts,
     api: ApiKind,
     action: Action,
@@ -132,10 +132,10 @@ pub fn admit<'a>(
 ) -> BoxFuture<'a, Result<(Caller, Credential), TokenError>> {
     match token_header(parts).filter(|presented| api_key_auth::has_key_prefix(presented)) {
         Some(key) => Box::pin(async move {
-            let caller = api_key_auth::admit(edge, parts, key, api, action).await;
+            let caller = api_key_auth::admit(app, parts, key, api, action).await;
             Ok((caller.map_err(TokenError::NotAdmitted)?, Credential::default()))
         }),
-        None => edge.tokens.admit(edge, parts, api, action, scope),
+        None => app.tokens.admit(app, parts, api, action, scope),
     }
 }
 

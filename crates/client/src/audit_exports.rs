@@ -36,14 +36,20 @@ impl Client {
     }
 
     /// Like [`Self::audit_export`], for a secret in any mount.
-    pub async fn audit_export_secret(&self, request: &SecretExportRequest) -> Result<AuditExport, ClientError> {
+    pub async fn audit_export_secret(
+        &self,
+        request: &SecretExportRequest,
+    ) -> Result<AuditExport, ClientError> {
         self.post_json("audit/export/secret", request, Repetition::Harmless)
             .await
     }
 
     /// Returns the entries with these IDs, and their inclusion proofs. Omits those that were pruned or follow
     /// the checkpoint. Requires `audit`.
-    pub async fn audit_export_entries(&self, request: &EntriesExportRequest) -> Result<AuditExport, ClientError> {
+    pub async fn audit_export_entries(
+        &self,
+        request: &EntriesExportRequest,
+    ) -> Result<AuditExport, ClientError> {
         self.post_json("audit/export/entries", request, Repetition::Harmless)
             .await
     }

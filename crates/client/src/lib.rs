@@ -102,9 +102,9 @@ pub mod types;
 
 pub use backup::Download;
 #[doc(inline)]
-pub use conclave_proto::{audit_export, audit_search, events, messages};
-#[doc(inline)]
 pub use conclave_proto::reports;
+#[doc(inline)]
+pub use conclave_proto::{audit_export, audit_search, events, messages};
 pub use error::ClientError;
 pub use follow::{Followed, Follower, Received};
 pub use keyed::{KeyedAnswer, KeyedClient};

@@ -1,6 +1,8 @@
 //! The sections and keys of the configuration file, with their defaults.
 
-use super::{CrudSection, LimitsSection, ScalewaySection, TailnetName, TailnetSection, UsageSection, listen_address};
+use super::{
+    CrudSection, LimitsSection, ScalewaySection, TailnetName, TailnetSection, UsageSection, listen_address,
+};
 use conclave_audit_retention::AuditLimitAction;
 use conclave_files::{FileContentError, FileError, text};
 use conclave_types::grants::GrantsTable;

@@ -75,7 +75,7 @@ fn routes() -> Vec<(&'static str, RouteSpec)> {
 
 async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> {
     let Call {
-        edge,
+        app,
         mut caller,
         address,
         ..
@@ -92,11 +92,11 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
     if role_id.is_empty() {
         return Err(invalid("missing role_id"));
     }
-    let (home, deadline, from) = (address.namespace_path(), edge.deadline(), caller.remote.ip());
+    let (home, deadline, from) = (address.namespace_path(), app.deadline(), caller.remote.ip());
     let unknown = || invalid("invalid role or secret ID");
-    let Some((role_name, mut role)) = find_role_by_id(&edge, &address, &role_id, deadline).await? else {
+    let Some((role_name, mut role)) = find_role_by_id(&app, &address, &role_id, deadline).await? else {
         // The submitted role ID is not audited: it may be a secret ID that was sent by mistake.
-        return Err(reject_login(&edge, &caller, &address, "an unknown role", unknown()).await);
+        return Err(reject_login(&app, &caller, &address, "an unknown role", unknown()).await);
     };
     let mut presented = None;
     if role.record.binds_secret_id {
@@ -106,28 +106,28 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
         let storage_path = role.record.storage_path(home);
         let storage_path = storage_path.map_err(|error| OperationError::Invalid(error.to_string()))?;
         let bearer = role.record.lease_credential(&secret_id);
-        let found = edge
+        let found = app
             .leases
             .presented::<SecretId>(&storage_path, bearer.as_bytes(), from, deadline);
         presented = found.await?;
         if presented.is_none() {
-            return Err(reject_login(&edge, &caller, &address, &role_name, unknown()).await);
+            return Err(reject_login(&app, &caller, &address, &role_name, unknown()).await);
         }
     }
     if check_client_address(&role.record, presented.as_ref(), from).is_err() {
         // This node's copy of the role may be stale, so check again after a read barrier.
         let name = names::record_name(&address, &role_name);
-        let present = login_preconditions::find_after_barrier::<Role>(&edge, home, name, deadline).await?;
+        let present = login_preconditions::find_after_barrier::<Role>(&app, home, name, deadline).await?;
         let is_the_same = |present: &login_preconditions::LoginRecord<Role>| {
             let present = &present.record;
             present.key == role.record.key && (presented.is_some() || !present.binds_secret_id)
         };
         let Some(present) = present.filter(is_the_same) else {
-            return Err(reject_login(&edge, &caller, &address, &role_name, unknown()).await);
+            return Err(reject_login(&app, &caller, &address, &role_name, unknown()).await);
         };
         role = present;
         if let Err(refusal) = check_client_address(&role.record, presented.as_ref(), from) {
-            return Err(reject_login(&edge, &caller, &address, &role_name, refusal).await);
+            return Err(reject_login(&app, &caller, &address, &role_name, refusal).await);
         }
     }
     let who = auth_result(role_name.clone(), &role.record, presented.as_ref());
@@ -136,8 +136,8 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
         lease: secret_id.id,
         is_counted: secret_id.uses_left.is_some(),
     });
-    caller.basis = role.into_preconditions(&edge, home, presented);
-    match issue(&edge, &caller, &address, who).await {
+    caller.basis = role.into_preconditions(&app, home, presented);
+    match issue(&app, &caller, &address, who).await {
         // Other logins used up the secret ID, or the role was deleted. The denial is already audited.
         Err(VaultError::Operation(OperationError::Denied)) => Err(unknown()),
         issued => issued,
@@ -146,25 +146,25 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
 
 /// Finds the role with this role ID, and its name.
 async fn find_role_by_id(
-    edge: &AppState,
+    app: &AppState,
     address: &MountAddress,
     role_id: &str,
     deadline: Instant,
 ) -> Result<Option<(String, login_preconditions::LoginRecord<Role>)>, OperationError> {
     let (home, id) = (address.namespace_path(), names::record_name(address, role_id));
-    let Some(of_id) = login_preconditions::find::<RoleIdIndex>(edge, home, id, deadline).await? else {
+    let Some(of_id) = login_preconditions::find::<RoleIdIndex>(app, home, id, deadline).await? else {
         return Ok(None);
     };
     let name = of_id.record.role.clone();
     let role =
-        login_preconditions::find::<Role>(edge, home, names::record_name(address, &name), deadline).await?;
+        login_preconditions::find::<Role>(app, home, names::record_name(address, &name), deadline).await?;
     let role = role.filter(|role| role.record.id == role_id);
     Ok(role.map(|role| (name, role)))
 }
 
 /// The role that has the login's role ID.
 fn login_role<'a>(
-    edge: &'a AppState,
+    app: &'a AppState,
     address: &'a MountAddress,
     fields: &'a Fields,
 ) -> BoxFuture<'a, Result<Option<String>, OperationError>> {
@@ -172,9 +172,9 @@ fn login_role<'a>(
         let Some(role_id) = login_field(fields, "role_id") else {
             return Ok(None);
         };
-        let (id, registry) = (names::record_name(address, &role_id), edge.operations.registry());
+        let (id, registry) = (names::record_name(address, &role_id), app.operations.registry());
         let seen = registry
-            .lookup::<RoleIdIndex>(address.namespace_path(), &id, edge.deadline())
+            .lookup::<RoleIdIndex>(address.namespace_path(), &id, app.deadline())
             .await?;
         Ok(seen.record.map(|of_id| of_id.role.clone()))
     })

@@ -142,7 +142,7 @@ async fn delete(call: Call, name: PathParameter) -> Result<ApiResponse, VaultErr
         draft.delete::<Role>(home, &name)?;
         let Some(role) = role else { return Ok(()) };
         draft.delete::<RoleIdIndex>(home, &names::record_name(&call.address, &role.id))?;
-        if let Some(lease) = role.anchor.filter(|anchor| is_valid_lease(&call.edge, *anchor)) {
+        if let Some(lease) = role.anchor.filter(|anchor| is_valid_lease(&call.app, *anchor)) {
             let release = false;
             draft.add_step(DraftStep {
                 action: Action::Revoke,
@@ -172,7 +172,7 @@ pub(super) async fn change(
     if_missing: IfMissing,
 ) -> Result<ApiResponse, VaultError> {
     Role::check(fields)?;
-    let (edge, address) = (&call.edge, &call.address);
+    let (app, address) = (&call.app, &call.address);
     let (home, role_name) = (address.namespace_path(), name_from_path(name)?);
     let name = names::record_name(address, &role_name);
     let what = format!("{} {name}", Role::KIND);
@@ -184,8 +184,8 @@ pub(super) async fn change(
             (None, IfMissing::Refuse) => return Err(OperationError::NotFound),
             (None, IfMissing::Leave) => return Ok(()),
         };
-        if role.anchor.is_none_or(|anchor| !is_valid_lease(edge, anchor)) {
-            let (anchor, operation) = new_parent_lease(edge, address)?;
+        if role.anchor.is_none_or(|anchor| !is_valid_lease(app, anchor)) {
+            let (anchor, operation) = new_parent_lease(app, address)?;
             draft.add_step(DraftStep {
                 action: Action::Grant,
                 what: format!("what the secret-ids of {what} hang on"),
@@ -220,13 +220,13 @@ pub(super) async fn change(
 }
 
 /// Whether a lease is valid in this node's applied state. An unreadable one counts as invalid.
-pub(super) fn is_valid_lease(edge: &AppState, lease: LeaseId) -> bool {
-    let view = edge.cluster.view();
+pub(super) fn is_valid_lease(app: &AppState, lease: LeaseId) -> bool {
+    let view = app.cluster.view();
     let found = view.lease(lease, view.time_ms());
     found.ok().flatten().is_some_and(|found| found.is_living)
 }
 
-fn new_parent_lease(edge: &AppState, address: &MountAddress) -> Result<(LeaseId, Operation), OperationError> {
+fn new_parent_lease(app: &AppState, address: &MountAddress) -> Result<(LeaseId, Operation), OperationError> {
     let new = NewLease {
         parent: address.mounted.mount.anchor,
         lifetime_ms: None,
@@ -234,8 +234,8 @@ fn new_parent_lease(edge: &AppState, address: &MountAddress) -> Result<(LeaseId,
         uses: None,
         content: Anchor {},
     };
-    let keyring = edge.sealer.keyring()?;
-    Ok(edge.leases.granting(
+    let keyring = app.sealer.keyring()?;
+    Ok(app.leases.granting(
         &keyring,
         address.namespace_path(),
         &LeaseIdentifiers::random(""),

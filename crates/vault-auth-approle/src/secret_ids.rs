@@ -113,7 +113,7 @@ async fn issue_secret_id(
     let (mut role, mut storage_path) = read_role(call, name).await?;
     if role
         .anchor
-        .is_none_or(|anchor| !is_valid_lease(&call.edge, anchor))
+        .is_none_or(|anchor| !is_valid_lease(&call.app, anchor))
     {
         // The mount was disabled and restored, which revoked the role's anchor. Rewriting the role creates a
         // new one.
@@ -148,7 +148,7 @@ async fn issue_secret_id(
         uses: Some(uses).filter(|uses| *uses > 0),
         content,
     };
-    let leases = &call.edge.leases;
+    let leases = &call.app.leases;
     let granting = leases.grant_as(
         &call.caller,
         Action::Grant,
@@ -247,7 +247,7 @@ fn accessor(body: &Body) -> Result<Zeroizing<String>, VaultError> {
 async fn read_role(call: &Call, name: &PathParameter) -> Result<(Arc<Role>, NamespacePath), VaultError> {
     let name = names::record_name(&call.address, &name_from_path(name)?);
     let role = login_preconditions::find_after_barrier::<Role>(
-        &call.edge,
+        &call.app,
         call.namespace_path(),
         name,
         call.deadline(),
@@ -265,7 +265,7 @@ async fn find(
     by: LeaseSelector<'_>,
 ) -> Result<Option<Lease<SecretId>>, VaultError> {
     Ok(call
-        .edge
+        .app
         .leases
         .find_now(storage_path, by, call.deadline())
         .await?)
@@ -278,13 +278,13 @@ async fn audit_absent(call: &Call, name: &PathParameter) -> Result<(), VaultErro
 }
 
 async fn lookup_response(call: &Call, found: &Lease<SecretId>) -> Result<ApiResponse, VaultError> {
-    let (leases, deadline) = (&call.edge.leases, call.deadline());
+    let (leases, deadline) = (&call.app.leases, call.deadline());
     leases.record_look(&call.caller, found, deadline).await?;
     Ok(envelope::ok(&call.caller, &SecretIdView::new(found)))
 }
 
 async fn revoke(call: &Call, found: &Lease<SecretId>) -> Result<ApiResponse, VaultError> {
-    let (leases, deadline) = (&call.edge.leases, call.deadline());
+    let (leases, deadline) = (&call.app.leases, call.deadline());
     match leases.revoke(&call.caller, found, false, deadline).await {
         // It was revoked or used up concurrently.
         Ok(()) | Err(OperationError::NotFound) => Ok(envelope::no_content(&call.caller, &[])),

@@ -45,15 +45,11 @@ impl ClientChain {
     }
 
     /// Whether the cluster has revoked the client's certificate, possibly after the handshake.
-    pub(super) async fn is_revoked(
-        &self,
-        edge: &AppState,
-        deadline: Instant,
-    ) -> Result<bool, OperationError> {
-        if !edge.revocations.are_known(deadline).await {
+    pub(super) async fn is_revoked(&self, app: &AppState, deadline: Instant) -> Result<bool, OperationError> {
+        if !app.revocations.are_known(deadline).await {
             return Err(OperationError::NoMajority);
         }
-        let revoked = edge.revocations.certificates();
+        let revoked = app.revocations.certificates();
         Ok(self
             .chain()
             .first()

@@ -100,12 +100,12 @@ impl Record for Config {
 impl Config {
     /// Reads a mount's configuration.
     pub(super) async fn load(
-        edge: &AppState,
+        app: &AppState,
         home: &NamespacePath,
         accessor: &str,
         deadline: Instant,
     ) -> Result<MountRecord<Self>, OperationError> {
-        MountRecord::load(edge, home, format!("{accessor}/{RECORD_NAME}"), deadline).await
+        MountRecord::load(app, home, format!("{accessor}/{RECORD_NAME}"), deadline).await
     }
 
     fn parse_ocsp_cache_size(&mut self, fields: &Fields, name: &'static str) -> Result<(), VaultError> {
@@ -126,7 +126,7 @@ const RECORD_NAME: &str = "config";
 async fn read(call: Call) -> Result<ApiResponse, VaultError> {
     let accessor = &call.address.mounted.mount.accessor;
     call.audit_lookup(&format!("{} {accessor}", Config::KIND)).await?;
-    let config = Config::load(&call.edge, call.namespace_path(), accessor, call.deadline()).await?;
+    let config = Config::load(&call.app, call.namespace_path(), accessor, call.deadline()).await?;
     Ok(envelope::ok(
         &call.caller,
         &SETTINGS.render(&config.record_or_default()),

@@ -100,12 +100,12 @@ impl Record for Crls {
 impl Crls {
     /// Reads a mount's CRLs.
     pub(super) async fn load(
-        edge: &AppState,
+        app: &AppState,
         home: &NamespacePath,
         accessor: &str,
         deadline: Instant,
     ) -> Result<MountRecord<Self>, OperationError> {
-        MountRecord::load(edge, home, format!("{accessor}/{RECORD_NAME}"), deadline).await
+        MountRecord::load(app, home, format!("{accessor}/{RECORD_NAME}"), deadline).await
     }
 
     /// Whether any CRL lists this certificate.
@@ -221,7 +221,7 @@ async fn audited_read(call: &Call, which: &str) -> Result<Arc<Crls>, VaultError>
     let accessor = &call.address.mounted.mount.accessor;
     call.audit_lookup(&format!("{} {accessor}: {which}", Crls::KIND))
         .await?;
-    let lists = Crls::load(&call.edge, call.namespace_path(), accessor, call.deadline()).await?;
+    let lists = Crls::load(&call.app, call.namespace_path(), accessor, call.deadline()).await?;
     Ok(lists.record_or_default())
 }
 
@@ -237,7 +237,7 @@ async fn change(
         change(&mut lists).map_err(into_operation_error)?;
         Ok(Some(lists).filter(|lists| !lists.0.is_empty()))
     };
-    let (operations, deadline) = (&call.edge.operations, call.deadline());
+    let (operations, deadline) = (&call.app.operations, call.deadline());
     let changing =
         operations.change_record::<Crls>(&call.caller, call.namespace_path(), &name, &change, deadline);
     Ok(changing.await?)

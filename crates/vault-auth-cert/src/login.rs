@@ -43,28 +43,28 @@ const ROLES_TRIED_MAX: usize = 1_000;
 
 async fn login(call: PublicCall, shown: ClientChain, body: Body) -> Result<ApiResponse, VaultError> {
     let Call {
-        edge,
+        app,
         mut caller,
         address,
         ..
     } = call;
-    let deadline = edge.deadline();
+    let deadline = app.deadline();
     let name = Fields::read(&body)?
         .string("name")?
         .map(|name| name.to_lowercase());
     let name = name.filter(|name| !name.is_empty());
     // A login must see every change that was acknowledged before it started.
-    edge.cluster
+    app.cluster
         .read_barrier(deadline)
         .await
         .map_err(OperationError::from)?;
     let certificate = Certificate::parse(shown.leaf()?).map_err(invalid)?;
     let alias = certificate.alias().map_err(invalid)?;
     let accessor = &address.mounted.mount.accessor;
-    let revoked = Crls::load(&edge, address.namespace_path(), accessor, deadline).await?;
-    let config = Config::load(&edge, address.namespace_path(), accessor, deadline).await?;
+    let revoked = Crls::load(&app, address.namespace_path(), accessor, deadline).await?;
+    let config = Config::load(&app, address.namespace_path(), accessor, deadline).await?;
     let attempt = LoginAttempt {
-        edge: &edge,
+        app: &app,
         address: &address,
         shown: &shown,
         certificate: Arc::new(certificate),
@@ -74,11 +74,11 @@ async fn login(call: PublicCall, shown: ClientChain, body: Body) -> Result<ApiRe
     let who = name.clone().unwrap_or_else(|| alias.clone());
     let (name, role) = match attempt.select_role(name).await? {
         Ok(found) => found,
-        Err(why) => return Err(reject_login(&edge, &caller, &address, &who, why.into()).await),
+        Err(why) => return Err(reject_login(&app, &caller, &address, &who, why.into()).await),
     };
     let parameters = role.record.parameters.clone();
     if !networks::allows(&parameters.bound_cidrs, caller.remote.ip()) {
-        return Err(reject_login(&edge, &caller, &address, &name, OperationError::Denied.into()).await);
+        return Err(reject_login(&app, &caller, &address, &name, OperationError::Denied.into()).await);
     }
     let extensions = &role.record.wanted.allowed_metadata_extensions;
     let metadata = attempt.certificate.metadata(&name, extensions);
@@ -94,15 +94,15 @@ async fn login(call: PublicCall, shown: ClientChain, body: Body) -> Result<ApiRe
         parameters,
         groups: Vec::new(),
     };
-    let basis = role.into_preconditions(&edge, address.namespace_path(), None);
-    let basis = revoked.add_precondition(basis, &edge, address.namespace_path());
-    caller.basis = config.add_precondition(basis, &edge, address.namespace_path());
-    issue(&edge, &caller, &address, who).await
+    let basis = role.into_preconditions(&app, address.namespace_path(), None);
+    let basis = revoked.add_precondition(basis, &app, address.namespace_path());
+    caller.basis = config.add_precondition(basis, &app, address.namespace_path());
+    issue(&app, &caller, &address, who).await
 }
 
 /// A login attempt.
 struct LoginAttempt<'a> {
-    edge: &'a AppState,
+    app: &'a AppState,
     address: &'a MountAddress,
     shown: &'a ClientChain,
     certificate: Arc<Certificate>,
@@ -116,7 +116,7 @@ impl LoginAttempt<'_> {
         &self,
         name: Option<String>,
     ) -> Result<Result<(String, LoginRecord<Role>), CertificateRejection>, VaultError> {
-        if self.shown.is_revoked(self.edge, self.deadline).await? {
+        if self.shown.is_revoked(self.app, self.deadline).await? {
             return Ok(Err(CertificateRejection::revoked()));
         }
         let name = match name {
@@ -130,7 +130,7 @@ impl LoginAttempt<'_> {
             self.address.namespace_path(),
             names::record_name(self.address, &name),
         );
-        let Some(role) = login_preconditions::find::<Role>(self.edge, home, record, self.deadline).await?
+        let Some(role) = login_preconditions::find::<Role>(self.app, home, record, self.deadline).await?
         else {
             return Ok(Err(CertificateRejection::untrusted()));
         };
@@ -154,7 +154,7 @@ impl LoginAttempt<'_> {
             self.address.namespace_path(),
             &self.address.mounted.mount.accessor,
         );
-        let registry = self.edge.operations.registry();
+        let registry = self.app.operations.registry();
         let tried = registry.page(home, accessor, None, ROLES_TRIED_MAX, judge, self.deadline);
         let tried = tried.await.map_err(OperationError::from)?;
         if tried.has_more {

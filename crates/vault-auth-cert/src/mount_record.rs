@@ -23,12 +23,12 @@ pub(super) struct MountRecord<R> {
 impl<R: Record + Default + PartialEq> MountRecord<R> {
     /// Reads the record from this node's applied state.
     pub(super) async fn load(
-        edge: &AppState,
+        app: &AppState,
         home: &NamespacePath,
         name: String,
         deadline: Instant,
     ) -> Result<Self, OperationError> {
-        let looking = edge.operations.registry().lookup(home, &name, deadline);
+        let looking = app.operations.registry().lookup(home, &name, deadline);
         let RecordLookup { record, unchanged } = looking.await?;
         Ok(Self {
             name,
@@ -46,12 +46,12 @@ impl<R: Record + Default + PartialEq> MountRecord<R> {
     pub(super) fn add_precondition(
         self,
         basis: AuthzPreconditions,
-        edge: &Arc<AppState>,
+        app: &Arc<AppState>,
         home: &NamespacePath,
     ) -> AuthzPreconditions {
         let unchanged = self.unchanged;
         let judge = MountRecordAuthorizer {
-            edge: edge.clone(),
+            app: app.clone(),
             home: home.clone(),
             found: self,
         };
@@ -60,7 +60,7 @@ impl<R: Record + Default + PartialEq> MountRecord<R> {
 }
 
 struct MountRecordAuthorizer<R> {
-    edge: Arc<AppState>,
+    app: Arc<AppState>,
     home: NamespacePath,
     found: MountRecord<R>,
 }
@@ -72,9 +72,9 @@ impl<R: Record + Default + PartialEq> Authorizer for MountRecordAuthorizer<R> {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
-            self.edge.cluster.read_barrier(deadline).await?;
+            self.app.cluster.read_barrier(deadline).await?;
             let name = self.found.name.clone();
-            let now = MountRecord::<R>::load(&self.edge, &self.home, name, deadline).await;
+            let now = MountRecord::<R>::load(&self.app, &self.home, name, deadline).await;
             let now = now.map_err(to_authz_error)?;
             if now.record != self.found.record {
                 // This is not a denial: a retry may succeed with the changed record.

@@ -22,7 +22,7 @@ pub(super) async fn current_parameters(
     renewal: Renewal<'_>,
 ) -> Result<Option<TokenParameters>, OperationError> {
     let Renewal {
-        edge,
+        app,
         home,
         token,
         role: made_by,
@@ -32,11 +32,11 @@ pub(super) async fn current_parameters(
     let shown = ClientChain(connection.clone());
     let accessor = &made_by.accessor;
     let record = format!("{accessor}/{}", made_by.name);
-    let Some(role) = login_preconditions::find_after_barrier::<Role>(edge, home, record, deadline).await?
+    let Some(role) = login_preconditions::find_after_barrier::<Role>(app, home, record, deadline).await?
     else {
         return Ok(None);
     };
-    let config = Config::load(edge, home, accessor, deadline).await?;
+    let config = Config::load(app, home, accessor, deadline).await?;
     if !config.record_or_default().is_binding_disabled {
         let invalid = |reason: &str| OperationError::Invalid(reason.to_owned());
         let own = shown.leaf().map_err(into_operation_error)?;
@@ -50,8 +50,8 @@ pub(super) async fn current_parameters(
                 "client identity during renewal not matching client identity used during login",
             ));
         }
-        let revoked = Crls::load(edge, home, accessor, deadline).await?;
-        let checked = match shown.is_revoked(edge, deadline).await? {
+        let revoked = Crls::load(app, home, accessor, deadline).await?;
+        let checked = match shown.is_revoked(app, deadline).await? {
             true => Err(CertificateRejection::revoked()),
             false => role
                 .record

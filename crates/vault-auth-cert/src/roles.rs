@@ -50,7 +50,7 @@ async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiRespons
         .is_some_and(|patterns| !patterns.is_empty())
     {
         // Nodes of an older release would ignore the restriction.
-        call.edge
+        call.app
             .operations
             .wait_briefly_for_version(CHECKED_RETENTION, call.deadline())
             .await?;

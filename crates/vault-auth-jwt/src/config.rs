@@ -248,12 +248,12 @@ impl Record for Config {
 impl Config {
     /// Reads a mount's configuration.
     pub(super) async fn load(
-        edge: &AppState,
+        app: &AppState,
         address: &MountAddress,
         deadline: Instant,
     ) -> Result<Option<Arc<Self>>, OperationError> {
         let found =
-            login_preconditions::find::<Self>(edge, address.namespace_path(), record_name(address), deadline)
+            login_preconditions::find::<Self>(app, address.namespace_path(), record_name(address), deadline)
                 .await?;
         Ok(found.map(|found| found.record))
     }
@@ -406,10 +406,10 @@ impl Config {
     }
 
     /// Checks that every configured provider responds.
-    async fn probe_providers(&self, edge: &AppState, deadline: Instant) -> Result<(), ProviderError> {
+    async fn probe_providers(&self, app: &AppState, deadline: Instant) -> Result<(), ProviderError> {
         let (providers, mut checks) = (self.providers(), Vec::new());
         for at in &providers {
-            checks.push(edge.identifier.providers().check(at, deadline));
+            checks.push(app.identifier.providers().check(at, deadline));
         }
         try_join_all(checks).await.map(drop)
     }
@@ -454,13 +454,13 @@ fn record_name(address: &MountAddress) -> String {
 
 async fn read(call: Call) -> Result<ApiResponse, VaultError> {
     let what = format!("{} {}", Config::KIND, record_name(&call.address));
-    call.edge
+    call.app
         .operations
         .look_at_records(&call.caller, &what, call.deadline())
         .await?;
-    let config = Config::load(&call.edge, &call.address, call.deadline()).await?;
+    let config = Config::load(&call.app, &call.address, call.deadline()).await?;
     let config = config.ok_or(VaultError::Nothing)?;
-    let asked = config.probe_providers(&call.edge, call.deadline()).await;
+    let asked = config.probe_providers(&call.app, call.deadline()).await;
     let mut shown = SETTINGS.render(&config);
     shown.insert("status", json!(if asked.is_ok() { "valid" } else { "invalid" }));
     let warnings: Vec<String> = asked
@@ -481,12 +481,12 @@ async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     );
     if !config.jwks_pairs.is_empty() {
         // Nodes of an older release would find no keys.
-        call.edge
+        call.app
             .operations
             .wait_briefly_for_version(CHECKED_RETENTION, call.deadline())
             .await?;
     }
-    if let Err(error) = config.probe_providers(&call.edge, call.deadline()).await {
+    if let Err(error) = config.probe_providers(&call.app, call.deadline()).await {
         let check_failure = config.describe_probe_failure(&error);
         if !fields.flag("skip_jwks_validation")?.unwrap_or(false) {
             return Err(invalid(check_failure));
@@ -501,7 +501,7 @@ async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
         }
         Ok(Some(config))
     };
-    let (operations, deadline) = (&call.edge.operations, call.deadline());
+    let (operations, deadline) = (&call.app.operations, call.deadline());
     operations
         .change_record::<Config>(
             &call.caller,

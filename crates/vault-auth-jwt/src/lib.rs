@@ -60,7 +60,7 @@ fn routes() -> Vec<(&'static str, RouteSpec)> {
 
 /// The role that a login names, or else the mount's default role.
 fn login_role<'a>(
-    edge: &'a AppState,
+    app: &'a AppState,
     address: &'a MountAddress,
     fields: &'a Fields,
 ) -> BoxFuture<'a, Result<Option<String>, OperationError>> {
@@ -68,7 +68,7 @@ fn login_role<'a>(
         if let Some(role) = login_field(fields, "role") {
             return Ok(Some(role));
         }
-        let config = config::Config::load(edge, address, edge.deadline()).await?;
+        let config = config::Config::load(app, address, app.deadline()).await?;
         Ok(config
             .map(|config| config.default_role.clone())
             .filter(|role| !role.is_empty()))

@@ -42,17 +42,17 @@ pub(super) fn route() -> (&'static str, RouteSpec) {
 
 async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> {
     let Call {
-        edge,
+        app,
         mut caller,
         address,
         ..
     } = call;
-    let (fields, deadline) = (Fields::read(&body)?, edge.deadline());
+    let (fields, deadline) = (Fields::read(&body)?, app.deadline());
     let (role, jwt) = (fields.string("role")?, fields.string("jwt")?);
-    let config = read_config(&edge, &address, deadline).await?;
+    let config = read_config(&app, &address, deadline).await?;
     let name = role_name(role.as_deref().map(String::as_str), &config)?;
     let role = login_preconditions::find::<Role>(
-        &edge,
+        &app,
         address.namespace_path(),
         names::record_name(&address, &name),
         deadline,
@@ -68,30 +68,30 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
         if !networks::allows(&role.record.parameters.bound_cidrs, caller.remote.ip()) {
             return Err(OperationError::Denied.into());
         }
-        let claims = verify_jwt(&edge, &config, &role.record, &jwt, deadline).await?;
+        let claims = verify_jwt(&app, &config, &role.record, &jwt, deadline).await?;
         map_claims(&name, &role.record, &claims, BTreeMap::new())
     };
     match proved.await {
         Ok(who) => {
-            caller.basis = role.into_preconditions(&edge, address.namespace_path(), None);
-            issue(&edge, &caller, &address, who).await
+            caller.basis = role.into_preconditions(&app, address.namespace_path(), None);
+            issue(&app, &caller, &address, who).await
         }
         Err(refusal @ VaultError::Provider(_)) => Err(refusal),
-        Err(refusal) => Err(reject_login(&edge, &caller, &address, &name, refusal).await),
+        Err(refusal) => Err(reject_login(&app, &caller, &address, &name, refusal).await),
     }
 }
 
 /// Reads a mount's configuration after a read barrier, so that a login sees every acknowledged change.
 pub(super) async fn read_config(
-    edge: &AppState,
+    app: &AppState,
     address: &MountAddress,
     deadline: Instant,
 ) -> Result<Arc<Config>, VaultError> {
-    edge.cluster
+    app.cluster
         .read_barrier(deadline)
         .await
         .map_err(OperationError::from)?;
-    let config = Config::load(edge, address, deadline).await?;
+    let config = Config::load(app, address, deadline).await?;
     config.ok_or_else(|| invalid("could not load configuration"))
 }
 
@@ -107,7 +107,7 @@ pub(super) fn role_name(supplied: Option<&str>, config: &Config) -> Result<Strin
 }
 
 async fn verify_jwt(
-    edge: &AppState,
+    app: &AppState,
     config: &Config,
     role: &Role,
     jwt: &str,
@@ -115,7 +115,7 @@ async fn verify_jwt(
 ) -> Result<Claims, VaultError> {
     let wrong = |error: &dyn std::fmt::Display| invalid(format!("error validating token: {error}"));
     let jwt = Jwt::read(jwt).map_err(|error| wrong(&error))?;
-    let (providers, keys) = (edge.identifier.providers(), config.keys()?);
+    let (providers, keys) = (app.identifier.providers(), config.keys()?);
     let claims = providers.verify(&jwt, &keys, config.algorithms(), deadline).await;
     let claims = claims.map_err(|error| match error {
         VerifyError::Jwt(error) => wrong(&error),

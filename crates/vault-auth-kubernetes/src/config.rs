@@ -138,12 +138,12 @@ pub(super) struct ApiServer {
 impl Config {
     /// Reads a mount's configuration.
     pub(super) async fn load(
-        edge: &AppState,
+        app: &AppState,
         address: &MountAddress,
         deadline: Instant,
     ) -> Result<Option<Arc<Self>>, OperationError> {
         let found =
-            login_preconditions::find::<Self>(edge, address.namespace_path(), record_name(address), deadline)
+            login_preconditions::find::<Self>(app, address.namespace_path(), record_name(address), deadline)
                 .await?;
         Ok(found.map(|found| found.record))
     }
@@ -267,11 +267,11 @@ fn record_name(address: &MountAddress) -> String {
 
 async fn read(call: Call) -> Result<ApiResponse, VaultError> {
     let what = format!("{} {}", Config::KIND, record_name(&call.address));
-    call.edge
+    call.app
         .operations
         .look_at_records(&call.caller, &what, call.deadline())
         .await?;
-    let config = Config::load(&call.edge, &call.address, call.deadline()).await?;
+    let config = Config::load(&call.app, &call.address, call.deadline()).await?;
     let config = config.ok_or(VaultError::Nothing)?;
     let mut shown = SETTINGS.render(&config);
     shown.insert(
@@ -286,7 +286,7 @@ async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let config = Config::from_fields(&fields)?;
     let mut warnings = PublicKey::check_pem_entries(&config.public_keys)
         .map_err(|fault| VaultError::field("pem_keys", fault))?;
-    let (operations, deadline) = (&call.edge.operations, call.deadline());
+    let (operations, deadline) = (&call.app.operations, call.deadline());
     if config.uses_annotations {
         // Nodes of an older release would log in without the metadata, which a deny rule may depend on.
         operations

@@ -57,41 +57,41 @@ const ALGORITHMS: [Algorithm; 5] = [
 
 async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> {
     let Call {
-        edge,
+        app,
         mut caller,
         address,
         ..
     } = call;
-    let (fields, deadline) = (Fields::read(&body)?, edge.deadline());
+    let (fields, deadline) = (Fields::read(&body)?, app.deadline());
     let supplied = |name: &'static str| {
         let supplied = fields.string(name)?.filter(|supplied| !supplied.is_empty());
         supplied.ok_or_else(|| invalid(format!("missing {name}")))
     };
     let (name, jwt) = (supplied("role")?, supplied("jwt")?);
     // A login must see every change that was acknowledged before it started.
-    edge.cluster
+    app.cluster
         .read_barrier(deadline)
         .await
         .map_err(OperationError::from)?;
     let record = names::record_name(&address, &name.to_lowercase());
-    let role = login_preconditions::find::<Role>(&edge, address.namespace_path(), record, deadline).await?;
+    let role = login_preconditions::find::<Role>(&app, address.namespace_path(), record, deadline).await?;
     let role = role.ok_or_else(|| invalid(format!("invalid role name {:?}", *name)))?;
-    let config = Config::load(&edge, &address, deadline).await?;
+    let config = Config::load(&app, &address, deadline).await?;
     let config = config.ok_or_else(|| invalid("could not load backend configuration"))?;
     let proved = async {
         if !networks::allows(&role.record.parameters.bound_cidrs, caller.remote.ip()) {
             return Err(OperationError::Denied.into());
         }
-        verify_service_account(&edge, &config, &role.record, credential::trim(&jwt), deadline).await
+        verify_service_account(&app, &config, &role.record, credential::trim(&jwt), deadline).await
     };
     match proved.await {
         Ok(account) => {
             let who = auth_result(&name, &role.record, account);
-            caller.basis = role.into_preconditions(&edge, address.namespace_path(), None);
-            issue(&edge, &caller, &address, who).await
+            caller.basis = role.into_preconditions(&app, address.namespace_path(), None);
+            issue(&app, &caller, &address, who).await
         }
         Err(refusal @ VaultError::Provider(_)) => Err(refusal),
-        Err(refusal) => Err(reject_login(&edge, &caller, &address, &name, refusal).await),
+        Err(refusal) => Err(reject_login(&app, &caller, &address, &name, refusal).await),
     }
 }
 
@@ -122,7 +122,7 @@ fn auth_result(name: &str, role: &Role, account: ServiceAccount) -> AuthResult {
 
 /// Verifies a JWT and returns its service account, if the role allows that account.
 async fn verify_service_account(
-    edge: &AppState,
+    app: &AppState,
     config: &Config,
     role: &Role,
     jwt: &str,
@@ -146,7 +146,7 @@ async fn verify_service_account(
             _ => Err(not_authorized()),
         };
     };
-    let calls = edge.identifier.providers().calls();
+    let calls = app.identifier.providers().calls();
     let audiences = match &*role.audience {
         "" => claims
             .audiences()

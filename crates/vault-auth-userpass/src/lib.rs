@@ -51,34 +51,34 @@ const FAILURE_DELAY: Duration = Duration::from_millis(500);
 
 async fn login(call: PublicCall, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let Call {
-        edge,
+        app,
         mut caller,
         address,
         ..
     } = call;
-    let (came, deadline) = (Instant::now(), edge.deadline());
+    let (came, deadline) = (Instant::now(), app.deadline());
     let password = Fields::read(&body)?.string("password")?;
     let password = password.filter(|password| !password.is_empty());
     let password = password.ok_or_else(|| invalid("missing password"))?;
     let (name, home) = (name.as_str().to_lowercase(), address.namespace_path());
     let tried = lockout::LoginName::new(&address, &name);
     let queue = tried.queue();
-    let is_locked_out = tried.is_locked_out(&edge, deadline).await?;
+    let is_locked_out = tried.is_locked_out(&app, deadline).await?;
     queue.set_locked_out(is_locked_out);
     let denied = || OperationError::Denied.into();
     if is_locked_out {
-        return Err(reject_login(&edge, &caller, &address, &name, denied()).await);
+        return Err(reject_login(&app, &caller, &address, &name, denied()).await);
     }
     let user =
-        login_preconditions::find::<User>(&edge, home, names::record_name(&address, &name), deadline).await?;
+        login_preconditions::find::<User>(&app, home, names::record_name(&address, &name), deadline).await?;
     let kept = user.as_ref().map(|user| user.record.password.clone());
     let comparing = passwords::verify_password(&caller, queue.clone(), password, kept, deadline);
     let (place, is_right) = join(queue.acquire(), comparing).await;
     let user = user.filter(|_| matches!(is_right, Ok(true)));
     is_right?;
     let counted = match user {
-        Some(_) => tried.record_success(&edge, &caller, deadline).await?,
-        None => tried.record_failure(&edge, &caller, deadline).await?,
+        Some(_) => tried.record_success(&app, &caller, deadline).await?,
+        None => tried.record_failure(&app, &caller, deadline).await?,
     };
     queue.set_locked_out(counted.is_err());
     drop(place);
@@ -89,7 +89,7 @@ async fn login(call: PublicCall, name: PathParameter, body: Body) -> Result<ApiR
                 Ok(()) => invalid("invalid username or password"),
                 Err(lockout::LockedOutError) => denied(),
             };
-            let refusal = reject_login(&edge, &caller, &address, &name, refusal).await;
+            let refusal = reject_login(&app, &caller, &address, &name, refusal).await;
             let multiples = came.elapsed().as_millis() / FAILURE_DELAY.as_millis() + 1;
             sleep_until(came + FAILURE_DELAY * u32::try_from(multiples).unwrap_or(1)).await;
             return Err(refusal);
@@ -97,9 +97,9 @@ async fn login(call: PublicCall, name: PathParameter, body: Body) -> Result<ApiR
     };
     let parameters = user.record.parameters.clone();
     if !networks::allows(&parameters.bound_cidrs, caller.remote.ip()) {
-        return Err(reject_login(&edge, &caller, &address, &name, OperationError::Denied.into()).await);
+        return Err(reject_login(&app, &caller, &address, &name, OperationError::Denied.into()).await);
     }
-    caller.basis = user.into_preconditions(&edge, home, None);
+    caller.basis = user.into_preconditions(&app, home, None);
     let who = AuthResult {
         alias: name.clone(),
         alias_metadata: BTreeMap::new(),
@@ -109,5 +109,5 @@ async fn login(call: PublicCall, name: PathParameter, body: Body) -> Result<ApiR
         parameters,
         groups: Vec::new(),
     };
-    issue(&edge, &caller, &address, who).await
+    issue(&app, &caller, &address, who).await
 }

@@ -71,11 +71,11 @@ impl LeaseContent for Entry {
 
 async fn read(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultError> {
     let (within, name) = (
-        cubbyhole_scope(&call.edge, &call.bearer, &headers)?,
+        cubbyhole_scope(&call.app, &call.bearer, &headers)?,
         name(&call.address)?,
     );
     let found = call
-        .edge
+        .app
         .leases
         .get_within::<Entry>(&call.caller, within, name, call.deadline());
     let entry = found.await?.ok_or(VaultError::Nothing)?;
@@ -87,7 +87,7 @@ async fn read(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultError>
 
 async fn write(call: Call, headers: HeaderMap, body: Body) -> Result<ApiResponse, VaultError> {
     let (within, name) = (
-        cubbyhole_scope(&call.edge, &call.bearer, &headers)?,
+        cubbyhole_scope(&call.app, &call.bearer, &headers)?,
         name(&call.address)?,
     );
     if name.ends_with('/') {
@@ -107,7 +107,7 @@ async fn write(call: Call, headers: HeaderMap, body: Body) -> Result<ApiResponse
     let entry = Entry {
         object: parse_value(&body)?,
     };
-    call.edge
+    call.app
         .leases
         .put_within(&call.caller, within, name, entry, call.deadline())
         .await?;
@@ -116,10 +116,10 @@ async fn write(call: Call, headers: HeaderMap, body: Body) -> Result<ApiResponse
 
 async fn delete(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultError> {
     let (within, name) = (
-        cubbyhole_scope(&call.edge, &call.bearer, &headers)?,
+        cubbyhole_scope(&call.app, &call.bearer, &headers)?,
         name(&call.address)?,
     );
-    call.edge
+    call.app
         .leases
         .delete_within::<Entry>(&call.caller, within, name, call.deadline())
         .await?;
@@ -128,8 +128,8 @@ async fn delete(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultErro
 
 /// Lists the direct children of a directory.
 async fn list(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultError> {
-    let within = cubbyhole_scope(&call.edge, &call.bearer, &headers)?;
-    let names = names(&call.edge, &call.caller, within).await?;
+    let within = cubbyhole_scope(&call.app, &call.bearer, &headers)?;
+    let names = names(&call.app, &call.caller, within).await?;
     let keys = directory_keys(&names, call.address.rest(), true);
     let keys = visible_page(keys, &call.bearer, call.query())?;
     if keys.is_empty() {
@@ -140,8 +140,8 @@ async fn list(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultError>
 
 /// Lists everything below a directory.
 async fn scan(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultError> {
-    let within = cubbyhole_scope(&call.edge, &call.bearer, &headers)?;
-    let names = names(&call.edge, &call.caller, within).await?;
+    let within = cubbyhole_scope(&call.app, &call.bearer, &headers)?;
+    let names = names(&call.app, &call.caller, within).await?;
     let keys = directory_keys(&names, call.address.rest(), false);
     let keys = visible_page(keys, &call.bearer, call.query())?;
     Ok(envelope::ok(&call.caller, &Keys { keys }))
@@ -154,8 +154,8 @@ struct Keys {
     keys: Vec<String>,
 }
 
-async fn names(edge: &AppState, caller: &Caller, within: EntryOwner) -> Result<Vec<String>, VaultError> {
-    let names = edge.leases.names_within::<Entry>(caller, within, edge.deadline());
+async fn names(app: &AppState, caller: &Caller, within: EntryOwner) -> Result<Vec<String>, VaultError> {
+    let names = app.leases.names_within::<Entry>(caller, within, app.deadline());
     Ok(names.await?)
 }
 
@@ -189,14 +189,14 @@ fn visible_page(
 }
 
 /// Identifies the caller's cubbyhole.
-fn cubbyhole_scope(edge: &AppState, bearer: &Bearer, headers: &HeaderMap) -> Result<EntryOwner, VaultError> {
+fn cubbyhole_scope(app: &AppState, bearer: &Bearer, headers: &HeaderMap) -> Result<EntryOwner, VaultError> {
     Ok(match &bearer.token {
         Some(token) => EntryOwner {
             lease: token.id,
             is_lease: true,
         },
         None => {
-            let keyring = edge.sealer.keyring().map_err(OperationError::from)?;
+            let keyring = app.sealer.keyring().map_err(OperationError::from)?;
             let presented = authenticate::token_from_headers(headers).unwrap_or_default();
             EntryOwner {
                 lease: LeaseId(keyring.lease_id(presented)),

@@ -26,7 +26,7 @@ struct ReadResponse<'a> {
 }
 
 pub(super) async fn read(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
-    let found = fetch(&call.edge, &call.caller, &named.secret()?, call.query()).await?;
+    let found = fetch(&call.app, &call.caller, &named.secret()?, call.query()).await?;
     let metadata = VersionMetadata::new(&found.secret, &found.version);
     Ok(match &found.value {
         Some(value) => {
@@ -40,7 +40,7 @@ pub(super) async fn read(call: Call, named: SecretPath) -> Result<ApiResponse, V
 
 /// Reads the version that a query selects.
 pub(super) async fn fetch(
-    edge: &AppState,
+    app: &AppState,
     caller: &Caller,
     name: &FullName,
     query: Option<&str>,
@@ -50,10 +50,7 @@ pub(super) async fn fetch(
         VersionSelector::Version(version) => VersionRef::Number(version),
         VersionSelector::Never => return Err(VaultError::Nothing),
     };
-    Ok(edge
-        .operations
-        .fetch(caller, name, which, edge.deadline())
-        .await?)
+    Ok(app.operations.fetch(caller, name, which, app.deadline()).await?)
 }
 
 pub(super) async fn write(call: Call, named: SecretPath, body: Body) -> Result<ApiResponse, VaultError> {
@@ -61,7 +58,7 @@ pub(super) async fn write(call: Call, named: SecretPath, body: Body) -> Result<A
     let request = WriteRequest::parse(&body)?;
     let value = NewValue::Value(request.data.into_value());
     let written = call
-        .edge
+        .app
         .operations
         .write(&call.caller, &name, value, &request.rules, call.deadline())
         .await?;
@@ -73,7 +70,7 @@ pub(super) async fn patch(call: Call, named: SecretPath, body: Body) -> Result<A
     let request = WriteRequest::parse(&body)?;
     let patched = |present: Plaintext| Ok(Object::of_value(&present).patched(&request.data).into_value());
     let written = call
-        .edge
+        .app
         .operations
         .write(
             &call.caller,
@@ -88,7 +85,7 @@ pub(super) async fn patch(call: Call, named: SecretPath, body: Body) -> Result<A
         // A patch of a deleted version returns its metadata, with the deletion time.
         Err(OperationError::NotAvailable) => {
             let found = call
-                .edge
+                .app
                 .operations
                 .fetch(&call.caller, &name, VersionRef::Active, call.deadline())
                 .await?;
@@ -102,7 +99,7 @@ pub(super) async fn patch(call: Call, named: SecretPath, body: Body) -> Result<A
 pub(super) async fn delete(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
     let (name, change) = (named.secret()?, Change::Delete(VersionSelection::Active));
     let deleted = call
-        .edge
+        .app
         .operations
         .change(&call.caller, &name, change, call.deadline())
         .await;

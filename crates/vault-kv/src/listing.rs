@@ -56,7 +56,7 @@ pub(super) async fn scan_detailed(call: Call, named: SecretPath) -> Result<ApiRe
 
 async fn detailed_response(call: &Call, named: &SecretPath, depth: Depth) -> Result<ApiResponse, VaultError> {
     let keys = keys(call, named, depth).await?;
-    let infos = key_infos(&call.edge, &call.caller, named, &keys).await?;
+    let infos = key_infos(&call.app, &call.caller, named, &keys).await?;
     Ok(list_response(call, &keys, Some(infos)))
 }
 
@@ -79,7 +79,7 @@ async fn keys(call: &Call, named: &SecretPath, depth: Depth) -> Result<Vec<Strin
             after,
             limit: limit - keys.len(),
         };
-        let operations = &call.edge.operations;
+        let operations = &call.app.operations;
         let (caller, store, deadline) = (&call.caller, &named.store, call.deadline());
         let page_query = match excludes_deleted {
             true => PageQuery::SectionWithoutDeleted(section),
@@ -110,7 +110,7 @@ const DETAILED_KEYS_MAX: usize = 1_000;
 const CONCURRENT_LOOKUPS: usize = 32;
 
 async fn key_infos(
-    edge: &AppState,
+    app: &AppState,
     caller: &Caller,
     named: &SecretPath,
     keys: &[String],
@@ -124,13 +124,13 @@ async fn key_infos(
     }
     let mut infos = Vec::with_capacity(keys.len());
     for some in keys.chunks(CONCURRENT_LOOKUPS) {
-        infos.extend(try_join_all(some.iter().map(|key| read_key_info(edge, caller, named, key))).await?);
+        infos.extend(try_join_all(some.iter().map(|key| read_key_info(app, caller, named, key))).await?);
     }
     Ok(infos)
 }
 
 async fn read_key_info(
-    edge: &AppState,
+    app: &AppState,
     caller: &Caller,
     named: &SecretPath,
     key: &str,
@@ -140,7 +140,7 @@ async fn read_key_info(
     }
     let name = SecretName::new(named.folder() + key).map_err(|error| VaultError::field("path", error))?;
     let name = named.store.secret(name);
-    match edge.operations.describe(caller, &name, edge.deadline()).await {
+    match app.operations.describe(caller, &name, app.deadline()).await {
         Ok(seen) => Ok(KeyInfo::OfSecret(MetadataResponse::from(&seen))),
         Err(OperationError::NotFound) => Ok(KeyInfo::Nothing {}),
         Err(error) => Err(error.into()),

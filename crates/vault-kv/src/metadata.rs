@@ -62,7 +62,7 @@ struct AuthorView {
 
 pub(super) async fn read(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
     let seen = call
-        .edge
+        .app
         .operations
         .describe(&call.caller, &named.secret()?, call.deadline())
         .await?;
@@ -73,7 +73,7 @@ pub(super) async fn read(call: Call, named: SecretPath) -> Result<ApiResponse, V
 pub(super) async fn write(call: Call, named: SecretPath, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     configure(
-        &call.edge,
+        &call.app,
         &call.caller,
         &named,
         &fields,
@@ -86,7 +86,7 @@ pub(super) async fn write(call: Call, named: SecretPath, body: Body) -> Result<A
 pub(super) async fn patch(call: Call, named: SecretPath, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     configure(
-        &call.edge,
+        &call.app,
         &call.caller,
         &named,
         &fields,
@@ -97,7 +97,7 @@ pub(super) async fn patch(call: Call, named: SecretPath, body: Body) -> Result<A
 
 /// Destroys the secret with all its versions.
 pub(super) async fn delete(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
-    call.edge
+    call.app
         .operations
         .delete(&call.caller, &named.secret()?, call.deadline())
         .await?;
@@ -105,7 +105,7 @@ pub(super) async fn delete(call: Call, named: SecretPath) -> Result<ApiResponse,
 }
 
 async fn configure(
-    edge: &AppState,
+    app: &AppState,
     caller: &Caller,
     named: &SecretPath,
     fields: &Fields,
@@ -117,20 +117,20 @@ async fn configure(
         let configure = |present: Option<&SecretFacts>| {
             let mut made = wanted.to_configuration(present, custom)?;
             let before = present.map(|present| &present.metadata.custom);
-            let decides = |key: &str| edge.crud.decides_by(key);
+            let decides = |key: &str| app.crud.decides_by(key);
             preserve_policy_keys(before, &mut made.metadata.custom, decides)?;
             Ok(made)
         };
         let change = Change::Configure(&configure);
-        edge.operations
-            .change(caller, &name, change, edge.deadline())
+        app.operations
+            .change(caller, &name, change, app.deadline())
             .await?;
     }
     let mut warnings = fields.warnings(&FIELDS);
     if wanted.rules.check_and_set_required == Some(false) {
-        let store = edge
+        let store = app
             .operations
-            .store_settings(caller, &named.store, edge.deadline());
+            .store_settings(caller, &named.store, app.deadline());
         // The change is already committed, so a failure here only loses a warning.
         if store.await.is_ok_and(|store| store.check_and_set_required) {
             warnings.push(

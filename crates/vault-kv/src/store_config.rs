@@ -52,7 +52,7 @@ const SETEC_IS_EXEMPT: &str = "Writes through setec's API and the conclave comma
 
 pub(super) async fn read(call: Call) -> Result<ApiResponse, VaultError> {
     let settings = call
-        .edge
+        .app
         .operations
         .store_settings(&call.caller, &call.address.store(), call.deadline())
         .await?;
@@ -83,7 +83,7 @@ pub(super) async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultEr
         exempts_setec.store(settings.exempts_setec(), Ordering::Relaxed);
         Ok(settings)
     };
-    call.edge
+    call.app
         .operations
         .configure_store(&call.caller, &call.address.store(), &change, call.deadline())
         .await?;

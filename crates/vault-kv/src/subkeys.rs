@@ -22,7 +22,7 @@ pub(super) async fn read(call: Call, named: SecretPath) -> Result<ApiResponse, V
     // 0 and negative numbers mean all levels.
     let depth = query::number_parameter(query, "depth")?.unwrap_or(0);
     let levels = usize::try_from(depth).ok().filter(|&levels| levels > 0);
-    let found = data::fetch(&call.edge, &call.caller, &named.secret()?, query).await?;
+    let found = data::fetch(&call.app, &call.caller, &named.secret()?, query).await?;
     let metadata = VersionMetadata::new(&found.secret, &found.version);
     let keys = found
         .value

@@ -17,7 +17,7 @@ const RULES: WriteRules = WriteRules::activating(Some(1));
 pub(super) async fn read(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
     let name = named.secret()?;
     let found = call
-        .edge
+        .app
         .operations
         .get(&call.caller, &name, VersionRef::Active, call.deadline())
         .await?;
@@ -39,7 +39,7 @@ pub(super) async fn write(call: Call, named: SecretPath, body: Body) -> Result<A
     let name = named.secret_to_write()?;
     let object = body.to_data()?;
     let value = NewValue::Value(object.into_value());
-    call.edge
+    call.app
         .operations
         .write(&call.caller, &name, value, &RULES, call.deadline())
         .await?;
@@ -47,7 +47,7 @@ pub(super) async fn write(call: Call, named: SecretPath, body: Body) -> Result<A
 }
 
 pub(super) async fn delete(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
-    call.edge
+    call.app
         .operations
         .delete(&call.caller, &named.secret()?, call.deadline())
         .await?;

@@ -30,7 +30,7 @@ async fn change(
     let versions = fields.versions()?;
     if !versions.is_empty() {
         let changed = call
-            .edge
+            .app
             .operations
             .change(&call.caller, &name, to(versions), call.deadline())
             .await;

@@ -103,7 +103,7 @@ async fn hash(call: Call, path: PathParameter, body: Body) -> Result<ApiResponse
     }
     call.audit_lookup("what stands for a text in audit records")
         .await?;
-    let keyring = call.edge.sealer.keyring().map_err(OperationError::from)?;
+    let keyring = call.app.sealer.keyring().map_err(OperationError::from)?;
     let hash = stream::hashed(&keyring, &input);
     Ok(envelope::ok_flattened(&call.caller, &json!({ "hash": hash })))
 }

@@ -68,12 +68,12 @@ pub(super) async fn for_token(call: Call, body: Body) -> Result<ApiResponse, Vau
     let token = fields.string("token")?.filter(|token| !token.is_empty());
     let token = token.ok_or_else(|| invalid("no token found"))?;
     let namespace = &call.address.namespace;
-    if authenticate::is_dev_root_token(&call.edge, &call.arrival, &token) {
+    if authenticate::is_dev_root_token(&call.app, &call.arrival, &token) {
         return capabilities_response(&call, &fields, (namespace, None)).await;
     }
     let by = LeaseSelector::Bearer(token.as_bytes());
     let found = call
-        .edge
+        .app
         .leases
         .find_now::<Token>(&namespace.home, by, call.deadline())
         .await?;
@@ -88,7 +88,7 @@ pub(super) async fn for_accessor(call: Call, body: Body) -> Result<ApiResponse, 
     let namespace = &call.address.namespace;
     let by = LeaseSelector::Handle(&accessor);
     let found = call
-        .edge
+        .app
         .leases
         .find_now::<Token>(&namespace.home, by, call.deadline())
         .await?;
@@ -121,7 +121,7 @@ async fn capabilities_response(
         Some(token) => {
             let by = identity::PreconditionGranularity::Namespaces;
             Some(
-                policies::acl_for_token(&call.edge, namespace, token, by, call.deadline())
+                policies::acl_for_token(&call.app, namespace, token, by, call.deadline())
                     .await?
                     .0,
             )

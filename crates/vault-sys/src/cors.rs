@@ -82,7 +82,7 @@ const MAX_AGE_S: &str = "300";
 
 async fn show(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("which pages may call").await?;
-    let origins = &call.edge.allowed_origins;
+    let origins = &call.app.allowed_origins;
     let shown = if origins.is_empty() {
         json!({ "enabled": false })
     } else {

@@ -38,7 +38,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// `api_address` is empty, because nodes do not know each other's client addresses.
 async fn show(call: Call) -> Result<ApiResponse, VaultError> {
-    let members = call.edge.operator.member_health(&call.caller).await?;
+    let members = call.app.operator.member_health(&call.caller).await?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let shown = |(id, member): (&RaftId, &Member)| -> Value {
         let leads = members.raft.leader == Some(*id);
@@ -60,7 +60,7 @@ async fn show(call: Call) -> Result<ApiResponse, VaultError> {
 
 /// The leader steps down, whichever node gets the request.
 async fn step_down(call: Call) -> Result<ApiResponse, VaultError> {
-    let operator = &call.edge.operator;
+    let operator = &call.app.operator;
     operator
         .transfer_leadership(&call.caller, None, TRANSFER_TIMEOUT)
         .await?;

@@ -10,7 +10,7 @@ pub(super) async fn find(call: &Call, id: &str) -> Result<Option<AnyToken>, Vaul
     let Some((path, lease)) = parse(id) else {
         return Ok(None);
     };
-    let found = AnyToken::find(&call.edge, &call.address, LeaseSelector::Id(lease)).await?;
+    let found = AnyToken::find(&call.app, &call.address, LeaseSelector::Id(lease)).await?;
     Ok(found.filter(|found| found.describe().content.path == path))
 }
 

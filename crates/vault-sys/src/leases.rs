@@ -125,7 +125,7 @@ async fn lookup(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let address = &call.address;
     let found = find(&call, &requested_lease_id(&Fields::read(&body)?, address)?).await?;
     let found = found.ok_or_else(|| invalid("invalid lease"))?;
-    found.audit_lookup(&call.edge, &call.caller).await?;
+    found.audit_lookup(&call.app, &call.caller).await?;
     let found = found.describe();
     let left_s = found
         .ends_ms
@@ -147,7 +147,7 @@ async fn lookup(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
 
 /// Lists the next segment of the lease IDs below a prefix.
 async fn list(call: Call) -> Result<ApiResponse, VaultError> {
-    let (address, leases) = (&call.address, &call.edge.leases);
+    let (address, leases) = (&call.address, &call.app.leases);
     leases
         .record_listing::<Token>(&call.caller, call.deadline())
         .await?;
@@ -159,7 +159,7 @@ async fn list(call: Call) -> Result<ApiResponse, VaultError> {
         .scan::<Token>(call.namespace_path(), &folder, call.deadline())
         .await?;
     add_keys(&call, tokens, &folder, &mut keys).await?;
-    let wrapped = wrapping::scan(&call.edge, &address.namespace, &folder).await?;
+    let wrapped = wrapping::scan(&call.app, &address.namespace, &folder).await?;
     add_keys(&call, wrapped, &folder, &mut keys).await?;
     listing::list_response(&call, keys.into_iter().collect())
 }
@@ -207,7 +207,7 @@ async fn revoke(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     let sync = fields.flag("sync")?;
     if let Some(found) = find(&call, &requested_lease_id(&fields, &call.address)?).await? {
-        found.revoke(&call.edge, &call.caller).await?;
+        found.revoke(&call.app, &call.caller).await?;
     }
     Ok(revocation_response(sync))
 }

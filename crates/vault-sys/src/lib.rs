@@ -67,14 +67,10 @@ pub static BACKEND: Backend = Backend::new(Engine::System, "sys", routes);
 
 /// The router of everything below `/v1/`. Status endpoints are served even by a sealed or partitioned node.
 /// All other requests go to one of `backends`, within their quota.
-pub fn router(edge: Arc<AppState>, backends: Backends) -> Router {
-    let status = status::router().with_state(edge.clone());
-    let table = quotas::with_rate_limits(build_router(backends, edge.clone()), edge.clone());
-    let dispatcher = Arc::new(Dispatcher {
-        edge,
-        backends,
-        table,
-    });
+pub fn router(app: Arc<AppState>, backends: Backends) -> Router {
+    let status = status::router().with_state(app.clone());
+    let table = quotas::with_rate_limits(build_router(backends, app.clone()), app.clone());
+    let dispatcher = Arc::new(Dispatcher { app, backends, table });
     let answer = async move |request: Request| {
         if status::is_status_request(request.uri()) {
             let answer = status.oneshot(request).await;

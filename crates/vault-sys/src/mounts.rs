@@ -151,12 +151,12 @@ impl MountTable {
         }
         let mount = wanted.build_mount(call.address.backends, self == Self::Auth)?;
         if let Engine::Registered(engine_type) = mount.engine {
-            let operations = &call.edge.operations;
+            let operations = &call.app.operations;
             operations
                 .wait_briefly_for_version(engine_type.min_rules_version, call.deadline())
                 .await?;
         }
-        let (path, mounts) = (self.path(supplied), &call.edge.mounts);
+        let (path, mounts) = (self.path(supplied), &call.app.mounts);
         let (namespace, deadline) = (&call.address.namespace, call.deadline());
         mounts
             .enable(&call.caller, namespace, &path, &mount, deadline)
@@ -175,7 +175,7 @@ impl MountTable {
             return Err(invalid(format!("cannot unmount {path:?}")));
         }
         let (namespace, deadline) = (&call.address.namespace, call.deadline());
-        let mounts = &call.edge.mounts;
+        let mounts = &call.app.mounts;
         mounts.disable(&call.caller, namespace, &path, deadline).await?;
         Ok(envelope::no_content(&call.caller, &[]))
     }
@@ -204,7 +204,7 @@ async fn tune(call: &Call, path: &str, wanted: &MountRequest) -> Result<ApiRespo
         }
         Ok(mount)
     };
-    let (caller, mounts) = (&call.caller, &call.edge.mounts);
+    let (caller, mounts) = (&call.caller, &call.app.mounts);
     let (namespace, deadline) = (&call.address.namespace, call.deadline());
     match mounts.tune(caller, namespace, path, change, deadline).await {
         Err(OperationError::NotFound) => {
@@ -222,7 +222,7 @@ async fn tune(call: &Call, path: &str, wanted: &MountRequest) -> Result<ApiRespo
 /// Audits the lookup and returns all mounts of the namespace.
 pub(super) async fn audited_list(call: &Call, what: &str) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
     call.audit_lookup(what).await?;
-    let (mounts, namespace) = (&call.edge.mounts, &call.address.namespace);
+    let (mounts, namespace) = (&call.app.mounts, &call.address.namespace);
     mounts.all(namespace, call.deadline()).await
 }
 

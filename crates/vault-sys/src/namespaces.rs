@@ -155,7 +155,7 @@ async fn upsert(
 ) -> Result<ApiResponse, VaultError> {
     let (name, deadline) = (path.as_str().trim_matches('/'), call.deadline());
     let set = call
-        .edge
+        .app
         .mounts
         .set_namespace(&call.caller, &call.address.namespace, name, change, deadline);
     Ok(envelope::ok(&call.caller, &render_namespace(&set.await?)))
@@ -167,7 +167,7 @@ async fn delete(call: Call, path: PathParameter) -> Result<ApiResponse, VaultErr
         return Err(invalid("namespace name cannot contain /"));
     }
     let deleting = call
-        .edge
+        .app
         .mounts
         .delete_namespace(&call.caller, &call.address.namespace, name, deadline);
     if !deleting.await? {
@@ -181,11 +181,11 @@ async fn delete(call: Call, path: PathParameter) -> Result<ApiResponse, VaultErr
 /// Audits the lookup and returns the child namespaces, or all descendants.
 async fn audited_list(call: &Call, what: &str, at_any_depth: bool) -> Result<Vec<Namespace>, OperationError> {
     let deadline = call.deadline();
-    call.edge
+    call.app
         .operations
         .look_at_records(&call.caller, what, deadline)
         .await?;
-    let (mounts, here) = (&call.edge.mounts, &call.address.namespace);
+    let (mounts, here) = (&call.app.mounts, &call.address.namespace);
     if at_any_depth {
         mounts.namespaces(here, deadline).await
     } else {

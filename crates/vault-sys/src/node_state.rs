@@ -23,8 +23,8 @@ pub(super) struct AnonymousCaller(pub(super) Caller);
 impl FromRequestParts<Arc<AppState>> for AnonymousCaller {
     type Rejection = VaultError;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<AppState>) -> Result<Self, VaultError> {
-        let mut caller = admission::admit_anonymous(edge, parts, ApiKind::Vault, Action::Operate)?;
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, VaultError> {
+        let mut caller = admission::admit_anonymous(app, parts, ApiKind::Vault, Action::Operate)?;
         caller.asked = Some(Arc::new(AuditedVaultRequest {
             namespace: None,
             operation: Operation::Update.as_str().to_owned(),
@@ -32,7 +32,7 @@ impl FromRequestParts<Arc<AppState>> for AnonymousCaller {
             policies: Vec::new(),
             token: None,
         }));
-        let is_initializing = parts.uri.path() == INIT && !NodeStatus::current(edge).is_initialised;
+        let is_initializing = parts.uri.path() == INIT && !NodeStatus::current(app).is_initialised;
         let limit = if is_initializing {
             BodyLimit::Initialization
         } else {
@@ -61,14 +61,14 @@ pub(super) struct NodeStatus {
 }
 
 impl NodeStatus {
-    pub(super) fn current(edge: &AppState) -> Self {
-        let status = edge.cluster.status().borrow().clone();
+    pub(super) fn current(app: &AppState) -> Self {
+        let status = app.cluster.status().borrow().clone();
         let raft = status.raft;
-        let without_keys = edge.sealer.keyring().err();
+        let without_keys = app.sealer.keyring().err();
         let has_majority =
             raft.leader.is_some() && !status.quorum_lost && raft.halted.is_none() && !status.removed;
         let is_formed = raft.cluster_id.is_some();
-        let shared = edge.operator.shared_seal();
+        let shared = app.operator.shared_seal();
         let (is_initialised, is_sealed) = match &shared {
             // A node that is only waiting for its keyring does not count as sealed.
             None => (
@@ -77,7 +77,7 @@ impl NodeStatus {
             ),
             Some(ShamirSealState::NotInitialised) => (false, true),
             // Whatever the node is waiting for, operators must unseal it afterwards.
-            Some(ShamirSealState::Unknown) => (edge.sealer.data_key_made_ms().is_some(), true),
+            Some(ShamirSealState::Unknown) => (app.sealer.data_key_made_ms().is_some(), true),
             Some(ShamirSealState::Sealed(_)) => (true, true),
             Some(ShamirSealState::Open(_)) => (true, false),
         };
@@ -93,10 +93,10 @@ impl NodeStatus {
 }
 
 /// Adds the cluster's name and ID. Only an unsealed development cluster reveals them without a token.
-pub(super) fn add_cluster_identity(body: &mut Value, edge: &AppState, standing: &NodeStatus) {
-    let is_told = edge.cluster.status().borrow().dev && !standing.is_sealed;
+pub(super) fn add_cluster_identity(body: &mut Value, app: &AppState, standing: &NodeStatus) {
+    let is_told = app.cluster.status().borrow().dev && !standing.is_sealed;
     if let Some(id) = standing.cluster_id.as_ref().filter(|_| is_told) {
         body["cluster_id"] = id.as_str().into();
-        body["cluster_name"] = edge.cluster_name.as_str().into();
+        body["cluster_name"] = app.cluster_name.as_str().into();
     }
 }

@@ -51,7 +51,7 @@ async fn remount(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
         Ok(format!("{}/", supplied.trim_matches('/')))
     };
     let (from, to, deadline) = (path("from")?, path("to")?, call.deadline());
-    let (here, mounts) = (&call.address.namespace, &call.edge.mounts);
+    let (here, mounts) = (&call.address.namespace, &call.app.mounts);
     for path in [&from, &to] {
         let found = mounts
             .find_local(

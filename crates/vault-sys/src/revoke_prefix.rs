@@ -25,17 +25,17 @@ const WRAPPED_BATCH: usize = 16;
 /// revocation needs it.
 pub(super) async fn revoke_prefix(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let sync = Fields::read(&body)?.flag("sync")?;
-    let (edge, caller, namespace) = (&call.edge, &call.caller, &call.address.namespace);
+    let (app, caller, namespace) = (&call.app, &call.caller, &call.address.namespace);
     let prefix = split_lease_path(call.address.rest()).1;
     if let Some(found) = find(&call, prefix.unwrap_or_default()).await? {
-        found.revoke(edge, caller).await?;
+        found.revoke(app, caller).await?;
         return Ok(revocation_response(sync));
     }
     let folder = normalize_prefix(prefix);
     // Starting a scan is a read barrier, so the list of mounts below is current too.
-    let wrapped = wrapping::scan(edge, namespace, &folder).await?;
-    let own_ancestry = token_lineage(edge, call.bearer.token.as_ref())?;
-    let mut mounted = edge.mounts.all(namespace, call.deadline()).await?;
+    let wrapped = wrapping::scan(app, namespace, &folder).await?;
+    let own_ancestry = token_lineage(app, call.bearer.token.as_ref())?;
+    let mut mounted = app.mounts.all(namespace, call.deadline()).await?;
     mounted.retain(|mounted| {
         let auth = call.address.backends.for_engine(mounted.mount.engine).auth;
         is_within(mounted, auth.map_or("", |auth| auth.login_prefix), &folder)
@@ -46,21 +46,21 @@ pub(super) async fn revoke_prefix(call: Call, body: Body) -> Result<ApiResponse,
     };
     let own_mount = mounted.iter().position(holds_own).map(|at| mounted.remove(at));
     for mounted in &mounted {
-        edge.mounts.log_out(caller, mounted, call.deadline()).await?;
+        app.mounts.log_out(caller, mounted, call.deadline()).await?;
     }
     let deferred = DeferredLeases {
         logins: own_mount.as_ref().and_then(|mounted| mounted.mount.logins),
         own_ancestry,
     };
-    let tokens = edge
+    let tokens = app
         .leases
         .scan::<Token>(call.namespace_path(), &folder, call.deadline());
     let own = revoke_all(&call, tokens.await?, TOKEN_BATCH, &deferred).await?;
     revoke_all(&call, wrapped, WRAPPED_BATCH, &deferred).await?;
     if let Some(mounted) = own_mount {
-        edge.mounts.log_out(caller, &mounted, call.deadline()).await?;
+        app.mounts.log_out(caller, &mounted, call.deadline()).await?;
     } else if let Some(token) = own {
-        revoke_lease(edge, caller, &token, false).await?;
+        revoke_lease(app, caller, &token, false).await?;
     }
     Ok(revocation_response(sync))
 }
@@ -72,8 +72,8 @@ fn is_within(mounted: &LocatedMount, login_prefix: &str, folder: &str) -> bool {
 }
 
 /// The IDs of a token and all its ancestors.
-fn token_lineage(edge: &AppState, token: Option<&Lease<Token>>) -> Result<Vec<LeaseId>, VaultError> {
-    let (view, mut line) = (edge.cluster.view(), Vec::new());
+fn token_lineage(app: &AppState, token: Option<&Lease<Token>>) -> Result<Vec<LeaseId>, VaultError> {
+    let (view, mut line) = (app.cluster.view(), Vec::new());
     let mut next = token.map(|token| token.id);
     while let Some(lease) = next {
         line.push(lease);
@@ -117,7 +117,7 @@ async fn revoke_all<T: PathIndexed>(
 async fn revoke_batch<T: PathIndexed>(call: &Call, batch: Vec<Lease<T>>) -> Result<(), VaultError> {
     let revocations: Vec<_> = batch
         .iter()
-        .map(|lease| revoke_lease(&call.edge, &call.caller, lease, false))
+        .map(|lease| revoke_lease(&call.app, &call.caller, lease, false))
         .collect();
     try_join_all(revocations).await.map(drop)
 }

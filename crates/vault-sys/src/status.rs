@@ -111,10 +111,10 @@ pub(super) fn routes() -> [(&'static str, RouteSpec); 6] {
 /// Every healthy node reports itself as active, because each serves all requests. The others appear as
 /// standbys that cannot reach the active node, so that load balancers avoid them.
 async fn health(
-    State(edge): State<Arc<AppState>>,
+    State(app): State<Arc<AppState>>,
     RawQuery(query): RawQuery,
 ) -> Result<ApiResponse, VaultError> {
-    let (standing, wanted) = (NodeStatus::current(&edge), HealthCodes::parse(query.as_deref())?);
+    let (standing, wanted) = (NodeStatus::current(&app), HealthCodes::parse(query.as_deref())?);
     let status = if !standing.is_initialised {
         wanted.uninitialised
     } else if standing.is_removed {
@@ -136,7 +136,7 @@ async fn health(
         "server_time_utc": now.as_secs(),
         "version": VERSION,
     });
-    add_cluster_identity(&mut body, &edge, &standing);
+    add_cluster_identity(&mut body, &app, &standing);
     Ok(ApiResponse::json(status, &body))
 }
 
@@ -182,10 +182,10 @@ impl HealthCodes {
     }
 }
 
-async fn leader(State(edge): State<Arc<AppState>>) -> ApiResponse {
+async fn leader(State(app): State<Arc<AppState>>) -> ApiResponse {
     let mut body = json!({
         "ha_enabled": true,
-        "is_self": edge.cluster.role() == Role::Leader,
+        "is_self": app.cluster.role() == Role::Leader,
         // Nodes do not know each other's client addresses.
         "leader_address": "",
         "leader_cluster_address": "",
@@ -193,9 +193,9 @@ async fn leader(State(edge): State<Arc<AppState>>) -> ApiResponse {
         "performance_standby_last_remote_wal": 0,
     });
     // In production this needs a token, at `sys/ha-status`.
-    let is_dev = edge.cluster.status().borrow().dev;
+    let is_dev = app.cluster.status().borrow().dev;
     if is_dev {
-        let raft = edge.cluster.current_status().raft;
+        let raft = app.cluster.current_status().raft;
         let leader = raft.leader.and_then(|id| raft.members.get(&id));
         if let Some(leader) = leader {
             body["leader_cluster_address"] = format!("https://{}", leader.record.address).into();
@@ -208,10 +208,10 @@ async fn leader(State(edge): State<Arc<AppState>>) -> ApiResponse {
 
 /// Monitoring tools request this without a token. It is about Vault Enterprise's replication between clusters, not Raft.
 async fn replication_status(
-    State(edge): State<Arc<AppState>>,
+    State(app): State<Arc<AppState>>,
     parts: Parts,
 ) -> Result<ApiResponse, VaultError> {
-    let caller = admission::admit_anonymous(&edge, &parts, ApiKind::Vault, Action::Info)?;
+    let caller = admission::admit_anonymous(&app, &parts, ApiKind::Vault, Action::Info)?;
     Ok(envelope::ok(&caller, &json!({ "mode": "disabled" })))
 }
 

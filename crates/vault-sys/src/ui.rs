@@ -19,7 +19,7 @@ use std::{collections::BTreeMap, sync::Arc};
 /// `listing_visibility=unauth`.
 pub(super) async fn mounts(call: PublicCall) -> Result<ApiResponse, VaultError> {
     let Call {
-        edge,
+        app,
         caller,
         address,
         bearer,
@@ -27,7 +27,7 @@ pub(super) async fn mounts(call: PublicCall) -> Result<ApiResponse, VaultError> 
     } = call;
     let mut of_stores = Map::new();
     let mut of_logins = Map::new();
-    for mounted in edge.mounts.all(&address.namespace, edge.deadline()).await? {
+    for mounted in app.mounts.all(&address.namespace, app.deadline()).await? {
         let is_public = mounted.mount.config.listing_visibility == "unauth";
         let shown = match &bearer {
             Some(bearer) if is_public || bearer.has_capability_below(&mounted.path) => render_mount(&mounted),
@@ -48,7 +48,7 @@ pub(super) async fn mount_of_path(call: Call, path: PathParameter) -> Result<Api
     let path = path.as_str().trim_matches('/');
     let within = call.address.namespace.path.as_str();
     let found = call
-        .edge
+        .app
         .mounts
         .find_local(within, path, PreconditionGranularity::Namespaces, call.deadline())
         .await?;
@@ -69,7 +69,7 @@ pub(super) async fn mount_of_path(call: Call, path: PathParameter) -> Result<Api
 /// Lists the namespaces in which the token has any capability, relative to the request's.
 pub(super) async fn namespaces(call: Call) -> Result<ApiResponse, VaultError> {
     let here = &call.address.namespace;
-    let below = call.edge.mounts.namespaces(here, call.deadline()).await?;
+    let below = call.app.mounts.namespaces(here, call.deadline()).await?;
     let from_here = |path: &str| {
         path[here.path.as_str().len()..]
             .trim_start_matches('/')

@@ -33,20 +33,20 @@ const TOKENS_PER_PAGE: usize = 256;
 impl PolicyAccess for Backends {
     fn visit_holders(
         &self,
-        edge: &AppState,
+        app: &AppState,
         targets: &[AccessTarget],
         visit: &mut AccessVisitor<'_>,
     ) -> Result<(), OperationError> {
         let requests: Vec<KvRequest<'_>> = targets.iter().flat_map(kv_requests).collect();
         let (runtime, root) = (Handle::current(), Namespace::root());
-        let descendants = runtime.block_on(edge.mounts.namespaces(&root, edge.deadline()))?;
+        let descendants = runtime.block_on(app.mounts.namespaces(&root, app.deadline()))?;
         for namespace in [root].into_iter().chain(descendants) {
             let within = Acl::root(&namespace.path);
             let is_within = |request: &&KvRequest<'_>| request.is_allowed_by(&within);
             let requests: Vec<_> = requests.iter().filter(is_within).collect();
             if !requests.is_empty() {
                 let evaluator = Evaluator {
-                    edge,
+                    app,
                     runtime: &runtime,
                     namespace: &namespace,
                     requests: &requests,
@@ -90,7 +90,8 @@ impl KvRequest<'_> {
             return "policy root".to_owned();
         };
         let deciding = policies.iter().filter(|(_, acl)| {
-            self.is_allowed_by(acl) && acl.deciding_pattern(self.namespace, &self.path).as_ref() == Some(&pattern)
+            self.is_allowed_by(acl)
+                && acl.deciding_pattern(self.namespace, &self.path).as_ref() == Some(&pattern)
         });
         let names: Vec<&str> = deciding.map(|(name, _)| name.as_str()).collect();
         format!("policy {}: path {pattern}", names.join(", "))
@@ -103,9 +104,17 @@ fn kv_requests(target: &AccessTarget) -> Vec<KvRequest<'_>> {
     let Some(mounted) = &target.mount else {
         return Vec::new();
     };
-    let write = if target.exists { Operation::Update } else { Operation::Create };
+    let write = if target.exists {
+        Operation::Update
+    } else {
+        Operation::Create
+    };
     let mut routes = match mounted.mount.engine {
-        Engine::KvV1 => vec![(Read, "", Operation::Read), (Write, "", write), (Delete, "", Operation::Delete)],
+        Engine::KvV1 => vec![
+            (Read, "", Operation::Read),
+            (Write, "", write),
+            (Delete, "", Operation::Delete),
+        ],
         Engine::KvV2 => vec![
             (Read, "data/", Operation::Read),
             (Write, "data/", write),
@@ -119,13 +128,15 @@ fn kv_requests(target: &AccessTarget) -> Vec<KvRequest<'_>> {
     };
     // A patch cannot create a secret.
     routes.retain(|(_, _, operation)| target.exists || *operation != Operation::Patch);
-    let requests = routes.into_iter().map(|(permission, route, operation)| KvRequest {
-        target,
-        permission,
-        namespace: &mounted.namespace.path,
-        path: format!("{}{route}{}", mounted.path, target.name.name.as_str()),
-        operation,
-    });
+    let requests = routes
+        .into_iter()
+        .map(|(permission, route, operation)| KvRequest {
+            target,
+            permission,
+            namespace: &mounted.namespace.path,
+            path: format!("{}{route}{}", mounted.path, target.name.name.as_str()),
+            operation,
+        });
     requests.collect()
 }
 
@@ -137,7 +148,7 @@ struct TemplatedPolicies {
 
 /// Evaluates the holders of one namespace. Every method blocks.
 struct Evaluator<'a> {
-    edge: &'a AppState,
+    app: &'a AppState,
     runtime: &'a Handle,
     namespace: &'a Namespace,
     requests: &'a [&'a KvRequest<'a>],
@@ -145,24 +156,37 @@ struct Evaluator<'a> {
 
 impl Evaluator<'_> {
     fn visit_all(&self, backends: Backends, visit: &mut AccessVisitor<'_>) -> Result<(), OperationError> {
-        let (edge, namespace) = (self.edge, self.namespace);
-        let records = edge.operations.registry().records(&namespace.home, edge.deadline());
+        let (app, namespace) = (self.app, self.namespace);
+        let records = app.operations.registry().records(&namespace.home, app.deadline());
         let records = self.runtime.block_on(records)?;
         let mut templated = BTreeSet::new();
-        for (name, is_templated) in separate::policy_names(edge, namespace, &records)? {
+        for (name, is_templated) in separate::policy_names(app, namespace, &records)? {
             let allowed = self.allowed_with(vec![name.clone()], None)?;
-            visit(access_rows(HolderKind::Policy, &format!("policy:{name}"), &self.describe(""), allowed))?;
+            visit(access_rows(
+                HolderKind::Policy,
+                &format!("policy:{name}"),
+                &self.describe(""),
+                allowed,
+            ))?;
             templated.extend(is_templated.then_some(name));
         }
         let mut by_accessor = BTreeMap::new();
-        for mounted in self.runtime.block_on(edge.mounts.all(namespace, edge.deadline()))? {
+        for mounted in self.runtime.block_on(app.mounts.all(namespace, app.deadline()))? {
             let names = self.visit_roles(backends, &mounted, &templated, visit)?;
             let mount_path = namespace.path_of(&mounted.path);
-            by_accessor.insert(mounted.mount.accessor.clone(), TemplatedPolicies { mount_path, names });
+            by_accessor.insert(
+                mounted.mount.accessor.clone(),
+                TemplatedPolicies { mount_path, names },
+            );
         }
         for (name, policies) in holders::group_policies(&records)? {
             let allowed = self.allowed_with(policies, None)?;
-            visit(access_rows(HolderKind::Group, &format!("group:{name}"), &self.describe(""), allowed))?;
+            visit(access_rows(
+                HolderKind::Group,
+                &format!("group:{name}"),
+                &self.describe(""),
+                allowed,
+            ))?;
         }
         self.visit_entities(&by_accessor, visit)?;
         self.visit_tokens(visit)
@@ -177,7 +201,7 @@ impl Evaluator<'_> {
         templated: &BTreeSet<String>,
         visit: &mut AccessVisitor<'_>,
     ) -> Result<BTreeSet<String>, OperationError> {
-        let (edge, home, engine) = (self.edge, &self.namespace.home, mounted.mount.engine);
+        let (app, home, engine) = (self.app, &self.namespace.home, mounted.mount.engine);
         let mut used = BTreeSet::new();
         let Some(list) = backends.for_engine(engine).auth.and_then(|method| method.roles) else {
             return Ok(used);
@@ -186,7 +210,7 @@ impl Evaluator<'_> {
         let mut after: Option<String> = None;
         loop {
             let listing = RoleListing {
-                edge,
+                app,
                 home,
                 accessor,
                 after: after.as_deref(),
@@ -196,14 +220,24 @@ impl Evaluator<'_> {
             for role in page.picked {
                 // A user is its own alias, so its entity is known.
                 let (kind, entity) = if engine == Engine::Userpass {
-                    let entity = holders::entity_of_alias(edge, home, accessor, &role.name);
+                    let entity = holders::entity_of_alias(app, home, accessor, &role.name);
                     ("user", self.runtime.block_on(entity)?)
                 } else {
-                    used.extend(role.policies.iter().filter(|name| templated.contains(*name)).cloned());
+                    used.extend(
+                        role.policies
+                            .iter()
+                            .filter(|name| templated.contains(*name))
+                            .cloned(),
+                    );
                     ("role", None)
                 };
                 let allowed = self.allowed_with(role.policies, entity)?;
-                visit(access_rows(HolderKind::Role, &format!("{kind}:{}", role.name), &description, allowed))?;
+                visit(access_rows(
+                    HolderKind::Role,
+                    &format!("{kind}:{}", role.name),
+                    &description,
+                    allowed,
+                ))?;
             }
             if !page.has_more {
                 return Ok(used);
@@ -218,11 +252,19 @@ impl Evaluator<'_> {
     ) -> Result<(), OperationError> {
         let mut after: Option<String> = None;
         loop {
-            let page = holders::entity_page(self.edge, &self.namespace.home, after.as_deref());
+            let page = holders::entity_page(self.app, &self.namespace.home, after.as_deref());
             let page = self.runtime.block_on(page)?;
             for entity in &page.picked {
-                let (who, allowed) = (format!("entity:{}", entity.id), self.allowed_for_entity(entity, by_accessor)?);
-                visit(access_rows(HolderKind::Entity, &who, &self.describe(&entity.name), allowed))?;
+                let (who, allowed) = (
+                    format!("entity:{}", entity.id),
+                    self.allowed_for_entity(entity, by_accessor)?,
+                );
+                visit(access_rows(
+                    HolderKind::Entity,
+                    &who,
+                    &self.describe(&entity.name),
+                    allowed,
+                ))?;
             }
             if !page.has_more {
                 return Ok(());
@@ -239,7 +281,11 @@ impl Evaluator<'_> {
     ) -> Result<Vec<AllowedAccess>, OperationError> {
         let own = self.allowed_with(Vec::new(), Some(entity.id.clone()))?;
         let mut allowed = own.clone();
-        for mount in entity.mount_accessors.iter().filter_map(|accessor| by_accessor.get(accessor)) {
+        for mount in entity
+            .mount_accessors
+            .iter()
+            .filter_map(|accessor| by_accessor.get(accessor))
+        {
             for name in &mount.names {
                 let mut added = self.allowed_with(vec![name.clone()], Some(entity.id.clone()))?;
                 if added.is_empty() {
@@ -250,7 +296,10 @@ impl Evaluator<'_> {
                     let mut known = own.iter().chain(&for_anyone);
                     !known.any(|known| known.path == access.path && known.permission == access.permission)
                 });
-                let condition = format!("after a login at {} with a role that has this policy", mount.mount_path);
+                let condition = format!(
+                    "after a login at {} with a role that has this policy",
+                    mount.mount_path
+                );
                 allowed.extend(with_condition(added, &condition));
             }
         }
@@ -258,16 +307,26 @@ impl Evaluator<'_> {
     }
 
     fn visit_tokens(&self, visit: &mut AccessVisitor<'_>) -> Result<(), OperationError> {
-        let (edge, home) = (self.edge, &self.namespace.home);
+        let (app, home) = (self.app, &self.namespace.home);
         let mut after: Option<Arc<str>> = None;
         loop {
-            let page = edge.leases.list_page::<Token>(home, after.as_deref(), TOKENS_PER_PAGE, edge.deadline());
+            let page = app
+                .leases
+                .list_page::<Token>(home, after.as_deref(), TOKENS_PER_PAGE, app.deadline());
             let (tokens, has_more) = self.runtime.block_on(page)?;
             for token in &tokens {
                 let role = token.content.role.as_ref();
                 let issuer = role.map_or_else(String::new, |role| format!("{} {}", role.method, role.name));
-                let (who, allowed) = (format!("token:{}", token.holder()), self.allowed_for_token(token)?);
-                visit(access_rows(HolderKind::Token, &who, &self.describe(&issuer), allowed))?;
+                let (who, allowed) = (
+                    format!("token:{}", token.holder()),
+                    self.allowed_for_token(token)?,
+                );
+                visit(access_rows(
+                    HolderKind::Token,
+                    &who,
+                    &self.describe(&issuer),
+                    allowed,
+                ))?;
             }
             if !has_more {
                 return Ok(());
@@ -288,7 +347,11 @@ impl Evaluator<'_> {
         Ok(allowed)
     }
 
-    fn allowed_with(&self, policies: Vec<String>, entity: Option<String>) -> Result<Vec<AllowedAccess>, OperationError> {
+    fn allowed_with(
+        &self,
+        policies: Vec<String>,
+        entity: Option<String>,
+    ) -> Result<Vec<AllowedAccess>, OperationError> {
         self.allowed(&Token {
             policies,
             entity,
@@ -298,20 +361,26 @@ impl Evaluator<'_> {
 
     /// Each permission of a token, with the rule of the first request that it allows.
     fn allowed(&self, token: &Token) -> Result<Vec<AllowedAccess>, OperationError> {
-        let (edge, namespace) = (self.edge, self.namespace);
+        let (app, namespace) = (self.app, self.namespace);
         let acl = if token.is_root() {
             Arc::new(Acl::root(&namespace.path))
         } else {
             let by = PreconditionGranularity::Namespaces;
-            self.runtime.block_on(acl_for_token(edge, namespace, token, by, edge.deadline()))?.0
+            self.runtime
+                .block_on(acl_for_token(app, namespace, token, by, app.deadline()))?
+                .0
         };
         let mut requests = self.requests.to_vec();
         requests.retain(|request| request.is_allowed_by(&acl));
-        requests.dedup_by(|one, other| one.target.path == other.target.path && one.permission == other.permission);
+        requests.dedup_by(|one, other| {
+            one.target.path == other.target.path && one.permission == other.permission
+        });
         if requests.is_empty() {
             return Ok(Vec::new());
         }
-        let policies = self.runtime.block_on(separate::separate_acls(edge, namespace, token))?;
+        let policies = self
+            .runtime
+            .block_on(separate::separate_acls(app, namespace, token))?;
         let allowed = requests.into_iter().map(|request| {
             let mut conditions = Vec::new();
             if !request.is_allowed_without_parameters(&acl) {

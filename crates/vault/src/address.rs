@@ -111,30 +111,30 @@ impl RequestTarget {
     }
 
     async fn find(
-        edge: &AppState,
+        app: &AppState,
         backends: Backends,
         headers: &HeaderMap,
         encoded: &str,
     ) -> Result<Self, VaultError> {
         let within = headers.get(NAMESPACE).map(|value| value.as_bytes());
         let within = str::from_utf8(within.unwrap_or_default()).map_err(|_| VaultError::NoSuchNamespace)?;
-        Self::resolve(edge, backends, within, &paths::percent_decode_path(encoded)?).await
+        Self::resolve(app, backends, within, &paths::percent_decode_path(encoded)?).await
     }
 
     /// Resolves a path, starting in the namespace `within`.
     pub(super) async fn resolve(
-        edge: &AppState,
+        app: &AppState,
         backends: Backends,
         within: &str,
         path: &str,
     ) -> Result<Self, VaultError> {
-        let found = edge.mounts.find(within, path, edge.deadline()).await?;
+        let found = app.mounts.find(within, path, app.deadline()).await?;
         let found = found.ok_or(VaultError::NoSuchNamespace)?;
         let engine = found.mounted.as_ref().map(|mounted| mounted.mount.engine);
         Ok(Self {
             backend: backends.for_engine(engine.unwrap_or(Engine::Unsupported)),
             backends,
-            by: supported_preconditions(edge, found.by),
+            by: supported_preconditions(app, found.by),
             namespace: found.namespace,
             above: found.above,
             path: found.path.into(),
@@ -147,11 +147,11 @@ impl RequestTarget {
     /// result differs.
     pub(super) async fn resolve_again(
         &self,
-        edge: &AppState,
+        app: &AppState,
         by: PreconditionGranularity,
         deadline: Instant,
     ) -> Result<Vec<Precondition>, OperationError> {
-        let preconditions = edge.mounts.recheck(self, by, deadline).await?;
+        let preconditions = app.mounts.recheck(self, by, deadline).await?;
         preconditions.ok_or(OperationError::JudgedAnew)
     }
 
@@ -239,8 +239,8 @@ impl ResolvedPath for RequestTarget {
 
 /// Drops the preconditions while the state machine version is too old for them, during an upgrade or just
 /// after bootstrap. Mounts cannot be enabled or disabled then either.
-fn supported_preconditions(edge: &AppState, by: Vec<Precondition>) -> Vec<Precondition> {
-    if edge.cluster.view().meta().rules_version < FETCH {
+fn supported_preconditions(app: &AppState, by: Vec<Precondition>) -> Vec<Precondition> {
+    if app.cluster.view().meta().rules_version < FETCH {
         return Vec::new();
     }
     by
@@ -266,7 +266,7 @@ pub(super) async fn no_route(Extension(target): Extension<Arc<RequestTarget>>) -
 
 /// Resolves each request's namespace and mount, and passes the request to the table of routes.
 pub struct Dispatcher {
-    pub edge: Arc<AppState>,
+    pub app: Arc<AppState>,
     pub backends: Backends,
     /// The result of [`table`](crate::routes::table), with any middleware that needs the resolved path.
     pub table: Router,
@@ -275,13 +275,13 @@ pub struct Dispatcher {
 impl Dispatcher {
     /// Responds to a request. The future is boxed so that it is compiled in this crate only.
     pub fn respond(&self, request: Request) -> BoxFuture<'_, Response> {
-        Box::pin(dispatch(&self.edge, self.backends, &self.table, request))
+        Box::pin(dispatch(&self.app, self.backends, &self.table, request))
     }
 }
 
 /// Routes a request. If its mount changes before its command applies, nothing is done: a request without a
 /// body is then routed once more, and the others get a 503.
-async fn dispatch(edge: &AppState, backends: Backends, table: &Router, request: Request) -> Response {
+async fn dispatch(app: &AppState, backends: Backends, table: &Router, request: Request) -> Response {
     if let Some(elsewhere) = paths::redirect_to_clean(request.uri()) {
         return elsewhere.into_response();
     }
@@ -289,10 +289,10 @@ async fn dispatch(edge: &AppState, backends: Backends, table: &Router, request: 
     let (parts, body) = request.into_parts();
     let again = has_no_body.then(|| parts.clone());
     let request = Request::from_parts(parts, body);
-    match (dispatch_once(edge, backends, table.clone(), request).await, again) {
+    match (dispatch_once(app, backends, table.clone(), request).await, again) {
         (RoutedResponse::Elsewhere(_), Some(parts)) => {
             let request = Request::from_parts(parts, Body::empty());
-            dispatch_once(edge, backends, table.clone(), request)
+            dispatch_once(app, backends, table.clone(), request)
                 .await
                 .into_response()
         }
@@ -315,13 +315,13 @@ impl IntoResponse for RoutedResponse {
 }
 
 async fn dispatch_once(
-    edge: &AppState,
+    app: &AppState,
     backends: Backends,
     mut table: Router,
     mut request: Request,
 ) -> RoutedResponse {
     let addressed = async {
-        let mut target = RequestTarget::find(edge, backends, request.headers(), request.uri().path()).await?;
+        let mut target = RequestTarget::find(app, backends, request.headers(), request.uri().path()).await?;
         if matches!(*request.method(), Method::POST | Method::PUT | Method::PATCH) {
             target.trim_trailing_slash();
         }

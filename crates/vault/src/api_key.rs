@@ -26,13 +26,13 @@ const MOUNT_OF_PATH: &str = "sys/internal/ui/mounts/";
 
 /// Admits a request if its key is valid and its path accepts keys.
 pub(super) async fn admit_with_credential(
-    edge: &Arc<AppState>,
+    app: &Arc<AppState>,
     parts: &mut Parts,
     presented: &[u8],
     asked: RouteOperation,
 ) -> Result<(), VaultError> {
     let target = RequestTarget::from_extensions(&parts.extensions).clone();
-    let mut caller = api_key_auth::admit(edge, parts, presented, ApiKind::Vault, asked.action).await?;
+    let mut caller = api_key_auth::admit(app, parts, presented, ApiKind::Vault, asked.action).await?;
     caller.asked = Some(target.audit_request(asked.operation, &[], None));
     let refused = if !accepts_api_key(&target, asked.operation) {
         Some("permission denied: a Tailscale API key can access only KV mounts")
@@ -46,21 +46,21 @@ pub(super) async fn admit_with_credential(
     };
     if let Some(reason) = refused {
         let subject = Subject::Other("a path of Vault's API that keys do not open");
-        let denied = edge
+        let denied = app
             .operations
-            .deny(&caller, asked.action, subject, edge.deadline());
+            .deny(&caller, asked.action, subject, app.deadline());
         return Err(match denied.await {
             OperationError::Denied => VaultError::Forbidden(reason.to_owned()),
             // The denial could not be audited.
             error => error.into(),
         });
     }
-    let caller = MountUnchanged::require(&edge.mounts, target.clone(), target.by.clone(), caller);
+    let caller = MountUnchanged::require(&app.mounts, target.clone(), target.by.clone(), caller);
     // A request without a command has no precondition that would notice a revoked key.
     if asked.options.is_unaudited {
         let judging = caller
             .basis
-            .reauthorize(PreconditionGranularity::Namespaces, edge.deadline())
+            .reauthorize(PreconditionGranularity::Namespaces, app.deadline())
             .await;
         if !judging.map_err(OperationError::from)? {
             return Err(CallerAdmissionError::UnknownKey.into());

@@ -39,7 +39,7 @@ const TOKEN: &str = "x-vault-token";
 
 /// Authenticates and authorizes a request that needs a token. Its handler gets a [`Call`](crate::call::Call).
 pub(super) async fn admit_with_credential(
-    edge: &Arc<AppState>,
+    app: &Arc<AppState>,
     parts: &mut Parts,
     asked: RouteOperation,
 ) -> Result<(), VaultError> {
@@ -47,13 +47,13 @@ pub(super) async fn admit_with_credential(
         token_from_headers(&parts.headers).filter(|token| api::api_key_auth::has_key_prefix(token))
     {
         let key = Zeroizing::new(key.to_vec());
-        return Box::pin(api_key::admit_with_credential(edge, parts, &key, asked)).await;
+        return Box::pin(api_key::admit_with_credential(app, parts, &key, asked)).await;
     }
     let target = RequestTarget::from_extensions(&parts.extensions).clone();
-    let (mut caller, held) = admit_token(edge, parts, &target, ApiKind::Vault, asked.action).await?;
-    let target = token_namespace::retarget(edge, parts, target, held.as_ref()).await?;
+    let (mut caller, held) = admit_token(app, parts, &target, ApiKind::Vault, asked.action).await?;
+    let target = token_namespace::retarget(app, parts, target, held.as_ref()).await?;
     caller.asked = Some(describe_for_audit(held.as_ref(), &target, asked.operation));
-    let bearer = authorize::authorize(edge, &mut caller, parts, target, held, asked).await?;
+    let bearer = authorize::authorize(app, &mut caller, parts, target, held, asked).await?;
     parts.extensions.insert(bearer);
     parts.extensions.insert(AuthorizedCaller(caller));
     Ok(())
@@ -61,37 +61,37 @@ pub(super) async fn admit_with_credential(
 
 /// Authenticates the request's token and admits its bearer, who has all grants until the request is authorized.
 pub(super) async fn admit_token(
-    edge: &AppState,
+    app: &AppState,
     parts: &Parts,
     target: &RequestTarget,
     api: ApiKind,
     action: Action,
 ) -> Result<(Caller, Option<PresentedToken>), VaultError> {
-    let deadline = edge.deadline();
-    let (identified, held) = match look_up_token(edge, parts, target, deadline).await? {
+    let deadline = app.deadline();
+    let (identified, held) = match look_up_token(app, parts, target, deadline).await? {
         TokenLookup::As(identity, held) => (identity, held),
         TokenLookup::Not(reason, refusal) => {
             // Only logs and counts the failure.
-            let _ = admission::admit_as(edge, parts, Err(reason), api, action);
+            let _ = admission::admit_as(app, parts, Err(reason), api, action);
             return Err(refusal);
         }
     };
     let account = held.as_ref().map(|held| token_principal(held.token.account()));
-    let mut caller = admission::admit_with_shared_limits(edge, parts, Ok(identified), account, api, action)?;
+    let mut caller = admission::admit_with_shared_limits(app, parts, Ok(identified), account, api, action)?;
     caller.identity = held.as_ref().map(|held| held.token.audit_identity());
     Ok((caller, held))
 }
 
 /// Admits a request that needs no token. Its handler gets a [`PublicCall`](crate::call::PublicCall).
 pub(super) async fn admit_anonymous(
-    edge: &Arc<AppState>,
+    app: &Arc<AppState>,
     parts: &mut Parts,
     asked: RouteOperation,
 ) -> Result<(), VaultError> {
     let target = RequestTarget::from_extensions(&parts.extensions).clone();
-    let mut caller = admission::admit_anonymous(edge, parts, ApiKind::Vault, asked.action)?;
+    let mut caller = admission::admit_anonymous(app, parts, ApiKind::Vault, asked.action)?;
     caller.asked = Some(target.audit_request(asked.operation, &[], None));
-    authorize::authorize(edge, &mut caller, parts, target, None, asked).await?;
+    authorize::authorize(app, &mut caller, parts, target, None, asked).await?;
     parts.extensions.insert(AuthorizedCaller(caller));
     Ok(())
 }
@@ -99,7 +99,7 @@ pub(super) async fn admit_anonymous(
 /// Admits a request that submits an unseal key or reads the progress. Clients send their token with every
 /// request; here it only identifies the caller in the audit log.
 pub(super) async fn admit_share_holder(
-    edge: &Arc<AppState>,
+    app: &Arc<AppState>,
     parts: &mut Parts,
     asked: RouteOperation,
 ) -> Result<(), VaultError> {
@@ -107,18 +107,18 @@ pub(super) async fn admit_share_holder(
     let identified = match asked.operation {
         // Reading the progress is not audited, so the caller's identity is not needed.
         Operation::Read => None,
-        _ => look_up_token(edge, parts, &target, edge.deadline()).await.ok(),
+        _ => look_up_token(app, parts, &target, app.deadline()).await.ok(),
     };
     let Some(TokenLookup::As(identity, held)) = identified else {
-        return admit_anonymous(edge, parts, asked).await;
+        return admit_anonymous(app, parts, asked).await;
     };
     let account = held.as_ref().map(|held| token_principal(held.token.account()));
     let caller =
-        admission::admit_with_shared_limits(edge, parts, Ok(identity), account, ApiKind::Vault, asked.action);
+        admission::admit_with_shared_limits(app, parts, Ok(identity), account, ApiKind::Vault, asked.action);
     let mut caller = caller?;
     caller.identity = held.as_ref().map(|held| held.token.audit_identity());
     caller.asked = Some(describe_for_audit(held.as_ref(), &target, asked.operation));
-    authorize::authorize(edge, &mut caller, parts, target, None, asked).await?;
+    authorize::authorize(app, &mut caller, parts, target, None, asked).await?;
     parts.extensions.insert(AuthorizedCaller(caller));
     Ok(())
 }
@@ -146,14 +146,14 @@ enum TokenLookup {
 /// Looks up the request's token, whose policies apply in its own namespace and those below. An identity
 /// without a lease is the root token of a development cluster.
 async fn look_up_token(
-    edge: &AppState,
+    app: &AppState,
     parts: &Parts,
     target: &RequestTarget,
     deadline: Instant,
 ) -> Result<TokenLookup, VaultError> {
     let presented = token_from_headers(&parts.headers);
     let connection = &RequestContext::of(&parts.extensions).connection;
-    let identified = edge.identifier.identify_by_token(connection, presented);
+    let identified = app.identifier.identify_by_token(connection, presented);
     let denied = || VaultError::from(admission::CallerAdmissionError::Unidentified);
     let presented = match (identified, presented) {
         (Ok(identity), _) => return Ok(TokenLookup::As(identity, None)),
@@ -164,17 +164,17 @@ async fn look_up_token(
         (Err(reason), _) => return Ok(TokenLookup::Not(reason, denied())),
     };
     let from = connection.remote.ip();
-    failed_auth_limiter::allow_lookup(edge, presented, from, deadline).await?;
+    failed_auth_limiter::allow_lookup(app, presented, from, deadline).await?;
     let on_the_way: Vec<&Namespace> = target.above.iter().chain([&target.namespace]).collect();
-    let elsewhere = token_namespace::foreign_namespace(edge, &on_the_way, presented, from, deadline).await?;
+    let elsewhere = token_namespace::foreign_namespace(app, &on_the_way, presented, from, deadline).await?;
     let namespaces: Vec<&Namespace> = on_the_way.iter().copied().chain(&elsewhere).collect();
     let homes: Vec<&NamespacePath> = namespaces.iter().map(|namespace| &namespace.home).collect();
-    let found = edge
+    let found = app
         .leases
         .presented_in::<Token>(&homes, presented, from, deadline)
         .await?;
     if found.is_none() {
-        edge.guesses.count(from);
+        app.guesses.count(from);
         return Ok(TokenLookup::Not(
             CallerAuthError::TokenUnknown,
             VaultError::InvalidToken,
@@ -208,9 +208,9 @@ fn token_principal(name: String) -> Principal {
 }
 
 /// Whether this is the root token of a development cluster, which has no lease.
-pub fn is_dev_root_token(edge: &AppState, arrival: &RequestContext, token: &str) -> bool {
+pub fn is_dev_root_token(app: &AppState, arrival: &RequestContext, token: &str) -> bool {
     let token = Some(token.as_bytes());
-    edge.identifier
+    app.identifier
         .identify_by_token(&arrival.connection, token)
         .is_ok()
 }

@@ -135,15 +135,15 @@ impl Bearer {
 /// Authorizes a request, and spends one use of a limited-use token. `held` is `None` if the caller needs no
 /// policy.
 pub(super) async fn authorize(
-    edge: &Arc<AppState>,
+    app: &Arc<AppState>,
     caller: &mut Caller,
     parts: &mut Parts,
     target: Arc<RequestTarget>,
     held: Option<PresentedToken>,
     asked: RouteOperation,
 ) -> Result<Bearer, VaultError> {
-    let question = PolicyRequest::read(edge, parts, target, held.as_ref(), asked).await?;
-    let (bearer, limit) = authorize_request(edge, caller, question, held).await?;
+    let question = PolicyRequest::read(app, parts, target, held.as_ref(), asked).await?;
+    let (bearer, limit) = authorize_request(app, caller, question, held).await?;
     if let Some(limit) = limit {
         parts.uri = query::with_limit(&parts.uri, limit)?;
     }
@@ -153,13 +153,13 @@ pub(super) async fn authorize(
 /// Like [`authorize`], for a request that is already parsed. Its preconditions are added to those that the caller has. Also
 /// returns the page size that a policy imposes on a list.
 pub(super) async fn authorize_request(
-    edge: &Arc<AppState>,
+    app: &Arc<AppState>,
     caller: &mut Caller,
     question: PolicyRequest,
     held: Option<PresentedToken>,
 ) -> Result<(Bearer, Option<u64>), VaultError> {
-    let (asked, question, deadline) = (question.asked, Arc::new(question), edge.deadline());
-    let judge = Arc::new(PolicyAuthorizer::new(edge, question.clone(), held));
+    let (asked, question, deadline) = (question.asked, Arc::new(question), app.deadline());
+    let judge = Arc::new(PolicyAuthorizer::new(app, question.clone(), held));
     let path_preconditions = question.target.by.clone();
     let mut decision = judge
         .decide(path_preconditions, PreconditionGranularity::Namespaces, deadline)
@@ -170,7 +170,7 @@ pub(super) async fn authorize_request(
             .await?;
     }
     let Some(permission) = decision.permission else {
-        let denied = edge
+        let denied = app
             .operations
             .deny(caller, asked.action, question.subject(), deadline);
         return Err(match denied.await {
@@ -192,7 +192,7 @@ pub(super) async fn authorize_request(
         caller.basis = std::mem::take(&mut caller.basis).spending(token.id);
         if asked.options.is_unaudited {
             let subject = question.subject();
-            token.uses_left = edge.operations.spend_use(caller, subject, deadline).await?;
+            token.uses_left = app.operations.spend_use(caller, subject, deadline).await?;
         }
     }
     let bearer = Bearer {
@@ -249,7 +249,7 @@ impl PolicyRequest {
     }
 
     async fn read(
-        edge: &AppState,
+        app: &AppState,
         parts: &mut Parts,
         target: Arc<RequestTarget>,
         held: Option<&PresentedToken>,
@@ -262,7 +262,7 @@ impl PolicyRequest {
             let query = parts.uri.query().map(query::without_listing);
             query.map_or(RequestParameters::None, RequestParameters::Query)
         } else if is_restricted && !asked.options.has_file_body {
-            let object = Body::read_early(edge, &mut parts.extensions).await?.to_object()?;
+            let object = Body::read_early(app, &mut parts.extensions).await?.to_object()?;
             let format = parts.extensions.get::<BodyFormat>();
             let declared = format
                 .and_then(|format| format.declared.clone())
@@ -325,13 +325,13 @@ fn target_secret(target: &RequestTarget) -> Option<FullName> {
 
 /// Whether the secret that a request's path names exists.
 pub(super) fn secret_exists<'a>(
-    edge: &'a AppState,
+    app: &'a AppState,
     target: &'a RequestTarget,
     deadline: Instant,
 ) -> BoxFuture<'a, Result<bool, OperationError>> {
     Box::pin(async move {
         match target_secret(target) {
-            Some(secret) => edge.operations.exists(&secret, deadline).await,
+            Some(secret) => app.operations.exists(&secret, deadline).await,
             // The handler rejects an invalid name with a better message.
             None => Ok(true),
         }
@@ -340,7 +340,7 @@ pub(super) fn secret_exists<'a>(
 
 /// Authorizes one request, and authorizes it again when a precondition fails.
 pub(super) struct PolicyAuthorizer {
-    edge: Arc<AppState>,
+    app: Arc<AppState>,
     question: Arc<PolicyRequest>,
     /// `None` if the request is allowed as long as its path resolves to the same mount.
     held: Option<PresentedToken>,
@@ -379,12 +379,12 @@ impl Decision {
 
 impl PolicyAuthorizer {
     pub(super) fn new(
-        edge: &Arc<AppState>,
+        app: &Arc<AppState>,
         question: Arc<PolicyRequest>,
         held: Option<PresentedToken>,
     ) -> Self {
         Self {
-            edge: edge.clone(),
+            app: app.clone(),
             question,
             held,
             is_use_spent: AtomicBool::new(false),
@@ -414,7 +414,7 @@ impl PolicyAuthorizer {
         };
         let is_restricted = |held: &&PresentedToken| !held.token.content.is_root();
         if let Some(PresentedToken { token, namespace }) = self.held.as_ref().filter(is_restricted) {
-            let rights = policies::acl_for_token(&self.edge, namespace, &token.content, by, deadline);
+            let rights = policies::acl_for_token(&self.app, namespace, &token.content, by, deadline);
             let (acl, unchanged) = rights.await?;
             decision.permission = self.evaluate(&acl, deadline).await?;
             decision.acl = Some(acl);
@@ -429,18 +429,18 @@ impl PolicyAuthorizer {
         by: PreconditionGranularity,
         deadline: Instant,
     ) -> Result<Decision, OperationError> {
-        let (edge, target) = (&self.edge, &self.question.target);
+        let (app, target) = (&self.app, &self.question.target);
         let found = match &self.held {
             Some(PresentedToken { token, namespace }) => {
                 let id = leases::LeaseSelector::Id(token.id);
-                edge.leases.find_now(&namespace.home, id, deadline).await?
+                app.leases.find_now(&namespace.home, id, deadline).await?
             }
             None => {
-                edge.cluster.read_barrier(deadline).await?;
+                app.cluster.read_barrier(deadline).await?;
                 None
             }
         };
-        let path_preconditions = target.resolve_again(edge, by, deadline).await?;
+        let path_preconditions = target.resolve_again(app, by, deadline).await?;
         let mut decision = self.decide(path_preconditions, by, deadline).await?;
         match found {
             Some(token) => decision.token = Some(token),
@@ -466,7 +466,7 @@ impl PolicyAuthorizer {
             let above = token.parent.filter(|_| token.uses_left.is_some());
             *lives_by = match above {
                 Some(above) => {
-                    let view = self.edge.cluster.view();
+                    let view = self.app.cluster.view();
                     let found = view.lease(above, view.time_ms())?;
                     found.filter(|found| found.is_living).map(|_| above)
                 }
@@ -514,7 +514,7 @@ impl PolicyAuthorizer {
         if let (Some(existence_check), Operation::Update) = (options.existence_check, operation) {
             let to_make = allowed(Operation::Create);
             // Usually `create` and `update` are both allowed or both denied, which saves the existence check.
-            if to_make != permission && !existence_check(&self.edge, &self.question.target, deadline).await? {
+            if to_make != permission && !existence_check(&self.app, &self.question.target, deadline).await? {
                 return Ok(to_make);
             }
         }

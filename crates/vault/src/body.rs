@@ -112,17 +112,17 @@ impl BodyFormat {
 
 impl Body {
     /// Reads and parses the body on the first call. Later calls, and the handler, get the same value.
-    pub async fn read_early(edge: &AppState, extensions: &mut Extensions) -> Result<Self, VaultError> {
+    pub async fn read_early(app: &AppState, extensions: &mut Extensions) -> Result<Self, VaultError> {
         if let Some(body) = extensions.get::<Self>() {
             return Ok(body.clone());
         }
         let format = extensions.get::<BodyFormat>().cloned().unwrap_or_default();
         let limit_bytes = match format.limit {
-            BodyLimit::Unauthenticated => UNAUTHENTICATED_BYTES_MAX.min(edge.limits.body_bytes),
-            _ => edge.limits.body_bytes,
+            BodyLimit::Unauthenticated => UNAUTHENTICATED_BYTES_MAX.min(app.limits.body_bytes),
+            _ => app.limits.body_bytes,
         };
         let arrival = RequestContext::of(extensions).clone();
-        let bytes = match arrival.read_body(limit_bytes, edge.limits.body_timeout_ms).await {
+        let bytes = match arrival.read_body(limit_bytes, app.limits.body_timeout_ms).await {
             Err(BodyError::TooLarge { limit_bytes }) if format.limit == BodyLimit::Unauthenticated => {
                 return Err(VaultError::UnauthenticatedBodyTooLarge { limit_bytes });
             }
@@ -144,9 +144,9 @@ impl FieldSource for Body {
 impl FromRequest<Arc<AppState>> for Body {
     type Rejection = VaultError;
 
-    async fn from_request(request: Request, edge: &Arc<AppState>) -> Result<Self, VaultError> {
+    async fn from_request(request: Request, app: &Arc<AppState>) -> Result<Self, VaultError> {
         let (mut parts, _) = request.into_parts();
-        let body = Self::read_early(edge, &mut parts.extensions).await?;
+        let body = Self::read_early(app, &mut parts.extensions).await?;
         body.to_object()?;
         Ok(body)
     }

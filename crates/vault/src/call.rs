@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 /// An authorized request. A handler can extract it only once.
 pub struct Call<B = Bearer> {
-    pub edge: Arc<AppState>,
+    pub app: Arc<AppState>,
     pub caller: Caller,
     /// The namespace, mount and path.
     pub address: MountAddress,
@@ -35,34 +35,34 @@ pub type PublicCall = Call<Option<Bearer>>;
 impl FromRequestParts<Arc<AppState>> for Call {
     type Rejection = Infallible;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<AppState>) -> Result<Self, Infallible> {
-        Ok(Self::with_token(parts, edge))
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, Infallible> {
+        Ok(Self::with_token(parts, app))
     }
 }
 
 impl FromRequestParts<Arc<AppState>> for PublicCall {
     type Rejection = Infallible;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<AppState>) -> Result<Self, Infallible> {
-        Ok(Self::with_optional_token(parts, edge))
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, Infallible> {
+        Ok(Self::with_optional_token(parts, app))
     }
 }
 
 impl PublicCall {
-    fn with_optional_token(parts: &mut Parts, edge: &Arc<AppState>) -> Self {
+    fn with_optional_token(parts: &mut Parts, app: &Arc<AppState>) -> Self {
         let bearer = parts.extensions.remove();
-        Self::new(parts, edge, bearer)
+        Self::new(parts, app, bearer)
     }
 }
 
 impl<B> Call<B> {
-    fn new(parts: &mut Parts, edge: &Arc<AppState>, bearer: B) -> Self {
+    fn new(parts: &mut Parts, app: &Arc<AppState>, bearer: B) -> Self {
         let AuthorizedCaller(caller) = parts
             .extensions
             .remove()
             .expect("the router has admitted the caller");
         Self {
-            edge: edge.clone(),
+            app: app.clone(),
             caller,
             address: MountAddress::from_target(RequestTarget::from_extensions(&parts.extensions))
                 .expect("a route matches only where something is mounted"),
@@ -84,19 +84,19 @@ impl<B> Call<B> {
 
     /// The deadline for an operation that starts now.
     pub fn deadline(&self) -> Instant {
-        self.edge.deadline()
+        self.app.deadline()
     }
 }
 
 impl Call {
-    fn with_token(parts: &mut Parts, edge: &Arc<AppState>) -> Self {
+    fn with_token(parts: &mut Parts, app: &Arc<AppState>) -> Self {
         let bearer = parts.extensions.remove().expect("the route requires a token");
-        Self::new(parts, edge, bearer)
+        Self::new(parts, app, bearer)
     }
 
     /// Writes the audit entry for a lookup of `what`. Afterwards this node's state is current.
     pub fn audit_lookup<'a>(&'a self, what: &'a str) -> BoxFuture<'a, Result<(), OperationError>> {
-        let operations = &self.edge.operations;
+        let operations = &self.app.operations;
         Box::pin(async move {
             operations
                 .look_at_records(&self.caller, what, self.deadline())
@@ -110,7 +110,7 @@ impl Call {
         what: &str,
         change: impl Fn(&mut Draft<'_>) -> Result<T, OperationError> + Send + Sync,
     ) -> Result<T, OperationError> {
-        let operations = &self.edge.operations;
+        let operations = &self.app.operations;
         operations
             .change_records(&self.caller, what, change, self.deadline())
             .await

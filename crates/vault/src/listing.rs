@@ -33,7 +33,7 @@ pub async fn accessors_response<T: LeaseContent>(
     namespace: &NamespacePath,
 ) -> Result<ApiResponse, VaultError> {
     let after = query::parameter(call.query(), "after").filter(|after| !after.is_empty());
-    let (wanted, leases) = (limit(call)?, &call.edge.leases);
+    let (wanted, leases) = (limit(call)?, &call.app.leases);
     let most = wanted.unwrap_or(LISTED_MAX).min(LISTED_MAX);
     leases.record_listing::<T>(&call.caller, call.deadline()).await?;
     let page = leases.page::<T>(namespace, after.as_deref(), most, call.deadline());

@@ -50,7 +50,7 @@ pub fn route() -> (&'static str, RouteSpec) {
 async fn read(call: Call, Extension(help): Extension<Arc<Help>>) -> Result<ApiResponse, VaultError> {
     let is_generic = query::flag_parameter(call.query(), "generic_mount_paths")?;
     let mounts = call
-        .edge
+        .app
         .mounts
         .all(&call.address.namespace, call.deadline())
         .await?;

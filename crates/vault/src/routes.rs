@@ -161,7 +161,7 @@ impl RouteOptions {
 }
 
 /// Builds the router for the routes of all backends, with a fallback for unknown paths.
-pub fn build_router(backends: Backends, edge: Arc<AppState>) -> Router {
+pub fn build_router(backends: Backends, app: Arc<AppState>) -> Router {
     let paths = backends.routes();
     let help = Arc::new(Help::new(&paths));
     let routed = |route, at: RouteSpec| {
@@ -185,7 +185,7 @@ pub fn build_router(backends: Backends, edge: Arc<AppState>) -> Router {
     let nowhere = RouteSpec::for_all_operations("An unknown path.", Action::Info, address::no_route)
         .with_options(RouteOptions::UNAUDITED);
     let router = paths.into_iter().fold(Router::new(), add);
-    router.fallback(routed(None, nowhere)).with_state(edge)
+    router.fallback(routed(None, nowhere)).with_state(app)
 }
 
 /// A route as it is installed in the router.
@@ -211,8 +211,8 @@ impl RouteHandler {
         H: Handler<T, Arc<AppState>>,
         T: 'static,
     {
-        let handler = move |request, edge| -> BoxFuture<'static, Response> {
-            Box::pin(handler.clone().call(request, edge))
+        let handler = move |request, app| -> BoxFuture<'static, Response> {
+            Box::pin(handler.clone().call(request, app))
         };
         Self {
             action,
@@ -352,7 +352,7 @@ impl RouteSpec {
 }
 
 impl Route {
-    async fn handle(&self, request: Request, edge: Arc<AppState>) -> Result<Response, VaultError> {
+    async fn handle(&self, request: Request, app: Arc<AppState>) -> Result<Response, VaultError> {
         let at = &self.at;
         let (mut parts, body) = request.into_parts();
         if at.is_only_in_root
@@ -392,19 +392,19 @@ impl Route {
         parts.extensions.insert(format);
         match at.options.callers {
             _ if is_public => {
-                authenticate::admit_anonymous(&edge, &mut parts, asked).await?;
+                authenticate::admit_anonymous(&app, &mut parts, asked).await?;
                 if let Some(check) = parts.extensions.remove::<Arc<dyn LoginCheck>>() {
                     check.check(&mut parts).await?;
                 }
             }
             AllowedCallers::ShareHolders(theirs) if theirs.contains(&operation) => {
-                authenticate::admit_share_holder(&edge, &mut parts, asked).await?;
+                authenticate::admit_share_holder(&app, &mut parts, asked).await?;
             }
             AllowedCallers::ShareHolders(_) => {
-                let admitted = authenticate::admit_with_credential(&edge, &mut parts, asked).await;
+                let admitted = authenticate::admit_with_credential(&app, &mut parts, asked).await;
                 admitted.map_err(VaultError::with_root_token_hint)?;
             }
-            _ => authenticate::admit_with_credential(&edge, &mut parts, asked).await?,
+            _ => authenticate::admit_with_credential(&app, &mut parts, asked).await?,
         }
         if operation == Operation::Help {
             let target = RequestTarget::from_extensions(&parts.extensions);
@@ -415,16 +415,16 @@ impl Route {
         let route_handler = route_handler.ok_or(VaultError::UnsupportedOperation)?;
         Fields::check_query(parts.uri.query(), &at.fields)?;
         if is_write && at.fields.iter().any(|field| field.location == Location::Body) {
-            let body = Body::read_early(&edge, &mut parts.extensions).await?;
+            let body = Body::read_early(&app, &mut parts.extensions).await?;
             Fields::read(&body)?.check(&at.fields)?;
         }
         let wrap = wrapping::WrapRequest::for_request(&parts, asked.action)?;
         if let Some(wrap) = &wrap {
-            wrap.check_quota(&edge).await?;
+            wrap.check_quota(&app).await?;
         }
-        let response = (route_handler.handler)(Request::from_parts(parts, body), edge.clone()).await;
+        let response = (route_handler.handler)(Request::from_parts(parts, body), app.clone()).await;
         Ok(match wrap {
-            Some(wrap) => wrap.wrap_response(&edge, response).await,
+            Some(wrap) => wrap.wrap_response(&app, response).await,
             None => response,
         })
     }
@@ -486,9 +486,9 @@ struct RouteService(Arc<Route>);
 impl Handler<(), Arc<AppState>> for RouteService {
     type Future = BoxFuture<'static, Response>;
 
-    fn call(self, request: Request, edge: Arc<AppState>) -> Self::Future {
+    fn call(self, request: Request, app: Arc<AppState>) -> Self::Future {
         Box::pin(async move {
-            let answer = self.0.handle(request, edge).await;
+            let answer = self.0.handle(request, app).await;
             answer.unwrap_or_else(IntoResponse::into_response)
         })
     }

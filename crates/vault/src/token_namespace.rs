@@ -40,7 +40,7 @@ fn id_in_token(token: &str) -> Option<&str> {
 /// Finds the namespace that a presented token names, unless it is one of `these`. `from` is the caller's
 /// address.
 pub(super) async fn foreign_namespace(
-    edge: &AppState,
+    app: &AppState,
     these: &[&Namespace],
     token: &[u8],
     from: IpAddr,
@@ -53,20 +53,20 @@ pub(super) async fn foreign_namespace(
         return Ok(None);
     }
     // A forged token must not cause a search for its namespace.
-    if !edge.leases.is_presented(token, from, deadline).await? {
+    if !app.leases.is_presented(token, from, deadline).await? {
         return Ok(None);
     }
-    edge.mounts.namespace_by_id(id, deadline).await
+    app.mounts.namespace_by_id(id, deadline).await
 }
 
 /// Resolves the path again in the owning namespace if the request is about a token or lease of another one.
 pub(super) async fn retarget(
-    edge: &AppState,
+    app: &AppState,
     parts: &mut Parts,
     asked: Arc<RequestTarget>,
     held: Option<&PresentedToken>,
 ) -> Result<Arc<RequestTarget>, VaultError> {
-    let deadline = edge.deadline();
+    let deadline = app.deadline();
     let own = || held.map(|held| held.namespace.clone());
     let namespace = match request_subject(&asked.path) {
         None => None,
@@ -74,7 +74,7 @@ pub(super) async fn retarget(
         Some(RequestSubject::Named { field, in_path }) => {
             let named = match parts.method {
                 Method::POST | Method::PUT => {
-                    let body = Body::read_early(edge, &mut parts.extensions).await?;
+                    let body = Body::read_early(app, &mut parts.extensions).await?;
                     // The handler reports a malformed body.
                     let fields = Fields::read(&body).ok();
                     fields.and_then(|fields| fields.string(field).ok().flatten())
@@ -87,7 +87,7 @@ pub(super) async fn retarget(
                 None => None,
                 Some(named) => match id_in_token(named).or_else(|| lease_id::namespace_in_id(named)) {
                     None => None,
-                    Some(id) => edge.mounts.namespace_by_id(id, deadline).await?,
+                    Some(id) => app.mounts.namespace_by_id(id, deadline).await?,
                 },
             }
         }
@@ -96,7 +96,7 @@ pub(super) async fn retarget(
         None => Ok(asked),
         Some(namespace) => {
             let target =
-                RequestTarget::resolve(edge, asked.backends, namespace.path.as_str(), &asked.path).await?;
+                RequestTarget::resolve(app, asked.backends, namespace.path.as_str(), &asked.path).await?;
             let target = Arc::new(target);
             parts.extensions.insert(target.clone());
             Ok(target)

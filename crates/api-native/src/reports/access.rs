@@ -26,14 +26,14 @@ const SECRETS_PER_PAGE: usize = 1024;
 pub(crate) async fn run(call: Call) -> Result<ApiResponse, NativeError> {
     let (request, permit) = super::begin(&call, "access").await?;
     check_filters(&request.selection)?;
-    let edge = call.edge.clone();
-    let barrier = edge.cluster.read_barrier(edge.deadline()).await;
+    let app = call.app.clone();
+    let barrier = app.cluster.read_barrier(app.deadline()).await;
     let time_ms = barrier.map_err(OperationError::from)?.now_ms();
-    let selector = edge
+    let selector = app
         .audit_search
-        .resolve(&request.selection, edge.deadline())
+        .resolve(&request.selection, app.deadline())
         .await?;
-    let job = move |output: &mut ReportOutput| report(&edge, &selector, time_ms, output);
+    let job = move |output: &mut ReportOutput| report(&app, &selector, time_ms, output);
     Ok(super::respond(permit, Box::new(job)))
 }
 
@@ -53,7 +53,7 @@ fn check_filters(selection: &AuditSelection) -> Result<(), ReportError> {
 }
 
 fn report(
-    edge: &AppState,
+    app: &AppState,
     selector: &Selector,
     time_ms: u64,
     output: &mut ReportOutput,
@@ -61,7 +61,7 @@ fn report(
     let mut summary = ReportSummary::default();
     summary.time_ms = time_ms;
     summary.notices.extend_from_slice(selector.notices());
-    let targets = targets(edge, selector, output, &mut summary.notices)?;
+    let targets = targets(app, selector, output, &mut summary.notices)?;
     if targets.is_empty() {
         summary.notices.push("No existing secret matches.".to_owned());
         return Ok(summary);
@@ -78,14 +78,14 @@ fn report(
                 OperationError::Overloaded
             })
     };
-    let visited = grants::visit_holders(edge, &targets, &mut visit)
-        .and_then(|()| edge.policy_access.visit_holders(edge, &targets, &mut visit))
-        .and_then(|()| visit(unknown_rows(edge, &targets)));
+    let visited = grants::visit_holders(app, &targets, &mut visit)
+        .and_then(|()| app.policy_access.visit_holders(app, &targets, &mut visit))
+        .and_then(|()| visit(unknown_rows(app, &targets)));
     visited.map_err(|error| stopped.unwrap_or_else(|| error.into()))?;
     summary.notices.extend([
         format!(
             "Grants and settings are those of node {}. Other nodes may differ: compare their digests in `conclave status`.",
-            edge.node_name
+            app.node_name
         ),
         "Anyone who can change policies, roles, groups or tags, or create tokens or keys, may be able to gain access, \
          and is not listed for that."
@@ -99,14 +99,14 @@ fn report(
 
 /// The selected secrets. One that is named exactly need not exist.
 fn targets(
-    edge: &AppState,
+    app: &AppState,
     selector: &Selector,
     output: &mut ReportOutput,
     notices: &mut Vec<String>,
 ) -> Result<Vec<AccessTarget>, ReportError> {
     let names = match selector.exact_secrets() {
         Some(names) => names,
-        None => matching_secrets(edge, selector, output)?,
+        None => matching_secrets(app, selector, output)?,
     };
     let is_single = names.len() == 1;
     let mut targets = Vec::new();
@@ -123,7 +123,7 @@ fn targets(
             }
             continue;
         }
-        let exists = output.block_on(edge.operations.exists(&name, edge.deadline()))?;
+        let exists = output.block_on(app.operations.exists(&name, app.deadline()))?;
         if !exists && !is_single {
             continue;
         }
@@ -147,14 +147,14 @@ fn targets(
 }
 
 fn matching_secrets(
-    edge: &AppState,
+    app: &AppState,
     selector: &Selector,
     output: &mut ReportOutput,
 ) -> Result<Vec<FullName>, ReportError> {
-    let view = edge.cluster.view();
-    let keyring = edge
+    let view = app.cluster.view();
+    let keyring = app
         .sealer
-        .keyring_as_of(view.applied_index().unwrap_or(0), edge.deadline());
+        .keyring_as_of(view.applied_index().unwrap_or(0), app.deadline());
     let keyring = output.block_on(keyring).map_err(OperationError::from)?;
     let (mut names, mut after) = (Vec::new(), None);
     loop {
@@ -190,15 +190,15 @@ fn too_many_secrets() -> ReportError {
 }
 
 /// The callers whose permissions Conclave does not store.
-fn unknown_rows(edge: &AppState, targets: &[AccessTarget]) -> Vec<AccessRow> {
+fn unknown_rows(app: &AppState, targets: &[AccessTarget]) -> Vec<AccessRow> {
     let sources = [
         (
-            edge.identifier.uses_tailnet(),
+            app.identifier.uses_tailnet(),
             "tailscale:*",
             "the capability tailscale.com/cap/secrets in the tailnet's policy file",
         ),
         (
-            edge.crud.decision_point.is_some(),
+            app.crud.decision_point.is_some(),
             "jwt:*",
             "the policy decision point",
         ),

@@ -6,13 +6,13 @@ use conclave_reports::prepare_consumers;
 
 pub(crate) async fn run(call: Call) -> Result<ApiResponse, NativeError> {
     let (request, permit) = super::begin(&call, "consumers").await?;
-    let (edge, caller) = (&call.edge, &call.caller);
+    let (app, caller) = (&call.app, &call.caller);
     let job = prepare_consumers(
-        &edge.operations,
-        &edge.audit_search,
+        &app.operations,
+        &app.audit_search,
         caller,
         request.selection,
-        edge.deadline(),
+        app.deadline(),
     )
     .await?;
     Ok(super::respond(permit, job))

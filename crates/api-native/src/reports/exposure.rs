@@ -6,7 +6,7 @@ use conclave_reports::prepare_exposure;
 
 pub(crate) async fn run(call: Call) -> Result<ApiResponse, NativeError> {
     let (request, permit) = super::begin(&call, "exposure").await?;
-    let (edge, caller) = (&call.edge, &call.caller);
-    let job = prepare_exposure(&edge.audit_search, caller, request.selection, edge.deadline()).await?;
+    let (app, caller) = (&call.app, &call.caller);
+    let job = prepare_exposure(&app.audit_search, caller, request.selection, app.deadline()).await?;
     Ok(super::respond(permit, job))
 }

@@ -23,7 +23,7 @@ async fn begin(call: &Call, report: &str) -> Result<(ReportRequest, ReportPermit
         let message = "invalid request: older_than_ms and expiring_within_ms apply only to the stale report";
         return Err(NativeError::new(ErrorCode::InvalidRequest, message));
     }
-    let (operations, deadline) = (&call.edge.operations, call.edge.deadline());
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let permit = operations.begin_report(&call.caller, report, deadline).await?;
     Ok((request, permit))
 }

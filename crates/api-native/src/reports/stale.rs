@@ -22,19 +22,19 @@ pub(crate) async fn run(call: Call) -> Result<ApiResponse, NativeError> {
     if request.older_than_ms == Some(0) {
         return Err(invalid("older_than_ms must be greater than 0"));
     }
-    let edge = &call.edge;
-    let usage = edge.operations.usage().ok_or(OperationError::Stopping)?;
+    let app = &call.app;
+    let usage = app.operations.usage().ok_or(OperationError::Stopping)?;
     let defaults = StaleCriteria::unused_for_days(usage.settings().unused_after_days);
     let criteria = StaleCriteria {
         older_than_ms: request.older_than_ms.unwrap_or(defaults.older_than_ms),
         expires_within_ms: request.expiring_within_ms.unwrap_or(defaults.expires_within_ms),
     };
-    let selector = edge
+    let selector = app
         .audit_search
-        .resolve(&request.selection, edge.deadline())
+        .resolve(&request.selection, app.deadline())
         .await?;
     let snapshot = usage
-        .snapshot(edge.deadline())
+        .snapshot(app.deadline())
         .await
         .map_err(OperationError::from)?;
     let job = move |output: &mut ReportOutput| write_report(&snapshot, &selector, criteria, output);

@@ -96,10 +96,15 @@ impl SecretPermission {
 
 impl ReportRow for AccessRow {
     const REPORT: &'static str = "access";
-    const COLUMNS: &'static [&'static str] = &["SECRET", "KIND", "WHO", "DESCRIPTION", "CAN", "RULE", "CONDITION"];
+    const COLUMNS: &'static [&'static str] =
+        &["SECRET", "KIND", "WHO", "DESCRIPTION", "CAN", "RULE", "CONDITION"];
 
     fn cells(&self) -> Vec<String> {
-        let permissions: Vec<&str> = self.permissions.iter().map(|permission| permission.as_str()).collect();
+        let permissions: Vec<&str> = self
+            .permissions
+            .iter()
+            .map(|permission| permission.as_str())
+            .collect();
         vec![
             self.path.clone(),
             self.kind.as_str().to_owned(),

@@ -32,7 +32,8 @@ impl Operations {
     ) -> BoxFuture<'a, Result<ReportPermit, OperationError>> {
         Box::pin(async move {
             let detail = format!("report {report}");
-            let call = Call::begin(self, caller, Action::AuditRead, Subject::Other(&detail), deadline).await?;
+            let call =
+                Call::begin(self, caller, Action::AuditRead, Subject::Other(&detail), deadline).await?;
             call.require(Right::Audit, None).await?;
             let turn = self.reports.acquire(caller.account(), deadline).await?;
             call.audit_read(MetadataRead::Other).await?;
@@ -53,7 +54,10 @@ impl ReportPermit {
         if !self.operations.is_still_authorized(&self.caller) {
             let deadline = Instant::now() + RECHECK_TIMEOUT;
             let basis = &self.caller.basis;
-            if !basis.reauthorize(PreconditionGranularity::Records, deadline).await? {
+            if !basis
+                .reauthorize(PreconditionGranularity::Records, deadline)
+                .await?
+            {
                 return Err(OperationError::Denied);
             }
         }

@@ -38,25 +38,22 @@ struct AuthUrlResponse {
 
 pub(super) async fn auth_url(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> {
     let Call {
-        edge,
-        caller,
-        address,
-        ..
+        app, caller, address, ..
     } = call;
-    let (fields, deadline) = (Fields::read(&body)?, edge.deadline());
+    let (fields, deadline) = (Fields::read(&body)?, app.deadline());
     let (role, redirect_uri) = (
         bounded_text(&fields, "role")?,
         bounded_text(&fields, "redirect_uri")?,
     );
     let client_nonce = bounded_text(&fields, "client_nonce")?;
-    let config = read_config(&edge, &address, deadline).await?;
+    let config = read_config(&app, &address, deadline).await?;
     let at = config.key_source()?;
     let client = config
         .client(&at)
         .ok_or_else(|| invalid("OIDC login is not configured for this mount"))?;
     let name = role_name(Some(&role), &config)?;
     let role = login_preconditions::find::<Role>(
-        &edge,
+        &app,
         address.namespace_path(),
         names::record_name(&address, &name),
         deadline,
@@ -76,7 +73,7 @@ pub(super) async fn auth_url(call: PublicCall, body: Body) -> Result<ApiResponse
             if lacks_client_nonce(&fields)? {
                 return Err(invalid("missing client_nonce"));
             }
-            begin_device_flow(&edge, &caller, &address, &role, client, begun, deadline).await?
+            begin_device_flow(&app, &caller, &address, &role, client, begun, deadline).await?
         }
         CallbackMode::Client if redirect_uri.is_empty() => return Err(invalid("missing redirect_uri")),
         CallbackMode::Client => {
@@ -90,7 +87,7 @@ pub(super) async fn auth_url(call: PublicCall, body: Body) -> Result<ApiResponse
             }
             let attempt = OidcLoginAttempt::new(redirect_uri, role.max_age_s);
             let login = NewLogin::new(
-                &edge,
+                &app,
                 &address,
                 begun(LoginFlow::Browser(attempt.clone())),
                 deadline,
@@ -100,10 +97,10 @@ pub(super) async fn auth_url(call: PublicCall, body: Body) -> Result<ApiResponse
                 None => login.state.clone(),
                 Some(namespace) => format!("{}{NAMESPACE}{namespace}", login.state),
             };
-            let providers = edge.identifier.providers();
+            let providers = app.identifier.providers();
             let login_url = client.login_address(providers, &attempt, &state, &role.scopes, deadline);
             let auth_url = login_url.await.map_err(|_| provider_error())?;
-            login.store(&edge, &caller, &address, deadline).await?;
+            login.store(&app, &caller, &address, deadline).await?;
             AuthUrlResponse {
                 auth_url,
                 ..AuthUrlResponse::default()
@@ -135,7 +132,7 @@ fn lacks_client_nonce(fields: &Fields) -> Result<bool, VaultError> {
 }
 
 async fn begin_device_flow(
-    edge: &AppState,
+    app: &AppState,
     caller: &Caller,
     address: &MountAddress,
     role: &Role,
@@ -143,16 +140,16 @@ async fn begin_device_flow(
     begun: impl FnOnce(LoginFlow) -> LoginState,
     deadline: Instant,
 ) -> Result<AuthUrlResponse, VaultError> {
-    let providers = edge.identifier.providers();
+    let providers = app.identifier.providers();
     let login = client.begin_device(providers, &role.scopes, deadline).await;
     let login = login.map_err(|error| match error {
         FlowError::Provider(_) => provider_error(),
         other => invalid(format!("error authorizing device: {other}")),
     })?;
     let way = LoginFlow::Device(login.device_code.clone());
-    let pending = NewLogin::new(edge, address, begun(way), deadline).await?;
+    let pending = NewLogin::new(app, address, begun(way), deadline).await?;
     let state = pending.state.clone();
-    pending.store(edge, caller, address, deadline).await?;
+    pending.store(app, caller, address, deadline).await?;
     let whole = login
         .verification_uri_complete
         .clone()

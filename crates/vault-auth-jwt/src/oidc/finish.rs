@@ -32,7 +32,7 @@ const LOG_TARGET: &str = "conclave::api::vault::logins::jwt::oidc::finish";
 pub(super) async fn callback(call: PublicCall) -> Result<ApiResponse, VaultError> {
     let query = call.query().map(str::to_owned);
     let supplied = |name| query::parameter(query.as_deref(), name).unwrap_or_default();
-    let login = LoginCompletion::find(call.edge, call.caller, call.address, &supplied("state")).await?;
+    let login = LoginCompletion::find(call.app, call.caller, call.address, &supplied("state")).await?;
     let LoginFlow::Browser(attempt) = &login.begun.content.way else {
         return Err(expired_state_error());
     };
@@ -55,10 +55,7 @@ pub(super) async fn callback(call: PublicCall) -> Result<ApiResponse, VaultError
 
 pub(super) async fn poll(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> {
     let Call {
-        edge,
-        caller,
-        address,
-        ..
+        app, caller, address, ..
     } = call;
     let fields = Fields::read(&body)?;
     let text = |name| {
@@ -69,7 +66,7 @@ pub(super) async fn poll(call: PublicCall, body: Body) -> Result<ApiResponse, Va
                 .unwrap_or_default(),
         )
     };
-    let mut login = LoginCompletion::find(edge, caller, address, &text("state")?).await?;
+    let mut login = LoginCompletion::find(app, caller, address, &text("state")?).await?;
     let LoginFlow::Device(code) = &login.begun.content.way else {
         return Err(expired_state_error());
     };
@@ -77,13 +74,13 @@ pub(super) async fn poll(call: PublicCall, body: Body) -> Result<ApiResponse, Va
         login.revoke_lease().await?;
         return Err(refusal);
     }
-    let config = read_config(&login.edge, &login.address, login.deadline).await?;
+    let config = read_config(&login.app, &login.address, login.deadline).await?;
     let at = config.key_source()?;
     let client = client(&config, &at)?;
-    let providers = login.edge.identifier.providers();
+    let providers = login.app.identifier.providers();
     let exchanged = client.exchange_device(providers, code, login.deadline).await;
     // The token endpoint may have used up the request's time.
-    login.deadline = login.edge.deadline();
+    login.deadline = login.app.deadline();
     match exchanged {
         // Clients match these codes and poll again.
         Err(FlowError::Refused(pending @ ("authorization_pending" | "slow_down"))) => Err(invalid(pending)),
@@ -114,7 +111,7 @@ const PROVIDER_ERROR_CODES: [&str; 7] = [
 
 /// A request that completes a pending login.
 struct LoginCompletion {
-    edge: Arc<AppState>,
+    app: Arc<AppState>,
     caller: Caller,
     address: MountAddress,
     deadline: Instant,
@@ -123,18 +120,18 @@ struct LoginCompletion {
 
 impl LoginCompletion {
     async fn find(
-        edge: Arc<AppState>,
+        app: Arc<AppState>,
         caller: Caller,
         address: MountAddress,
         state: &str,
     ) -> Result<Self, VaultError> {
-        let deadline = edge.deadline();
+        let deadline = app.deadline();
         let state = state.split_once(NAMESPACE).map_or(state, |(state, _)| state);
-        let found = PendingLogin::find(&edge, &address, state, deadline).await?;
+        let found = PendingLogin::find(&app, &address, state, deadline).await?;
         let is_here = |begun: &PendingLogin| begun.content.mount == address.mounted.mount.accessor;
         Ok(Self {
             begun: found.filter(is_here).ok_or_else(expired_state_error)?,
-            edge,
+            app,
             caller,
             address,
             deadline,
@@ -143,7 +140,7 @@ impl LoginCompletion {
 
     /// Revokes the login's lease, so that no other request can use it.
     async fn revoke_lease(&self) -> Result<(), VaultError> {
-        let revoking = self.begun.revoke_lease(&self.edge, &self.caller, self.deadline);
+        let revoking = self.begun.revoke_lease(&self.app, &self.caller, self.deadline);
         revoking.await?.then_some(()).ok_or_else(expired_state_error)
     }
 
@@ -157,7 +154,7 @@ impl LoginCompletion {
 
     async fn reject_login(&self, refusal: VaultError) -> VaultError {
         let role = &self.begun.content.role;
-        reject_login(&self.edge, &self.caller, &self.address, role, refusal).await
+        reject_login(&self.app, &self.caller, &self.address, role, refusal).await
     }
 
     /// Completes the login with an authorization code, or with the tokens that the device flow already
@@ -167,26 +164,22 @@ impl LoginCompletion {
         code: Option<(&OidcLoginAttempt, &str)>,
         tokens: Option<TokenEndpointResponse>,
     ) -> Result<ApiResponse, VaultError> {
-        let (edge, home, name) = (
-            &self.edge,
-            self.address.namespace_path(),
-            &self.begun.content.role,
-        );
-        let config = read_config(edge, &self.address, self.deadline).await?;
+        let (app, home, name) = (&self.app, self.address.namespace_path(), &self.begun.content.role);
+        let config = read_config(app, &self.address, self.deadline).await?;
         let record = names::record_name(&self.address, name);
-        let role = login_preconditions::find::<Role>(edge, home, record, self.deadline).await?;
+        let role = login_preconditions::find::<Role>(app, home, record, self.deadline).await?;
         let role = role.ok_or_else(|| login_error("Role could not be found"))?;
         match self.map_claims(&config, &role.record, code, tokens).await {
             Ok(who) => {
                 let marking = self
                     .begun
-                    .mark_completed(edge, &self.caller, &self.address, self.deadline);
+                    .mark_completed(app, &self.caller, &self.address, self.deadline);
                 if !marking.await? {
                     return Err(expired_state_error());
                 }
                 let mut caller = self.caller.clone();
-                caller.basis = role.into_preconditions(edge, home, None);
-                issue(edge, &caller, &self.address, who).await
+                caller.basis = role.into_preconditions(app, home, None);
+                issue(app, &caller, &self.address, who).await
             }
             Err(refusal @ VaultError::Provider(_)) => Err(refusal),
             Err(refusal) => Err(self.reject_login(refusal).await),
@@ -203,7 +196,7 @@ impl LoginCompletion {
         if !networks::allows(&role.parameters.bound_cidrs, self.caller.remote.ip()) {
             return Err(OperationError::Denied.into());
         }
-        let (providers, deadline) = (self.edge.identifier.providers(), self.deadline);
+        let (providers, deadline) = (self.app.identifier.providers(), self.deadline);
         let at = config.key_source()?;
         let client = client(config, &at)?;
         let wrong = |error: FlowError| match error {
@@ -220,7 +213,7 @@ impl LoginCompletion {
         };
         let attempt = code.map(|(attempt, _)| attempt);
         // The token endpoint may have used up the request's time.
-        let deadline = self.edge.deadline();
+        let deadline = self.app.deadline();
         let now = (Timestamp::now().as_second(), deadline);
         let verified = client
             .verify(providers, &tokens, attempt, &role.bound_audiences, now)

@@ -69,15 +69,15 @@ impl LeaseContent for CompletedLogin {
 
 impl NewLogin {
     pub(super) async fn new(
-        edge: &AppState,
+        app: &AppState,
         address: &MountAddress,
         login: LoginState,
         deadline: Instant,
     ) -> Result<Self, OperationError> {
         let names = LeaseIdentifiers::random(PREFIX);
         // Nodes of earlier versions cannot complete an encrypted login.
-        if edge.cluster.state_machine_version() < CHECKED_RETENTION
-            || edge.operations.take_anonymous_entries(AUDIT_ENTRIES_PER_LEASE)
+        if app.cluster.state_machine_version() < CHECKED_RETENTION
+            || app.operations.take_anonymous_entries(AUDIT_ENTRIES_PER_LEASE)
         {
             return Ok(Self {
                 state: names.bearer.to_string(),
@@ -86,11 +86,11 @@ impl NewLogin {
         }
         let login = EncryptedLogin {
             id: names.handle.to_string(),
-            cluster: edge.cluster.cluster_id(),
-            expires_ms: edge.cluster.read_barrier(deadline).await?.now_ms() + LOGIN_TTL_MS,
+            cluster: app.cluster.cluster_id(),
+            expires_ms: app.cluster.read_barrier(deadline).await?.now_ms() + LOGIN_TTL_MS,
             login,
         };
-        let keyring = edge.sealer.keyring()?;
+        let keyring = app.sealer.keyring()?;
         Ok(Self {
             state: login.encrypt(&keyring, address.namespace_path()),
             lease: None,
@@ -100,29 +100,29 @@ impl NewLogin {
     /// Grants the lease, or counts the request in an aggregated audit entry.
     pub(super) async fn store(
         self,
-        edge: &AppState,
+        app: &AppState,
         caller: &Caller,
         address: &MountAddress,
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let Some((names, login)) = self.lease else {
             let detail = format!("{}oidc/auth_url", address.mount_path());
-            edge.operations.count_anonymous(caller, Action::Login, &detail);
+            app.operations.count_anonymous(caller, Action::Login, &detail);
             return Ok(());
         };
-        grant_lease(edge, caller, address, names, login, deadline).await
+        grant_lease(app, caller, address, names, login, deadline).await
     }
 }
 
 impl PendingLogin {
     /// Returns `None` if the login is unknown, has expired or was completed.
     pub(super) async fn find(
-        edge: &AppState,
+        app: &AppState,
         address: &MountAddress,
         state: &str,
         deadline: Instant,
     ) -> Result<Option<Self>, OperationError> {
-        let (leases, home) = (&edge.leases, address.namespace_path());
+        let (leases, home) = (&app.leases, address.namespace_path());
         if !state.starts_with(ENCRYPTED_PREFIX) {
             let lease =
                 leases.find_now::<LoginState>(home, LeaseSelector::Bearer(state.as_bytes()), deadline);
@@ -131,12 +131,12 @@ impl PendingLogin {
                 storage: Storage::Lease(lease),
             }));
         }
-        let barrier = edge.cluster.read_barrier(deadline).await?;
+        let barrier = app.cluster.read_barrier(deadline).await?;
         // Another node may have encrypted it with a key that was only just added.
-        let keyring = edge.sealer.keyring_as_of(barrier.index, deadline).await?;
+        let keyring = app.sealer.keyring_as_of(barrier.index, deadline).await?;
         let decrypted = EncryptedLogin::decrypt(&keyring, home, state);
         let Some(EncryptedLogin { id, login, .. }) =
-            decrypted.filter(|login| login.is_valid(edge.cluster.cluster_id(), barrier.now_ms()))
+            decrypted.filter(|login| login.is_valid(app.cluster.cluster_id(), barrier.now_ms()))
         else {
             return Ok(None);
         };
@@ -152,14 +152,14 @@ impl PendingLogin {
     /// Revokes the lease, if there is one, before the caller is authenticated. Returns false if it was gone.
     pub(super) async fn revoke_lease(
         &self,
-        edge: &AppState,
+        app: &AppState,
         caller: &Caller,
         deadline: Instant,
     ) -> Result<bool, OperationError> {
         let Storage::Lease(lease) = &self.storage else {
             return Ok(true);
         };
-        match edge.leases.revoke(caller, lease, false, deadline).await {
+        match app.leases.revoke(caller, lease, false, deadline).await {
             Err(OperationError::NotFound) => Ok(false),
             revoked => revoked.map(|()| true),
         }
@@ -168,7 +168,7 @@ impl PendingLogin {
     /// Uses up an encrypted login after the caller is authenticated. Returns false if another request was first.
     pub(super) async fn mark_completed(
         &self,
-        edge: &AppState,
+        app: &AppState,
         caller: &Caller,
         address: &MountAddress,
         deadline: Instant,
@@ -180,7 +180,7 @@ impl PendingLogin {
             handle: Zeroizing::new(id.clone()),
             ..LeaseIdentifiers::random("")
         };
-        match grant_lease(edge, caller, address, names, CompletedLogin {}, deadline).await {
+        match grant_lease(app, caller, address, names, CompletedLogin {}, deadline).await {
             Err(OperationError::AlreadyExists) => Ok(false),
             granted => granted.map(|()| true),
         }
@@ -216,7 +216,7 @@ impl EncryptedLogin {
 }
 
 async fn grant_lease<T: LeaseContent>(
-    edge: &AppState,
+    app: &AppState,
     caller: &Caller,
     address: &MountAddress,
     names: LeaseIdentifiers,
@@ -230,7 +230,7 @@ async fn grant_lease<T: LeaseContent>(
         uses: None,
         content,
     };
-    let granting = edge.leases.grant_as(
+    let granting = app.leases.grant_as(
         caller,
         Action::Grant,
         address.namespace_path(),

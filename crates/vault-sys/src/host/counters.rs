@@ -13,7 +13,7 @@ use serde_json::json;
 
 pub(super) async fn tokens(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("how many tokens live").await?;
-    let (mut total, leases) = (0_usize, &call.edge.leases);
+    let (mut total, leases) = (0_usize, &call.app.leases);
     for namespace in namespaces(&call).await? {
         total += leases
             .count_in::<Token>(&namespace.home, usize::MAX, call.deadline())
@@ -27,7 +27,7 @@ pub(super) async fn entities(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("how many entities there are").await?;
     let mut total = 0;
     for namespace in namespaces(&call).await? {
-        total += identity::count_entities(&call.edge, &namespace.home, call.deadline()).await?;
+        total += identity::count_entities(&call.app, &namespace.home, call.deadline()).await?;
     }
     let counters = json!({ "entities": { "total": total } });
     Ok(envelope::ok(&call.caller, &json!({ "counters": counters })))
@@ -43,7 +43,7 @@ pub(super) async fn unsupported_counter() -> ApiResponse {
 
 async fn namespaces(call: &Call) -> Result<Vec<Namespace>, OperationError> {
     let here = &call.address.namespace;
-    let mut namespaces = call.edge.mounts.namespaces(here, call.deadline()).await?;
+    let mut namespaces = call.app.mounts.namespaces(here, call.deadline()).await?;
     namespaces.push(here.clone());
     Ok(namespaces)
 }

@@ -25,7 +25,7 @@ pub(super) async fn show(headers: HeaderMap, call: Call) -> Result<ApiResponse, 
         return Err(invalid("only metrics in JSON format can be wrapped"));
     }
     call.audit_lookup("metrics").await?;
-    let Some(text) = call.edge.metrics().await else {
+    let Some(text) = call.app.metrics().await else {
         return Ok(errors::error_response(
             StatusCode::INTERNAL_SERVER_ERROR,
             "the metrics cannot be read",

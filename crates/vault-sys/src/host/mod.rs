@@ -79,7 +79,7 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
 async fn show_configuration(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("the configuration").await?;
     let shown = json!({
-        "cluster_name": call.edge.cluster_name,
+        "cluster_name": call.app.cluster_name,
         "default_lease_ttl": MAX_TTL.as_secs(),
         "max_lease_ttl": MAX_TTL.as_secs(),
         "disable_clustering": false,

@@ -86,7 +86,7 @@ impl Record for PasswordPolicy {
 }
 
 async fn list(call: Call) -> Result<ApiResponse, VaultError> {
-    let operations = &call.edge.operations;
+    let operations = &call.app.operations;
     let what = "the names of vault password policies";
     let records = operations.see_records(&call.caller, call.namespace_path(), what, call.deadline());
     listing::list_response(&call, records.await?.names::<PasswordPolicy>())
@@ -98,7 +98,7 @@ async fn read(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError
         Some(name) => (name, true),
         None => (path.as_str(), false),
     };
-    let operations = &call.edge.operations;
+    let operations = &call.app.operations;
     let what = format!("{} {name}", PasswordPolicy::KIND);
     let records = operations.see_records(&call.caller, call.namespace_path(), &what, call.deadline());
     let kept = records
@@ -170,7 +170,7 @@ async fn change(
     next: impl Fn() -> Option<PasswordPolicy> + Send + Sync,
 ) -> Result<(), OperationError> {
     let change = |_: Result<Option<Arc<PasswordPolicy>>, CorruptRecordError>| Ok(next());
-    let operations = &call.edge.operations;
+    let operations = &call.app.operations;
     operations
         .change_record::<PasswordPolicy>(
             &call.caller,

@@ -85,7 +85,7 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
 /// Lists the quotas whose namespace and mount exist. The others reappear if those are restored.
 async fn list(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("the names of vault quotas").await?;
-    let registry = call.edge.operations.registry();
+    let registry = call.app.operations.registry();
     let records = registry.records(call.namespace_path(), call.deadline()).await;
     let records = records.map_err(OperationError::from)?;
     let mut names = Vec::new();
@@ -161,7 +161,7 @@ fn quota_name(name: &PathParameter) -> Result<&str, VaultError> {
 }
 
 async fn find_quota(call: &Call, name: &str) -> Result<Option<Arc<Quota>>, OperationError> {
-    let registry = call.edge.operations.registry();
+    let registry = call.app.operations.registry();
     let records = registry.records(call.namespace_path(), call.deadline()).await?;
     Ok(records.get(name)?)
 }
@@ -171,7 +171,7 @@ async fn resolve_scope(call: &Call, fields: &Fields) -> Result<Scope, VaultError
     let supplied = fields.string(PATH)?.unwrap_or_default();
     let supplied = supplied.strip_prefix('/').unwrap_or(&supplied);
     let role = fields.string(ROLE)?.unwrap_or_default().to_string();
-    let found = call.edge.mounts.find("", supplied, call.deadline()).await?;
+    let found = call.app.mounts.find("", supplied, call.deadline()).await?;
     let found = found.ok_or(VaultError::NoSuchNamespace)?;
     let (namespace, path) = (found.namespace.id().to_owned(), found.path.trim_end_matches('/'));
     if path.is_empty() {
@@ -218,7 +218,7 @@ async fn resolve_scope(call: &Call, fields: &Fields) -> Result<Scope, VaultError
 
 /// The current path of a scope. `None` if its namespace or mount was deleted.
 async fn scope_path(call: &Call, scope: &Scope) -> Result<Option<String>, OperationError> {
-    let (mounts, deadline) = (&call.edge.mounts, call.deadline());
+    let (mounts, deadline) = (&call.app.mounts, call.deadline());
     let Some(namespace) = mounts.namespace_by_id(&scope.namespace, deadline).await? else {
         return Ok(None);
     };

@@ -34,16 +34,16 @@ use hyper::{
 use std::sync::{Arc, OnceLock};
 
 /// Wraps the route table in the middleware.
-pub(crate) fn with_rate_limits(router: Router, edge: Arc<AppState>) -> Router {
+pub(crate) fn with_rate_limits(router: Router, app: Arc<AppState>) -> Router {
     let limits = Arc::new(RateLimiter {
-        edge,
+        app,
         counts: RequestCounters::default(),
     });
     router.layer(middleware::from_fn_with_state(limits, enforce_quotas))
 }
 
 struct RateLimiter {
-    edge: Arc<AppState>,
+    app: Arc<AppState>,
     counts: RequestCounters,
 }
 
@@ -59,7 +59,7 @@ async fn enforce_quotas(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let (registry, deadline) = (limits.edge.operations.registry(), limits.edge.deadline());
+    let (registry, deadline) = (limits.app.operations.registry(), limits.app.deadline());
     let records = registry.records(&NamespacePath::root(), deadline).await;
     let records = records.map_err(OperationError::from);
     let table = records.and_then(|records| Ok(QuotaTable::load(&records)?));
@@ -101,8 +101,8 @@ impl LoginCheck for LoginQuotaCheck {
         Box::pin(async move {
             let Self { limits, table, taken } = self;
             let target = RequestTarget::from_extensions(&parts.extensions).clone();
-            let body = Body::read_early(&limits.edge, &mut parts.extensions).await?;
-            let role = requested_role(&limits.edge, &target, &body).await?;
+            let body = Body::read_early(&limits.app, &mut parts.extensions).await?;
+            let role = requested_role(&limits.app, &target, &body).await?;
             match limits.check_quota(table, &target, role.as_deref(), &parts.extensions, taken) {
                 Err(refusal) if table.settings.records_refusals => {
                     Err(limits.audit_rejection(parts, refusal).await)
@@ -115,7 +115,7 @@ impl LoginCheck for LoginQuotaCheck {
 
 /// The role that a login asks for. The login itself reports a malformed body.
 async fn requested_role(
-    edge: &AppState,
+    app: &AppState,
     target: &RequestTarget,
     body: &Body,
 ) -> Result<Option<String>, OperationError> {
@@ -125,7 +125,7 @@ async fn requested_role(
     else {
         return Ok(None);
     };
-    login_role(edge, &address, &fields).await
+    login_role(app, &address, &fields).await
 }
 
 /// Adds the rate limit headers, if they are enabled.
@@ -166,7 +166,7 @@ impl RateLimiter {
     /// Audits a rejected request, possibly aggregated with others from the same address. Returns `refusal`,
     /// or the error that prevented the audit entry.
     async fn audit_rejection(&self, parts: &Parts, refusal: VaultError) -> VaultError {
-        let mut caller = match admission::admit_anonymous(&self.edge, parts, ApiKind::Vault, Action::Info) {
+        let mut caller = match admission::admit_anonymous(&self.app, parts, ApiKind::Vault, Action::Info) {
             Ok(caller) => caller,
             Err(not_admitted) => return not_admitted.into(),
         };
@@ -175,10 +175,10 @@ impl RateLimiter {
             RequestTarget::from_extensions(&parts.extensions).audit_request(operation, &[], None)
         });
         let (operations, subject) = (
-            &self.edge.operations,
+            &self.app.operations,
             Subject::Other("a request over a vault quota"),
         );
-        let denied = operations.deny(&caller, Action::Info, subject, self.edge.deadline());
+        let denied = operations.deny(&caller, Action::Info, subject, self.app.deadline());
         match denied.await {
             OperationError::Denied => refusal,
             error => error.into(),

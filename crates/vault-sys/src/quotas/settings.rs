@@ -123,7 +123,7 @@ pub(super) fn route() -> (&'static str, RouteSpec) {
 }
 
 async fn read(call: Call) -> Result<ApiResponse, VaultError> {
-    let operations = &call.edge.operations;
+    let operations = &call.app.operations;
     let records = operations.see_records(
         &call.caller,
         call.namespace_path(),

@@ -21,7 +21,7 @@ const LAST_CONTACT_THRESHOLD: Duration = Duration::from_secs(10);
 const TRAILING_ENTRIES_MAX: u64 = 1_000;
 
 pub(super) async fn state(call: Call) -> Result<ApiResponse, VaultError> {
-    let members = call.edge.operator.member_health(&call.caller).await?;
+    let members = call.app.operator.member_health(&call.caller).await?;
     Ok(envelope::ok(&call.caller, &render_state(&members)))
 }
 

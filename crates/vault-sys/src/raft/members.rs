@@ -32,7 +32,7 @@ pub(super) fn name(members: &BTreeMap<RaftId, Member>, id: RaftId) -> String {
 }
 
 pub(super) async fn list(call: Call) -> Result<ApiResponse, VaultError> {
-    let members = call.edge.operator.members(&call.caller).await?;
+    let members = call.app.operator.members(&call.caller).await?;
     let raft = &members.raft;
     let shown = |(id, member): (&RaftId, &Member)| -> Value {
         json!({
@@ -52,7 +52,7 @@ pub(super) async fn list(call: Call) -> Result<ApiResponse, VaultError> {
 }
 
 pub(super) async fn remove(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
-    let (operator, member) = (&call.edge.operator, requested_server_id(&body)?);
+    let (operator, member) = (&call.app.operator, requested_server_id(&body)?);
     operator
         .remove_member_called(&call.caller, &member, CHANGE_TIMEOUT)
         .await?;
@@ -60,7 +60,7 @@ pub(super) async fn remove(call: Call, body: Body) -> Result<ApiResponse, VaultE
 }
 
 pub(super) async fn promote(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
-    let (operator, member) = (&call.edge.operator, requested_server_id(&body)?);
+    let (operator, member) = (&call.app.operator, requested_server_id(&body)?);
     operator
         .promote_member_called(&call.caller, &member, CHANGE_TIMEOUT)
         .await?;

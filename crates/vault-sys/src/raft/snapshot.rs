@@ -18,10 +18,10 @@ pub(super) async fn save(headers: HeaderMap, call: Call) -> Result<ApiResponse, 
     if wrapping::requested_ttl(&headers)?.is_some() {
         return Err(invalid("a snapshot is too large to be wrapped"));
     }
-    let edge = &call.edge;
-    let open = edge.streams.open(&call.caller.principal);
+    let app = &call.app;
+    let open = app.streams.open(&call.caller.principal);
     let open = open.map_err(|_| OperationError::Overloaded)?;
-    let backup = edge.operations.backup(&call.caller, call.deadline()).await?;
+    let backup = app.operations.backup(&call.caller, call.deadline()).await?;
     Ok(ApiResponse::file(Archive::new(backup), open)
         .with_header(CONTENT_TYPE, HeaderValue::from_static("application/gzip"))
         .with_header(CONTENT_DISPOSITION, HeaderValue::from_static("attachment")))

@@ -76,17 +76,17 @@ const CONFIG: [Field; 3] = [
 /// `encryptions` is always 0. Vault counts them to rotate a key before its nonces may repeat; the 192-bit nonces used here
 /// need no such count.
 async fn status(call: Call) -> Result<ApiResponse, VaultError> {
-    let standing = call.edge.operator.seal_status(&call.caller).await?;
+    let standing = call.app.operator.seal_status(&call.caller).await?;
     let payload = json!({
         "term": standing.seal.key_term,
         "encryptions": 0,
-        "install_time": times::format_time_or_empty(call.edge.sealer.data_key_made_ms()),
+        "install_time": times::format_time_or_empty(call.app.sealer.data_key_made_ms()),
     });
     Ok(envelope::ok_flattened(&call.caller, &payload))
 }
 
 async fn rotate(call: Call) -> Result<ApiResponse, VaultError> {
-    call.edge.operator.rotate_keys(&call.caller).await?;
+    call.app.operator.rotate_keys(&call.caller).await?;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 

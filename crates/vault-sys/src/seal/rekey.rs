@@ -112,7 +112,7 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
 const AFTER_LEAK: &str = "after_leak";
 
 async fn status(holder: ShareHolder) -> Result<ApiResponse, VaultError> {
-    let rekeying = holder.edge.operator.rekeying();
+    let rekeying = holder.app.operator.rekeying();
     progress_response(&holder, rekeying.as_ref())
 }
 
@@ -121,7 +121,7 @@ fn progress_response(
     holder: &ShareHolder,
     rekeying: Option<&RekeyStatus>,
 ) -> Result<ApiResponse, VaultError> {
-    let required = match holder.edge.operator.shared_seal() {
+    let required = match holder.app.operator.shared_seal() {
         None => return Err(no_shares_error()),
         Some(ShamirSealState::Open(sharing)) => sharing.threshold(),
         Some(_) => 0,
@@ -145,7 +145,7 @@ fn progress_response(
 }
 
 async fn begin(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
-    let operator = &holder.edge.operator;
+    let operator = &holder.app.operator;
     if operator.shared_seal().is_none() {
         return Err(no_shares_error());
     }
@@ -173,7 +173,7 @@ async fn begin(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultErro
     let dealing = pgp::split_options(&fields, share::parse_share_counts(&fields)?).await?;
     let new = RekeyRequest { dealing, replacing };
     let begun = operator.begin_rekey(&holder.caller, new).await;
-    let begun = begun.map_err(|error| share::share_error(&holder.edge, &holder.caller, error))?;
+    let begun = begun.map_err(|error| share::share_error(&holder.app, &holder.caller, error))?;
     progress_response(&holder, Some(&begun))
 }
 
@@ -181,7 +181,7 @@ async fn cancel(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultErr
     let nonce = Fields::read(&body)?
         .string("nonce")?
         .filter(|nonce| !nonce.is_empty());
-    if let (Some(nonce), Some(rekeying)) = (nonce, holder.edge.operator.rekeying())
+    if let (Some(nonce), Some(rekeying)) = (nonce, holder.app.operator.rekeying())
         && rekeying.nonce != *nonce
     {
         return Err(VaultError::field(
@@ -189,8 +189,8 @@ async fn cancel(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultErr
             "the rekey in progress has a different nonce",
         ));
     }
-    let cancelled = holder.edge.operator.cancel_rekey(&holder.caller).await;
-    cancelled.map_err(|error| share::share_error(&holder.edge, &holder.caller, error))?;
+    let cancelled = holder.app.operator.cancel_rekey(&holder.caller).await;
+    cancelled.map_err(|error| share::share_error(&holder.app, &holder.caller, error))?;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 
@@ -206,14 +206,14 @@ async fn update(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultErr
         verification_required: bool,
         verification_nonce: &'a str,
     }
-    let ShareHolder { edge, caller } = &holder;
+    let ShareHolder { app, caller } = &holder;
     let fields = Fields::read(&body)?;
     let nonce = fields.string("nonce")?.unwrap_or_default();
-    let rekeyed = edge
+    let rekeyed = app
         .operator
         .rekey_with(caller, &nonce, share::from_request(&fields)?)
         .await;
-    match rekeyed.map_err(|error| share::share_error(edge, caller, error))? {
+    match rekeyed.map_err(|error| share::share_error(app, caller, error))? {
         RekeyResult::Progress(rekeying) => progress_response(&holder, Some(&rekeying)),
         RekeyResult::Dealt {
             shares,
@@ -235,7 +235,7 @@ async fn update(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultErr
 
 /// Responds with the number of new shares that were submitted for verification.
 async fn verification(holder: ShareHolder) -> Result<ApiResponse, VaultError> {
-    let rekeying = holder.edge.operator.rekeying();
+    let rekeying = holder.app.operator.rekeying();
     let rekeying = rekeying.ok_or_else(|| invalid("no rekey configuration found"))?;
     let verifying = rekeying.verifying.as_ref();
     let payload = json!({
@@ -249,14 +249,14 @@ async fn verification(holder: ShareHolder) -> Result<ApiResponse, VaultError> {
 }
 
 async fn verify(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
-    let ShareHolder { edge, caller } = &holder;
+    let ShareHolder { app, caller } = &holder;
     let fields = Fields::read(&body)?;
     let nonce = fields.string("nonce")?.unwrap_or_default();
-    let verified = edge
+    let verified = app
         .operator
         .verify_rekey(caller, &nonce, share::from_request(&fields)?)
         .await;
-    match verified.map_err(|error| share::share_error(edge, caller, error))? {
+    match verified.map_err(|error| share::share_error(app, caller, error))? {
         VerificationResult::Progress(_) => verification(holder).await,
         VerificationResult::InForce => {
             let payload = json!({ "nonce": nonce.as_str(), "complete": true });
@@ -266,8 +266,8 @@ async fn verify(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultErr
 }
 
 async fn restart_verification(holder: ShareHolder) -> Result<ApiResponse, VaultError> {
-    let restarted = holder.edge.operator.restart_verification(&holder.caller).await;
-    restarted.map_err(|error| share::share_error(&holder.edge, &holder.caller, error))?;
+    let restarted = holder.app.operator.restart_verification(&holder.caller).await;
+    restarted.map_err(|error| share::share_error(&holder.app, &holder.caller, error))?;
     verification(holder).await
 }
 

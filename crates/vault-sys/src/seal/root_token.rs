@@ -116,7 +116,7 @@ fn progress_response(
     holder: &ShareHolder,
     otp: Option<Zeroizing<String>>,
 ) -> Result<ApiResponse, VaultError> {
-    let operator = &holder.edge.operator;
+    let operator = &holder.app.operator;
     let required = match operator.shared_seal() {
         None => return Err(no_shares_error()),
         Some(ShamirSealState::Open(sharing)) => sharing.threshold(),
@@ -145,14 +145,14 @@ fn progress_response(
 }
 
 async fn begin(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
-    let ShareHolder { edge, caller } = &holder;
-    if edge.operator.shared_seal().is_none() {
+    let ShareHolder { app, caller } = &holder;
+    if app.operator.shared_seal().is_none() {
         return Err(no_shares_error());
     }
     let fields = Fields::read(&body)?;
     let (new, made) = parse_token_protection(&fields).await?;
-    let begun = edge.operator.begin_root_token(caller, new).await;
-    begun.map_err(|error| share::share_error(edge, caller, error))?;
+    let begun = app.operator.begin_root_token(caller, new).await;
+    begun.map_err(|error| share::share_error(app, caller, error))?;
     progress_response(&holder, made)
 }
 
@@ -185,19 +185,19 @@ async fn parse_token_protection(
 }
 
 async fn cancel(holder: ShareHolder) -> Result<ApiResponse, VaultError> {
-    let cancelled = holder.edge.operator.cancel_root_token(&holder.caller).await;
-    cancelled.map_err(|error| share::share_error(&holder.edge, &holder.caller, error))?;
+    let cancelled = holder.app.operator.cancel_root_token(&holder.caller).await;
+    cancelled.map_err(|error| share::share_error(&holder.app, &holder.caller, error))?;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 
 async fn update(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
-    let ShareHolder { edge, caller } = &holder;
+    let ShareHolder { app, caller } = &holder;
     let fields = Fields::read(&body)?;
     let nonce = fields.string("nonce")?.unwrap_or_default();
     let share = share::from_request(&fields)?;
-    let required = edge.operator.making_root_token();
+    let required = app.operator.making_root_token();
     let required = required.map_or(0, |(gathering, _)| gathering.sharing.threshold());
-    let entered = edge.operator.root_token_with(caller, &nonce, share).await;
+    let entered = app.operator.root_token_with(caller, &nonce, share).await;
     let mut made = Attempt {
         nonce: nonce.to_string(),
         started: true,
@@ -207,7 +207,7 @@ async fn update(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultErr
         otp_length: OTP_CHARACTERS,
         ..Attempt::default()
     };
-    made.encoded_token = match entered.map_err(|error| share::share_error(edge, caller, error))? {
+    made.encoded_token = match entered.map_err(|error| share::share_error(app, caller, error))? {
         RootTokenProgress::Progress(_) => return progress_response(&holder, None),
         RootTokenProgress::HiddenBy { token, password } => {
             made.otp_length = password.len();

@@ -120,7 +120,7 @@ impl Serialize for SecretText {
 
 /// Converts an error of a share operation. Repeated wrong keys from one address are rate limited. A correct
 /// key is always accepted, so an attacker at the same address cannot lock out its holder.
-pub(super) fn share_error(edge: &AppState, caller: &Caller, error: SharesError) -> VaultError {
+pub(super) fn share_error(app: &AppState, caller: &Caller, error: SharesError) -> VaultError {
     let error = match error {
         SharesError::Operation(error) => return error.into(),
         SharesError::Share(error) => error,
@@ -128,10 +128,10 @@ pub(super) fn share_error(edge: &AppState, caller: &Caller, error: SharesError) 
     match error {
         ShareError::WrongShare => {
             let from = caller.remote.ip();
-            if let Err(limited) = edge.guesses.allow(from) {
+            if let Err(limited) = app.guesses.allow(from) {
                 return limited.into();
             }
-            edge.guesses.count(from);
+            app.guesses.count(from);
             VaultError::field(KEY.name, error)
         }
         ShareError::Seal(error) => error.into(),

@@ -31,17 +31,17 @@ const fn for_share_holders(theirs: &'static [Operation]) -> RouteOptions {
 
 /// Extracts the caller of such a route, who may have no token.
 pub(super) struct ShareHolder {
-    pub(super) edge: Arc<AppState>,
+    pub(super) app: Arc<AppState>,
     pub(super) caller: Caller,
 }
 
 impl FromRequestParts<Arc<AppState>> for ShareHolder {
     type Rejection = VaultError;
 
-    async fn from_request_parts(parts: &mut Parts, edge: &Arc<AppState>) -> Result<Self, VaultError> {
-        let Ok(call) = PublicCall::from_request_parts(parts, edge).await;
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, VaultError> {
+        let Ok(call) = PublicCall::from_request_parts(parts, app).await;
         Ok(Self {
-            edge: call.edge,
+            app: call.app,
             caller: call.caller,
         })
     }

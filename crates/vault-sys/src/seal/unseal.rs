@@ -69,14 +69,14 @@ pub(crate) const INIT_FIELDS: [Field; 8] = [
 const TOKEN_PGP_KEY: &str = "root_token_pgp_key";
 
 /// Reports whether the cluster is initialized.
-pub(crate) async fn init_status(State(edge): State<Arc<AppState>>) -> ApiResponse {
-    let is_initialised = NodeStatus::current(&edge).is_initialised;
+pub(crate) async fn init_status(State(app): State<Arc<AppState>>) -> ApiResponse {
+    let is_initialised = NodeStatus::current(&app).is_initialised;
     ApiResponse::json(StatusCode::OK, &json!({ "initialized": is_initialised }))
 }
 
 /// Creates a cluster's first keys, and returns the unseal keys and the first root token.
 pub(crate) async fn initialize(
-    State(edge): State<Arc<AppState>>,
+    State(app): State<Arc<AppState>>,
     AnonymousCaller(caller): AnonymousCaller,
     body: Body,
 ) -> Result<ApiResponse, VaultError> {
@@ -88,7 +88,7 @@ pub(crate) async fn initialize(
     }
     let fields = Fields::read(&body)?;
     fields.check(&INIT_FIELDS)?;
-    match edge.operator.shared_seal() {
+    match app.operator.shared_seal() {
         None => {
             return Err(invalid(
                 "Vault is already initialized: this cluster is unsealed by a key file, so it has no \
@@ -98,7 +98,7 @@ pub(crate) async fn initialize(
         // Reject early, so that anonymous callers cannot make an initialized node parse PGP keys.
         Some(ShamirSealState::Sealed(_) | ShamirSealState::Open(_)) => {
             return Err(share::share_error(
-                &edge,
+                &app,
                 &caller,
                 ShareError::AlreadyInitialised.into(),
             ));
@@ -108,11 +108,11 @@ pub(crate) async fn initialize(
     reject_recovery_fields(&fields)?;
     let dealing = pgp::split_options(&fields, share::parse_share_counts(&fields)?).await?;
     let token_for = pgp::key(&fields, TOKEN_PGP_KEY).await?;
-    let made = edge
+    let made = app
         .operator
         .initialise(&caller, &dealing, token_for.as_ref())
         .await;
-    let made = made.map_err(|error| share::share_error(&edge, &caller, error))?;
+    let made = made.map_err(|error| share::share_error(&app, &caller, error))?;
     let answer = InitResponse {
         shares: UnsealKeys::from_shares(&made.shares),
         root_token: SecretText(match made.root_token {
@@ -164,13 +164,13 @@ pub(crate) const UNSEAL_FIELDS: [Field; 3] = [
 
 /// Accepts an unseal key, or with `reset` discards those that came from the same address.
 pub(crate) async fn unseal(
-    State(edge): State<Arc<AppState>>,
+    State(app): State<Arc<AppState>>,
     AnonymousCaller(caller): AnonymousCaller,
     body: Body,
 ) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     fields.check(&UNSEAL_FIELDS)?;
-    if edge.operator.shared_seal().is_none() {
+    if app.operator.shared_seal().is_none() {
         return Err(invalid(
             "this node is unsealed by a key file, not by shares: once the file is readable, run \
              `conclave seal retry` or restart the node; `conclave seal status` reports what is wrong \
@@ -181,29 +181,29 @@ pub(crate) async fn unseal(
         return Err(invalid("can't perform a seal migration, no migration seal found"));
     }
     if fields.flag("reset")?.unwrap_or(false) {
-        if !NodeStatus::current(&edge).is_sealed {
+        if !NodeStatus::current(&app).is_sealed {
             return Err(invalid("vault is unsealed"));
         }
-        edge.operator.forget_shares(&caller);
-        return Ok(seal_status_response(&edge));
+        app.operator.forget_shares(&caller);
+        return Ok(seal_status_response(&app));
     }
-    let entered = edge
+    let entered = app
         .operator
         .enter_share(&caller, share::from_request(&fields)?)
         .await;
-    entered.map_err(|error| share::share_error(&edge, &caller, error))?;
-    Ok(seal_status_response(&edge))
+    entered.map_err(|error| share::share_error(&app, &caller, error))?;
+    Ok(seal_status_response(&app))
 }
 
 /// Reports whether the node is sealed, and the progress of unsealing.
-pub(crate) async fn status(State(edge): State<Arc<AppState>>) -> ApiResponse {
-    seal_status_response(&edge)
+pub(crate) async fn status(State(app): State<Arc<AppState>>) -> ApiResponse {
+    seal_status_response(&app)
 }
 
 const SHAMIR: &str = "shamir";
 
-fn seal_status_response(edge: &AppState) -> ApiResponse {
-    let standing = NodeStatus::current(edge);
+fn seal_status_response(app: &AppState) -> ApiResponse {
+    let standing = NodeStatus::current(app);
     let shared = &standing.shared;
     let (gathering, sharing) = match shared {
         Some(ShamirSealState::Sealed(gathering)) => (Some(gathering), Some(gathering.sharing)),
@@ -225,12 +225,12 @@ fn seal_status_response(edge: &AppState) -> ApiResponse {
         "recovery_seal": shared.is_none(),
         "storage_type": "raft",
     });
-    add_cluster_identity(&mut body, edge, &standing);
+    add_cluster_identity(&mut body, app, &standing);
     ApiResponse::json(StatusCode::OK, &body)
 }
 
 /// Seals only this node. The others keep serving.
 async fn seal(call: Call) -> Result<ApiResponse, VaultError> {
-    call.edge.operator.seal_node(&call.caller).await?;
+    call.app.operator.seal_node(&call.caller).await?;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }

@@ -141,7 +141,7 @@ async fn upsert(call: &Call, id: Option<String>, fields: &Fields) -> Result<ApiR
     if let Some(accessor) = &wanted.mount_accessor {
         call.check_accessor(accessor).await?;
     }
-    let now_ms = expiry_clock_ms(&call.edge);
+    let now_ms = expiry_clock_ms(&call.app);
     let change = |draft: &mut Draft<'_>| wanted.apply(draft, call, now_ms);
     let warnings = fields.warnings(&FIELDS);
     let Some((alias, entity)) = call.change("an alias of a vault entity", change).await? else {
@@ -244,7 +244,7 @@ async fn delete(call: Call, id: PathParameter) -> Result<ApiResponse, VaultError
         };
         let mut left = Entity::clone(&entity);
         left.aliases.retain(|alias| alias.id != id.as_str());
-        left.changed_ms = expiry_clock_ms(&call.edge);
+        left.changed_ms = expiry_clock_ms(&call.app);
         replace(draft, call.namespace_path(), Some(&entity), Some(&left))
     };
     call.change("an alias of a vault entity", change).await?;

@@ -19,7 +19,7 @@ const LISTED_MAX: usize = 100_000;
 impl Call {
     /// The namespace's groups, from this node's applied state.
     pub(super) async fn groups(&self) -> Result<Arc<Groups>, OperationError> {
-        let registry = self.edge.operations.registry();
+        let registry = self.app.operations.registry();
         let records = registry.records(self.namespace_path(), self.deadline()).await?;
         Ok(Groups::load(&records)?)
     }
@@ -27,7 +27,7 @@ impl Call {
     /// Fails unless a mount of the namespace has this accessor.
     pub(super) async fn check_accessor(&self, accessor: &str) -> Result<(), VaultError> {
         let mounts = self
-            .edge
+            .app
             .mounts
             .all(&self.address.namespace, self.deadline())
             .await?;
@@ -60,7 +60,7 @@ impl Call {
         };
         let after = after.as_ref().map(|entity| entity.id.as_str());
         let page = page(
-            &self.edge,
+            &self.app,
             self.namespace_path(),
             after,
             limit,
@@ -82,7 +82,7 @@ impl Call {
 
     /// Finds an entity in the request's namespace.
     pub(super) async fn entity(&self, by: EntityKey<'_>) -> Result<Option<Arc<Entity>>, OperationError> {
-        super::entity::find(&self.edge, self.namespace_path(), by, self.deadline()).await
+        super::entity::find(&self.app, self.namespace_path(), by, self.deadline()).await
     }
 
     /// Builds a list response, without the keys that the caller's policies hide.

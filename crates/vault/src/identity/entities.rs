@@ -248,7 +248,7 @@ async fn upsert(
                 _ => {}
             }
         }
-        let now_ms = expiry_clock_ms(&call.edge);
+        let now_ms = expiry_clock_ms(&call.app);
         let mut entity = before.as_deref().cloned().unwrap_or_else(|| Entity::new(now_ms));
         entity.name = name.clone().unwrap_or(entity.name);
         SETTINGS

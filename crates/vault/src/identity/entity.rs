@@ -167,29 +167,29 @@ pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 
 /// Reads an entity by ID from this node's applied state, with a precondition that it is unchanged.
 pub(super) async fn read_with_precondition(
-    edge: &AppState,
+    app: &AppState,
     home: &NamespacePath,
     id: &str,
     deadline: Instant,
 ) -> Result<RecordLookup<Entity>, OperationError> {
-    let registry = edge.operations.registry();
+    let registry = app.operations.registry();
     Ok(registry.lookup(home, &EntityKey::Id(id).path(), deadline).await?)
 }
 
 /// Finds an entity in this node's applied state.
 pub(super) async fn find(
-    edge: &AppState,
+    app: &AppState,
     home: &NamespacePath,
     by: EntityKey<'_>,
     deadline: Instant,
 ) -> Result<Option<Arc<Entity>>, OperationError> {
     if let EntityKey::Id(id) = by {
-        return Ok(read_with_precondition(edge, home, id, deadline).await?.record);
+        return Ok(read_with_precondition(app, home, id, deadline).await?.record);
     }
-    let registry = edge.operations.registry();
+    let registry = app.operations.registry();
     let found = registry.lookup::<EntityIndex>(home, &by.path(), deadline).await?;
     match found.record {
-        Some(found) => Ok(read_with_precondition(edge, home, &found.entity, deadline)
+        Some(found) => Ok(read_with_precondition(app, home, &found.entity, deadline)
             .await?
             .record),
         None => Ok(None),
@@ -296,19 +296,15 @@ fn index_keys(entity: Option<&Entity>) -> BTreeSet<String> {
 }
 
 /// Counts a namespace's entities in this node's applied state.
-pub async fn count(
-    edge: &AppState,
-    home: &NamespacePath,
-    deadline: Instant,
-) -> Result<usize, OperationError> {
-    let all = page(edge, home, None, usize::MAX, |_| Some(()), deadline);
+pub async fn count(app: &AppState, home: &NamespacePath, deadline: Instant) -> Result<usize, OperationError> {
+    let all = page(app, home, None, usize::MAX, |_| Some(()), deadline);
     Ok(all.await?.picked.len())
 }
 
 /// Maps a page of a namespace's entities with `pick`. It reads this node's applied state, in an arbitrary but
 /// stable order.
 pub(super) async fn page<T: Send + 'static>(
-    edge: &AppState,
+    app: &AppState,
     home: &NamespacePath,
     after: Option<&str>,
     limit: usize,
@@ -316,7 +312,7 @@ pub(super) async fn page<T: Send + 'static>(
     deadline: Instant,
 ) -> Result<Page<T>, OperationError> {
     let after = after.map(|id| EntityKey::Id(id).path());
-    let registry = edge.operations.registry();
+    let registry = app.operations.registry();
     let pick = move |_: &str, entity| pick(entity);
     let page = registry.page::<Entity, _>(home, DIRECTORY, after.as_deref(), limit, pick, deadline);
     Ok(page.await?)

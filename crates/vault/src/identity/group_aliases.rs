@@ -100,7 +100,7 @@ async fn upsert(call: &Call, id: Option<String>, fields: &Fields) -> Result<ApiR
     let name = name.ok_or_else(|| invalid("missing alias name"))?;
     let accessor = accessor.ok_or_else(|| invalid("missing mount_accessor"))?;
     call.check_accessor(&accessor).await?;
-    let now_ms = expiry_clock_ms(&call.edge);
+    let now_ms = expiry_clock_ms(&call.app);
     let change = |draft: &mut Draft<'_>| {
         let invalid = |reason: &str| OperationError::Invalid(reason.to_owned());
         let groups = Groups::load(&*draft.records(call.namespace_path())?)?;
@@ -195,7 +195,7 @@ async fn delete(call: Call, id: PathParameter) -> Result<ApiResponse, VaultError
         };
         let left = Group {
             alias: None,
-            ..group.touched(expiry_clock_ms(&call.edge))
+            ..group.touched(expiry_clock_ms(&call.app))
         };
         replace(draft, call.namespace_path(), &left.id, Some(&left))
     };

@@ -160,7 +160,7 @@ pub(super) async fn show(
                 reported.any(|group| group.id == id).then(|| entity.id.clone())
             };
             page(
-                &call.edge,
+                &call.app,
                 call.namespace_path(),
                 None,
                 SHOWN_MEMBERS_MAX,
@@ -275,7 +275,7 @@ async fn upsert(
     };
     SETTINGS.update(&mut Group::default(), fields)?;
     wanted.check_entities(call, meant).await?;
-    let now_ms = expiry_clock_ms(&call.edge);
+    let now_ms = expiry_clock_ms(&call.app);
     let change = |draft: &mut Draft<'_>| {
         let groups = Groups::load(&*draft.records(call.namespace_path())?)?;
         let present = meant.and_then(|meant| meant.find(&groups));
@@ -304,7 +304,7 @@ impl GroupRequest {
             return Ok(());
         };
         let _ = call
-            .edge
+            .app
             .cluster
             .read_barrier(call.deadline())
             .await

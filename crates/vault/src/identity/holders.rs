@@ -21,7 +21,7 @@ pub(crate) struct EntitySummary {
 
 /// One page of a namespace's entities, after the one with the ID `after`.
 pub(crate) async fn entity_page(
-    edge: &AppState,
+    app: &AppState,
     home: &NamespacePath,
     after: Option<&str>,
 ) -> Result<Page<EntitySummary>, OperationError> {
@@ -33,18 +33,18 @@ pub(crate) async fn entity_page(
             mount_accessors: aliases.map(|alias| alias.mount_accessor.clone()).collect(),
         })
     };
-    entity::page(edge, home, after, PAGE_SIZE, summarize, edge.deadline()).await
+    entity::page(app, home, after, PAGE_SIZE, summarize, app.deadline()).await
 }
 
 /// The ID of the entity that has this alias.
 pub(crate) async fn entity_of_alias(
-    edge: &AppState,
+    app: &AppState,
     home: &NamespacePath,
     mount_accessor: &str,
     name: &str,
 ) -> Result<Option<String>, OperationError> {
     let by = EntityKey::Alias { mount_accessor, name };
-    let found = entity::find(edge, home, by, edge.deadline()).await?;
+    let found = entity::find(app, home, by, app.deadline()).await?;
     Ok(found.map(|entity| entity.id.clone()))
 }
 

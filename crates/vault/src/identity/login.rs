@@ -32,7 +32,7 @@ pub(super) const NAME_BYTES_MAX: usize = 1_024;
 /// # Errors
 /// `Denied` if the entity is disabled.
 pub(crate) async fn find_or_create_entity(
-    edge: &AppState,
+    app: &AppState,
     caller: &Caller,
     home: &NamespacePath,
     met: LoginAlias<'_>,
@@ -44,7 +44,7 @@ pub(crate) async fn find_or_create_entity(
         name: met.name,
     };
     // A stale read is safe: the entity is checked again whenever the token is used.
-    if let Some(entity) = find(edge, home, by, deadline).await?
+    if let Some(entity) = find(app, home, by, deadline).await?
         && entity
             .alias(met.mount_accessor)
             .is_some_and(|alias| met.is_up_to_date(alias))
@@ -52,7 +52,7 @@ pub(crate) async fn find_or_create_entity(
         return entity.id_and_name_if_enabled();
     }
     let change = |draft: &mut conclave_catalog::registry::Draft<'_>| {
-        let (before, now_ms) = (find_in_draft(draft, home, by)?, expiry_clock_ms(edge));
+        let (before, now_ms) = (find_in_draft(draft, home, by)?, expiry_clock_ms(app));
         let mut entity = before.as_deref().cloned().unwrap_or_else(|| Entity::new(now_ms));
         if entity.is_disabled {
             return Err(OperationError::Denied);
@@ -81,7 +81,7 @@ pub(crate) async fn find_or_create_entity(
     };
     let name = audit_alias(met.mount_accessor, met.name);
     let what = format!("who is {name} at {}", met.mount_accessor);
-    edge.operations
+    app.operations
         .change_records(caller, &what, change, deadline)
         .await
 }

@@ -80,7 +80,7 @@ async fn merge(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
         };
         let before = find(draft, &to, "entity id to merge to is invalid")?;
         let mut merged = Entity::clone(&before);
-        merged.changed_ms = expiry_clock_ms(&call.edge);
+        merged.changed_ms = expiry_clock_ms(&call.app);
         for id in &from {
             let ended = find(draft, id, "entity id to merge from is invalid")?;
             merged.absorb(&ended, &keep)?;

@@ -26,16 +26,16 @@ pub(crate) struct TokenEntity {
 impl TokenEntity {
     /// Finds the entity in this node's applied state, following a merge.
     pub(crate) async fn find(
-        edge: &AppState,
+        app: &AppState,
         home: &NamespacePath,
         id: &str,
         deadline: Instant,
     ) -> Result<Self, OperationError> {
-        let mut seen = entity::read_with_precondition(edge, home, id, deadline).await?;
+        let mut seen = entity::read_with_precondition(app, home, id, deadline).await?;
         if seen.record.is_none()
-            && let Some(now) = entity::find(edge, home, EntityKey::FormerId(id), deadline).await?
+            && let Some(now) = entity::find(app, home, EntityKey::FormerId(id), deadline).await?
         {
-            seen = entity::read_with_precondition(edge, home, &now.id, deadline).await?;
+            seen = entity::read_with_precondition(app, home, &now.id, deadline).await?;
         }
         Ok(Self {
             id: id.to_owned(),
@@ -46,11 +46,11 @@ impl TokenEntity {
 
     /// A precondition that no group changed, for a request that is authorized by individual records.
     pub(crate) async fn groups_unchanged(
-        edge: &AppState,
+        app: &AppState,
         home: &NamespacePath,
         deadline: Instant,
     ) -> Result<Precondition, OperationError> {
-        let registry = edge.operations.registry();
+        let registry = app.operations.registry();
         Ok(registry
             .lookup::<GroupChangeCount>(home, GroupChangeCount::NAME, deadline)
             .await?
@@ -106,13 +106,13 @@ impl TokenEntity {
 
 /// An entity's identity policies, from this node's applied state.
 pub(crate) async fn policies_of(
-    edge: &AppState,
+    app: &AppState,
     home: &NamespacePath,
     entity: &str,
     deadline: Instant,
 ) -> Result<Vec<String>, OperationError> {
-    let known = TokenEntity::find(edge, home, entity, deadline).await?;
-    let records = edge.operations.registry().records(home, deadline).await?;
+    let known = TokenEntity::find(app, home, entity, deadline).await?;
+    let records = app.operations.registry().records(home, deadline).await?;
     Ok(known.policies(&records)?)
 }
 

@@ -18,7 +18,7 @@ impl MountPaths {
     /// Reads the mounts from this node's applied state.
     pub(super) async fn find(call: &Call) -> Result<Self, VaultError> {
         let mounts = call
-            .edge
+            .app
             .mounts
             .all(&call.address.namespace, call.deadline())
             .await?;

@@ -28,7 +28,7 @@ const NAME_BYTES_MAX: usize = 512;
 
 /// Issues a token for a login. It is a child of the mount's lease, so disabling the mount revokes it.
 pub fn issue<'a>(
-    edge: &'a AppState,
+    app: &'a AppState,
     caller: &'a Caller,
     address: &'a MountAddress,
     who: AuthResult,
@@ -45,8 +45,8 @@ pub fn issue<'a>(
             let reason = format!("the login's metadata has more than {METADATA_BYTES_MAX} bytes");
             return Err(invalid(reason));
         }
-        let deadline = edge.deadline();
-        let (mount_ttls, _) = MountTtls::current(edge, &address.namespace, Some(&mount.accessor)).await?;
+        let deadline = app.deadline();
+        let (mount_ttls, _) = MountTtls::current(app, &address.namespace, Some(&mount.accessor)).await?;
         let allowed = ttl_settings(&who.parameters, mount_ttls);
         let mut lifetime = allowed.for_new_token(false);
         if who.parameters.wants_batch || mount.config.wants_batch_tokens() {
@@ -84,13 +84,13 @@ pub fn issue<'a>(
         // A first login creates the entity even if the token is then not issued.
         let newcomer = without_preconditions(&caller);
         let (entity, entity_name) =
-            match identity::find_or_create_entity(edge, &newcomer, address.namespace_path(), met, deadline)
+            match identity::find_or_create_entity(app, &newcomer, address.namespace_path(), met, deadline)
                 .await
             {
                 Err(OperationError::Denied) => {
                     let denied = OperationError::Denied.into();
                     let alias = identity::audit_alias(&mount.accessor, &who.alias);
-                    return Err(reject_login(edge, &caller, address, alias, denied).await);
+                    return Err(reject_login(app, &caller, address, alias, denied).await);
                 }
                 entity => entity?,
             };
@@ -124,14 +124,14 @@ pub fn issue<'a>(
         let (names, home) = (token_names(&address.namespace), address.namespace_path());
         let subgroup = Subgroup::by_segment(&new.content);
         let granting =
-            edge.leases
+            app.leases
                 .grant_indexed(&caller, Action::Login, (home, &subgroup), names, new, deadline);
         let granted = match granting.await {
             // All of the mount's tokens were just revoked. A retry is ordered after that.
             Err(OperationError::NotFound) => return Err(OperationError::JudgedAnew.into()),
             granted => granted?,
         };
-        let of_identity = identity_policies(edge, home, &granted.lease.content).await;
+        let of_identity = identity_policies(app, home, &granted.lease.content).await;
         let of_identity = of_identity.unwrap_or_default();
         let auth = Auth::new(&granted.lease, &granted.bearer, &of_identity);
         Ok(envelope::ok_with_auth(&caller, &auth, &lifetime.warnings))
@@ -141,7 +141,7 @@ pub fn issue<'a>(
 /// Audits a failed login, possibly aggregated with others from the same address. `who` is the name that the
 /// caller tried. Returns `refusal`, or the error that prevented the audit entry.
 pub fn reject_login<'a>(
-    edge: &'a AppState,
+    app: &'a AppState,
     caller: &'a Caller,
     address: &'a MountAddress,
     who: &'a str,
@@ -150,8 +150,8 @@ pub fn reject_login<'a>(
     Box::pin(async move {
         let what = format!("{}login as {}", address.mount_path(), sanitize_name(who));
         let caller = without_preconditions(caller);
-        let (subject, deadline) = (Subject::Other(&what), edge.deadline());
-        match edge
+        let (subject, deadline) = (Subject::Other(&what), app.deadline());
+        match app
             .operations
             .deny(&caller, Action::Login, subject, deadline)
             .await

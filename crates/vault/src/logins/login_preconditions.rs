@@ -24,35 +24,35 @@ pub struct LoginRecord<R> {
 
 /// Finds a record. It reports a missing one only after a read barrier.
 pub async fn find<R: Record>(
-    edge: &AppState,
+    app: &AppState,
     home: &NamespacePath,
     name: String,
     deadline: Instant,
 ) -> Result<Option<LoginRecord<R>>, OperationError> {
-    match read_local(edge, home, &name, deadline).await? {
+    match read_local(app, home, &name, deadline).await? {
         Some(found) => Ok(Some(found)),
-        None => find_after_barrier(edge, home, name, deadline).await,
+        None => find_after_barrier(app, home, name, deadline).await,
     }
 }
 
 /// Finds a record after a read barrier.
 pub async fn find_after_barrier<R: Record>(
-    edge: &AppState,
+    app: &AppState,
     home: &NamespacePath,
     name: String,
     deadline: Instant,
 ) -> Result<Option<LoginRecord<R>>, OperationError> {
-    edge.cluster.read_barrier(deadline).await?;
-    read_local(edge, home, &name, deadline).await
+    app.cluster.read_barrier(deadline).await?;
+    read_local(app, home, &name, deadline).await
 }
 
 async fn read_local<R: Record>(
-    edge: &AppState,
+    app: &AppState,
     home: &NamespacePath,
     name: &str,
     deadline: Instant,
 ) -> Result<Option<LoginRecord<R>>, OperationError> {
-    let looking = edge.operations.registry().lookup(home, name, deadline);
+    let looking = app.operations.registry().lookup(home, name, deadline);
     let RecordLookup { record, unchanged } = looking.await?;
     let name = name.to_owned();
     Ok(record.map(|record| LoginRecord {
@@ -74,14 +74,14 @@ impl<R: Record + PartialEq> LoginRecord<R> {
     /// The preconditions for the command that issues the token.
     pub fn into_preconditions(
         self,
-        edge: &Arc<AppState>,
+        app: &Arc<AppState>,
         home: &NamespacePath,
         presented: Option<PresentedLease>,
     ) -> AuthzPreconditions {
         let living = presented.map(|PresentedLease { lease, .. }| Precondition::Living { lease });
         let by = living.into_iter().chain([self.unchanged]).collect();
         let judge = LoginAuthorizer {
-            edge: edge.clone(),
+            app: app.clone(),
             home: home.clone(),
             found: self,
             presented,
@@ -99,7 +99,7 @@ impl<R: Record + PartialEq> LoginRecord<R> {
 }
 
 struct LoginAuthorizer<R> {
-    edge: Arc<AppState>,
+    app: Arc<AppState>,
     home: NamespacePath,
     found: LoginRecord<R>,
     presented: Option<PresentedLease>,
@@ -114,9 +114,9 @@ impl<R: Record + PartialEq> Authorizer for LoginAuthorizer<R> {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
-            let now_ms = self.edge.cluster.read_barrier(deadline).await?.now_ms();
+            let now_ms = self.app.cluster.read_barrier(deadline).await?.now_ms();
             let seen = self
-                .edge
+                .app
                 .operations
                 .registry()
                 .lookup::<R>(&self.home, &self.found.name, deadline);
@@ -128,7 +128,7 @@ impl<R: Record + PartialEq> Authorizer for LoginAuthorizer<R> {
             if let Some(PresentedLease { lease, .. }) = self.presented
                 && !self.is_use_spent.load(Ordering::Acquire)
             {
-                let view = self.edge.cluster.view().lease(lease, now_ms)?;
+                let view = self.app.cluster.view().lease(lease, now_ms)?;
                 lives = view.is_some_and(|view| view.is_living);
                 by.insert(0, Precondition::Living { lease });
             }

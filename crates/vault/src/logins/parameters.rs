@@ -199,7 +199,7 @@ impl TokenParameters {
                 .key_values(ALIAS_METADATA)?
                 .is_some_and(|pairs| !pairs.is_empty())
             {
-                let operations = &call.edge.operations;
+                let operations = &call.app.operations;
                 operations
                     .wait_briefly_for_version(CHECKED_RETENTION, call.deadline())
                     .await?;

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 /// The existence check for a record that the second segment of a path names, as in `users/alice`.
 pub fn exists<'a, R: Record>(
-    edge: &'a AppState,
+    app: &'a AppState,
     target: &'a RequestTarget,
     deadline: Instant,
 ) -> BoxFuture<'a, Result<bool, OperationError>> {
@@ -39,7 +39,7 @@ pub fn exists<'a, R: Record>(
         };
         let record = format!("{}/{name}", mounted.mount.accessor);
         let found =
-            login_preconditions::find_after_barrier::<R>(edge, &target.namespace.home, record, deadline);
+            login_preconditions::find_after_barrier::<R>(app, &target.namespace.home, record, deadline);
         Ok(found.await?.is_some())
     })
 }
@@ -48,7 +48,7 @@ pub fn exists<'a, R: Record>(
 pub async fn audited_read<R: Record>(call: &Call, name: &str) -> Result<Arc<R>, VaultError> {
     let name = record_name(&call.address, name);
     call.audit_lookup(&format!("{} {name}", R::KIND)).await?;
-    let registry = call.edge.operations.registry();
+    let registry = call.app.operations.registry();
     let seen = registry
         .lookup::<R>(call.namespace_path(), &name, call.deadline())
         .await;
@@ -78,7 +78,7 @@ pub async fn delete<R: Record>(call: &Call, name: &str) -> Result<ApiResponse, V
 }
 
 async fn write<R: Record>(call: &Call, name: &str, change: &ChangeRecordFn<'_, R>) -> Result<(), VaultError> {
-    let (name, operations) = (record_name(&call.address, name), &call.edge.operations);
+    let (name, operations) = (record_name(&call.address, name), &call.app.operations);
     let changing = operations.change_record::<R>(
         &call.caller,
         call.namespace_path(),
@@ -94,7 +94,7 @@ pub async fn list<R: Record>(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup(&format!("all {}s", R::KIND)).await?;
     let (mount, registry) = (
         &call.address.mounted.mount.accessor,
-        call.edge.operations.registry(),
+        call.app.operations.registry(),
     );
     let pick = |name: &str, _| Some(name.split_once('/')?.1.to_owned());
     let page = registry.page::<R, _>(

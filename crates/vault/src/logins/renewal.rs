@@ -18,7 +18,7 @@ use tokio::time::Instant;
 /// A request to renew a token that a user or role issued.
 #[derive(Clone, Copy)]
 pub struct Renewal<'a> {
-    pub edge: &'a AppState,
+    pub app: &'a AppState,
     /// The storage path of the token's namespace.
     pub home: &'a NamespacePath,
     pub token: &'a Token,
@@ -38,7 +38,7 @@ impl<'a> Renewal<'a> {
         Box::pin(async move {
             let name = format!("{}/{}", self.role.accessor, self.role.name);
             let found =
-                login_preconditions::find_after_barrier::<R>(self.edge, self.home, name, self.deadline)
+                login_preconditions::find_after_barrier::<R>(self.app, self.home, name, self.deadline)
                     .await?;
             Ok(found.map(|found| parameters(&found.record).clone()))
         })

@@ -13,7 +13,7 @@ const PAGE_SIZE: usize = 256;
 /// A request for one page of a mount's users or roles.
 #[derive(Clone, Copy)]
 pub struct RoleListing<'a> {
-    pub(crate) edge: &'a AppState,
+    pub(crate) app: &'a AppState,
     /// The storage path of the mount's namespace.
     pub(crate) home: &'a NamespacePath,
     pub(crate) accessor: &'a str,
@@ -49,9 +49,15 @@ impl<'a> RoleListing<'a> {
         };
         Box::pin(async move {
             let after = self.after.map(|name| format!("{}/{name}", self.accessor));
-            let (registry, deadline) = (self.edge.operations.registry(), self.edge.deadline());
-            let page =
-                registry.page::<R, _>(self.home, self.accessor, after.as_deref(), PAGE_SIZE, pick, deadline);
+            let (registry, deadline) = (self.app.operations.registry(), self.app.deadline());
+            let page = registry.page::<R, _>(
+                self.home,
+                self.accessor,
+                after.as_deref(),
+                PAGE_SIZE,
+                pick,
+                deadline,
+            );
             page.await.map_err(OperationError::from)
         })
     }

@@ -33,7 +33,7 @@ use tokio::time::Instant;
 
 /// Gives `caller` the grants of its token. `held` is `None` for the root token of a development cluster.
 pub(super) async fn grant(
-    edge: &Arc<AppState>,
+    app: &Arc<AppState>,
     caller: &mut Caller,
     target: Arc<RequestTarget>,
     held: Option<PresentedToken>,
@@ -41,7 +41,7 @@ pub(super) async fn grant(
     scope: TokenScope,
 ) -> Result<(), OperationError> {
     let rules = GrantRules {
-        edge: edge.clone(),
+        app: app.clone(),
         scope,
         namespace: held
             .as_ref()
@@ -56,8 +56,8 @@ pub(super) async fn grant(
     };
     let path_preconditions = target.by.clone();
     let question = Arc::new(PolicyRequest::new(target, asked, RequestParameters::None));
-    let policies = PolicyAuthorizer::new(edge, question, held);
-    let (by, deadline) = (PreconditionGranularity::Namespaces, edge.deadline());
+    let policies = PolicyAuthorizer::new(app, question, held);
+    let (by, deadline) = (PreconditionGranularity::Namespaces, app.deadline());
     let decision = policies.decide(path_preconditions, by, deadline).await?;
     let initial = Arc::new(rules.apply(&decision, deadline).await?);
     caller.grants = initial.clone();
@@ -121,7 +121,7 @@ impl Authorizer for TokenGrants {
 
 /// Turns a token's ACL into the grants for one kind of route.
 struct GrantRules {
-    edge: Arc<AppState>,
+    app: Arc<AppState>,
     scope: TokenScope,
     /// The namespace that issued the token.
     namespace: Namespace,
@@ -159,12 +159,12 @@ impl GrantRules {
     async fn visible_secrets(&self, acl: &Arc<Acl>, deadline: Instant) -> Result<Grants, OperationError> {
         let mut mounts = Vec::new();
         if self.scope == TokenScope::Listing {
-            mounts.extend(locate(&self.edge, &StorePath::setec(), deadline).await?);
+            mounts.extend(locate(&self.app, &StorePath::setec(), deadline).await?);
         } else {
-            let mut namespaces = self.edge.mounts.namespaces(&self.namespace, deadline).await?;
+            let mut namespaces = self.app.mounts.namespaces(&self.namespace, deadline).await?;
             namespaces.push(self.namespace.clone());
             for namespace in &namespaces {
-                mounts.extend(kv_mounts(&self.edge, namespace, deadline).await?);
+                mounts.extend(kv_mounts(&self.app, namespace, deadline).await?);
             }
         }
         mounts.retain(|mounted| acl.has_capability_below(&mounted.namespace.path, &mounted.path));

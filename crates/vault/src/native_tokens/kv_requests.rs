@@ -37,7 +37,7 @@ use zeroize::Zeroizing;
 
 /// An admitted token on a route about one secret.
 pub(super) struct TokenOnSecrets {
-    pub(super) edge: Arc<AppState>,
+    pub(super) app: Arc<AppState>,
     pub(super) backends: Backends,
     pub(super) fields: Arc<KvFields>,
     /// `None` for the root token of a development cluster.
@@ -85,21 +85,21 @@ impl TokenOnSecrets {
         name: &FullName,
         access: SecretAccess<'_>,
     ) -> Result<Caller, VaultError> {
-        let (edge, deadline) = (&self.edge, self.edge.deadline());
+        let (app, deadline) = (&self.app, self.app.deadline());
         let store = StorePath {
             namespace: name.namespace.clone(),
             store: name.store.clone(),
         };
-        let mut mounted = locate(edge, &store, deadline).await?;
+        let mut mounted = locate(app, &store, deadline).await?;
         if mounted.is_none() {
             // Another node may just have restored the mount.
-            let barrier = edge.cluster.read_barrier(deadline).await;
+            let barrier = app.cluster.read_barrier(deadline).await;
             barrier.map_err(OperationError::from)?;
-            mounted = locate(edge, &store, deadline).await?;
+            mounted = locate(app, &store, deadline).await?;
         }
         let is_root = self.held.as_ref().is_none_or(|held| held.token.content.is_root());
         let Some(mounted) = mounted.filter(|_| is_root || is_addressable(name.name.as_str())) else {
-            let denied = edge
+            let denied = app
                 .operations
                 .deny(caller, self.action, Subject::Secret(name), deadline);
             return Err(denied.await.into());
@@ -117,7 +117,7 @@ impl TokenOnSecrets {
         for request in requests {
             let path = format!("{}{}{}", mounted.path, request.route, name.name.as_str());
             let within = mounted.namespace.path.as_str();
-            let target = RequestTarget::resolve(edge, self.backends, within, &path).await?;
+            let target = RequestTarget::resolve(app, self.backends, within, &path).await?;
             let is_same = target.mounted.as_ref().is_some_and(|found| {
                 found.store() == store
                     && found.path == mounted.path
@@ -138,7 +138,7 @@ impl TokenOnSecrets {
             let held = self.held.as_ref();
             caller.asked = Some(authenticate::describe_for_audit(held, &target, request.operation));
             let question = PolicyRequest::new(Arc::new(target), asked, request.parameters);
-            authorize::authorize_request(edge, &mut caller, question, held.cloned()).await?;
+            authorize::authorize_request(app, &mut caller, question, held.cloned()).await?;
         }
         Ok(caller)
     }

@@ -54,7 +54,7 @@ impl NativeTokens {
 
     async fn admit_token(
         &self,
-        edge: &Arc<AppState>,
+        app: &Arc<AppState>,
         parts: &Parts,
         api: ApiKind,
         action: Action,
@@ -64,8 +64,8 @@ impl NativeTokens {
             Action::AuditRead => (AUDIT_PATH, Operation::Read),
             _ => (OPERATE_PATH, Operation::Update),
         };
-        let target = Arc::new(RequestTarget::resolve(edge, self.backends, "", path).await?);
-        let (mut caller, held) = authenticate::admit_token(edge, parts, &target, api, action).await?;
+        let target = Arc::new(RequestTarget::resolve(app, self.backends, "", path).await?);
+        let (mut caller, held) = authenticate::admit_token(app, parts, &target, api, action).await?;
         let has_limited_uses = held.as_ref().is_some_and(|held| held.token.uses_left.is_some());
         if has_limited_uses && matches!(scope, TokenScope::AuditStream | TokenScope::ChangeStream) {
             return Err(TokenError::Rejected(LIMITED_USES));
@@ -79,11 +79,11 @@ impl NativeTokens {
         }
         caller.grants = Arc::default();
         if scope != TokenScope::Secret {
-            let granting = grants::grant(edge, &mut caller, target, held.clone(), action, scope);
+            let granting = grants::grant(app, &mut caller, target, held.clone(), action, scope);
             granting.await.map_err(VaultError::from)?;
         }
         let token = TokenOnSecrets {
-            edge: edge.clone(),
+            app: app.clone(),
             backends: self.backends,
             fields: self.fields.clone(),
             held,
@@ -96,13 +96,13 @@ impl NativeTokens {
 impl TokenAuthenticator for NativeTokens {
     fn admit<'a>(
         &'a self,
-        edge: &'a Arc<AppState>,
+        app: &'a Arc<AppState>,
         parts: &'a Parts,
         api: ApiKind,
         action: Action,
         scope: TokenScope,
     ) -> BoxFuture<'a, Result<(Caller, Credential), TokenError>> {
-        Box::pin(self.admit_token(edge, parts, api, action, scope))
+        Box::pin(self.admit_token(app, parts, api, action, scope))
     }
 }
 
@@ -119,29 +119,29 @@ impl From<VaultError> for TokenError {
 
 /// The KV mounts of a namespace, in this node's applied state.
 async fn kv_mounts(
-    edge: &AppState,
+    app: &AppState,
     namespace: &Namespace,
     deadline: Instant,
 ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
-    let mut mounts = edge.mounts.all(namespace, deadline).await?;
+    let mut mounts = app.mounts.all(namespace, deadline).await?;
     mounts.retain(|mounted| matches!(mounted.mount.engine, Engine::KvV1 | Engine::KvV2));
     Ok(mounts)
 }
 
 /// Where a store is mounted, in this node's applied state. The default mount may have been moved.
 async fn locate(
-    edge: &AppState,
+    app: &AppState,
     store: &StorePath,
     deadline: Instant,
 ) -> Result<Option<Arc<LocatedMount>>, OperationError> {
     let find = |mounts: Vec<Arc<LocatedMount>>| mounts.into_iter().find(|mounted| mounted.store() == *store);
     let root = Namespace::root();
-    if let Some(mounted) = find(kv_mounts(edge, &root, deadline).await?) {
+    if let Some(mounted) = find(kv_mounts(app, &root, deadline).await?) {
         return Ok(Some(mounted));
     }
-    for namespace in edge.mounts.namespaces(&root, deadline).await? {
+    for namespace in app.mounts.namespaces(&root, deadline).await? {
         if namespace.home == store.namespace {
-            return Ok(find(kv_mounts(edge, &namespace, deadline).await?));
+            return Ok(find(kv_mounts(app, &namespace, deadline).await?));
         }
     }
     Ok(None)

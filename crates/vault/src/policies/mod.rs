@@ -137,7 +137,7 @@ pub(super) async fn delete(call: Call, path: PathParameter) -> Result<ApiRespons
         DEFAULT => return Err(invalid("cannot delete default policy")),
         _ => {}
     }
-    let (operations, home) = (&call.edge.operations, call.namespace_path());
+    let (operations, home) = (&call.app.operations, call.namespace_path());
     operations
         .change_record::<StoredPolicy>(&call.caller, home, &name, &|_| Ok(None), call.deadline())
         .await?;
@@ -153,11 +153,11 @@ impl PolicyRoute {
             policies: Option<&'a [String]>,
         }
         let what = "the names of vault policies";
-        let (operations, home) = (&call.edge.operations, call.namespace_path());
+        let (operations, home) = (&call.app.operations, call.namespace_path());
         let records = operations
             .see_records(&call.caller, home, what, call.deadline())
             .await?;
-        let mut names = stored::names(&records, stored::expiry_clock_ms(&call.edge));
+        let mut names = stored::names(&records, stored::expiry_clock_ms(&call.app));
         names.retain(|name| name.starts_with(folder));
         if folder.is_empty() && call.address.namespace.is_root() {
             names.push(ROOT.to_owned());
@@ -176,7 +176,7 @@ impl PolicyRoute {
     async fn read(self, call: &Call, name: &str) -> Result<ApiResponse, VaultError> {
         let name = normalize_name(name);
         let what = format!("{} {name}", StoredPolicy::KIND);
-        let (operations, home) = (&call.edge.operations, call.namespace_path());
+        let (operations, home) = (&call.app.operations, call.namespace_path());
         let records = operations
             .see_records(&call.caller, home, &what, call.deadline())
             .await?;
@@ -187,7 +187,7 @@ impl PolicyRoute {
             ));
         }
         let found =
-            stored::find(&records, &name, stored::expiry_clock_ms(&call.edge))?.ok_or(VaultError::Nothing)?;
+            stored::find(&records, &name, stored::expiry_clock_ms(&call.app))?.ok_or(VaultError::Nothing)?;
         Ok(self.respond(&call.caller, &PolicyView::new(&name, found.fields(), self)))
     }
 
@@ -226,8 +226,8 @@ async fn upsert(
     make: &(dyn Fn(Option<&PolicyFields>) -> Result<PolicyFields, OperationError> + Send + Sync),
 ) -> Result<(), OperationError> {
     let built_in = stored::built_in(name);
-    let (operations, home) = (&call.edge.operations, call.namespace_path());
-    let is_upgrading = call.edge.cluster.view().meta().rules_version < CHECKED_RETENTION;
+    let (operations, home) = (&call.app.operations, call.namespace_path());
+    let is_upgrading = call.app.cluster.view().meta().rules_version < CHECKED_RETENTION;
     let change = |present: Result<Option<Arc<StoredPolicy>>, CorruptRecordError>| {
         // A corrupt record can be overwritten.
         let present = present.ok().flatten();

@@ -11,16 +11,16 @@ use std::collections::BTreeSet;
 
 /// The name and ACL of each policy of a token, its entity and the entity's groups.
 pub(crate) async fn separate_acls(
-    edge: &AppState,
+    app: &AppState,
     namespace: &Namespace,
     token: &Token,
 ) -> Result<Vec<(String, Acl)>, OperationError> {
-    let (home, deadline, now_ms) = (&namespace.home, edge.deadline(), expiry_clock_ms(edge));
-    let records = edge.operations.registry().records(home, deadline).await?;
+    let (home, deadline, now_ms) = (&namespace.home, app.deadline(), expiry_clock_ms(app));
+    let records = app.operations.registry().records(home, deadline).await?;
     let mut names: BTreeSet<String> = token.policies.iter().cloned().collect();
     let mut identity = Identity::default();
     if let Some(id) = &token.entity {
-        let entity = TokenEntity::find(edge, home, id, deadline).await?;
+        let entity = TokenEntity::find(app, home, id, deadline).await?;
         names.extend(entity.policies(&records)?);
         identity = entity.identity(&records, &namespace.path)?;
     }
@@ -36,11 +36,11 @@ pub(crate) async fn separate_acls(
 
 /// The name of each policy of a namespace, and whether it has identity templates.
 pub(crate) fn policy_names(
-    edge: &AppState,
+    app: &AppState,
     namespace: &Namespace,
     records: &Records,
 ) -> Result<Vec<(String, bool)>, OperationError> {
-    let now_ms = expiry_clock_ms(edge);
+    let now_ms = expiry_clock_ms(app);
     let mut names = Vec::new();
     for name in stored::names(records, now_ms) {
         if let Some(policy) = stored::find(records, &name, now_ms)? {

@@ -153,20 +153,20 @@ pub(super) fn names(records: &Records, now_ms: u64) -> Vec<String> {
 
 /// Returns those of `names` for which no policy exists. `root` always exists.
 pub async fn missing(
-    edge: &AppState,
+    app: &AppState,
     namespace: &NamespacePath,
     names: &[String],
     deadline: Instant,
 ) -> Result<Vec<String>, OperationError> {
-    let records = edge.operations.registry().records(namespace, deadline).await?;
-    let now_ms = expiry_clock_ms(edge);
+    let records = app.operations.registry().records(namespace, deadline).await?;
+    let now_ms = expiry_clock_ms(app);
     let is_missing = |name: &&String| *name != ROOT && matches!(find(&records, name, now_ms), Ok(None));
     Ok(names.iter().filter(is_missing).cloned().collect())
 }
 
 /// The time by which policies expire: this node's clock, or the state time if that is later.
-pub fn expiry_clock_ms(edge: &AppState) -> u64 {
-    now_ms().max(edge.cluster.view().time_ms())
+pub fn expiry_clock_ms(app: &AppState) -> u64 {
+    now_ms().max(app.cluster.view().time_ms())
 }
 
 /// Unix time by this node's clock. The expiry that a caller gives a policy is relative to it.

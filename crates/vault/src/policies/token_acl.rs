@@ -24,19 +24,19 @@ const TEMPLATE_GROWTH: usize = 16;
 /// Returns a token's ACL, and preconditions on the records that it was built from. The caller must handle
 /// `root` itself.
 pub async fn acl_for_token(
-    edge: &AppState,
+    app: &AppState,
     namespace: &Namespace,
     token: &Token,
     by: PreconditionGranularity,
     deadline: Instant,
 ) -> Result<(Arc<Acl>, Vec<Precondition>), OperationError> {
-    let (registry, home, now_ms) = (edge.operations.registry(), &namespace.home, expiry_clock_ms(edge));
+    let (registry, home, now_ms) = (app.operations.registry(), &namespace.home, expiry_clock_ms(app));
     let (mut holder, mut unchanged) = (None, Vec::new());
     if let Some(id) = &token.entity {
-        let known = TokenEntity::find(edge, home, id, deadline).await?;
+        let known = TokenEntity::find(app, home, id, deadline).await?;
         unchanged.push(known.unchanged);
         if by == PreconditionGranularity::Records {
-            unchanged.push(TokenEntity::groups_unchanged(edge, home, deadline).await?);
+            unchanged.push(TokenEntity::groups_unchanged(app, home, deadline).await?);
         }
         if !known.is_enabled() {
             let nothing = Acl::from_policies([], &Identity::default(), now_ms);

@@ -20,14 +20,14 @@ pub enum AnyToken {
 impl AnyToken {
     /// Finds a valid token in the request's namespace, after a read barrier.
     pub async fn find(
-        edge: &AppState,
+        app: &AppState,
         address: &MountAddress,
         by: LeaseSelector<'_>,
     ) -> Result<Option<Self>, VaultError> {
-        if let Some(token) = super::target_token::find(edge, address, by).await? {
+        if let Some(token) = super::target_token::find(app, address, by).await? {
             return Ok(Some(Self::Service(token)));
         }
-        let wrapped = wrapping::find_in(edge, &address.namespace, by).await?;
+        let wrapped = wrapping::find_in(app, &address.namespace, by).await?;
         Ok(wrapped.map(Self::Wrapping))
     }
 
@@ -40,8 +40,8 @@ impl AnyToken {
     }
 
     /// Writes the audit entry for a lookup.
-    pub async fn audit_lookup(&self, edge: &AppState, caller: &Caller) -> Result<(), VaultError> {
-        let (leases, deadline) = (&edge.leases, edge.deadline());
+    pub async fn audit_lookup(&self, app: &AppState, caller: &Caller) -> Result<(), VaultError> {
+        let (leases, deadline) = (&app.leases, app.deadline());
         Ok(match self {
             Self::Service(token) => leases.record_look(caller, token, deadline).await,
             Self::Wrapping(wrapped) => leases.record_look(caller, wrapped, deadline).await,
@@ -49,22 +49,22 @@ impl AnyToken {
     }
 
     /// Revokes the token and its children.
-    pub async fn revoke(&self, edge: &AppState, caller: &Caller) -> Result<(), VaultError> {
+    pub async fn revoke(&self, app: &AppState, caller: &Caller) -> Result<(), VaultError> {
         match self {
-            Self::Service(token) => revoke_lease(edge, caller, token, false).await,
-            Self::Wrapping(wrapped) => revoke_lease(edge, caller, wrapped, false).await,
+            Self::Service(token) => revoke_lease(app, caller, token, false).await,
+            Self::Wrapping(wrapped) => revoke_lease(app, caller, wrapped, false).await,
         }
     }
 }
 
 /// Revokes a lease. It is no error if the lease expired or was revoked after it was found.
 pub async fn revoke_lease<T: LeaseContent>(
-    edge: &AppState,
+    app: &AppState,
     caller: &Caller,
     lease: &Lease<T>,
     keep_children: bool,
 ) -> Result<(), VaultError> {
-    let revocation = edge.leases.revoke(caller, lease, keep_children, edge.deadline());
+    let revocation = app.leases.revoke(caller, lease, keep_children, app.deadline());
     match revocation.await {
         Ok(()) | Err(OperationError::NotFound) => Ok(()),
         Err(error) => Err(error.into()),

@@ -45,7 +45,7 @@ pub(crate) async fn create_with_role(
     new_token::check(&Fields::read(&body)?)?;
     let record = roles::role_record_name(&call.address, &name)?;
     let role = login_preconditions::find_after_barrier::<TokenRole>(
-        &call.edge,
+        &call.app,
         call.namespace_path(),
         record,
         call.deadline(),
@@ -69,15 +69,15 @@ pub(crate) async fn create_with_role(
 }
 
 async fn create(call: &Call, body: &Body, origin: TokenOrigin) -> Result<ApiResponse, VaultError> {
-    let (edge, caller, address, bearer) = (&*call.edge, &call.caller, &call.address, &call.bearer);
-    let (mount_ttls, _) = MountTtls::current(edge, &address.namespace, None).await?;
+    let (app, caller, address, bearer) = (&*call.app, &call.caller, &call.address, &call.bearer);
+    let (mount_ttls, _) = MountTtls::current(app, &address.namespace, None).await?;
     let origin = TokenOrigin {
         mount_ttls,
         is_from_ancestor: bearer.namespace.home != *address.namespace_path(),
         ..origin
     };
     let fields = Fields::read(body)?;
-    let (home, deadline) = (address.namespace_path(), edge.deadline());
+    let (home, deadline) = (address.namespace_path(), app.deadline());
     let alias = new_token::alias(&fields, origin.role.as_ref().map(|(_, role)| &**role))?;
     let (mut new, mut warnings) = new_token(&fields, bearer, origin)?;
     let mut audit_identity = Token::child_identity(caller, new.content.role.as_ref());
@@ -91,7 +91,7 @@ async fn create(call: &Call, body: &Body, origin: TokenOrigin) -> Result<ApiResp
             role_metadata: &BTreeMap::new(),
             groups: &[],
         };
-        let (id, name) = identity::find_or_create_entity(edge, caller, home, met, deadline).await?;
+        let (id, name) = identity::find_or_create_entity(app, caller, home, met, deadline).await?;
         new.content.entity = Some(id);
         audit_identity.entity_name = Some(name);
     } else if new.content.entity.is_some() {
@@ -103,13 +103,13 @@ async fn create(call: &Call, body: &Body, origin: TokenOrigin) -> Result<ApiResp
     new.content.identity = Some(audit_identity.into());
     let names = token_names(&address.namespace);
     let subgroup = Subgroup::by_segment(&new.content);
-    let granted = edge
+    let granted = app
         .leases
         .grant_indexed(caller, Action::Grant, (home, &subgroup), names, new, deadline)
         .await?;
     let token = &granted.lease;
     // The token exists already, so a failure here only loses a warning.
-    let missing = registered::missing(edge, home, &token.content.policies, deadline).await;
+    let missing = registered::missing(app, home, &token.content.policies, deadline).await;
     let missing = missing.unwrap_or_default();
     warnings.extend(
         missing
@@ -117,7 +117,7 @@ async fn create(call: &Call, body: &Body, origin: TokenOrigin) -> Result<ApiResp
             .map(|policy| format!("Policy {policy:?} does not exist")),
     );
     warnings.extend(fields.warnings(&FIELDS));
-    let of_identity = identity_policies(edge, home, &token.content)
+    let of_identity = identity_policies(app, home, &token.content)
         .await
         .unwrap_or_default();
     let auth = Auth::new(token, &granted.bearer, &of_identity);

@@ -57,37 +57,37 @@ async fn look_up(
     let Some(token) = token else {
         return lookup_self(call, headers).await;
     };
-    let (edge, caller, address) = (&call.edge, &call.caller, &call.address);
-    if authenticate::is_dev_root_token(edge, &call.arrival, &token) {
+    let (app, caller, address) = (&call.app, &call.caller, &call.address);
+    if authenticate::is_dev_root_token(app, &call.arrival, &token) {
         return show(&call, None, &Namespace::root(), &token).await;
     }
-    let found = AnyToken::find(edge, address, LeaseSelector::Bearer(token.as_bytes())).await?;
+    let found = AnyToken::find(app, address, LeaseSelector::Bearer(token.as_bytes())).await?;
     let found = found.ok_or(VaultError::BadToken)?;
-    found.audit_lookup(edge, caller).await?;
+    found.audit_lookup(app, caller).await?;
     show(&call, Some(&found.describe()), &address.namespace, &token).await
 }
 
 /// `lookup-accessor`. The response does not include the token itself.
 pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let accessor = require_token_field(&Fields::read(&body)?, "accessor", "missing accessor")?;
-    let found = AnyToken::find(&call.edge, &call.address, LeaseSelector::Handle(&accessor)).await?;
+    let found = AnyToken::find(&call.app, &call.address, LeaseSelector::Handle(&accessor)).await?;
     let found = found.ok_or_else(|| invalid("invalid accessor"))?;
-    found.audit_lookup(&call.edge, &call.caller).await?;
+    found.audit_lookup(&call.app, &call.caller).await?;
     show(&call, Some(&found.describe()), &call.address.namespace, "").await
 }
 
 /// Lists the accessors of service tokens, then those of wrapping tokens.
 pub(crate) async fn accessors(call: Call) -> Result<ApiResponse, VaultError> {
-    let (edge, namespace) = (&call.edge, &call.address.namespace);
+    let (app, namespace) = (&call.app, &call.address.namespace);
     let after = query::parameter(call.query(), "after").filter(|after| !after.is_empty());
     let requested = listing::limit(&call)?;
     let limit = requested.unwrap_or(LISTED_MAX).min(LISTED_MAX);
-    edge.leases
+    app.leases
         .record_listing::<Token>(&call.caller, call.deadline())
         .await?;
-    let mut wrapping_tokens = wrapping::scan(edge, namespace, "").await?;
+    let mut wrapping_tokens = wrapping::scan(app, namespace, "").await?;
     let last_wrapping_token = match &after {
-        Some(after) => wrapping::find_in(edge, namespace, LeaseSelector::Handle(after)).await?,
+        Some(after) => wrapping::find_in(app, namespace, LeaseSelector::Handle(after)).await?,
         None => None,
     };
     let mut page = match last_wrapping_token {
@@ -100,7 +100,7 @@ pub(crate) async fn accessors(call: Call) -> Result<ApiResponse, VaultError> {
         }
         None => {
             let page =
-                edge.leases
+                app.leases
                     .page::<Token>(call.namespace_path(), after.as_deref(), limit, call.deadline());
             page.await?
         }
@@ -136,7 +136,7 @@ async fn show(
     let Some(token) = token else {
         return Ok(envelope::ok(&call.caller, &TokenView::for_dev_root_token(id)));
     };
-    let of_identity = identity_policies(&call.edge, &namespace.home, &token.content).await?;
+    let of_identity = identity_policies(&call.app, &namespace.home, &token.content).await?;
     let shown = TokenView::new(token, namespace, id, &of_identity);
     Ok(envelope::ok(&call.caller, &shown))
 }

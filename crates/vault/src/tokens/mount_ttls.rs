@@ -47,17 +47,17 @@ impl MountTtls {
     ///
     /// The mount that a request was routed to may be stale. A read barrier makes every acknowledged tune apply.
     pub async fn current(
-        edge: &AppState,
+        app: &AppState,
         namespace: &Namespace,
         accessor: Option<&str>,
     ) -> Result<(Self, u64), OperationError> {
-        let deadline = edge.deadline();
-        let now_ms = edge.cluster.read_barrier(deadline).await?.now_ms();
+        let deadline = app.deadline();
+        let now_ms = app.cluster.read_barrier(deadline).await?.now_ms();
         let is_wanted = |mount: &Mount| match accessor {
             Some(accessor) => mount.accessor == accessor,
             None => mount.engine == Engine::Token,
         };
-        let mounted = edge.mounts.first_matching(namespace, is_wanted, deadline).await?;
+        let mounted = app.mounts.first_matching(namespace, is_wanted, deadline).await?;
         // The mount was disabled after the request was authorized. A retry gets the proper error.
         let mounted = mounted.ok_or(OperationError::JudgedAnew)?;
         mounted.mount.check_supported()?;

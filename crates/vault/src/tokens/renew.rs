@@ -40,7 +40,7 @@ pub(crate) async fn renew_self(
 pub(crate) async fn by_token(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     let token = require_token_field(&fields, "token", "missing token ID")?;
-    let found = find(&call.edge, &call.address, LeaseSelector::Bearer(token.as_bytes())).await?;
+    let found = find(&call.app, &call.address, LeaseSelector::Bearer(token.as_bytes())).await?;
     let found = found.ok_or_else(|| invalid("token not found"))?;
     renew(&call, &fields, &call.address.namespace, found, token.as_str()).await
 }
@@ -49,7 +49,7 @@ pub(crate) async fn by_token(call: Call, body: Body) -> Result<ApiResponse, Vaul
 pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     let accessor = require_token_field(&fields, "accessor", "missing accessor")?;
-    let found = find(&call.edge, &call.address, LeaseSelector::Handle(&accessor)).await?;
+    let found = find(&call.app, &call.address, LeaseSelector::Handle(&accessor)).await?;
     let found = found.ok_or_else(|| invalid("invalid accessor"))?;
     renew(&call, &fields, &call.address.namespace, found, "").await
 }
@@ -61,14 +61,14 @@ async fn renew(
     token: Lease<Token>,
     presented: &str,
 ) -> Result<ApiResponse, VaultError> {
-    let (edge, caller) = (&*call.edge, &call.caller);
+    let (app, caller) = (&*call.app, &call.caller);
     let increment = fields.lifetime("increment")?;
     if !token.content.is_renewable {
         return Err(not_renewable());
     }
     let home = &namespace.home;
     let accessor = token.content.role.as_ref().map(|role| role.accessor.as_str());
-    let (mount, now_ms) = MountTtls::current(edge, namespace, accessor).await?;
+    let (mount, now_ms) = MountTtls::current(app, namespace, accessor).await?;
     let terms = TtlSettings {
         mount,
         ..current_ttl_settings(call, home, &token).await?
@@ -77,7 +77,7 @@ async fn renew(
     let lifetime = terms.for_renewal(increment, age);
     let lifetime = lifetime.map_err(|_| invalid("past the max TTL, cannot renew"))?;
     let ttl_ms = lifetime.ttl.map_or(0, |ttl| ttl.as_millis() as u64);
-    let (leases, deadline) = (&edge.leases, edge.deadline());
+    let (leases, deadline) = (&app.leases, app.deadline());
     let renewed = if token.content.renewal_ttl_ms == Some(ttl_ms) {
         leases.renew(caller, token, ttl_ms, deadline).await
     } else {
@@ -94,7 +94,7 @@ async fn renew(
         Err(OperationError::NotFound) => return Err(invalid("token not found")),
         renewed => renewed?,
     };
-    let of_identity = identity_policies(edge, home, &renewed.content)
+    let of_identity = identity_policies(app, home, &renewed.content)
         .await
         .unwrap_or_default();
     let auth = Auth::new(&renewed, presented, &of_identity);
@@ -117,7 +117,7 @@ async fn current_ttl_settings(
         },
         Some(role) => {
             let renewal = Renewal {
-                edge: &call.edge,
+                app: &call.app,
                 home,
                 token: content,
                 role,

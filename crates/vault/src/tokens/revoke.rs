@@ -21,33 +21,33 @@ use conclave_service::{
 
 pub(crate) async fn revoke_self(call: Call) -> Result<ApiResponse, VaultError> {
     let token = call.bearer.token.ok_or_else(dev_root_token_error)?;
-    revoke(&call.edge, &call.caller, &token, false).await
+    revoke(&call.app, &call.caller, &token, false).await
 }
 
 pub(crate) async fn by_token(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let token = require_token_field(&Fields::read(&body)?, "token", "missing token ID")?;
-    if authenticate::is_dev_root_token(&call.edge, &call.arrival, &token) {
+    if authenticate::is_dev_root_token(&call.app, &call.arrival, &token) {
         return Err(dev_root_token_error());
     }
     // Revoking an unknown token succeeds: it is not valid either way.
     if let Some(found) =
-        AnyToken::find(&call.edge, &call.address, LeaseSelector::Bearer(token.as_bytes())).await?
+        AnyToken::find(&call.app, &call.address, LeaseSelector::Bearer(token.as_bytes())).await?
     {
-        found.revoke(&call.edge, &call.caller).await?;
+        found.revoke(&call.app, &call.caller).await?;
     }
     Ok(envelope::no_content(&call.caller, &[]))
 }
 
 pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let accessor = require_token_field(&Fields::read(&body)?, "accessor", "missing accessor")?;
-    let Some(found) = AnyToken::find(&call.edge, &call.address, LeaseSelector::Handle(&accessor)).await?
+    let Some(found) = AnyToken::find(&call.app, &call.address, LeaseSelector::Handle(&accessor)).await?
     else {
         return Ok(envelope::no_content(
             &call.caller,
             &["No token found with this accessor".to_owned()],
         ));
     };
-    found.revoke(&call.edge, &call.caller).await?;
+    found.revoke(&call.app, &call.caller).await?;
     Ok(envelope::no_content(&call.caller, &[]))
 }
 
@@ -57,21 +57,21 @@ pub(crate) async fn revoke_orphan(call: Call, body: Body) -> Result<ApiResponse,
     if !call.bearer.has_sudo {
         return Err(invalid("root or sudo privileges required to revoke and orphan"));
     }
-    if authenticate::is_dev_root_token(&call.edge, &call.arrival, &token) {
+    if authenticate::is_dev_root_token(&call.app, &call.arrival, &token) {
         return Err(dev_root_token_error());
     }
-    let found = find(&call.edge, &call.address, LeaseSelector::Bearer(token.as_bytes())).await?;
+    let found = find(&call.app, &call.address, LeaseSelector::Bearer(token.as_bytes())).await?;
     let found = found.ok_or_else(|| invalid("token to revoke not found"))?;
-    revoke(&call.edge, &call.caller, &found, true).await
+    revoke(&call.app, &call.caller, &found, true).await
 }
 
 async fn revoke(
-    edge: &AppState,
+    app: &AppState,
     caller: &Caller,
     token: &Lease<Token>,
     release: bool,
 ) -> Result<ApiResponse, VaultError> {
-    revoke_lease(edge, caller, token, release).await?;
+    revoke_lease(app, caller, token, release).await?;
     Ok(envelope::no_content(caller, &[]))
 }
 

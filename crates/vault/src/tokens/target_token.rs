@@ -29,12 +29,12 @@ pub(super) fn require_token_field(
 
 /// Finds a token in the request's namespace, after a read barrier.
 pub(super) async fn find(
-    edge: &AppState,
+    app: &AppState,
     address: &MountAddress,
     by: LeaseSelector<'_>,
 ) -> Result<Option<Lease<Token>>, VaultError> {
-    Ok(edge
+    Ok(app
         .leases
-        .find_now(address.namespace_path(), by, edge.deadline())
+        .find_now(address.namespace_path(), by, app.deadline())
         .await?)
 }

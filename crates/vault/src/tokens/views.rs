@@ -20,12 +20,12 @@ fn expiry_and_ttl_ms(token: &Lease<Token>) -> Option<(u64, u64)> {
 
 /// The policies that a token has through its entity.
 pub(crate) async fn identity_policies(
-    edge: &AppState,
+    app: &AppState,
     home: &NamespacePath,
     token: &Token,
 ) -> Result<Vec<String>, OperationError> {
     match &token.entity {
-        Some(entity) => policies_of(edge, home, entity, edge.deadline()).await,
+        Some(entity) => policies_of(app, home, entity, app.deadline()).await,
         None => Ok(Vec::new()),
     }
 }

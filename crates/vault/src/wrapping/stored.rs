@@ -16,28 +16,28 @@ const POLICY: &str = "response-wrapping";
 
 /// Finds a wrapped response of a namespace, after a read barrier.
 pub async fn find_in(
-    edge: &AppState,
+    app: &AppState,
     namespace: &Namespace,
     by: LeaseSelector<'_>,
 ) -> Result<Option<Lease<WrappedResponse>>, OperationError> {
     let root = NamespacePath::root();
-    let found = edge
+    let found = app
         .leases
-        .find_now::<WrappedResponse>(&root, by, edge.deadline())
+        .find_now::<WrappedResponse>(&root, by, app.deadline())
         .await?;
     Ok(found.filter(|found| found.parent == namespace.anchor))
 }
 
 /// Scans the wrapped responses of a namespace whose request paths are in a directory.
 pub async fn scan<'a>(
-    edge: &'a AppState,
+    app: &'a AppState,
     namespace: &Namespace,
     directory: &'a str,
 ) -> Result<PathScan<'a, WrappedResponse>, OperationError> {
     let root = NamespacePath::root();
-    let scan = edge
+    let scan = app
         .leases
-        .scan::<WrappedResponse>(&root, directory, edge.deadline())
+        .scan::<WrappedResponse>(&root, directory, app.deadline())
         .await?;
     Ok(scan.children_of(namespace.anchor))
 }

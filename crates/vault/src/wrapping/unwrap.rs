@@ -42,7 +42,7 @@ pub(super) async fn lookup(
     headers: HeaderMap,
     body: Body,
 ) -> Result<ApiResponse, VaultError> {
-    describe(&call.edge, &call.caller, &presented_token(&headers, &body)?).await
+    describe(&call.app, &call.caller, &presented_token(&headers, &body)?).await
 }
 
 /// Like [`lookup`], for a `GET`, which can name the token in its query.
@@ -55,11 +55,11 @@ pub(super) async fn lookup_by_query(
         Some(token) => Zeroizing::new(token.into_bytes()),
         None => presented_token(&headers, &body)?,
     };
-    describe(&call.edge, &call.caller, &token).await
+    describe(&call.app, &call.caller, &token).await
 }
 
-async fn describe(edge: &AppState, caller: &Caller, token: &[u8]) -> Result<ApiResponse, VaultError> {
-    let found = find(edge, caller, token).await?;
+async fn describe(app: &AppState, caller: &Caller, token: &[u8]) -> Result<ApiResponse, VaultError> {
+    let found = find(app, caller, token).await?;
     let payload = LookupResponse {
         creation_path: &found.content.path,
         creation_time: times::format_time(found.made_ms),
@@ -74,15 +74,15 @@ pub(super) async fn unwrap(
     headers: HeaderMap,
     body: Body,
 ) -> Result<ApiResponse, VaultError> {
-    let found = find(&call.edge, &call.caller, &presented_token(&headers, &body)?).await?;
+    let found = find(&call.app, &call.caller, &presented_token(&headers, &body)?).await?;
     let secret = found.content.secret();
     let taken = call
-        .edge
+        .app
         .leases
         .redeem(&call.caller, &found, secret.as_ref(), call.deadline())
         .await?;
     let Some(taken) = taken else {
-        return Err(reject_invalid_token(&call.edge, &call.caller).await);
+        return Err(reject_invalid_token(&call.app, &call.caller).await);
     };
     let answer = taken.content.answer.as_str().as_bytes();
     Ok(ApiResponse::json_bytes(
@@ -93,7 +93,7 @@ pub(super) async fn unwrap(
 
 /// Replaces a wrapping token with a new one that has the original TTL.
 pub(super) async fn rewrap(call: Call, headers: HeaderMap, body: Body) -> Result<Response, VaultError> {
-    let found = find(&call.edge, &call.caller, &presented_token(&headers, &body)?).await?;
+    let found = find(&call.app, &call.caller, &presented_token(&headers, &body)?).await?;
     // A requested TTL can only shorten it.
     let mut ttl_ms = found.content.ttl_ms;
     if let Some(wanted) = wrap::requested_ttl(&headers)? {
@@ -106,12 +106,12 @@ pub(super) async fn rewrap(call: Call, headers: HeaderMap, body: Body) -> Result
     let new = wrap::new(parent, ttl_ms, wrapped);
     let (namespace, deadline) = (NamespacePath::root(), call.deadline());
     let granted = call
-        .edge
+        .app
         .leases
         .exchange(&call.caller, (former, &handle), &namespace, PREFIX, new, deadline)
         .await?;
     let Some(granted) = granted else {
-        return Err(reject_invalid_token(&call.edge, &call.caller).await);
+        return Err(reject_invalid_token(&call.app, &call.caller).await);
     };
     let mut response = wrap::wrap_info_response(&call.caller, &granted).into_response();
     response.extensions_mut().insert(WrappedMarker);
@@ -130,29 +130,29 @@ fn presented_token(headers: &HeaderMap, body: &Body) -> Result<Zeroizing<Vec<u8>
     Ok(Zeroizing::new(token.to_vec()))
 }
 
-async fn find(edge: &AppState, caller: &Caller, token: &[u8]) -> Result<Lease<WrappedResponse>, VaultError> {
-    let (namespace, deadline) = (NamespacePath::root(), edge.deadline());
-    let found = edge
+async fn find(app: &AppState, caller: &Caller, token: &[u8]) -> Result<Lease<WrappedResponse>, VaultError> {
+    let (namespace, deadline) = (NamespacePath::root(), app.deadline());
+    let found = app
         .leases
         .find_now(&namespace, LeaseSelector::Bearer(token), deadline)
         .await?;
     match found {
         Some(found) => Ok(found),
-        None => Err(reject_invalid_token(edge, caller).await),
+        None => Err(reject_invalid_token(app, caller).await),
     }
 }
 
 /// Audits the use of an invalid wrapping token, possibly aggregated. It may mean that the response was
 /// intercepted.
-async fn reject_invalid_token(edge: &AppState, caller: &Caller) -> VaultError {
-    if edge.cluster.view().meta().rules_version < FETCH {
+async fn reject_invalid_token(app: &AppState, caller: &Caller) -> VaultError {
+    if app.cluster.view().meta().rules_version < FETCH {
         // No wrapping tokens exist at this state machine version, and older nodes would not understand the
         // audit entry.
         return OperationError::NeedsUpgrade.into();
     }
     let subject = Subject::Other("a wrapping token that is not valid");
-    let deadline = edge.deadline();
-    let denied = edge.operations.deny(caller, Action::Redeem, subject, deadline);
+    let deadline = app.deadline();
+    let denied = app.operations.deny(caller, Action::Redeem, subject, deadline);
     match denied.await {
         OperationError::Denied => invalid("wrapping token is not valid or does not exist"),
         error => error.into(),

@@ -95,11 +95,11 @@ impl WrapRequest {
 
     /// Rejects the request if its caller has used up the quota. This runs before the handler, which could otherwise create
     /// a credential that is then lost.
-    pub(crate) async fn check_quota(&self, edge: &AppState) -> Result<(), VaultError> {
+    pub(crate) async fn check_quota(&self, app: &AppState) -> Result<(), VaultError> {
         let (root, subgroup) = (NamespacePath::root(), self.subgroup());
-        let check =
-            edge.leases
-                .is_within_quota::<WrappedResponse>((&root, &subgroup), QUOTA, edge.deadline());
+        let check = app
+            .leases
+            .is_within_quota::<WrappedResponse>((&root, &subgroup), QUOTA, app.deadline());
         if self.is_replacement || check.await? {
             return Ok(());
         }
@@ -119,7 +119,7 @@ impl WrapRequest {
     }
 
     /// Stores a response and returns its wrapping token instead. Errors and empty responses pass through.
-    pub async fn wrap_response(&self, edge: &AppState, response: Response) -> Response {
+    pub async fn wrap_response(&self, app: &AppState, response: Response) -> Response {
         let is_wrapped = response.extensions().get::<WrappedMarker>().is_some();
         if !response.status().is_success() || is_wrapped {
             return response;
@@ -139,13 +139,13 @@ impl WrapRequest {
         if self.only_tokens && answer.object_in("auth").is_none() {
             return Response::from_parts(parts, Sent::from(body));
         }
-        match self.store(edge, answer).await {
+        match self.store(app, answer).await {
             Ok(answer) => answer.into_response(),
             Err(refusal) => refusal.into_response(),
         }
     }
 
-    async fn store(&self, edge: &AppState, answer: Object) -> Result<ApiResponse, VaultError> {
+    async fn store(&self, app: &AppState, answer: Object) -> Result<ApiResponse, VaultError> {
         let ttl_ms = u64::try_from(self.ttl.as_millis()).unwrap_or(u64::MAX);
         let bytes = answer.as_str().len();
         let wrapped = WrappedResponse::new(&self.address, ttl_ms, answer);
@@ -155,8 +155,8 @@ impl WrapRequest {
             self.subgroup(),
             LeaseIdentifiers::random(PREFIX),
         );
-        let (leases, place) = (&edge.leases, (&root, &subgroup));
-        let granted = leases.grant_indexed(&self.caller, Action::Grant, place, names, new, edge.deadline());
+        let (leases, place) = (&app.leases, (&root, &subgroup));
+        let granted = leases.grant_indexed(&self.caller, Action::Grant, place, names, new, app.deadline());
         let granted = granted.await?;
         leases.charge_quota::<WrappedResponse>(&granted.lease.handle, bytes);
         Ok(wrap_info_response(&self.caller, &granted))

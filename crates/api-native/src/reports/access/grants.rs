@@ -47,14 +47,14 @@ impl GrantedAccess {
 
 /// Visits every principal, device and key. It blocks.
 pub(super) fn visit_holders(
-    edge: &AppState,
+    app: &AppState,
     targets: &[AccessTarget],
     visit: &mut AccessVisitor<'_>,
 ) -> Result<(), OperationError> {
     let runtime = Handle::current();
     let mut granted = GrantedAccess(BTreeMap::new());
-    for (principal, grants) in edge.grants.all() {
-        let grants = runtime.block_on(edge.mounts.resolve_grants(&grants, edge.deadline()))?;
+    for (principal, grants) in app.grants.all() {
+        let grants = runtime.block_on(app.mounts.resolve_grants(&grants, app.deadline()))?;
         let who = principal.as_str();
         let mut allowed = allowed_by(&grants, targets, |position, pattern| {
             format!("grant {position} of {who}: secret {pattern}")
@@ -67,7 +67,7 @@ pub(super) fn visit_holders(
                 "client certificate"
             }
             PrincipalKind::Tag => "any device or key with this tag",
-            PrincipalKind::Jwt if edge.crud.provider.is_some() => "JWT in the CRUD API",
+            PrincipalKind::Jwt if app.crud.provider.is_some() => "JWT in the CRUD API",
             // Devices and keys are listed below if they exist. The grants file gives the other kinds nothing.
             _ => continue,
         };
@@ -84,7 +84,7 @@ pub(super) fn visit_holders(
         }
         visit(access_rows(HolderKind::Principal, who, description, allowed))?;
     }
-    if edge.identifier.is_for_development() {
+    if app.identifier.is_for_development() {
         let allowed = every_permission(targets.iter(), "development cluster");
         visit(access_rows(
             HolderKind::Principal,
@@ -93,16 +93,16 @@ pub(super) fn visit_holders(
             allowed,
         ))?;
     }
-    visit_devices(edge, &runtime, &granted, visit)?;
+    visit_devices(app, &runtime, &granted, visit)?;
     let (root, mut after) = (NamespacePath::root(), None::<Arc<str>>);
     loop {
-        let page = edge
+        let page = app
             .leases
-            .list_page::<ApiKey>(&root, after.as_deref(), PAGE_SIZE, edge.deadline());
+            .list_page::<ApiKey>(&root, after.as_deref(), PAGE_SIZE, app.deadline());
         let (keys, has_more) = runtime.block_on(page)?;
         for key in &keys {
             let who = format!("key:{}", key.handle);
-            let allowed = allowed_for_key(edge, key, &who, &granted, targets);
+            let allowed = allowed_for_key(app, key, &who, &granted, targets);
             visit(access_rows(
                 HolderKind::Key,
                 &who,
@@ -118,18 +118,18 @@ pub(super) fn visit_holders(
 }
 
 fn visit_devices(
-    edge: &AppState,
+    app: &AppState,
     runtime: &Handle,
     granted: &GrantedAccess,
     visit: &mut AccessVisitor<'_>,
 ) -> Result<(), OperationError> {
     let mut after: Option<String> = None;
     loop {
-        let page = edge
+        let page = app
             .devices
-            .list_page(after.as_deref(), PAGE_SIZE, |_, _| true, edge.deadline());
+            .list_page(after.as_deref(), PAGE_SIZE, |_, _| true, app.deadline());
         let page = runtime.block_on(page)?;
-        let now_ms = edge.cluster.view().time_ms();
+        let now_ms = app.cluster.view().time_ms();
         for known in &page.devices {
             let (who, device) = (format!("device:{}", known.id), &known.device);
             let has_expired = device.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms);
@@ -148,7 +148,7 @@ fn visit_devices(
 }
 
 fn allowed_for_key(
-    edge: &AppState,
+    app: &AppState,
     key: &Lease<ApiKey>,
     who: &str,
     granted: &GrantedAccess,
@@ -159,7 +159,7 @@ fn allowed_for_key(
             let mut allowed = Vec::new();
             for target in targets
                 .iter()
-                .filter(|target| is_in_project(edge, project, target))
+                .filter(|target| is_in_project(app, project, target))
             {
                 let store = StorePath {
                     namespace: target.name.namespace.clone(),
@@ -187,7 +187,7 @@ fn allowed_for_key(
 }
 
 /// Whether the secret's mount is a region that a Scaleway key may use.
-fn is_in_project(edge: &AppState, project: &ProjectPermissions, target: &AccessTarget) -> bool {
+fn is_in_project(app: &AppState, project: &ProjectPermissions, target: &AccessTarget) -> bool {
     let default = StorePath::setec();
     let is_region = |region: &StoreName| {
         // This region is the default mount, wherever that is mounted.
@@ -199,7 +199,7 @@ fn is_in_project(edge: &AppState, project: &ProjectPermissions, target: &AccessT
                 && mounted.path.trim_end_matches('/') == region.as_str().trim_matches('/')
         })
     };
-    let mut regions = edge.scaleway.regions.values();
+    let mut regions = app.scaleway.regions.values();
     regions.any(|region| project.includes_mount(region) && is_region(region))
 }
 

@@ -62,7 +62,7 @@ async fn show(call: Call) -> Result<ApiResponse, VaultError> {
     }
     let deadline = call.deadline();
     let only = query::parameter(call.query(), "mount_accessor").filter(|only| !only.is_empty());
-    call.edge
+    call.app
         .leases
         .record_listing::<Failures>(&call.caller, deadline)
         .await?;
@@ -76,7 +76,7 @@ async fn show(call: Call) -> Result<ApiResponse, VaultError> {
             false => ControlFlow::Break(()),
         }
     };
-    call.edge
+    call.app
         .leases
         .each(call.namespace_path(), None, take, deadline)
         .await?;
@@ -120,14 +120,13 @@ async fn unlock(
         return Err(invalid("an alias cannot contain control characters"));
     }
     let (handle, deadline) = (handle(&accessor, &alias), call.deadline());
-    let failures = call.edge.leases.find_now::<Failures>(
-        call.namespace_path(),
-        LeaseSelector::Handle(&handle),
-        deadline,
-    );
+    let failures =
+        call.app
+            .leases
+            .find_now::<Failures>(call.namespace_path(), LeaseSelector::Handle(&handle), deadline);
     if let Some(failures) = failures.await? {
         match call
-            .edge
+            .app
             .leases
             .revoke(&call.caller, &failures, false, deadline)
             .await

@@ -79,9 +79,9 @@ impl<'a> LoginName<'a> {
     }
 
     /// Whether the name is locked. This is also a read barrier.
-    pub async fn is_locked_out(&self, edge: &AppState, deadline: Instant) -> Result<bool, OperationError> {
+    pub async fn is_locked_out(&self, app: &AppState, deadline: Instant) -> Result<bool, OperationError> {
         let by = LeaseSelector::Handle(&self.handle);
-        let failures = edge
+        let failures = app
             .leases
             .find_now::<Failures>(self.address.namespace_path(), by, deadline);
         Ok(failures
@@ -92,7 +92,7 @@ impl<'a> LoginName<'a> {
     /// Counts a failure.
     pub async fn record_failure(
         &self,
-        edge: &AppState,
+        app: &AppState,
         caller: &Caller,
         deadline: Instant,
     ) -> Result<Result<(), LockedOutError>, OperationError> {
@@ -103,13 +103,13 @@ impl<'a> LoginName<'a> {
             content: Failures { count },
             lifetime_ms: LOCKOUT_MS,
         };
-        self.update_failures(edge, caller, count, deadline).await
+        self.update_failures(app, caller, count, deadline).await
     }
 
     /// Resets the count after a correct password.
     pub async fn record_success(
         &self,
-        edge: &AppState,
+        app: &AppState,
         caller: &Caller,
         deadline: Instant,
     ) -> Result<Result<(), LockedOutError>, OperationError> {
@@ -120,13 +120,13 @@ impl<'a> LoginName<'a> {
                 LeaseUpdate::Ends
             }
         };
-        self.update_failures(edge, caller, forget, deadline).await
+        self.update_failures(app, caller, forget, deadline).await
     }
 
     /// Updates the count unless the name is locked. `next` is given the count including this attempt.
     async fn update_failures(
         &self,
-        edge: &AppState,
+        app: &AppState,
         caller: &Caller,
         next: impl Fn(u32) -> LeaseUpdate<Failures> + Send + Sync,
         deadline: Instant,
@@ -136,7 +136,7 @@ impl<'a> LoginName<'a> {
             present => (next(present.map_or(0, |failures| failures.count) + 1), Ok(())),
         };
         let at = (&*self.handle, self.address.mounted.mount.anchor);
-        edge.leases
+        app.leases
             .amend(caller, self.address.namespace_path(), at, change, deadline)
             .await
     }
