@@ -15,10 +15,12 @@ use tokio_util::{
     io::StreamReader,
 };
 
+type ResponseLines = FramedRead<StreamReader<BoxStream<'static, io::Result<Bytes>>, Bytes>, LinesCodec>;
+
 /// A report that is being received.
 pub struct Report<Row> {
     /// `None` after the summary.
-    lines: Option<FramedRead<StreamReader<BoxStream<'static, io::Result<Bytes>>, Bytes>, LinesCodec>>,
+    lines: Option<ResponseLines>,
     row: PhantomData<fn() -> Row>,
 }
 
