@@ -1,5 +1,5 @@
 //! Interactive use of the CLI: hidden prompts and confirmations on a terminal, configuration errors, and the
-//! instructions that `conclave dev` and `conclave pki` print. `command.rs` and `dev_mode.rs` cover use from
+//! instructions that `conclave dev` and `conclave pki` print. `cli.rs` and `dev_mode.rs` cover use from
 //! scripts.
 
 use conclave_dev::{PortChoice, Ports};

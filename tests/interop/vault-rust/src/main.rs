@@ -41,13 +41,13 @@ async fn main() -> anyhow::Result<()> {
 
 async fn check_versions(root: &VaultClient, prefix: &str) -> anyhow::Result<()> {
     let path = &format!("{prefix}rust/versions");
-    refused(404, "", kv2::read::<Value>(root, "secret", path).await);
+    assert_rejected(404, "", kv2::read::<Value>(root, "secret", path).await);
     let secret = json!({ "user": "a", "größe": [1, 2.5, null] });
     let first = SetSecretRequestOptions { cas: 0 };
     let written = kv2::set_with_options(root, "secret", path, &secret, first.clone()).await?;
     assert_eq!(written.version, 1);
     let again = kv2::set_with_options(root, "secret", path, &secret, first).await;
-    refused(400, "did not match", again);
+    assert_rejected(400, "did not match", again);
     kv2::set(root, "secret", path, &json!({ "user": "b" })).await?;
     assert_eq!(
         kv2::read::<Value>(root, "secret", path).await?,
@@ -65,7 +65,7 @@ async fn check_versions(root: &VaultClient, prefix: &str) -> anyhow::Result<()> 
     let metadata = kv2::read_metadata(root, "secret", path).await?;
     assert!(metadata.versions["1"].destroyed && !metadata.versions["2"].destroyed);
     kv2::delete_metadata(root, "secret", path).await?;
-    refused(404, "", kv2::read_metadata(root, "secret", path).await);
+    assert_rejected(404, "", kv2::read_metadata(root, "secret", path).await);
     Ok(())
 }
 
@@ -83,17 +83,17 @@ async fn check_tokens_and_policies(root: &VaultClient, prefix: &str) -> anyhow::
     wanted.meta(HashMap::from([("team".to_owned(), "a".to_owned())]));
     let made = token::new(root, Some(&mut wanted)).await?;
     assert_eq!(made.policies, ["default", name]);
-    let app = holding(&made.client_token)?;
+    let app = client_with_token(&made.client_token)?;
     assert_eq!(
         kv2::read::<Value>(&app, "secret", path).await?,
         json!({ "a": "b" })
     );
     let denied = kv2::set(&app, "secret", path, &json!({})).await;
-    refused(403, "permission denied", denied);
+    assert_rejected(403, "permission denied", denied);
     assert_eq!(app.lookup().await?.accessor, made.accessor);
     assert_eq!(app.renew(Some("2h")).await?.lease_duration, 7200);
     app.revoke().await?;
-    refused(403, "permission denied", app.lookup().await);
+    assert_rejected(403, "permission denied", app.lookup().await);
     sys::policy::delete(root, name).await?;
     Ok(())
 }
@@ -111,7 +111,7 @@ async fn check_mounts(root: &VaultClient, path: &str) -> anyhow::Result<()> {
     assert_eq!(kv1::get::<Value>(root, path, "a").await?, json!({ "x": "y" }));
     assert_eq!(kv1::list(root, path, "").await?.data.keys, ["a"]);
     kv1::delete(root, path, "a").await?;
-    refused(404, "", kv1::get::<Value>(root, path, "a").await);
+    assert_rejected(404, "", kv1::get::<Value>(root, path, "a").await);
     sys::mount::disable(root, path).await?;
     Ok(())
 }
@@ -136,10 +136,10 @@ async fn check_approle(root: &VaultClient, mount: &str) -> anyhow::Result<()> {
 
     let logged = approle::login(root, mount, &role_id, &secret_id).await?;
     assert_eq!(logged.lease_duration, 600);
-    let app = holding(&logged.client_token)?;
+    let app = client_with_token(&logged.client_token)?;
     assert_eq!(app.lookup().await?.path, format!("auth/{mount}/login"));
     sys::auth::disable(root, mount).await?;
-    refused(403, "permission denied", app.lookup().await);
+    assert_rejected(403, "permission denied", app.lookup().await);
     Ok(())
 }
 
