@@ -1,0 +1,20 @@
+//! Secrets as environment variables, for `conclave run`, `conclave import env` and `conclave export`.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | [`dotenv`] | parses .env files |
+//! | [`names`] | maps secrets and their fields to variables |
+//! | [`export`] | writes variables in a format that other programs read |
+//!
+//! Nothing is expanded or executed, and no error quotes a value.
+//!
+//! May depend on `conclave-files` and `conclave-types`. It sends no requests.
+
+pub mod dotenv;
+pub mod export;
+pub mod names;
+
+/// Why secrets cannot be turned into variables or exported. The message names the secret.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct EnvError(String);
