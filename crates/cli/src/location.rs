@@ -1,0 +1,176 @@
+//! The `--mount` and `--namespace` options, and the hints for a user who looks for a secret in the wrong mount.
+
+use super::{CliError, connection::Connection};
+use clap::{Args, builder::NonEmptyStringValueParser};
+use conclave_client::{Client, ClientError, store::Location, views::MountDescription};
+use std::borrow::Cow;
+
+/// The KV mount that holds the secrets.
+///
+/// Empty values are rejected, so that an unset shell variable does not select the default mount.
+#[derive(Args, Debug, Clone)]
+pub struct LocationArgs {
+    /// The path of the KV mount. Default: the default mount, secret/
+    #[arg(long, value_name = "PATH", value_parser = NonEmptyStringValueParser::new())]
+    mount: Option<String>,
+    /// The mount's namespace, as a path from the root namespace, or "root". Default: that of the context, or the root
+    /// namespace
+    #[arg(long, value_name = "PATH", value_parser = NonEmptyStringValueParser::new())]
+    namespace: Option<String>,
+}
+
+impl LocationArgs {
+    /// The mount that these options name, in the context's namespace unless they name one.
+    pub fn resolve(&self, connection: &Connection) -> Result<Location, CliError> {
+        let namespace = match &self.namespace {
+            Some(namespace) => Some(namespace.clone()),
+            None => connection.namespace()?,
+        };
+        Ok(Location::new(namespace.as_deref(), self.mount.as_deref()))
+    }
+
+    /// These options as shell words, each after a space, for a suggested command.
+    pub fn to_options(&self) -> String {
+        let option = |name: &str, value: Option<&str>| {
+            value.map_or_else(String::new, |value| format!(" --{name} {}", shell_word(value)))
+        };
+        option("namespace", self.namespace.as_deref()) + &option("mount", self.mount.as_deref())
+    }
+}
+
+/// Quotes `text` if a POSIX shell would interpret any of it.
+pub fn shell_word(text: &str) -> Cow<'_, str> {
+    let is_plain = |character: char| character.is_ascii_alphanumeric() || "/._-:@+,".contains(character);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        return text.into();
+    }
+    format!("'{}'", text.replace('\'', r"'\''")).into()
+}
+
+/// Adds [`mount_hint`] to the error for a secret that was not found. It also adds it to a denial, which is what a caller
+/// gets whose permissions are in the other mount. Other errors are unchanged.
+pub async fn explain_not_found(
+    client: &Client,
+    location: &Location,
+    name: &str,
+    error: ClientError,
+) -> ClientError {
+    let with_hint = |message: String, hint: Option<String>| match hint {
+        Some(hint) => format!("{message}; {hint}"),
+        None => message,
+    };
+    match error {
+        ClientError::NotFound(mut message) => {
+            // setec's API does not name the secret.
+            let quoted = format!("{name:?}");
+            if location.is_default() && !message.contains(&quoted) {
+                message = format!("{message}: {quoted}");
+            }
+            ClientError::NotFound(with_hint(message, mount_hint(client, location, name).await))
+        }
+        ClientError::Denied(message) if message.starts_with("access denied") => {
+            ClientError::Denied(with_hint(message, mount_hint(client, location, name).await))
+        }
+        error => error,
+    }
+}
+
+/// If no mount was given and `name`, or a prefix of names, starts with the path of a KV mount: a clause that says how to
+/// address that mount.
+pub async fn mount_hint(client: &Client, location: &Location, name: &str) -> Option<String> {
+    if location.mount.is_some() || !name.contains('/') {
+        return None;
+    }
+    hint_among(&kv_mounts(client, location).await, location, name)
+}
+
+/// The KV mounts that the caller can see in the location's namespace and below it. They are only for hints, so a failed
+/// request counts as no mounts.
+pub async fn kv_mounts(client: &Client, location: &Location) -> Vec<MountDescription> {
+    let mounts = client.mounts(location.namespace.as_deref()).await;
+    let mut mounts = mounts.unwrap_or_default();
+    mounts.retain(|mount| mount.kv_version.is_some());
+    mounts
+}
+
+/// A mount's path from the root namespace, with a trailing slash.
+pub fn full_path(mount: &MountDescription) -> String {
+    match mount.namespace.as_str() {
+        "" => mount.path.clone(),
+        namespace => format!("{namespace}/{}", mount.path),
+    }
+}
+
+/// Whether `location` selects this mount.
+pub fn selects(location: &Location, mount: &MountDescription) -> bool {
+    if location.is_default() {
+        mount.is_default
+    } else {
+        full_path(mount) == location.to_string()
+    }
+}
+
+fn hint_among(mounts: &[MountDescription], location: &Location, name: &str) -> Option<String> {
+    // As in Vault, a path can start at the current namespace or at the root.
+    let relative = location
+        .namespace
+        .as_ref()
+        .map(|namespace| format!("{namespace}/{name}"));
+    let paths = relative.as_deref().into_iter().chain([name]);
+    let (mount, rest) = paths
+        .flat_map(|path| mounts.iter().map(move |mount| (mount, path)))
+        .find_map(|(mount, path)| Some((mount, path.strip_prefix(full_path(mount).as_str())?)))?;
+    let mut words = Vec::new();
+    if mount.namespace != location.namespace.as_deref().unwrap_or_default() {
+        words.extend(["--namespace", mount.namespace.as_str()]);
+    }
+    words.extend(["--mount", mount.path.trim_end_matches('/')]);
+    if !rest.is_empty() {
+        words.push(rest);
+    }
+    let words: Vec<_> = words.into_iter().map(shell_word).collect();
+    Some(format!(
+        "{name:?} starts like the mount {}, but a name does not include its mount: use `{}`",
+        full_path(mount),
+        words.join(" ")
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hint(namespace: Option<&str>, name: &str) -> Option<String> {
+        let mounts = [("", "secret/"), ("", "team/kv/"), ("eu", "apps/")].map(|(namespace, path)| {
+            let mut mount = MountDescription::default();
+            (mount.namespace, mount.path) = (namespace.to_owned(), path.to_owned());
+            mount
+        });
+        hint_among(&mounts, &Location::new(namespace, None), name)
+    }
+
+    #[test]
+    fn the_hint_has_the_options_for_the_mount() {
+        for (namespace, name, options) in [
+            (None, "secret/app/db", "`--mount secret app/db`"),
+            (None, "team/kv/a b", "`--mount team/kv 'a b'`"),
+            (None, "team/kv/", "`--mount team/kv`"),
+            (None, "eu/apps/db", "`--namespace eu --mount apps db`"),
+            (Some("eu"), "apps/db", "`--mount apps db`"),
+            (Some("eu"), "eu/apps/db", "`--mount apps db`"),
+        ] {
+            let hint = hint(namespace, name).expect("a hint");
+            assert!(hint.ends_with(options), "{hint}");
+        }
+        for name in ["team/db", "team/kv2/db", "apps/db"] {
+            assert_eq!(hint(None, name), None);
+        }
+    }
+
+    #[test]
+    fn shell_words_are_quoted_when_needed() {
+        assert_eq!(shell_word("app/db-1.key"), "app/db-1.key");
+        assert_eq!(shell_word("it's $HOME"), r"'it'\''s $HOME'");
+        assert_eq!(shell_word(""), "''");
+    }
+}
