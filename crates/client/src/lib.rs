@@ -30,6 +30,7 @@
 //! | Task | Start at |
 //! |---|---|
 //! | Read and write secrets in the default mount, `secret/` | [`Client::get`], [`Client::put`] |
+//! | Use any mount or namespace; read many secrets together | [`Client::store`] |
 //! | Rotate a secret, and notice rotations | [`Client::activate`], [`Client::get_if_changed`], [`Client::follow_events`] |
 //! | Read the audit log | [`Client::audit_list`], [`Client::follow_audit`] |
 //! | Operate the cluster | [`Client::status`], [`Client::members`], [`Client::backup`] |
@@ -96,19 +97,22 @@ mod setec;
 mod setec_server;
 mod settings;
 mod source_retries;
+mod store_client;
 mod tls_diagnosis;
 mod transport;
 pub mod types;
+mod view_requests;
 
 pub use backup::Download;
 #[doc(inline)]
 pub use conclave_proto::reports;
 #[doc(inline)]
-pub use conclave_proto::{audit_export, audit_search, events, messages};
+pub use conclave_proto::{audit_export, audit_search, events, messages, store, views};
 pub use error::ClientError;
 pub use follow::{Followed, Follower, Received};
 pub use keyed::{KeyedAnswer, KeyedClient};
 pub use report::Report;
 pub use setec::{SecretInfo, SecretValue};
 pub use settings::{Settings, SettingsError};
+pub use store_client::{PutOptions, Rollback, StoreClient};
 pub use transport::{Client, Repetition};

@@ -8,6 +8,7 @@ pub use conclave_proto::{
     Approval, Permission,
     audit_entry::{AccessDecision, AuditedVaultRequest},
     bundle::{Hash, Opening, Preimage, ProvenRecord},
+    identity::AuditIdentity,
     tailnet_permissions::{
         Access, AuthKeyCapabilities, InvalidScopeError, Scope, Scopes, TailnetPermissions,
     },

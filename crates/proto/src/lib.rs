@@ -13,7 +13,9 @@ pub mod messages;
 mod permission;
 pub mod reports;
 pub mod setec;
+pub mod store;
 pub mod tailnet_permissions;
+pub mod views;
 
 pub use approval::Approval;
 pub use permission::Permission;

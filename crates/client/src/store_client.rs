@@ -1,0 +1,447 @@
+//! Reads and writes the secrets of any KV mount, through the native API's `store/` routes.
+
+use super::{Client, ClientError, Repetition};
+use bytes::Bytes;
+use conclave_proto::{
+    messages::SecretDeleted,
+    store::{
+        CreateNumberedVersion, EditMetadata, GetSecrets, ListSecrets, Location, MetadataEdit, MetadataEdited,
+        NamedValue, PutSecret, SecretDescription, SecretPage, SecretRequest, SecretSelector, SecretSummary,
+        SecretValues, VersionRequest, VersionStatus, VersionWritten, VersionsChanged, VersionsRequest,
+    },
+};
+use conclave_types::plaintext::{self, Plaintext};
+use futures::{StreamExt, TryStreamExt, stream};
+use reqwest::{Method, StatusCode};
+use serde::{Serialize, de::DeserializeOwned};
+
+/// The secrets of one KV mount. It shares its [`Client`]'s connections.
+///
+/// Each method names the grant that it requires; a token needs what the equivalent KV request needs. Nodes of version
+/// 0.1.0 lack these routes. For the default mount, the methods that say so then use setec's API. Otherwise the error is one
+/// for which [`ClientError::needs_newer_node`] holds.
+///
+/// # Examples
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let cluster = conclave_testkit::TestCluster::builder().nodes(1).start().await;
+/// # let client = cluster.client();
+/// use conclave_client::{PutOptions, store::Location};
+///
+/// let store = client.store(&Location::default());
+/// store.put("app/db", b"correct horse", PutOptions::activating()).await?;
+/// let values = store.get_prefix("app/").await?;
+/// assert_eq!(values[0].bytes(), b"correct horse");
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone)]
+pub struct StoreClient {
+    client: Client,
+    location: Location,
+}
+
+/// How [`StoreClient::put`] writes. By default it stages the version, without a condition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct PutOptions {
+    /// Whether the version becomes active in the same operation.
+    pub activate: bool,
+    /// Check-and-set: the version that must be active, or 0 for none.
+    pub cas: Option<u32>,
+}
+
+impl PutOptions {
+    /// Options with both fields.
+    pub fn new(activate: bool, cas: Option<u32>) -> Self {
+        Self { activate, cas }
+    }
+
+    /// Activates the version, without a condition.
+    pub fn activating() -> Self {
+        Self::new(true, None)
+    }
+}
+
+/// The result of [`StoreClient::rollback`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Rollback {
+    /// The version that was active.
+    pub from: u32,
+    /// The version that is active now.
+    pub to: u32,
+}
+
+/// The number of concurrent reads through setec's API, well below a node's limit per caller.
+const SETEC_READS_MAX: usize = 8;
+
+impl Client {
+    /// Returns a client of the secrets at `location`. It sends no request.
+    pub fn store(&self, location: &Location) -> StoreClient {
+        StoreClient {
+            client: self.clone(),
+            location: location.clone(),
+        }
+    }
+
+    /// Returns one page of the secrets on which the caller has `info`.
+    pub async fn list_secrets(&self, request: &ListSecrets) -> Result<SecretPage, ClientError> {
+        self.read_new_route("store/list", request).await
+    }
+
+    /// Sends a request that changes nothing to a route that version 0.1.0 lacks.
+    pub(super) async fn read_new_route<T: DeserializeOwned>(
+        &self,
+        route: &str,
+        request: &impl Serialize,
+    ) -> Result<T, ClientError> {
+        let response = self.post_new_route(route, request, Repetition::Harmless).await;
+        response.map_err(ClientError::of_reading)
+    }
+
+    async fn post_new_route<T: DeserializeOwned>(
+        &self,
+        route: &str,
+        request: &impl Serialize,
+        repetition: Repetition,
+    ) -> Result<T, ClientError> {
+        let body = Bytes::from_owner(plaintext::json(request));
+        let response = self.exchange(Method::POST, route, body, repetition).await;
+        response.map_err(explain_unknown_route)
+    }
+}
+
+const NEEDS_NEWER_NODE: &str =
+    "the node runs an older version of Conclave, which does not support this request; upgrade the nodes";
+
+/// Rewords the error for a route that the node does not have.
+pub(super) fn explain_unknown_route(error: ClientError) -> ClientError {
+    if is_unknown_route(&error) {
+        return ClientError::Other(NEEDS_NEWER_NODE.to_owned());
+    }
+    error
+}
+
+/// Whether the node returned a 404 that is not in the native API's error format.
+fn is_unknown_route(error: &ClientError) -> bool {
+    let start = format!("the node returned {}", StatusCode::NOT_FOUND);
+    matches!(error, ClientError::Other(message) if message.starts_with(&start))
+}
+
+impl ClientError {
+    /// Whether the request failed because the node is too old to have its route. Nothing was changed.
+    pub fn needs_newer_node(&self) -> bool {
+        matches!(self, Self::Other(message) if message == NEEDS_NEWER_NODE) || is_unknown_route(self)
+    }
+}
+
+impl StoreClient {
+    /// The mount that this client addresses.
+    pub fn location(&self) -> &Location {
+        &self.location
+    }
+
+    /// Lists the secrets whose names start with `prefix` and on which the caller has `info`, sorted by name. Works with
+    /// version 0.1.0.
+    pub async fn list(&self, prefix: &str) -> Result<Vec<SecretSummary>, ClientError> {
+        let mut request = ListSecrets::default();
+        request.location = self.location.clone();
+        prefix.clone_into(&mut request.prefix);
+        request.limit = Some(ListSecrets::LIMIT_MAX);
+        let mut secrets = Vec::new();
+        loop {
+            let page = match self.client.list_secrets(&request).await {
+                Err(error) if self.can_use_setec(&error) => return self.list_through_setec(prefix).await,
+                page => page?,
+            };
+            secrets.extend(page.secrets);
+            match page.next {
+                Some(next) => request.after = next,
+                None => return Ok(secrets),
+            }
+        }
+    }
+
+    /// Returns a secret's metadata, and the state, time and author of each version. Requires `info`.
+    pub async fn info(&self, name: &str) -> Result<SecretDescription, ClientError> {
+        let request = self.secret_request(name);
+        self.client.read_new_route("store/info", &request).await
+    }
+
+    /// Returns the value of `version`, or of the active version. Requires `get`. Works with version 0.1.0.
+    pub async fn get(&self, name: &str, version: Option<u32>) -> Result<NamedValue, ClientError> {
+        let mut values = self.get_many(&[SecretSelector::new(name, version)]).await?;
+        let missing = || ClientError::Other("the node's response has no value".to_owned());
+        values.pop().ok_or_else(missing)
+    }
+
+    /// Returns all these values, in order, or fails with an error that names a secret. Requires `get` on each. Works with
+    /// version 0.1.0.
+    ///
+    /// Each value is read and audited separately, so the result is not a snapshot. A secret that was selected by
+    /// [`SecretSelector::if_changed`] and has not changed is omitted, and not audited.
+    pub async fn get_many(&self, secrets: &[SecretSelector]) -> Result<Vec<NamedValue>, ClientError> {
+        let mut values = Vec::with_capacity(secrets.len());
+        for batch in secrets.chunks(GetSecrets::SECRETS_MAX) {
+            let mut request = GetSecrets::default();
+            request.location = self.location.clone();
+            request.secrets = batch.to_vec();
+            let response = self.client.read_new_route::<SecretValues>("store/get", &request);
+            values.extend(match response.await {
+                Err(error) if self.can_use_setec(&error) => self.get_through_setec(request.secrets).await?,
+                response => response?.secrets,
+            });
+        }
+        Ok(values)
+    }
+
+    /// Returns the active value of every secret that [`Self::list`] shows for `prefix`, or fails. Secrets without an
+    /// active version, or whose active version is deleted, are omitted. Requires `info` and `get`. Works with version 0.1.0.
+    pub async fn get_prefix(&self, prefix: &str) -> Result<Vec<NamedValue>, ClientError> {
+        let mut listed = self.list(prefix).await?;
+        listed.retain(|secret| secret.active.is_some());
+        let select = |secret: &SecretSummary| SecretSelector::new(&secret.name, None);
+        let selected: Vec<SecretSelector> = listed.iter().map(select).collect();
+        self.get_many(&selected).await
+    }
+
+    /// Stores a value. Requires `put`, and `activate` to activate it. A value equal to the active or the latest version's
+    /// creates no new version. **Not idempotent** with check-and-set.
+    ///
+    /// Without check-and-set it works with version 0.1.0, where activating is a second request, and `is_new` is always true.
+    pub async fn put(
+        &self,
+        name: &str,
+        value: &[u8],
+        options: PutOptions,
+    ) -> Result<VersionWritten, ClientError> {
+        let mut request = PutSecret::new(self.location.clone(), name, Plaintext::new(value.to_vec()));
+        (request.activate, request.cas) = (options.activate, options.cas);
+        let repetition = match options.cas {
+            Some(_) => Repetition::Harmful,
+            None => Repetition::Harmless,
+        };
+        match self
+            .client
+            .post_new_route("store/put", &request, repetition)
+            .await
+        {
+            Err(error) if options.cas.is_none() && self.can_use_setec(&error) => {
+                self.put_through_setec(name, value, options.activate).await
+            }
+            written => written,
+        }
+    }
+
+    /// Creates exactly this version, whose number must be unused. Requires `create-version`, and `activate` to activate it.
+    /// **Not idempotent.**
+    pub async fn create_version(
+        &self,
+        name: &str,
+        version: u32,
+        value: &[u8],
+        activate: bool,
+    ) -> Result<VersionWritten, ClientError> {
+        let value = Plaintext::new(value.to_vec());
+        let mut request = CreateNumberedVersion::new(self.location.clone(), name, version, value);
+        request.activate = activate;
+        let route = "store/create-version";
+        self.client
+            .post_new_route(route, &request, Repetition::Harmful)
+            .await
+    }
+
+    /// Makes a version the active one. Requires `activate`. Works with version 0.1.0.
+    pub async fn activate(&self, name: &str, version: u32) -> Result<(), ClientError> {
+        let request = self.version_request(name, version);
+        match self
+            .change_versions("store/activate", &request, Repetition::Harmless)
+            .await
+        {
+            Err(error) if self.can_use_setec(&error) => self.client.activate(name, version).await,
+            changed => changed.map(drop),
+        }
+    }
+
+    /// Activates the highest readable version below the active one. Requires `info` and `activate`. **Not idempotent**: each
+    /// call goes back one more version.
+    pub async fn rollback(&self, name: &str) -> Result<Rollback, ClientError> {
+        let secret = self.info(name).await?;
+        let readable = secret
+            .versions
+            .iter()
+            .filter(|version| version.state == VersionStatus::Enabled);
+        let earlier = readable
+            .map(|version| version.version)
+            .filter(|&version| Some(version) < secret.active);
+        let (Some(from), Some(to)) = (secret.active, earlier.max()) else {
+            let message = format!("{name:?} has no readable version before the active one");
+            return Err(ClientError::Invalid(message));
+        };
+        self.activate(name, to).await?;
+        Ok(Rollback { from, to })
+    }
+
+    /// Soft-deletes these versions, or the active one if there are none, and returns their numbers. Requires `delete`, and
+    /// `info` to find the active version. **Not idempotent.**
+    pub async fn soft_delete(&self, name: &str, versions: &[u32]) -> Result<Vec<u32>, ClientError> {
+        let request = self.versions_request(name, versions);
+        self.change_versions("store/soft-delete", &request, Repetition::Harmful)
+            .await
+    }
+
+    /// Undeletes these versions and returns their numbers. Requires `delete`. **Not idempotent.**
+    ///
+    /// Without versions it also requires `info`, and undeletes the first of these that is deleted: the whole secret, if the
+    /// Scaleway API scheduled its deletion; the active version; the highest deleted version.
+    pub async fn undelete(&self, name: &str, versions: &[u32]) -> Result<Vec<u32>, ClientError> {
+        let request = self.versions_request(name, versions);
+        self.change_versions("store/undelete", &request, Repetition::Harmful)
+            .await
+    }
+
+    /// Permanently destroys a version that is not active. Requires `delete`. **Not idempotent.**
+    pub async fn destroy_version(&self, name: &str, version: u32) -> Result<(), ClientError> {
+        let request = self.version_request(name, version);
+        let changed = self.change_versions("store/destroy-version", &request, Repetition::Harmful);
+        changed.await.map(drop)
+    }
+
+    /// Permanently destroys a secret with all its versions, and returns whether it existed. Requires `delete`. **Not
+    /// idempotent**, because a retry would report that it did not.
+    pub async fn delete(&self, name: &str) -> Result<bool, ClientError> {
+        let request = self.secret_request(name);
+        let response =
+            self.client
+                .post_new_route::<SecretDeleted>("store/delete", &request, Repetition::Harmful);
+        Ok(response.await?.deleted)
+    }
+
+    /// Changes the metadata of an existing secret. Requires `put`, and `delete` too for the settings that can hide or
+    /// destroy versions. **Not idempotent** with check-and-set.
+    pub async fn edit_metadata(
+        &self,
+        name: &str,
+        edit: &MetadataEdit,
+    ) -> Result<MetadataEdited, ClientError> {
+        let mut request = EditMetadata::default();
+        (request.location, request.secret, request.edit) =
+            (self.location.clone(), name.to_owned(), edit.clone());
+        let repetition = match edit.cas {
+            Some(_) => Repetition::Harmful,
+            None => Repetition::Harmless,
+        };
+        self.client
+            .post_new_route("store/metadata", &request, repetition)
+            .await
+    }
+
+    async fn change_versions(
+        &self,
+        route: &str,
+        request: &impl Serialize,
+        repetition: Repetition,
+    ) -> Result<Vec<u32>, ClientError> {
+        let changed: VersionsChanged = self.client.post_new_route(route, request, repetition).await?;
+        Ok(changed.versions)
+    }
+
+    fn secret_request(&self, name: &str) -> SecretRequest {
+        let mut request = SecretRequest::default();
+        (request.location, request.secret) = (self.location.clone(), name.to_owned());
+        request
+    }
+
+    fn version_request(&self, name: &str, version: u32) -> VersionRequest {
+        let mut request = VersionRequest::default();
+        (request.location, request.secret, request.version) =
+            (self.location.clone(), name.to_owned(), version);
+        request
+    }
+
+    fn versions_request(&self, name: &str, versions: &[u32]) -> VersionsRequest {
+        let mut request = VersionsRequest::default();
+        (request.location, request.secret) = (self.location.clone(), name.to_owned());
+        request.versions = versions.to_vec();
+        request
+    }
+
+    fn can_use_setec(&self, error: &ClientError) -> bool {
+        self.location.is_default() && error.needs_newer_node()
+    }
+
+    async fn list_through_setec(&self, prefix: &str) -> Result<Vec<SecretSummary>, ClientError> {
+        let listed = self.client.list().await?.into_iter();
+        let summaries = listed
+            .filter(|secret| secret.name.starts_with(prefix))
+            .map(|secret| {
+                let mut summary = SecretSummary::default();
+                summary.active = Some(secret.active_version).filter(|&version| version > 0);
+                (summary.name, summary.versions) = (secret.name, secret.versions);
+                summary
+            });
+        Ok(summaries.collect())
+    }
+
+    async fn get_through_setec(&self, secrets: Vec<SecretSelector>) -> Result<Vec<NamedValue>, ClientError> {
+        let reads: Vec<_> = secrets
+            .into_iter()
+            .map(|secret| self.get_one_through_setec(secret))
+            .collect();
+        let values: Vec<Option<NamedValue>> = stream::iter(reads)
+            .buffered(SETEC_READS_MAX)
+            .try_collect()
+            .await?;
+        Ok(values.into_iter().flatten().collect())
+    }
+
+    async fn get_one_through_setec(&self, secret: SecretSelector) -> Result<Option<NamedValue>, ClientError> {
+        let name = secret.name;
+        let found = match secret.unless_version {
+            Some(version) => self.client.get_if_changed(&name, version).await,
+            None => self.client.get(&name, secret.version).await.map(Some),
+        };
+        let found = found.map_err(|error| match error {
+            ClientError::NotFound(reason) => ClientError::NotFound(format!("{reason}: {name:?}")),
+            ClientError::Denied(reason) => ClientError::Denied(format!("{reason}: {name:?}")),
+            error => error,
+        })?;
+        Ok(found.map(|found| NamedValue::new(name, found.version, found.value.into())))
+    }
+
+    async fn put_through_setec(
+        &self,
+        name: &str,
+        value: &[u8],
+        activate: bool,
+    ) -> Result<VersionWritten, ClientError> {
+        let mut written = VersionWritten::default();
+        (written.version, written.is_new) = (self.client.put(name, value).await?, true);
+        written.is_active = if activate {
+            self.client.activate(name, written.version).await?;
+            true
+        } else {
+            // The caller may lack `info`. Version 1 is a secret's first, which is always activated.
+            let info = self.client.info(name).await;
+            info.map_or(1, |info| info.active_version) == written.version
+        };
+        Ok(written)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::native::error_from_response;
+
+    #[test]
+    fn a_missing_route_differs_from_a_missing_secret() {
+        let route = error_from_response(StatusCode::NOT_FOUND, b"not found\n");
+        assert!(route.needs_newer_node());
+        assert!(explain_unknown_route(route).needs_newer_node());
+        let body = br#"{"error":{"code":"not_found","message":"no such secret"}}"#;
+        assert!(!error_from_response(StatusCode::NOT_FOUND, body).needs_newer_node());
+    }
+}

@@ -1,0 +1,478 @@
+//! The messages of the `store/` routes, which reach the secrets of any KV mount in any namespace.
+//!
+//! Types that hold a value or user-defined metadata do not implement `Debug`.
+
+use crate::messages::Base64Value;
+use base64::{Engine, engine::general_purpose::STANDARD};
+use conclave_types::plaintext::Plaintext;
+use serde::{Deserialize, Deserializer, Serialize, de};
+use std::{collections::BTreeMap, fmt};
+use zeroize::Zeroizing;
+
+/// A KV mount. The default is the default mount, which setec's API serves, wherever it is mounted now.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Location {
+    /// The namespace's path from the root namespace. `None`: the root namespace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<String>,
+    /// The mount's path in the namespace, or [`Self::YAML_STORE`]. `None`: the default mount in the root namespace, and
+    /// `secret/` in any other.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mount: Option<String>,
+}
+
+impl Location {
+    /// Names the store of the CRUD API's `yaml://` secrets, which has no mount.
+    pub const YAML_STORE: &str = "yaml://";
+
+    /// Slashes around the paths are optional. An empty path counts as `None`, and so does the namespace `root`.
+    pub fn new(namespace: Option<&str>, mount: Option<&str>) -> Self {
+        let trim = |path: &str| Some(path.trim_matches('/').to_owned()).filter(|path| !path.is_empty());
+        Self {
+            namespace: namespace.and_then(trim).filter(|path| path != "root"),
+            mount: match mount {
+                Some(Self::YAML_STORE) => Some(Self::YAML_STORE.to_owned()),
+                mount => mount.and_then(trim),
+            },
+        }
+    }
+
+    /// Whether this is the default mount.
+    pub fn is_default(&self) -> bool {
+        self.namespace.is_none() && self.mount.is_none()
+    }
+}
+
+/// The full path, such as `team/kv/`. A secret's name can be appended to it.
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(namespace) = &self.namespace {
+            write!(f, "{namespace}/")?;
+        }
+        match self.mount.as_deref().unwrap_or("secret") {
+            Self::YAML_STORE => f.write_str(Self::YAML_STORE),
+            mount => write!(f, "{mount}/"),
+        }
+    }
+}
+
+/// The request of `store/list`.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ListSecrets {
+    pub location: Location,
+    /// Names must start with this text, which need not end in a slash.
+    pub prefix: String,
+    /// Names must contain this text.
+    pub contains: String,
+    /// The page starts after this name.
+    pub after: String,
+    /// The page size: at most [`Self::LIMIT_MAX`], and by default [`Self::LIMIT_DEFAULT`].
+    pub limit: Option<usize>,
+}
+
+impl ListSecrets {
+    pub const LIMIT_DEFAULT: usize = 1_000;
+    pub const LIMIT_MAX: usize = 10_000;
+}
+
+/// One page of secrets, in byte order of their names.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
+#[non_exhaustive]
+pub struct SecretPage {
+    pub secrets: Vec<SecretSummary>,
+    /// The `after` of the next page. `None` on the last page.
+    pub next: Option<String>,
+}
+
+/// A secret in a listing.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
+#[non_exhaustive]
+pub struct SecretSummary {
+    /// Its full name in the mount.
+    pub name: String,
+    /// `None` if no version is active, or the active one is deleted.
+    pub active: Option<u32>,
+    /// The versions that are neither deleted nor destroyed, in ascending order.
+    pub versions: Vec<u32>,
+}
+
+/// The request of `store/info` and `store/delete`.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct SecretRequest {
+    #[serde(default)]
+    pub location: Location,
+    pub secret: String,
+}
+
+/// A secret's metadata and versions.
+#[derive(Clone, PartialEq, Eq, Default, Deserialize, Serialize)]
+#[non_exhaustive]
+pub struct SecretDescription {
+    pub name: String,
+    /// The active version, even if it is deleted or expired. A check-and-set names this version.
+    pub active: Option<u32>,
+    pub created_ms: u64,
+    /// The last change of a version or of the metadata.
+    pub updated_ms: u64,
+    pub description: String,
+    pub tags: Vec<String>,
+    /// The secret's type in the Scaleway API; otherwise empty.
+    pub kind: String,
+    /// Vault's `custom_metadata`.
+    pub custom: BTreeMap<String, String>,
+    /// The number of metadata changes. A check-and-set of the metadata names it.
+    pub metadata_version: u64,
+    /// How many versions are retained. `None`: all.
+    pub max_versions: Option<u32>,
+    /// Whether the secret itself requires check-and-set for writes. Its mount may require it too.
+    pub cas_required: bool,
+    /// The TTL of new versions.
+    pub version_ttl_ms: Option<u64>,
+    /// Whether it is protected from deletion.
+    pub is_protected: bool,
+    /// In ascending order, including deleted versions. Destroyed ones may be missing.
+    pub versions: Vec<VersionDescription>,
+}
+
+/// One version of a secret.
+#[derive(Clone, PartialEq, Eq, Default, Deserialize, Serialize)]
+#[non_exhaustive]
+pub struct VersionDescription {
+    pub version: u32,
+    pub state: VersionStatus,
+    pub created_ms: u64,
+    /// The last change of its state.
+    pub updated_ms: u64,
+    /// The principal or token name that wrote it. `None` if version 0.1.0 stored it.
+    pub author: Option<String>,
+    /// The user, role, device or key behind the author, such as `role:ci via user:ada`.
+    pub author_identity: Option<String>,
+    pub description: String,
+    pub expires_ms: Option<u64>,
+    /// `None` if reads are not limited.
+    pub reads_left: Option<u32>,
+    /// When a deleted version is destroyed. `None`: never, or it is not deleted.
+    pub recoverable_until_ms: Option<u64>,
+}
+
+/// Whether a version can be read, and otherwise why not.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum VersionStatus {
+    #[default]
+    Enabled,
+    Disabled,
+    /// Soft-deleted; it can be undeleted.
+    Deleted,
+    Expired,
+    /// It has no reads left.
+    UsedUp,
+    Destroyed,
+    /// A state that only a newer release knows.
+    #[serde(other)]
+    Unknown,
+}
+
+impl fmt::Display for VersionStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Enabled => "enabled",
+            Self::Disabled => "disabled",
+            Self::Deleted => "deleted",
+            Self::Expired => "expired",
+            Self::UsedUp => "used-up",
+            Self::Destroyed => "destroyed",
+            Self::Unknown => "unknown",
+        })
+    }
+}
+
+/// The request of `store/get`. It returns all the values or none.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct GetSecrets {
+    #[serde(default)]
+    pub location: Location,
+    /// From one to [`Self::SECRETS_MAX`] secrets.
+    pub secrets: Vec<SecretSelector>,
+}
+
+impl GetSecrets {
+    pub const SECRETS_MAX: usize = 256;
+    /// The maximum total size of the values in one response.
+    pub const VALUE_BYTES_MAX: usize = 16 << 20;
+}
+
+/// A value to read.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct SecretSelector {
+    pub name: String,
+    /// `None`: the active version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<u32>,
+    /// Omits the value while this version is active and readable. It cannot be combined with `version`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unless_version: Option<u32>,
+}
+
+impl SecretSelector {
+    /// This version, or the active one.
+    pub fn new(name: &str, version: Option<u32>) -> Self {
+        Self {
+            name: name.to_owned(),
+            version,
+            unless_version: None,
+        }
+    }
+
+    /// The active version, unless it is still `version`.
+    pub fn if_changed(name: &str, version: u32) -> Self {
+        Self {
+            unless_version: Some(version),
+            ..Self::new(name, None)
+        }
+    }
+}
+
+/// The response of `store/get`.
+#[derive(Default, Deserialize, Serialize)]
+#[non_exhaustive]
+pub struct SecretValues {
+    /// In the order of the request, without the secrets that are unchanged.
+    pub secrets: Vec<NamedValue>,
+}
+
+/// A value that was read. It is wiped from memory when dropped.
+#[derive(Deserialize, Serialize)]
+#[non_exhaustive]
+pub struct NamedValue {
+    pub name: String,
+    pub version: u32,
+    pub value: Base64Value,
+}
+
+impl NamedValue {
+    pub fn new(name: String, version: u32, value: Plaintext) -> Self {
+        let value = Base64Value(value);
+        Self { name, version, value }
+    }
+
+    /// The bytes that were stored.
+    pub fn bytes(&self) -> &[u8] {
+        self.value.0.as_bytes()
+    }
+}
+
+/// The request of `store/put`.
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct PutSecret {
+    #[serde(default)]
+    pub location: Location,
+    pub secret: String,
+    pub value: Base64Value,
+    /// Without it the version is staged, unless no version is active. KV v1 mounts always activate.
+    #[serde(default)]
+    pub activate: bool,
+    /// Check-and-set: the version that must be active, or 0 for none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cas: Option<u32>,
+}
+
+impl PutSecret {
+    pub fn new(location: Location, secret: &str, value: Plaintext) -> Self {
+        Self {
+            location,
+            secret: secret.to_owned(),
+            value: Base64Value(value),
+            activate: false,
+            cas: None,
+        }
+    }
+}
+
+/// The request of `store/create-version`.
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct CreateNumberedVersion {
+    #[serde(default)]
+    pub location: Location,
+    pub secret: String,
+    /// A number that the secret has never used.
+    pub version: u32,
+    pub value: Base64Value,
+    #[serde(default)]
+    pub activate: bool,
+}
+
+impl CreateNumberedVersion {
+    pub fn new(location: Location, secret: &str, version: u32, value: Plaintext) -> Self {
+        Self {
+            location,
+            secret: secret.to_owned(),
+            version,
+            value: Base64Value(value),
+            activate: false,
+        }
+    }
+}
+
+/// The result of a write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
+#[non_exhaustive]
+pub struct VersionWritten {
+    /// The version that has the value.
+    pub version: u32,
+    pub is_active: bool,
+    /// False if the active or the latest version already had the value.
+    pub is_new: bool,
+}
+
+/// The request of `store/activate` and `store/destroy-version`.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct VersionRequest {
+    #[serde(default)]
+    pub location: Location,
+    pub secret: String,
+    pub version: u32,
+}
+
+/// The request of `store/soft-delete` and `store/undelete`.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct VersionsRequest {
+    #[serde(default)]
+    pub location: Location,
+    pub secret: String,
+    /// If it is empty, the node chooses.
+    #[serde(default)]
+    pub versions: Vec<u32>,
+}
+
+/// The versions that a request changed.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
+#[non_exhaustive]
+pub struct VersionsChanged {
+    pub versions: Vec<u32>,
+}
+
+/// The request of `store/metadata`.
+#[derive(Clone, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct EditMetadata {
+    #[serde(default)]
+    pub location: Location,
+    pub secret: String,
+    pub edit: MetadataEdit,
+}
+
+/// Changes to a secret's metadata. What it does not mention stays as it is.
+#[derive(Clone, PartialEq, Eq, Default, Deserialize, Serialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct MetadataEdit {
+    pub description: Option<String>,
+    /// Replaces all tags.
+    pub tags: Option<Vec<String>>,
+    /// Sets keys of the custom metadata. `None` removes the key.
+    pub custom: BTreeMap<String, Option<String>>,
+    /// How many versions to retain. 0 removes the secret's own limit.
+    pub max_versions: Option<u32>,
+    pub cas_required: Option<bool>,
+    /// The TTL of new versions, after which they are soft-deleted. 0 removes it.
+    pub version_ttl_ms: Option<u64>,
+    /// Whether the secret is protected from deletion.
+    pub is_protected: Option<bool>,
+    /// Check-and-set: the expected [`SecretDescription::metadata_version`].
+    pub cas: Option<u64>,
+}
+
+/// The result of a metadata change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
+#[non_exhaustive]
+pub struct MetadataEdited {
+    pub metadata_version: u64,
+}
+
+impl<'de> Deserialize<'de> for Base64Value {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_str(Base64Visitor)
+    }
+}
+
+/// Decodes directly from the input, so that no unwiped copy is made. Its error does not quote the input.
+struct Base64Visitor;
+
+impl de::Visitor<'_> for Base64Visitor {
+    type Value = Base64Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string in standard base64")
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Base64Value, E> {
+        let mut bytes = Zeroizing::new(vec![0; text.len() / 4 * 3 + 3]);
+        let length = STANDARD.decode_slice(text, &mut bytes);
+        bytes.truncate(length.map_err(|_| E::custom("a value must be a string in standard base64"))?);
+        Ok(Base64Value(bytes.into()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn locations_are_normalized() {
+        for (namespace, mount, path, is_default) in [
+            (None, None, "secret/", true),
+            (Some("root/"), Some(""), "secret/", true),
+            (None, Some("/apps/kv/"), "apps/kv/", false),
+            (Some("eu/team/"), None, "eu/team/secret/", false),
+            (None, Some("yaml://"), "yaml://", false),
+        ] {
+            let location = Location::new(namespace, mount);
+            assert_eq!(location.to_string(), path);
+            assert_eq!(location.is_default(), is_default, "{path}");
+        }
+    }
+
+    #[test]
+    fn a_malformed_value_is_not_echoed() {
+        let parsed = serde_json::from_str::<Base64Value>("\"hunter2!\"");
+        let message = parsed.err().expect("it is not base64").to_string();
+        assert!(message.contains("base64") && !message.contains("hunter2"));
+    }
+
+    #[test]
+    fn a_newer_version_state_is_readable() {
+        let state: VersionStatus = serde_json::from_str("\"frozen\"").unwrap();
+        assert_eq!(state, VersionStatus::Unknown);
+    }
+
+    proptest! {
+        #[test]
+        fn values_survive_a_round_trip(bytes: Vec<u8>) {
+            let json = serde_json::to_vec(&Base64Value(Plaintext::new(bytes.clone()))).unwrap();
+            let value: Base64Value = serde_json::from_slice(&json).unwrap();
+            prop_assert_eq!(value.0.as_bytes(), &bytes[..]);
+        }
+    }
+}
