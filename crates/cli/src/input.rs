@@ -5,7 +5,7 @@
 
 use super::{
     CliError,
-    output::{Format, print_stderr},
+    output::{Format, escape_for_person, print_stderr},
 };
 use clap::Args;
 use std::{
@@ -104,6 +104,14 @@ impl Confirmation {
         }
         confirm_on_terminal(question)
     }
+
+    /// Asks on a terminal, unless `--yes` was given. For commands that released scripts run without `--yes`.
+    pub fn ask_on_terminal(&self, question: &str) -> Result<(), CliError> {
+        if self.yes {
+            return Ok(());
+        }
+        confirm_on_terminal(question)
+    }
 }
 
 /// Asks for confirmation only if standard input is a terminal. For commands that scripts run without `--yes`.
@@ -111,6 +119,7 @@ pub fn confirm_on_terminal(question: &str) -> Result<(), CliError> {
     if !io::stdin().is_terminal() {
         return Ok(());
     }
+    let question = escape_for_person(question);
     eprint!("{question} Type \"yes\" to continue: ");
     io::stderr().flush()?;
     let mut answer = String::new();

@@ -40,6 +40,7 @@ mod report;
 mod restore;
 mod seal;
 mod status;
+mod units;
 mod vault;
 mod version;
 mod write;

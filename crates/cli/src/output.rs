@@ -1,6 +1,10 @@
 //! CLI output: text and tables, or one JSON value per line, with terminal control characters escaped.
+//!
+//! Only labels are colored, and only where clap colors the help: on a terminal, unless `NO_COLOR` is set.
 
 use super::CliError;
+use anstream::{AutoStream, ColorChoice};
+use clap::builder::styling::AnsiColor;
 use conclave_process::telemetry;
 use conclave_types::name::is_format_character;
 use serde::Serialize;
@@ -67,12 +71,55 @@ impl Format {
 
     /// Writes a line to standard error.
     pub fn print_stderr(self, line: &str) {
-        telemetry::print_stderr(&escape_for_terminal(
-            line,
-            self,
-            Reader::from_stream(&io::stderr()),
-        ));
+        let line = escape_for_terminal(line, self, Reader::from_stream(&io::stderr()));
+        match line.split_once(' ') {
+            Some((label, rest)) if label.eq_ignore_ascii_case("warning:") => {
+                let label = Tone::Warning.paint(label, AutoStream::choice(&io::stderr()));
+                telemetry::print_stderr(&format!("{label} {rest}"));
+            }
+            _ => telemetry::print_stderr(&line),
+        }
     }
+}
+
+/// What a colored label reports.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Tone {
+    Success,
+    Warning,
+    Failure,
+}
+
+impl Tone {
+    fn paint(self, label: &str, choice: ColorChoice) -> String {
+        let color = match self {
+            _ if choice == ColorChoice::Never => return label.to_owned(),
+            Self::Success => AnsiColor::Green,
+            Self::Warning => AnsiColor::Yellow,
+            Self::Failure => AnsiColor::Red,
+        };
+        let style = color.on_default().bold();
+        format!("{style}{label}{style:#}")
+    }
+}
+
+/// Writes a colored label, directly followed by `text`, as one line to standard output.
+pub fn write_labeled(tone: Tone, label: &str, text: &str) -> Result<(), CliError> {
+    let label = tone.paint(&displayed_cell(label), AutoStream::choice(&io::stdout()));
+    write_bytes(format!("{label}{}\n", displayed_cell(text)).as_bytes())
+}
+
+/// Writes the error that ends a command to standard error.
+pub fn print_error(error: &CliError) {
+    let label = Tone::Failure.paint("conclave:", AutoStream::choice(&io::stderr()));
+    let message = error.to_string();
+    let message = escape_for_terminal(&message, Format::Text, Reader::from_stream(&io::stderr()));
+    telemetry::print_stderr(&format!("{label} {message}"));
+}
+
+/// Escapes text for a prompt.
+pub fn escape_for_person(text: &str) -> Cow<'_, str> {
+    escape_for_terminal(text, Format::Text, Reader::Person)
 }
 
 /// Writes a line of text to standard output.
@@ -228,6 +275,16 @@ mod tests {
         let mut columns = Columns::default();
         let lines = [["NAME", "N"], ["longer", "1"], ["a", "2"]].map(|cells| columns.line(cells));
         assert_eq!(lines, ["NAME  N", "longer  1", "a       2"]);
+    }
+
+    #[test]
+    fn labels_are_colored_only_on_request() {
+        assert_eq!(Tone::Failure.paint("no", ColorChoice::Never), "no");
+        let colored = Tone::Failure.paint("no", ColorChoice::Always);
+        assert!(
+            colored.contains("\x1b[31m") && colored.ends_with("no\x1b[0m"),
+            "{colored:?}"
+        );
     }
 
     const READERS: [Reader; 2] = [Reader::Person, Reader::Program];

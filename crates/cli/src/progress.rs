@@ -1,12 +1,16 @@
-//! Progress display on standard error: a spinner on a terminal, and otherwise (as under cron) one line per
-//! minute.
+//! Progress display on standard error: on a terminal a spinner, which becomes a bar with an ETA once the total
+//! is known, and otherwise (as under cron) one line per minute.
 
 use super::output::{self, Format};
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::{HumanDuration, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::{
     sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
+
+const SPINNER: &str = "{spinner} {msg} ({elapsed})";
+/// The message comes last, so that the bar stays in place and a narrow terminal cuts off only the message.
+const BAR: &str = "[{bar:24}] {percent:>3}% ETA {eta:<3} {wide_msg}";
 
 /// Shows progress until it is dropped.
 pub struct Progress {
@@ -22,9 +26,7 @@ impl Progress {
             Format::Json => ProgressBar::with_draw_target(None, ProgressDrawTarget::hidden()),
             Format::Text => ProgressBar::new_spinner(),
         };
-        let style =
-            ProgressStyle::with_template("{spinner} {msg} ({elapsed})").expect("the template is well-formed");
-        bar.set_style(style);
+        bar.set_style(style(SPINNER));
         bar.set_message(message);
         bar.enable_steady_tick(Duration::from_millis(100));
         let stays = format == Format::Text && bar.is_hidden();
@@ -45,10 +47,40 @@ impl Progress {
         if let Some(lines) = &self.lines
             && lines.try_acquire(Instant::now())
         {
-            output::print_stderr(&message);
+            output::print_stderr(&self.log_line(&message));
         }
         self.bar.set_message(message);
     }
+
+    /// Shows a bar with an ETA, for `done` of `total` units of work. The total may be an estimate that changes;
+    /// 0 means that it is unknown.
+    pub fn set_position(&self, done: u64, total: u64) {
+        if total == 0 {
+            return;
+        }
+        if self.bar.length().is_none() {
+            self.bar.set_style(style(BAR));
+        }
+        self.bar.set_length(total.max(done));
+        self.bar.set_position(done);
+    }
+
+    /// A message with the percentage and the ETA, if they are known.
+    fn log_line(&self, message: &str) -> String {
+        let done = self.bar.position();
+        match self.bar.length().filter(|_| done > 0) {
+            Some(total) => {
+                let percent = u128::from(done) * 100 / u128::from(total);
+                format!("{message} ({percent}%, ETA {:#})", HumanDuration(self.bar.eta()))
+            }
+            None => message.to_owned(),
+        }
+    }
+}
+
+fn style(template: &str) -> ProgressStyle {
+    let style = ProgressStyle::with_template(template).expect("the template is well-formed");
+    style.progress_chars("#-")
 }
 
 /// Converts bytes to MiB, rounding up.
@@ -100,6 +132,17 @@ mod tests {
         let lines = LineThrottle::starting_at(began);
         let told = (0..=300).filter(|second| lines.try_acquire(began + Duration::from_secs(*second)));
         assert_eq!(told.collect::<Vec<_>>(), [60, 120, 180, 240, 300]);
+    }
+
+    #[test]
+    fn a_known_total_adds_a_percentage_and_an_eta() {
+        let progress = Progress::start(Format::Json, String::new());
+        progress.set_position(7, 0);
+        assert_eq!(progress.log_line("copying"), "copying");
+        progress.set_position(1, 4);
+        assert!(progress.log_line("copying").starts_with("copying (25%, ETA "));
+        progress.set_position(5, 4);
+        assert!(progress.log_line("copying").starts_with("copying (100%, ETA "));
     }
 
     #[test]
