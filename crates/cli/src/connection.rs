@@ -1,52 +1,85 @@
-//! The connection options that all client commands share.
+//! The connection options that all client commands share, and their one order of precedence:
+//!
+//! 1. options on the command line
+//! 2. the context named by `--context`, which hides the variables
+//! 3. variables, with `CONCLAVE_TOKEN` before `CONCLAVE_CLIENT_CERT`
+//! 4. the context named by `CONCLAVE_CONTEXT`
+//! 5. the enrolled device
+//! 6. the current context
+//!
+//! The current context is last, so that a login never changes the identity of a script that works without it.
+
+mod source;
+mod sourced;
+
+pub use source::{CredentialSource, is_invalid_token, now_ms, suggest_login};
 
 use super::{
     CliError,
+    context::{self, Context, ContextsFile},
     join::{self, DeviceDirectory},
+    output::{Format, print_stderr},
 };
 use clap::{
-    Arg, Args, Command,
-    builder::{PathBufValueParser, TypedValueParser},
-    parser::ValueSource,
+    Args, FromArgMatches,
+    builder::{PathBufValueParser, StringValueParser},
 };
 use conclave_client::{Client, ClientError, Settings};
 use conclave_files::pem;
 use conclave_identity::ClientCertificate;
 use conclave_proto::messages::access_denied_message;
 use conclave_types::credential;
-use std::{env, ffi::OsStr, path::PathBuf, time::Duration};
+use sourced::{Sourced, SourcedParser};
+use std::{env, path::PathBuf, time::Duration};
 use zeroize::Zeroizing;
 
-const NO_ADDRESS: &str = "no address is given: set CONCLAVE_ADDRESSES or --addresses (for a dev cluster: eval \"$(conclave dev \
-     env)\"), or enroll this host with `conclave join`";
+const NO_ADDRESS: &str = "no address is given: run `conclave login --addresses URL --ca FILE`, set CONCLAVE_ADDRESSES or \
+     --addresses (for a dev cluster: eval \"$(conclave dev env)\"), or enroll this host with `conclave join`";
 const NO_CA: &str =
     "no CA is given: set CONCLAVE_CA or --ca to the PEM file that signs the nodes' API certificates";
 /// The variable that holds a Vault token. There is no option for it, because other users can see arguments.
 const TOKEN_VARIABLE: &str = "CONCLAVE_TOKEN";
+/// The variables that hold a credential or point to one. Programs that the CLI starts do not inherit them.
+pub const CREDENTIAL_VARIABLES: &[&str] = &[
+    TOKEN_VARIABLE,
+    "CONCLAVE_CLIENT_CERT",
+    "CONCLAVE_CLIENT_KEY",
+    "CONCLAVE_DEVICE_DIR",
+    "CONCLAVE_CONTEXT",
+    "CONCLAVE_CONTEXTS_FILE",
+];
 /// The whole response of setec's API to a caller who lacks a permission.
 const SETEC_DENIAL: &str = "access denied";
 
-/// The cluster's addresses and the caller's credentials. An enrolled device needs none of these options.
+/// The cluster's addresses and the caller's credentials. After `conclave login` or `conclave join`, none is needed.
 #[derive(Args, Debug, Clone)]
 #[command(next_help_heading = "Connection")]
 pub struct Connection {
+    #[command(flatten)]
+    context: ContextOption,
     /// The nodes' API addresses (https://host:port), separated by commas. If one is unavailable, the next is
     /// tried
-    #[arg(long, env = "CONCLAVE_ADDRESSES", value_delimiter = ',', value_name = "URL,…")]
-    addresses: Vec<String>,
+    #[arg(
+        long,
+        env = "CONCLAVE_ADDRESSES",
+        value_delimiter = ',',
+        value_name = "URL,…",
+        value_parser = SourcedParser(StringValueParser::new())
+    )]
+    addresses: Vec<Sourced<String>>,
     /// PEM file of the CA that signs the nodes' API certificates
-    #[arg(long, env = "CONCLAVE_CA", value_name = "FILE")]
-    ca: Option<PathBuf>,
-    /// PEM file of the client certificate. Not needed on a tailnet, in a development cluster, or with a Vault token
-    /// in CONCLAVE_TOKEN. The token wins over CONCLAVE_CLIENT_CERT, and this option wins over the token
+    #[arg(long, env = "CONCLAVE_CA", value_name = "FILE", value_parser = SourcedParser(PathBufValueParser::new()))]
+    ca: Option<Sourced<PathBuf>>,
+    /// PEM file of the client certificate. Not needed after a login, on a tailnet, in a development cluster, or with a
+    /// Vault token in CONCLAVE_TOKEN. The token wins over CONCLAVE_CLIENT_CERT, and this option wins over the token
     #[arg(
         long,
         env = "CONCLAVE_CLIENT_CERT",
         value_name = "FILE",
         requires = "client_key",
-        value_parser = CertificateFileParser
+        value_parser = SourcedParser(PathBufValueParser::new())
     )]
-    client_cert: Option<CertificateFile>,
+    client_cert: Option<Sourced<PathBuf>>,
     /// PEM file of the client certificate's private key
     #[arg(
         long,
@@ -55,47 +88,101 @@ pub struct Connection {
         requires = "client_cert"
     )]
     client_key: Option<PathBuf>,
-    /// The directory in which `conclave join` stored this device's credentials. Ignored if --ca is set
+    /// The directory in which `conclave join` stored this device's credentials. Ignored if --ca or --context is set
     #[arg(long, env = "CONCLAVE_DEVICE_DIR", value_name = "DIR")]
     device_dir: Option<PathBuf>,
+    #[command(flatten)]
+    timeout: TimeoutOption,
+}
+
+// No doc comment: clap would make it the description of a command.
+#[derive(Args, Debug, Clone)]
+pub struct ContextOption {
+    /// Use this context instead of the current one. The option hides the other CONCLAVE_ variables of this section,
+    /// except the timeout
+    #[arg(long, env = "CONCLAVE_CONTEXT", value_name = "NAME", value_parser = SourcedParser(context::parse_name))]
+    context: Option<Sourced<String>>,
+}
+
+// No doc comment: clap would make it the description of a command.
+#[derive(Args, Debug, Clone)]
+pub struct TimeoutOption {
     /// Timeout for a request in seconds, including retries on other nodes
     #[arg(long, env = "CONCLAVE_TIMEOUT_S", value_name = "SECONDS", default_value_t = Settings::DEFAULT_TIMEOUT.as_secs(),
           value_parser = clap::value_parser!(u64).range(1..=86_400))]
     timeout_s: u64,
 }
 
-/// The client certificate's file, and where it was named.
-#[derive(Debug, Clone)]
-struct CertificateFile {
-    path: PathBuf,
-    is_from_option: bool,
+/// The cluster and the credential that the order of precedence selects.
+pub struct ResolvedConnection {
+    /// With a token they have no certificate, so that a node that ignores tokens cannot serve the request under it.
+    pub settings: Settings,
+    pub token: Option<Zeroizing<String>>,
+    pub source: CredentialSource,
+    /// The name of the context in use.
+    pub context: Option<String>,
+    /// That context's namespace.
+    pub namespace: Option<String>,
 }
 
-#[derive(Clone)]
-struct CertificateFileParser;
+/// The nodes and the CA that options and variables give.
+pub struct GivenCluster {
+    pub addresses: Vec<String>,
+    pub has_addresses_option: bool,
+    pub ca: Option<PathBuf>,
+}
 
-impl TypedValueParser for CertificateFileParser {
-    type Value = CertificateFile;
+/// What a client authenticates with.
+enum Credential {
+    Certificate(PathBuf, PathBuf),
+    Token(Zeroizing<String>, CredentialSource),
+    None,
+}
 
-    fn parse_ref(
-        &self,
-        command: &Command,
-        argument: Option<&Arg>,
-        value: &OsStr,
-    ) -> Result<CertificateFile, clap::Error> {
-        self.parse_ref_(command, argument, value, ValueSource::CommandLine)
+impl ContextOption {
+    /// The context that the option or its variable names.
+    pub fn name(&self) -> Option<&str> {
+        self.context.as_ref().map(|name| name.value.as_str())
     }
 
-    fn parse_ref_(
-        &self,
-        command: &Command,
-        argument: Option<&Arg>,
-        value: &OsStr,
-        source: ValueSource,
-    ) -> Result<CertificateFile, clap::Error> {
-        Ok(CertificateFile {
-            path: PathBufValueParser::new().parse_ref(command, argument, value)?,
-            is_from_option: source == ValueSource::CommandLine,
+    fn hides_variables(&self) -> bool {
+        self.context.as_ref().is_some_and(|name| name.is_from_option)
+    }
+}
+
+impl TimeoutOption {
+    /// The timeout for a request.
+    pub fn duration(&self) -> Duration {
+        Duration::from_secs(self.timeout_s)
+    }
+}
+
+impl ResolvedConnection {
+    fn new(mut settings: Settings, credential: Credential) -> Self {
+        let (identity, token, source) = match credential {
+            Credential::Certificate(certificate, key) => {
+                let source = CredentialSource::Certificate(certificate.clone());
+                (Some((certificate, key)), None, source)
+            }
+            Credential::Token(token, source) => (None, Some(token), source),
+            Credential::None => (None, None, CredentialSource::None),
+        };
+        settings.identity = identity;
+        Self {
+            settings,
+            token,
+            source,
+            context: None,
+            namespace: None,
+        }
+    }
+
+    /// Creates the client.
+    pub fn client(&self) -> Result<Client, CliError> {
+        let client = Client::new(&self.settings)?;
+        Ok(match &self.token {
+            Some(token) => client.with_token(token)?,
+            None => client,
         })
     }
 }
@@ -103,84 +190,231 @@ impl TypedValueParser for CertificateFileParser {
 impl Connection {
     /// Creates the client.
     pub fn client(&self) -> Result<Client, CliError> {
-        let client = Client::new(&self.settings()?)?;
-        Ok(match self.token()? {
-            Some(token) => client.with_token(&token)?,
-            None => client,
-        })
+        self.resolve()?.client()
     }
 
-    /// The token to authenticate with. The order of precedence is `--client-cert`, `CONCLAVE_TOKEN`, `CONCLAVE_CLIENT_CERT`,
-    /// and the enrolled device.
+    /// Creates a client of the same nodes that presents neither a token nor a certificate.
+    pub fn anonymous_client(&self) -> Result<Client, CliError> {
+        self.resolve_with(Some(Credential::None))?.client()
+    }
+
+    /// The token to authenticate with, if the credential is one.
     pub fn token(&self) -> Result<Option<Zeroizing<String>>, CliError> {
-        if self.client_cert.as_ref().is_some_and(|file| file.is_from_option) {
-            return Ok(None);
+        Ok(self.resolve()?.token)
+    }
+
+    /// The client's settings.
+    pub fn settings(&self) -> Result<Settings, CliError> {
+        Ok(self.resolve()?.settings)
+    }
+
+    /// The namespace of the context in use. `None` is the root namespace.
+    pub fn namespace(&self) -> Result<Option<String>, CliError> {
+        Ok(self.resolve()?.namespace)
+    }
+
+    /// The timeout for a request.
+    pub fn timeout(&self) -> Duration {
+        self.timeout.duration()
+    }
+
+    /// Applies the order of precedence. Each call reads the contexts file again, and so sees a new login.
+    pub fn resolve(&self) -> Result<ResolvedConnection, CliError> {
+        let resolved = self.resolve_with(self.given_credential()?)?;
+        resolved.source.record_use();
+        if resolved.source == CredentialSource::Device
+            && let Some(directory) = self.device_directory()
+        {
+            join::use_device_certificate(&directory);
         }
-        let Some(text) = env::var_os(TOKEN_VARIABLE) else {
-            return Ok(None);
+        Ok(resolved)
+    }
+
+    /// The context that `--context` or its variable names.
+    pub fn context_name(&self) -> Option<&str> {
+        self.context.name()
+    }
+
+    /// The nodes and the CA in the options, and in the variables unless `--context` hides them.
+    pub fn given_cluster(&self) -> GivenCluster {
+        self.cluster_from(!self.context.hides_variables())
+    }
+
+    /// The nodes and the CA for a context that does not exist yet, and so hides nothing. An enrolled device supplies what
+    /// the options and variables omit.
+    pub fn new_cluster(&self) -> Result<Settings, CliError> {
+        let given = self.cluster_from(true);
+        if let Some(settings) = self.complete_settings(&given) {
+            return Ok(settings);
+        }
+        let device = self.through_device(&given, &mut Some(Credential::None))?;
+        device
+            .map(|device| device.settings)
+            .ok_or_else(|| given.incomplete_error())
+    }
+
+    /// The client certificate and its key in the options or variables.
+    pub fn given_certificate(&self) -> Option<(PathBuf, PathBuf)> {
+        let certificate = self.client_cert.as_ref()?;
+        let is_visible = certificate.is_from_option || !self.context.hides_variables();
+        is_visible
+            .then(|| certificate.value.clone())
+            .zip(self.client_key.clone())
+    }
+
+    /// Whether `--client-cert` is on the command line.
+    pub fn has_certificate_option(&self) -> bool {
+        self.client_cert.as_ref().is_some_and(|file| file.is_from_option)
+    }
+
+    fn cluster_from(&self, uses_variables: bool) -> GivenCluster {
+        let addresses = self
+            .addresses
+            .iter()
+            .filter(|address| (uses_variables || address.is_from_option) && !address.value.trim().is_empty());
+        let ca = self.ca.as_ref().filter(|ca| uses_variables || ca.is_from_option);
+        GivenCluster {
+            has_addresses_option: addresses.clone().any(|address| address.is_from_option),
+            addresses: addresses.map(|address| address.value.clone()).collect(),
+            ca: ca.map(|ca| ca.value.clone()),
+        }
+    }
+
+    /// The credential in the options or variables.
+    fn given_credential(&self) -> Result<Option<Credential>, CliError> {
+        let is_token_hidden = self.has_certificate_option() || self.context.hides_variables();
+        let Some(text) = env::var_os(TOKEN_VARIABLE).filter(|_| !is_token_hidden) else {
+            let certificate = self.given_certificate();
+            return Ok(certificate.map(|(certificate, key)| Credential::Certificate(certificate, key)));
         };
         // An empty value is an error too: after a failed login, a script must not continue under another identity.
         let text = Zeroizing::new(text.into_string().unwrap_or_default());
         match credential::parse(&text) {
-            Some(token) => Ok(Some(Zeroizing::new(token.to_owned()))),
+            Some(token) => Ok(Some(Credential::Token(
+                Zeroizing::new(token.to_owned()),
+                CredentialSource::TokenVariable,
+            ))),
             None => Err(CliError::Usage(format!(
-                "{TOKEN_VARIABLE} must hold exactly one token; unset it to use a client certificate"
+                "{TOKEN_VARIABLE} must hold exactly one token; unset it to use a client certificate or a login"
             ))),
         }
     }
 
-    /// Builds the client's settings. On an enrolled device, its directory supplies what the options omit. It
-    /// is not used if a CA is given, because the caller may mean another cluster. With a token the settings have no
-    /// certificate, so that a node that ignores tokens cannot serve the request under it.
-    pub fn settings(&self) -> Result<Settings, CliError> {
-        let given = self.addresses.iter().filter(|text| !text.trim().is_empty());
-        let given: Vec<String> = given.cloned().collect();
-        let has_token = self.token()?.is_some();
-        let certificate = self.client_cert.as_ref().filter(|_| !has_token);
-        let identity = certificate
-            .map(|file| file.path.clone())
-            .zip(self.client_key.clone());
-        let Some(authority) = self.ca.clone() else {
-            return self.device_settings(given, identity, has_token);
-        };
-        if given.is_empty() {
-            return Err(CliError::Usage(NO_ADDRESS.into()));
+    /// Selects the cluster, and also the credential if `credential` is `None`.
+    fn resolve_with(&self, mut credential: Option<Credential>) -> Result<ResolvedConnection, CliError> {
+        let given = self.given_cluster();
+        if let Some(name) = self.context.name() {
+            let contexts = ContextsFile::read_default()?;
+            return self.through_context(name, contexts.get(name)?, given, credential);
         }
-        Ok(Settings {
-            addresses: given,
+        if let Some(settings) = self.complete_settings(&given) {
+            // This is a complete configuration on a tailnet and in a development cluster. So the token applies only where
+            // neither exists, and an unreadable contexts file is no error.
+            if credential.is_none()
+                && let Ok(contexts) = ContextsFile::read_default()
+                && let Some((name, context)) = contexts.current_context()
+                && context.denies_anonymous
+                && context.has_addresses(&given.addresses)
+            {
+                return self.through_context(name, context, given, None);
+            }
+            return Ok(ResolvedConnection::new(
+                settings,
+                credential.unwrap_or(Credential::None),
+            ));
+        }
+        if let Some(device) = self.through_device(&given, &mut credential)? {
+            return Ok(device);
+        }
+        match ContextsFile::read_default()?.current_context() {
+            Some((name, context))
+                if given.addresses.is_empty() || context.has_addresses(&given.addresses) =>
+            {
+                self.through_context(name, context, given, credential)
+            }
+            _ => Err(given.incomplete_error()),
+        }
+    }
+
+    /// The settings without a certificate, if both the addresses and the CA are given.
+    fn complete_settings(&self, given: &GivenCluster) -> Option<Settings> {
+        let authority = given.ca.clone().filter(|_| !given.addresses.is_empty())?;
+        Some(Settings {
+            addresses: given.addresses.clone(),
             authority,
-            identity,
+            identity: None,
             timeout: self.timeout(),
         })
     }
 
-    fn device_settings(
+    fn device_directory(&self) -> Option<DeviceDirectory> {
+        DeviceDirectory::locate(self.device_dir.as_deref())
+    }
+
+    /// Completes the options from the device directory, and takes `credential` if this host is enrolled. The directory is
+    /// not used if a CA is given, because the caller may mean another cluster.
+    fn through_device(
         &self,
-        addresses: Vec<String>,
-        identity: Option<(PathBuf, PathBuf)>,
-        has_token: bool,
-    ) -> Result<Settings, CliError> {
-        let folder = DeviceDirectory::locate(self.device_dir.as_deref());
-        let joined = folder
-            .as_ref()
-            .map(DeviceDirectory::read_enrollment)
-            .transpose()?
-            .flatten();
-        let (Some(folder), Some((joined, certificate))) = (folder, joined) else {
-            let missing = if addresses.is_empty() { NO_ADDRESS } else { NO_CA };
-            return Err(CliError::Usage(missing.into()));
+        given: &GivenCluster,
+        credential: &mut Option<Credential>,
+    ) -> Result<Option<ResolvedConnection>, CliError> {
+        let Some(directory) = self.device_directory().filter(|_| given.ca.is_none()) else {
+            return Ok(None);
         };
-        let mut settings = folder.settings(&joined, self.timeout());
-        if !addresses.is_empty() {
-            settings.addresses = addresses;
+        let Some((enrollment, certificate)) = directory.read_enrollment()? else {
+            return Ok(None);
+        };
+        let mut settings = directory.settings(&enrollment, self.timeout());
+        if !given.addresses.is_empty() {
+            settings.addresses.clone_from(&given.addresses);
         }
-        if has_token || identity.is_some() {
-            settings.identity = identity;
-        } else {
-            certificate.expect_valid()?;
-            join::use_device_certificate(&folder);
+        if let Some(credential) = credential.take() {
+            return Ok(Some(ResolvedConnection::new(settings, credential)));
         }
-        Ok(settings)
+        certificate.expect_valid()?;
+        let identity = Credential::Certificate(directory.identity_path(), directory.identity_path());
+        Ok(Some(ResolvedConnection {
+            source: CredentialSource::Device,
+            ..ResolvedConnection::new(settings, identity)
+        }))
+    }
+
+    /// Completes the options from a context. This is the only reader of a stored credential for other commands, and
+    /// rejects addresses that are not the context's.
+    fn through_context(
+        &self,
+        name: &str,
+        context: &Context,
+        given: GivenCluster,
+        credential: Option<Credential>,
+    ) -> Result<ResolvedConnection, CliError> {
+        let mut settings = context.settings(self.timeout());
+        if !given.addresses.is_empty() {
+            if !context.has_addresses(&given.addresses) {
+                return Err(given.foreign_addresses_error(name, context));
+            }
+            settings.addresses = given.addresses;
+        }
+        if let Some(ca) = given.ca {
+            settings.authority = ca;
+        }
+        let credential = match (credential, &context.token, &context.certificate) {
+            (Some(credential), _, _) => credential,
+            (None, Some(token), _) => Credential::Token(
+                Zeroizing::new(token.value.clone()),
+                CredentialSource::StoredToken {
+                    context: name.to_owned(),
+                    expires_at_ms: token.expires_at_ms,
+                },
+            ),
+            (None, None, Some(files)) => Credential::Certificate(files.cert.clone(), files.key.clone()),
+            (None, None, None) => Credential::None,
+        };
+        Ok(ResolvedConnection {
+            context: Some(name.to_owned()),
+            namespace: context.namespace.clone(),
+            ..ResolvedConnection::new(settings, credential)
+        })
     }
 
     /// Adds the caller, the action and the secret to a denial from setec's API, which names none of them. Other
@@ -189,27 +423,80 @@ impl Connection {
         if !matches!(&error, ClientError::Denied(message) if message == SETEC_DENIAL) {
             return error;
         }
+        let Ok(resolved) = self.resolve() else {
+            return error;
+        };
         let target = secret.map_or_else(|| "any secret".to_owned(), |name| format!("the secret {name:?}"));
-        if matches!(self.token(), Ok(Some(_))) {
+        if resolved.token.is_some() {
             return ClientError::Denied(format!(
-                "access denied: the token in {TOKEN_VARIABLE} may not perform `{action}` on {target}; check the token's policies"
+                "access denied: {} may not perform `{action}` on {target}; check the token's policies, which \
+                 `conclave whoami` lists",
+                resolved.source
             ));
         }
-        let caller = self.principal().unwrap_or_else(|| "this caller".to_owned());
+        let caller = certificate_principal(&resolved.settings).unwrap_or_else(|| "this caller".to_owned());
         ClientError::Denied(access_denied_message(&caller, action, &target))
     }
+}
 
-    /// The principal that the client certificate names. Without one, only the node knows who the caller is.
-    fn principal(&self) -> Option<String> {
-        let (certificate, _) = self.settings().ok()?.identity?;
-        let chain = pem::certificates(&certificate).ok()?;
-        let leaf = chain.first()?;
-        let client = ClientCertificate::of(leaf).ok()?;
-        Some(client.principal.to_string())
+impl GivenCluster {
+    /// The error for addresses that do not belong to the named context.
+    pub fn foreign_addresses_error(&self, name: &str, context: &Context) -> CliError {
+        let origin = if self.has_addresses_option {
+            "--addresses"
+        } else {
+            "CONCLAVE_ADDRESSES"
+        };
+        CliError::Usage(format!(
+            "{origin} names a node that is not in context {name:?} ({}); nothing was sent. Remove it, or use another \
+             context",
+            context.addresses.join(", ")
+        ))
     }
 
-    /// The timeout for a request.
-    pub fn timeout(&self) -> Duration {
-        Duration::from_secs(self.timeout_s)
+    fn incomplete_error(&self) -> CliError {
+        CliError::Usage(
+            if self.addresses.is_empty() {
+                NO_ADDRESS
+            } else {
+                NO_CA
+            }
+            .into(),
+        )
     }
+}
+
+/// Prints a note if a command without options would not use this context and its credential.
+pub fn warn_if_overridden(name: &str, format: Format) {
+    let resolve = || {
+        let command = Connection::augment_args(clap::Command::new("conclave"));
+        let matches = command.try_get_matches_from(["conclave"]).ok()?;
+        let connection = Connection::from_arg_matches(&matches).ok()?;
+        let credential = connection.given_credential().ok()?;
+        Some((credential.is_some(), connection.resolve_with(credential).ok()?))
+    };
+    let winner = match resolve() {
+        Some((true, resolved)) => resolved.source.to_string(),
+        Some((false, resolved)) => match resolved.context.as_deref() {
+            Some(context) if context == name => return,
+            Some(_) => "CONCLAVE_CONTEXT".to_owned(),
+            None if resolved.source == CredentialSource::Device => resolved.source.to_string(),
+            None => "CONCLAVE_ADDRESSES".to_owned(),
+        },
+        None => "a CONCLAVE_ variable or the enrolled device".to_owned(),
+    };
+    if format == Format::Text {
+        print_stderr(&format!(
+            "Note: {winner} takes precedence over the current context. To use the context, add `--context {name}` to \
+             each command."
+        ));
+    }
+}
+
+/// The principal that the client certificate names. Without one, only the node knows who the caller is.
+fn certificate_principal(settings: &Settings) -> Option<String> {
+    let (certificate, _) = settings.identity.as_ref()?;
+    let chain = pem::certificates(certificate).ok()?;
+    let client = ClientCertificate::of(chain.first()?).ok()?;
+    Some(client.principal.to_string())
 }

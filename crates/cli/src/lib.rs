@@ -15,6 +15,7 @@ mod cluster;
 mod completions;
 pub mod config;
 mod connection;
+mod context;
 mod dev;
 mod devices;
 mod events;
@@ -28,6 +29,7 @@ mod join;
 mod keys;
 mod kubernetes;
 mod location;
+mod login;
 mod manual;
 mod mount;
 mod new_file;
@@ -54,6 +56,10 @@ use output::Format;
 #[derive(Subcommand, Debug)]
 pub enum Command {
     Dev(dev::Dev),
+    Login(login::Login),
+    Logout(login::Logout),
+    Whoami(login::Whoami),
+    Context(context::ContextCommand),
     List(read::List),
     Info(read::Info),
     Get(read::Get),
@@ -102,13 +108,18 @@ impl Command {
                 .enable_all()
                 .build()
                 .map_err(|error| CliError::Other(format!("cannot start: {error}")))?
-                .block_on(join::run_and_renew(other.run_client(format), format)),
+                .block_on(join::run_and_renew(other.run_client(format), format))
+                .map_err(connection::suggest_login),
         }
     }
 
     async fn run_client(self, format: Format) -> Result<(), CliError> {
         match self {
             Self::Dev(command) => command.run(format).await,
+            Self::Login(command) => command.run(format).await,
+            Self::Logout(command) => command.run(format).await,
+            Self::Whoami(command) => command.run(format).await,
+            Self::Context(command) => command.run(format),
             Self::List(command) => command.run(format).await,
             Self::Info(command) => command.run(format).await,
             Self::Get(command) => command.run(format).await,

@@ -1,0 +1,102 @@
+//! The requests to the Vault API with which a login obtains a token.
+
+use crate::CliError;
+use conclave_client::{Client, KeyedAnswer, KeyedClient};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
+
+/// An auth method at its path and in its namespace.
+pub struct AuthMount {
+    client: KeyedClient,
+    /// `/v1/auth/PATH`.
+    prefix: String,
+}
+
+/// The result of a login.
+pub struct IssuedToken {
+    pub token: Zeroizing<String>,
+    /// `None` for a token that the user supplied.
+    pub details: Option<LoginDetails>,
+}
+
+/// What a login's response reports about its token.
+pub struct LoginDetails {
+    pub policies: Vec<String>,
+    /// Zero if the token does not expire.
+    pub ttl_s: u64,
+    pub has_limited_uses: bool,
+}
+
+impl AuthMount {
+    pub fn new(client: &Client, namespace: Option<&str>, path: &str) -> Result<Self, CliError> {
+        let mut prefix = "/v1/auth".to_owned();
+        for segment in path.split('/') {
+            if matches!(segment, "" | "." | "..") {
+                return Err(CliError::Usage(format!(
+                    "--path: {path:?} is not the path of an auth method"
+                )));
+            }
+            prefix.push('/');
+            prefix.extend(utf8_percent_encode(segment, NON_ALPHANUMERIC));
+        }
+        let mut client = KeyedClient::of_cluster(client);
+        if let Some(namespace) = namespace {
+            let invalid = || CliError::Usage(format!("{namespace:?} is not the path of a namespace"));
+            client = client
+                .presenting("x-vault-namespace", namespace)
+                .ok_or_else(invalid)?;
+        }
+        Ok(Self { client, prefix })
+    }
+
+    pub async fn get(&self, route: &str) -> Result<KeyedAnswer, CliError> {
+        Ok(self.client.get(&format!("{}/{route}", self.prefix)).await?)
+    }
+
+    /// Sends a request, again if its response is lost. At worst that issues a token that no one knows, or is rejected
+    /// because a single-use credential is spent.
+    pub async fn post(&self, route: &str, body: &impl Serialize) -> Result<KeyedAnswer, CliError> {
+        Ok(self
+            .client
+            .post(&format!("{}/{route}", self.prefix), body)
+            .await?)
+    }
+
+    /// Posts a login request.
+    pub async fn log_in(&self, route: &str, body: &impl Serialize) -> Result<IssuedToken, CliError> {
+        IssuedToken::from_response(&self.post(route, body).await?)
+    }
+}
+
+impl IssuedToken {
+    /// A token that the user supplied.
+    pub fn existing(token: Zeroizing<String>) -> Self {
+        Self { token, details: None }
+    }
+
+    /// Reads the response to a login request.
+    pub fn from_response(response: &KeyedAnswer) -> Result<Self, CliError> {
+        #[derive(Deserialize)]
+        struct Response {
+            auth: Auth,
+        }
+        #[derive(Deserialize)]
+        struct Auth {
+            client_token: String,
+            policies: Option<Vec<String>>,
+            lease_duration: u64,
+            #[serde(default)]
+            num_uses: u64,
+        }
+        let Response { auth } = response.expect()?;
+        Ok(Self {
+            token: Zeroizing::new(auth.client_token),
+            details: Some(LoginDetails {
+                policies: auth.policies.unwrap_or_default(),
+                ttl_s: auth.lease_duration,
+                has_limited_uses: auth.num_uses > 0,
+            }),
+        })
+    }
+}

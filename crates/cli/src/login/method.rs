@@ -1,0 +1,346 @@
+//! The auth methods of `conclave login`: what each reads from the user, and the request that it sends.
+
+use super::{
+    api::{AuthMount, IssuedToken},
+    oidc::BrowserOptions,
+};
+use crate::CliError;
+use clap::{Args, ValueEnum};
+use conclave_client::ClientError;
+use conclave_files::text;
+use conclave_types::credential;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::BTreeMap,
+    env,
+    io::{self, IsTerminal, Read},
+    path::{Path, PathBuf},
+};
+use zeroize::Zeroizing;
+
+const SERVICE_ACCOUNT_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
+/// Twice the largest JWT that the nodes accept.
+const SECRET_BYTES_MAX: u64 = 128 << 10;
+
+/// How to log in.
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Method {
+    /// Single sign-on in a browser
+    Oidc,
+    /// A user name and a password
+    Userpass,
+    /// A role ID and a secret ID
+    Approle,
+    /// A JWT, such as that of a CI job
+    Jwt,
+    /// The pod's service account
+    Kubernetes,
+    /// The client certificate, with the cert auth method
+    Cert,
+    /// An existing token
+    Token,
+}
+
+// The options that a context remembers. None of them is secret.
+#[derive(Args, Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct LoginOptions {
+    /// The auth method. Default: that of the context's last login, otherwise token
+    #[arg(long, value_enum)]
+    method: Option<Method>,
+    /// The path at which the auth method is enabled, below auth/. Default: the method's name
+    #[arg(long, value_name = "PATH")]
+    path: Option<String>,
+    /// The role to log in with (oidc, jwt, kubernetes, cert)
+    #[arg(long, value_name = "NAME")]
+    role: Option<String>,
+    /// The user's name (userpass)
+    #[arg(long, value_name = "NAME")]
+    username: Option<String>,
+}
+
+// The options that apply to one login only.
+#[derive(Args, Debug)]
+pub struct LoginInput {
+    /// The role ID (approle)
+    #[arg(long, value_name = "ID", conflicts_with = "role_id_file")]
+    role_id: Option<String>,
+    /// Read the role ID from this file (approle)
+    #[arg(long, value_name = "FILE")]
+    role_id_file: Option<PathBuf>,
+    /// Read the password, secret ID, JWT or token from this file ("-" is standard input). Default: standard input, or a
+    /// hidden prompt on a terminal; for kubernetes, the pod's service account token
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Use the token in VAULT_TOKEN
+    #[arg(long, conflicts_with = "file")]
+    use_vault_token: bool,
+    #[command(flatten)]
+    browser: BrowserOptions,
+}
+
+impl Method {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Oidc => "oidc",
+            Self::Userpass => "userpass",
+            Self::Approle => "approle",
+            Self::Jwt => "jwt",
+            Self::Kubernetes => "kubernetes",
+            Self::Cert => "cert",
+            Self::Token => "token",
+        }
+    }
+
+    /// What to do after the nodes rejected a login. They give no reason for a 403, so this lists the possible ones.
+    fn advice(self, is_forbidden: bool) -> &'static str {
+        match (self, is_forbidden) {
+            (Self::Userpass, false) => "check the user name and the password, and try again",
+            (Self::Userpass, true) => {
+                "after five failed logins a user is locked out for 15 minutes, and a user may be limited to other \
+                 addresses; wait, or ask an administrator"
+            }
+            (Self::Approle, _) => "check the role ID, and whether the secret ID has expired or is used up",
+            (Self::Jwt | Self::Kubernetes, _) => {
+                "check --role, and whether the JWT is current and matches that role"
+            }
+            (Self::Cert, _) => "check --role, and whether that role trusts the certificate",
+            (Self::Oidc | Self::Token, _) => "check --role and log in again, or ask an administrator",
+        }
+    }
+}
+
+impl LoginOptions {
+    pub fn method(&self) -> Method {
+        self.method.unwrap_or(Method::Token)
+    }
+
+    /// Fills in what is not given from the context's last login, unless that used another method or path.
+    pub fn complete(mut self, last: Option<&Self>, input: &LoginInput) -> Result<Self, CliError> {
+        if input.use_vault_token {
+            self.method.get_or_insert(Method::Token);
+        }
+        let is_same = |last: &&Self| {
+            self.method.is_none_or(|method| method == last.method())
+                && (self.path.is_none() || self.path == last.path)
+        };
+        if let Some(last) = last.filter(is_same).cloned() {
+            self = Self {
+                role: self.role.or(last.role),
+                username: self.username.or(last.username),
+                ..last
+            };
+        }
+        self.method = Some(self.method());
+        self.reject_unused(input)?;
+        Ok(self)
+    }
+
+    fn reject_unused(&self, input: &LoginInput) -> Result<(), CliError> {
+        use Method::{Approle, Cert, Jwt, Kubernetes, Oidc, Token, Userpass};
+        let options: [(&str, bool, &[Method]); 9] = [
+            (
+                "--path",
+                self.path.is_some(),
+                &[Oidc, Userpass, Approle, Jwt, Kubernetes, Cert],
+            ),
+            ("--role", self.role.is_some(), &[Oidc, Jwt, Kubernetes, Cert]),
+            ("--username", self.username.is_some(), &[Userpass]),
+            ("--role-id", input.role_id.is_some(), &[Approle]),
+            ("--role-id-file", input.role_id_file.is_some(), &[Approle]),
+            (
+                "--file",
+                input.file.is_some(),
+                &[Userpass, Approle, Jwt, Kubernetes, Token],
+            ),
+            ("--use-vault-token", input.use_vault_token, &[Token]),
+            ("--no-browser", input.browser.no_browser, &[Oidc]),
+            ("--callback-port", input.browser.callback_port.is_some(), &[Oidc]),
+        ];
+        for (option, is_given, methods) in options {
+            if is_given && !methods.contains(&self.method()) {
+                let names: Vec<&str> = methods.iter().map(|method| method.name()).collect();
+                return Err(CliError::Usage(format!(
+                    "{option} does not apply to the method {}; it needs --method {}",
+                    self.method().name(),
+                    names.join(" or ")
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// The auth method's path below `auth/`.
+    pub fn mount_path(&self) -> &str {
+        let path = self
+            .path
+            .as_deref()
+            .unwrap_or(self.method().name())
+            .trim_matches('/');
+        path.strip_prefix("auth/").unwrap_or(path)
+    }
+
+    /// Obtains a token. A user name that is entered at the prompt is added to the options.
+    pub async fn log_in(&mut self, input: &LoginInput, mount: &AuthMount) -> Result<IssuedToken, CliError> {
+        let method = self.method();
+        let role = self.role.as_deref().unwrap_or_default();
+        let result = match method {
+            Method::Token => return input.read_token().map(IssuedToken::existing),
+            Method::Oidc => input.browser.log_in(mount, role).await,
+            Method::Userpass => {
+                let username = self.username.clone().map_or_else(prompt_username, Ok)?;
+                let route = format!("login/{}", utf8_percent_encode(&username, NON_ALPHANUMERIC));
+                self.username = Some(username);
+                let text = read_secret(input.file.as_deref(), "Password")?;
+                let password = without_line_ending(&text);
+                if password.is_empty() {
+                    return Err(CliError::Invalid(
+                        "the password is empty; nothing was sent".into(),
+                    ));
+                }
+                mount.log_in(&route, &fields([("password", password)])).await
+            }
+            Method::Approle => {
+                let role_id = input.read_role_id()?;
+                let text = read_secret(input.file.as_deref(), "Secret ID")?;
+                // A role with `bind_secret_id=false` has none.
+                let secret_id = match credential::trim(&text) {
+                    "" => "",
+                    text => single_word(text, "secret ID")?,
+                };
+                mount
+                    .log_in(
+                        "login",
+                        &fields([("role_id", role_id.as_str()), ("secret_id", secret_id)]),
+                    )
+                    .await
+            }
+            Method::Jwt | Method::Kubernetes => {
+                if method == Method::Kubernetes && role.is_empty() {
+                    return Err(CliError::Usage("--method kubernetes needs --role".into()));
+                }
+                let default_file = (method == Method::Kubernetes).then_some(Path::new(SERVICE_ACCOUNT_TOKEN));
+                let text = read_secret(input.file.as_deref().or(default_file), "JWT")?;
+                mount
+                    .log_in(
+                        "login",
+                        &fields([("role", role), ("jwt", single_word(&text, "JWT")?)]),
+                    )
+                    .await
+            }
+            Method::Cert => mount.log_in("login", &fields([("name", role)])).await,
+        };
+        result.map_err(|error| self.explain(error))
+    }
+
+    /// Names the auth method and the next step in the error of a rejected login. Vault's API reports wrong credentials
+    /// with 400 or 403, and both become a denial.
+    fn explain(&self, error: CliError) -> CliError {
+        let (method, path) = (self.method(), self.mount_path());
+        let (reason, is_forbidden) = match error {
+            CliError::Client(ClientError::Invalid(reason)) => (reason, false),
+            CliError::Client(ClientError::Denied(reason)) => (reason, true),
+            CliError::Client(ClientError::NotFound(reason)) => {
+                let name = method.name();
+                let message =
+                    format!("no {name} auth method at auth/{path}/ ({reason}); check --path and --namespace");
+                return ClientError::NotFound(message).into();
+            }
+            other => return other,
+        };
+        let (reason, advice) = (reason.trim_end_matches('.'), method.advice(is_forbidden));
+        let mount_advice = match is_forbidden {
+            true => ". If no auth method is enabled there, check --path and --namespace",
+            false => "",
+        };
+        ClientError::Denied(format!(
+            "the login at auth/{path}/ failed: {reason}; {advice}{mount_advice}"
+        ))
+        .into()
+    }
+}
+
+impl LoginInput {
+    fn read_token(&self) -> Result<Zeroizing<String>, CliError> {
+        let text = if self.use_vault_token {
+            let unset = |_| CliError::Usage("--use-vault-token needs a token in VAULT_TOKEN".into());
+            Zeroizing::new(env::var("VAULT_TOKEN").map_err(unset)?)
+        } else {
+            read_secret(self.file.as_deref(), "Token")?
+        };
+        Ok(Zeroizing::new(single_word(&text, "token")?.to_owned()))
+    }
+
+    fn read_role_id(&self) -> Result<Zeroizing<String>, CliError> {
+        let text = match (&self.role_id, &self.role_id_file) {
+            (Some(id), _) => return Ok(Zeroizing::new(id.clone())),
+            (None, Some(path)) => read_secret(Some(path), "Role ID")?,
+            (None, None) => {
+                return Err(CliError::Usage(
+                    "--method approle needs --role-id or --role-id-file".into(),
+                ));
+            }
+        };
+        Ok(Zeroizing::new(single_word(&text, "role ID")?.to_owned()))
+    }
+}
+
+/// A request body with the fields that are not empty. It borrows them, so that no copy of a secret outlives the request.
+fn fields<'a, const COUNT: usize>(pairs: [(&'a str, &'a str); COUNT]) -> BTreeMap<&'a str, &'a str> {
+    pairs.into_iter().filter(|(_, value)| !value.is_empty()).collect()
+}
+
+/// Reads a file, standard input or a hidden prompt.
+fn read_secret(file: Option<&Path>, prompt: &str) -> Result<Zeroizing<String>, CliError> {
+    let text = match file {
+        Some(path) if path != Path::new("-") => {
+            text::read(path, SECRET_BYTES_MAX).map_err(|error| CliError::Invalid(error.to_string()))?
+        }
+        _ if io::stdin().is_terminal() => rpassword::prompt_password(format!("{prompt}: "))?,
+        _ => {
+            let mut bytes = Zeroizing::new(Vec::new());
+            io::stdin()
+                .lock()
+                .take(SECRET_BYTES_MAX + 1)
+                .read_to_end(&mut bytes)?;
+            let text = text::decode(&bytes)
+                .ok()
+                .filter(|_| bytes.len() as u64 <= SECRET_BYTES_MAX);
+            text.ok_or_else(|| {
+                CliError::Invalid(format!(
+                    "standard input is not text of at most {SECRET_BYTES_MAX} bytes"
+                ))
+            })?
+        }
+    };
+    Ok(Zeroizing::new(text))
+}
+
+fn prompt_username() -> Result<String, CliError> {
+    let mut line = String::new();
+    if io::stdin().is_terminal() {
+        eprint!("Username: ");
+        io::stdin().read_line(&mut line)?;
+    }
+    match line.trim() {
+        "" => Err(CliError::Usage("--method userpass needs --username".into())),
+        name => Ok(name.to_owned()),
+    }
+}
+
+/// Removes the line ending that `echo` or an editor adds. Other white space may be part of a password.
+fn without_line_ending(text: &str) -> &str {
+    text.strip_suffix("\r\n")
+        .or_else(|| text.strip_suffix('\n'))
+        .unwrap_or(text)
+}
+
+fn single_word<'a>(text: &'a str, what: &str) -> Result<&'a str, CliError> {
+    credential::parse(text).ok_or_else(|| {
+        CliError::Invalid(format!(
+            "expected exactly one {what}; nothing was sent. `conclave login --help` lists the other methods"
+        ))
+    })
+}

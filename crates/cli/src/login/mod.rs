@@ -1,0 +1,247 @@
+//! `conclave login`, `logout` and `whoami`. A login obtains a Vault token and stores it in a context.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `method` | the options and the input of each auth method |
+//! | `oidc` | the browser and device flows |
+//! | `api` | the requests to the Vault API |
+//! | `logout`, `whoami` | those commands |
+
+mod api;
+mod logout;
+mod method;
+mod oidc;
+mod whoami;
+
+pub use logout::Logout;
+pub use method::LoginOptions;
+pub use whoami::Whoami;
+
+use super::{
+    CliError,
+    connection::{Connection, is_invalid_token, now_ms, warn_if_overridden},
+    context::{Context, Contexts, ContextsFile, StoredToken, lasting_path, normalize_namespace},
+    output::{Format, print_stderr},
+};
+use api::{AuthMount, IssuedToken};
+use clap::Args;
+use conclave_audit::format_time_ms;
+use conclave_client::{Client, ClientError};
+use method::{LoginInput, Method};
+use serde_json::json;
+
+/// The name of the first context, unless the user chooses one.
+const DEFAULT_CONTEXT: &str = "default";
+
+/// Log in, and store the token for later commands
+///
+/// The first login needs the cluster's addresses and CA. They are stored in a context, which becomes the current one,
+/// along with the token and the options of the login. When the token has expired, `conclave login` alone repeats it.
+///
+/// Passwords and tokens are read from a hidden prompt, standard input or a file, and never from an argument.
+#[derive(Args, Debug)]
+pub struct Login {
+    #[command(flatten)]
+    options: LoginOptions,
+    /// The namespace of the auth method ("/" is the root namespace). It also becomes the context's default namespace
+    #[arg(long, value_name = "PATH")]
+    namespace: Option<String>,
+    #[command(flatten)]
+    input: LoginInput,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// What is known about a new token.
+#[derive(Default)]
+struct Session {
+    principal: Option<String>,
+    /// The user or role, which means more to a person than the principal.
+    label: Option<String>,
+    namespace: Option<String>,
+    policies: Vec<String>,
+    expires_at_ms: Option<u64>,
+}
+
+impl Login {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
+        let file = ContextsFile::locate()?;
+        let (name, mut context) = self.target(&file.read()?)?;
+        let mut options = self
+            .options
+            .clone()
+            .complete(context.login.as_ref(), &self.input)?;
+        if let Some(namespace) = &self.namespace {
+            context.namespace = normalize_namespace(namespace);
+        }
+        if self.namespace.is_some() || context.login.is_none() {
+            context.login_namespace.clone_from(&context.namespace);
+        }
+        let anonymous = Client::new(&context.settings(self.connection.timeout()))?;
+        let client = self.login_client(options.method(), &context, &anonymous)?;
+        let mount = AuthMount::new(&client, context.login_namespace.as_deref(), options.mount_path())?;
+        file.check_writable()?;
+
+        let issued = options.log_in(&self.input, &mount).await?;
+        let session = Session::describe(&anonymous, &issued, format).await?;
+        // The probe is audited as a denial, so it is left out when its result is unlikely to be needed.
+        if context.login.is_none() || !self.connection.given_cluster().addresses.is_empty() {
+            context.denies_anonymous = matches!(anonymous.whoami().await, Err(ClientError::Denied(_)));
+        }
+        context.namespace = context.namespace.or_else(|| session.namespace.clone());
+        context.certificate = None;
+        context.login = Some(options);
+        context.token = Some(StoredToken {
+            value: issued.token.as_str().to_owned(),
+            expires_at_ms: session.expires_at_ms,
+        });
+        file.update(|contexts| {
+            contexts.contexts.insert(name.clone(), context);
+            contexts.current = Some(name.clone());
+            Ok(())
+        })?;
+        session.print(&name, format)?;
+        warn_if_overridden(&name, format);
+        Ok(())
+    }
+
+    /// The context to log in to, with the given addresses and CA. Another cluster replaces a context only if both
+    /// `--context` and `--addresses` ask for that.
+    fn target(&self, contexts: &Contexts) -> Result<(String, Context), CliError> {
+        let (named, given) = (self.connection.context_name(), self.connection.given_cluster());
+        let existing = match named {
+            Some(name) => contexts.contexts.get_key_value(name),
+            None if given.addresses.is_empty() => contexts.current_context(),
+            None => {
+                let mut candidates = contexts.current_context().into_iter().chain(&contexts.contexts);
+                candidates.find(|(_, context)| context.has_addresses(&given.addresses))
+            }
+        };
+        let Some((name, context)) = existing else {
+            let settings = self.connection.new_cluster()?;
+            let mut context = Context {
+                ca: lasting_path(&settings.authority)?,
+                ..Context::default()
+            };
+            context.set_addresses(&settings.addresses)?;
+            return Ok((
+                named.map_or_else(|| unused_name(contexts), str::to_owned),
+                context,
+            ));
+        };
+        let mut context = context.clone();
+        if !given.addresses.is_empty() && !context.has_addresses(&given.addresses) {
+            if !given.has_addresses_option {
+                return Err(given.foreign_addresses_error(name, &context));
+            }
+            context.set_addresses(&given.addresses)?;
+        }
+        if let Some(ca) = &given.ca {
+            context.ca = lasting_path(ca)?;
+        }
+        Ok((name.clone(), context))
+    }
+
+    /// The client for the login request. Only the cert method presents a certificate.
+    fn login_client(
+        &self,
+        method: Method,
+        context: &Context,
+        anonymous: &Client,
+    ) -> Result<Client, CliError> {
+        if method != Method::Cert {
+            if self.connection.has_certificate_option() {
+                return Err(CliError::Usage(
+                    "--client-cert needs --method cert; to use the certificate's grants instead, store it with \
+                     `conclave context set`"
+                        .into(),
+                ));
+            }
+            return Ok(anonymous.clone());
+        }
+        let mut settings = context.settings(self.connection.timeout());
+        let stored = context.certificate.clone().map(|files| (files.cert, files.key));
+        settings.identity = self.connection.given_certificate().or(stored);
+        if settings.identity.is_none() {
+            return Err(CliError::Usage(
+                "--method cert needs --client-cert and --client-key".into(),
+            ));
+        }
+        Ok(Client::new(&settings)?)
+    }
+}
+
+impl Session {
+    /// Asks the cluster about the token. That is the only check of a token that the user supplied. A token from a login
+    /// is stored even if the request fails, because the login may not be repeatable.
+    async fn describe(anonymous: &Client, issued: &IssuedToken, format: Format) -> Result<Self, CliError> {
+        let client = anonymous.with_token(&issued.token)?;
+        let Some(details) = &issued.details else {
+            return Self::look_up(&client).await.map_err(|error| match error {
+                ClientError::Denied(denial) if is_invalid_token(&denial) => ClientError::Denied(format!(
+                    "{denial}; check that it is a token of this cluster, or log in with another --method"
+                ))
+                .into(),
+                error => error.into(),
+            });
+        };
+        if !details.has_limited_uses {
+            match Self::look_up(&client).await {
+                Ok(session) => return Ok(session),
+                Err(error) if format == Format::Text => {
+                    print_stderr(&format!(
+                        "The login succeeded, but the first request with its token failed: {error}"
+                    ));
+                }
+                Err(_) => {}
+            }
+        }
+        let ttl_ms = details.ttl_s.saturating_mul(1_000);
+        Ok(Self {
+            policies: details.policies.clone(),
+            expires_at_ms: (ttl_ms > 0).then(|| now_ms().saturating_add(ttl_ms)),
+            ..Self::default()
+        })
+    }
+
+    async fn look_up(client: &Client) -> Result<Self, ClientError> {
+        let caller = client.whoami().await?;
+        let token = caller.token.unwrap_or_default();
+        Ok(Self {
+            principal: Some(caller.principal),
+            label: caller.identity.and_then(|identity| identity.label()),
+            namespace: normalize_namespace(&token.namespace),
+            policies: whoami::all_policies(&token),
+            expires_at_ms: token.expires_ms,
+        })
+    }
+
+    fn print(&self, context: &str, format: Format) -> Result<(), CliError> {
+        let result = json!({
+            "context": context,
+            "principal": self.principal,
+            "policies": self.policies,
+            "expires_at": self.expires_at_ms.map(format_time_ms),
+        });
+        format.print(&result, || {
+            let name = self.label.as_ref().or(self.principal.as_ref());
+            format!(
+                "Logged in{} (context {context}).\nPolicies: {}\nExpires:  {}",
+                name.map(|name| format!(" as {name}")).unwrap_or_default(),
+                whoami::list_or_none(&self.policies),
+                whoami::describe_expiry(self.expires_at_ms),
+            )
+        })
+    }
+}
+
+/// `default`, or `default-2` and so on if that is taken.
+fn unused_name(contexts: &Contexts) -> String {
+    let mut name = DEFAULT_CONTEXT.to_owned();
+    let mut number = 1;
+    while contexts.contexts.contains_key(&name) {
+        number += 1;
+        name = format!("{DEFAULT_CONTEXT}-{number}");
+    }
+    name
+}
