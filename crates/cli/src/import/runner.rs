@@ -18,9 +18,10 @@ pub(super) fn concurrency_parser() -> RangedU64ValueParser<usize> {
 
 /// Adds each copy's result to the report. Once `is_stopped` is set, no new copy starts, and running ones stop
 /// at a safe point. The inner error is why the import ended early: a server failed, or output could not be
-/// written.
+/// written. `total` is the number of copies, if the source is listed before they start.
 pub(super) async fn copy_all(
     copies: impl Stream<Item = Result<ImportResult, ClientError>>,
+    total: Option<usize>,
     is_stopped: &AtomicBool,
     report: &mut Report,
     format: Format,
@@ -50,6 +51,9 @@ pub(super) async fn copy_all(
         if told.is_err() {
             is_stopped.store(true, Ordering::Relaxed);
             ended = ended.and(told);
+        }
+        if let Some(total) = total {
+            progress.set_position(report.recorded_count() as u64, total as u64);
         }
         if progress.is_shown() {
             progress.set_message(format!("importing: {}", report.progress()));

@@ -63,7 +63,7 @@ impl Setec {
             })
         });
         let copies = copies.buffered(CONCURRENCY);
-        let ended = copy_all(copies, &copier.is_stopped, &mut report, format).await?;
+        let ended = copy_all(copies, Some(there.len()), &copier.is_stopped, &mut report, format).await?;
         let left = there.len() - report.recorded_count();
         if left > 0 {
             report.mark_interrupted(left);

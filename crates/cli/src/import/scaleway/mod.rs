@@ -44,8 +44,8 @@ pub struct Scaleway {
     to: String,
     /// The URL of Scaleway's API
     #[arg(
-        long,
-        visible_alias = "from",
+        long = "from",
+        alias = "address",
         value_name = "URL",
         default_value = "https://api.scaleway.com"
     )]
@@ -54,8 +54,8 @@ pub struct Scaleway {
     #[arg(long, value_name = "FILE")]
     from_ca: Option<PathBuf>,
     /// Number of secrets to copy concurrently
-    #[arg(long, value_name = "N", default_value_t = 16, value_parser = concurrency_parser())]
-    at_once: usize,
+    #[arg(long, alias = "at-once", value_name = "N", default_value_t = 16, value_parser = concurrency_parser())]
+    concurrency: usize,
     /// Only report what would be copied and what differs
     #[arg(long)]
     dry_run: bool,
@@ -75,8 +75,8 @@ impl Scaleway {
         let (from, to) = (&source, &destination);
         let copies = from.secrets(&to.is_stopped);
         let copies = copies.map(|found| async move { from.copy(found?, to).await });
-        let copies = copies.buffer_unordered(self.at_once);
-        let ended = copy_all(copies, &destination.is_stopped, &mut report, format).await?;
+        let copies = copies.buffer_unordered(self.concurrency);
+        let ended = copy_all(copies, None, &destination.is_stopped, &mut report, format).await?;
         if destination.is_stopped.into_inner() {
             report.mark_interrupted(0);
         }

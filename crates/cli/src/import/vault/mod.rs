@@ -62,7 +62,7 @@ use walk::WalkItem;
 #[derive(Args, Debug)]
 pub struct Vault {
     /// The source server (https://host:port)
-    #[arg(long, visible_alias = "from", value_name = "URL")]
+    #[arg(long = "from", alias = "address", value_name = "URL")]
     address: String,
     /// PEM file of the CA that signs the source's certificate. Default: the system's trusted CAs
     #[arg(long, value_name = "FILE")]
@@ -90,8 +90,8 @@ pub struct Vault {
     #[arg(long, value_name = "DIR")]
     undelete: Option<PathBuf>,
     /// Number of secrets to copy concurrently. Lower it to reduce load on the source
-    #[arg(long, value_name = "N", default_value_t = 64, value_parser = concurrency_parser())]
-    at_once: usize,
+    #[arg(long, alias = "at-once", value_name = "N", default_value_t = 64, value_parser = concurrency_parser())]
+    concurrency: usize,
     /// Allow plain HTTP to a remote source. Anyone on the network path can read the secrets
     #[arg(long)]
     allow_http: bool,
@@ -188,8 +188,8 @@ impl Vault {
                 WalkItem::Hidden(folder) => Ok(ImportResult::secret(folder, Outcome::Unreadable)),
             }
         });
-        let copies = copies.buffer_unordered(self.at_once);
-        let mut ended = copy_all(copies, &destination.is_stopped, &mut report, format).await?;
+        let copies = copies.buffer_unordered(self.concurrency);
+        let mut ended = copy_all(copies, None, &destination.is_stopped, &mut report, format).await?;
         if destination.is_stopped.into_inner() {
             report.mark_interrupted(0);
         } else if ended.is_ok() {
