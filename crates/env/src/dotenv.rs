@@ -15,11 +15,11 @@
 //! `$NAME`, and its errors quote the line.
 
 use conclave_files::{FileContentError, FileError, text};
-use std::{collections::BTreeMap, path::Path};
+use std::{collections::BTreeMap, fs::File, io::Read, path::Path};
 use zeroize::Zeroizing;
 
 /// The size limit of a file.
-pub const FILE_BYTES_MAX: u64 = 16 << 20;
+const FILE_BYTES_MAX: u64 = 16 << 20;
 
 const PEM_BEGIN: &str = "-----BEGIN ";
 const PEM_END: &str = "-----END ";
@@ -40,8 +40,24 @@ pub struct Entry {
 /// # Errors
 /// The error names the file, the line and the cause.
 pub fn read(path: &Path) -> Result<Vec<Entry>, FileError> {
-    let text = Zeroizing::new(text::read(path, FILE_BYTES_MAX)?);
-    parse(&text).map_err(|error| error.of(path))
+    let file = File::open(path).map_err(|error| FileContentError::of_all(error.to_string()));
+    file.and_then(read_from).map_err(|error| error.of(path))
+}
+
+/// Like [`read`], for input without a path.
+///
+/// # Errors
+/// The error names the line and the cause.
+pub fn read_from(reader: impl Read) -> Result<Vec<Entry>, FileContentError> {
+    let mut bytes = Zeroizing::new(Vec::new());
+    let result = reader.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
+    result.map_err(|error| FileContentError::of_all(error.to_string()))?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(FileContentError::of_all(format!(
+            "has more than {FILE_BYTES_MAX} bytes"
+        )));
+    }
+    parse(&Zeroizing::new(text::decode(&bytes)?))
 }
 
 /// Parses the assignments, in order. Every line ending is read as a line feed, also within quotes.

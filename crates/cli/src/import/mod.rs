@@ -1,7 +1,8 @@
-//! `conclave import`: migrates secrets and their versions from other servers.
+//! `conclave import`: migrates secrets and their versions from other servers, and reads .env files.
 //!
 //! | module | purpose |
 //! |---|---|
+//! | `env` | imports the variables of a .env file |
 //! | `setec` | imports all readable secrets of a setec server |
 //! | `setec_copy` | copies one setec secret, version by version |
 //! | `vault` | imports a KV mount, policies and AppRole roles from Vault or OpenBao |
@@ -13,6 +14,7 @@
 //! | `source_key` | reads the credential for the source server |
 
 mod destination;
+mod env;
 mod memory_budget;
 mod report;
 mod runner;
@@ -25,7 +27,7 @@ mod vault;
 use super::{CliError, output::Format};
 use clap::{Args, Subcommand};
 
-/// Import secrets from Vault, OpenBao, setec or Scaleway
+/// Import secrets from a .env file, Vault, OpenBao, setec or Scaleway
 #[derive(Args, Debug)]
 pub struct Import {
     #[command(subcommand)]
@@ -34,6 +36,7 @@ pub struct Import {
 
 #[derive(Subcommand, Debug)]
 enum Action {
+    Env(env::Env),
     Setec(setec::Setec),
     Vault(vault::Vault),
     Scaleway(scaleway::Scaleway),
@@ -42,6 +45,7 @@ enum Action {
 impl Import {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
         match self.action {
+            Action::Env(env) => env.run(format).await,
             Action::Setec(setec) => setec.run(format).await,
             Action::Vault(vault) => vault.run(format).await,
             Action::Scaleway(scaleway) => scaleway.run(format).await,

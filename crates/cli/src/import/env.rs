@@ -1,0 +1,356 @@
+//! `conclave import env`: stores the variables of a .env file as secrets.
+
+use crate::{
+    CliError,
+    connection::Connection,
+    location::LocationArgs,
+    output::{Format, print_stderr, table},
+    progress::Progress,
+    run::is_reserved_variable,
+};
+use clap::Args;
+use conclave_client::{ClientError, PutOptions, StoreClient};
+use conclave_env::{
+    dotenv::{self, Entry},
+    names::{self, Objects},
+};
+use conclave_types::name::FullName;
+use futures::stream::{self, StreamExt};
+use serde::Serialize;
+use std::{
+    cell::RefCell,
+    cmp::Reverse,
+    collections::BTreeSet,
+    io,
+    path::{Path, PathBuf},
+};
+
+/// Import the variables of a .env file as secrets
+///
+/// Each variable becomes one secret below the prefix, and a changed value becomes the active version. Nothing is
+/// expanded or executed, and no secret is deleted. Nothing is written until the whole file has been parsed and
+/// compared. Requires `get`, `put` and `activate`.
+#[derive(Args, Debug)]
+pub struct Env {
+    /// The .env file, in UTF-8 or UTF-16 ("-" is standard input)
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// The directory for the secrets, such as app/dev/. Default: the top of the mount
+    #[arg(long, value_name = "PREFIX")]
+    prefix: Option<String>,
+    /// Only report which secrets are new, changed and unchanged
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    location: LocationArgs,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// The number of concurrent requests, well below a node's limit per caller.
+const CONCURRENCY: usize = 8;
+/// The start of the error of a mount or secret that accepts only writes with check-and-set.
+const CAS_REQUIRED: &str = "check-and-set is required";
+
+/// One variable's line in the report.
+#[derive(Serialize)]
+struct ImportedVariable<'a> {
+    /// The secret's name.
+    name: String,
+    outcome: Change,
+    /// The active version: the one that was written, or otherwise the one that was compared.
+    version: Option<u32>,
+    #[serde(skip)]
+    value: &'a [u8],
+}
+
+/// How a variable compares with its secret.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+enum Change {
+    /// The secret does not exist, or has no readable active version.
+    New,
+    Changed,
+    Unchanged,
+    /// It is new or changed, but the import failed before its write was confirmed.
+    Unfinished,
+}
+
+#[derive(Serialize)]
+struct EnvSummary {
+    dry_run: bool,
+    new: usize,
+    changed: usize,
+    unchanged: usize,
+    unfinished: usize,
+    /// The number of other secrets below the prefix that the caller can list.
+    not_in_file: usize,
+}
+
+impl Env {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
+        let prefix = names::directory(self.prefix.as_deref().unwrap_or_default());
+        let entries = read_entries(&self.file)?;
+        check_names(&prefix, &entries)?;
+        for entry in &entries {
+            for warning in warnings(entry) {
+                let message = format!("line {}, {}: {warning}", entry.line, entry.name);
+                match format {
+                    Format::Text => print_stderr(&format!("Warning: {message}")),
+                    Format::Json => {
+                        format.print_stderr(&serde_json::json!({ "warning": message }).to_string())
+                    }
+                }
+            }
+        }
+        let location = self.location.resolve(&self.connection)?;
+        let store = self.connection.client()?.store(&location);
+
+        // The listing also tells a missing mount from missing secrets.
+        let listed = match store.list(&prefix).await {
+            Err(ClientError::Denied(_)) => Vec::new(),
+            listed => listed?,
+        };
+        let mut variables = compare_all(&store, &prefix, &entries, format).await?;
+        let written = if self.dry_run {
+            Ok(())
+        } else {
+            write_all(&store, &mut variables, format).await
+        };
+
+        let imported: BTreeSet<&str> = variables.iter().map(|variable| variable.name.as_str()).collect();
+        let others = listed
+            .iter()
+            .filter(|secret| !imported.contains(secret.name.as_str()));
+        let count = |change: Change| {
+            variables
+                .iter()
+                .filter(|variable| variable.outcome == change)
+                .count()
+        };
+        let summary = EnvSummary {
+            dry_run: self.dry_run,
+            new: count(Change::New),
+            changed: count(Change::Changed),
+            unchanged: count(Change::Unchanged),
+            unfinished: count(Change::Unfinished),
+            not_in_file: others.count(),
+        };
+        for variable in &variables {
+            format.print(variable, String::new)?;
+        }
+        format.print(&summary, || {
+            let rows: Vec<[String; 3]> = variables.iter().map(ImportedVariable::row).collect();
+            format!(
+                "{}\n\n{}",
+                table(["SECRET", "VERSION", "OUTCOME"], &rows),
+                summary.text()
+            )
+        })?;
+        Ok(written?)
+    }
+}
+
+fn read_entries(file: &Path) -> Result<Vec<Entry>, CliError> {
+    let (entries, file) = if file == Path::new("-") {
+        let name = Path::new("standard input");
+        (
+            dotenv::read_from(io::stdin().lock()).map_err(|error| error.of(name)),
+            name,
+        )
+    } else {
+        (dotenv::read(file), file)
+    };
+    let entries = entries.map_err(|error| CliError::Invalid(error.to_string()))?;
+    if entries.is_empty() {
+        return Err(CliError::Invalid(format!("{} has no variables", file.display())));
+    }
+    Ok(entries)
+}
+
+/// Rejects names that the cluster would reject, or that `run` and `export` could not tell apart.
+fn check_names(prefix: &str, entries: &[Entry]) -> Result<(), CliError> {
+    let mut variables = Vec::new();
+    for entry in entries {
+        let invalid = |reason: String| CliError::Invalid(format!("line {}: {reason}", entry.line));
+        let name = format!("{prefix}{}", entry.name);
+        let valid = FullName::setec(name.as_str()).and_then(|name| name.check_new());
+        valid.map_err(|error| invalid(error.to_string()))?;
+        let mapped = names::variables(prefix, &name, b"", Objects::Whole);
+        variables.extend(mapped.map_err(|error| invalid(error.to_string()))?);
+    }
+    names::check_collisions(&variables).map_err(|error| CliError::Invalid(error.to_string()))
+}
+
+/// The reasons why a program may not get this variable as the file's author expects.
+fn warnings(entry: &Entry) -> Vec<String> {
+    let mut warnings: Vec<String> = entry.warning.map(str::to_owned).into_iter().collect();
+    let variable = names::variable_name(&entry.name).unwrap_or_default();
+    if variable != entry.name {
+        warnings.push(format!(
+            "`conclave run` and `conclave export` will call this variable {variable}"
+        ));
+    }
+    if is_reserved_variable(&variable) {
+        warnings.push(
+            "this variable controls how programs run, so `conclave run` sets it only with --env, and `conclave \
+             export` only with --allow"
+                .to_owned(),
+        );
+    }
+    warnings
+}
+
+/// Reads each secret separately, because a listing omits those on which the caller lacks `info`.
+async fn compare_all<'a>(
+    store: &StoreClient,
+    prefix: &str,
+    entries: &'a [Entry],
+    format: Format,
+) -> Result<Vec<ImportedVariable<'a>>, ClientError> {
+    let progress = Progress::start(format, "comparing".to_owned());
+    let comparisons = entries.iter().map(|entry| compare(store, prefix, entry));
+    let mut comparisons = stream::iter(comparisons).buffered(CONCURRENCY);
+    let mut variables = Vec::with_capacity(entries.len());
+    while let Some(variable) = comparisons.next().await {
+        variables.push(variable?);
+        progress.set_position(variables.len() as u64, entries.len() as u64);
+    }
+    Ok(variables)
+}
+
+async fn compare<'a>(
+    store: &StoreClient,
+    prefix: &str,
+    entry: &'a Entry,
+) -> Result<ImportedVariable<'a>, ClientError> {
+    let (name, value) = (format!("{prefix}{}", entry.name), entry.value.as_bytes());
+    let (outcome, version) = match store.get(&name, None).await {
+        Ok(active) if active.bytes() == value => (Change::Unchanged, Some(active.version)),
+        Ok(active) => (Change::Changed, Some(active.version)),
+        Err(ClientError::NotFound(_)) => (Change::New, None),
+        Err(error) => {
+            let context = format!("nothing was written, because {name:?} cannot be read for comparison");
+            return Err(with_context(&context, error));
+        }
+    };
+    Ok(ImportedVariable {
+        name,
+        outcome,
+        version,
+        value,
+    })
+}
+
+/// Writes the new and changed values. After a failure no further write starts, and those in flight finish.
+async fn write_all(
+    store: &StoreClient,
+    variables: &mut [ImportedVariable<'_>],
+    format: Format,
+) -> Result<(), ClientError> {
+    let mut pending: Vec<_> = variables
+        .iter_mut()
+        .filter(|variable| variable.outcome != Change::Unchanged)
+        .collect();
+    // The largest value goes first and alone, so that the size limit or a missing permission usually leaves nothing written.
+    pending.sort_by_key(|variable| Reverse(variable.value.len()));
+    let (total, mut done) = (pending.len(), 0);
+    let (first, rest) = pending.split_at_mut(total.min(1));
+    let progress = Progress::start(format, "importing".to_owned());
+    let failure = RefCell::new(None);
+    for batch in [first, rest] {
+        let writes = batch
+            .iter_mut()
+            .map(|variable| write_unless_failed(store, variable, &failure));
+        let mut writes = stream::iter(writes).buffer_unordered(CONCURRENCY);
+        while writes.next().await.is_some() {
+            done += 1;
+            progress.set_position(done, total as u64);
+        }
+    }
+    failure.into_inner().map_or(Ok(()), Err)
+}
+
+async fn write_unless_failed(
+    store: &StoreClient,
+    variable: &mut ImportedVariable<'_>,
+    failure: &RefCell<Option<ClientError>>,
+) {
+    let has_failed = failure.borrow().is_some();
+    if has_failed {
+        variable.outcome = Change::Unfinished;
+        return;
+    }
+    match write(store, variable).await {
+        Ok(version) => variable.version = Some(version),
+        Err(error) => {
+            variable.outcome = Change::Unfinished;
+            let context = format!(
+                "the import stopped at {:?}, and is safe to run again",
+                variable.name
+            );
+            failure.borrow_mut().get_or_insert(with_context(&context, error));
+        }
+    }
+}
+
+/// Uses check-and-set only where it is required, because a write without it can be retried after a failover.
+async fn write(store: &StoreClient, variable: &ImportedVariable<'_>) -> Result<u32, ClientError> {
+    let (name, value) = (variable.name.as_str(), variable.value);
+    let written = match store.put(name, value, PutOptions::activating()).await {
+        Err(ClientError::Invalid(reason)) if reason.contains(CAS_REQUIRED) => {
+            let compared = variable.version.unwrap_or(0);
+            store
+                .put(name, value, PutOptions::new(true, Some(compared)))
+                .await
+        }
+        written => written,
+    };
+    Ok(written?.version)
+}
+
+/// Puts `context` before the message, and keeps the exit code.
+fn with_context(context: &str, mut error: ClientError) -> ClientError {
+    let (ClientError::NotFound(reason)
+    | ClientError::Denied(reason)
+    | ClientError::Invalid(reason)
+    | ClientError::Unavailable(reason)
+    | ClientError::OutcomeUnknown(reason)
+    | ClientError::Other(reason)) = &mut error;
+    *reason = format!("{context}: {reason}");
+    error
+}
+
+impl ImportedVariable<'_> {
+    fn row(&self) -> [String; 3] {
+        let outcome = match self.outcome {
+            Change::New => "new",
+            Change::Changed => "changed",
+            Change::Unchanged => "unchanged",
+            Change::Unfinished => "unfinished",
+        };
+        let version = self
+            .version
+            .map_or_else(|| "-".to_owned(), |version| version.to_string());
+        [self.name.clone(), version, outcome.to_owned()]
+    }
+}
+
+impl EnvSummary {
+    fn text(&self) -> String {
+        let mut text = format!(
+            "{} new, {} changed, {} unchanged",
+            self.new, self.changed, self.unchanged
+        );
+        if self.unfinished > 0 {
+            text += &format!(", {} unfinished", self.unfinished);
+        }
+        if self.not_in_file > 0 {
+            text += &format!("; {} not in the file (kept)", self.not_in_file);
+        }
+        if self.dry_run {
+            text += " (dry run: nothing was written)";
+        }
+        text
+    }
+}
