@@ -179,6 +179,11 @@ fn redact_quoted_value(message: &str) -> String {
         .rsplit_once(", expected ")
         .unwrap_or((message, "another value"));
     let kind = found.split(['"', '`']).next().unwrap_or_default().trim_end();
+    // serde names the Rust type.
+    let expected = match expected.strip_prefix("struct ") {
+        Some(rest) => format!("an object{}", rest.trim_start_matches(char::is_alphanumeric)),
+        None => expected.to_owned(),
+    };
     format!("{kind}, expected {expected}")
 }
 
@@ -214,6 +219,13 @@ mod tests {
                 ErrorCode::InvalidRequest
             );
         }
+    }
+
+    #[test]
+    fn errors_name_no_rust_type() {
+        let message = "invalid type: integer `1`, expected struct ImportMetadata at line 1";
+        let shown = redact_quoted_value(message);
+        assert_eq!(shown, "invalid type: integer, expected an object at line 1");
     }
 
     #[test]
