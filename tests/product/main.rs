@@ -19,6 +19,7 @@ mod cli;
 mod client_failover;
 mod crud;
 mod dev_mode;
+mod env_files;
 mod import_deleted;
 mod import_many;
 mod import_permissions;

@@ -20,6 +20,7 @@ mod dev;
 mod devices;
 mod events;
 pub mod exit;
+mod export;
 mod fields;
 mod follow;
 mod health;
@@ -77,6 +78,7 @@ pub enum Command {
     Backup(backup::Backup),
     Restore(restore::Restore),
     Import(import::Import),
+    Export(export::Export),
     Seal(seal::Seal),
     Bench(bench::Bench),
     Pki(pki::Pki),
@@ -136,6 +138,7 @@ impl Command {
             Self::Cluster(command) => command.run(format).await,
             Self::Backup(command) => command.run(format).await,
             Self::Import(command) => command.run(format).await,
+            Self::Export(command) => command.run(format).await,
             Self::Seal(command) => command.run(format).await,
             Self::Pki(command) => command.run(format).await,
             Self::Vault(command) => command.run(format).await,
