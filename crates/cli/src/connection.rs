@@ -19,6 +19,7 @@ use super::{
     context::{self, Context, ContextsFile},
     join::{self, DeviceDirectory},
     output::{Format, print_stderr},
+    units,
 };
 use clap::{
     Args, FromArgMatches,
@@ -107,9 +108,15 @@ pub struct ContextOption {
 // No doc comment: clap would make it the description of a command.
 #[derive(Args, Debug, Clone)]
 pub struct TimeoutOption {
-    /// Timeout for a request in seconds, including retries on other nodes
-    #[arg(long, env = "CONCLAVE_TIMEOUT_S", value_name = "SECONDS", default_value_t = Settings::DEFAULT_TIMEOUT.as_secs(),
-          value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    /// Timeout for a request, including retries on other nodes
+    #[arg(
+        long = "timeout",
+        alias = "timeout-s",
+        env = "CONCLAVE_TIMEOUT_S",
+        value_name = "DURATION",
+        default_value = "15s",
+        value_parser = units::seconds(1..=86_400)
+    )]
     timeout_s: u64,
 }
 
@@ -466,7 +473,7 @@ impl GivenCluster {
     }
 }
 
-/// Prints a note if a command without options would not use this context and its credential.
+/// Prints a warning if a command without options would not use this context and its credential.
 pub fn warn_if_overridden(name: &str, format: Format) {
     let resolve = || {
         let command = Connection::augment_args(clap::Command::new("conclave"));
@@ -487,7 +494,7 @@ pub fn warn_if_overridden(name: &str, format: Format) {
     };
     if format == Format::Text {
         print_stderr(&format!(
-            "Note: {winner} takes precedence over the current context. To use the context, add `--context {name}` to \
+            "Warning: {winner} takes precedence over the current context. To use the context, add `--context {name}` to \
              each command."
         ));
     }
