@@ -28,6 +28,7 @@ mod import_setec;
 mod import_vault;
 mod interop_setec;
 mod joining;
+mod login;
 mod manual;
 mod monitoring;
 mod native_api;
