@@ -3,7 +3,7 @@
 use crate::server_command::Server;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 use conclave_cli::{CliError, output::Format};
-use conclave_process::{hardening::protect_memory, telemetry};
+use conclave_process::{hardening, telemetry};
 use std::{ffi::OsString, process::ExitCode};
 
 /// Conclave, a replicated secrets cluster: server, client and tools
@@ -32,6 +32,7 @@ impl CommandLine {
     /// Parses this process's arguments and runs the command.
     pub fn run_process() -> ExitCode {
         let arguments: Vec<OsString> = std::env::args_os().collect();
+        conclave_cli::exec_if_launcher(&arguments);
         match Self::read(&arguments) {
             Ok(line) => line.run(),
             Err(refused) if wants_json(&arguments) && is_usage_error(&refused) => {
@@ -49,8 +50,13 @@ impl CommandLine {
 
     fn run(self) -> ExitCode {
         let format = if self.json { Format::Json } else { Format::Text };
-        // A node repeats this and logs any failure.
-        let _ = protect_memory();
+        if matches!(self.command, Command::Other(conclave_cli::Command::Run(_))) {
+            // The program would inherit a hard core dump limit of 0, and could never raise it.
+            let _ = hardening::make_non_dumpable();
+        } else {
+            // A node repeats this and logs any failure.
+            let _ = hardening::protect_memory();
+        }
         let result = match self.command {
             Command::Server(command) => command.run(),
             Command::Other(command) => command.run(format, || with_exit_codes(Self::command())),

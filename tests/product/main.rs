@@ -39,6 +39,7 @@ mod recovery;
 mod report_access;
 mod reports;
 mod resource_limits;
+mod run;
 mod scaleway;
 mod setec_conformance;
 mod shared_rules;

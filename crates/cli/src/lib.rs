@@ -41,6 +41,7 @@ mod read;
 mod recover;
 mod report;
 mod restore;
+mod run;
 mod seal;
 mod status;
 mod units;
@@ -49,6 +50,7 @@ mod version;
 mod write;
 
 pub use exit::CliError;
+pub use run::exec_if_launcher;
 
 use clap::Subcommand;
 use output::Format;
@@ -69,6 +71,7 @@ pub enum Command {
     Activate(write::Activate),
     Delete(write::Delete),
     DeleteVersion(write::DeleteVersion),
+    Run(run::Run),
     Status(status::Status),
     Health(health::Health),
     Audit(audit::Audit),
@@ -130,6 +133,7 @@ impl Command {
             Self::Activate(command) => command.run(format).await,
             Self::Delete(command) => command.run(format).await,
             Self::DeleteVersion(command) => command.run(format).await,
+            Self::Run(command) => command.run(format).await,
             Self::Status(command) => command.run(format).await,
             Self::Health(command) => command.run(format).await,
             Self::Audit(command) => command.run(format).await,

@@ -16,21 +16,23 @@ pub fn harden() -> Vec<String> {
     warnings
 }
 
-/// Disables core dumps, and access by other processes of the same user. Every command calls it, because each
+/// Disables core dumps, and access by other processes of the same user. Commands call it, because they
 /// may hold keys or values. Returns a warning for each measure that failed.
 pub fn protect_memory() -> Vec<String> {
-    let dumpable = set_dumpable_behavior(DumpableBehavior::NotDumpable);
     let attempts = [
         ("core dumps could not be switched off", disable_core_dumps()),
-        (
-            "the process could not be made non-dumpable",
-            dumpable.map_err(|error| error.to_string()),
-        ),
+        ("the process could not be made non-dumpable", make_non_dumpable()),
     ];
     let failed = attempts
         .into_iter()
         .filter_map(|(what, result)| Some((what, result.err()?)));
     failed.map(|(what, reason)| format!("{what}: {reason}")).collect()
+}
+
+/// The part of [`protect_memory`] that `exec` resets, for a process that starts a user's program. It prevents core dumps even
+/// without the resource limit.
+pub fn make_non_dumpable() -> Result<(), String> {
+    set_dumpable_behavior(DumpableBehavior::NotDumpable).map_err(|error| error.to_string())
 }
 
 fn disable_core_dumps() -> Result<(), String> {

@@ -1,0 +1,80 @@
+//! The files of `--file`: anonymous files in memory (memfd_create(2)), which the program inherits as descriptors.
+//!
+//! They are in no directory, so nothing has to remove them, even after SIGKILL.
+
+use super::values::ValueMap;
+use crate::CliError;
+use rustix::fs::{MemfdFlags, memfd_create};
+use std::{
+    collections::BTreeMap,
+    fs::{self, File, Permissions},
+    io,
+    os::{
+        fd::{AsRawFd, RawFd},
+        unix::fs::{FileExt, PermissionsExt},
+    },
+    path::PathBuf,
+};
+
+/// The open files, by the variable that holds each one's path.
+#[derive(Default)]
+pub struct MemoryFiles(BTreeMap<String, File>);
+
+impl MemoryFiles {
+    /// Creates the files, or overwrites them in place so that their paths stay valid.
+    pub fn write(&mut self, contents: &ValueMap) -> Result<(), CliError> {
+        for (variable, content) in contents {
+            self.write_one(variable, content).map_err(|error| {
+                CliError::Other(format!("cannot write the in-memory file for {variable}: {error}"))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Each variable with its file's descriptor.
+    pub fn descriptors(&self) -> impl Iterator<Item = (&str, RawFd)> {
+        let files = self.0.iter();
+        files.map(|(variable, file)| (variable.as_str(), file.as_raw_fd()))
+    }
+
+    fn write_one(&mut self, variable: &str, content: &[u8]) -> io::Result<()> {
+        if !self.0.contains_key(variable) {
+            // Without CLOEXEC, so that the program inherits it.
+            let file = File::from(memfd_create("conclave-secret", MemfdFlags::empty())?);
+            file.set_permissions(Permissions::from_mode(0o400))?;
+            self.0.insert(variable.to_owned(), file);
+        }
+        let file = &self.0[variable];
+        file.write_all_at(content, 0)?;
+        file.set_len(content.len() as u64)
+    }
+}
+
+/// The path of one of this process's descriptors. It names the process instead of `self`, so that it also works in
+/// descendants that have closed the descriptor, such as those of npm and Python.
+pub fn descriptor_path(descriptor: RawFd) -> Result<PathBuf, CliError> {
+    let process = fs::read_link("/proc/self")
+        .map_err(|error| CliError::Other(format!("--file needs /proc to be mounted: {error}")))?;
+    Ok(PathBuf::from(format!(
+        "/proc/{}/fd/{descriptor}",
+        process.display()
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use zeroize::Zeroizing;
+
+    #[test]
+    fn a_shorter_value_replaces_a_longer_one_at_the_same_path() {
+        let contents = |value: &[u8]| ValueMap::from([("KEY".to_owned(), Zeroizing::new(value.to_vec()))]);
+        let mut files = MemoryFiles::default();
+        files.write(&contents(b"a long\0value")).unwrap();
+        let path = descriptor_path(files.descriptors().next().unwrap().1).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"a long\0value");
+        files.write(&contents(b"short")).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"short");
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o400);
+    }
+}

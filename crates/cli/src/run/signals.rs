@@ -1,0 +1,87 @@
+//! The signals that the supervisor receives and passes on.
+
+use procfs::process::Process;
+use rustix::process::Signal;
+use signal_hook::iterator::{SignalsInfo, exfiltrator::WithRawSiginfo};
+use std::{io, thread};
+use tokio::sync::mpsc;
+
+/// The signals that are forwarded, which are also those that `--signal` accepts.
+const FORWARDED: [(&str, Signal); 8] = [
+    ("HUP", Signal::HUP),
+    ("INT", Signal::INT),
+    ("QUIT", Signal::QUIT),
+    ("TERM", Signal::TERM),
+    ("USR1", Signal::USR1),
+    ("USR2", Signal::USR2),
+    ("ALRM", Signal::ALARM),
+    ("WINCH", Signal::WINCH),
+];
+/// The `si_code` of a signal that the kernel generated, for example for Ctrl-C (sigaction(2)).
+const SI_KERNEL: i32 = 0x80;
+const QUEUE_LENGTH: usize = 64;
+
+/// A signal that this process received.
+#[derive(Clone, Copy)]
+pub struct ReceivedSignal {
+    pub signal: Signal,
+    /// Whether the terminal sent it, and so to the whole process group.
+    pub is_from_terminal: bool,
+}
+
+/// Catches SIGCHLD and the signals to forward. Tokio's signal streams would not say who sent a signal.
+pub fn listen() -> io::Result<mpsc::Receiver<ReceivedSignal>> {
+    let forwarded = FORWARDED.into_iter().map(|(_, signal)| signal);
+    // Under nohup the program must ignore SIGHUP too, and it inherits that only if the signal is not caught here.
+    let caught = forwarded.filter(|signal| *signal != Signal::HUP || !is_ignored(Signal::HUP));
+    let mut signals = SignalsInfo::<WithRawSiginfo>::new(caught.chain([Signal::CHILD]).map(Signal::as_raw))?;
+    let (sender, receiver) = mpsc::channel(QUEUE_LENGTH);
+    thread::Builder::new().name("signals".into()).spawn(move || {
+        for info in signals.forever() {
+            let Some(signal) = Signal::from_named_raw(info.si_signo) else {
+                continue;
+            };
+            // The SIGHUP of a hangup is not among them: it goes only to the session leader.
+            let is_from_terminal =
+                info.si_code == SI_KERNEL && [Signal::INT, Signal::QUIT, Signal::WINCH].contains(&signal);
+            let received = ReceivedSignal {
+                signal,
+                is_from_terminal,
+            };
+            if sender.blocking_send(received).is_err() {
+                return;
+            }
+        }
+    })?;
+    Ok(receiver)
+}
+
+fn is_ignored(signal: Signal) -> bool {
+    let status = Process::myself().and_then(|process| process.status());
+    status.is_ok_and(|status| status.sigign & (1 << (signal.as_raw() - 1)) != 0)
+}
+
+/// Parses a name such as `HUP` or `SIGHUP`.
+pub fn parse_signal(text: &str) -> Result<Signal, String> {
+    let text = text.to_ascii_uppercase();
+    let name = text.strip_prefix("SIG").unwrap_or(&text);
+    let found = FORWARDED.into_iter().find(|(known, _)| *known == name);
+    found
+        .map(|(_, signal)| signal)
+        .ok_or_else(|| format!("expected one of {}", FORWARDED.map(|(name, _)| name).join(", ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signal_names_may_have_the_prefix_and_either_case() {
+        for text in ["HUP", "SIGHUP", "sighup"] {
+            assert_eq!(parse_signal(text), Ok(Signal::HUP));
+        }
+        for text in ["", "SIG", "KILL", "1"] {
+            assert!(parse_signal(text).is_err(), "{text}");
+        }
+    }
+}

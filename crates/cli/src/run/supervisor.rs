@@ -1,0 +1,207 @@
+//! `conclave run --watch`: runs the program as a child, forwards signals to it, and restarts or signals it when a value
+//! changes. It exits when the program does, and in the same way.
+
+use super::{
+    launch::Program,
+    memory_files::MemoryFiles,
+    process_tree::ProcessTree,
+    signals::{self, ReceivedSignal},
+    values::Values,
+    watcher::Watcher,
+};
+use crate::{CliError, output::print_stderr};
+use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, getpgid, getpgrp, getpid, kill_process, wait};
+use signal_hook::low_level::{emulate_default_handler, signal_name};
+use std::{io, pin::pin, process, time::Duration};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep},
+};
+
+/// How often a restart checks whether the old processes have exited.
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a restart waits for descendants that survive SIGKILL, such as those of another user.
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What happens to the program when a value changes.
+#[derive(Clone, Copy)]
+pub enum ChangeAction {
+    Restart { stop_timeout: Duration },
+    Signal(Signal),
+}
+
+/// Supervises the program. Returns only if it cannot be started or its files cannot be written.
+pub async fn supervise(
+    program: &Program,
+    mut values: Values,
+    mut watcher: Watcher<'_>,
+    action: ChangeAction,
+) -> Result<(), CliError> {
+    let failed = |error: io::Error| CliError::Other(format!("cannot supervise the program: {error}"));
+    let mut signals = signals::listen().map_err(failed)?;
+    let tree = ProcessTree::new().map_err(failed)?;
+    let mut files = MemoryFiles::default();
+    files.write(&values.files)?;
+    let mut child = Child::new(program.spawn(&values.variables, &files)?);
+    let name = program.name.display();
+    loop {
+        let changed = child.run_until(watcher.next_change(&values), &mut signals).await;
+        let names = changed.names_that_differ_from(&values).join(", ");
+        match action {
+            // The program is shutting down, and must not come back.
+            _ if child.is_terminating => {}
+            ChangeAction::Restart { stop_timeout } => {
+                print_stderr(&format!("conclave: {names} changed; restarting {name}"));
+                child.stop(&tree, stop_timeout, &mut signals).await;
+                files.write(&changed.files)?;
+                child = Child::new(program.spawn(&changed.variables, &files)?);
+            }
+            ChangeAction::Signal(signal) => {
+                let sent = signal_name(signal.as_raw()).unwrap_or("the signal");
+                print_stderr(&format!("conclave: {names} changed; sending {sent} to {name}"));
+                if changed.variables != values.variables {
+                    print_stderr(
+                        "conclave: a running program keeps its old variables; pass the secret with --file, or omit \
+                         --signal to restart the program",
+                    );
+                }
+                files.write(&changed.files)?;
+                child.send(signal);
+            }
+        }
+        values = changed;
+    }
+}
+
+/// One run of the program.
+struct Child {
+    pid: Pid,
+    status: Option<WaitStatus>,
+    /// Whether a user or a service manager has told it to exit.
+    is_terminating: bool,
+}
+
+impl Child {
+    fn new(pid: Pid) -> Self {
+        Self {
+            pid,
+            status: None,
+            is_terminating: false,
+        }
+    }
+
+    /// Forwards signals until `event` completes. If the program exits first, so does this process.
+    async fn run_until<T>(
+        &mut self,
+        event: impl Future<Output = T>,
+        signals: &mut mpsc::Receiver<ReceivedSignal>,
+    ) -> T {
+        let mut event = pin!(event);
+        loop {
+            let output = tokio::select! {
+                biased;
+                Some(received) = signals.recv() => {
+                    self.forward(received);
+                    None
+                }
+                output = &mut event => Some(output),
+            };
+            self.reap();
+            if let Some(status) = self.status {
+                exit_like(status);
+            }
+            if let Some(output) = output {
+                return output;
+            }
+        }
+    }
+
+    /// Stops the program and its descendants with SIGTERM, and after the timeout with SIGKILL. If this process is told to exit
+    /// while it waits, it does so afterwards.
+    async fn stop(
+        &mut self,
+        tree: &ProcessTree,
+        timeout: Duration,
+        signals: &mut mpsc::Receiver<ReceivedSignal>,
+    ) {
+        let started = Instant::now();
+        let mut is_killed = false;
+        self.send_to_all(tree, Signal::TERM);
+        loop {
+            tokio::select! {
+                Some(received) = signals.recv() => {
+                    // The program would exit anyway, so its exit cannot show that it took these as requests to quit.
+                    self.is_terminating |= [Signal::INT, Signal::QUIT].contains(&received.signal);
+                    self.forward(received);
+                }
+                () = sleep(STOP_POLL_INTERVAL) => {}
+            }
+            self.reap();
+            let waited = started.elapsed();
+            if let Some(status) = self.status
+                && (tree.running().is_empty() || waited > timeout.saturating_add(KILL_TIMEOUT))
+            {
+                if self.is_terminating {
+                    exit_like(status);
+                }
+                return;
+            }
+            if waited >= timeout {
+                if !is_killed {
+                    print_stderr("conclave: the program did not exit within --stop-timeout; killing it");
+                    is_killed = true;
+                }
+                self.send_to_all(tree, Signal::KILL);
+            }
+        }
+    }
+
+    fn forward(&mut self, received: ReceivedSignal) {
+        self.is_terminating |= received.signal == Signal::TERM;
+        // Many programs skip their cleanup on a second SIGINT.
+        let has_received_it = received.is_from_terminal && getpgid(Some(self.pid)) == Ok(getpgrp());
+        if received.signal != Signal::CHILD && !has_received_it {
+            self.send(received.signal);
+        }
+    }
+
+    fn send(&self, signal: Signal) {
+        // Once the program is reaped, its ID may belong to another process.
+        if self.status.is_none()
+            && let Err(error) = kill_process(self.pid, signal)
+            && signal != Signal::KILL
+        {
+            print_stderr(&format!("conclave: cannot signal the program: {error}"));
+        }
+    }
+
+    fn send_to_all(&self, tree: &ProcessTree, signal: Signal) {
+        let running = tree.running();
+        self.send(signal);
+        for pid in running.into_iter().filter(|pid| *pid != self.pid) {
+            // It may have exited since it was listed.
+            let _ = kill_process(pid, signal);
+        }
+    }
+
+    /// Reaps every child that has exited, including adopted orphans.
+    fn reap(&mut self) {
+        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
+            if pid == self.pid && self.status.is_none() {
+                self.status = Some(status);
+            }
+        }
+    }
+}
+
+/// Exits with the program's exit code, or dies of the signal that killed it.
+fn exit_like(status: WaitStatus) -> ! {
+    let Some(signal) = status.terminating_signal() else {
+        process::exit(status.exit_status().unwrap_or(1));
+    };
+    // The first process of a container cannot kill itself. It falls back to a shell's exit code, as for unknown signals.
+    if !getpid().is_init() {
+        let _ = emulate_default_handler(signal);
+    }
+    process::exit(128 + signal)
+}

@@ -1,0 +1,184 @@
+//! `conclave run --watch`.
+
+use super::{cluster_with, rotate, run_script};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, vault::Vault};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::json;
+use std::{
+    fs::{self, File},
+    path::PathBuf,
+    process::{Child, Command, ExitStatus, Stdio},
+};
+
+const WATCH: &str = "--watch --interval 1s";
+/// Waits in short steps, because a shell runs its traps only between commands.
+const IDLE: &str = "while :; do sleep 0.1; done";
+
+/// A running supervisor. Its output and the program's go to one file.
+struct Supervisor {
+    child: Child,
+    log: PathBuf,
+}
+
+impl Supervisor {
+    fn start(cluster: &TestCluster, mut command: Command) -> Self {
+        let log = cluster.path().join("supervisor.log");
+        let file = File::options().create(true).append(true).open(&log);
+        let file = file.expect("a file");
+        command.stdin(Stdio::null());
+        command.stdout(file.try_clone().expect("a copy")).stderr(file);
+        let child = command.spawn().expect("it starts");
+        Self { child, log }
+    }
+
+    fn output(&self) -> String {
+        fs::read_to_string(&self.log).expect("the log")
+    }
+
+    /// Waits for a line that contains `text`, and returns what follows it.
+    async fn wait_for(&self, text: &str) -> String {
+        eventually(text, TIMEOUT, async || {
+            let output = self.output();
+            let rest = output
+                .split_once(text)
+                .and_then(|(_, rest)| rest.split_once('\n'));
+            rest.map(|(rest, _)| rest.to_owned())
+                .ok_or_else(|| output.clone())
+        })
+        .await
+    }
+
+    fn starts(&self) -> usize {
+        self.output().matches("started").count()
+    }
+
+    fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).expect("it runs");
+    }
+
+    async fn exit(&mut self) -> ExitStatus {
+        eventually("the supervisor exits", TIMEOUT, async || {
+            let status = self.child.try_wait().expect("its status");
+            status.ok_or_else(|| "it runs".to_owned())
+        })
+        .await
+    }
+}
+
+impl Drop for Supervisor {
+    fn drop(&mut self) {
+        // Either call fails only if the process is gone already.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+fn is_running(pid: &str) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
+}
+
+#[tokio::test]
+async fn changed_new_and_deleted_secrets_restart_the_program() {
+    let cluster = cluster_with(&[("app/A", "one")]).await;
+    let script = format!(r#"echo "started $A/$B."; {IDLE}"#);
+    let command = run_script(&cluster, &format!("--prefix app/ {WATCH}"), &script);
+    let supervisor = Supervisor::start(&cluster, command);
+    supervisor.wait_for("started one/.").await;
+    cluster.client().put("app/A", b"staged").await.expect("a put");
+    rotate(&cluster, "app/B", "new").await;
+    supervisor.wait_for("started one/new.").await;
+    rotate(&cluster, "app/A", "two").await;
+    supervisor.wait_for("started two/new.").await;
+    cluster.client().delete("app/B").await.expect("a deletion");
+    supervisor.wait_for("started two/.").await;
+    assert_eq!(supervisor.starts(), 4, "{}", supervisor.output());
+}
+
+#[tokio::test]
+async fn a_restart_kills_descendants_that_ignore_sigterm() {
+    let cluster = cluster_with(&[("app/A", "one")]).await;
+    let server = r#"[ $A = two ] || trap "" TERM; echo "started $A as $$"; [ $A = two ] || exec sleep 120"#;
+    let options = format!("--prefix app/ {WATCH} --stop-timeout 1s");
+    let command = run_script(&cluster, &options, &format!("sh -c '{server}' & {IDLE}"));
+    let supervisor = Supervisor::start(&cluster, command);
+    let old = supervisor.wait_for("started one as ").await;
+    assert!(is_running(&old));
+    rotate(&cluster, "app/A", "two").await;
+    supervisor.wait_for("started two").await;
+    assert!(!is_running(&old));
+}
+
+#[tokio::test]
+async fn a_signal_announces_a_rewritten_file() {
+    let cluster = cluster_with(&[("app/key", "a long value")]).await;
+    let script = format!(r#"trap 'echo "reloaded $(cat "$KEY")."' USR2; echo started; {IDLE}"#);
+    let options = format!("--file KEY=app/key {WATCH} --signal USR2");
+    let supervisor = Supervisor::start(&cluster, run_script(&cluster, &options, &script));
+    supervisor.wait_for("started").await;
+    rotate(&cluster, "app/key", "short").await;
+    supervisor.wait_for("reloaded short.").await;
+    assert_eq!(supervisor.starts(), 1);
+}
+
+#[tokio::test]
+async fn signals_are_forwarded_and_the_exit_code_is_the_programs() {
+    let cluster = cluster_with(&[("app/A", "one")]).await;
+    let script = format!("trap 'echo got USR1' USR1; trap 'exit 9' TERM; echo started; {IDLE}");
+    let command = run_script(&cluster, &format!("--prefix app/ {WATCH}"), &script);
+    let mut supervisor = Supervisor::start(&cluster, command);
+    supervisor.wait_for("started").await;
+    supervisor.signal(Signal::USR1);
+    supervisor.wait_for("got USR1").await;
+    supervisor.signal(Signal::TERM);
+    assert_eq!(supervisor.exit().await.code(), Some(9));
+}
+
+#[tokio::test]
+async fn the_program_does_not_outlive_a_killed_supervisor() {
+    let cluster = cluster_with(&[("app/A", "one")]).await;
+    let script = format!("trap 'echo got TERM; exit' TERM; echo started; {IDLE}");
+    let command = run_script(&cluster, &format!("--prefix app/ {WATCH}"), &script);
+    let supervisor = Supervisor::start(&cluster, command);
+    supervisor.wait_for("started").await;
+    supervisor.signal(Signal::KILL);
+    supervisor.wait_for("got TERM").await;
+}
+
+#[tokio::test]
+async fn the_program_survives_an_outage_and_an_unusable_secret() {
+    let mut cluster = cluster_with(&[("app/A", "one")]).await;
+    let script = format!(r#"echo "started $A as $$"; {IDLE}"#);
+    let mut command = run_script(&cluster, &format!("--prefix app/ {WATCH}"), &script);
+    command.env("CONCLAVE_TIMEOUT_S", "3");
+    let supervisor = Supervisor::start(&cluster, command);
+    let program = supervisor.wait_for("started one as ").await;
+
+    cluster.kill(0).await;
+    supervisor.wait_for("its current values: unavailable").await;
+    cluster.restart(0).await;
+    supervisor.wait_for("watching the secrets again").await;
+    rotate(&cluster, "app/A", "a\0b").await;
+    supervisor.wait_for("NUL").await;
+    assert!(is_running(&program) && supervisor.starts() == 1);
+
+    rotate(&cluster, "app/A", "two").await;
+    supervisor.wait_for("started two").await;
+}
+
+#[tokio::test]
+async fn the_token_is_renewed() {
+    let cluster = cluster_with(&[("app/A", "one")]).await;
+    let root = Vault::root(&cluster);
+    let policy = r#"path "secret/data/app/A" { capabilities = ["read"] }"#;
+    root.write_policy("app", policy).await;
+    let (reader, _) = root.create_token(json!({"policies": ["app"], "ttl": "1h"})).await;
+    let mut command = run_script(&cluster, &format!("--env A=app/A {WATCH}"), IDLE);
+    command.env("CONCLAVE_TOKEN", reader.token());
+    let supervisor = Supervisor::start(&cluster, command);
+    eventually("the token is renewed", TIMEOUT, async || {
+        let token = reader.get("auth/token/lookup-self").await.expect(200).json();
+        let is_renewed = token["data"]["last_renewal_time"].is_u64();
+        is_renewed.then_some(()).ok_or_else(|| supervisor.output())
+    })
+    .await;
+}
