@@ -44,6 +44,7 @@ mod scaleway;
 mod setec_conformance;
 mod shared_rules;
 mod smoke;
+mod store_commands;
 mod streams;
 mod tailscale;
 mod token_limits;

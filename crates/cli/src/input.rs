@@ -36,6 +36,19 @@ pub struct Confirmation {
 }
 
 impl ValueSource {
+    /// Whether `--file` is given.
+    pub fn has_file(&self) -> bool {
+        self.file.is_some()
+    }
+
+    /// The same options, for the value in another file.
+    pub fn with_file(&self, file: &Path) -> Self {
+        Self {
+            file: Some(file.to_owned()),
+            not_empty: self.not_empty,
+        }
+    }
+
     /// Reads the value.
     pub fn read(&self) -> Result<Zeroizing<Vec<u8>>, CliError> {
         let value = self.read_any()?;

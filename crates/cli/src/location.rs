@@ -1,9 +1,13 @@
-//! The `--mount` and `--namespace` options, and the hints for a user who looks for a secret in the wrong mount.
+//! The `--mount` and `--namespace` options, the secret that a command names, and the hints for a user who looks for a
+//! secret in the wrong mount.
 
 use super::{CliError, connection::Connection};
 use clap::{Args, builder::NonEmptyStringValueParser};
-use conclave_client::{Client, ClientError, store::Location, views::MountDescription};
-use std::borrow::Cow;
+use conclave_client::{Client, ClientError, StoreClient, store::Location, views::MountDescription};
+use std::{borrow::Cow, fmt};
+
+/// How a node's error starts if a version exists but cannot be read.
+const VERSION_NOT_AVAILABLE: &str = "the version is not available";
 
 /// The KV mount that holds the secrets.
 ///
@@ -30,11 +34,93 @@ impl LocationArgs {
     }
 
     /// These options as shell words, each after a space, for a suggested command.
-    pub fn to_options(&self) -> String {
+    fn to_options(&self) -> String {
         let option = |name: &str, value: Option<&str>| {
             value.map_or_else(String::new, |value| format!(" --{name} {}", shell_word(value)))
         };
         option("namespace", self.namespace.as_deref()) + &option("mount", self.mount.as_deref())
+    }
+}
+
+/// The secret that a command names, and the client that reaches it.
+pub struct SecretTarget<'a> {
+    pub client: Client,
+    pub location: Location,
+    pub name: &'a str,
+    options: &'a LocationArgs,
+    connection: &'a Connection,
+}
+
+impl<'a> SecretTarget<'a> {
+    pub fn new(
+        name: &'a str,
+        options: &'a LocationArgs,
+        connection: &'a Connection,
+    ) -> Result<Self, CliError> {
+        Ok(Self {
+            client: connection.client()?,
+            location: options.resolve(connection)?,
+            name,
+            options,
+            connection,
+        })
+    }
+
+    pub fn store(&self) -> StoreClient {
+        self.client.store(&self.location)
+    }
+
+    /// The client for setec's routes, if the secret is in the default mount. Nodes of every version serve them.
+    pub fn setec(&self) -> Option<&Client> {
+        self.location.is_default().then_some(&self.client)
+    }
+
+    /// Adds the caller, the secret and a hint to the error of `action`.
+    pub async fn explain<T>(&self, action: &str, result: Result<T, ClientError>) -> Result<T, CliError> {
+        let error = match result {
+            Ok(value) => return Ok(value),
+            // The secret exists, so its name needs no hint.
+            Err(ClientError::NotFound(message)) if message.starts_with(VERSION_NOT_AVAILABLE) => {
+                let command = self.command("info --long");
+                let message = format!(
+                    "{VERSION_NOT_AVAILABLE}: {self}; `{command}` shows whether it is deleted, expired or disabled"
+                );
+                return Err(ClientError::NotFound(message).into());
+            }
+            Err(error) => self.connection.explain_denial(error, action, Some(self.name)),
+        };
+        Err(explain_not_found(&self.client, &self.location, self.name, error)
+            .await
+            .into())
+    }
+
+    /// See [`mount_hint`].
+    pub async fn mount_hint(&self) -> Option<String> {
+        mount_hint(&self.client, &self.location, self.name).await
+    }
+
+    /// A command line that applies `subcommand` to this secret, for the user to copy.
+    pub fn command(&self, subcommand: &str) -> String {
+        let separator = if self.name.starts_with('-') { " --" } else { "" };
+        let mut options = self.options.to_options();
+        if let Some(context) = self.connection.context_name() {
+            options = format!(" --context {}{options}", shell_word(context));
+        }
+        format!(
+            "conclave {subcommand}{options}{separator} {}",
+            shell_word(self.name)
+        )
+    }
+}
+
+/// The quoted name, with the mount unless that is the default one.
+impl fmt::Display for SecretTarget<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.location.is_default() {
+            write!(f, "{:?}", self.name)
+        } else {
+            write!(f, "{:?} in {}", self.name, self.location)
+        }
     }
 }
 

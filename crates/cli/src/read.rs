@@ -1,28 +1,51 @@
 //! `conclave list`, `info` and `get`: the commands that read secrets.
 
+mod details;
+mod tree;
+
 use super::{
     CliError,
     connection::Connection,
+    fields,
+    location::{self, LocationArgs, SecretTarget},
     output::{Format, is_terminal_control, print_stderr, table, write_bytes, write_line},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::Args;
-use conclave_client::SecretInfo;
+use conclave_client::{
+    Client, ClientError, SecretInfo, SecretValue,
+    store::{Location, SecretDescription, SecretSelector, SecretSummary, VersionStatus},
+};
 use serde::Serialize;
 use std::io::{self, IsTerminal};
+use zeroize::Zeroizing;
 
-/// List the secrets for which you have the `info` permission
+/// List the secrets of a mount for which you have the `info` permission
 #[derive(Args, Debug)]
 pub struct List {
+    /// List only the names that start with this text, such as app/
+    prefix: Option<String>,
+    /// Show the names as a tree. With --json the output is the same list as without it
+    #[arg(long)]
+    tree: bool,
+    #[command(flatten)]
+    location: LocationArgs,
     #[command(flatten)]
     connection: Connection,
 }
 
-/// Show a secret's versions
+/// Show a secret's metadata, and the state, time and author of each version
+///
+/// In a pipe and with --json, it prints only the name and the version numbers unless you add --long.
 #[derive(Args, Debug)]
 pub struct Info {
     /// The secret's name
     name: String,
+    /// Show the details even in a pipe or with --json
+    #[arg(long, short)]
+    long: bool,
+    #[command(flatten)]
+    location: LocationArgs,
     #[command(flatten)]
     connection: Connection,
 }
@@ -35,6 +58,9 @@ pub struct Info {
 pub struct Get {
     /// The secret's name
     name: String,
+    /// Print only this field of a JSON object: a string without its quotes, and any other type as JSON
+    #[arg(long, value_name = "FIELD")]
+    field: Option<String>,
     /// The version to read. Default: the active version
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     version: Option<u32>,
@@ -45,38 +71,176 @@ pub struct Get {
     #[arg(long)]
     raw: bool,
     #[command(flatten)]
+    location: LocationArgs,
+    #[command(flatten)]
     connection: Connection,
 }
 
+/// A secret's name and version numbers, as scripts read them from `list` and `info`.
 #[derive(Serialize)]
-struct SecretSummary<'a> {
-    name: &'a str,
-    versions: &'a [u32],
+struct SummaryRow {
+    name: String,
+    versions: Vec<u32>,
+    /// 0 if no version is active.
     active_version: u32,
 }
 
-impl<'a> SecretSummary<'a> {
-    fn from_info(info: &'a SecretInfo) -> Self {
-        Self {
-            name: &info.name,
-            versions: &info.versions,
-            active_version: info.active_version,
+/// The JSON of `info --long`.
+#[derive(Serialize)]
+struct LongInfo<'a> {
+    #[serde(flatten)]
+    summary: SummaryRow,
+    details: &'a SecretDescription,
+}
+
+const HEADINGS: [&str; 3] = ["NAME", "ACTIVE", "VERSIONS"];
+/// How many other mounts `list` names.
+const OTHER_MOUNTS_MAX: usize = 5;
+
+impl List {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
+        let client = self.connection.client()?;
+        let location = self.location.resolve(&self.connection)?;
+        let prefix = self.prefix.as_deref().unwrap_or_default();
+        let secrets = list(&client, &location, prefix).await;
+        let secrets = secrets.map_err(|error| self.connection.explain_denial(error, "list", None))?;
+        format.print(&secrets, || {
+            if secrets.is_empty() {
+                String::new()
+            } else if self.tree {
+                let names = secrets.iter().map(|secret| secret.name.as_str());
+                tree::draw(&location.to_string(), names)
+            } else {
+                table(
+                    HEADINGS,
+                    &secrets.iter().map(SummaryRow::cells).collect::<Vec<_>>(),
+                )
+            }
+        })?;
+        if format == Format::Json {
+            return Ok(());
+        }
+        if secrets.is_empty() {
+            // The node returns an empty list in both cases.
+            print_stderr("No secrets to list: there are none, or you lack the `info` permission for them.");
+            if let Some(hint) = location::mount_hint(&client, &location, prefix).await {
+                print_stderr(&format!("Note: {hint}."));
+            }
+        }
+        if prefix.is_empty() && location.mount.is_none() && io::stdout().is_terminal() {
+            mention_other_mounts(&client, &location).await;
+        }
+        Ok(())
+    }
+}
+
+async fn list(client: &Client, location: &Location, prefix: &str) -> Result<Vec<SummaryRow>, ClientError> {
+    Ok(if location.is_default() && prefix.is_empty() {
+        client.list().await?.into_iter().map(SummaryRow::from).collect()
+    } else {
+        let secrets = client.store(location).list(prefix).await?;
+        secrets.into_iter().map(SummaryRow::from).collect()
+    })
+}
+
+async fn mention_other_mounts(client: &Client, listed: &Location) {
+    let mounts = location::kv_mounts(client, listed).await;
+    let others = mounts.iter().filter(|mount| !location::selects(listed, mount));
+    let mut paths: Vec<String> = others.map(location::full_path).collect();
+    if paths.is_empty() {
+        return;
+    }
+    if paths.len() > OTHER_MOUNTS_MAX {
+        let more = paths.drain(OTHER_MOUNTS_MAX..).count();
+        paths.push(format!("and {more} more"));
+    }
+    print_stderr(&format!(
+        "Other KV mounts, which --mount and --namespace select: {}",
+        paths.join(", ")
+    ));
+}
+
+impl Info {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
+        let target = SecretTarget::new(&self.name, &self.location, &self.connection)?;
+        let is_long = self.long || (format == Format::Text && io::stdout().is_terminal());
+        let print_summary =
+            |summary: SummaryRow| format.print(&summary, || table(HEADINGS, &[summary.cells()]));
+        if is_long || target.setec().is_none() {
+            match target.store().info(&self.name).await {
+                Err(error) if error.needs_newer_node() && !self.long && target.setec().is_some() => {
+                    print_stderr(
+                        "The node runs an older version of Conclave, which reports only version numbers.",
+                    );
+                }
+                described => {
+                    let details = &target.explain("info", described).await?;
+                    let summary = SummaryRow::from(details);
+                    if !is_long {
+                        return print_summary(summary);
+                    }
+                    return format.print(&LongInfo { summary, details }, || {
+                        details::describe(&target.location, details)
+                    });
+                }
+            }
+        }
+        let info = target.client.info(&self.name).await;
+        print_summary(target.explain("info", info).await?.into())
+    }
+}
+
+impl Get {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
+        let target = SecretTarget::new(&self.name, &self.location, &self.connection)?;
+        let read = self.read(&target).await;
+        let Some(SecretValue { mut value, version }) = target.explain("get", read).await? else {
+            if let (Format::Text, Some(version)) = (format, self.unless_version) {
+                eprintln!("version {version} is still the active one");
+            }
+            let json = serde_json::json!({"name": self.name, "unchanged": true});
+            return format.print(&json, String::new);
+        };
+        if let Some(field) = &self.field {
+            value = fields::select(&value, field)
+                .map_err(|error| ClientError::NotFound(format!("version {version} of {target}: {error}")))?;
+        }
+        match format {
+            Format::Json => {
+                let value = Zeroizing::new(STANDARD.encode(&value));
+                let mut json =
+                    serde_json::json!({"name": self.name, "version": version, "value": value.as_str()});
+                if let Some(field) = &self.field {
+                    json["field"] = field.as_str().into();
+                }
+                format.print(&json, String::new)
+            }
+            Format::Text if self.raw || !io::stdout().is_terminal() => write_bytes(&value),
+            Format::Text if is_text(&value) => {
+                write_bytes(&value)?;
+                write_line("")
+            }
+            Format::Text => Err(CliError::Invalid(
+                "the value is not plain text and could control the terminal: redirect it to a file or a \
+                 pipe, or add --raw"
+                    .to_owned(),
+            )),
         }
     }
 
-    fn row(&self) -> [String; 3] {
-        let versions = self
-            .versions
-            .iter()
-            .map(u32::to_string)
-            .collect::<Vec<_>>()
-            .join(",");
-        let active = if self.active_version == 0 {
-            "-".to_owned()
-        } else {
-            self.active_version.to_string()
+    /// Reads the value. `None` if `--unless-version` names the active version.
+    async fn read(&self, target: &SecretTarget<'_>) -> Result<Option<SecretValue>, ClientError> {
+        let selector = match (target.setec(), self.unless_version) {
+            (Some(client), Some(version)) => return client.get_if_changed(&self.name, version).await,
+            (Some(client), None) => return client.get(&self.name, self.version).await.map(Some),
+            (None, Some(version)) => SecretSelector::if_changed(&self.name, version),
+            (None, None) => SecretSelector::new(&self.name, self.version),
         };
-        [self.name.to_owned(), active, versions]
+        let values = target.store().get_many(&[selector]).await?;
+        Ok(values.first().map(|found| SecretValue {
+            value: Zeroizing::new(found.bytes().to_vec()),
+            version: found.version,
+        }))
     }
 }
 
@@ -86,91 +250,46 @@ fn is_text(value: &[u8]) -> bool {
         .is_ok_and(|text| !text.split("\r\n").any(|line| line.contains(is_terminal_control)))
 }
 
-const HEADINGS: [&str; 3] = ["NAME", "ACTIVE", "VERSIONS"];
+impl SummaryRow {
+    fn cells(&self) -> [String; 3] {
+        let versions: Vec<String> = self.versions.iter().map(u32::to_string).collect();
+        let active = match self.active_version {
+            0 => "-".to_owned(),
+            version => version.to_string(),
+        };
+        [self.name.clone(), active, versions.join(",")]
+    }
+}
 
-impl List {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
-        let explain = |error| self.connection.explain_denial(error, "list", None);
-        let secrets = self.connection.client()?.list().await.map_err(explain)?;
-        // setec's API returns an empty list in both cases.
-        if secrets.is_empty() && format == Format::Text {
-            print_stderr("No secrets to list: there are none, or you lack the `info` permission for them.");
+impl From<SecretInfo> for SummaryRow {
+    fn from(info: SecretInfo) -> Self {
+        Self {
+            name: info.name,
+            versions: info.versions,
+            active_version: info.active_version,
         }
-        let described: Vec<_> = secrets.iter().map(SecretSummary::from_info).collect();
-        format.print(&described, || {
-            if described.is_empty() {
-                return String::new();
-            }
-            table(
-                HEADINGS,
-                &described.iter().map(SecretSummary::row).collect::<Vec<_>>(),
-            )
-        })
     }
 }
 
-impl Info {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
-        let explain = |error| {
-            self.connection
-                .explain_denial(error, "info", Some(self.name.as_str()))
-        };
-        let secret = self
-            .connection
-            .client()?
-            .info(&self.name)
-            .await
-            .map_err(explain)?;
-        let described = SecretSummary::from_info(&secret);
-        format.print(&described, || table(HEADINGS, &[described.row()]))
+impl From<SecretSummary> for SummaryRow {
+    fn from(summary: SecretSummary) -> Self {
+        Self {
+            name: summary.name,
+            versions: summary.versions,
+            active_version: summary.active.unwrap_or(0),
+        }
     }
 }
 
-impl Get {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
-        let client = self.connection.client()?;
-        let explain = |error| {
-            self.connection
-                .explain_denial(error, "get", Some(self.name.as_str()))
-        };
-        let disclosed = match self.unless_version {
-            Some(version) => match client
-                .get_if_changed(&self.name, version)
-                .await
-                .map_err(explain)?
-            {
-                Some(value) => value,
-                None => {
-                    return match format {
-                        Format::Json => format.print(
-                            &serde_json::json!({"name": self.name, "unchanged": true}),
-                            String::new,
-                        ),
-                        Format::Text => {
-                            eprintln!("version {version} is still the active one");
-                            Ok(())
-                        }
-                    };
-                }
-            },
-            None => client.get(&self.name, self.version).await.map_err(explain)?,
-        };
-        match format {
-            Format::Json => {
-                let value = zeroize::Zeroizing::new(STANDARD.encode(&disclosed.value));
-                let json = serde_json::json!({"name": self.name, "version": disclosed.version, "value": value.as_str()});
-                format.print(&json, String::new)
-            }
-            Format::Text if self.raw || !io::stdout().is_terminal() => write_bytes(&disclosed.value),
-            Format::Text if is_text(&disclosed.value) => {
-                write_bytes(&disclosed.value)?;
-                write_line("")
-            }
-            Format::Text => Err(CliError::Invalid(
-                "the value is not plain text and could control the terminal: redirect it to a file or a \
-                 pipe, or add --raw"
-                    .to_owned(),
-            )),
+impl From<&SecretDescription> for SummaryRow {
+    fn from(secret: &SecretDescription) -> Self {
+        let versions = secret.versions.iter();
+        let held = versions
+            .filter(|version| matches!(version.state, VersionStatus::Enabled | VersionStatus::Disabled));
+        Self {
+            name: secret.name.clone(),
+            versions: held.map(|version| version.version).collect(),
+            active_version: secret.active.unwrap_or(0),
         }
     }
 }

@@ -1,28 +1,21 @@
-//! `conclave put`, `create-version`, `activate`, `delete` and `delete-version`: the commands that change
-//! secrets.
+//! The commands that change secrets: `conclave create-version`, `activate`, `rollback`, `delete`, `delete-version` and
+//! `undelete`, with `put` and `metadata` in modules of their own.
+
+mod metadata;
+mod put;
+
+pub use metadata::Metadata;
+pub use put::Put;
 
 use super::{
     CliError,
     connection::Connection,
     input::{Confirmation, ValueSource},
-    output::Format,
+    location::{LocationArgs, SecretTarget},
+    output::{Format, print_stderr},
 };
 use clap::Args;
 use serde_json::json;
-
-/// Add a version to a secret
-///
-/// A secret's first version becomes active. Later ones are staged until you `activate` them. A value that
-/// equals the active or the latest version creates no new version.
-#[derive(Args, Debug)]
-pub struct Put {
-    /// The secret's name
-    name: String,
-    #[command(flatten)]
-    value: ValueSource,
-    #[command(flatten)]
-    connection: Connection,
-}
 
 /// Create and activate a version with this exact number. Fails if the number was ever used
 #[derive(Args, Debug)]
@@ -34,6 +27,8 @@ pub struct CreateVersion {
     number: u32,
     #[command(flatten)]
     value: ValueSource,
+    #[command(flatten)]
+    location: LocationArgs,
     #[command(flatten)]
     connection: Connection,
 }
@@ -47,6 +42,22 @@ pub struct Activate {
     #[arg(value_name = "VERSION")]
     number: u32,
     #[command(flatten)]
+    location: LocationArgs,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// Activate the version before the active one
+///
+/// It activates the highest readable version below the active one, and creates no new version. Each run goes back one more.
+/// To choose the version, use `activate`. Requires `info` and `activate`.
+#[derive(Args, Debug)]
+pub struct Rollback {
+    /// The secret's name
+    name: String,
+    #[command(flatten)]
+    location: LocationArgs,
+    #[command(flatten)]
     connection: Connection,
 }
 
@@ -55,8 +66,13 @@ pub struct Activate {
 pub struct Delete {
     /// The secret's name
     name: String,
+    /// Destroy nothing: only hide the active version, which `undelete` restores. Needs no confirmation
+    #[arg(long)]
+    soft: bool,
     #[command(flatten)]
     confirmation: Confirmation,
+    #[command(flatten)]
+    location: LocationArgs,
     #[command(flatten)]
     connection: Connection,
 }
@@ -69,40 +85,50 @@ pub struct DeleteVersion {
     /// The version number
     #[arg(value_name = "VERSION")]
     number: u32,
+    /// Destroy nothing: only hide the version, which `undelete` restores. Needs no confirmation
+    #[arg(long)]
+    soft: bool,
     #[command(flatten)]
     confirmation: Confirmation,
+    #[command(flatten)]
+    location: LocationArgs,
     #[command(flatten)]
     connection: Connection,
 }
 
-impl Put {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
-        let client = self.connection.client()?;
-        let value = self.value.read_for(&self.name)?;
-        let explain = |error| {
-            self.connection
-                .explain_denial(error, "put", Some(self.name.as_str()))
-        };
-        let version = client.put(&self.name, &value).await.map_err(explain)?;
-        self.value.warn_if_empty(&value, version, format);
-        format.print(&json!({"name": self.name, "version": version}), || {
-            format!("version {version}")
-        })
-    }
+/// Restore soft-deleted versions
+///
+/// Without version numbers it restores the first of these that is deleted: the whole secret, if the Scaleway API scheduled its
+/// deletion; the active version; the highest deleted version. Destroyed versions cannot be restored. Requires `delete`, and
+/// `info` without version numbers.
+#[derive(Args, Debug)]
+pub struct Undelete {
+    /// The secret's name
+    name: String,
+    /// The version numbers
+    #[arg(value_name = "VERSION", value_parser = clap::value_parser!(u32).range(1..))]
+    numbers: Vec<u32>,
+    #[command(flatten)]
+    location: LocationArgs,
+    #[command(flatten)]
+    connection: Connection,
 }
 
 impl CreateVersion {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
-        let client = self.connection.client()?;
+        let target = SecretTarget::new(&self.name, &self.location, &self.connection)?;
         let value = self.value.read_for(&self.name)?;
-        let explain = |error| {
-            self.connection
-                .explain_denial(error, "create-version", Some(self.name.as_str()))
+        let created = match target.setec() {
+            Some(client) => client.create_version(&self.name, self.number, &value).await,
+            None => {
+                let store = target.store();
+                store
+                    .create_version(&self.name, self.number, &value, true)
+                    .await
+                    .map(drop)
+            }
         };
-        client
-            .create_version(&self.name, self.number, &value)
-            .await
-            .map_err(explain)?;
+        target.explain("create-version", created).await?;
         self.value.warn_if_empty(&value, self.number, format);
         format.print(&json!({"name": self.name, "version": self.number}), || {
             format!("version {} is active", self.number)
@@ -112,31 +138,49 @@ impl CreateVersion {
 
 impl Activate {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
-        let explain = |error| {
-            self.connection
-                .explain_denial(error, "activate", Some(self.name.as_str()))
+        let target = SecretTarget::new(&self.name, &self.location, &self.connection)?;
+        let activated = match target.setec() {
+            Some(client) => client.activate(&self.name, self.number).await,
+            None => target.store().activate(&self.name, self.number).await,
         };
-        self.connection
-            .client()?
-            .activate(&self.name, self.number)
-            .await
-            .map_err(explain)?;
+        target.explain("activate", activated).await?;
         format.print(&json!({"name": self.name, "active_version": self.number}), || {
             format!("version {} is active", self.number)
         })
     }
 }
 
+impl Rollback {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
+        let target = SecretTarget::new(&self.name, &self.location, &self.connection)?;
+        let rollback = target.store().rollback(&self.name).await;
+        let rollback = target.explain("activate", rollback).await?;
+        let json =
+            json!({"name": self.name, "active_version": rollback.to, "previous_version": rollback.from});
+        format.print(&json, || format!("version {} is active", rollback.to))?;
+        if format == Format::Text {
+            let (command, from) = (target.command("activate"), rollback.from);
+            print_stderr(&format!(
+                "Version {from} was active. To undo the rollback: {command} {from}"
+            ));
+        }
+        Ok(())
+    }
+}
+
 impl Delete {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
-        let client = self.connection.client()?;
+        let target = SecretTarget::new(&self.name, &self.location, &self.connection)?;
+        if self.soft {
+            return soft_delete(&target, &[], format).await;
+        }
         self.confirmation
-            .require(&format!("Every version of {:?} will be destroyed.", self.name))?;
-        let explain = |error| {
-            self.connection
-                .explain_denial(error, "delete", Some(self.name.as_str()))
+            .require(&format!("Every version of {target} will be destroyed."))?;
+        let deleted = match target.setec() {
+            Some(client) => client.delete_if_exists(&self.name).await,
+            None => target.store().delete(&self.name).await.map(Some),
         };
-        let deleted = client.delete_if_exists(&self.name).await.map_err(explain)?;
+        let deleted = target.explain("delete", deleted).await?;
         let text = match deleted {
             Some(true) => "deleted",
             Some(false) if self.name.contains('*') => {
@@ -147,28 +191,70 @@ impl Delete {
         };
         format.print(&json!({"name": self.name, "deleted": deleted}), || {
             text.to_owned()
-        })
+        })?;
+        if deleted == Some(false)
+            && format == Format::Text
+            && let Some(hint) = target.mount_hint().await
+        {
+            print_stderr(&format!("Note: {hint}."));
+        }
+        Ok(())
     }
 }
 
 impl DeleteVersion {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
-        let client = self.connection.client()?;
-        self.confirmation.require(&format!(
-            "Version {} of {:?} will be destroyed.",
-            self.number, self.name
-        ))?;
-        let explain = |error| {
-            self.connection
-                .explain_denial(error, "delete-version", Some(self.name.as_str()))
+        let target = SecretTarget::new(&self.name, &self.location, &self.connection)?;
+        if self.soft {
+            return soft_delete(&target, &[self.number], format).await;
+        }
+        self.confirmation
+            .require(&format!("Version {} of {target} will be destroyed.", self.number))?;
+        let destroyed = match target.setec() {
+            Some(client) => client.delete_version(&self.name, self.number).await,
+            None => target.store().destroy_version(&self.name, self.number).await,
         };
-        client
-            .delete_version(&self.name, self.number)
-            .await
-            .map_err(explain)?;
+        target.explain("delete-version", destroyed).await?;
         format.print(
             &json!({"name": self.name, "version": self.number, "deleted": true}),
             || format!("version {} is deleted", self.number),
         )
+    }
+}
+
+/// Soft-deletes these versions, or the active one if there are none.
+async fn soft_delete(target: &SecretTarget<'_>, numbers: &[u32], format: Format) -> Result<(), CliError> {
+    let deleted = target.store().soft_delete(target.name, numbers).await;
+    let deleted = target.explain("delete", deleted).await?;
+    format.print(&json!({"name": target.name, "soft_deleted": deleted}), || {
+        report_versions(&deleted, "soft-deleted", "nothing was deleted")
+    })?;
+    if let (Format::Text, [version]) = (format, deleted.as_slice()) {
+        print_stderr(&format!(
+            "To restore it: {} {version}",
+            target.command("undelete")
+        ));
+    }
+    Ok(())
+}
+
+impl Undelete {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
+        let target = SecretTarget::new(&self.name, &self.location, &self.connection)?;
+        let restored = target.store().undelete(&self.name, &self.numbers).await;
+        let restored = target.explain("delete", restored).await?;
+        format.print(&json!({"name": self.name, "restored": restored}), || {
+            report_versions(&restored, "restored", "nothing was restored")
+        })
+    }
+}
+
+/// Says that these versions are now in `state`, or returns `if_none`.
+fn report_versions(versions: &[u32], state: &str, if_none: &str) -> String {
+    let numbers: Vec<String> = versions.iter().map(u32::to_string).collect();
+    match numbers.as_slice() {
+        [] => if_none.to_owned(),
+        [number] => format!("version {number} is {state}"),
+        numbers => format!("versions {} are {state}", numbers.join(", ")),
     }
 }

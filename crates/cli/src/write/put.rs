@@ -1,0 +1,323 @@
+//! `conclave put`: stores a value that is read or generated, as a whole or in fields of a JSON object.
+
+use crate::{
+    CliError,
+    connection::Connection,
+    input::ValueSource,
+    location::{LocationArgs, SecretTarget},
+    output::{Format, print_stderr},
+};
+use clap::{Args, ValueEnum};
+use conclave_client::{ClientError, PutOptions, store::VersionWritten};
+use conclave_service::leases::random_characters;
+use conclave_types::{object::Object, plaintext};
+use serde_json::json;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::{self, IsTerminal},
+    path::Path,
+};
+use zeroize::Zeroizing;
+
+/// Add a version to a secret
+///
+/// A secret's first version becomes active. Later ones are staged until you `activate` them, unless you add --activate or the
+/// mount is KV v1. A value that equals the active or the latest version creates no new version.
+#[derive(Args, Debug)]
+pub struct Put {
+    /// The secret's name
+    name: String,
+    /// Activate the version immediately. Requires `activate`
+    #[arg(long)]
+    activate: bool,
+    /// Set this field of a JSON object to the value, and keep the active version's other fields. FIELD=@FILE reads the
+    /// field's text from a file. Can be repeated. Requires `get`
+    #[arg(long, value_name = "FIELD[=@FILE]")]
+    field: Vec<String>,
+    /// Take the other fields from this version instead of the active one
+    #[arg(long, value_name = "N", requires = "field", value_parser = clap::value_parser!(u32).range(1..))]
+    from_version: Option<u32>,
+    /// Store a random value of 32 characters, or of LENGTH (8 to 4096). It is not printed
+    #[arg(
+        long,
+        value_name = "LENGTH",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "32",
+        value_parser = clap::value_parser!(u16).range(8..=4096),
+        conflicts_with = "file"
+    )]
+    generate: Option<u16>,
+    /// The characters of a generated value. Default: alphanumeric
+    #[arg(long, value_name = "SET", requires = "generate")]
+    charset: Option<Charset>,
+    /// Check-and-set: fail unless version N is the active one. 0 means that none is active, as for a new secret
+    #[arg(long, value_name = "N")]
+    cas: Option<u32>,
+    #[command(flatten)]
+    value: ValueSource,
+    #[command(flatten)]
+    location: LocationArgs,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(ValueEnum, Clone, Copy, Debug, Default)]
+enum Charset {
+    /// A-Z, a-z and 0-9
+    #[default]
+    Alphanumeric,
+    /// 0-9 and a-f
+    Hex,
+    /// 0-9
+    Digits,
+    /// All printable ASCII characters except the space
+    Ascii,
+}
+
+/// One `--field` option.
+#[derive(PartialEq, Eq, Debug)]
+struct FieldOption<'a> {
+    name: &'a str,
+    /// `None`: the field gets the command's value.
+    file: Option<&'a Path>,
+}
+
+/// A value that is ready to be stored.
+struct NewValue {
+    bytes: Zeroizing<Vec<u8>>,
+    cas: Option<u32>,
+    /// The active version, if it supplied the other fields.
+    based_on: Option<u32>,
+    /// The field that got an empty value from the input, as a pipe delivers it if the previous command failed.
+    empty_field: Option<String>,
+}
+
+impl Put {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
+        let target = SecretTarget::new(&self.name, &self.location, &self.connection)?;
+        let value = if self.field.is_empty() {
+            NewValue {
+                bytes: self.read_or_generate()?,
+                cas: self.cas,
+                based_on: None,
+                empty_field: None,
+            }
+        } else {
+            self.merge_fields(&target).await?
+        };
+        // setec's route does not report whether the version became active. This call falls back to it on an old node.
+        let options = PutOptions::new(self.activate, value.cas);
+        let written = target.store().put(&self.name, &value.bytes, options).await;
+        let written = target.explain("put", written).await?;
+        let version = written.version;
+        if self.field.is_empty() {
+            self.value.warn_if_empty(&value.bytes, version, format);
+        }
+        if let (Format::Text, Some(field)) = (format, value.empty_field) {
+            print_stderr(&format!(
+                "The field {field:?} is empty. --not-empty rejects empty values."
+            ));
+        }
+        let mut json = json!({"name": self.name, "version": version});
+        if !written.is_active {
+            json["staged"] = true.into();
+        }
+        format.print(&json, || {
+            let state = if self.activate { " is active" } else { "" };
+            format!("version {version}{state}")
+        })?;
+        if format == Format::Text {
+            print_notes(&target, written, value.based_on).await;
+        }
+        Ok(())
+    }
+
+    fn read_or_generate(&self) -> Result<Zeroizing<Vec<u8>>, CliError> {
+        match self.generate {
+            Some(length) => Ok(self.charset.unwrap_or_default().generate(length)),
+            None => self.value.read_for(&self.name),
+        }
+    }
+
+    /// Sets the fields in the stored object. The input is read first, so that a slow prompt does not make the object stale.
+    async fn merge_fields(&self, target: &SecretTarget<'_>) -> Result<NewValue, CliError> {
+        let (mut texts, mut empty_field) = (Vec::new(), None);
+        for field in self.field_options()? {
+            let bytes = match field.file {
+                Some(file) => self.value.with_file(file).read()?,
+                None => self.read_or_generate()?,
+            };
+            if bytes.is_empty() && field.file.is_none() {
+                empty_field = Some(field.name.to_owned());
+            }
+            let text = std::str::from_utf8(&bytes).map_err(|_| {
+                CliError::Invalid(format!(
+                    "the value of the field {:?} is not UTF-8; encode it, or store it as a secret of its own",
+                    field.name
+                ))
+            })?;
+            texts.push((field.name, plaintext::json(&text)));
+        }
+        let base = match target.store().get(&self.name, self.from_version).await {
+            Err(ClientError::NotFound(_)) if self.from_version.is_none() => None,
+            base => Some(target.explain("get", base).await?),
+        };
+        let mut object = match &base {
+            Some(base) => Object::of_value(&base.value.0),
+            None => Object::from_strings(&BTreeMap::new()),
+        };
+        for (name, json) in &texts {
+            object = object.with(name, std::str::from_utf8(json).expect("JSON is UTF-8"));
+        }
+        // The check-and-set keeps a concurrent change, and the fields of a deleted active version, from being lost.
+        let is_from_active = self.from_version.is_none();
+        let based_on = base.filter(|_| is_from_active).map(|base| base.version);
+        let read_version = is_from_active.then_some(based_on.unwrap_or(0));
+        if let (Some(expected), Some(read)) = (self.cas, read_version)
+            && expected != read
+        {
+            return Err(CliError::Invalid(format!(
+                "check-and-set failed: --cas is {expected}, but the active version of {target} is {read}; nothing was done"
+            )));
+        }
+        Ok(NewValue {
+            bytes: Zeroizing::new(object.into_value().as_bytes().to_vec()),
+            cas: read_version.or(self.cas),
+            based_on,
+            empty_field,
+        })
+    }
+
+    fn field_options(&self) -> Result<Vec<FieldOption<'_>>, CliError> {
+        let fields = self.field.iter().map(|text| FieldOption::parse(text));
+        let fields = fields.collect::<Result<Vec<_>, _>>()?;
+        let mut names = BTreeSet::new();
+        if let Some(repeated) = fields.iter().find(|field| !names.insert(field.name)) {
+            return Err(CliError::Usage(format!(
+                "the field {:?} is given twice",
+                repeated.name
+            )));
+        }
+        let without_file = fields.iter().filter(|field| field.file.is_none()).count();
+        if without_file > 1 && self.generate.is_none() {
+            return Err(CliError::Usage(
+                "only one field can get the value from the input; give the others as --field FIELD=@FILE"
+                    .into(),
+            ));
+        }
+        if without_file == 0 && (self.generate.is_some() || self.value.has_file()) {
+            return Err(CliError::Usage(
+                "every field names its own file, so none would get the value of --file or --generate".into(),
+            ));
+        }
+        Ok(fields)
+    }
+}
+
+/// Tells the user about the results that they may not expect.
+async fn print_notes(target: &SecretTarget<'_>, written: VersionWritten, based_on: Option<u32>) {
+    let version = written.version;
+    if let Some(base) = based_on.filter(|base| written.is_new && version.saturating_sub(*base) > 1) {
+        print_stderr(&format!(
+            "The other fields are those of version {base}, which was active, and not of a later one. --from-version chooses \
+             another version."
+        ));
+    }
+    if !written.is_active {
+        print_stderr(&format!(
+            "Version {version} is staged, so readers do not get it yet. To activate it: {} {version}",
+            target.command("activate")
+        ));
+    }
+    // The hint costs a request, so scripts do not get it.
+    if version == 1
+        && written.is_new
+        && io::stderr().is_terminal()
+        && let Some(hint) = target.mount_hint().await
+    {
+        print_stderr(&format!(
+            "The secret was created in {}. Note: {hint}.",
+            target.location
+        ));
+    }
+}
+
+impl<'a> FieldOption<'a> {
+    /// Parses `FIELD` or `FIELD=@FILE`. It is no clap parser, because clap's error would repeat a value.
+    fn parse(text: &'a str) -> Result<Self, CliError> {
+        let (name, file) = match text.split_once('=') {
+            None => (text, None),
+            Some((name, rest)) => match rest.strip_prefix('@') {
+                Some(file) if !file.is_empty() && file != "-" => (name, Some(Path::new(file))),
+                _ => {
+                    return Err(CliError::Usage(
+                        "--field takes FIELD or FIELD=@FILE, never a value, which other users could see; nothing was sent. \
+                         With --field FIELD, the value comes from the prompt or standard input"
+                            .into(),
+                    ));
+                }
+            },
+        };
+        if name.is_empty() {
+            return Err(CliError::Usage("--field needs the field's name".into()));
+        }
+        Ok(Self { name, file })
+    }
+}
+
+impl Charset {
+    fn generate(self, length: u16) -> Zeroizing<Vec<u8>> {
+        let contains = |byte: &u8| match self {
+            Self::Alphanumeric => byte.is_ascii_alphanumeric(),
+            Self::Hex => byte.is_ascii_hexdigit() && !byte.is_ascii_uppercase(),
+            Self::Digits => byte.is_ascii_digit(),
+            Self::Ascii => byte.is_ascii_graphic(),
+        };
+        let alphabet: Vec<u8> = (0..=u8::MAX).filter(contains).collect();
+        Zeroizing::new(random_characters(&alphabet, length.into()).as_bytes().to_vec())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_field_option_never_holds_a_value() {
+        let file = Some(Path::new("a=b.pem"));
+        assert_eq!(
+            FieldOption::parse("key=@a=b.pem").unwrap(),
+            FieldOption { name: "key", file }
+        );
+        assert_eq!(FieldOption::parse("user").unwrap().file, None);
+        for text in [
+            "password=hunter2",
+            "password=",
+            "password=@",
+            "password=@-",
+            "",
+            "=@hunter2",
+        ] {
+            let error = FieldOption::parse(text).unwrap_err();
+            assert!(
+                matches!(&error, CliError::Usage(message) if !message.contains("hunter2")),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn generated_values_use_their_whole_charset() {
+        for (charset, size) in [
+            (Charset::Alphanumeric, 62),
+            (Charset::Hex, 16),
+            (Charset::Digits, 10),
+            (Charset::Ascii, 94),
+        ] {
+            let value = charset.generate(4096);
+            assert_eq!(value.len(), 4096);
+            assert_eq!(value.iter().collect::<BTreeSet<_>>().len(), size, "{charset:?}");
+        }
+    }
+}
