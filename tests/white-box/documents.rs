@@ -380,7 +380,8 @@ impl KnownCommands {
 
     fn find_conclave_problem(&self, arguments: &[String]) -> Option<String> {
         let mut command = &self.conclave;
-        let mut arguments = arguments.iter();
+        // What follows `--` is another program's command line.
+        let mut arguments = arguments.iter().take_while(|word| *word != "--");
         while let Some(word) = arguments.next() {
             // A placeholder or an ellipsis.
             let is_open =
