@@ -22,6 +22,9 @@ use std::{
 /// The selected secrets as they were last read. They are kept only in memory.
 pub struct Fetcher<'a> {
     connection: &'a Connection,
+    /// The context in use at the start, if any.
+    context: Option<String>,
+    has_token: bool,
     client: Client,
     location: Location,
     selection: Selection,
@@ -36,9 +39,12 @@ impl<'a> Fetcher<'a> {
         selection: Selection,
         program: &'a Program,
     ) -> Result<Self, CliError> {
+        let resolved = connection.resolve()?;
         Ok(Self {
             connection,
-            client: connection.client()?,
+            context: resolved.context.clone(),
+            has_token: resolved.token.is_some(),
+            client: resolved.client()?,
             location: location.resolve(connection)?,
             selection,
             program,
@@ -73,10 +79,13 @@ impl<'a> Fetcher<'a> {
         Ok(values)
     }
 
-    /// Reads the credential again, which a new `conclave login` may have replaced. Keeps the old one if there is none, or if
-    /// the current context has moved to another cluster.
+    /// Reads the credential again, which a new `conclave login` may have replaced. Keeps the old one after a logout, and if
+    /// another context or cluster has become the current one.
     pub fn reload_credential(&mut self) {
-        if let Ok(client) = self.connection.client()
+        if let Ok(resolved) = self.connection.resolve()
+            && resolved.context == self.context
+            && resolved.token.is_some() == self.has_token
+            && let Ok(client) = resolved.client()
             && client.addresses().eq(self.client.addresses())
         {
             self.client = client;
@@ -93,7 +102,7 @@ impl<'a> Fetcher<'a> {
         struct Auth {
             lease_duration: u64,
         }
-        if !matches!(self.connection.token(), Ok(Some(_))) {
+        if !self.has_token {
             return Ok(None);
         }
         let (vault, body) = (KeyedClient::of_cluster(&self.client), serde_json::json!({}));
@@ -123,8 +132,8 @@ impl<'a> Fetcher<'a> {
         let names: Vec<String> = active.map(|secret| secret.name).collect();
         if names.is_empty() {
             return Err(ClientError::NotFound(format!(
-                "no secrets under {prefix:?} in the mount {}: check the prefix, --mount, and that you may list them \
-                 (`conclave whoami`); for the fields of one secret, use --fields-of",
+                "no secrets under {prefix:?} in the mount {}: check the prefix, --mount, and that you have `info` on \
+                 them (for a token, `list` and `read` on their metadata/ paths); for the fields of one secret, use --fields-of",
                 self.location
             )));
         }

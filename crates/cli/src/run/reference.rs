@@ -64,7 +64,13 @@ impl Reference {
         let name = &entry.name;
         let path = entry.value.split('#').next().unwrap_or_default();
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/_-.".contains(&byte);
-        let is_path = path.contains('/') && !path.starts_with(['/', '.']) && path.bytes().all(is_plain);
+        // Keys in base64 have slashes too, but rarely a lower-case word before the first.
+        let is_directory = |first: &str| {
+            first.starts_with(|letter: char| letter.is_ascii_lowercase())
+                && !first.contains(|letter: char| letter.is_ascii_uppercase())
+        };
+        let has_directory = path.split_once('/').is_some_and(|(first, _)| is_directory(first));
+        let is_path = has_directory && path.bytes().all(is_plain);
         if !is_path && !path.starts_with(SCHEME) {
             return Err(format!(
                 "{name} does not look like the path of a secret; write {name}={SCHEME}PATH, or store a file of values \
@@ -112,7 +118,13 @@ mod tests {
         for path in ["app/db#password", "conclave://db", "'conclave://a b'"] {
             assert!(parse(path).is_ok(), "{path}");
         }
-        for value in ["hunter2", "postgres://ada:pw@db/app", "/var/lib", "ab/c+d=="] {
+        for value in [
+            "hunter2",
+            "postgres://ada:pw@db/app",
+            "/var/lib",
+            "ab/c+d==",
+            "aBc/dEf",
+        ] {
             assert!(!parse(value).unwrap_err().contains(value), "{value}");
         }
     }

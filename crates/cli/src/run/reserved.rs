@@ -37,6 +37,9 @@ const RESERVED_PATTERNS: [&str; 7] = [
     "CONCLAVE_*",
 ];
 
+/// Common variables that match a pattern but are harmless.
+const EXCEPTIONS: [&str; 2] = ["PYTHONUNBUFFERED", "PYTHONDONTWRITEBYTECODE"];
+
 /// Whether only an explicit option may set this variable. Case is ignored, because many programs read `https_proxy` and
 /// `npm_config_registry` in either case.
 pub fn is_reserved_variable(name: &str) -> bool {
@@ -44,7 +47,7 @@ pub fn is_reserved_variable(name: &str) -> bool {
     let mut patterns = RESERVED_PATTERNS
         .iter()
         .flat_map(|group| group.split_whitespace());
-    patterns.any(|pattern| matches_glob(pattern, &name))
+    !EXCEPTIONS.contains(&name.as_str()) && patterns.any(|pattern| matches_glob(pattern, &name))
 }
 
 #[cfg(test)]
@@ -63,7 +66,7 @@ mod tests {
     #[test]
     fn the_usual_settings_of_applications_are_not_reserved() {
         let names = "DATABASE_URL PORT NODE_ENV APP_ENV LDAP_PASSWORD UPLOAD_PATH NPM_TOKEN GIT_TOKEN TRUST_PROXY \
-                     AWS_SECRET_ACCESS_KEY SSL_KEY PGPASSWORD";
+                     AWS_SECRET_ACCESS_KEY SSL_KEY PGPASSWORD PYTHONUNBUFFERED";
         for name in names.split_whitespace() {
             assert!(!is_reserved_variable(name), "{name}");
         }
