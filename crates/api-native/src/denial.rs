@@ -23,6 +23,8 @@ use std::sync::{Arc, OnceLock};
 pub(super) struct Denial {
     /// The secret that the request named, if any.
     pub(super) secret: Option<String>,
+    /// The action that was denied, if it is not the route's.
+    pub(super) action: Option<Action>,
 }
 
 /// Passes the caller and the action from the request extractor to the middleware.
@@ -54,6 +56,10 @@ async fn explain(mut request: Request, next: Next) -> Response {
         Some(secret) => format!("the secret {secret:?}"),
         None => path,
     };
-    let message = access_denied_message(&principal.to_string(), action_name(*action), &target);
+    let message = access_denied_message(
+        &principal.to_string(),
+        action_name(denial.action.unwrap_or(*action)),
+        &target,
+    );
     NativeError::new(ErrorCode::Denied, message).into_response()
 }

@@ -3,7 +3,7 @@
 use super::denial::Denial;
 use axum::response::{IntoResponse, Response};
 use conclave_api::{ApiResponse, admission::CallerAdmissionError, retry, token_auth::TokenError};
-use conclave_cluster::node::OperateError;
+use conclave_cluster::{model::Action, node::OperateError};
 use conclave_proto::messages::{ErrorBody, ErrorCode, ErrorDetail};
 use conclave_seal::{KeyFileError, SealError, SealedReason};
 use conclave_server::BodyError;
@@ -43,6 +43,14 @@ impl NativeError {
     pub(super) fn on_secret(mut self, name: &str) -> Self {
         if let Some(denial) = &mut self.denial {
             denial.secret = Some(name.to_owned());
+        }
+        self
+    }
+
+    /// Names another action than the route's in a denial. Other errors are unchanged.
+    pub(super) fn for_action(mut self, action: Action) -> Self {
+        if let Some(denial) = &mut self.denial {
+            denial.action = Some(action);
         }
         self
     }

@@ -4,12 +4,12 @@ use super::{
     audit::invalid_field,
     call::{Call, Json},
     errors::NativeError,
+    store::mount::find_kv_mount,
 };
 use conclave_api::{base64_value, token_auth::SecretAccess};
 use conclave_audit::Subject;
 use conclave_catalog::metadata::SecretMetadata;
 use conclave_cluster::model::{Action, SecretSettings, Version};
-use conclave_identity::PreconditionGranularity;
 use conclave_proto::messages::{
     ErrorCode, ImportMetadata, ImportSecret, ImportVersion, SecretImported, SourceVersionState,
 };
@@ -74,19 +74,7 @@ async fn resolve_mount(call: &Call, mount: &str) -> Result<(StorePath, Caller), 
     let (app, caller) = (&call.app, &call.caller);
     let path = format!("{}/", mount.trim_matches('/'));
     let deadline = app.deadline();
-    let mut found = app.mounts.find("", &path, deadline).await?;
-    // `find` confirms only that a path has no mount. Another node may just have replaced the one that is known here.
-    if found
-        .as_ref()
-        .is_some_and(|found| found.mounted.is_some() && found.kv_mount().is_none())
-    {
-        let barrier = app.cluster.read_barrier(deadline).await;
-        barrier.map_err(OperationError::from)?;
-        found = app
-            .mounts
-            .find_local("", &path, PreconditionGranularity::Namespaces, deadline)
-            .await?;
-    }
+    let found = find_kv_mount(app, "", &path).await?;
     let led = found.and_then(|found| Some((found.kv_mount()?.store(), found)));
     let Some((store, found)) = led else {
         // As in Vault's API, an ordinary token does not learn which mounts exist.

@@ -16,6 +16,8 @@
 //! | `backup` | downloading a backup |
 //! | `seal` | seal status and key rotation |
 //! | `secrets` | adding an inactive version; deleting a secret |
+//! | `store` | the secrets of any mount and namespace |
+//! | `views` | read-only views of the caller, mounts, namespaces, policies and grants |
 //! | `import` | importing secrets from other servers |
 //! | `certificates` | listing and revoking certificates |
 //! | `mounts` | restoring disabled mounts |
@@ -52,8 +54,10 @@ mod reports;
 mod seal;
 mod secrets;
 mod status;
+mod store;
 mod streams;
 mod vault;
+mod views;
 
 pub use health::root_health_response;
 
@@ -63,7 +67,10 @@ use axum::{
     routing::{self, MethodRouter},
 };
 use conclave_api::{ApiResponse, AppState, middleware::Routes};
-use conclave_cluster::model::Action::{AuditRead, CreateVersion, Delete, Login, Operate};
+use conclave_cluster::model::Action::{
+    Activate, AuditRead, Configure, CreateVersion, Delete, DeleteVersion, Get, Info, List, Login, Operate,
+    Put, Restore,
+};
 use conclave_service::operations::{ApiKind, StreamKind};
 use hyper::{
     Method, Uri,
@@ -108,6 +115,35 @@ pub fn router() -> Router<Arc<AppState>> {
         .route("secrets/create-version", CreateVersion, post(secrets::create))
         .route("secrets/delete", Delete, post(secrets::delete))
         .route("secrets/import", CreateVersion, post(import::import_secret))
+        .route("store/list", List, post(store::read::list))
+        .route("store/info", Info, post(store::read::info))
+        .route("store/get", Get, post(store::read::get))
+        .route("store/put", Put, post(store::write::put))
+        .route(
+            "store/create-version",
+            CreateVersion,
+            post(store::write::create_version),
+        )
+        .route("store/activate", Activate, post(store::write::activate))
+        .route(
+            "store/soft-delete",
+            DeleteVersion,
+            post(store::delete::soft_delete),
+        )
+        .route("store/undelete", Restore, post(store::delete::undelete))
+        .route(
+            "store/destroy-version",
+            DeleteVersion,
+            post(store::delete::destroy_version),
+        )
+        .route("store/delete", Delete, post(store::delete::destroy))
+        .route("store/metadata", Configure, post(store::metadata::edit))
+        .route("whoami", Info, get(views::whoami))
+        .route("grants", Operate, get(views::grants))
+        .route("mounts/list", List, post(views::mounts))
+        .route("namespaces/list", List, post(views::namespaces))
+        .route("policies/list", List, post(views::policies))
+        .route("policies/get", Info, post(views::policy))
         .route("cluster", Operate, get(cluster::members))
         .route("cluster/versions", Operate, get(cluster::versions))
         .route("cluster/add", Operate, post(cluster::add))

@@ -1,8 +1,15 @@
-//! What the `access` report needs from Vault's API, on which the native API must not depend.
+//! What the `access` report and the policy views need from Vault's API, on which the native API must not depend.
 
 use super::AppState;
-use conclave_proto::reports::{AccessRow, HolderKind, SecretPermission};
-use conclave_service::{mounts::LocatedMount, operations::OperationError};
+use conclave_catalog::registry::Records;
+use conclave_proto::{
+    reports::{AccessRow, HolderKind, SecretPermission},
+    views::PolicyDescription,
+};
+use conclave_service::{
+    mounts::{LocatedMount, Namespace},
+    operations::OperationError,
+};
 use conclave_types::name::FullName;
 use std::sync::Arc;
 
@@ -32,7 +39,7 @@ pub struct AllowedAccess {
 /// and end the report.
 pub type AccessVisitor<'a> = dyn FnMut(Vec<AccessRow>) -> Result<(), OperationError> + 'a;
 
-/// Finds out whom Vault policies give access to secrets.
+/// Reads Vault policies, and finds out whom they give access to secrets.
 pub trait PolicyAccess: Send + Sync {
     /// Visits every policy, role, group, entity and valid token. It blocks, so call it on a blocking thread of
     /// the runtime.
@@ -42,6 +49,17 @@ pub trait PolicyAccess: Send + Sync {
         targets: &[AccessTarget],
         visit: &mut AccessVisitor<'_>,
     ) -> Result<(), OperationError>;
+
+    /// The names of the policies among a namespace's records, and of the built-in ones.
+    fn policy_names(&self, app: &AppState, namespace: &Namespace, records: &Records) -> Vec<String>;
+
+    /// The policy with this name among a namespace's records, or the built-in one.
+    fn policy(
+        &self,
+        app: &AppState,
+        records: &Records,
+        name: &str,
+    ) -> Result<Option<PolicyDescription>, OperationError>;
 }
 
 /// Builds a holder's rows: one for each secret, rule and condition.

@@ -6,12 +6,17 @@
 use super::{AppState, admission::CallerAdmissionError, api_key_auth};
 use axum::http::request::Parts;
 use conclave_cluster::model::{Action, Version};
+use conclave_proto::views::TokenDescription;
 use conclave_server::RequestContext;
 use conclave_service::{
     leases::Token,
+    mounts::{LocatedMount, Namespace},
     operations::{ApiKind, Caller, OperationError},
 };
-use conclave_types::{name::FullName, plaintext::Plaintext};
+use conclave_types::{
+    name::{FullName, StorePath},
+    plaintext::Plaintext,
+};
 use futures::future::BoxFuture;
 use std::{borrow::Cow, sync::Arc};
 
@@ -30,7 +35,7 @@ pub trait TokenAuthenticator: Send + Sync {
     ) -> BoxFuture<'a, Result<(Caller, Credential), TokenError>>;
 }
 
-/// An authenticated token, which can be asked about single secrets.
+/// An authenticated token, which can be asked what its policies allow.
 pub trait AdmittedToken: Send + Sync {
     /// Authorizes `access` as Vault's API authorizes the equivalent KV requests, and audits a denial. Returns the caller to
     /// execute it as.
@@ -40,6 +45,40 @@ pub trait AdmittedToken: Send + Sync {
         name: &'a FullName,
         access: SecretAccess<'a>,
     ) -> BoxFuture<'a, Result<Caller, OperationError>>;
+
+    /// The caller as whom to list a store: with the grants of [`TokenScope::Listing`], but for that store.
+    fn for_listing<'a>(
+        &'a self,
+        caller: &'a Caller,
+        store: &'a StorePath,
+    ) -> BoxFuture<'a, Result<Caller, OperationError>>;
+
+    /// Authorizes reading the policy `name` of a namespace, or without a name listing its policies, as Vault's API does.
+    /// Audits a denial.
+    fn authorize_policies<'a>(
+        &'a self,
+        caller: &'a Caller,
+        namespace: &'a Namespace,
+        name: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<PolicyReader, OperationError>>;
+
+    /// Keeps the mounts in which the token has any capability, in this node's applied state.
+    fn retain_usable<'a>(
+        &'a self,
+        mounts: &'a mut Vec<Arc<LocatedMount>>,
+    ) -> BoxFuture<'a, Result<(), OperationError>>;
+
+    /// The token's policies and limits.
+    fn describe(&self) -> BoxFuture<'_, Result<TokenDescription, OperationError>>;
+}
+
+/// Removes the names that a token's policies hide from a list.
+pub type NameFilter = dyn Fn(&mut Vec<String>) + Send + Sync;
+
+/// A caller who reads policies.
+pub struct PolicyReader {
+    pub caller: Caller,
+    pub retain_visible: Box<NameFilter>,
 }
 
 /// What a route does, which decides the grants that a token is admitted with.
@@ -65,7 +104,16 @@ pub enum SecretAccess<'a> {
     ReadMetadata,
     /// Add a version with this value.
     Write(&'a Plaintext),
+    /// The same with check-and-set against this version number.
+    WriteChecked(&'a Plaintext, u32),
     Activate(Version),
+    /// Soft-delete these versions. Empty: the active one.
+    SoftDelete(&'a [Version]),
+    /// Undelete these versions. Empty: any.
+    Undelete(&'a [Version]),
+    EditMetadata,
+    /// Edit the metadata, including the protection from deletion, which KV cannot change.
+    EditProtection,
     DestroyVersion(Version),
     /// Destroy the secret with all its versions.
     Destroy,
@@ -92,6 +140,10 @@ impl Credential {
 
     pub fn is_token(&self) -> bool {
         self.0.is_some()
+    }
+
+    pub fn token(&self) -> Option<&dyn AdmittedToken> {
+        self.0.as_deref()
     }
 
     /// The caller as whom to execute `access`. Grants are checked later, by the operation itself.

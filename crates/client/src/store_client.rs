@@ -284,18 +284,18 @@ impl StoreClient {
         Ok(Rollback { from, to })
     }
 
-    /// Soft-deletes these versions, or the active one if there are none, and returns their numbers. Requires `delete`, and
-    /// `info` to find the active version. **Not idempotent.**
+    /// Soft-deletes these versions, or the active one if there are none. Returns those that were not deleted already.
+    /// Requires `delete`. **Not idempotent.**
     pub async fn soft_delete(&self, name: &str, versions: &[u32]) -> Result<Vec<u32>, ClientError> {
         let request = self.versions_request(name, versions);
         self.change_versions("store/soft-delete", &request, Repetition::Harmful)
             .await
     }
 
-    /// Undeletes these versions and returns their numbers. Requires `delete`. **Not idempotent.**
+    /// Undeletes these versions, and returns those that were deleted. Requires `delete`. **Not idempotent.**
     ///
-    /// Without versions it also requires `info`, and undeletes the first of these that is deleted: the whole secret, if the
-    /// Scaleway API scheduled its deletion; the active version; the highest deleted version.
+    /// Without versions it undeletes the first of these that is deleted: the whole secret, if the Scaleway API scheduled its
+    /// deletion, which also requires `info`; the active version; the highest deleted version.
     pub async fn undelete(&self, name: &str, versions: &[u32]) -> Result<Vec<u32>, ClientError> {
         let request = self.versions_request(name, versions);
         self.change_versions("store/undelete", &request, Repetition::Harmful)
@@ -392,6 +392,7 @@ impl StoreClient {
             .collect();
         let values: Vec<Option<NamedValue>> = stream::iter(reads)
             .buffered(SETEC_READS_MAX)
+            .boxed()
             .try_collect()
             .await?;
         Ok(values.into_iter().flatten().collect())

@@ -301,9 +301,9 @@ impl MetadataRequest {
     }
 }
 
-const PAIRS_MAX: usize = 64;
-const KEY_BYTES_MAX: usize = 128;
-const VALUE_BYTES_MAX: usize = 512;
+const PAIRS_MAX: usize = SecretMetadata::CUSTOM_PAIRS_MAX;
+const KEY_BYTES_MAX: usize = SecretMetadata::CUSTOM_KEY_BYTES_MAX;
+const VALUE_BYTES_MAX: usize = SecretMetadata::CUSTOM_VALUE_BYTES_MAX;
 
 fn too_many_pairs(pairs: usize) -> String {
     format!("{CUSTOM_METADATA}: it has {pairs} keys; at most {PAIRS_MAX} are allowed")

@@ -7,14 +7,18 @@ use crate::{
     backend::Backends,
     identity::holders::{self, EntitySummary},
     logins::RoleListing,
-    policies::{acl_for_token, separate},
+    policies::{acl_for_token, describe_policy, policy_names, separate},
 };
 use conclave_api::{
     AppState,
     secret_access::{AccessTarget, AccessVisitor, AllowedAccess, PolicyAccess, access_rows, with_condition},
 };
+use conclave_catalog::registry::Records;
 use conclave_identity::PreconditionGranularity;
-use conclave_proto::reports::{HolderKind, SecretPermission};
+use conclave_proto::{
+    reports::{HolderKind, SecretPermission},
+    views::PolicyDescription,
+};
 use conclave_service::{
     leases::{Lease, Token},
     mounts::{Engine, LocatedMount, Namespace},
@@ -55,6 +59,19 @@ impl PolicyAccess for Backends {
             }
         }
         Ok(())
+    }
+
+    fn policy_names(&self, app: &AppState, namespace: &Namespace, records: &Records) -> Vec<String> {
+        policy_names(app, namespace, records)
+    }
+
+    fn policy(
+        &self,
+        app: &AppState,
+        records: &Records,
+        name: &str,
+    ) -> Result<Option<PolicyDescription>, OperationError> {
+        describe_policy(app, records, name)
     }
 }
 

@@ -99,7 +99,7 @@ pub enum AllowedCallers {
 }
 
 impl RouteOptions {
-    const DEFAULT: Self = Self {
+    pub(crate) const DEFAULT: Self = Self {
         callers: AllowedCallers::Holders,
         requires_sudo: false,
         list_requires_sudo: false,

@@ -43,6 +43,7 @@ pub use prefix_scan::Depth;
 pub use selection::{Kind, Pagination, Selection};
 pub use selection_queries::{FolderPage, SelectedSecret, SelectionPage};
 pub use version_ranges::VersionRanges;
+pub use versions::VersionedPage;
 
 use conclave_cluster::node::Cluster;
 use conclave_seal::{SealedReason, Sealer};

@@ -1,7 +1,7 @@
 //! Reads and caches the current versions of the secrets in a listing.
 
 use super::{
-    FolderQuery, IndexError, ListingPage, NameIndex, QueryResult, VersionRanges,
+    FolderQuery, IndexError, ListedSecret, ListingPage, NameIndex, QueryResult, SearchQuery, VersionRanges,
     entry::{CachedVersions, Entry},
 };
 use conclave_cluster::{
@@ -10,6 +10,14 @@ use conclave_cluster::{
 };
 use conclave_types::name::{FullName, SecretName, StorePath};
 use std::{io, sync::Arc};
+
+/// One page of secrets with their versions.
+pub struct VersionedPage {
+    /// The secrets, in byte order of their names.
+    pub secrets: Vec<ListedSecret>,
+    /// The name after which the next page starts, if there is one.
+    pub next: Option<String>,
+}
 
 impl NameIndex {
     /// Like [`Self::page`], but omits secrets whose active version is deleted, disabled or expired at state
@@ -47,6 +55,48 @@ impl NameIndex {
                 });
             }
         }
+    }
+
+    /// Like [`Self::search`], with each secret's versions as of state time `now_ms` or later.
+    pub fn search_with_versions(
+        &self,
+        store: &StorePath,
+        search: &SearchQuery,
+        filter: impl Fn(&FullName) -> bool,
+        now_ms: u64,
+    ) -> Result<QueryResult<VersionedPage>, IndexError> {
+        let QueryResult {
+            found: page,
+            is_complete,
+        } = self.search(store, search, filter)?;
+        let mut entries = Vec::with_capacity(page.entries.len());
+        {
+            let state = self.current()?;
+            if let Some(store) = state.names.store(store) {
+                for name in &page.entries {
+                    let entry = store.present.by_name.starting_at(name).next();
+                    entries.extend(
+                        entry
+                            .filter(|entry| entry.name.as_str() == name.as_str())
+                            .cloned(),
+                    );
+                }
+            }
+        }
+        let listed = self
+            .with_versions(entries, now_ms)?
+            .map(|(entry, seen)| ListedSecret {
+                name: entry.name.clone(),
+                versions: seen.versions,
+            });
+        let next = page.entries.last().filter(|_| page.has_more).cloned();
+        Ok(QueryResult {
+            found: VersionedPage {
+                secrets: listed.collect(),
+                next,
+            },
+            is_complete,
+        })
     }
 
     /// Pairs each entry with its versions, and rereads those whose cache is stale. Secrets that were deleted,

@@ -92,6 +92,13 @@ impl SecretMetadata {
     /// The maximum size of the metadata as JSON.
     pub const LIMIT_BYTES: usize = fields::LIMIT_BYTES;
 
+    /// Vault's limit on the number of keys in [`Self::custom`].
+    pub const CUSTOM_PAIRS_MAX: usize = 64;
+    /// Vault's limit on the size of such a key.
+    pub const CUSTOM_KEY_BYTES_MAX: usize = 128;
+    /// Vault's limit on the size of such a key's value.
+    pub const CUSTOM_VALUE_BYTES_MAX: usize = 512;
+
     /// The key in [`Self::custom`] that names the secret's creator.
     pub const CREATED_BY: &str = "created_by";
     /// The key in [`Self::custom`] that holds the time of creation.

@@ -9,7 +9,7 @@ use super::{
 use conclave_audit::Subject;
 use conclave_catalog::index::{
     FolderPage, FolderQuery, IndexError, ListedSecret, ListingPage, NameIndex, QueryResult, SearchQuery,
-    Selection, SelectionPage,
+    Selection, SelectionPage, VersionedPage,
 };
 use conclave_cluster::{command::MetadataRead, model::Action};
 use conclave_process::telemetry::in_current_span;
@@ -125,6 +125,22 @@ impl Operations {
     ) -> Result<NamePage, OperationError> {
         self.list_page(caller, store, PageQuery::Search(search), deadline)
             .await
+    }
+
+    /// Like [`Self::search`], with each secret's versions. Also returns the name after which the next page starts.
+    pub async fn search_with_versions(
+        &self,
+        caller: &Caller,
+        store: &StorePath,
+        search: SearchQuery,
+        deadline: Instant,
+    ) -> Result<(Listing, Option<String>), OperationError> {
+        let asked = store.clone();
+        let read = move |index: &NameIndex, grants: &Grants, now_ms| {
+            index.search_with_versions(&asked, &search, |name| grants.allows(Right::Info, name), now_ms)
+        };
+        let (VersionedPage { secrets, next }, _turn) = self.read_names(caller, store, deadline, read).await?;
+        Ok((Listing { secrets, _turn }, next))
     }
 
     /// Finds one page of a store's secrets by their metadata. As in [`Self::list`], only secrets on which the

@@ -9,6 +9,7 @@ mod aggregated;
 mod audit_export_plan;
 mod audit_proofs;
 mod backup;
+mod batch_read;
 mod call;
 mod cas_retry;
 mod change;
@@ -38,10 +39,11 @@ mod write_rules;
 pub use audit_export_plan::{ExportedSecret, SecretProofs};
 pub use audit_proofs::NewCheckpoint;
 pub use backup::Backup;
+pub use batch_read::{BatchError, BatchRead, WantedVersion};
 pub(crate) use call::{Call, single_step_result};
 pub use change::{
-    Change, ConfigureSecretFn, ConfigureVersionFn, SecretConfiguration, UNDELETE, VersionConfiguration,
-    VersionSelection,
+    Change, ConfigureSecretFn, ConfigureVersionFn, SecretConfiguration, UNDELETE, USER_DELETION,
+    VersionConfiguration, VersionSelection,
 };
 pub use conclave_catalog::{
     index::{
@@ -101,6 +103,7 @@ pub struct Operations {
     daily_records: Option<DailyEntryLimiter>,
     shared: AggregatedEntries,
     listings: FairSemaphore,
+    batch_reads: FairSemaphore,
     /// Serializes read-modify-write changes of the same secret or record.
     changes: StripedLocks,
     /// Changes that depend on all records of a namespace. Always taken after `changes`.
@@ -140,6 +143,7 @@ impl Operations {
             daily_records: NonZeroU32::new(limits.records_per_day_per_principal).map(DailyEntryLimiter::new),
             shared: AggregatedEntries::new(limits.refusal_records_per_ten_seconds),
             listings: FairSemaphore::new(Self::LISTINGS_MAX),
+            batch_reads: FairSemaphore::new(Self::BATCH_READS_MAX),
             changes: StripedLocks::default(),
             namespace_changes: StripedLocks::default(),
             audit_readings: FairSemaphore::new(Self::AUDIT_QUERIES_MAX),

@@ -19,6 +19,8 @@ pub struct VersionNumbers {
     pub with_value: Vec<Version>,
     /// The active version, even if it is deleted.
     pub active: Option<Version>,
+    /// The state of each version, in order.
+    pub states: Vec<(Version, VersionState)>,
 }
 
 impl Operations {
@@ -80,6 +82,11 @@ impl Operations {
                 .map(|version| version.version)
                 .collect(),
             active: seen.active,
+            states: seen
+                .versions
+                .iter()
+                .map(|version| (version.version, version.state))
+                .collect(),
         });
         Ok(numbers.unwrap_or_default())
     }

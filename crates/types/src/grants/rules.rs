@@ -313,6 +313,12 @@ impl Grants {
             .map(|(position, grant)| (position, (!grant.patterns.is_empty()).then_some(&grant.scope)))
     }
 
+    /// The rules in the form of the grants file, for display. A rule for every mount, which no file can express, has the
+    /// mount `*`.
+    pub fn to_written(&self) -> Vec<WrittenGrant> {
+        self.rules.iter().map(Grant::to_written).collect()
+    }
+
     /// Whether nothing is allowed.
     pub fn is_empty(&self) -> bool {
         self.visible.is_none() && self.rules.iter().all(|grant| grant.actions.is_empty())
@@ -337,6 +343,34 @@ enum Strictness {
 }
 
 impl Grant {
+    fn to_written(&self) -> WrittenGrant {
+        let (namespace, store, mount) = match &self.scope {
+            RuleScope::Store(store) if *store == StorePath::setec() => ("", None, None),
+            RuleScope::Store(store) => (store.namespace.as_str(), Some(store.store.as_str()), None),
+            RuleScope::Mount(mount) => (
+                mount.namespace.as_str(),
+                None,
+                Some(mount.path.trim_end_matches('/')),
+            ),
+            RuleScope::Everywhere => ("", None, Some("*")),
+        };
+        WrittenGrant {
+            action: self
+                .actions
+                .iter()
+                .map(|action| action.as_str().to_owned())
+                .collect(),
+            secret: self
+                .patterns
+                .iter()
+                .map(|pattern| pattern.as_str().to_owned())
+                .collect(),
+            namespace: namespace.to_owned(),
+            store: store.map(str::to_owned),
+            mount: mount.map(str::to_owned),
+        }
+    }
+
     fn build(written: &WrittenGrant, strictness: Strictness) -> Result<Self, GrantError> {
         if written.action.len().max(written.secret.len()) > ITEMS_MAX {
             return Err(GrantError::TooMany);

@@ -31,7 +31,8 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// Gives `caller` the grants of its token. `held` is `None` for the root token of a development cluster.
+/// Gives `caller` the grants of its token. `held` is `None` for the root token of a development cluster. `listed` is the
+/// store of [`TokenScope::Listing`].
 pub(super) async fn grant(
     app: &Arc<AppState>,
     caller: &mut Caller,
@@ -39,10 +40,12 @@ pub(super) async fn grant(
     held: Option<PresentedToken>,
     action: Action,
     scope: TokenScope,
+    listed: StorePath,
 ) -> Result<(), OperationError> {
     let rules = GrantRules {
         app: app.clone(),
         scope,
+        listed,
         namespace: held
             .as_ref()
             .map_or_else(Namespace::root, |held| held.namespace.clone()),
@@ -123,6 +126,8 @@ impl Authorizer for TokenGrants {
 struct GrantRules {
     app: Arc<AppState>,
     scope: TokenScope,
+    /// The store of a listing.
+    listed: StorePath,
     /// The namespace that issued the token.
     namespace: Namespace,
 }
@@ -159,7 +164,7 @@ impl GrantRules {
     async fn visible_secrets(&self, acl: &Arc<Acl>, deadline: Instant) -> Result<Grants, OperationError> {
         let mut mounts = Vec::new();
         if self.scope == TokenScope::Listing {
-            mounts.extend(locate(&self.app, &StorePath::setec(), deadline).await?);
+            mounts.extend(locate(&self.app, &self.listed, deadline).await?);
         } else {
             let mut namespaces = self.app.mounts.namespaces(&self.namespace, deadline).await?;
             namespaces.push(self.namespace.clone());

@@ -3,23 +3,20 @@
 //! Each goes through the authorization of Vault's API, with its path, parameters and existence check, and adds its
 //! preconditions to the caller. All must be allowed.
 
-use super::{is_addressable, locate};
+use super::{admitted::NativeToken, is_addressable, locate};
 use crate::{
     address::RequestTarget,
     authenticate,
-    authorize::{self, PolicyRequest, PresentedToken, RequestParameters, RouteOperation},
+    authorize::{self, PolicyRequest, RequestParameters, RouteOperation},
     backend::Backends,
     body::FieldTypes,
     errors::VaultError,
     fields::Location,
     routes::RouteOptions,
 };
-use conclave_api::{
-    AppState,
-    token_auth::{AdmittedToken, SecretAccess},
-};
+use conclave_api::token_auth::SecretAccess;
 use conclave_audit::Subject;
-use conclave_cluster::model::{Action, Version};
+use conclave_cluster::model::Version;
 use conclave_identity::AuthzPreconditions;
 use conclave_service::{
     mounts::Engine,
@@ -31,26 +28,15 @@ use conclave_types::{
     object::Object,
 };
 use conclave_vault_policy::Operation;
-use futures::future::BoxFuture;
 use std::sync::Arc;
 use zeroize::Zeroizing;
-
-/// An admitted token on a route about one secret.
-pub(super) struct TokenOnSecrets {
-    pub(super) app: Arc<AppState>,
-    pub(super) backends: Backends,
-    pub(super) fields: Arc<KvFields>,
-    /// `None` for the root token of a development cluster.
-    pub(super) held: Option<PresentedToken>,
-    /// The action under which a denial is audited.
-    pub(super) action: Action,
-}
 
 /// The body fields that the KV routes declare. Policies compare parameters as these types.
 pub(super) struct KvFields {
     v1: FieldTypes,
     data: FieldTypes,
-    destroy: FieldTypes,
+    /// `delete/`, `undelete/` and `destroy/` have the same fields.
+    versions: FieldTypes,
 }
 
 /// A KV request for a secret.
@@ -61,25 +47,8 @@ struct KvRequest {
     parameters: RequestParameters,
 }
 
-impl AdmittedToken for TokenOnSecrets {
-    fn authorize<'a>(
-        &'a self,
-        caller: &'a Caller,
-        name: &'a FullName,
-        access: SecretAccess<'a>,
-    ) -> BoxFuture<'a, Result<Caller, OperationError>> {
-        Box::pin(async move {
-            let authorized = self.authorize_kv_requests(caller, name, access).await;
-            authorized.map_err(|error| match error {
-                VaultError::Operation(error) => error,
-                _ => OperationError::Denied,
-            })
-        })
-    }
-}
-
-impl TokenOnSecrets {
-    async fn authorize_kv_requests(
+impl NativeToken {
+    pub(super) async fn authorize_kv_requests(
         &self,
         caller: &Caller,
         name: &FullName,
@@ -159,7 +128,7 @@ impl KvFields {
         Self {
             v1: declared("/kv1/{*path}"),
             data: declared("/kv2/data/{*path}"),
-            destroy: declared("/kv2/destroy/{*path}"),
+            versions: declared("/kv2/destroy/{*path}"),
         }
     }
 
@@ -176,7 +145,15 @@ impl KvFields {
             SecretAccess::Read(version) => vec![request(DATA, Read, version_query(version))],
             SecretAccess::ReadMetadata => vec![request(METADATA, Read, RequestParameters::None)],
             SecretAccess::Write(value) => {
-                let body = single_field("data", Object::of_value(value).as_str(), &self.data)?;
+                let body = body_of(&[("data", Object::of_value(value).as_str())], &self.data)?;
+                vec![request(DATA, Update, body)]
+            }
+            SecretAccess::WriteChecked(value, cas) => {
+                let (data, options) = (Object::of_value(value), format!("{{\"cas\":{cas}}}"));
+                let body = body_of(
+                    &[("data", data.as_str()), ("options", options.as_str())],
+                    &self.data,
+                )?;
                 vec![request(DATA, Update, body)]
             }
             // As `vault kv rollback`, which reads the version and writes it again.
@@ -184,10 +161,22 @@ impl KvFields {
                 request(DATA, Read, version_query(Some(version))),
                 request(DATA, Update, Unknown),
             ],
-            SecretAccess::DestroyVersion(version) => {
-                let body = single_field("versions", &format!("[{}]", version.get()), &self.destroy)?;
-                vec![request("destroy/", Update, body)]
+            SecretAccess::SoftDelete([]) => vec![request(DATA, Delete, RequestParameters::None)],
+            SecretAccess::SoftDelete(versions) => {
+                vec![request("delete/", Update, self.versions_body(versions)?)]
             }
+            SecretAccess::Undelete([]) => vec![request("undelete/", Update, Unknown)],
+            SecretAccess::Undelete(versions) => {
+                vec![request("undelete/", Update, self.versions_body(versions)?)]
+            }
+            SecretAccess::DestroyVersion(version) => {
+                vec![request("destroy/", Update, self.versions_body(&[version])?)]
+            }
+            SecretAccess::EditMetadata => vec![request(METADATA, Update, Unknown)],
+            SecretAccess::EditProtection => vec![
+                request(METADATA, Delete, RequestParameters::None),
+                request(METADATA, Update, Unknown),
+            ],
             SecretAccess::Destroy => vec![request(METADATA, Delete, RequestParameters::None)],
             SecretAccess::Import => {
                 let routes = ["delete/", "undelete/", "destroy/", METADATA, DATA];
@@ -196,18 +185,26 @@ impl KvFields {
         })
     }
 
+    fn versions_body(&self, versions: &[Version]) -> Result<RequestParameters, VaultError> {
+        let numbers: Vec<String> = versions.iter().map(Version::to_string).collect();
+        let list = format!("[{}]", numbers.join(","));
+        body_of(&[("versions", list.as_str())], &self.versions)
+    }
+
     /// KV v1 has one path per secret, and a write replaces the value.
     fn v1_request(&self, access: SecretAccess<'_>) -> KvRequest {
         let (operation, parameters) = match access {
             SecretAccess::Read(_) | SecretAccess::ReadMetadata => (Operation::Read, RequestParameters::None),
-            SecretAccess::Write(value) => {
+            SecretAccess::Write(value) | SecretAccess::WriteChecked(value, _) => {
                 let (object, declared) = (Arc::new(Object::of_value(value)), self.v1.clone());
                 (Operation::Update, RequestParameters::Body { object, declared })
             }
-            SecretAccess::Activate(_) | SecretAccess::Import => {
-                (Operation::Update, RequestParameters::Unknown)
-            }
-            SecretAccess::DestroyVersion(_) | SecretAccess::Destroy => {
+            SecretAccess::Activate(_)
+            | SecretAccess::Undelete(_)
+            | SecretAccess::EditMetadata
+            | SecretAccess::EditProtection
+            | SecretAccess::Import => (Operation::Update, RequestParameters::Unknown),
+            SecretAccess::SoftDelete(_) | SecretAccess::DestroyVersion(_) | SecretAccess::Destroy => {
                 (Operation::Delete, RequestParameters::None)
             }
         };
@@ -226,9 +223,15 @@ fn version_query(version: Option<Version>) -> RequestParameters {
     }
 }
 
-/// A body with one field. `json` may be a secret's value.
-fn single_field(name: &str, json: &str, declared: &FieldTypes) -> Result<RequestParameters, VaultError> {
-    let text = Zeroizing::new(["{\"", name, "\":", json, "}"].concat());
+/// A body with these fields, each a name and its JSON, which may be a secret's value.
+fn body_of(fields: &[(&str, &str)], declared: &FieldTypes) -> Result<RequestParameters, VaultError> {
+    let mut parts = Vec::new();
+    for &(name, json) in fields {
+        let start = if parts.is_empty() { "{\"" } else { ",\"" };
+        parts.extend([start, name, "\":", json]);
+    }
+    parts.push("}");
+    let text = Zeroizing::new(parts.concat());
     let object = Object::parse_around(1, text.as_bytes()).map_err(VaultError::Json)?;
     Ok(RequestParameters::Body {
         object: Arc::new(object),

@@ -4,11 +4,14 @@
 //! |---|---|
 //! | `grants` | `audit`, `operate` and the visible secrets, as grants that follow the token's policies |
 //! | `kv_requests` | the KV requests that are equivalent to an operation on one secret |
+//! | `admitted` | what handlers can ask about an admitted token |
 
+mod admitted;
 mod grants;
 mod kv_requests;
 
 use super::{address::RequestTarget, authenticate, backend::Backends, errors::VaultError};
+use admitted::NativeToken;
 use conclave_api::{
     AppState,
     admission::CallerAdmissionError,
@@ -23,7 +26,7 @@ use conclave_types::name::StorePath;
 use conclave_vault_policy::Operation;
 use futures::future::BoxFuture;
 use hyper::http::request::Parts;
-use kv_requests::{KvFields, TokenOnSecrets};
+use kv_requests::KvFields;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -79,10 +82,19 @@ impl NativeTokens {
         }
         caller.grants = Arc::default();
         if scope != TokenScope::Secret {
-            let granting = grants::grant(app, &mut caller, target, held.clone(), action, scope);
+            let granting = grants::grant(
+                app,
+                &mut caller,
+                target.clone(),
+                held.clone(),
+                action,
+                scope,
+                StorePath::setec(),
+            );
             granting.await.map_err(VaultError::from)?;
         }
-        let token = TokenOnSecrets {
+        let token = NativeToken {
+            target,
             app: app.clone(),
             backends: self.backends,
             fields: self.fields.clone(),

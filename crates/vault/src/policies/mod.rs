@@ -20,10 +20,14 @@ use crate::{
     routes::RouteSpec,
     times,
 };
-use conclave_api::ApiResponse;
-use conclave_catalog::registry::{CorruptRecordError, Record};
+use conclave_api::{ApiResponse, AppState};
+use conclave_catalog::registry::{CorruptRecordError, Record, Records};
 use conclave_cluster::{apply::CHECKED_RETENTION, model::Action};
-use conclave_service::operations::{Caller, OperationError};
+use conclave_proto::views::PolicyDescription;
+use conclave_service::{
+    mounts::Namespace,
+    operations::{Caller, OperationError},
+};
 use conclave_vault_policy::Policy;
 use serde::Serialize;
 use std::sync::Arc;
@@ -144,6 +148,34 @@ pub(super) async fn delete(call: Call, path: PathParameter) -> Result<ApiRespons
     Ok(envelope::no_content(&call.caller, &[]))
 }
 
+/// The names of a namespace's policies, with `root` last.
+pub(crate) fn policy_names(app: &AppState, namespace: &Namespace, records: &Records) -> Vec<String> {
+    let mut names = stored::names(records, stored::expiry_clock_ms(app));
+    if namespace.is_root() {
+        names.push(ROOT.to_owned());
+    }
+    names
+}
+
+/// A policy as the native API shows it.
+pub(crate) fn describe_policy(
+    app: &AppState,
+    records: &Records,
+    name: &str,
+) -> Result<Option<PolicyDescription>, OperationError> {
+    let mut policy = PolicyDescription::default();
+    policy.name = normalize_name(name);
+    if policy.name != ROOT {
+        let Some(found) = stored::find(records, &policy.name, stored::expiry_clock_ms(app))? else {
+            return Ok(None);
+        };
+        let fields = found.fields();
+        policy.text.clone_from(&fields.text);
+        (policy.modified_ms, policy.expires_ms) = (fields.modified_ms, fields.expires_ms);
+    }
+    Ok(Some(policy))
+}
+
 impl PolicyRoute {
     async fn list(self, call: &Call, folder: &str) -> Result<ApiResponse, VaultError> {
         #[derive(Serialize)]
@@ -157,11 +189,8 @@ impl PolicyRoute {
         let records = operations
             .see_records(&call.caller, home, what, call.deadline())
             .await?;
-        let mut names = stored::names(&records, stored::expiry_clock_ms(&call.app));
+        let mut names = policy_names(&call.app, &call.address.namespace, &records);
         names.retain(|name| name.starts_with(folder));
-        if folder.is_empty() && call.address.namespace.is_root() {
-            names.push(ROOT.to_owned());
-        }
         call.bearer.retain_visible(&mut names);
         if names.is_empty() {
             return Err(VaultError::Nothing);

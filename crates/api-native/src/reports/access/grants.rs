@@ -80,7 +80,8 @@ pub(super) fn visit_holders(
             let mounted = targets.iter().filter(|target| target.mount.is_some());
             let mut indirect = every_permission(mounted, "administrator");
             indirect.retain(is_missing);
-            allowed.extend(with_condition(indirect, "after creating a Vault root token"));
+            let condition = "through the native API, or after creating a Vault root token";
+            allowed.extend(with_condition(indirect, condition));
         }
         visit(access_rows(HolderKind::Principal, who, description, allowed))?;
     }

@@ -9,8 +9,8 @@ mod versions;
 
 pub use configure::{ConfigureSecretFn, SecretConfiguration};
 pub use one_version::{ConfigureVersionFn, VersionConfiguration};
-pub use versions::UNDELETE;
-pub(super) use versions::{USER_DELETION, audit_action_and_verb, detail};
+pub use versions::{UNDELETE, USER_DELETION};
+pub(super) use versions::{audit_action_and_verb, detail};
 
 use super::{
     Caller, OperationError, Operations, SecretDetails, SecretFacts, Target,

@@ -14,9 +14,9 @@ use conclave_cluster::{
 use conclave_types::{grants::Action as Right, name::FullName};
 use tokio::time::Instant;
 
-/// A deletion by a user. It is [distinguishable](super::super::results::BY_HAND) from expiry and can be
+/// A deletion by a user. It is distinguishable from expiry and can be
 /// undone at any time.
-pub(in crate::operations) const USER_DELETION: VersionChange = VersionChange::Delete {
+pub const USER_DELETION: VersionChange = VersionChange::Delete {
     recoverable_ms: Some(u64::MAX),
 };
 

@@ -19,7 +19,11 @@ use conclave_cluster::{
     command::{Activation, Precondition, StepRejection},
     model::{Action, NameKey, Version},
 };
-use conclave_types::{grants::Action as Right, name::FullName, plaintext::Plaintext};
+use conclave_types::{
+    grants::Action as Right,
+    name::{FullName, StorePath},
+    plaintext::Plaintext,
+};
 use put::PutOptions;
 use tokio::time::Instant;
 
@@ -205,7 +209,11 @@ impl Operations {
         } else {
             Activation::Never
         };
-        let rules = WriteRules::for_chosen_version(version, activation);
+        let mut rules = WriteRules::for_chosen_version(version, activation);
+        if name.store_path() != StorePath::setec() {
+            // Only the default mount exempts setec's writes from its settings.
+            (rules.obeys_store, rules.keep_versions) = (true, Some(WriteRules::KEEP_VERSIONS));
+        }
         self.put_with_rules(&call, name, &value, &rules).await
     }
 
@@ -233,10 +241,12 @@ impl Operations {
         value: &Plaintext,
         rules: &WriteRules,
     ) -> Result<PutVersion, OperationError> {
-        match self
-            .try_put(call, name, value, rules, &PutOptions::default())
-            .await?
-        {
+        let mut terms = PutOptions::default();
+        if rules.obeys_store {
+            // Boxed to keep the future of setec's put small.
+            terms.store = Box::pin(self.current_store_settings(call, &name.store_path())).await?;
+        }
+        match self.try_put(call, name, value, rules, &terms).await? {
             Ok(stored) => Ok(stored.put),
             Err(StepRejection::Changed) => Err(OperationError::Overloaded),
             Err(refusal) => Err(refusal.into()),

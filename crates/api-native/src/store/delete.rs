@@ -1,0 +1,210 @@
+//! The handlers that soft-delete, undelete and destroy.
+
+use super::{
+    mount::{AuthorizedSecret, KvMount, parse_name},
+    parse_version, versions_changed,
+};
+use crate::{
+    audit::invalid_field,
+    call::{Call, Json},
+    errors::NativeError,
+};
+use conclave_api::token_auth::SecretAccess;
+use conclave_cluster::{
+    apply::CHANGED_VERSIONS_MAX,
+    model::{Action, Version, VersionState},
+};
+use conclave_proto::{
+    messages::SecretDeleted,
+    store::{SecretRequest, VersionRequest, VersionsChanged, VersionsRequest},
+};
+use conclave_service::operations::{
+    Change, OperationError, Pagination, SecretDetails, Selection, Target, UNDELETE, USER_DELETION,
+    VersionSelection,
+};
+use conclave_types::name::Folder;
+
+/// How many deleted secrets of one name are searched for the one that was deleted last.
+const DELETED_NAMESAKES_MAX: usize = 1000;
+
+pub(crate) async fn soft_delete(call: Call) -> Result<Json<VersionsChanged>, NativeError> {
+    let request: VersionsRequest = call.parse_body()?;
+    let (name, versions) = (parse_name(&request.secret)?, parse_versions(&request.versions)?);
+    let mount = KvMount::resolve(&call, &request.location, Action::DeleteVersion, &request.secret).await?;
+    let secret = mount
+        .authorize_versioned(&name, SecretAccess::SoftDelete(&versions))
+        .await?;
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
+    let before = operations.versions_of(&secret.name, deadline).await?;
+    let (named, change) = if versions.is_empty() {
+        (
+            Vec::from_iter(before.active),
+            Change::Delete(VersionSelection::Active),
+        )
+    } else {
+        (versions.clone(), Change::All(versions, USER_DELETION))
+    };
+    let after = operations
+        .change_and_see(&secret.caller, &secret.name, change, deadline)
+        .await;
+    let after = after.map_err(|error| mount.error(error, &request.secret))?;
+    Ok(changed_among(&named, &before.states, &after))
+}
+
+pub(crate) async fn undelete(call: Call) -> Result<Json<VersionsChanged>, NativeError> {
+    let request: VersionsRequest = call.parse_body()?;
+    let (name, mut versions) = (parse_name(&request.secret)?, parse_versions(&request.versions)?);
+    let mount = KvMount::resolve(&call, &request.location, Action::Restore, &request.secret).await?;
+    let secret = mount
+        .authorize_versioned(&name, SecretAccess::Undelete(&versions))
+        .await?;
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
+    let before = operations.versions_of(&secret.name, deadline).await?;
+    if versions.is_empty() {
+        versions.extend(version_to_undelete(before.active, &before.states));
+    }
+    let change = if versions.is_empty() {
+        // This changes nothing, but checks the permission and that the secret exists.
+        Change::Undelete(Vec::new())
+    } else {
+        Change::All(versions.clone(), UNDELETE)
+    };
+    let changed = match operations
+        .change_and_see(&secret.caller, &secret.name, change, deadline)
+        .await
+    {
+        Ok(after) => Ok(changed_among(&versions, &before.states, &after)),
+        Err(OperationError::NotFound) if request.versions.is_empty() => {
+            Box::pin(restore(&call, &mount, &secret)).await
+        }
+        Err(error) => Err(error),
+    };
+    changed.map_err(|error| mount.error(error, &request.secret))
+}
+
+/// Restores the secret of this name whose deletion was scheduled last. Finding it is a listing, which requires `info`.
+async fn restore(
+    call: &Call,
+    mount: &KvMount<'_>,
+    secret: &AuthorizedSecret,
+) -> Result<Json<VersionsChanged>, OperationError> {
+    let (folder, name) = Folder::of(&secret.name.name).ok_or(OperationError::NotFound)?;
+    let selection = Selection {
+        name: Some(name.to_owned()),
+        folder: Some(folder),
+        is_deleted: true,
+        part: Pagination {
+            limit: DELETED_NAMESAKES_MAX,
+            ..Pagination::default()
+        },
+        ..Selection::default()
+    };
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
+    let lister = mount.lister().await?;
+    let found = operations
+        .select(&lister, &mount.store, selection, deadline)
+        .await?;
+    let latest = found
+        .secrets
+        .iter()
+        .max_by_key(|found| found.deletion.map(|deletion| deletion.since_ms));
+    let target = Target::Id {
+        secret: latest.ok_or(OperationError::NotFound)?.secret,
+        store: &mount.store,
+    };
+    let after = operations
+        .change_and_see(&secret.caller, target, Change::Restore, deadline)
+        .await?;
+    let restored = after
+        .versions
+        .iter()
+        .filter(|version| version.state != VersionState::Destroyed);
+    Ok(versions_changed(restored.map(|version| version.version)))
+}
+
+pub(crate) async fn destroy_version(call: Call) -> Result<Json<VersionsChanged>, NativeError> {
+    let request: VersionRequest = call.parse_body()?;
+    let (name, version) = (
+        parse_name(&request.secret)?,
+        parse_version("version", request.version)?,
+    );
+    let mount = KvMount::resolve(&call, &request.location, Action::DeleteVersion, &request.secret).await?;
+    let secret = mount
+        .authorize_versioned(&name, SecretAccess::DestroyVersion(version))
+        .await?;
+    let app = &call.app;
+    let destroyed = app
+        .operations
+        .delete_version(&secret.caller, &secret.name, version, app.deadline())
+        .await;
+    destroyed.map_err(|error| mount.error(error, &request.secret))?;
+    Ok(versions_changed([version]))
+}
+
+pub(crate) async fn destroy(call: Call) -> Result<Json<SecretDeleted>, NativeError> {
+    let request: SecretRequest = call.parse_body()?;
+    let name = parse_name(&request.secret)?;
+    let mount = KvMount::resolve(&call, &request.location, Action::Delete, &request.secret).await?;
+    let secret = mount.authorize(&name, SecretAccess::Destroy).await?;
+    let app = &call.app;
+    let deleted = app
+        .operations
+        .delete_if_exists(&secret.caller, &secret.name, app.deadline())
+        .await;
+    let deleted = deleted.map_err(|error| mount.error(error, &request.secret))?;
+    Ok(Json(SecretDeleted { deleted }))
+}
+
+fn parse_versions(numbers: &[u32]) -> Result<Vec<Version>, NativeError> {
+    if numbers.len() > CHANGED_VERSIONS_MAX {
+        return Err(invalid_field(
+            "versions",
+            &format!("may have at most {CHANGED_VERSIONS_MAX} entries"),
+        ));
+    }
+    let parsed = numbers.iter().map(|&number| parse_version("versions", number));
+    let mut versions = parsed.collect::<Result<Vec<_>, _>>()?;
+    versions.sort_unstable();
+    versions.dedup();
+    Ok(versions)
+}
+
+/// The active version if it is deleted, and otherwise the highest deleted one.
+fn version_to_undelete(active: Option<Version>, states: &[(Version, VersionState)]) -> Option<Version> {
+    let deleted = states.iter().filter_map(|&(version, state)| {
+        matches!(
+            state,
+            VersionState::Deleted { .. } | VersionState::DeletedDisabled { .. }
+        )
+        .then_some(version)
+    });
+    deleted.max_by_key(|&version| (Some(version) == active, version))
+}
+
+/// The named versions whose state is no longer what it was. `named` and `before` are sorted.
+fn changed_among(
+    named: &[Version],
+    before: &[(Version, VersionState)],
+    after: &SecretDetails,
+) -> Json<VersionsChanged> {
+    let changed = after.versions.iter().filter(|now| {
+        let position = before.binary_search_by_key(&now.version, |&(version, _)| version);
+        named.binary_search(&now.version).is_ok() && position.is_ok_and(|at| before[at].1 != now.state)
+    });
+    versions_changed(changed.map(|now| now.version))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn undelete_prefers_the_active_version() {
+        let (version, deleted) = (Version::new, VersionState::Deleted { until_ms: None });
+        let states = [(1, deleted), (2, deleted), (3, VersionState::Enabled)];
+        let states = states.map(|(number, state)| (version(number).unwrap(), state));
+        assert_eq!(version_to_undelete(version(1), &states), version(1));
+        assert_eq!(version_to_undelete(version(3), &states), version(2));
+        assert_eq!(version_to_undelete(version(3), &states[2..]), None);
+    }
+}

@@ -1,0 +1,29 @@
+//! The `store/` routes, which reach the secrets of any KV mount in any namespace.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `mount` | resolving a request's location, and authorizing the caller in it |
+//! | `read` | listings, metadata and values |
+//! | `write` | new versions, and the active version |
+//! | `delete` | deleting, undeleting and destroying |
+//! | `metadata` | editing metadata |
+
+pub(super) mod delete;
+pub(super) mod metadata;
+pub(super) mod mount;
+pub(super) mod read;
+pub(super) mod write;
+
+use crate::{audit::invalid_field, call::Json, errors::NativeError};
+use conclave_cluster::model::Version;
+use conclave_proto::store::VersionsChanged;
+
+fn parse_version(field: &str, number: u32) -> Result<Version, NativeError> {
+    Version::new(number).ok_or_else(|| invalid_field(field, "must be greater than 0"))
+}
+
+fn versions_changed(versions: impl IntoIterator<Item = Version>) -> Json<VersionsChanged> {
+    let mut changed = VersionsChanged::default();
+    changed.versions = versions.into_iter().map(Version::get).collect();
+    Json(changed)
+}

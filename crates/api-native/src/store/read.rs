@@ -1,0 +1,191 @@
+//! The handlers that list secrets, and read their metadata and values.
+
+use super::{
+    mount::{AuthorizedSecret, KvMount, parse_name},
+    parse_version,
+};
+use crate::{
+    audit::invalid_field,
+    call::{Call, Json},
+    errors::NativeError,
+};
+use axum::response::{IntoResponse, Response};
+use conclave_api::{ApiResponse, token_auth::SecretAccess};
+use conclave_cluster::model::{Action, Version};
+use conclave_proto::store::{
+    GetSecrets, ListSecrets, NamedValue, SecretDescription, SecretPage, SecretRequest, SecretSelector,
+    SecretSummary, SecretValues, VersionDescription, VersionStatus,
+};
+use conclave_service::operations::{
+    BatchRead, ListedSecret, SearchQuery, SecretDetails, UnavailableReason, VersionFacts, WantedVersion,
+};
+use conclave_types::{name::SecretName, plaintext};
+use hyper::StatusCode;
+
+pub(crate) async fn list(call: Call) -> Result<Json<SecretPage>, NativeError> {
+    let request: ListSecrets = call.parse_body()?;
+    let limit = request.limit.unwrap_or(ListSecrets::LIMIT_DEFAULT);
+    if !(1..=ListSecrets::LIMIT_MAX).contains(&limit) {
+        return Err(invalid_field(
+            "limit",
+            &format!("must be 1 to {}", ListSecrets::LIMIT_MAX),
+        ));
+    }
+    for (field, text) in [
+        ("prefix", &request.prefix),
+        ("contains", &request.contains),
+        ("after", &request.after),
+    ] {
+        if !text.is_empty() {
+            SecretName::new(text.as_str()).map_err(|error| invalid_field(field, &error.to_string()))?;
+        }
+    }
+    let pattern = format!("{}*", request.prefix);
+    let mount = KvMount::resolve(&call, &request.location, Action::List, &pattern).await?;
+    let caller = mount
+        .lister()
+        .await
+        .map_err(|error| mount.error(error, &pattern))?;
+    let search = SearchQuery {
+        prefix: request.prefix,
+        piece: request.contains,
+        after: request.after,
+        limit,
+    };
+    let app = &call.app;
+    let listed = app
+        .operations
+        .search_with_versions(&caller, &mount.store, search, app.deadline())
+        .await;
+    let (listing, next) = listed.map_err(|error| mount.error(error, &pattern))?;
+    let mut page = SecretPage::default();
+    (page.secrets, page.next) = (listing.iter().map(to_summary).collect(), next);
+    Ok(Json(page))
+}
+
+pub(crate) async fn info(call: Call) -> Result<Json<SecretDescription>, NativeError> {
+    let request: SecretRequest = call.parse_body()?;
+    let name = parse_name(&request.secret)?;
+    let mount = KvMount::resolve(&call, &request.location, Action::Info, &request.secret).await?;
+    let secret = mount.authorize(&name, SecretAccess::ReadMetadata).await?;
+    let app = &call.app;
+    let details = app
+        .operations
+        .describe(&secret.caller, &secret.name, app.deadline())
+        .await;
+    let details = details.map_err(|error| mount.error(error, &request.secret))?;
+    Ok(Json(to_description(details)))
+}
+
+pub(crate) async fn get(call: Call) -> Result<Response, NativeError> {
+    let request: GetSecrets = call.parse_body()?;
+    if !(1..=GetSecrets::SECRETS_MAX).contains(&request.secrets.len()) {
+        return Err(invalid_field(
+            "secrets",
+            &format!("must have 1 to {} entries", GetSecrets::SECRETS_MAX),
+        ));
+    }
+    let selected = request
+        .secrets
+        .iter()
+        .map(parse_selector)
+        .collect::<Result<Vec<_>, _>>()?;
+    let mount = KvMount::resolve(&call, &request.location, Action::Get, &request.secrets[0].name).await?;
+    let mut reads = Vec::with_capacity(selected.len());
+    for (name, wanted) in selected {
+        let version = match wanted {
+            WantedVersion::Number(version) => Some(version),
+            WantedVersion::Active | WantedVersion::ActiveUnless(_) => None,
+        };
+        let access = SecretAccess::Read(version);
+        // A KV v1 policy allows reading only the current value.
+        let AuthorizedSecret { caller, name } = match version {
+            Some(_) => mount.authorize_versioned(&name, access).await?,
+            None => mount.authorize(&name, access).await?,
+        };
+        reads.push(BatchRead { caller, name, wanted });
+    }
+    let app = &call.app;
+    let values = app
+        .operations
+        .get_many(&reads, GetSecrets::VALUE_BYTES_MAX, app.deadline())
+        .await;
+    let values = values.map_err(|failure| match failure.position {
+        Some(position) => mount.error(failure.error, &request.secrets[position].name),
+        None => NativeError::from(failure.error),
+    })?;
+    let mut response = SecretValues::default();
+    for (selector, found) in request.secrets.into_iter().zip(values) {
+        if let Some(found) = found {
+            response
+                .secrets
+                .push(NamedValue::new(selector.name, found.version.get(), found.value));
+        }
+    }
+    // `Json` would reallocate its buffer, and leave copies of the values behind.
+    Ok(ApiResponse::json_bytes(StatusCode::OK, plaintext::json(&response)).into_response())
+}
+
+fn parse_selector(selector: &SecretSelector) -> Result<(SecretName, WantedVersion), NativeError> {
+    let wanted = match (selector.version, selector.unless_version) {
+        (None, None) => WantedVersion::Active,
+        (Some(version), None) => WantedVersion::Number(parse_version("version", version)?),
+        (None, Some(version)) => WantedVersion::ActiveUnless(parse_version("unless_version", version)?),
+        (Some(_), Some(_)) => {
+            return Err(invalid_field(
+                "unless_version",
+                "cannot be combined with `version`",
+            ));
+        }
+    };
+    Ok((parse_name(&selector.name)?, wanted))
+}
+
+fn to_summary(secret: &ListedSecret) -> SecretSummary {
+    let mut summary = SecretSummary::default();
+    summary.name = secret.name.as_str().to_owned();
+    summary.active = secret.versions.active().map(Version::get);
+    summary.versions = secret.versions.numbers().map(Version::get).collect();
+    summary
+}
+
+fn to_description(SecretDetails { secret, versions, .. }: SecretDetails) -> SecretDescription {
+    let mut shown = SecretDescription::default();
+    shown.name = secret.name.name.as_str().to_owned();
+    shown.active = secret.active.map(Version::get);
+    (shown.created_ms, shown.updated_ms) = (secret.made_ms, secret.changed_ms);
+    shown.description = secret.metadata.description;
+    shown.tags = secret.metadata.tags;
+    shown.kind = secret.metadata.kind;
+    shown.custom = secret.metadata.custom;
+    shown.metadata_version = secret.metadata.changes;
+    shown.max_versions = secret.settings.keep_versions;
+    shown.cas_required = secret.settings.check_and_set_required;
+    shown.version_ttl_ms = secret.settings.default_lifetime_ms;
+    shown.is_protected = secret.settings.protected;
+    shown.versions = versions.into_iter().map(to_version_description).collect();
+    shown
+}
+
+fn to_version_description(version: VersionFacts) -> VersionDescription {
+    let mut shown = VersionDescription::default();
+    shown.version = version.version.get();
+    shown.state = match version.unavailable {
+        None => VersionStatus::Enabled,
+        Some(UnavailableReason::Disabled) => VersionStatus::Disabled,
+        Some(UnavailableReason::Deleted { .. }) => VersionStatus::Deleted,
+        Some(UnavailableReason::Expired { .. }) => VersionStatus::Expired,
+        Some(UnavailableReason::UsedUp) => VersionStatus::UsedUp,
+        Some(UnavailableReason::Destroyed) => VersionStatus::Destroyed,
+    };
+    if let Some(UnavailableReason::Deleted { until_ms }) = version.unavailable {
+        shown.recoverable_until_ms = until_ms.filter(|&until_ms| until_ms != u64::MAX);
+    }
+    (shown.created_ms, shown.updated_ms) = (version.made_ms, version.changed_ms);
+    (shown.expires_ms, shown.reads_left) = (version.expires_ms, version.disclosures_left);
+    shown.description = version.metadata.description;
+    if let Some(author) = version.metadata.created_by {
+        (shown.author, shown.author_identity) = (Some(author.actor), author.identity);
+    }
+    shown
+}

@@ -1,0 +1,126 @@
+//! The handlers that add versions and choose the active one.
+
+use super::{
+    mount::{KvMount, MountKind, parse_name},
+    parse_version,
+};
+use crate::{
+    call::{Call, Json},
+    errors::NativeError,
+};
+use conclave_api::token_auth::SecretAccess;
+use conclave_cluster::{
+    command::Activation,
+    model::{Action, Version},
+};
+use conclave_proto::store::{
+    CreateNumberedVersion, PutSecret, VersionRequest, VersionWritten, VersionsChanged,
+};
+use conclave_service::operations::{CasCondition, NewValue, WriteRules};
+use conclave_types::grants::Action as Right;
+
+const YAML_IS_READ_ONLY: &str = "accepts new values only through the CRUD API";
+
+pub(crate) async fn put(call: Call) -> Result<Json<VersionWritten>, NativeError> {
+    let request: PutSecret = call.parse_body()?;
+    let name = parse_name(&request.secret)?;
+    let mount = KvMount::resolve(&call, &request.location, Action::Put, &request.secret).await?;
+    let value = request.value.0;
+    let access = match request.cas {
+        Some(cas) => SecretAccess::WriteChecked(&value, cas),
+        None => SecretAccess::Write(&value),
+    };
+    let secret = mount.authorize(&name, access).await?;
+    mount.reject(MountKind::Yaml, &secret, YAML_IS_READ_ONLY)?;
+    let rules = write_rules(mount.kind, request.activate, request.cas);
+    let app = &call.app;
+    let writing = app.operations.write(
+        &secret.caller,
+        &secret.name,
+        NewValue::Value(value),
+        &rules,
+        app.deadline(),
+    );
+    let written = writing.await.map_err(|error| {
+        let (error, grants) = (
+            mount.error(error, &request.secret),
+            secret.caller.current_grants(),
+        );
+        if grants.allows(Right::Put, &secret.name) && !grants.allows(Right::Activate, &secret.name) {
+            return error.for_action(Action::Activate);
+        }
+        error
+    })?;
+    let mut response = VersionWritten::default();
+    response.version = written.version.version.get();
+    response.is_active = written.secret.active == Some(written.version.version);
+    response.is_new = written.stored;
+    Ok(Json(response))
+}
+
+/// setec's rules, and outside the default mount also the mount's own settings.
+fn write_rules(kind: MountKind, activate: bool, cas: Option<u32>) -> WriteRules {
+    let mut rules = WriteRules::setec().following(match cas.map(Version::new) {
+        None => CasCondition::Anything,
+        Some(None) => CasCondition::Nothing,
+        Some(Some(version)) => CasCondition::Version(version),
+    });
+    if activate || kind == MountKind::KvV1 {
+        rules.activation = Activation::Always;
+    }
+    (rules.obeys_store, rules.keep_versions) = match kind {
+        MountKind::Default | MountKind::Yaml => (false, None),
+        MountKind::KvV1 => (true, Some(1)),
+        MountKind::KvV2 => (true, Some(WriteRules::KEEP_VERSIONS)),
+    };
+    rules
+}
+
+pub(crate) async fn create_version(call: Call) -> Result<Json<VersionWritten>, NativeError> {
+    let request: CreateNumberedVersion = call.parse_body()?;
+    let (name, version) = (
+        parse_name(&request.secret)?,
+        parse_version("version", request.version)?,
+    );
+    let mount = KvMount::resolve(&call, &request.location, Action::CreateVersion, &request.secret).await?;
+    let value = request.value.0;
+    let secret = mount
+        .authorize_versioned(&name, SecretAccess::Write(&value))
+        .await?;
+    mount.reject(MountKind::Yaml, &secret, YAML_IS_READ_ONLY)?;
+    let (operations, deadline) = (&call.app.operations, call.app.deadline());
+    let adding = operations.add_version(
+        &secret.caller,
+        &secret.name,
+        version,
+        value,
+        request.activate,
+        deadline,
+    );
+    let added = adding
+        .await
+        .map_err(|error| mount.error(error, &request.secret))?;
+    let mut response = VersionWritten::default();
+    (response.version, response.is_active, response.is_new) =
+        (added.version.get(), added.active, added.stored);
+    Ok(Json(response))
+}
+
+pub(crate) async fn activate(call: Call) -> Result<Json<VersionsChanged>, NativeError> {
+    let request: VersionRequest = call.parse_body()?;
+    let (name, version) = (
+        parse_name(&request.secret)?,
+        parse_version("version", request.version)?,
+    );
+    let mount = KvMount::resolve(&call, &request.location, Action::Activate, &request.secret).await?;
+    let secret = mount
+        .authorize_versioned(&name, SecretAccess::Activate(version))
+        .await?;
+    let app = &call.app;
+    let activated = app
+        .operations
+        .activate(&secret.caller, &secret.name, version, app.deadline())
+        .await;
+    activated.map_err(|error| mount.error(error, &request.secret))?;
+    Ok(super::versions_changed([version]))
+}

@@ -1,0 +1,250 @@
+//! The read-only views: the caller, mounts, namespaces, policies and grants.
+
+use super::{
+    call::{Call, Json},
+    errors::NativeError,
+};
+use conclave_api::token_auth::PolicyReader;
+use conclave_audit::Subject;
+use conclave_cluster::model::Action;
+use conclave_identity::PreconditionGranularity;
+use conclave_proto::{
+    messages::ErrorCode,
+    views::{
+        CallerDescription, GetPolicy, GrantList, GrantRule, MountDescription, MountList,
+        NamespaceDescription, NamespaceList, NamespaceRequest, PolicyDescription, PolicyList,
+    },
+};
+use conclave_service::{
+    mounts::{Engine, LocatedMount, Namespace},
+    operations::{Caller, OperationError},
+};
+use conclave_types::grants::{Action as Right, Grants, WrittenGrant};
+use std::sync::Arc;
+
+/// Describes the caller. Like Vault's `lookup-self` it is not audited, and it spends no use of a token.
+pub(super) async fn whoami(call: Call) -> Result<Json<CallerDescription>, NativeError> {
+    let caller = &call.caller;
+    // No command follows whose preconditions would notice a revocation.
+    let confirming = caller
+        .basis
+        .reauthorize(PreconditionGranularity::Records, call.app.deadline());
+    if !confirming.await.map_err(OperationError::from)? {
+        let message = "access denied: the credential is expired or revoked";
+        return Err(NativeError::new(ErrorCode::Denied, message));
+    }
+    let grants = caller.current_grants();
+    let mut shown = CallerDescription::default();
+    shown.principal = caller.principal.to_string();
+    shown.identity = caller.identity.as_deref().cloned();
+    shown.can_audit = grants.allows_cluster(Right::Audit);
+    shown.can_operate = grants.allows_cluster(Right::Operate);
+    shown.is_administrator = grants.is_administrator();
+    match call.credential.token() {
+        Some(token) => shown.token = Some(token.describe().await?),
+        None => shown.grants = to_rules(&grants),
+    }
+    Ok(Json(shown))
+}
+
+pub(super) async fn grants(call: Call) -> Result<Json<GrantList>, NativeError> {
+    let app = &call.app;
+    app.operations
+        .look_at_records(&call.caller, "the grants", app.deadline())
+        .await?;
+    let status = app.grants.status();
+    let mut list = GrantList::default();
+    (list.node, list.digest, list.load_error) = (app.node_name.clone(), status.digest, status.load_error);
+    for (principal, grants) in app.grants.all() {
+        list.grants.insert(principal.to_string(), to_rules(&grants));
+    }
+    Ok(Json(list))
+}
+
+pub(super) async fn mounts(call: Call) -> Result<Json<MountList>, NativeError> {
+    let (_, mounts) = visible_mounts(&call, "the list of mounts").await?;
+    let mut list = MountList::default();
+    list.mounts = mounts
+        .iter()
+        .map(|mounted| to_mount_description(mounted))
+        .collect();
+    Ok(Json(list))
+}
+
+/// Every namespace has built-in mounts, so a caller who sees all mounts sees all namespaces.
+pub(super) async fn namespaces(call: Call) -> Result<Json<NamespaceList>, NativeError> {
+    let (top, mut mounts) = visible_mounts(&call, "the list of namespaces").await?;
+    mounts.retain(|mounted| Some(&mounted.namespace.path) != top.as_ref().map(|top| &top.path));
+    mounts.dedup_by(|a, b| a.namespace.path == b.namespace.path);
+    let mut list = NamespaceList::default();
+    for mounted in mounts {
+        let mut namespace = NamespaceDescription::default();
+        namespace.path = mounted.namespace.path.as_str().to_owned();
+        namespace.id = mounted.namespace.id().to_owned();
+        list.namespaces.push(namespace);
+    }
+    Ok(Json(list))
+}
+
+pub(super) async fn policies(call: Call) -> Result<Json<PolicyList>, NativeError> {
+    let request: NamespaceRequest = call.parse_body()?;
+    let (namespace, reader) = policy_reader(&call, request.namespace.as_deref(), None).await?;
+    let (app, what) = (&call.app, "the names of vault policies");
+    let records = app
+        .operations
+        .see_records(&reader.caller, &namespace.home, what, app.deadline())
+        .await;
+    let records = records.map_err(|error| policy_error(&call, error))?;
+    let mut list = PolicyList::default();
+    list.policies = app.policy_access.policy_names(app, &namespace, &records);
+    (reader.retain_visible)(&mut list.policies);
+    Ok(Json(list))
+}
+
+pub(super) async fn policy(call: Call) -> Result<Json<PolicyDescription>, NativeError> {
+    let request: GetPolicy = call.parse_body()?;
+    let name = request.name.as_str();
+    if !(1..=POLICY_NAME_BYTES_MAX).contains(&name.len()) || name.contains(char::is_control) {
+        let reason = format!("must have 1 to {POLICY_NAME_BYTES_MAX} bytes, without control characters");
+        return Err(super::audit::invalid_field("name", &reason));
+    }
+    let (namespace, reader) = policy_reader(&call, request.namespace.as_deref(), Some(name)).await?;
+    let (app, what) = (&call.app, format!("vault policy {name}"));
+    let records = app
+        .operations
+        .see_records(&reader.caller, &namespace.home, &what, app.deadline())
+        .await;
+    let records = records.map_err(|error| policy_error(&call, error))?;
+    let missing = || NativeError::new(ErrorCode::NotFound, format!("no such policy: {name:?}"));
+    Ok(Json(
+        app.policy_access
+            .policy(app, &records, name)?
+            .ok_or_else(missing)?,
+    ))
+}
+
+const POLICY_NAME_BYTES_MAX: usize = 512;
+
+/// Audits the request as `what`. Returns the requested namespace, and the mounts at or below it in which the caller has a
+/// permission. A caller with `audit` or `operate` sees all mounts, and learns if the namespace does not exist.
+async fn visible_mounts(
+    call: &Call,
+    what: &str,
+) -> Result<(Option<Namespace>, Vec<Arc<LocatedMount>>), NativeError> {
+    let request: NamespaceRequest = call.parse_body()?;
+    let (app, deadline, token) = (&call.app, call.app.deadline(), call.credential.token());
+    let mut auditing = call.caller.clone();
+    if token.is_some() || !call.caller.current_grants().is_empty() {
+        // Reading records requires `operate`. The result is filtered instead.
+        auditing = Caller {
+            grants: Arc::new(Grants::cluster_wide(&[Right::Operate])),
+            ..auditing
+        };
+    }
+    app.operations.look_at_records(&auditing, what, deadline).await?;
+    let grants = call.caller.current_grants();
+    let sees_all = grants.allows_cluster(Right::Operate) || grants.allows_cluster(Right::Audit);
+    let Some(top) = find_namespace(call, request.namespace.as_deref()).await? else {
+        return if sees_all {
+            Err(no_such_namespace())
+        } else {
+            Ok((None, Vec::new()))
+        };
+    };
+    let mut mounts = app.mounts.all(&top, deadline).await?;
+    for namespace in app.mounts.namespaces(&top, deadline).await? {
+        mounts.extend(app.mounts.all(&namespace, deadline).await?);
+    }
+    match token {
+        _ if sees_all => {}
+        Some(token) => token.retain_usable(&mut mounts).await?,
+        None => mounts.retain(|mounted| kv_version(mounted).is_some() && grants.reach_into(&mounted.store())),
+    }
+    Ok((Some(top), mounts))
+}
+
+/// Finds the namespace, and authorizes a token. Grants are checked when the records are read.
+async fn policy_reader(
+    call: &Call,
+    namespace: Option<&str>,
+    name: Option<&str>,
+) -> Result<(Namespace, PolicyReader), NativeError> {
+    let (app, caller) = (&call.app, &call.caller);
+    // Without the barrier this node might find a namespace that another one has replaced.
+    let barrier = app.cluster.read_barrier(app.deadline()).await;
+    barrier.map_err(OperationError::from)?;
+    let Some(namespace) = find_namespace(call, namespace).await? else {
+        if caller.current_grants().allows_cluster(Right::Operate) {
+            return Err(no_such_namespace());
+        }
+        let subject = Subject::Other("the policies of an unknown namespace");
+        let denied = app
+            .operations
+            .deny(caller, Action::Info, subject, app.deadline())
+            .await;
+        return Err(policy_error(call, denied));
+    };
+    let reader = match call.credential.token() {
+        Some(token) => token.authorize_policies(caller, &namespace, name).await?,
+        None => PolicyReader {
+            caller: caller.clone(),
+            retain_visible: Box::new(|_: &mut Vec<String>| {}),
+        },
+    };
+    Ok((namespace, reader))
+}
+
+/// Names `operate` in the denial of a caller who has grants.
+fn policy_error(call: &Call, error: OperationError) -> NativeError {
+    let error = NativeError::from(error);
+    if call.credential.is_token() {
+        error
+    } else {
+        error.for_action(Action::Operate)
+    }
+}
+
+/// Finds a namespace in this node's applied state.
+async fn find_namespace(call: &Call, path: Option<&str>) -> Result<Option<Namespace>, OperationError> {
+    let (app, by) = (&call.app, PreconditionGranularity::Namespaces);
+    let found = app
+        .mounts
+        .find_local(path.unwrap_or_default(), "", by, app.deadline())
+        .await?;
+    Ok(found.map(|found| found.namespace))
+}
+
+fn no_such_namespace() -> NativeError {
+    NativeError::new(ErrorCode::NotFound, "no such namespace")
+}
+
+fn kv_version(mounted: &LocatedMount) -> Option<u8> {
+    match mounted.mount.engine {
+        Engine::KvV1 => Some(1),
+        Engine::KvV2 => Some(2),
+        _ => None,
+    }
+}
+
+fn to_mount_description(mounted: &LocatedMount) -> MountDescription {
+    let mut shown = MountDescription::default();
+    shown.namespace = mounted.namespace.path.as_str().to_owned();
+    shown.path = mounted.path.clone();
+    shown.kind = mounted.mount.type_name().to_owned();
+    shown.kv_version = kv_version(mounted);
+    shown.accessor = mounted.mount.accessor.clone();
+    shown.description = mounted.mount.description.clone();
+    shown.is_default = mounted.mount.is_setec();
+    shown
+}
+
+fn to_rules(grants: &Grants) -> Vec<GrantRule> {
+    let to_rule = |written: WrittenGrant| {
+        let mut rule = GrantRule::default();
+        (rule.action, rule.secret) = (written.action, written.secret);
+        rule.namespace = Some(written.namespace).filter(|namespace| !namespace.is_empty());
+        (rule.mount, rule.store) = (written.mount, written.store);
+        rule
+    };
+    grants.to_written().into_iter().map(to_rule).collect()
+}

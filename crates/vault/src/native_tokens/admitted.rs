@@ -1,0 +1,184 @@
+//! What the handlers of other APIs can ask about an admitted token.
+
+use super::{grants, kv_requests::KvFields};
+use crate::{
+    address::RequestTarget,
+    authenticate,
+    authorize::{self, PolicyRequest, PresentedToken, RequestParameters, RouteOperation},
+    backend::Backends,
+    errors::VaultError,
+    policies,
+    routes::RouteOptions,
+    tokens::identity_policies,
+};
+use conclave_api::{
+    AppState,
+    token_auth::{AdmittedToken, PolicyReader, SecretAccess, TokenScope},
+};
+use conclave_cluster::model::Action;
+use conclave_identity::{AuthzPreconditions, PreconditionGranularity};
+use conclave_proto::views::TokenDescription;
+use conclave_service::{
+    leases::{Lease, LeaseSelector, Token},
+    mounts::{LocatedMount, Namespace},
+    operations::{Caller, OperationError},
+};
+use conclave_types::{
+    grants::{Action as Right, Grants},
+    name::{FullName, StorePath},
+};
+use conclave_vault_policy::Operation;
+use futures::future::BoxFuture;
+use std::sync::Arc;
+
+/// A token that was admitted to the native or setec API.
+pub(super) struct NativeToken {
+    pub(super) app: Arc<AppState>,
+    pub(super) backends: Backends,
+    pub(super) fields: Arc<KvFields>,
+    /// The path under which it was admitted.
+    pub(super) target: Arc<RequestTarget>,
+    /// `None` for the root token of a development cluster.
+    pub(super) held: Option<PresentedToken>,
+    /// The action under which a denial is audited.
+    pub(super) action: Action,
+}
+
+impl AdmittedToken for NativeToken {
+    fn authorize<'a>(
+        &'a self,
+        caller: &'a Caller,
+        name: &'a FullName,
+        access: SecretAccess<'a>,
+    ) -> BoxFuture<'a, Result<Caller, OperationError>> {
+        Box::pin(async move {
+            let authorized = self.authorize_kv_requests(caller, name, access).await;
+            authorized.map_err(to_operation_error)
+        })
+    }
+
+    fn for_listing<'a>(
+        &'a self,
+        caller: &'a Caller,
+        store: &'a StorePath,
+    ) -> BoxFuture<'a, Result<Caller, OperationError>> {
+        Box::pin(async move {
+            let (mut caller, target, held) = (caller.clone(), self.target.clone(), self.held.clone());
+            let scope = TokenScope::Listing;
+            grants::grant(
+                &self.app,
+                &mut caller,
+                target,
+                held,
+                self.action,
+                scope,
+                store.clone(),
+            )
+            .await?;
+            Ok(caller)
+        })
+    }
+
+    fn authorize_policies<'a>(
+        &'a self,
+        caller: &'a Caller,
+        namespace: &'a Namespace,
+        name: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<PolicyReader, OperationError>> {
+        Box::pin(async move {
+            let authorized = self.authorize_policy_request(caller, namespace, name).await;
+            authorized.map_err(to_operation_error)
+        })
+    }
+
+    fn retain_usable<'a>(
+        &'a self,
+        mounts: &'a mut Vec<Arc<LocatedMount>>,
+    ) -> BoxFuture<'a, Result<(), OperationError>> {
+        Box::pin(async move {
+            let Some(PresentedToken { token, namespace }) = &self.held else {
+                return Ok(());
+            };
+            if !token.content.is_root() {
+                let (app, by) = (&self.app, PreconditionGranularity::Namespaces);
+                let (acl, _) =
+                    policies::acl_for_token(app, namespace, &token.content, by, app.deadline()).await?;
+                mounts.retain(|mounted| acl.has_capability_below(&mounted.namespace.path, &mounted.path));
+            }
+            Ok(())
+        })
+    }
+
+    fn describe(&self) -> BoxFuture<'_, Result<TokenDescription, OperationError>> {
+        Box::pin(async move {
+            let mut description = TokenDescription::default();
+            let Some(PresentedToken { token, namespace }) = &self.held else {
+                description.display_name = Token::ROOT.to_owned();
+                description.policies = vec![Token::ROOT.to_owned()];
+                return Ok(description);
+            };
+            // Another node may just have renewed it.
+            let (app, id) = (&self.app, LeaseSelector::Id(token.id));
+            let current: Option<Lease<Token>> =
+                app.leases.find_now(&namespace.home, id, app.deadline()).await?;
+            let token = current.ok_or(OperationError::Denied)?;
+            description.identity_policies = identity_policies(app, &namespace.home, &token.content).await?;
+            description.accessor = token.handle.to_string();
+            description.display_name = token.content.display_name.clone();
+            description.namespace = namespace.path.as_str().to_owned();
+            description.policies = token.content.policies.clone();
+            description.is_renewable = token.content.is_renewable;
+            (description.expires_ms, description.uses_left) = (token.ends_ms, token.uses_left);
+            Ok(description)
+        })
+    }
+}
+
+impl NativeToken {
+    async fn authorize_policy_request(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        name: Option<&str>,
+    ) -> Result<PolicyReader, VaultError> {
+        let path = format!("sys/policies/acl/{}", name.unwrap_or_default());
+        let operation = match name {
+            Some(_) => Operation::Read,
+            None => Operation::List,
+        };
+        let target = RequestTarget::resolve(&self.app, self.backends, namespace.path.as_str(), &path).await?;
+        if target.namespace.home != namespace.home {
+            return Err(OperationError::JudgedAnew.into());
+        }
+        // The policies authorize the request, and reading records requires `operate`.
+        let mut caller = Caller {
+            grants: Arc::new(Grants::cluster_wide(&[Right::Operate])),
+            basis: AuthzPreconditions::default(),
+            asked: Some(authenticate::describe_for_audit(
+                self.held.as_ref(),
+                &target,
+                operation,
+            )),
+            ..caller.clone()
+        };
+        let asked = RouteOperation {
+            operation,
+            action: self.action,
+            options: RouteOptions::DEFAULT,
+        };
+        let question = PolicyRequest::new(Arc::new(target), asked, RequestParameters::None);
+        let (bearer, _) =
+            authorize::authorize_request(&self.app, &mut caller, question, self.held.clone()).await?;
+        Ok(PolicyReader {
+            caller,
+            retain_visible: Box::new(move |names: &mut Vec<String>| bearer.retain_visible(names)),
+        })
+    }
+}
+
+fn to_operation_error(error: VaultError) -> OperationError {
+    match error {
+        VaultError::Operation(error) => error,
+        _ => OperationError::Denied,
+    }
+}
