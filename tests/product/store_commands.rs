@@ -221,7 +221,7 @@ async fn put_changes_fields_and_keeps_the_others() {
     run(&cluster, "put db --field user --cas 1", "x").expect(5);
     // The fields of a deleted version are not silently dropped.
     succeed(&cluster, "delete db --soft", "");
-    run(&cluster, "put db --field user", "x").expect(5);
+    run(&cluster, "put db --field user", "x").expect(3);
 
     succeed(&cluster, "put new --field a --field b --generate", "");
     let (fields, _) = vault.fields("new").await;

@@ -7,7 +7,7 @@ use conclave_client::{Client, ClientError, StoreClient, store::Location, views::
 use std::{borrow::Cow, fmt};
 
 /// How a node's error starts if a version exists but cannot be read.
-const VERSION_NOT_AVAILABLE: &str = "the version is not available";
+pub const VERSION_NOT_AVAILABLE: &str = "the version is not available";
 
 /// The KV mount that holds the secrets.
 ///

@@ -4,7 +4,7 @@ use crate::{
     CliError,
     connection::Connection,
     input::ValueSource,
-    location::{LocationArgs, SecretTarget},
+    location::{LocationArgs, SecretTarget, VERSION_NOT_AVAILABLE},
     output::{Format, print_stderr},
 };
 use clap::{Args, ValueEnum};
@@ -160,7 +160,12 @@ impl Put {
             texts.push((field.name, plaintext::json(&text)));
         }
         let base = match target.store().get(&self.name, self.from_version).await {
-            Err(ClientError::NotFound(_)) if self.from_version.is_none() => None,
+            // If the active version is only hidden, starting from an empty object would drop its fields.
+            Err(ClientError::NotFound(message))
+                if self.from_version.is_none() && !message.starts_with(VERSION_NOT_AVAILABLE) =>
+            {
+                None
+            }
             base => Some(target.explain("get", base).await?),
         };
         let mut object = match &base {
@@ -170,7 +175,7 @@ impl Put {
         for (name, json) in &texts {
             object = object.with(name, std::str::from_utf8(json).expect("JSON is UTF-8"));
         }
-        // The check-and-set keeps a concurrent change, and the fields of a deleted active version, from being lost.
+        // The check-and-set keeps a concurrent change from being lost.
         let is_from_active = self.from_version.is_none();
         let based_on = base.filter(|_| is_from_active).map(|base| base.version);
         let read_version = is_from_active.then_some(based_on.unwrap_or(0));
