@@ -2,7 +2,10 @@
 
 use crate::server_command::Server;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
-use conclave_cli::{CliError, output::Format};
+use conclave_cli::{
+    CliError, help,
+    output::{self, Format},
+};
 use conclave_process::{hardening, telemetry};
 use std::{ffi::OsString, process::ExitCode};
 
@@ -25,9 +28,6 @@ enum Command {
     Other(conclave_cli::Command),
 }
 
-const EXIT_CODES: &str = "Exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 denied, 5 invalid, \
-                          6 unavailable (or still sealed) or outcome unknown.";
-
 impl CommandLine {
     /// Parses this process's arguments and runs the command.
     pub fn run_process() -> ExitCode {
@@ -44,7 +44,7 @@ impl CommandLine {
     }
 
     fn read(arguments: &[OsString]) -> Result<Self, clap::Error> {
-        let matches = with_exit_codes(Self::command()).try_get_matches_from(arguments)?;
+        let matches = help::extend(Self::command()).try_get_matches_from(arguments)?;
         Self::from_arg_matches(&matches)
     }
 
@@ -59,7 +59,7 @@ impl CommandLine {
         }
         let result = match self.command {
             Command::Server(command) => command.run(),
-            Command::Other(command) => command.run(format, || with_exit_codes(Self::command())),
+            Command::Other(command) => command.run(format, || help::extend(Self::command())),
         };
         let code = match result {
             Ok(()) => ExitCode::SUCCESS,
@@ -77,18 +77,13 @@ impl CommandLine {
 /// Prints the error to standard error, and returns its exit code.
 fn report(failure: &CliError, format: Format) -> ExitCode {
     match format {
-        Format::Text => format.print_stderr(&format!("conclave: {failure}")),
+        Format::Text => output::print_error(failure),
         Format::Json => {
             let error = serde_json::json!({"code": failure.code(), "message": failure.to_string()});
             format.print_stderr(&serde_json::json!({"error": error}).to_string());
         }
     }
     failure.exit_code()
-}
-
-/// Adds the exit codes to the help of a command and all its subcommands.
-fn with_exit_codes(command: clap::Command) -> clap::Command {
-    command.after_help(EXIT_CODES).mut_subcommands(with_exit_codes)
 }
 
 /// Looks for `--json` without clap, because it is needed when clap rejects the arguments.
@@ -144,12 +139,95 @@ mod tests {
 
     #[test]
     fn every_help_has_the_exit_codes() {
-        let mut open = vec![with_exit_codes(CommandLine::command())];
+        let mut open = vec![help::extend(CommandLine::command())];
         while let Some(mut command) = open.pop() {
             let help = command.render_long_help().to_string();
             assert!(help.contains("4 denied"), "{help}");
             let own = command.get_subcommands();
             open.extend(own.filter(|command| command.get_name() != "help").cloned());
+        }
+    }
+
+    #[test]
+    fn every_command_has_examples_that_parse() {
+        let mut open = vec![help::extend(CommandLine::command())];
+        while let Some(command) = open.pop() {
+            let footer = command.get_after_help().expect("a footer").to_string();
+            let lines = footer.lines().filter(|line| !line.trim_start().starts_with('#'));
+            let examples: Vec<&str> = lines.filter(|line| line.contains("conclave ")).collect();
+            assert!(!examples.is_empty(), "{} has no example", command.get_name());
+            for example in examples {
+                let mut words = shlex::split(example).expect("balanced quotes");
+                if words[0] == "eval" {
+                    words = shlex::split(words[1].trim_matches(['$', '(', ')'])).expect("balanced quotes");
+                }
+                let words: Vec<OsString> = words
+                    .iter()
+                    .take_while(|word| *word != ">")
+                    .map(OsString::from)
+                    .collect();
+                if let Err(error) = CommandLine::read(&words) {
+                    assert!(!is_usage_error(&error), "{example}: {error}");
+                }
+            }
+            open.extend(command.get_subcommands().cloned());
+        }
+    }
+
+    #[test]
+    fn options_follow_one_grammar() {
+        let mut open = vec![CommandLine::command()];
+        while let Some(command) = open.pop() {
+            for option in command.get_arguments() {
+                let Some(name) = option.get_long() else { continue };
+                let place = format!("{} --{name}", command.get_name());
+                let has_unit = ["-s", "-ms", "days", "bytes"]
+                    .iter()
+                    .any(|unit| name.ends_with(unit));
+                assert!(!has_unit, "{place}: the unit belongs in the value");
+                assert!(!["out", "server", "address"].contains(&name), "{place}");
+                assert_eq!(name == "output", option.get_short() == Some('o'), "{place}");
+                assert_eq!(name == "yes", option.get_short() == Some('y'), "{place}");
+            }
+            open.extend(command.get_subcommands().cloned());
+        }
+    }
+
+    #[test]
+    fn released_spellings_mean_the_same() {
+        let parsed = |line: &str| {
+            let line = CommandLine::try_parse_from(format!("conclave {line}").split(' '));
+            format!("{:?}", line.expect("a valid command"))
+        };
+        for (released, current) in [
+            ("status --timeout-s 90", "status --timeout 1m30s"),
+            ("cluster add n --wait-s 120", "cluster add n --max-wait 2m"),
+            ("cluster verify --wait-s 120", "cluster verify --max-wait 2m"),
+            (
+                "audit limit --bytes 1048576 --keep-days 14",
+                "audit limit --max-size 1MiB --max-age 2w",
+            ),
+            (
+                "bench get --duration-s 60 --warm-up-s 0 --value-bytes 1024",
+                "bench get --duration 1m --warm-up 0s --value-size 1KiB",
+            ),
+            ("pki init --days 7", "pki init --valid-for 1w"),
+            (
+                "pki node n --host h --days 7",
+                "pki node n --host h --valid-for 7d",
+            ),
+            (
+                "pki client cn:a --file a --days 7",
+                "pki client cn:a -o a --valid-for 7d",
+            ),
+            ("keys create --out key", "keys create --output key"),
+            ("join --server a --timeout-s 5", "join --addresses a --timeout 5s"),
+            (
+                "import vault --address a --at-once 4",
+                "import vault --from a --concurrency 4",
+            ),
+        ] {
+            assert_eq!(parsed(released), parsed(current));
         }
     }
 

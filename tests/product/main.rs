@@ -16,6 +16,7 @@ mod bad_input;
 mod bridges;
 mod chart;
 mod cli;
+mod cli_conventions;
 mod client_failover;
 mod crud;
 mod dev_mode;

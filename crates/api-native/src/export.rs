@@ -254,7 +254,7 @@ fn scan_names(
         if is_late {
             return Err(OperationError::Invalid(
                 "the selected mounts have too many secrets to search within the timeout: raise it \
-                 (--timeout-s), or select fewer mounts"
+                 (--timeout), or select fewer mounts"
                     .to_owned(),
             ));
         }

@@ -1,4 +1,4 @@
-//! `conclave backup FILE` and `conclave backup verify FILE`: downloads a backup, and checks its integrity and
+//! `conclave backup --output FILE` and `conclave backup verify FILE`: downloads a backup, and checks its integrity and
 //! signature.
 
 mod target;
@@ -33,7 +33,10 @@ use tokio::task::spawn_blocking;
 pub struct Backup {
     /// The file to write, or "-" for standard output. An earlier backup of this cluster is replaced once the
     /// new one is verified. Any other file is first saved under a name that ends in ".replaced"
-    #[arg(required = true)]
+    #[arg(long, short, value_name = "FILE", required_unless_present = "file")]
+    output: Option<PathBuf>,
+    /// The same as --output
+    #[arg(hide = true, conflicts_with = "output")]
     file: Option<PathBuf>,
     #[command(flatten)]
     connection: Connection,
@@ -93,7 +96,7 @@ struct BackupSummary<'c> {
 
 impl Backup {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
-        match (self.action, self.file) {
+        match (self.action, self.output.or(self.file)) {
             (Some(Action::Verify(verify)), _) => verify_file(&verify.backup, &verify.signers, format),
             (None, Some(file)) => download_backup(&file, &self.connection, format).await,
             (None, None) => unreachable!("clap requires one of them"),
@@ -115,7 +118,7 @@ async fn download_backup(file: &Path, connection: &Connection, format: Format) -
         }
         output.write_all(&chunk)?;
         bytes += chunk.len() as u64;
-        progress.set_message(progress_text("taking a backup", bytes, about_bytes));
+        show_progress(&progress, "taking a backup", bytes, about_bytes);
         // The verifier stops at the first error, which is reported below.
         if chunks.send(chunk).is_err() {
             break;
@@ -225,12 +228,17 @@ impl Signers {
 /// Returns a callback that shows the progress of reading a backup.
 pub fn progress(format: Format, what: &'static str) -> impl FnMut(&Header, u64) {
     let progress = Progress::start(format, what.to_owned());
-    move |header, bytes| progress.set_message(progress_text(what, bytes, Some(header.approximate_bytes)))
+    move |header, bytes| show_progress(&progress, what, bytes, Some(header.approximate_bytes))
 }
 
-fn progress_text(what: &str, bytes: u64, about_bytes: Option<u64>) -> String {
+fn show_progress(progress: &Progress, what: &str, bytes: u64, about_bytes: Option<u64>) {
     let about = about_bytes.map(|bytes| format!(" of about {}", to_mib(bytes)));
-    format!("{what}: {}{} MiB", to_mib(bytes), about.unwrap_or_default())
+    progress.set_position(bytes, about_bytes.unwrap_or(0));
+    progress.set_message(format!(
+        "{what}: {}{} MiB",
+        to_mib(bytes),
+        about.unwrap_or_default()
+    ));
 }
 
 /// Converts a backup error into one that names the file.

@@ -5,12 +5,13 @@ use super::{
     connection::Connection,
     output::{Format, table},
     progress::Progress as ProgressLine,
+    units,
 };
 use clap::Args;
 use conclave_load::{
     Driver, Measurement, Pace, Plan, Progress, RandomSampler, Secrets, Target, Workload, WorkloadClient, run,
 };
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// How often the progress line is updated.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
@@ -31,18 +32,21 @@ pub struct Bench {
     /// Default: each client sends its next request when it gets a response (closed loop)
     #[arg(long, value_name = "PER_SECOND", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
-    /// Duration of the measurement, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=86_400))]
-    duration_s: u32,
-    /// Unmeasured warm-up before it, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u32).range(0..=3_600))]
-    warm_up_s: u32,
+    /// Duration of the measurement
+    #[arg(long = "duration", alias = "duration-s", value_name = "DURATION", default_value = "10s",
+          value_parser = units::seconds(1..=86_400))]
+    duration_s: u64,
+    /// Unmeasured warm-up before it
+    #[arg(long = "warm-up", alias = "warm-up-s", value_name = "DURATION", default_value = "2s",
+          value_parser = units::seconds(0..=3_600))]
+    warm_up_s: u64,
     /// Number of secrets
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     secrets: u32,
-    /// Size of each value, in bytes
-    #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = clap::value_parser!(u32).range(32..=1_048_576))]
-    value_bytes: u32,
+    /// Size of each value, from 32 bytes to 1MiB
+    #[arg(long = "value-size", alias = "value-bytes", value_name = "SIZE", default_value = "256B",
+          value_parser = units::bytes(32..=1_048_576))]
+    value_bytes: u64,
     /// Prefix of the secrets' names
     #[arg(long, value_name = "PREFIX", default_value = "bench/")]
     prefix: String,
@@ -96,8 +100,8 @@ impl Bench {
             pace: self.rate.map_or(Pace::Closed, |rate| Pace::Open {
                 per_second: rate.into(),
             }),
-            warm_up: Duration::from_secs(self.warm_up_s.into()),
-            duration: Duration::from_secs(self.duration_s.into()),
+            warm_up: Duration::from_secs(self.warm_up_s),
+            duration: Duration::from_secs(self.duration_s),
             operations: None,
         };
         let measured = run_with_progress(format, "measuring", plan, callers).await;
@@ -127,12 +131,18 @@ async fn run_with_progress<D: Driver>(
     let line = ProgressLine::start(format, what.to_owned());
     let progress = Progress::default();
     let looked_at = progress.clone();
+    let (started, operations) = (Instant::now(), plan.operations);
+    let planned = plan.warm_up.saturating_add(plan.duration);
     let looking = async {
         let mut before = 0;
         loop {
             tokio::time::sleep(PROGRESS_INTERVAL).await;
             let now = looked_at.operations();
             let per_second = (now - before) as f64 / PROGRESS_INTERVAL.as_secs_f64();
+            match operations {
+                Some(total) => line.set_position(now, total),
+                None => line.set_position(started.elapsed().as_millis() as u64, planned.as_millis() as u64),
+            }
             line.set_message(format!("{what}: {now} operations, {per_second:.0}/s"));
             before = now;
         }

@@ -7,6 +7,7 @@ use super::{
     output::{Format, table},
     progress::{Progress, to_mib},
     recover::Recover,
+    units,
 };
 use clap::{Args, Subcommand};
 use conclave_backoff::Backoff;
@@ -14,7 +15,11 @@ use conclave_client::{Client, ClientError};
 use conclave_proto::messages::{
     AddMember, ClusterMembers, MemberChanged, MemberEntry, MemberId, Status, TransferLeadership, Verification,
 };
-use std::{future::Future, time::Duration};
+use std::{
+    future::Future,
+    io::{self, IsTerminal},
+    time::Duration,
+};
 use tokio::time::Instant;
 
 /// Show and change cluster membership
@@ -74,8 +79,9 @@ enum Action {
     ///
     /// Each node reads at most 128 MiB per second.
     Verify {
-        /// How long to wait for the result, in seconds
-        #[arg(long, value_name = "SECONDS", default_value_t = 3_600, value_parser = clap::value_parser!(u64).range(1..=3_600))]
+        /// How long to wait for the result
+        #[arg(long = "max-wait", alias = "wait-s", value_name = "DURATION", default_value = "1h",
+              value_parser = units::seconds(1..=3_600))]
         wait_s: u64,
         #[command(flatten)]
         connection: Connection,
@@ -86,8 +92,9 @@ enum Action {
 /// The options of a long-running operation.
 #[derive(Args, Debug)]
 struct WaitOptions {
-    /// How long to wait for the result, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=3_600))]
+    /// How long to wait for the result
+    #[arg(long = "max-wait", alias = "wait-s", value_name = "DURATION", default_value = "1m",
+          value_parser = units::seconds(1..=3_600))]
     wait_s: u64,
     #[command(flatten)]
     connection: Connection,
@@ -137,7 +144,8 @@ impl Cluster {
                     client.promote_member(&request),
                 )
                 .await?;
-                report(format, changed, |id| format!("{id} votes"))
+                let names = MemberNames::fetch(&client, format).await;
+                report(format, changed, |id| format!("{} votes", names.label(id)))
             }
             Action::Remove {
                 member,
@@ -146,7 +154,8 @@ impl Cluster {
             } => {
                 let client = long.waiting_client()?;
                 let request = resolve_member(&client, &member, &long, RoleFilter::Any).await?;
-                confirmation.require(&format!("Member {} will be removed permanently.", request.id))?;
+                let label = MemberNames::fetch(&client, format).await.label(request.id);
+                confirmation.require(&format!("Member {label} will be removed permanently."))?;
                 let changed = watch_members(
                     format,
                     &client,
@@ -154,7 +163,7 @@ impl Cluster {
                     client.remove_member(&request),
                 )
                 .await?;
-                report(format, changed, |id| format!("{id} is removed"))
+                report(format, changed, |_| format!("{label} is removed"))
             }
             Action::Replace {
                 member,
@@ -163,9 +172,9 @@ impl Cluster {
             } => {
                 let client = long.waiting_client()?;
                 let request = resolve_member(&client, &member, &long, RoleFilter::Voter).await?;
+                let label = MemberNames::fetch(&client, format).await.label(request.id);
                 confirmation.require(&format!(
-                    "Member {} will be removed permanently and replaced.",
-                    request.id
+                    "Member {label} will be removed permanently and replaced."
                 ))?;
                 let changed = watch_members(
                     format,
@@ -174,9 +183,7 @@ impl Cluster {
                     client.replace_member(&request),
                 )
                 .await?;
-                report(format, changed, |id| {
-                    format!("{} is replaced by {id}", request.id)
-                })
+                report(format, changed, |id| format!("{label} is replaced by {id}"))
             }
             Action::Transfer { member, long } => {
                 let client = long.waiting_client()?;
@@ -199,7 +206,8 @@ impl Cluster {
                     client.transfer_leadership(&request),
                 )
                 .await?;
-                report(format, changed, |id| format!("{id} leads"))
+                let names = MemberNames::fetch(&client, format).await;
+                report(format, changed, |id| format!("{} leads", names.label(id)))
             }
             Action::Verify { wait_s, connection } => {
                 let client = waiting_client(&connection, wait_s)?;
@@ -208,7 +216,15 @@ impl Cluster {
                     format,
                     "scanning every node's state".into(),
                     client.verify(),
-                    async || describe_scan_progress(&statuses(&look).await),
+                    async |progress: &Progress| {
+                        let statuses = statuses(&look).await;
+                        let scans = statuses.iter().filter_map(|status| status.verification);
+                        // The nodes scan concurrently, so the slowest one determines the ETA.
+                        if let Some(slowest) = scans.min_by_key(|scan| scan.scanned_bytes) {
+                            progress.set_position(slowest.scanned_bytes, slowest.total_bytes);
+                        }
+                        describe_scan_progress(&statuses)
+                    },
                 )
                 .await?;
                 report_verification(format, &verification)
@@ -353,6 +369,25 @@ async fn confirmed_members(client: &Client, timeout: Duration) -> Result<Cluster
     Err(ClientError::Unavailable(reason.to_owned()))
 }
 
+/// The members' names, for a user at a terminal. Scripts get bare IDs.
+struct MemberNames(Vec<MemberEntry>);
+
+impl MemberNames {
+    /// A failed request only leaves the names out.
+    async fn fetch(client: &Client, format: Format) -> Self {
+        if format == Format::Json || !io::stdout().is_terminal() {
+            return Self(Vec::new());
+        }
+        let members = client.with_timeout(POLL_TIMEOUT).members().await;
+        Self(members.map(|list| list.members).unwrap_or_default())
+    }
+
+    fn label(&self, id: u64) -> String {
+        let member = self.0.iter().find(|member| member.id == id);
+        member.map_or_else(|| id.to_string(), |member| format!("{} (ID {id})", member.name))
+    }
+}
+
 /// Selects among members with the same name.
 #[derive(Clone, Copy)]
 enum RoleFilter {
@@ -369,8 +404,12 @@ async fn watch_members<T>(
     change: impl Future<Output = Result<T, ClientError>>,
 ) -> Result<T, CliError> {
     let look = client.with_timeout(POLL_TIMEOUT);
-    watch(format, message, change, async || {
-        describe_learner_lag(&best_member_list(&look).await.ok()?)
+    watch(format, message, change, async |progress: &Progress| {
+        let members = best_member_list(&look).await.ok()?;
+        let snapshot = |member: &MemberEntry| member.snapshot_sent_bytes.zip(member.snapshot_total_bytes);
+        let (sent, total) = members.members.iter().find_map(snapshot).unwrap_or_default();
+        progress.set_position(sent, total);
+        describe_learner_lag(&members)
     })
     .await
 }
@@ -381,7 +420,7 @@ async fn watch<T>(
     format: Format,
     message: String,
     work: impl Future<Output = Result<T, ClientError>>,
-    look: impl AsyncFn() -> Option<String>,
+    look: impl AsyncFn(&Progress) -> Option<String>,
 ) -> Result<T, CliError> {
     let progress = Progress::start(format, message.clone());
     let mut work = std::pin::pin!(work);
@@ -396,7 +435,7 @@ async fn watch<T>(
         }
         tokio::select! {
             result = &mut work => return Ok(result?),
-            found = look() => {
+            found = look(&progress) => {
                 let line = found.map_or_else(|| message.clone(), |found| format!("{message}: {found}"));
                 progress.set_message(line);
             }

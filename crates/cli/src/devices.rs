@@ -3,6 +3,7 @@
 use super::{
     CliError,
     connection::Connection,
+    input::Confirmation,
     output::{Format, table},
 };
 use clap::{Args, Subcommand};
@@ -44,6 +45,8 @@ enum Action {
         /// The device's ID or name
         device: String,
         #[command(flatten)]
+        confirmation: Confirmation,
+        #[command(flatten)]
         connection: Connection,
     },
 }
@@ -82,9 +85,17 @@ impl Devices {
                     format!("{} ({}) {now}.", device.name, device.id)
                 })
             }
-            Action::Delete { device, connection } => {
+            Action::Delete {
+                device,
+                confirmation,
+                connection,
+            } => {
+                let client = connection.client()?;
+                confirmation.ask_on_terminal(&format!(
+                    "The device {device:?} will be deleted. It needs an auth key to join again."
+                ))?;
                 let request = DeleteDevice { device };
-                let device = connection.client()?.delete_device(&request).await?;
+                let device = client.delete_device(&request).await?;
                 format.print(&device, || format!("{} ({}) is deleted.", device.name, device.id))
             }
         }

@@ -2,10 +2,11 @@
 
 use super::{
     CliError,
-    audit::time::parse_duration,
     connection::Connection,
+    input::Confirmation,
     new_file::NewFile,
     output::{Format, print_stderr, table},
+    units::parse_duration,
 };
 use clap::{Args, Subcommand, ValueEnum};
 use conclave_audit::format_time_ms;
@@ -74,7 +75,7 @@ enum Action {
         #[arg(long, value_name = "PATH")]
         path: Option<String>,
         /// The key's lifetime, such as 12h or 30d. Default: no expiry
-        #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+        #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         ttl: Option<Duration>,
         #[command(flatten)]
         connection: Connection,
@@ -92,6 +93,8 @@ enum Action {
         #[arg(long)]
         with_devices: bool,
         #[command(flatten)]
+        confirmation: Confirmation,
+        #[command(flatten)]
         connection: Connection,
     },
 }
@@ -103,14 +106,14 @@ struct KeyOptions {
     #[arg(long, value_name = "TAG")]
     tag: Vec<Tag>,
     /// The key's lifetime, such as 1h or 30d. Default and maximum: 90 days
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     ttl: Option<Duration>,
     /// A description of the key
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     description: String,
     /// Write the key to this file, with mode 0600. Default: standard output
-    #[arg(long, value_name = "FILE")]
-    out: Option<PathBuf>,
+    #[arg(long, short, alias = "out", value_name = "FILE")]
+    output: Option<PathBuf>,
     #[command(flatten)]
     connection: Connection,
 }
@@ -203,10 +206,19 @@ impl Keys {
             Action::Delete {
                 id,
                 with_devices,
+                confirmation,
                 connection,
             } => {
+                let client = connection.client()?;
+                let devices = if with_devices {
+                    " and every device that joined with it"
+                } else {
+                    ""
+                };
+                // The ID is not repeated, because a whole key may have been pasted by mistake.
+                confirmation.ask_on_terminal(&format!("This key{devices} will be deleted permanently."))?;
                 let request = DeleteApiKey { id, with_devices };
-                let deleted = connection.client()?.delete_api_key(&request).await?;
+                let deleted = client.delete_api_key(&request).await?;
                 format.print(&deleted, || match deleted.devices {
                     0 => format!("{} is deleted.", deleted.id),
                     1 => format!("{} is deleted, and the machine that joined with it.", deleted.id),
@@ -224,7 +236,7 @@ impl KeyOptions {
     /// Opens the output file. Call it before creating the key, so that a bad path does not leave a valid key
     /// that no one has.
     fn file(&self) -> Result<Option<NewFile>, CliError> {
-        let file = self.out.as_deref().map(|path| NewFile::begin(path, 0o600));
+        let file = self.output.as_deref().map(|path| NewFile::begin(path, 0o600));
         Ok(file.transpose()?)
     }
 

@@ -24,6 +24,7 @@ mod export;
 mod fields;
 mod follow;
 mod health;
+pub mod help;
 mod import;
 mod input;
 mod join;

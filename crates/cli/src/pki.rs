@@ -4,8 +4,9 @@
 use super::{
     CliError,
     connection::Connection,
-    input::confirm_on_terminal,
+    input::{Confirmation, confirm_on_terminal},
     output::{Format, table, write_line},
+    units::parse_days,
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand};
@@ -43,8 +44,8 @@ enum Action {
         folder: PkiDirectory,
         #[command(flatten)]
         cluster: ClusterName,
-        /// Validity in days
-        #[arg(long, default_value_t = 3_650)]
+        /// How long it is valid, in whole days
+        #[arg(long = "valid-for", alias = "days", value_name = "DURATION", default_value = "3650d", value_parser = parse_days)]
         days: u32,
     },
     /// Issue a node's certificates: NAME.pem for the cluster and NAME-api.pem for the API
@@ -58,8 +59,8 @@ enum Action {
         folder: PkiDirectory,
         #[command(flatten)]
         cluster: ClusterName,
-        /// Validity in days
-        #[arg(long, default_value_t = 397)]
+        /// How long it is valid, in whole days
+        #[arg(long = "valid-for", alias = "days", value_name = "DURATION", default_value = "397d", value_parser = parse_days)]
         days: u32,
     },
     /// List the certificates that the nodes have seen since they started, and all revoked ones
@@ -81,7 +82,7 @@ enum Action {
         #[arg(long, value_name = "HEX", group = "which")]
         fingerprint: Option<String>,
         /// Do not ask for confirmation, and revoke it even if you or a node are using it
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
         #[command(flatten)]
         connection: Connection,
@@ -96,6 +97,8 @@ enum Action {
         #[arg(long)]
         after_leak: bool,
         #[command(flatten)]
+        confirmation: Confirmation,
+        #[command(flatten)]
         connection: Connection,
     },
     /// Issue a client certificate
@@ -103,12 +106,12 @@ enum Action {
         /// The principal, as grants name it: uri:…, email:…, dns:… or cn:…
         principal: String,
         /// The base name of the files: FILE.pem and FILE.key in the directory
-        #[arg(long, default_value = "client")]
+        #[arg(long = "output", short = 'o', alias = "file", default_value = "client")]
         file: String,
         #[command(flatten)]
         folder: PkiDirectory,
-        /// Validity in days
-        #[arg(long, default_value_t = 397)]
+        /// How long it is valid, in whole days
+        #[arg(long = "valid-for", alias = "days", value_name = "DURATION", default_value = "397d", value_parser = parse_days)]
         days: u32,
     },
 }
@@ -327,10 +330,16 @@ impl Pki {
             }
             Action::Rotate {
                 after_leak,
+                confirmation,
                 connection,
             } => {
+                let client = connection.client()?;
+                if after_leak {
+                    confirmation
+                        .ask_on_terminal("Every device will lose its access until it joins again.")?;
+                }
                 let request = RotateAuthority { after_leak };
-                let rotated = connection.client()?.rotate_authority(&request).await?;
+                let rotated = client.rotate_authority(&request).await?;
                 format.print(&rotated, || {
                     let until = rotated.earlier_until_ms.and_then(timestamp);
                     let earlier = match until {

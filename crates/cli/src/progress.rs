@@ -56,6 +56,10 @@ impl Progress {
     /// 0 means that it is unknown.
     pub fn set_position(&self, done: u64, total: u64) {
         if total == 0 {
+            if self.bar.length().is_some() {
+                self.bar.set_style(style(SPINNER));
+                self.bar.unset_length();
+            }
             return;
         }
         if self.bar.length().is_none() {

@@ -8,11 +8,12 @@ use crate::{
         coverage::{print_coverage, print_default_mount_note, print_notice},
         rows::{RowFormatArgs, RowWriter},
         selection::{EntryFilterArgs, MountArgs},
-        time::{Period, parse_duration},
+        time::Period,
     },
     connection::Connection,
     output::Format,
     progress::Progress,
+    units::parse_duration,
 };
 use clap::{Args, Subcommand};
 use conclave_client::ClientError;
@@ -121,9 +122,6 @@ struct SharedArgs {
     connection: Connection,
 }
 
-/// The width of the progress bar, in characters.
-const BAR_WIDTH: usize = 30;
-
 impl Report {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
         let mut request = ReportRequest::default();
@@ -173,9 +171,10 @@ impl SharedArgs {
         let mut summary = ReportSummary::default();
         while let Some(line) = report.next().await.map_err(explain_not_found)? {
             match line {
-                ReportLine::Progress(done) => {
+                ReportLine::Progress(ReportProgress { done, total }) => {
                     if let Some(progress) = &progress {
-                        progress.set_message(progress_bar(Row::REPORT, done));
+                        progress.set_position(done, total);
+                        progress.set_message(format!("{}: {done} examined", Row::REPORT));
                     }
                 }
                 ReportLine::Row(row) => {
@@ -217,27 +216,6 @@ fn explain_not_found(error: ClientError) -> ClientError {
     }
 }
 
-fn progress_bar(report: &str, ReportProgress { done, total }: ReportProgress) -> String {
-    let Some(percent) = done.min(total).saturating_mul(100).checked_div(total) else {
-        return format!("{report}: {done} examined");
-    };
-    let filled = "#".repeat(percent as usize * BAR_WIDTH / 100);
-    format!("{report} [{filled:-<BAR_WIDTH$}] {percent}%")
-}
-
 fn to_ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_bar_shows_the_share_that_is_done() {
-        let bar = |done, total| progress_bar("stale", ReportProgress { done, total });
-        assert_eq!(bar(1, 10), "stale [###---------------------------] 10%");
-        assert_eq!(bar(11, 10), "stale [##############################] 100%");
-        assert_eq!(bar(7, 0), "stale: 7 examined");
-    }
 }

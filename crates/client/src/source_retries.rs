@@ -71,7 +71,7 @@ impl SourceRetries {
             sleep(jittered(backoff.pause())).await;
         }
         Err(ClientError::Unavailable(format!(
-            "the server's rate limit admitted no request for {} s ({reason}); if its interval is longer, raise --timeout-s",
+            "the server's rate limit admitted no request for {} s ({reason}); if its interval is longer, raise --timeout",
             client.timeout().as_secs()
         )))
     }

@@ -16,7 +16,10 @@ fn cli_reference_is_current() {
     // Every help text ends with the same paragraph about exit codes.
     let (_, footer) = overview.rsplit_once("\n\n").expect("the help has paragraphs");
     let mut text = format!("```text\n{overview}```\n");
-    for command in CommandHelp::parse(&overview).subcommands {
+    // The overview lists the commands in groups, and indents each name by two columns.
+    let lines = overview.lines().take_while(|line| *line != "Options:");
+    let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    for command in names.filter(|name| !name.is_empty()) {
         document_command(&format!("conclave {command}"), footer, &mut text);
     }
     check_page("cli.md", &[("commands".to_owned(), text)]);

@@ -1,11 +1,12 @@
 //! `conclave audit archive`: appends the audit log, with proofs, to a directory of consecutive bundles. Nodes
 //! can do the same automatically (`audit.archive`).
 
-use super::time::parse_duration;
 use crate::{
     CliError,
     connection::Connection,
     output::{Format, print_stderr},
+    progress::Progress,
+    units::parse_duration,
 };
 use clap::Args;
 use conclave_audit::{
@@ -16,24 +17,25 @@ use conclave_proto::{
     bundle::ProvenRecord,
     messages::{AuditArchived, AuditCheckpointRequest, AuditExportRequest},
 };
-use std::{fs, path::PathBuf, time::Duration};
+use std::{fs, path::PathBuf, sync::OnceLock, time::Duration};
 use tokio::{runtime::Handle, task::spawn_blocking};
 
 /// Archive the audit log to a directory
 ///
 /// Appends all new entries with their proofs, and tells the cluster, which may then prune them (`conclave
-/// audit limit --at-limit prune-archived`). Check the archive with `conclave audit verify FOLDER`.
+/// audit limit --at-limit prune-archived`). Check the archive with `conclave audit verify DIR`.
 #[derive(Args, Debug)]
 pub struct Archive {
     /// The archive directory. Its bundles name callers and secrets but contain no values. All but the newest
     /// may be moved elsewhere
+    #[arg(value_name = "DIR")]
     folder: PathBuf,
     /// Continue even if another archive is further ahead. From then on, this archive determines what may be
     /// pruned
     #[arg(long)]
     begin: bool,
     /// Keep running, and archive at this interval, such as 10m or 1h
-    #[arg(long, value_name = "SPAN", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     every: Option<Duration>,
     #[command(flatten)]
     connection: Connection,
@@ -43,6 +45,9 @@ pub struct Archive {
 struct ClusterAuditSource {
     client: Client,
     runtime: Handle,
+    progress: Progress,
+    /// The leaf at which this run started.
+    first_leaf: OnceLock<u64>,
 }
 
 impl Archive {
@@ -53,6 +58,8 @@ impl Archive {
             let cluster = ClusterAuditSource {
                 client: self.connection.client()?,
                 runtime: Handle::current(),
+                progress: Progress::start(format, "archiving".to_owned()),
+                first_leaf: OnceLock::new(),
             };
             let archive = audit::Archive::new(self.folder.clone(), may_begin);
             let archived = spawn_blocking(move || archive.catch_up(&cluster)).await;
@@ -119,6 +126,10 @@ impl ArchiveSource for ClusterAuditSource {
     }
 
     fn records(&self, first: u64, size: u64) -> Result<Vec<ProvenRecord>, ClientError> {
+        let start = *self.first_leaf.get_or_init(|| first);
+        self.progress
+            .set_position(first.saturating_sub(start), size.saturating_sub(start));
+        self.progress.set_message("archiving".to_owned());
         let request = AuditExportRequest {
             size,
             first: Some(first),

@@ -1,6 +1,6 @@
 //! `conclave audit limit`: shows and sets audit log retention.
 
-use crate::{CliError, connection::Connection, input::Confirmation, output::Format};
+use crate::{CliError, connection::Connection, input::Confirmation, output::Format, units};
 use clap::Args;
 use conclave_audit_retention::AuditLimitAction;
 use conclave_proto::messages::AuditLimit;
@@ -10,16 +10,16 @@ use conclave_proto::messages::AuditLimit;
 /// Without options, shows the current settings.
 #[derive(Args, Debug)]
 pub struct Limit {
-    /// The size limit in bytes, including database keys; at least 16384
-    #[arg(long, value_name = "N")]
+    /// The size limit, including database keys, such as 10GiB; at least 16KiB
+    #[arg(long = "max-size", alias = "bytes", value_name = "SIZE", value_parser = units::bytes(0..=u64::MAX))]
     bytes: Option<u64>,
     /// What happens at the limit. prune-oldest: delete the oldest entries and log the gap.
     /// refuse-disclosures: reject secret reads. prune-archived: delete only archived entries, and reject
     /// secret reads if that frees too little
     #[arg(long, value_name = "WHAT")]
     at_limit: Option<AuditLimitAction>,
-    /// Prune entries after this many days, regardless of size; 0 means no age limit
-    #[arg(long, value_name = "N")]
+    /// Prune entries at this age in whole days, such as 90d, regardless of size; 0 means no age limit
+    #[arg(long = "max-age", alias = "keep-days", value_name = "DURATION", value_parser = units::parse_days)]
     keep_days: Option<u32>,
     #[command(flatten)]
     confirmation: Confirmation,

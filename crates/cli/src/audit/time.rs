@@ -1,8 +1,7 @@
-//! The `--since` and `--until` options, and parsers for times and durations.
+//! The `--since` and `--until` options, and the parser for times.
 
 use clap::Args;
-use jiff::{Span, SpanRelativeTo, Timestamp, Zoned, civil};
-use std::time::Duration;
+use jiff::{Span, Timestamp, Zoned, civil};
 
 /// A time range.
 #[derive(Args, Debug)]
@@ -66,15 +65,6 @@ fn parse_time_at(text: &str, now: &Zoned) -> Option<Timestamp> {
     Some(now.checked_sub(ago.abs()).ok()?.timestamp())
 }
 
-/// Parses a duration of at least one second.
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let pause = text.trim().parse::<Span>().ok();
-    let pause = pause.and_then(|pause| pause.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
-    let pause = pause.and_then(|pause| Duration::try_from(pause).ok());
-    let pause = pause.filter(|pause| *pause >= Duration::from_secs(1));
-    pause.ok_or_else(|| "expected a duration of at least one second, such as 10m, 1h or 1d".to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -106,15 +96,6 @@ mod tests {
         for wrong in ["", "soon", "+1h", "1767225600", "2026-13-01", "--json", "25:00"] {
             assert_eq!(parse_time_at(wrong, &now), None, "{wrong}");
             assert!(parse_time(wrong).expect_err("no time").contains("2 days ago"));
-        }
-    }
-
-    #[test]
-    fn parses_durations() {
-        assert_eq!(parse_duration("1h 10m"), Ok(Duration::from_secs(4_200)));
-        assert_eq!(parse_duration("1 day"), Ok(Duration::from_secs(86_400)));
-        for wrong in ["0s", "-1h", "often"] {
-            assert!(parse_duration(wrong).is_err(), "{wrong}");
         }
     }
 }

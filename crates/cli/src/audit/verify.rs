@@ -4,6 +4,7 @@ use super::{NOTE_BYTES_MAX, fault_text::explain};
 use crate::{
     CliError,
     output::{Format, write_line},
+    progress::Progress,
 };
 use clap::Args;
 use conclave_audit::{
@@ -92,12 +93,14 @@ impl Verify {
             }
             None => None,
         };
+        let progress = Progress::start(format, "verifying".to_owned());
         let mut reports = if self.bundle.is_dir() {
-            vec![self.verify_archive(previous.as_ref())?]
+            vec![self.verify_archive(previous.as_ref(), &progress)?]
         } else {
             self.verify_file(&self.bundle, previous.as_ref())?
         };
         self.apply_options(&mut reports)?;
+        drop(progress);
         match format {
             Format::Json => {
                 for report in &reports {
@@ -145,10 +148,12 @@ impl Verify {
     }
 
     /// Verifies each bundle in the directory, and that each extends the previous one.
-    fn verify_archive(&self, previous: Option<&Checkpoint>) -> Result<Report, CliError> {
+    fn verify_archive(&self, previous: Option<&Checkpoint>, progress: &Progress) -> Result<Report, CliError> {
         let bundles = Archive::new(self.bundle.clone(), false).bundles()?;
         let mut together: Option<Report> = None;
-        for bundle in &bundles {
+        for (done, bundle) in bundles.iter().enumerate() {
+            progress.set_position(done as u64, bundles.len() as u64);
+            progress.set_message(format!("verifying {}", bundle.display()));
             let before = together.as_ref().map(|together| &together.checkpoint);
             let mut reports = self.verify_file(bundle, before)?;
             let part = reports

@@ -28,8 +28,8 @@ pub enum ReplacedFile {
 pub fn check_name(file: &Path) -> Result<(), CliError> {
     match file.to_str() {
         Some(word) if SUBCOMMAND_WORDS.contains(&word) && !file.exists() => Err(CliError::Usage(format!(
-            "`conclave backup` has no subcommand {word:?}. Use `conclave backup FILE`, `conclave backup verify FILE` or \
-             `conclave restore FILE`. To write a backup to a file of this name, write ./{word}"
+            "`conclave backup` has no subcommand {word:?}. Use `conclave backup -o FILE`, `conclave backup verify FILE` \
+             or `conclave restore FILE`. To write a backup to a file of this name, write ./{word}"
         ))),
         _ => Ok(()),
     }

@@ -44,7 +44,8 @@ pub struct Join {
     /// The nodes' API addresses (https://host:port), separated by commas. One is enough to join. The device
     /// stores all of them for failover
     #[arg(
-        long = "server",
+        long = "addresses",
+        alias = "server",
         env = "CONCLAVE_ADDRESSES",
         value_delimiter = ',',
         value_name = "URL,…"
@@ -66,9 +67,9 @@ pub struct Join {
     /// ~/.local/state/conclave/device, or conclave/device in XDG_STATE_HOME
     #[arg(long, env = "CONCLAVE_DEVICE_DIR", value_name = "DIR")]
     device_dir: Option<PathBuf>,
-    /// Timeout for a request in seconds, including retries on other nodes
-    #[arg(long, env = "CONCLAVE_TIMEOUT_S", value_name = "SECONDS", default_value_t = Settings::DEFAULT_TIMEOUT.as_secs(),
-          value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    /// Timeout for a request, including retries on other nodes
+    #[arg(long = "timeout", alias = "timeout-s", env = "CONCLAVE_TIMEOUT_S", value_name = "DURATION",
+          default_value = "15s", value_parser = crate::units::seconds(1..=86_400))]
     timeout_s: u64,
 }
 
@@ -225,7 +226,7 @@ impl Join {
         let key = key.ok_or_else(|| CliError::Usage(format!("this device has not joined: {HOW_TO_JOIN}")))?;
         let addresses = self.servers();
         if addresses.is_empty() {
-            let message = "no server is given: --server https://HOST:PORT";
+            let message = "no address is given: --addresses https://HOST:PORT";
             return Err(CliError::Usage(message.into()));
         }
         let authorities = self.trust.ca_certificates(&addresses, self.timeout()).await?;
@@ -274,7 +275,7 @@ impl Join {
     }
 }
 
-const HOW_TO_JOIN: &str = "join with a key: conclave join --server URL --ca FILE --key-file FILE";
+const HOW_TO_JOIN: &str = "join with a key: conclave join --addresses URL --ca FILE --key-file FILE";
 /// The temporary file for the CA bundle while the device joins.
 const TEMPORARY_CA_FILE: &str = "joining-ca.pem";
 

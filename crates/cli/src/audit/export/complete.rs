@@ -1,7 +1,7 @@
 //! Writes one bundle, and verifies while writing that it is complete.
 
 use super::{Exporter, Written, unverifiable};
-use crate::{audit::fault_text::explain, new_file::NewFile, output::print_stderr};
+use crate::{audit::fault_text::explain, new_file::NewFile, output::print_stderr, progress::Progress};
 use conclave_audit::{BundleWriter, Fault, Verifier};
 use conclave_client::ClientError;
 use conclave_proto::{
@@ -28,7 +28,17 @@ impl Exporter<'_> {
         let mut verifier = Verifier::of_own(header).map_err(unverifiable)?;
         // One entry stays opened even if it is not selected: it shows which secret the others are about.
         let mut needs_name = secret.is_some();
+        // An export by secret shows its progress in secrets instead.
+        let progress = secret
+            .is_none()
+            .then(|| Progress::start(self.format, "exporting".to_owned()));
+        let first_leaf = page.records.first().map_or(0, |record| record.leaf);
         loop {
+            if let (Some(progress), Some(last)) = (&progress, page.records.last()) {
+                let done = last.leaf.saturating_sub(first_leaf);
+                progress.set_position(done, request.size.saturating_sub(first_leaf));
+                progress.set_message(format!("exporting: {done} entries"));
+            }
             for mut record in page.records {
                 if !needs_name && !scope.selects(&record.action, &record.outcome) {
                     record.opening = None;
@@ -43,6 +53,7 @@ impl Exporter<'_> {
             }
             page = self.page(scope.store.as_ref(), &request).await?;
         }
+        drop(progress);
         let (file, _) = bundle.finish()?;
         verifier.end();
         let report = verifier.finish(true);

@@ -51,6 +51,7 @@ impl Exporter<'_> {
             };
             let mut receipts = receipts.into_iter();
             for secret in batch {
+                progress.set_position(done, plan.secrets.len() as u64);
                 progress.set_message(format!("Exported {done} of {} secrets", plan.secrets.len()));
                 let mut header = common.clone();
                 header.secret = Some(secret.secret.clone());

@@ -1,0 +1,221 @@
+//! The parts of `--help` that clap cannot derive: command groups, examples and exit codes.
+//!
+//! A new command needs an entry in `GROUPS` and a line in `examples.txt`. Tests of the whole command line check that
+//! it has both, and that every example parses.
+
+use clap::{Command, builder::styling::Styles};
+
+/// The top-level commands by heading, in the order of the help.
+const GROUPS: &[(&str, &[&str])] = &[
+    ("Secrets", SECRET_COMMANDS),
+    ("Applications", &["run", "export", "import", "events"]),
+    (
+        "Authentication",
+        &["login", "logout", "whoami", "context", "join"],
+    ),
+    (
+        "Access control",
+        &[
+            "mount",
+            "namespace",
+            "policy",
+            "grants",
+            "keys",
+            "devices",
+            "pki",
+            "vault",
+        ],
+    ),
+    ("Audit", &["audit", "report"]),
+    (
+        "Operations",
+        &[
+            "status", "health", "doctor", "cluster", "seal", "backup", "restore", "bench",
+        ],
+    ),
+    ("Running nodes", &["dev", "server", "config", "kubernetes"]),
+    ("About the CLI", &["version", "completions", "manual"]),
+];
+
+const SECRET_COMMANDS: &[&str] = &[
+    "list",
+    "info",
+    "get",
+    "put",
+    "activate",
+    "rollback",
+    "create-version",
+    "metadata",
+    "delete",
+    "delete-version",
+    "undelete",
+];
+
+/// Pairs of lines: a comment, and a shell command that calls `conclave`. A command's help shows the examples that call
+/// it, and the first example of each of its subcommands.
+const EXAMPLES: &str = include_str!("examples.txt");
+
+const OVERVIEW_EXAMPLES: &str = "  conclave login --method oidc
+  conclave import env .env --prefix app/dev/
+  conclave run --prefix app/dev/ -- npm start
+  conclave help put";
+
+const EXIT_CODES: &str = "Exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 denied, 5 invalid, \
+                          6 unavailable (or still sealed) or outcome unknown.";
+
+/// The width of the command list. clap does not wrap the text of a template.
+const OVERVIEW_COLUMNS: usize = 80;
+
+#[derive(Clone, Copy)]
+struct Example {
+    comment: &'static str,
+    line: &'static str,
+    /// The words after the name of the command whose help is being built.
+    arguments: &'static str,
+}
+
+impl Example {
+    /// This example as one of the subcommand `name`, if it calls that.
+    fn of_subcommand(self, name: &str) -> Option<Self> {
+        let rest = self.arguments.strip_prefix(name)?;
+        let arguments = rest.trim_start();
+        (rest.is_empty() || rest.starts_with([' ', ')'])).then_some(Self { arguments, ..self })
+    }
+}
+
+/// Adds the groups, examples and exit codes to the program's help.
+pub fn extend(program: Command) -> Command {
+    let (template, examples) = (overview_template(&program), examples());
+    program
+        .help_template(template)
+        .after_help(footer(OVERVIEW_EXAMPLES))
+        .mut_subcommands(|command| with_examples(command, &examples))
+}
+
+/// Whether this top-level command works on a secret that its first argument names.
+pub(crate) fn is_secret_command(name: &str) -> bool {
+    SECRET_COMMANDS.contains(&name)
+}
+
+fn examples() -> Vec<Example> {
+    let lines: Vec<&str> = EXAMPLES.lines().filter(|line| !line.is_empty()).collect();
+    let example = |pair: &[&'static str]| Example {
+        comment: pair[0],
+        line: pair[1],
+        arguments: pair[1].split_once("conclave ").map_or("", |(_, rest)| rest),
+    };
+    lines.chunks_exact(2).map(example).collect()
+}
+
+fn with_examples(command: Command, of_parent: &[Example]) -> Command {
+    let of_command = |example: &Example| example.of_subcommand(command.get_name());
+    let examples: Vec<Example> = of_parent.iter().filter_map(of_command).collect();
+    let (mut shown, mut shown_subcommands) = (Vec::new(), Vec::new());
+    for example in &examples {
+        let mut names = command.get_subcommands().map(Command::get_name);
+        match names.find(|name| example.of_subcommand(name).is_some()) {
+            Some(name) if shown_subcommands.contains(&name) => continue,
+            name => shown_subcommands.extend(name),
+        }
+        shown.push(format!("  {}\n  {}", example.comment, example.line));
+    }
+    command
+        .after_help(footer(&shown.join("\n")))
+        .mut_subcommands(|subcommand| with_examples(subcommand, &examples))
+}
+
+fn footer(examples: &str) -> String {
+    if examples.is_empty() {
+        return EXIT_CODES.to_owned();
+    }
+    format!("{}\n{examples}\n\n{EXIT_CODES}", heading("Examples"))
+}
+
+/// A heading in clap's style. clap removes the escape sequences if the output has no color.
+fn heading(title: &str) -> String {
+    let style = *Styles::default().get_header();
+    format!("{style}{title}:{style:#}")
+}
+
+/// The layout of the top-level help, with the commands in groups.
+fn overview_template(program: &Command) -> String {
+    let literal = *Styles::default().get_literal();
+    let lengths = program.get_subcommands().map(|command| command.get_name().len());
+    let width = lengths.max().unwrap_or(0);
+    let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
+    for (title, names) in GROUPS {
+        template += &format!("\n{}\n", heading(title));
+        for command in names.iter().filter_map(|name| program.find_subcommand(name)) {
+            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+            let (name, about) = (command.get_name(), wrap(&about, width + 4));
+            template += &format!("  {literal}{name:width$}{literal:#}  {about}\n");
+        }
+    }
+    format!("{template}\n{}\n{{options}}{{after-help}}", heading("Options"))
+}
+
+/// Wraps text that starts at the column `indent`.
+fn wrap(text: &str, indent: usize) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split_whitespace() {
+        match lines.last_mut() {
+            Some(line) if indent + line.len() + word.len() < OVERVIEW_COLUMNS => {
+                line.push(' ');
+                line.push_str(word);
+            }
+            _ => lines.push(word.to_owned()),
+        }
+    }
+    lines.join(&format!("\n{}", " ".repeat(indent)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Subcommand;
+
+    fn program() -> Command {
+        extend(
+            crate::Command::augment_subcommands(Command::new("conclave")).subcommand(Command::new("server")),
+        )
+    }
+
+    #[test]
+    fn every_command_is_in_exactly_one_group() {
+        let program = program();
+        let mut commands: Vec<&str> = program.get_subcommands().map(Command::get_name).collect();
+        let mut grouped: Vec<&str> = GROUPS
+            .iter()
+            .flat_map(|(_, names)| names.iter().copied())
+            .collect();
+        commands.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(commands, grouped);
+    }
+
+    #[test]
+    fn every_example_has_a_comment_and_fits_on_a_line() {
+        let (program, examples) = (program(), examples());
+        let lines = EXAMPLES.lines().filter(|line| !line.is_empty());
+        assert_eq!(lines.count(), examples.len() * 2);
+        for example in examples {
+            let (comment, line) = (example.comment, example.line);
+            assert!(comment.starts_with("# "), "{comment}");
+            assert!(comment.len().max(line.len()) <= 96, "clap would wrap {line}");
+            let mut names = program.get_subcommands().map(Command::get_name);
+            assert!(names.any(|name| example.of_subcommand(name).is_some()), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_command_shows_its_own_examples_and_one_for_each_subcommand() {
+        let program = program();
+        let footer = |name: &str| {
+            let command = program.find_subcommand(name).expect("a command");
+            command.get_after_help().expect("a footer").to_string()
+        };
+        assert!(!footer("delete").contains("delete-version"));
+        assert_eq!(footer("audit").matches("conclave audit list").count(), 1);
+        assert!(footer("dev").contains("conclave dev env") && footer("dev").contains("conclave dev\n"));
+    }
+}
