@@ -12,7 +12,7 @@ use std::{
 };
 
 /// The part of a denial by which the nodes report an invalid token. It has no error code of its own.
-const INVALID_TOKEN: &str = "the token is unknown, expired or revoked";
+const INVALID_TOKEN: &str = "expired or revoked";
 /// The part of a denial by which the nodes report a caller without a credential.
 const UNIDENTIFIED: &str = "the caller could not be identified";
 

@@ -25,7 +25,6 @@ pub struct LoginDetails {
     pub policies: Vec<String>,
     /// Zero if the token does not expire.
     pub ttl_s: u64,
-    pub has_limited_uses: bool,
 }
 
 impl AuthMount {
@@ -86,8 +85,6 @@ impl IssuedToken {
             client_token: String,
             policies: Option<Vec<String>>,
             lease_duration: u64,
-            #[serde(default)]
-            num_uses: u64,
         }
         let Response { auth } = response.expect()?;
         Ok(Self {
@@ -95,7 +92,6 @@ impl IssuedToken {
             details: Some(LoginDetails {
                 policies: auth.policies.unwrap_or_default(),
                 ttl_s: auth.lease_duration,
-                has_limited_uses: auth.num_uses > 0,
             }),
         })
     }

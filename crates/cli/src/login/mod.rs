@@ -176,25 +176,19 @@ impl Session {
     /// is stored even if the request fails, because the login may not be repeatable.
     async fn describe(anonymous: &Client, issued: &IssuedToken, format: Format) -> Result<Self, CliError> {
         let client = anonymous.with_token(&issued.token)?;
-        let Some(details) = &issued.details else {
-            return Self::look_up(&client).await.map_err(|error| match error {
-                ClientError::Denied(denial) if is_invalid_token(&denial) => ClientError::Denied(format!(
-                    "{denial}; check that it is a token of this cluster, or log in with another --method"
-                ))
-                .into(),
-                error => error.into(),
-            });
-        };
-        if !details.has_limited_uses {
-            match Self::look_up(&client).await {
-                Ok(session) => return Ok(session),
-                Err(error) if format == Format::Text => {
-                    print_stderr(&format!(
-                        "The login succeeded, but the first request with its token failed: {error}"
-                    ));
-                }
-                Err(_) => {}
+        let (error, details) = match (Self::look_up(&client).await, &issued.details) {
+            (Ok(session), _) => return Ok(session),
+            (Err(error), Some(details)) => (error, details),
+            (Err(ClientError::Denied(denial)), None) if is_invalid_token(&denial) => {
+                let advice = "check that it is a token of this cluster, or log in with another --method";
+                return Err(ClientError::Denied(format!("{denial}; {advice}")).into());
             }
+            (Err(error), None) => return Err(error.into()),
+        };
+        if format == Format::Text {
+            print_stderr(&format!(
+                "Warning: the login succeeded, but the first request with its token failed: {error}"
+            ));
         }
         let ttl_ms = details.ttl_s.saturating_mul(1_000);
         Ok(Self {
