@@ -16,6 +16,7 @@ use conclave_env::{
     names::{self, Objects, Variable},
 };
 use std::{
+    collections::BTreeSet,
     io::{self, IsTerminal, Write},
     path::{Path, PathBuf},
 };
@@ -113,8 +114,8 @@ impl Export {
             Objects::Whole
         };
         let mut variables = Vec::new();
-        for prefix in &self.prefix {
-            let prefix = names::directory(prefix);
+        let prefixes = self.prefix.iter().map(|prefix| names::directory(prefix));
+        for prefix in prefixes.collect::<BTreeSet<_>>() {
             let secrets = store.get_prefix(&prefix).await?;
             // An empty export would replace a working file after a typo or a lost permission.
             if secrets.is_empty() {
@@ -133,7 +134,7 @@ impl Export {
                 );
             }
         }
-        for name in &self.fields_of {
+        for name in self.fields_of.iter().collect::<BTreeSet<_>>() {
             let secret = match store.get(name, None).await {
                 Ok(secret) => secret,
                 Err(error) => return Err(explain_not_found(&client, &location, name, error).await.into()),

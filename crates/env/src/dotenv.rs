@@ -146,9 +146,8 @@ impl<'a> Parser<'a> {
         let (value, warning) = match self.rest.chars().next() {
             Some('\'') => (self.single_quoted()?, None),
             Some('"') => {
-                let value = self.double_quoted()?;
-                let warning = expansion_warning(&value);
-                (value, warning)
+                let quoted = self.double_quoted()?;
+                (unescape(quoted), double_quoted_warning(quoted))
             }
             Some('#') if has_space => (Zeroizing::default(), None),
             _ => {
@@ -183,11 +182,7 @@ impl<'a> Parser<'a> {
         if first.starts_with('`') && !first[1..].contains('`') {
             return Err("backticks are not quotes; use single or double quotes".to_owned());
         }
-        let mut hashes = first.match_indices('#').map(|(position, _)| position);
-        let comment = hashes.find(|position| first[..*position].ends_with(is_blank));
-        Ok(self
-            .take(comment.unwrap_or(first.len()))
-            .trim_end_matches(is_blank))
+        Ok(self.take(before_comment(first).len()).trim_end_matches(is_blank))
     }
 
     /// Advances to the end of the last of consecutive PEM blocks.
@@ -202,7 +197,7 @@ impl<'a> Parser<'a> {
                 break;
             }
             is_open = !next.trim_start().starts_with(PEM_END);
-            self.take(1 + next.len());
+            self.take(1 + before_comment(next).len());
         }
         if is_open {
             return Err("the PEM block has no END line".to_owned());
@@ -225,7 +220,8 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn double_quoted(&mut self) -> Result<Zeroizing<String>, String> {
+    /// Returns the text between the quotes, with its escapes.
+    fn double_quoted(&mut self) -> Result<&'a str, String> {
         self.take(1);
         let mut is_escaped = false;
         let length = self.rest.bytes().position(|byte| {
@@ -235,7 +231,7 @@ impl<'a> Parser<'a> {
         });
         let quoted = self.take(length.ok_or("the double quote is never closed")?);
         self.take(1);
-        Ok(unescape(quoted))
+        Ok(quoted)
     }
 
     /// Takes the rest of the line, without the line feed.
@@ -282,6 +278,17 @@ fn expansion_warning(value: &str) -> Option<&'static str> {
     (value.contains("${") || value.contains("$(")).then_some("`${...}` and `$(...)` are not expanded")
 }
 
+fn double_quoted_warning(quoted: &str) -> Option<&'static str> {
+    if [r"\t", r"\\", "\\\""]
+        .into_iter()
+        .any(|escape| quoted.contains(escape))
+    {
+        Some(r#"`\t`, `\\` and `\"` are escapes, although Node's dotenv keeps their backslash"#)
+    } else {
+        expansion_warning(quoted)
+    }
+}
+
 fn unquoted_warning(value: &str) -> Option<&'static str> {
     if value.starts_with('`') {
         Some("the backticks are part of the value, although Node's dotenv reads them as quotes")
@@ -304,6 +311,12 @@ fn with_line_feeds(text: &str) -> Zeroizing<String> {
         previous = character;
     }
     converted
+}
+
+fn before_comment(line: &str) -> &str {
+    let mut hashes = line.match_indices('#').map(|(position, _)| position);
+    let comment = hashes.find(|position| line[..*position].ends_with(is_blank));
+    &line[..comment.unwrap_or(line.len())]
 }
 
 fn first_line(text: &str) -> &str {
@@ -371,7 +384,7 @@ mod tests {
     fn pem_blocks_span_lines_with_or_without_quotes() {
         for value in [PEM.to_owned(), format!("{PEM}\n{PEM}")] {
             for quote in ["", "'", "\""] {
-                let text = format!("A={quote}{value}{quote}\nB=b\n");
+                let text = format!("A={quote}{value}{quote} # comment\nB=b\n");
                 assert_eq!(assignments(&text), [format!("A={value}"), "B=b".to_owned()]);
             }
         }
@@ -402,9 +415,10 @@ mod tests {
 
     #[test]
     fn values_that_other_programs_read_differently_have_a_warning() {
-        let entries = parse("A=${B}\nB=\"$(id)\"\nC=a#b\nD=`d`\nE='${B}#'\nF=pa$s # comment").unwrap();
+        let entries =
+            parse("A=${B}\nB=\"$(id)\"\nC=a#b\nD=`d`\nE='${B}#'\nF=pa$s # comment\nG=\"C:\\temp\"").unwrap();
         let warned: Vec<bool> = entries.iter().map(|entry| entry.warning.is_some()).collect();
-        assert_eq!(warned, [true, true, true, true, false, false]);
+        assert_eq!(warned, [true, true, true, true, false, false, true]);
     }
 
     proptest! {

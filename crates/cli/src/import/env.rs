@@ -3,12 +3,12 @@
 use crate::{
     CliError,
     connection::Connection,
-    location::LocationArgs,
-    output::{Format, print_stderr, table},
+    location::{LocationArgs, mount_hint},
+    output::{Format, table},
     progress::Progress,
     run::is_reserved_variable,
 };
-use clap::Args;
+use clap::{Args, builder::NonEmptyStringValueParser};
 use conclave_client::{ClientError, PutOptions, StoreClient};
 use conclave_env::{
     dotenv::{self, Entry},
@@ -36,7 +36,7 @@ pub struct Env {
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// The directory for the secrets, such as app/dev/. Default: the top of the mount
-    #[arg(long, value_name = "PREFIX")]
+    #[arg(long, value_name = "PREFIX", value_parser = NonEmptyStringValueParser::new())]
     prefix: Option<String>,
     /// Only report which secrets are new, changed and unchanged
     #[arg(long)]
@@ -95,22 +95,23 @@ impl Env {
         for entry in &entries {
             for warning in warnings(entry) {
                 let message = format!("line {}, {}: {warning}", entry.line, entry.name);
-                match format {
-                    Format::Text => print_stderr(&format!("Warning: {message}")),
-                    Format::Json => {
-                        format.print_stderr(&serde_json::json!({ "warning": message }).to_string())
-                    }
-                }
+                warn(&message, format);
             }
         }
         let location = self.location.resolve(&self.connection)?;
-        let store = self.connection.client()?.store(&location);
+        let client = self.connection.client()?;
+        let store = client.store(&location);
 
         // The listing also tells a missing mount from missing secrets.
         let listed = match store.list(&prefix).await {
             Err(ClientError::Denied(_)) => Vec::new(),
             listed => listed?,
         };
+        if listed.is_empty()
+            && let Some(hint) = mount_hint(&client, &location, &prefix).await
+        {
+            warn(&hint, format);
+        }
         let mut variables = compare_all(&store, &prefix, &entries, format).await?;
         let written = if self.dry_run {
             Ok(())
@@ -149,6 +150,13 @@ impl Env {
         })?;
         Ok(written?)
     }
+}
+
+fn warn(message: &str, format: Format) {
+    format.print_stderr(&match format {
+        Format::Text => format!("Warning: {message}"),
+        Format::Json => serde_json::json!({ "warning": message }).to_string(),
+    });
 }
 
 fn read_entries(file: &Path) -> Result<Vec<Entry>, CliError> {
@@ -299,7 +307,15 @@ async fn write(store: &StoreClient, variable: &ImportedVariable<'_>) -> Result<u
     let (name, value) = (variable.name.as_str(), variable.value);
     let written = match store.put(name, value, PutOptions::activating()).await {
         Err(ClientError::Invalid(reason)) if reason.contains(CAS_REQUIRED) => {
-            let compared = variable.version.unwrap_or(0);
+            // A check-and-set names the active version even if it is deleted or expired.
+            let compared = match variable.version {
+                Some(version) => version,
+                None => match store.info(name).await {
+                    Ok(secret) => secret.active.unwrap_or(0),
+                    Err(ClientError::NotFound(_) | ClientError::Denied(_)) => 0,
+                    Err(error) => return Err(error),
+                },
+            };
             store
                 .put(name, value, PutOptions::new(true, Some(compared)))
                 .await
