@@ -45,6 +45,7 @@ mod scaleway;
 mod setec_conformance;
 mod shared_rules;
 mod smoke;
+mod store_api;
 mod store_commands;
 mod streams;
 mod tailscale;

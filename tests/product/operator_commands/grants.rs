@@ -1,6 +1,7 @@
 //! Grants that name namespaces and mounts, and how mistakes in grants are reported.
 
 use super::{add_grants, mount_with_secret};
+use conclave_client::store::Location;
 use conclave_testkit::{TIMEOUT, TestCluster, setec::send, tailscale::Tailnet, vault::Vault};
 use serde_json::json;
 use std::fs;
@@ -143,4 +144,21 @@ async fn config_check_fails_on_an_unusable_grants_file() {
             "{shown}"
         );
     }
+}
+
+#[tokio::test]
+async fn a_mount_grant_applies_on_the_native_routes() {
+    let mut cluster = TestCluster::builder().nodes(1).start().await;
+    let rules = r#""uri:app" = [{ action = ["get", "info"], secret = ["*"], mount = "apps" }]"#;
+    add_grants(&mut cluster, rules).await;
+    let client = cluster.client_as(Some(&cluster.identity("uri:app")));
+    for (mount, count) in [("apps", Some(1)), ("other", None)] {
+        mount_with_secret(&Vault::root(&cluster), "", mount).await;
+        let store = client.store(&Location::new(None, Some(mount)));
+        let values = store.get_prefix("").await;
+        assert_eq!(values.ok().map(|values| values.len()), count, "{mount}");
+        assert_eq!(store.get("app", None).await.is_ok(), count.is_some(), "{mount}");
+    }
+    let me = client.whoami().await.expect("the caller");
+    assert_eq!(me.grants[0].mount.as_deref(), Some("apps"));
 }
