@@ -274,6 +274,38 @@ async fn a_token_needs_the_equivalent_kv_capabilities() {
 }
 
 #[tokio::test]
+async fn a_batch_does_not_use_up_a_token_with_too_few_uses() {
+    let (cluster, root) = cluster_with_mount().await;
+    let admin = cluster.client().store(&Location::default());
+    for name in ["a", "b", "c"] {
+        put(&admin, name, name).await;
+    }
+    root.write_policy("reader", r#"path "secret/data/*" { capabilities = ["read"] }"#)
+        .await;
+    let (limited, _) = root
+        .create_token(json!({"policies": ["reader"], "num_uses": 2}))
+        .await;
+    let client = cluster
+        .client_as(None)
+        .with_token(limited.token())
+        .expect("a token");
+    let store = client.store(&Location::default());
+    let selected = ["a", "b", "c"].map(|name| SecretSelector::new(name, None));
+    assert_fails(store.get_many(&selected).await, "denied");
+    assert_eq!(store.get_many(&selected[..2]).await.expect("the values").len(), 2);
+    assert_fails(store.get("a", None).await, "denied");
+}
+
+#[tokio::test]
+async fn the_client_splits_a_batch_of_large_values() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let store = cluster.client().store(&Location::default());
+    put(&store, "large", &"x".repeat(1 << 20)).await;
+    let selected = vec![SecretSelector::new("large", None); 17];
+    assert_eq!(store.get_many(&selected).await.expect("the values").len(), 17);
+}
+
+#[tokio::test]
 async fn only_an_operator_learns_which_mounts_exist() {
     let (cluster, root) = cluster_with_mount().await;
     root.post("team/sys/mounts/hidden", json!({"type": "kv-v2"}))

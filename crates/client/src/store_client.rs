@@ -181,18 +181,26 @@ impl StoreClient {
     /// version 0.1.0.
     ///
     /// Each value is read and audited separately, so the result is not a snapshot. A secret that was selected by
-    /// [`SecretSelector::if_changed`] and has not changed is omitted, and not audited.
+    /// [`SecretSelector::if_changed`] and has not changed is omitted, and not audited. Many or large
+    /// values take several requests.
     pub async fn get_many(&self, secrets: &[SecretSelector]) -> Result<Vec<NamedValue>, ClientError> {
         let mut values = Vec::with_capacity(secrets.len());
-        for batch in secrets.chunks(GetSecrets::SECRETS_MAX) {
+        let (mut rest, mut batch_size) = (secrets, GetSecrets::SECRETS_MAX);
+        while !rest.is_empty() {
+            let (batch, later) = rest.split_at(batch_size.min(rest.len()));
             let mut request = GetSecrets::default();
             request.location = self.location.clone();
             request.secrets = batch.to_vec();
             let response = self.client.read_new_route::<SecretValues>("store/get", &request);
             values.extend(match response.await {
                 Err(error) if self.can_use_setec(&error) => self.get_through_setec(request.secrets).await?,
+                Err(ClientError::Invalid(reason)) if reason == GetSecrets::TOO_LARGE && batch.len() > 1 => {
+                    batch_size = batch.len().div_ceil(4);
+                    continue;
+                }
                 response => response?.secrets,
             });
+            rest = later;
         }
         Ok(values)
     }
@@ -267,6 +275,9 @@ impl StoreClient {
 
     /// Activates the highest readable version below the active one. Requires `info` and `activate`. **Not idempotent**: each
     /// call goes back one more version.
+    ///
+    /// The cluster does not record which versions were active before, so this may be one that was only staged. The choice and
+    /// the activation are two requests, and the second overrides a concurrent activation.
     pub async fn rollback(&self, name: &str) -> Result<Rollback, ClientError> {
         let secret = self.info(name).await?;
         let readable = secret

@@ -209,6 +209,8 @@ impl GetSecrets {
     pub const SECRETS_MAX: usize = 256;
     /// The maximum total size of the values in one response.
     pub const VALUE_BYTES_MAX: usize = 16 << 20;
+    /// The message of the error for values that exceed [`Self::VALUE_BYTES_MAX`].
+    pub const TOO_LARGE: &str = "the values have more than 16 MiB together; request fewer secrets";
 }
 
 /// A value to read.

@@ -12,12 +12,16 @@ use crate::{
 use axum::response::{IntoResponse, Response};
 use conclave_api::{ApiResponse, token_auth::SecretAccess};
 use conclave_cluster::model::{Action, Version};
-use conclave_proto::store::{
-    GetSecrets, ListSecrets, NamedValue, SecretDescription, SecretPage, SecretRequest, SecretSelector,
-    SecretSummary, SecretValues, VersionDescription, VersionStatus,
+use conclave_proto::{
+    messages::ErrorCode,
+    store::{
+        GetSecrets, ListSecrets, NamedValue, SecretDescription, SecretPage, SecretRequest, SecretSelector,
+        SecretSummary, SecretValues, VersionDescription, VersionStatus,
+    },
 };
 use conclave_service::operations::{
-    BatchRead, ListedSecret, SearchQuery, SecretDetails, UnavailableReason, VersionFacts, WantedVersion,
+    BatchRead, ListedSecret, OperationError, SearchQuery, SecretDetails, UnavailableReason, VersionFacts,
+    WantedVersion,
 };
 use conclave_types::{name::SecretName, plaintext};
 use hyper::StatusCode;
@@ -105,6 +109,7 @@ pub(crate) async fn get(call: Call) -> Result<Response, NativeError> {
         };
         reads.push(BatchRead { caller, name, wanted });
     }
+    check_uses_left(&call, &reads).await?;
     let app = &call.app;
     let values = app
         .operations
@@ -112,6 +117,9 @@ pub(crate) async fn get(call: Call) -> Result<Response, NativeError> {
         .await;
     let values = values.map_err(|failure| match failure.position {
         Some(position) => mount.error(failure.error, &request.secrets[position].name),
+        None if matches!(failure.error, OperationError::TooLarge { .. }) => {
+            NativeError::new(ErrorCode::TooLarge, GetSecrets::TOO_LARGE)
+        }
         None => NativeError::from(failure.error),
     })?;
     let mut response = SecretValues::default();
@@ -124,6 +132,24 @@ pub(crate) async fn get(call: Call) -> Result<Response, NativeError> {
     }
     // `Json` would reallocate its buffer, and leave copies of the values behind.
     Ok(ApiResponse::json_bytes(StatusCode::OK, plaintext::json(&response)).into_response())
+}
+
+/// Each read spends one use of a limited token. One with too few would be used up by a batch that returns nothing.
+async fn check_uses_left(call: &Call, reads: &[BatchRead]) -> Result<(), NativeError> {
+    let is_limited = matches!(reads, [first, _, ..] if first.caller.basis.to_spend().is_some());
+    let Some(token) = call.credential.token().filter(|_| is_limited) else {
+        return Ok(());
+    };
+    match token.describe().await?.uses_left {
+        Some(left) if u64::from(left) < reads.len() as u64 => {
+            let message = format!(
+                "access denied: reading {} secrets takes as many uses, and the token has {left} left",
+                reads.len()
+            );
+            Err(NativeError::new(ErrorCode::Denied, message))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn parse_selector(selector: &SecretSelector) -> Result<(SecretName, WantedVersion), NativeError> {

@@ -90,9 +90,10 @@ impl Operations {
                 let (position, value) = result?;
                 size_bytes += value.as_ref().map_or(0, |found| found.value.len());
                 if size_bytes > bytes_max && reads.len() > 1 {
-                    return Err(of_batch(OperationError::Invalid(format!(
-                        "the values have more than {bytes_max} bytes together; request fewer secrets"
-                    ))));
+                    return Err(of_batch(OperationError::TooLarge {
+                        size_bytes,
+                        limit_bytes: bytes_max,
+                    }));
                 }
                 values[position] = value;
             }
