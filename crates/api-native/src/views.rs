@@ -17,7 +17,7 @@ use conclave_proto::{
 };
 use conclave_service::{
     mounts::{Engine, LocatedMount, Namespace},
-    operations::{Caller, OperationError},
+    operations::OperationError,
 };
 use conclave_types::grants::{Action as Right, Grants, WrittenGrant};
 use std::sync::Arc;
@@ -25,14 +25,7 @@ use std::sync::Arc;
 /// Describes the caller. Like Vault's `lookup-self` it is not audited, and it spends no use of a token.
 pub(super) async fn whoami(call: Call) -> Result<Json<CallerDescription>, NativeError> {
     let caller = &call.caller;
-    // No command follows whose preconditions would notice a revocation.
-    let confirming = caller
-        .basis
-        .reauthorize(PreconditionGranularity::Records, call.app.deadline());
-    if !confirming.await.map_err(OperationError::from)? {
-        let message = "access denied: the credential is expired or revoked";
-        return Err(NativeError::new(ErrorCode::Denied, message));
-    }
+    confirm_caller(&call).await?;
     let grants = caller.current_grants();
     let mut shown = CallerDescription::default();
     shown.principal = caller.principal.to_string();
@@ -62,7 +55,7 @@ pub(super) async fn grants(call: Call) -> Result<Json<GrantList>, NativeError> {
 }
 
 pub(super) async fn mounts(call: Call) -> Result<Json<MountList>, NativeError> {
-    let (_, mounts) = visible_mounts(&call, "the list of mounts").await?;
+    let (_, mounts) = visible_mounts(&call).await?;
     let mut list = MountList::default();
     list.mounts = mounts
         .iter()
@@ -73,7 +66,7 @@ pub(super) async fn mounts(call: Call) -> Result<Json<MountList>, NativeError> {
 
 /// Every namespace has built-in mounts, so a caller who sees all mounts sees all namespaces.
 pub(super) async fn namespaces(call: Call) -> Result<Json<NamespaceList>, NativeError> {
-    let (top, mut mounts) = visible_mounts(&call, "the list of namespaces").await?;
+    let (top, mut mounts) = visible_mounts(&call).await?;
     mounts.retain(|mounted| Some(&mounted.namespace.path) != top.as_ref().map(|top| &top.path));
     mounts.dedup_by(|a, b| a.namespace.path == b.namespace.path);
     let mut list = NamespaceList::default();
@@ -125,24 +118,39 @@ pub(super) async fn policy(call: Call) -> Result<Json<PolicyDescription>, Native
 
 const POLICY_NAME_BYTES_MAX: usize = 512;
 
-/// Audits the request as `what`. Returns the requested namespace, and the mounts at or below it in which the caller has a
-/// permission. A caller with `audit` or `operate` sees all mounts, and learns if the namespace does not exist.
-async fn visible_mounts(
-    call: &Call,
-    what: &str,
-) -> Result<(Option<Namespace>, Vec<Arc<LocatedMount>>), NativeError> {
+/// Checks that the credential is still valid, for a request without a command, whose preconditions would do that.
+async fn confirm_caller(call: &Call) -> Result<(), NativeError> {
+    let confirming = call
+        .caller
+        .basis
+        .reauthorize(PreconditionGranularity::Records, call.app.deadline());
+    if confirming.await.map_err(OperationError::from)? {
+        return Ok(());
+    }
+    let message = "access denied: the credential is expired or revoked";
+    Err(NativeError::new(ErrorCode::Denied, message))
+}
+
+/// Returns the requested namespace, and the mounts at or below it in which the caller has a permission. A caller with `audit`
+/// or `operate` sees all mounts, and learns if the namespace does not exist.
+///
+/// Like Vault's preflight request, it is not audited and spends no use of a token, because clients send it for hints.
+async fn visible_mounts(call: &Call) -> Result<(Option<Namespace>, Vec<Arc<LocatedMount>>), NativeError> {
     let request: NamespaceRequest = call.parse_body()?;
     let (app, deadline, token) = (&call.app, call.app.deadline(), call.credential.token());
-    let mut auditing = call.caller.clone();
-    if token.is_some() || !call.caller.current_grants().is_empty() {
-        // Reading records requires `operate`. The result is filtered instead.
-        auditing = Caller {
-            grants: Arc::new(Grants::cluster_wide(&[Right::Operate])),
-            ..auditing
-        };
-    }
-    app.operations.look_at_records(&auditing, what, deadline).await?;
+    app.sealer.keyring_by(deadline).await?;
+    let barrier = app.cluster.read_barrier(deadline).await;
+    barrier.map_err(OperationError::from)?;
+    confirm_caller(call).await?;
     let grants = call.caller.current_grants();
+    if token.is_none() && grants.is_empty() {
+        let subject = Subject::Other("the list of mounts");
+        return Err(app
+            .operations
+            .deny(&call.caller, Action::List, subject, deadline)
+            .await
+            .into());
+    }
     let sees_all = grants.allows_cluster(Right::Operate) || grants.allows_cluster(Right::Audit);
     let Some(top) = find_namespace(call, request.namespace.as_deref()).await? else {
         return if sees_all {

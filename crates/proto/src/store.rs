@@ -394,7 +394,7 @@ pub struct MetadataEdit {
     pub tags: Option<Vec<String>>,
     /// Sets keys of the custom metadata. `None` removes the key.
     pub custom: BTreeMap<String, Option<String>>,
-    /// How many versions to retain. 0 removes the secret's own limit.
+    /// How many versions to retain. 0 removes the secret's own limit; the mount's then applies, or the default of 10.
     pub max_versions: Option<u32>,
     pub cas_required: Option<bool>,
     /// The TTL of new versions, after which they are soft-deleted. 0 removes it.
