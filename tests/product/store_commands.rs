@@ -223,6 +223,11 @@ async fn put_changes_fields_and_keeps_the_others() {
     succeed(&cluster, "delete db --soft", "");
     run(&cluster, "put db --field user", "x").expect(3);
 
+    succeed(&cluster, "put plain", "text");
+    run(&cluster, "put plain --field user", "x").expect(5);
+    succeed(&cluster, "put plain --field value --activate", "other");
+    assert_eq!(succeed(&cluster, "get plain", ""), "other");
+
     succeed(&cluster, "put new --field a --field b --generate", "");
     let (fields, _) = vault.fields("new").await;
     assert_eq!(fields["a"].as_str().map(str::len), Some(32));

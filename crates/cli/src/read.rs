@@ -286,10 +286,15 @@ impl From<&SecretDescription> for SummaryRow {
         let versions = secret.versions.iter();
         let held = versions
             .filter(|version| matches!(version.state, VersionStatus::Enabled | VersionStatus::Disabled));
+        let versions: Vec<u32> = held.map(|version| version.version).collect();
         Self {
             name: secret.name.clone(),
-            versions: held.map(|version| version.version).collect(),
-            active_version: secret.active.unwrap_or(0),
+            // As in a listing, a deleted version does not count as active.
+            active_version: secret
+                .active
+                .filter(|active| versions.contains(active))
+                .unwrap_or(0),
+            versions,
         }
     }
 }

@@ -100,7 +100,7 @@ pub struct DeleteVersion {
 ///
 /// Without version numbers it restores the first of these that is deleted: the whole secret, if the Scaleway API scheduled its
 /// deletion; the active version; the highest deleted version. Destroyed versions cannot be restored. Requires `delete`, and
-/// `info` without version numbers.
+/// `info` to restore a whole secret.
 #[derive(Args, Debug)]
 pub struct Undelete {
     /// The secret's name
@@ -227,7 +227,11 @@ async fn soft_delete(target: &SecretTarget<'_>, numbers: &[u32], format: Format)
     let deleted = target.store().soft_delete(target.name, numbers).await;
     let deleted = target.explain("delete", deleted).await?;
     format.print(&json!({"name": target.name, "soft_deleted": deleted}), || {
-        report_versions(&deleted, "soft-deleted", "nothing was deleted")
+        report_versions(
+            &deleted,
+            "soft-deleted",
+            "nothing was deleted: the version is already deleted, or does not exist",
+        )
     })?;
     if let (Format::Text, [version]) = (format, deleted.as_slice()) {
         print_stderr(&format!(
@@ -244,7 +248,11 @@ impl Undelete {
         let restored = target.store().undelete(&self.name, &self.numbers).await;
         let restored = target.explain("delete", restored).await?;
         format.print(&json!({"name": self.name, "restored": restored}), || {
-            report_versions(&restored, "restored", "nothing was restored")
+            report_versions(
+                &restored,
+                "restored",
+                "nothing was restored: there is no such soft-deleted version",
+            )
         })
     }
 }

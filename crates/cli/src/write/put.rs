@@ -168,9 +168,17 @@ impl Put {
             }
             base => Some(target.explain("get", base).await?),
         };
-        let mut object = match &base {
-            Some(base) => Object::of_value(&base.value.0),
-            None => Object::from_strings(&BTreeMap::new()),
+        let replaces_text = matches!(texts.as_slice(), [("value", _)]);
+        let mut object = match base.as_ref().map(|base| Object::parse(base.bytes())) {
+            Some(Ok(object)) => object,
+            // Its readers expect the plain value.
+            Some(Err(_)) if !replaces_text => {
+                return Err(CliError::Invalid(format!(
+                    "the value of {target} is not a JSON object, so it cannot get fields; nothing was done. To replace it, \
+                     put a JSON object without --field"
+                )));
+            }
+            _ => Object::from_strings(&BTreeMap::new()),
         };
         for (name, json) in &texts {
             object = object.with(name, std::str::from_utf8(json).expect("JSON is UTF-8"));
