@@ -129,6 +129,7 @@ async fn bash_completes_commands_contexts_and_secret_names() {
         ("conclave get a", "a", "app/\n"),
         ("conclave get app/", "app/", "app/db\napp/prod/\n"),
         ("conclave run --prefix app/p", "app/p", "app/prod/\n"),
+        ("conclave run --env DB=app/d", "app/d", "app/db\n"),
         ("conclave info host:", "", "a\n"),
         ("conclave get od", "od", "odd\\$\\(name\\)\n"),
         ("conclave context use ", "", "staging\n"),

@@ -96,6 +96,14 @@ struct BackupSummary<'c> {
 
 impl Backup {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
+        if let (None, Some(file)) = (&self.action, &self.file) {
+            target::check_name(file)?;
+        }
+        if self.action.is_some() && self.output.is_some() {
+            return Err(CliError::Usage(
+                "`backup verify` writes no file, so it takes no --output".to_owned(),
+            ));
+        }
         match (self.action, self.output.or(self.file)) {
             (Some(Action::Verify(verify)), _) => verify_file(&verify.backup, &verify.signers, format),
             (None, Some(file)) => download_backup(&file, &self.connection, format).await,
@@ -105,7 +113,6 @@ impl Backup {
 }
 
 async fn download_backup(file: &Path, connection: &Connection, format: Format) -> Result<(), CliError> {
-    target::check_name(file)?;
     let mut download = connection.client()?.backup().await?;
     let mut output = NewFile::begin(file, 0o600)?;
     let progress = Progress::start(format, "taking a backup".to_owned());

@@ -12,7 +12,8 @@ use clap_complete::{Shell, generate};
 /// Print a shell completion script
 ///
 /// It completes commands and options. In bash, zsh and fish it also completes the names of contexts and secrets.
-/// Completing a secret's name lists secrets in the cluster, which is audited.
+/// Completing a secret's name lists secrets in the cluster, which is audited and spends a use of a
+/// token with limited uses.
 #[derive(Args, Debug)]
 pub struct Completions {
     /// The shell

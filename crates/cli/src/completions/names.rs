@@ -27,12 +27,18 @@ enum NameKind {
 
 /// The words that can replace `word`, which follows the arguments `before`.
 pub(super) fn complete(definition: Command, before: &[String], word: &str) -> Vec<String> {
-    let (option, prefix) = match word.find('=') {
+    let (mut option, mut prefix) = match word.find('=') {
         Some(position) if word.starts_with("--") => word.split_at(position + 1),
         _ if word.starts_with('-') => return Vec::new(),
         _ => ("", word),
     };
-    let mut names = match parse(definition, before, option) {
+    let mut found = parse(definition.clone(), before, option);
+    // `run --env VARIABLE=NAME` has the secret's name after the variable.
+    if let (None, Some(position)) = (&found, prefix.find('=')) {
+        (option, prefix) = word.split_at(option.len() + position + 1);
+        found = parse(definition, before, option);
+    }
+    let mut names = match found {
         Some((NameKind::Context, _)) => context::names(),
         Some((NameKind::Secret, matches)) => secret_names(&matches, prefix).unwrap_or_default(),
         None => Vec::new(),
@@ -42,10 +48,11 @@ pub(super) fn complete(definition: Command, before: &[String], word: &str) -> Ve
     names.iter().map(|name| format!("{option}{name}")).collect()
 }
 
-/// Returns what the next argument names, and the arguments of its subcommand. `option` is `--NAME=` or empty.
+/// Returns what the next argument names, and the arguments of its subcommand. `option` is the part of
+/// that argument before the name, such as `--context=`.
 fn parse(definition: Command, before: &[String], option: &str) -> Option<(NameKind, ArgMatches)> {
     let mut line = vec![definition.get_name().to_owned()];
-    line.extend(before.iter().map(|word| expand_home(word)));
+    line.extend(before.iter().map(|word| expand(word)));
     line.push(format!("{option}{CURSOR}"));
     let mut definition = definition.ignore_errors(true);
     let all = definition.try_get_matches_from_mut(line).ok()?;
@@ -54,19 +61,26 @@ fn parse(definition: Command, before: &[String], option: &str) -> Option<(NameKi
     while let Some((name, inner)) = matches.subcommand() {
         (command, matches) = (command.find_subcommand(name)?, inner);
     }
-    let has_cursor = |argument: &&Arg| text_of(matches, argument.get_id().as_str()) == Some(CURSOR);
+    let has_cursor = |argument: &&Arg| {
+        text_of(matches, argument.get_id().as_str()).is_some_and(|text| text.ends_with(CURSOR))
+    };
     let argument = command.get_arguments().find(has_cursor)?;
     let kind = match argument.get_long().unwrap_or(argument.get_id().as_str()) {
         "context" | "context_name" => NameKind::Context,
         "secret" | "prefix" | "fields-of" => NameKind::Secret,
+        "env" | "file" if command.get_name() == "run" && !option.is_empty() => NameKind::Secret,
         "name" if takes_secrets && argument.is_positional() => NameKind::Secret,
         _ => return None,
     };
     Some((kind, matches.clone()))
 }
 
-/// Expands `~/`, because shells pass the words as they were typed.
-fn expand_home(word: &str) -> String {
+/// Removes surrounding quotes or expands `~/`, because shells pass the words as they were typed.
+fn expand(word: &str) -> String {
+    let unquote = |quote: char| word.strip_prefix(quote)?.strip_suffix(quote);
+    if let Some(unquoted) = unquote('"').or_else(|| unquote('\'')) {
+        return unquoted.to_owned();
+    }
     match (word.strip_prefix("~/"), env::var("HOME")) {
         (Some(rest), Ok(home)) => format!("{home}/{rest}"),
         _ => word.to_owned(),
@@ -159,6 +173,8 @@ mod tests {
         ] {
             assert_eq!(kind_after(line, ""), Some(NameKind::Secret), "{line}");
         }
+        assert_eq!(kind_after("run --env", "DB="), Some(NameKind::Secret));
+        assert_eq!(kind_after("run --env", ""), None);
         for (line, option) in [
             ("context use", ""),
             ("get --context", ""),
