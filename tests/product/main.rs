@@ -19,6 +19,7 @@ mod cli;
 mod cli_conventions;
 mod client_failover;
 mod crud;
+mod daily_work;
 mod dev_mode;
 mod env_files;
 mod import_deleted;

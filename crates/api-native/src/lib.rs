@@ -155,6 +155,7 @@ pub fn router() -> Router<Arc<AppState>> {
         .route("backup", Operate, get(backup::download))
         .route("seal", Operate, get(seal::show))
         .route("seal/retry", Operate, post(seal::retry))
+        .route("seal/seal", Operate, post(seal::seal_node))
         .route("seal/rotate", Operate, post(seal::rotate))
         .route("seal/rotate-after-leak", Operate, post(seal::rotate_after_leak))
         .route("seal/rekey", Operate, post(seal::rekey))

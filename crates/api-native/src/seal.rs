@@ -24,6 +24,11 @@ pub(super) async fn retry(PartitionTolerantCall(call): PartitionTolerantCall) ->
     )))
 }
 
+pub(super) async fn seal_node(call: Call) -> Result<Json<serde_json::Value>, NativeError> {
+    call.app.operator.seal_node(&call.caller).await?;
+    Ok(Json(serde_json::json!({})))
+}
+
 pub(super) async fn rotate(call: Call) -> SealResult {
     Ok(rotation_response(
         call.app.operator.rotate_keys(&call.caller).await?,

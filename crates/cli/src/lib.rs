@@ -18,6 +18,7 @@ mod connection;
 mod context;
 mod dev;
 mod devices;
+mod doctor;
 mod events;
 pub mod exit;
 mod export;
@@ -48,6 +49,7 @@ mod status;
 mod units;
 mod vault;
 mod version;
+mod views;
 mod write;
 
 pub use exit::CliError;
@@ -78,6 +80,7 @@ pub enum Command {
     Undelete(write::Undelete),
     Status(status::Status),
     Health(health::Health),
+    Doctor(doctor::Doctor),
     Audit(audit::Audit),
     Report(report::Report),
     Events(events::Events),
@@ -91,6 +94,9 @@ pub enum Command {
     Pki(pki::Pki),
     Vault(vault::Vault),
     Mount(mount::Mount),
+    Namespace(views::Namespace),
+    Policy(views::Policy),
+    Grants(views::Grants),
     Keys(keys::Keys),
     Devices(devices::Devices),
     Join(join::Join),
@@ -153,6 +159,10 @@ impl Command {
             Self::Seal(command) => command.run(format).await,
             Self::Pki(command) => command.run(format).await,
             Self::Vault(command) => command.run(format).await,
+            Self::Doctor(command) => command.run(format).await,
+            Self::Namespace(command) => command.run(format).await,
+            Self::Policy(command) => command.run(format).await,
+            Self::Grants(command) => command.run(format).await,
             Self::Mount(command) => command.run(format).await,
             Self::Keys(command) => command.run(format).await,
             Self::Devices(command) => command.run(format).await,

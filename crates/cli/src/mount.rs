@@ -1,15 +1,16 @@
-//! `conclave mount`: lists and restores mounts that were disabled through the Vault API.
+//! `conclave mount`: lists mounts, and restores those that were disabled through the Vault API.
 
 use super::{
     CliError,
     connection::Connection,
     output::{Format, table},
+    views::NamespaceArgs,
 };
 use clap::{Args, Subcommand};
-use conclave_proto::messages::RemovedMount;
+use conclave_proto::{messages::RemovedMount, views::MountDescription};
 use conclave_types::time::timestamp;
 
-/// List and restore disabled Vault mounts
+/// List mounts, and restore disabled ones
 #[derive(Args, Debug)]
 pub struct Mount {
     #[command(subcommand)]
@@ -18,6 +19,10 @@ pub struct Mount {
 
 #[derive(Subcommand, Debug)]
 enum Action {
+    /// List the secrets engines and auth methods of a namespace and of those below it
+    ///
+    /// Without `operate` or `audit`, you see only those in which you have a permission.
+    List(NamespaceArgs),
     /// List the disabled mounts that can be restored, newest first. Requires `operate`
     Removed {
         #[command(flatten)]
@@ -37,6 +42,14 @@ enum Action {
 impl Mount {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
         match self.action {
+            Action::List(scope) => {
+                let client = scope.connection.client()?;
+                let mounts = client.mounts(scope.namespace()?.as_deref()).await?;
+                let rows: Vec<_> = mounts.iter().map(mount_row).collect();
+                format.print(&mounts, || {
+                    table(["NAMESPACE", "PATH", "TYPE", "ACCESSOR", "DESCRIPTION"], &rows)
+                })
+            }
             Action::Removed { connection } => {
                 let removed = connection.client()?.removed_mounts().await?;
                 let rows: Vec<_> = removed.mounts.iter().map(row).collect();
@@ -53,6 +66,22 @@ impl Mount {
             }
         }
     }
+}
+
+fn mount_row(mount: &MountDescription) -> [String; 5] {
+    let namespace = match mount.namespace.as_str() {
+        "" => "root",
+        path => path,
+    };
+    let version = mount.kv_version.map(|version| format!(" v{version}"));
+    let default = if mount.is_default { " (default)" } else { "" };
+    [
+        namespace.to_owned(),
+        mount.path.clone(),
+        format!("{}{}{default}", mount.kind, version.unwrap_or_default()),
+        mount.accessor.clone(),
+        mount.description.replace(['\n', '\t'], " "),
+    ]
 }
 
 fn row(mount: &RemovedMount) -> [String; 5] {

@@ -1,4 +1,9 @@
-//! `conclave seal`: seal key generation, seal status, unseal retries, key rotation and rekeying.
+//! `conclave seal`: seal key generation, seal status, sealing and unsealing, key rotation and rekeying.
+
+mod init;
+mod unseal;
+
+pub use unseal::UnsealProgress;
 
 use super::{
     CliError,
@@ -15,7 +20,7 @@ use conclave_seal::KeyFile;
 use serde_json::json;
 use std::{future::Future, path::PathBuf, time::Duration};
 
-/// Create seal keys, show seal status, and rotate keys
+/// Initialize, unseal and seal nodes, and rotate keys
 #[derive(Args, Debug)]
 pub struct Seal {
     #[command(subcommand)]
@@ -24,13 +29,31 @@ pub struct Seal {
 
 #[derive(Subcommand, Debug)]
 enum Action {
+    /// Initialize a cluster that has a Shamir seal, and print its unseal keys and first root token
+    ///
+    /// Run it once, after the first start. It needs no credential. The keys are returned once, and the cluster does not store
+    /// them.
+    Init(init::Init),
+    /// Enter unseal keys at every sealed node. Exits with 6 while a node stays sealed
+    ///
+    /// Each key is sent to all addresses, so list the nodes themselves and not a load balancer. The nodes remember the keys, so
+    /// that each holder can run the command on their own host. It needs no credential.
+    Unseal(unseal::Unseal),
+    /// Seal every node in the addresses: it discards its keys and serves no client
+    ///
+    /// A sealed node still votes and replicates. Requires `operate`, or a token with `sudo` on sys/seal.
+    Seal(unseal::SealNodes),
     /// Generate a seal key file
     ///
     /// Writes 32 random bytes with mode 0600, and never overwrites a file. Keep a copy: without the key, the
     /// cluster cannot be unsealed.
     GenerateKey {
         /// The file to write, or "-" for standard output
-        file: PathBuf,
+        #[arg(long, short, value_name = "FILE", required_unless_present = "file")]
+        output: Option<PathBuf>,
+        /// The same as --output
+        #[arg(hide = true, conflicts_with = "output")]
+        file: Option<PathBuf>,
     },
     /// Show each node's seal status
     Status {
@@ -71,7 +94,11 @@ enum Action {
 impl Seal {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
         match self.action {
-            Action::GenerateKey { file } => {
+            Action::Init(command) => command.run(format).await,
+            Action::Unseal(command) => command.run(format).await,
+            Action::Seal(command) => command.run(format).await,
+            Action::GenerateKey { output, file } => {
+                let file = output.or(file).expect("clap requires one of them");
                 let (id, stream) = match NewFile::special(&file)? {
                     Some(mut special) => {
                         let id = KeyFile::generate_into(&mut special)?;

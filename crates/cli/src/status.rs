@@ -89,7 +89,10 @@ fn overall_result(answers: Vec<Result<NodeStatus, ClientError>>) -> Result<(), C
 }
 
 /// Names the members that keep the state machine version from being raised. Only upgraded nodes can tell.
-async fn pending_upgrade(client: &Client, answers: &[Result<NodeStatus, ClientError>]) -> Option<String> {
+pub(super) async fn pending_upgrade(
+    client: &Client,
+    answers: &[Result<NodeStatus, ClientError>],
+) -> Option<String> {
     for (position, answer) in answers.iter().enumerate() {
         if answer
             .as_ref()
@@ -108,7 +111,10 @@ async fn pending_upgrade(client: &Client, answers: &[Result<NodeStatus, ClientEr
 
 /// Reports nodes with different grants. The digest reveals a node that missed an update, even if it reports
 /// no error.
-fn differing_grants(addresses: &[String], answers: &[Result<NodeStatus, ClientError>]) -> Option<String> {
+pub(super) fn differing_grants(
+    addresses: &[String],
+    answers: &[Result<NodeStatus, ClientError>],
+) -> Option<String> {
     let mut holders: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (address, status) in addresses.iter().zip(answers) {
         if let Ok(status) = status {
@@ -196,7 +202,7 @@ fn role(role: NodeRole) -> &'static str {
 }
 
 /// The warnings to print below the table for one node.
-fn node_warnings(answer: &Result<NodeStatus, ClientError>) -> Vec<String> {
+pub(super) fn node_warnings(answer: &Result<NodeStatus, ClientError>) -> Vec<String> {
     let status = match answer {
         Err(error) => return vec![error.to_string()],
         Ok(status) => status,

@@ -99,14 +99,23 @@ impl KeyedClient {
     /// Sends a GET to an absolute path, and retries while the server is busy, sealed or unreachable. Other
     /// error statuses are returned as a [`KeyedAnswer`].
     pub async fn get(&self, path: &str) -> Result<KeyedAnswer, ClientError> {
-        let asked = self.send_request(Method::GET, path, Bytes::new());
+        let asked = self.send_request(Method::GET, path, Bytes::new(), Repetition::Harmless);
         asked.await.map_err(ClientError::of_reading)
     }
 
     /// Sends `body` as JSON. The request is retried like [`Self::get`], so **it must be idempotent**.
     pub async fn post(&self, path: &str, body: &impl Serialize) -> Result<KeyedAnswer, ClientError> {
         let body = Bytes::from_owner(plaintext::json(body));
-        self.send_request(Method::POST, path, body).await
+        self.send_request(Method::POST, path, body, Repetition::Harmless)
+            .await
+    }
+
+    /// Like [`Self::post`], for a request that is **not idempotent**. If it may have been executed, it is not retried, and the
+    /// error is [`ClientError::OutcomeUnknown`].
+    pub async fn post_once(&self, path: &str, body: &impl Serialize) -> Result<KeyedAnswer, ClientError> {
+        let body = Bytes::from_owner(plaintext::json(body));
+        self.send_request(Method::POST, path, body, Repetition::Harmful)
+            .await
     }
 
     async fn send_request(
@@ -114,6 +123,7 @@ impl KeyedClient {
         method: Method,
         path: &str,
         body: Bytes,
+        repetition: Repetition,
     ) -> Result<KeyedAnswer, ClientError> {
         let mut headers = self.headers.clone();
         if !body.is_empty() {
@@ -124,16 +134,16 @@ impl KeyedClient {
             path: path.to_owned(),
             headers: headers.clone(),
             body: body.clone(),
-            repetition: Repetition::Harmless,
+            repetition,
             accept,
         };
         let response = match &self.retries {
-            Some(retries) => {
+            Some(retries) if repetition == Repetition::Harmless => {
                 retries
                     .send(&self.client, || request(Accept::ServedOrRateLimited))
                     .await?
             }
-            None => self.client.send(request(Accept::Served)).await?,
+            _ => self.client.send(request(Accept::Served)).await?,
         };
         Ok(KeyedAnswer {
             status: response.status,

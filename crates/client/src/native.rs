@@ -250,6 +250,17 @@ impl Client {
             .await
     }
 
+    /// Seals one node: it discards its keys, and serves no client until it is unsealed. Requires `operate`. Choose the node
+    /// with [`Self::at`]. **Not idempotent.**
+    pub async fn seal_node(&self) -> Result<(), ClientError> {
+        let response: Result<serde_json::Value, _> = self
+            .post_json("seal/seal", &EmptyBody {}, Repetition::Harmful)
+            .await;
+        response
+            .map(drop)
+            .map_err(super::store_client::explain_unknown_route)
+    }
+
     /// Rotates the data key, and re-encrypts all data in the background. Requires `operate`. **Not
     /// idempotent.**
     pub async fn seal_rotate(&self) -> Result<SealStatus, ClientError> {

@@ -27,6 +27,7 @@
 //! | `POST /conclave/v1/cluster/verify` | [`Verify`] | [`Verification`] | `operate` |
 //! | `GET /conclave/v1/seal` | – | [`SealStatus`] | `operate` |
 //! | `POST /conclave/v1/seal/retry` | – | [`SealStatus`], even if the node stays sealed | `operate` |
+//! | `POST /conclave/v1/seal/seal` | – | `{}` | `operate` |
 //! | `POST /conclave/v1/seal/rotate` | – | [`SealStatus`] | `operate` |
 //! | `POST /conclave/v1/seal/rotate-after-leak` | – | [`SealStatus`] | `operate` |
 //! | `POST /conclave/v1/seal/rekey` | [`Rekey`] | [`SealStatus`] | `operate` |

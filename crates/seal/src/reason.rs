@@ -19,10 +19,10 @@ pub enum SealedReason {
     )]
     KeyringGone,
     /// The cluster has a Shamir seal and has not been initialized.
-    #[error("the cluster has no keys yet; initialize it with `vault operator init`")]
+    #[error("the cluster has no keys yet; initialize it with `conclave seal init`")]
     NotInitialised,
     /// The node is waiting for unseal keys.
-    #[error("waiting for {0} unseal keys; enter them with `vault operator unseal`")]
+    #[error("waiting for {0} unseal keys; enter them with `conclave seal unseal`")]
     AwaitsShares(ShamirParameters),
     /// An operator sealed the node.
     #[error("an operator sealed it; run `conclave seal retry` or restart the node to unseal it")]

@@ -3,21 +3,15 @@
 //! scripts.
 
 use conclave_dev::{PortChoice, Ports};
-use conclave_testkit::{BINARY, TIMEOUT, TestCluster, eventually, skip};
-use rustix::{
-    process::{Pid, Signal, kill_process},
-    termios::{LocalModes, tcgetattr},
-};
+use conclave_testkit::{BINARY, TIMEOUT, TestCluster, eventually, terminal::Terminal};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use std::{
     fs,
     path::Path,
     process::{Command, Output, Stdio},
 };
-use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
-    process::{Child, ChildStdin, ChildStdout},
-};
+use tokio::io::{AsyncBufReadExt, BufReader};
 
 #[tokio::test]
 async fn prompts_and_confirmations_work_on_a_terminal() {
@@ -26,8 +20,8 @@ async fn prompts_and_confirmations_work_on_a_terminal() {
         .setting("cluster.scrub_bytes_per_s", "1")
         .start()
         .await;
-    if Command::new("script").arg("--version").output().is_err() {
-        return skip("util-linux's `script` is missing, so the terminal tests do not run");
+    if !Terminal::is_available() {
+        return;
     }
     // The value is prompted for twice and never echoed.
     let mut put = Terminal::run(&cluster, &["put", "app/typed"]).await;
@@ -331,8 +325,8 @@ async fn the_commands_that_dev_prints_can_be_pasted() {
 /// The message about a killed node, and Ctrl-C, which a terminal sends to the whole process group.
 #[tokio::test]
 async fn dev_at_a_terminal() {
-    if Command::new("script").arg("--version").output().is_err() {
-        return skip("util-linux's `script` is missing, so the terminal tests do not run");
+    if !Terminal::is_available() {
+        return;
     }
     let outer = tempfile::tempdir().expect("a temporary directory");
     let folder = outer.path().join("dev");
@@ -472,114 +466,6 @@ key_file = "seal.key"
         .expect("it finishes")
         .expect("it finishes");
     assert!(ended.success(), "{ended}");
-}
-
-/// A CLI process on its own pseudo-terminal, provided by util-linux's `script`.
-struct Terminal {
-    child: Child,
-    input: ChildStdin,
-    output: ChildStdout,
-    device: String,
-    shown: String,
-}
-
-impl Terminal {
-    async fn run(cluster: &TestCluster, arguments: &[&str]) -> Self {
-        Self::start(&cluster.command(), arguments).await
-    }
-
-    /// Starts the CLI with the environment variables of `environment`.
-    async fn start(environment: &Command, arguments: &[&str]) -> Self {
-        let quoted = |text: &str| format!("'{}'", text.replace('\'', r"'\''"));
-        let words: Vec<String> = arguments.iter().map(|argument| quoted(argument)).collect();
-        let line = format!("tty && exec {} {}", quoted(*BINARY), words.join(" "));
-        let mut command = Command::new("script");
-        command.args(["-q", "-e", "-c", &line, "/dev/null"]);
-        for (name, value) in environment.get_envs() {
-            match value {
-                Some(value) => command.env(name, value),
-                None => command.env_remove(name),
-            };
-        }
-        command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
-        let mut child = tokio::process::Command::from(command)
-            .kill_on_drop(true)
-            .spawn()
-            .expect("script starts");
-        let mut terminal = Self {
-            input: child.stdin.take().expect("piped"),
-            output: child.stdout.take().expect("piped"),
-            child,
-            device: String::new(),
-            shown: String::new(),
-        };
-        terminal.wait_for("\n").await;
-        let (device, rest) = terminal.shown.split_once('\n').expect("a line");
-        (terminal.device, terminal.shown) = (device.trim().to_owned(), rest.to_owned());
-        terminal
-    }
-
-    async fn wait_for(&mut self, text: &str) {
-        while !self.shown.contains(text) {
-            assert!(self.read().await, "it exited before {text:?}: {}", self.shown);
-        }
-    }
-
-    async fn read(&mut self) -> bool {
-        let mut bytes = [0; 1024];
-        let count = tokio::time::timeout(TIMEOUT, self.output.read(&mut bytes))
-            .await
-            .unwrap_or_else(|_| panic!("no output after {:?}", self.shown))
-            .expect("script runs");
-        self.shown.push_str(&String::from_utf8_lossy(&bytes[..count]));
-        count > 0
-    }
-
-    /// Types Ctrl-C.
-    async fn interrupt(&mut self) {
-        self.input.write_all(b"\x03").await.expect("script reads");
-        self.input.flush().await.expect("script reads");
-    }
-
-    async fn answer(&mut self, question: &str, answer: &str) {
-        self.wait_for(question).await;
-        self.input
-            .write_all(format!("{answer}\n").as_bytes())
-            .await
-            .expect("script reads");
-        self.input.flush().await.expect("script reads");
-    }
-
-    /// Types the answer once the terminal has turned echo off, as a user would.
-    async fn answer_hidden(&mut self, question: &str, answer: &str) {
-        self.wait_for(question).await;
-        let device = fs::File::open(&self.device).expect("the terminal");
-        eventually("the terminal turns echo off", TIMEOUT, async || {
-            let modes = tcgetattr(&device).map_err(|error| error.to_string())?;
-            if modes.local_modes.contains(LocalModes::ECHO) {
-                Err("echo is still on".to_owned())
-            } else {
-                Ok(())
-            }
-        })
-        .await;
-        drop(device);
-        self.answer(question, answer).await;
-    }
-
-    /// Waits for the process to exit, and returns its output and exit code.
-    async fn wait_for_exit(mut self) -> (String, i32) {
-        while self.read().await {}
-        drop(self.input);
-        let status = tokio::time::timeout(TIMEOUT, self.child.wait())
-            .await
-            .expect("it finishes")
-            .expect("it finishes");
-        (self.shown, status.code().expect("it exited normally"))
-    }
 }
 
 fn run(command: &mut Command, input: &[u8]) -> Output {

@@ -35,6 +35,7 @@ pub mod signer;
 #[path = "../../../crates/identity/src/jwt/stand_in.rs"]
 pub mod stand_in;
 pub mod tailscale;
+pub mod terminal;
 pub mod vault;
 
 pub use locations::{BINARY, build_cache, repository};

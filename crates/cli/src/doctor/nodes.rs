@@ -1,0 +1,193 @@
+//! Turns the probes into findings.
+
+use super::{
+    probe::{Observation, Probe},
+    report::{Check, Finding, Report, count},
+};
+use conclave_audit::format_time_ms;
+use conclave_proto::messages::HealthState;
+
+/// The default of `cluster.clock_skew_bound_ms`.
+const CLOCK_OFFSET_MAX_MS: u64 = 5_000;
+const FIX_CLOCK: &str =
+    "Check NTP on the host whose clock is wrong. Certificates and tokens depend on the time.";
+
+pub fn check(probes: &[Probe], report: &mut Report) {
+    let mut observations = Vec::new();
+    for probe in probes {
+        match &probe.result {
+            Err(finding) => report.add(finding.clone()),
+            Ok(observation) => {
+                for finding in problems(observation) {
+                    report.add(finding.at(&probe.address));
+                }
+                observations.push(observation);
+            }
+        }
+    }
+    report.conclude(Finding::ok(Check::Dns, "every address resolves"));
+    let failed_at = |probe: &Probe| probe.result.as_ref().err().map(Finding::check);
+    let connected = probes
+        .iter()
+        .filter(|probe| matches!(failed_at(probe), None | Some(Check::Tls)))
+        .count();
+    if connected > 0 {
+        report.conclude(Finding::ok(
+            Check::Connection,
+            format!("{} reached", count(connected, "node")),
+        ));
+    }
+    if observations.is_empty() {
+        return;
+    }
+    let expiries = observations.iter().filter_map(|node| node.certificate_expiry);
+    let until = expiries
+        .min()
+        .map(|(time_ms, _)| format!(" until {}", format_time_ms(time_ms)));
+    report.conclude(Finding::ok(
+        Check::Tls,
+        format!("the certificates are valid{}", until.unwrap_or_default()),
+    ));
+    report.conclude(
+        if observations.iter().any(|node| node.clock_offset_ms.is_some()) {
+            Finding::ok(
+                Check::Clock,
+                format!("within {} s of this host's", CLOCK_OFFSET_MAX_MS / 1_000),
+            )
+        } else {
+            Finding::skip(Check::Clock, "no node reported its time")
+        },
+    );
+    let ready = probes.iter().filter(|probe| probe.is_ready()).count();
+    if ready > 0 {
+        report.conclude(Finding::ok(Check::Seal, "no node that responded is sealed"));
+    }
+}
+
+/// Concludes the quorum check. It is separate, because an operator can find members that are down.
+pub fn conclude_quorum(probes: &[Probe], report: &mut Report) {
+    let ready = probes.iter().filter(|probe| probe.is_ready()).count();
+    if ready > 0 {
+        let message = format!(
+            "there is a leader; {ready} of {} ready",
+            count(probes.len(), "node")
+        );
+        report.conclude(Finding::ok(Check::Quorum, message));
+    }
+}
+
+fn problems(node: &Observation) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if let Some((time_ms, true)) = node.certificate_expiry {
+        let message = format!("the node's certificate expires at {}", format_time_ms(time_ms));
+        findings.push(Finding::warn(
+            Check::Tls,
+            message,
+            "Renew the certificate, and reload the node.",
+        ));
+    }
+    if let Some(offset_ms) = node
+        .clock_offset_ms
+        .filter(|ms| ms.unsigned_abs() > CLOCK_OFFSET_MAX_MS)
+    {
+        let direction = if offset_ms > 0 { "ahead of" } else { "behind" };
+        let message = format!(
+            "its clock is {} s {direction} this host's",
+            offset_ms.unsigned_abs() / 1_000
+        );
+        findings.push(Finding::warn(Check::Clock, message, FIX_CLOCK));
+    }
+    findings.push(match node.state {
+        HealthState::Leader | HealthState::Follower => return findings,
+        HealthState::Sealed => sealed(node),
+        HealthState::Clock => Finding::warn(
+            Check::Clock,
+            "its clock differs from the other nodes', so it cannot become the leader",
+            FIX_CLOCK,
+        ),
+        HealthState::Learner => Finding::warn(
+            Check::Quorum,
+            "the node is a learner, and does not vote",
+            "If it stays one after it has caught up, run `conclave cluster promote`.",
+        ),
+        HealthState::NoQuorum => Finding::fail(
+            Check::Quorum,
+            "the node has no leader with a quorum, or has not caught up",
+            "Start the nodes that are down, and check the cluster port between them. Do not empty a data directory.",
+        ),
+        HealthState::Removed => Finding::fail(
+            Check::Quorum,
+            "the node was removed from the cluster",
+            "Stop it, and remove it from your addresses.",
+        ),
+        HealthState::Halted => Finding::fail(
+            Check::Nodes,
+            "the node halted",
+            "Read its log, and check its disk before you replace it.",
+        ),
+        HealthState::NoSpace => Finding::fail(
+            Check::Nodes,
+            "the node's disk is almost full",
+            "Grow the file system or delete unrelated files. The node resumes automatically.",
+        ),
+    });
+    findings
+}
+
+fn sealed(node: &Observation) -> Finding {
+    match node.seal.as_ref().filter(|seal| seal.is_shamir()) {
+        Some(seal) if !seal.initialized => Finding::fail(
+            Check::Seal,
+            "the cluster is not initialized",
+            "Run `conclave seal init`.",
+        ),
+        Some(seal) => Finding::fail(
+            Check::Seal,
+            format!(
+                "the node is initialized but sealed, with {} of {} unseal keys",
+                seal.progress, seal.threshold
+            ),
+            "Each key holder runs `conclave seal unseal`.",
+        ),
+        None => Finding::fail(
+            Check::Seal,
+            "the node is sealed",
+            "`conclave seal status` shows why. Correct the key file if necessary, and run `conclave seal retry`.",
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn examine(state: HealthState, clock_offset_ms: i64) -> Report {
+        let probes = [Probe {
+            address: "https://node-1:8200".to_owned(),
+            result: Ok(Observation {
+                state,
+                certificate_expiry: None,
+                clock_offset_ms: Some(clock_offset_ms),
+                seal: None,
+            }),
+        }];
+        let mut report = Report::default();
+        check(&probes, &mut report);
+        conclude_quorum(&probes, &mut report);
+        report
+    }
+
+    #[test]
+    fn a_clock_offset_above_the_bound_is_a_warning() {
+        let clock = |offset_ms| examine(HealthState::Leader, offset_ms).lines(Check::Clock);
+        assert_eq!(clock(-5_000), ["Passed: within 5 s of this host's"]);
+        assert_eq!(clock(-60_000), ["Warning: its clock is 60 s behind this host's"]);
+        assert_eq!(clock(7_000), ["Warning: its clock is 7 s ahead of this host's"]);
+    }
+
+    #[test]
+    fn what_a_state_hides_does_not_pass() {
+        assert!(examine(HealthState::Sealed, 0).lines(Check::Quorum).is_empty());
+        assert!(examine(HealthState::Halted, 0).lines(Check::Seal).is_empty());
+    }
+}

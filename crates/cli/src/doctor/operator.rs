@@ -1,0 +1,144 @@
+//! The checks that need `operate`: the nodes' versions and warnings, and members that the leader does not hear from.
+
+use super::{
+    probe::Probe,
+    report::{Check, Finding, Report},
+};
+use crate::status::{differing_grants, node_warnings, pending_upgrade};
+use conclave_client::{Client, ClientError};
+use conclave_proto::messages::{HealthState, Status};
+use futures::future::join_all;
+use std::collections::BTreeSet;
+
+const CLI_VERSION: &str = env!("CARGO_PKG_VERSION");
+/// Far above any heartbeat interval.
+const SILENCE_MAX_MS: u64 = 10_000;
+
+pub async fn check(client: &Client, probes: &[Probe], report: &mut Report) {
+    let requests = probes.iter().enumerate().map(|(position, probe)| async move {
+        match probe.state() {
+            Some(_) => client.at(position).status().await,
+            None => Err(ClientError::Unavailable("the probe failed".to_owned())),
+        }
+    });
+    let responses = join_all(requests).await;
+    let statuses: Vec<&Status> = responses.iter().flatten().collect();
+    if statuses.is_empty() {
+        if responses
+            .iter()
+            .any(|response| matches!(response, Err(ClientError::Denied(_))))
+        {
+            report.conclude(Finding::skip(Check::Versions, "needs the `operate` permission"));
+            report.conclude(Finding::skip(Check::Nodes, "needs the `operate` permission"));
+        }
+        return;
+    }
+    if let Some(note) = pending_upgrade(client, &responses).await {
+        report.add(Finding::warn(
+            Check::Versions,
+            note,
+            "Start or upgrade those members.",
+        ));
+    }
+    report.conclude(compare_versions(&statuses));
+
+    let clusters: BTreeSet<_> = statuses
+        .iter()
+        .filter_map(|status| status.cluster_id.as_ref())
+        .collect();
+    if clusters.len() > 1 {
+        let advice =
+            "List only the nodes of one cluster. `conclave status --json` shows each node's cluster_id.";
+        report.add(Finding::fail(
+            Check::Nodes,
+            "the addresses belong to different clusters",
+            advice,
+        ));
+    }
+    let addresses: Vec<String> = probes.iter().map(|probe| probe.address.clone()).collect();
+    if let Some(note) = differing_grants(&addresses, &responses) {
+        let advice = "Copy the same grants file to every node, and reload them.";
+        report.add(Finding::warn(Check::Nodes, note, advice));
+    }
+    for (address, response) in addresses
+        .iter()
+        .zip(&responses)
+        .filter(|(_, response)| response.is_ok())
+    {
+        for note in node_warnings(response) {
+            let advice = "See the node's log, and the page Troubleshooting in the manual.";
+            report.add(Finding::warn(Check::Nodes, note, advice).at(address));
+        }
+    }
+    report.conclude(Finding::ok(Check::Nodes, "no warnings, and the same grants"));
+
+    if let Some(position) = probes
+        .iter()
+        .position(|probe| probe.state() == Some(HealthState::Leader))
+    {
+        check_members(&client.at(position), report).await;
+    }
+}
+
+fn compare_versions(statuses: &[&Status]) -> Finding {
+    let versions: BTreeSet<&str> = statuses.iter().map(|status| status.version.as_str()).collect();
+    if versions.iter().all(|version| *version == CLI_VERSION) {
+        return Finding::ok(
+            Check::Versions,
+            format!("the nodes and this CLI run {CLI_VERSION}"),
+        );
+    }
+    let nodes: Vec<String> = statuses
+        .iter()
+        .map(|status| format!("{} runs {}", status.node_name, status.version))
+        .collect();
+    let advice = match versions.len() {
+        1 => "Upgrade whichever is older.",
+        _ => "Finish the rolling upgrade.",
+    };
+    Finding::warn(
+        Check::Versions,
+        format!("{}; this CLI is {CLI_VERSION}", nodes.join(", ")),
+        advice,
+    )
+}
+
+/// Finds voters that are down, including those that are not among the addresses.
+async fn check_members(leader: &Client, report: &mut Report) {
+    let Ok(list) = leader.members().await else { return };
+    for member in &list.members {
+        let is_silent = member.last_acknowledged_ms.is_some_and(|ms| ms > SILENCE_MAX_MS);
+        if member.voter && is_silent && Some(member.id) != list.leader_id {
+            report.add(Finding::warn(
+                Check::Quorum,
+                format!(
+                    "the leader does not hear from {}, so the cluster tolerates one failure less",
+                    member.name
+                ),
+                "Start that node, or replace it with `conclave cluster replace`.",
+            ));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::status::tests::status;
+
+    #[test]
+    fn a_node_with_another_version_is_named() {
+        let (mut current, mut old) = (status("a"), status("a"));
+        current.version = CLI_VERSION.to_owned();
+        (old.node_name, old.version) = ("node-2".to_owned(), "0.0.9".to_owned());
+        let mut report = Report::default();
+        report.add(compare_versions(&[&current]));
+        report.add(compare_versions(&[&current, &old]));
+        let lines = report.lines(Check::Versions);
+        assert!(lines[0].starts_with("Passed"), "{lines:?}");
+        assert!(
+            lines[1].starts_with("Warning") && lines[1].contains("node-2 runs 0.0.9"),
+            "{lines:?}"
+        );
+    }
+}

@@ -1,0 +1,187 @@
+//! The findings of `conclave doctor`, their output and the exit code.
+
+use crate::{
+    CliError,
+    output::{Format, Tone, write_labeled, write_line},
+};
+use conclave_client::ClientError;
+use serde_json::json;
+
+const RESULT_WIDTH: usize = 6;
+const CHECK_WIDTH: usize = 12;
+
+/// What is checked, in the order of the output. A failure often explains those after it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Check {
+    Config,
+    Dns,
+    Connection,
+    Tls,
+    Clock,
+    Seal,
+    Quorum,
+    Credential,
+    Versions,
+    Nodes,
+}
+
+const CHECKS: [(Check, &str); 10] = [
+    (Check::Config, "config"),
+    (Check::Dns, "dns"),
+    (Check::Connection, "connection"),
+    (Check::Tls, "tls"),
+    (Check::Clock, "clock"),
+    (Check::Seal, "seal"),
+    (Check::Quorum, "quorum"),
+    (Check::Credential, "credential"),
+    (Check::Versions, "versions"),
+    (Check::Nodes, "nodes"),
+];
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Outcome {
+    Passed,
+    Skipped,
+    Warning,
+    Failed,
+}
+
+/// The result of a check, for one node or for all.
+#[derive(Clone, Debug)]
+pub struct Finding {
+    check: Check,
+    outcome: Outcome,
+    address: Option<String>,
+    message: String,
+    advice: Option<String>,
+}
+
+/// All findings.
+#[derive(Default)]
+pub struct Report(Vec<Finding>);
+
+impl Finding {
+    pub fn ok(check: Check, message: impl Into<String>) -> Self {
+        Self::new(check, Outcome::Passed, message.into(), None)
+    }
+
+    pub fn skip(check: Check, reason: &str) -> Self {
+        Self::new(check, Outcome::Skipped, reason.to_owned(), None)
+    }
+
+    pub fn warn(check: Check, message: impl Into<String>, advice: &str) -> Self {
+        Self::new(check, Outcome::Warning, message.into(), Some(advice))
+    }
+
+    pub fn fail(check: Check, message: impl Into<String>, advice: &str) -> Self {
+        Self::new(check, Outcome::Failed, message.into(), Some(advice))
+    }
+
+    fn new(check: Check, outcome: Outcome, message: String, advice: Option<&str>) -> Self {
+        Self {
+            check,
+            outcome,
+            address: None,
+            message,
+            advice: advice.map(str::to_owned),
+        }
+    }
+
+    /// Names the node that the finding is about.
+    pub fn at(mut self, address: &str) -> Self {
+        self.address = Some(address.to_owned());
+        self
+    }
+
+    pub fn check(&self) -> Check {
+        self.check
+    }
+
+    /// `shows_advice` is false if the next finding has the same advice.
+    fn print(&self, name: &str, shows_advice: bool, format: Format) -> Result<(), CliError> {
+        let (result, tone) = match self.outcome {
+            Outcome::Passed => ("ok", Some(Tone::Success)),
+            Outcome::Skipped => ("skip", None),
+            Outcome::Warning => ("warn", Some(Tone::Warning)),
+            Outcome::Failed => ("fail", Some(Tone::Failure)),
+        };
+        if format == Format::Json {
+            let line = json!({
+                "check": name, "result": result, "address": self.address, "message": self.message, "advice": self.advice,
+            });
+            return format.print(&line, String::new);
+        }
+        let address = self.address.as_ref().map(|address| format!("{address}: "));
+        let label = format!("{result:RESULT_WIDTH$}");
+        let text = format!(
+            "{name:CHECK_WIDTH$}{}{}",
+            address.unwrap_or_default(),
+            self.message
+        );
+        match tone {
+            Some(tone) => write_labeled(tone, &label, &text)?,
+            None => write_line(&format!("{label}{text}"))?,
+        }
+        match &self.advice {
+            Some(advice) if shows_advice => {
+                write_line(&format!("{:RESULT_WIDTH$}{:CHECK_WIDTH$}{advice}", "", ""))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Report {
+    pub fn add(&mut self, finding: Finding) {
+        self.0.push(finding);
+    }
+
+    /// Adds the summary of a check, unless the check already has a finding.
+    pub fn conclude(&mut self, summary: Finding) {
+        if !self.0.iter().any(|finding| finding.check == summary.check) {
+            self.add(summary);
+        }
+    }
+
+    /// Prints every check, and returns an error if one failed.
+    pub fn finish(mut self, format: Format) -> Result<(), CliError> {
+        let mut failed = Vec::new();
+        for (check, name) in CHECKS {
+            self.conclude(Finding::skip(check, "could not be checked"));
+            let findings: Vec<_> = self.0.iter().filter(|finding| finding.check == check).collect();
+            for (position, finding) in findings.iter().enumerate() {
+                let next = findings.get(position + 1);
+                finding.print(
+                    name,
+                    next.is_none_or(|next| next.advice != finding.advice),
+                    format,
+                )?;
+            }
+            if findings.iter().any(|finding| finding.outcome == Outcome::Failed) {
+                failed.push((check, name));
+            }
+        }
+        let names: Vec<&str> = failed.iter().map(|(_, name)| *name).collect();
+        let message = format!("{} failed: {}", count(names.len(), "check"), names.join(", "));
+        match failed.first() {
+            None => Ok(()),
+            Some((Check::Config, _)) => Err(CliError::Usage(message)),
+            Some((Check::Credential, _)) => Err(ClientError::Denied(message).into()),
+            Some(_) => Err(ClientError::Unavailable(message).into()),
+        }
+    }
+
+    /// Each finding of a check in one line.
+    #[cfg(test)]
+    pub fn lines(&self, check: Check) -> Vec<String> {
+        let findings = self.0.iter().filter(|finding| finding.check == check);
+        findings
+            .map(|finding| format!("{:?}: {}", finding.outcome, finding.message))
+            .collect()
+    }
+}
+
+/// A number and a noun with a regular plural.
+pub fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
