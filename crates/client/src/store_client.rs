@@ -76,6 +76,8 @@ pub struct Rollback {
 
 /// The number of concurrent reads through setec's API, well below a node's limit per caller.
 const SETEC_READS_MAX: usize = 8;
+/// The largest value that is sent to a route which the node may lack. It fits the initial HTTP/2 window.
+const UNPROBED_VALUE_BYTES_MAX: usize = 16 << 10;
 
 impl Client {
     /// Returns a client of the secrets at `location`. It sends no request.
@@ -225,6 +227,20 @@ impl StoreClient {
         value: &[u8],
         options: PutOptions,
     ) -> Result<VersionWritten, ClientError> {
+        // An old node rejects the route without reading the body, and a large upload can then break before the response is
+        // read. Listing the mounts finds such a node first, without an audit entry.
+        if value.len() > UNPROBED_VALUE_BYTES_MAX
+            && options.cas.is_none()
+            && self.location.is_default()
+            && let Err(error) = self.client.mounts(None).await
+        {
+            if error.needs_newer_node() {
+                return self.put_through_setec(name, value, options.activate).await;
+            }
+            if matches!(error, ClientError::Unavailable(_)) {
+                return Err(error);
+            }
+        }
         let mut request = PutSecret::new(self.location.clone(), name, Plaintext::new(value.to_vec()));
         (request.activate, request.cas) = (options.activate, options.cas);
         let repetition = match options.cas {
