@@ -137,6 +137,7 @@ pub struct GivenCluster {
     pub addresses: Vec<String>,
     pub has_addresses_option: bool,
     pub ca: Option<PathBuf>,
+    pub has_ca_option: bool,
 }
 
 /// What a client authenticates with.
@@ -283,6 +284,7 @@ impl Connection {
         GivenCluster {
             has_addresses_option: addresses.clone().any(|address| address.is_from_option),
             addresses: addresses.map(|address| address.value.clone()).collect(),
+            has_ca_option: ca.is_some_and(|ca| ca.is_from_option),
             ca: ca.map(|ca| ca.value.clone()),
         }
     }

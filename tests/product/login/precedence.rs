@@ -1,6 +1,6 @@
 //! The order of precedence: a login never changes the identity of a script, and its token stays with its cluster.
 
-use super::{User, add_ada, start};
+use super::{PASSWORD, User, add_ada, start};
 use conclave_testkit::TestCluster;
 use serde_json::json;
 use std::{fs, io::ErrorKind, net::TcpListener};
@@ -118,4 +118,10 @@ async fn contexts_hold_different_credentials() {
         (&contexts[0]["current"], &contexts[1]["credential"]),
         (&json!(true), &json!("token"))
     );
+
+    // A login does not replace the certificate of the current context.
+    user.succeed("login --method userpass --username ada", PASSWORD)
+        .await;
+    assert_eq!(user.json("whoami").await["context"], "default-2");
+    user.assert_principal("whoami --context app", "uri:app").await;
 }

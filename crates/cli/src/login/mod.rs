@@ -26,7 +26,7 @@ use super::{
 use api::{AuthMount, IssuedToken};
 use clap::Args;
 use conclave_audit::format_time_ms;
-use conclave_client::{Client, ClientError};
+use conclave_client::{Client, ClientError, Settings};
 use method::{LoginInput, Method};
 use serde_json::json;
 
@@ -36,7 +36,7 @@ const DEFAULT_CONTEXT: &str = "default";
 /// Log in, and store the token for later commands
 ///
 /// The first login needs the cluster's addresses and CA. They are stored in a context, which becomes the current one,
-/// along with the token and the options of the login. When the token has expired, `conclave login` alone repeats it.
+/// along with the token. Later logins default to the same --method, --path, --namespace, --role and --username.
 ///
 /// Passwords and tokens are read from a hidden prompt, standard input or a file, and never from an argument.
 #[derive(Args, Debug)]
@@ -77,7 +77,7 @@ impl Login {
         if self.namespace.is_some() || context.login.is_none() {
             context.login_namespace.clone_from(&context.namespace);
         }
-        let anonymous = Client::new(&context.settings(self.connection.timeout()))?;
+        let anonymous = Client::new(&self.settings(&context))?;
         let client = self.login_client(options.method(), &context, &anonymous)?;
         let mount = AuthMount::new(&client, context.login_namespace.as_deref(), options.mount_path())?;
         file.check_writable()?;
@@ -89,7 +89,14 @@ impl Login {
             context.denies_anonymous = matches!(anonymous.whoami().await, Err(ClientError::Denied(_)));
         }
         context.namespace = context.namespace.or_else(|| session.namespace.clone());
-        context.certificate = None;
+        if context.certificate.take().is_some()
+            && self.connection.context_name().is_some()
+            && format == Format::Text
+        {
+            print_stderr(&format!(
+                "Warning: the token replaces the client certificate of context {name}."
+            ));
+        }
         context.login = Some(options);
         context.token = Some(StoredToken {
             value: issued.token.as_str().to_owned(),
@@ -113,8 +120,9 @@ impl Login {
             Some(name) => contexts.contexts.get_key_value(name),
             None if given.addresses.is_empty() => contexts.current_context(),
             None => {
-                let mut candidates = contexts.current_context().into_iter().chain(&contexts.contexts);
-                candidates.find(|(_, context)| context.has_addresses(&given.addresses))
+                let candidates = contexts.current_context().into_iter().chain(&contexts.contexts);
+                let candidates = candidates.filter(|(_, context)| context.has_addresses(&given.addresses));
+                candidates.min_by_key(|(_, context)| context.certificate.is_some())
             }
         };
         let Some((name, context)) = existing else {
@@ -136,10 +144,23 @@ impl Login {
             }
             context.set_addresses(&given.addresses)?;
         }
-        if let Some(ca) = &given.ca {
+        if let Some(ca) = given.ca.as_ref().filter(|_| given.has_ca_option) {
             context.ca = lasting_path(ca)?;
         }
+        // A certificate is what works during an outage, so it is replaced only in a context that the user names.
+        if named.is_none() && context.certificate.is_some() {
+            return Ok((unused_name(contexts), context));
+        }
         Ok((name.clone(), context))
+    }
+
+    /// The settings without a certificate. `CONCLAVE_CA` applies to this command, but does not change a context.
+    fn settings(&self, context: &Context) -> Settings {
+        let mut settings = context.settings(self.connection.timeout());
+        if let Some(ca) = self.connection.given_cluster().ca {
+            settings.authority = ca;
+        }
+        settings
     }
 
     /// The client for the login request. Only the cert method presents a certificate.
@@ -159,7 +180,7 @@ impl Login {
             }
             return Ok(anonymous.clone());
         }
-        let mut settings = context.settings(self.connection.timeout());
+        let mut settings = self.settings(context);
         let stored = context.certificate.clone().map(|files| (files.cert, files.key));
         settings.identity = self.connection.given_certificate().or(stored);
         if settings.identity.is_none() {

@@ -21,7 +21,7 @@ use serde_json::json;
 use std::{
     convert::Infallible,
     env,
-    net::Ipv4Addr,
+    net::{Ipv4Addr, Ipv6Addr},
     process::Stdio,
     sync::{
         OnceLock,
@@ -113,6 +113,8 @@ impl BrowserOptions {
             })?;
             let state = url.query_pairs().find(|(name, _)| name == "state");
             let (_, state) = state.ok_or_else(|| CliError::Other("the login URL has no state".into()))?;
+            // A browser may try IPv6 first for `localhost`. Not every host has it.
+            let ipv6_listener = TcpListener::bind((Ipv6Addr::LOCALHOST, port)).await.ok();
             self.show(&url, None);
             let callback = Callback {
                 mount,
@@ -120,7 +122,9 @@ impl BrowserOptions {
                 client_nonce: &client_nonce,
                 is_received: AtomicBool::new(false),
             };
-            callback.wait(&listener).await
+            callback
+                .wait(&listener, ipv6_listener.as_ref().unwrap_or(&listener))
+                .await
         };
         timeout(LOGIN_TIMEOUT, finished).await.unwrap_or_else(|_| {
             Err(CliError::Other(
@@ -194,11 +198,18 @@ async fn poll(
 
 impl Callback<'_> {
     /// Serves connections until one delivers the redirect for this login.
-    async fn wait(&self, listener: &TcpListener) -> Result<IssuedToken, CliError> {
+    async fn wait(
+        &self,
+        listener: &TcpListener,
+        other_listener: &TcpListener,
+    ) -> Result<IssuedToken, CliError> {
         let mut connections = FuturesUnordered::new();
         loop {
             tokio::select! {
                 accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => {
+                    connections.push(self.serve(accepted?.0));
+                }
+                accepted = other_listener.accept(), if connections.len() < CONNECTIONS_MAX => {
                     connections.push(self.serve(accepted?.0));
                 }
                 Some(outcome) = connections.next() => {
