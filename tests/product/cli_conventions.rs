@@ -1,6 +1,6 @@
 //! What all commands share: grouped help with examples, units, color and shell completion.
 
-use conclave_testkit::{BINARY, TestCluster, programs::assert_succeeded};
+use conclave_testkit::{BINARY, TestCluster, programs::assert_succeeded, terminal::Terminal};
 use serde_json::Value;
 use std::{fs, process::Command};
 
@@ -138,4 +138,44 @@ async fn bash_completes_commands_contexts_and_secret_names() {
     ] {
         assert_eq!(complete(line, replaced), expected, "{line}");
     }
+}
+
+#[tokio::test]
+async fn a_terminal_gets_questions_names_and_a_progress_bar() {
+    if !Terminal::is_available() {
+        return;
+    }
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let mut environment = cluster.command();
+    environment.env("TERM", "xterm").env("NO_COLOR", "1");
+    let key: Value = serde_json::from_str(&cluster.succeed(&["keys", "create", "--json"])).expect("JSON");
+    let id = key["id"].as_str().expect("an ID");
+    for (answer, code, is_kept) in [("no", 1, true), ("yes", 0, false)] {
+        let mut terminal = Terminal::start(&environment, &["keys", "delete", id]).await;
+        terminal.answer("to continue: ", answer).await;
+        let (shown, exit_code) = terminal.wait_for_exit().await;
+        assert_eq!(exit_code, code, "{shown}");
+        assert_eq!(
+            cluster.succeed(&["keys", "list"]).contains(id),
+            is_kept,
+            "{shown}"
+        );
+    }
+
+    let mut terminal = Terminal::start(&environment, &["cluster", "remove", "node-1"]).await;
+    terminal.answer("Member node-1 (ID ", "no").await;
+    assert_eq!(terminal.wait_for_exit().await.1, 1);
+
+    let bench = [
+        "bench",
+        "get",
+        "--secrets=1",
+        "--clients=1",
+        "--rate=5",
+        "--duration=1h",
+    ];
+    let mut terminal = Terminal::start(&environment, &bench).await;
+    terminal.wait_for("% ETA ").await;
+    terminal.interrupt().await;
+    terminal.wait_for_exit().await;
 }
