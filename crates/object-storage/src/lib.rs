@@ -1,0 +1,1 @@
+//! Directories and S3 buckets that hold backups and audit archives.
