@@ -2,20 +2,21 @@
 
 use super::{ARCHIVED_DETAIL_PREFIX, AuditEntry};
 use conclave_cluster::model::{Action, OutcomeKind};
+use conclave_types::audit_details;
 
 /// How the details of bookkeeping writes start: counters, indexes and the parents of leases. Each accompanies an entry
 /// that describes the change itself. None may be a prefix that a user's choice of name can give another entry.
 const BOOKKEEPING_DETAILS: [&str; 10] = [
-    "a change of rights was counted",
-    "approle role-id ",
-    "certificates for handshakes ",
-    "certificates that roles name ",
-    "changes of vault groups ",
-    "life of device ",
-    "name of device ",
-    "vault entity found by ",
-    "what its tokens hang on",
-    "what the secret-ids of ",
+    audit_details::PERMISSION_COUNTER,
+    audit_details::ROLE_ID_INDEX,
+    audit_details::HANDSHAKE_CERTIFICATES,
+    audit_details::ROLE_CERTIFICATES,
+    audit_details::GROUP_COUNTER,
+    audit_details::DEVICE_LEASE,
+    audit_details::DEVICE_NAME_INDEX,
+    audit_details::ENTITY_INDEX,
+    audit_details::TOKEN_PARENT,
+    audit_details::SECRET_ID_PARENT,
 ];
 
 impl AuditEntry {
@@ -30,7 +31,10 @@ impl AuditEntry {
         };
         match self.action {
             Action::Put | Action::Delete | Action::Grant => {
-                BOOKKEEPING_DETAILS.iter().any(|start| detail.starts_with(start))
+                let mut rests = BOOKKEEPING_DETAILS
+                    .iter()
+                    .filter_map(|start| detail.strip_prefix(start));
+                rests.any(|rest| rest.is_empty() || rest.starts_with(' '))
             }
             // Archive progress permits pruning, so it is routine only if a node reports it.
             Action::AuditRead => {

@@ -2,6 +2,7 @@
 //!
 //! May depend on `conclave-files` only.
 
+pub mod audit_details;
 pub mod cache;
 pub mod credential;
 pub mod go_json;

@@ -3,7 +3,7 @@
 use conclave_catalog::registry::Record;
 use conclave_cluster::model::LeaseId;
 use conclave_types::{
-    credential,
+    audit_details, credential,
     name::{NameError, NamespacePath},
     plaintext,
 };
@@ -64,7 +64,7 @@ impl Record for Role {
 }
 
 impl Record for RoleIdIndex {
-    const KIND: &'static str = "approle role-id";
+    const KIND: &'static str = audit_details::ROLE_ID_INDEX;
     const ARE_MANY: bool = true;
 
     /// The name is the mount's accessor and the role ID, which can be a whole credential.

@@ -12,6 +12,7 @@ use conclave_service::{
     mounts::random_uuid,
     operations::OperationError,
 };
+use conclave_types::audit_details;
 use conclave_vault::{
     address::MountAddress,
     body::Body,
@@ -188,7 +189,7 @@ pub(super) async fn change(
             let (anchor, operation) = new_parent_lease(app, address)?;
             draft.add_step(DraftStep {
                 action: Action::Grant,
-                what: format!("what the secret-ids of {what} hang on"),
+                what: format!("{} {what} hang on", audit_details::SECRET_ID_PARENT),
                 operation,
                 preconditions: Vec::new(),
             });

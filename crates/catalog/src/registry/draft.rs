@@ -12,7 +12,7 @@ use conclave_cluster::{
     state::StateView,
 };
 use conclave_seal::{Keyring, SYSTEM_NAMESPACE};
-use conclave_types::{name::NamespacePath, random::random_bytes};
+use conclave_types::{audit_details, name::NamespacePath, random::random_bytes};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -69,8 +69,6 @@ enum PendingChange {
     Nothing,
 }
 
-/// The audit `detail` of the step that increments the change counter. The other steps name the changes.
-const COUNTER_DETAIL: &str = "a change of rights was counted";
 /// The audit `detail` of a deletion by [`Draft::sweep`].
 const SWEEP_DETAIL: &str = "a record of what is no longer there";
 const SWEEP_BATCH: usize = 256;
@@ -309,7 +307,7 @@ fn increment_step(view: &StateView, counter: NameKey) -> io::Result<DraftStep> {
     };
     Ok(DraftStep {
         action: Action::Configure,
-        what: COUNTER_DETAIL.to_owned(),
+        what: audit_details::PERMISSION_COUNTER.to_owned(),
         operation,
         preconditions: Vec::new(),
     })

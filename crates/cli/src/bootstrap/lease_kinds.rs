@@ -13,6 +13,7 @@ use conclave_service::{
     leases::{AccessToken, Anchor, ApiKey, ExpiredKeyMarker, KeyPermissions, LeaseContent, Token},
     mounts::stored_namespaces,
 };
+use conclave_types::audit_details;
 use serde::{
     Deserialize,
     de::{DeserializeOwned, IgnoredAny},
@@ -35,11 +36,11 @@ const KINDS: [(&str, LeaseKind); 13] = [
     ("oidc login", LeaseKind::PendingLogin),
     (ApiKey::KIND, LeaseKind::ApiKey),
     (AccessToken::KIND, LeaseKind::OauthToken),
-    ("life of device", LeaseKind::EphemeralDevice),
+    (audit_details::DEVICE_LEASE, LeaseKind::EphemeralDevice),
     (Anchor::KIND, LeaseKind::Internal),
     (ExpiredKeyMarker::KIND, LeaseKind::Internal),
-    ("trace of API key", LeaseKind::Internal),
-    ("name of device", LeaseKind::Internal),
+    (audit_details::KEY_TRACE, LeaseKind::Internal),
+    (audit_details::DEVICE_NAME_INDEX, LeaseKind::Internal),
     ("certificate of device", LeaseKind::Internal),
     ("failed login", LeaseKind::Internal),
     ("completed oidc login", LeaseKind::Internal),

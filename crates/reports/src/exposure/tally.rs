@@ -9,7 +9,7 @@ use conclave_proto::{
     bundle::ExportReceipt,
     reports::{ExposureKind, ExposureRow, ValueStatus},
 };
-use conclave_types::name::FullName;
+use conclave_types::{audit_details, name::FullName};
 use std::{collections::BTreeMap, mem};
 
 /// The rows that are not written yet, and the totals of those that are.
@@ -87,7 +87,7 @@ impl<'a> Tally<'a> {
         let is_key_trace = details
             .detail
             .as_deref()
-            .is_some_and(|detail| detail.starts_with("trace of "));
+            .is_some_and(|detail| detail.starts_with(audit_details::KEY_TRACE));
         if (is_key_trace && name.is_none()) || (may_be_bookkeeping && entry.is_internal()) {
             return Ok(());
         }
@@ -222,9 +222,9 @@ fn kind_of(action: Action, detail: Option<&str>, creates_credential: bool) -> Op
         Action::Get => ExposureKind::Read,
         Action::Grant | Action::Login => ExposureKind::Credential,
         Action::Operate if creates_credential => ExposureKind::Credential,
-        Action::Operate if detail == Some("backup") => ExposureKind::Backup,
+        Action::Operate if detail == Some(audit_details::BACKUP) => ExposureKind::Backup,
         Action::Operate => ExposureKind::Operation,
-        Action::AuditRead if detail.is_some_and(|detail| detail.starts_with("audit export")) => {
+        Action::AuditRead if detail.is_some_and(|detail| detail.starts_with(audit_details::AUDIT_EXPORT)) => {
             ExposureKind::Export
         }
         Action::AuditRead => ExposureKind::AuditRead,

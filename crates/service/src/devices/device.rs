@@ -5,7 +5,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use conclave_catalog::registry::Record;
 use conclave_cluster::{model::LeaseId, state::StateView};
 use conclave_proto::{Approval, identity::AuditIdentity};
-use conclave_types::{name::Tags, plaintext};
+use conclave_types::{audit_details, name::Tags, plaintext};
 use serde::{Deserialize, Serialize};
 use std::io;
 use zeroize::Zeroizing;
@@ -45,7 +45,7 @@ pub(super) struct NameLease {
 }
 
 impl LeaseContent for NameLease {
-    const KIND: &'static str = "name of device";
+    const KIND: &'static str = audit_details::DEVICE_NAME_INDEX;
 }
 
 /// The content of an ephemeral device's liveness lease. No caller has its bearer.
@@ -53,7 +53,7 @@ impl LeaseContent for NameLease {
 pub(super) struct LivenessLease {}
 
 impl LeaseContent for LivenessLease {
-    const KIND: &'static str = "life of device";
+    const KIND: &'static str = audit_details::DEVICE_LEASE;
 }
 
 impl Device {

@@ -11,7 +11,7 @@ use conclave_cluster::{
     model::Action,
 };
 use conclave_seal::Keyring;
-use conclave_types::name::NamespacePath;
+use conclave_types::{audit_details, name::NamespacePath};
 use serde::{Deserialize, Serialize};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -44,7 +44,7 @@ pub struct KnownKey {
 }
 
 impl LeaseContent for KeyTrace {
-    const KIND: &'static str = "trace of API key";
+    const KIND: &'static str = audit_details::KEY_TRACE;
 }
 
 impl KeyTrace {

@@ -16,7 +16,7 @@ use conclave_cluster::{
     command::Operation,
     model::{Action, LeaseId},
 };
-use conclave_types::name::is_format_character;
+use conclave_types::{audit_details, name::is_format_character};
 use tokio::time::Instant;
 
 /// Reserved paths. No secrets engine can be mounted below them, and their built-in mounts cannot be removed.
@@ -203,7 +203,7 @@ impl Mounts {
         let (anchor, operation) = self.leases.granting(&keyring, &namespace.home, &names, &new);
         draft.add_step(DraftStep {
             action: Action::Grant,
-            what: "what its tokens hang on".to_owned(),
+            what: audit_details::TOKEN_PARENT.to_owned(),
             operation,
             preconditions: Vec::new(),
         });

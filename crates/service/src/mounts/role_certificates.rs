@@ -12,7 +12,7 @@ use crate::operations::{Caller, OperationError};
 use conclave_catalog::registry::{Draft, Record, RegistryError};
 use conclave_identity::{CertRoleLookup, RoleTrustStore};
 use conclave_raft::{codec, transport::certificates::Fingerprint};
-use conclave_types::name::NamespacePath;
+use conclave_types::{audit_details, name::NamespacePath};
 use rustls_pki_types::{CertificateDer, UnixTime};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -53,7 +53,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const FORMAT: u8 = 1;
 
 impl Record for RoleCertificates {
-    const KIND: &'static str = "certificates that roles name";
+    const KIND: &'static str = audit_details::ROLE_CERTIFICATES;
     const ARE_MANY: bool = true;
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
@@ -76,7 +76,7 @@ impl Record for RoleCertificates {
 }
 
 impl Record for HandshakeCertificates {
-    const KIND: &'static str = "certificates for handshakes";
+    const KIND: &'static str = audit_details::HANDSHAKE_CERTIFICATES;
     const ARE_MANY: bool = true;
 
     fn write(&self) -> Zeroizing<Vec<u8>> {

@@ -14,7 +14,7 @@ use conclave_cluster::{
 };
 use conclave_proto::bundle::ProvenRecord;
 use conclave_seal::Keyring;
-use conclave_types::{grants::Action as Right, name::FullName};
+use conclave_types::{audit_details, grants::Action as Right, name::FullName};
 use futures::{StreamExt, stream::FuturesUnordered};
 use std::io;
 use tokio::time::Instant;
@@ -79,7 +79,8 @@ impl Operations {
         keys: Vec<AuditKey>,
         deadline: Instant,
     ) -> Result<Vec<ProvenRecord>, OperationError> {
-        let subject = Subject::Other("audit export of selected entries");
+        let detail = format!("{} of selected entries", audit_details::AUDIT_EXPORT);
+        let subject = Subject::Other(&detail);
         let call = Call::begin(self, caller, Action::AuditRead, subject, deadline).await?;
         call.require(Right::Audit, None).await?;
         call.audit_read(MetadataRead::Other).await?;

@@ -13,7 +13,7 @@ use conclave_cluster::{
     state::StateView,
 };
 use conclave_seal::Keyring;
-use conclave_types::{grants::Action as Right, name::FullName};
+use conclave_types::{audit_details, grants::Action as Right, name::FullName};
 use std::{io, sync::Arc};
 use tlog_tiles::Tile;
 use tokio::time::Instant;
@@ -112,7 +112,7 @@ impl Operations {
         mut export: AuditExport,
         deadline: Instant,
     ) -> Result<ExportPage, OperationError> {
-        let mut what = "audit export".to_owned();
+        let mut what = audit_details::AUDIT_EXPORT.to_owned();
         for (word, time_ms) in [("from", export.since_ms), ("before", export.until_ms)] {
             if let Some(time_ms) = time_ms {
                 what += &format!(" {word} {}", format_time_ms(time_ms));

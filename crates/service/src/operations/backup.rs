@@ -4,7 +4,7 @@ use super::{Caller, OperationError, Operations, call::Call};
 use bytes::Bytes;
 use conclave_audit::{CheckpointKey, Subject};
 use conclave_cluster::{backup, model::Action};
-use conclave_types::grants::Action as Right;
+use conclave_types::{audit_details, grants::Action as Right};
 use std::io;
 use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 
@@ -18,7 +18,14 @@ impl Operations {
     /// Starts a backup. Requires `operate`. It ends with an audit checkpoint that includes the backup's hash,
     /// signed with the cluster's key.
     pub async fn backup(&self, caller: &Caller, deadline: Instant) -> Result<Backup, OperationError> {
-        let call = Call::begin(self, caller, Action::Operate, Subject::Other("backup"), deadline).await?;
+        let call = Call::begin(
+            self,
+            caller,
+            Action::Operate,
+            Subject::Other(audit_details::BACKUP),
+            deadline,
+        )
+        .await?;
         call.require(Right::Operate, None).await?;
         let turn = self.backups.clone().try_acquire_owned();
         let turn = turn.map_err(|_| OperationError::Overloaded)?;

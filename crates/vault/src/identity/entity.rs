@@ -7,7 +7,7 @@ use conclave_service::{
     mounts::Engine,
     operations::{OperationError, Operations},
 };
-use conclave_types::{name::NamespacePath, plaintext};
+use conclave_types::{audit_details, name::NamespacePath, plaintext};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
     borrow::Cow,
@@ -140,7 +140,7 @@ struct EntityIndex {
 }
 
 impl Record for EntityIndex {
-    const KIND: &'static str = "vault entity found by";
+    const KIND: &'static str = audit_details::ENTITY_INDEX;
     const ARE_MANY: bool = true;
 
     fn audit_name(name: &str) -> Cow<'_, str> {

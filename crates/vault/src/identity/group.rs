@@ -4,7 +4,7 @@
 use super::entity::{Entity, fold_case, read};
 use conclave_catalog::registry::{CorruptRecordError, Draft, Record, Records};
 use conclave_service::operations::OperationError;
-use conclave_types::{name::NamespacePath, plaintext};
+use conclave_types::{audit_details, name::NamespacePath, plaintext};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -69,7 +69,7 @@ impl GroupChangeCount {
 }
 
 impl Record for GroupChangeCount {
-    const KIND: &'static str = "changes of vault groups";
+    const KIND: &'static str = audit_details::GROUP_COUNTER;
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
         plaintext::json(self)
