@@ -129,7 +129,7 @@ impl<'s> Report<'s> {
         println!("\n## {}\n{text}", section.name);
         let path = self.path;
         let before = fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
-        let after = with_section(&before, section, &text, &self.provenance.began)
+        let after = with_section(&before, section, &text)
             .map_err(|name| format!("{}: no markers of {name:?}", path.display()))?;
         let new = path.with_extension("md.new");
         fs::write(&new, after)
@@ -140,13 +140,13 @@ impl<'s> Report<'s> {
 }
 
 /// Returns the document with this section replaced, or the name of the missing markers.
-fn with_section(document: &str, section: &Section, text: &str, began: &str) -> Result<String, &'static str> {
+fn with_section(document: &str, section: &Section, text: &str) -> Result<String, &'static str> {
     let document = replace_section(document, section.name, text).ok_or(section.name)?;
     if section.lines.is_empty() {
         return Ok(document);
     }
     let summary = &document[section_range(&document, SUMMARY).ok_or(SUMMARY)?];
-    let summary = summary::update_summary(summary, &section.lines, began);
+    let summary = summary::update_summary(summary, &section.lines);
     replace_section(&document, SUMMARY, &summary).ok_or(SUMMARY)
 }
 

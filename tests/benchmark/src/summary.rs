@@ -66,17 +66,10 @@ const LINES: [(SummarySubject, &str); 10] = [
     ),
 ];
 
-const HEADINGS: [&str; 6] = [
-    "what",
-    "secrets in use",
-    "found",
-    "compared",
-    "target",
-    "measured in the run of",
-];
+const HEADINGS: [&str; 5] = ["what", "secrets in use", "found", "compared", "target"];
 
 /// Returns the summary with these lines replacing the old ones on the same subjects.
-pub fn update_summary(summary: &str, lines: &[SummaryLine], began: &str) -> String {
+pub fn update_summary(summary: &str, lines: &[SummaryLine]) -> String {
     let mut table = Table::new(&HEADINGS);
     for (about, what) in LINES {
         let before = summary.lines().map(cells).find(|cells| cells[0] == what);
@@ -87,7 +80,6 @@ pub fn update_summary(summary: &str, lines: &[SummaryLine], began: &str) -> Stri
                 line.found.clone(),
                 line.compared.clone(),
                 line.target.clone(),
-                began.to_owned(),
             ]),
             None => table.rows.extend(before),
         }
@@ -117,17 +109,14 @@ mod tests {
     }
 
     #[test]
-    fn a_run_replaces_only_its_own_lines_and_dates_them() {
+    fn a_run_replaces_only_its_own_lines() {
         let first = [
             line(SummarySubject::Polls, "many"),
             line(SummarySubject::PutsAtLeader, "few"),
         ];
-        let first = update_summary("", &first, "monday");
-        let second = update_summary(&first, &[line(SummarySubject::PutsAtLeader, "more")], "tuesday");
-        assert_eq!(
-            second,
-            first.replace("few |  |  | monday", "more |  |  | tuesday")
-        );
+        let first = update_summary("", &first);
+        let second = update_summary(&first, &[line(SummarySubject::PutsAtLeader, "more")]);
+        assert_eq!(second, first.replace("few", "more"));
         assert!(second.find("more") < second.find("many"), "{second}");
         assert_eq!(second.lines().filter(|line| line.contains("20,000")).count(), 2);
     }
