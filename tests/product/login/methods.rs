@@ -165,3 +165,24 @@ async fn a_login_in_a_namespace_sets_the_contexts_namespace() {
     user.succeed("login", PASSWORD).await;
     assert_eq!(user.json("whoami").await["namespace"], "team/app");
 }
+
+#[tokio::test]
+async fn a_certificate_login_stores_a_token_with_the_roles_policies() {
+    let (cluster, root) = start().await;
+    let ca = fs::read_to_string(cluster.layout().client_authority().0).expect("the client CA");
+    root.post("sys/auth/cert", json!({"type": "cert"}))
+        .await
+        .expect(204);
+    let role = json!({"certificate": ca, "allowed_common_names": "web", "token_policies": "app"});
+    root.post("auth/cert/certs/web", role).await.expect(204);
+    let login_as = |principal: &str| {
+        let identity = cluster.identity(principal);
+        let (certificate, key) = (identity.certificate.display(), identity.key.display());
+        format!("login CLUSTER --method cert --client-cert {certificate} --client-key {key}")
+    };
+    let user = User::new(&cluster);
+    user.fail(&login_as("cn:other"), "", 4, "trusts the certificate")
+        .await;
+    user.succeed(&login_as("cn:web"), "").await;
+    assert_eq!(user.succeed("get app/db", "").await.trim_end(), "value");
+}

@@ -1,7 +1,7 @@
 //! `conclave run --watch`.
 
 use super::{cluster_with, rotate, run_script};
-use conclave_testkit::{TIMEOUT, TestCluster, eventually, vault::Vault};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, terminal::Terminal, vault::Vault};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use std::{
@@ -181,4 +181,24 @@ async fn the_token_is_renewed() {
         is_renewed.then_some(()).ok_or_else(|| supervisor.output())
     })
     .await;
+}
+
+#[tokio::test]
+async fn ctrl_c_reaches_the_program_once() {
+    if !Terminal::is_available() {
+        return;
+    }
+    let cluster = cluster_with(&[("app/A", "one")]).await;
+    let traps = "trap 'echo interrupted' INT; trap 'exit 0' TERM";
+    let script = format!(r#"{traps}; echo "started $A"; [ $A = one ] || exit 7; {IDLE}"#);
+    let mut arguments = vec!["run", "--prefix", "app/"];
+    arguments.extend(WATCH.split(' ').chain(["--", "sh", "-c", &script]));
+    let mut terminal = Terminal::run(&cluster, &arguments).await;
+    terminal.wait_for("started one").await;
+    terminal.interrupt().await;
+    terminal.wait_for("interrupted").await;
+    // The restart takes at least one poll, so a forwarded copy of the signal would have arrived by then.
+    rotate(&cluster, "app/A", "two").await;
+    let (shown, code) = terminal.wait_for_exit().await;
+    assert_eq!((shown.matches("interrupted").count(), code), (1, 7), "{shown}");
 }
