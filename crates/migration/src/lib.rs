@@ -1,0 +1,19 @@
+//! Copies secrets and configuration from another server, and compares the result. `conclave import` is its front end.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `server` | a Vault API client, used for the source and the destination |
+//! | `snapshot` | a namespace's mounts, roles, policies and identities |
+//! | `secrets` | lists and copies secrets |
+//! | `copy` | moves a whole Vault: `conclave import vault --all` |
+//! | `compare` | compares the values and permissions of both servers |
+//! | `report` | the report of `--all` |
+//!
+//! May depend on `conclave-client`, `conclave-vault-policy` and the crates below them.
+
+pub mod compare;
+pub mod copy;
+pub mod report;
+pub mod secrets;
+pub mod server;
+pub mod snapshot;

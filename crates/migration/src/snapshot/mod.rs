@@ -1,0 +1,173 @@
+//! The configuration of a Vault, OpenBao or Conclave server: everything except its secrets. The same code reads the
+//! source and the destination.
+//!
+//! Paths have no leading or trailing slash. Entity, alias and group IDs are the same on both servers after an import.
+//! Mount accessors are not, so mounts are paired by path.
+
+mod read;
+
+pub use read::{read_namespace, read_namespace_paths};
+
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Map, Value};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The `data` of a read.
+pub type Fields = Map<String, Value>;
+
+/// The configuration of one namespace.
+#[derive(Clone, Default, Debug)]
+pub struct Namespace {
+    /// Its path from the root namespace, which is `""`.
+    pub path: String,
+    /// Secrets engines of every type by path, without `sys`, `identity` and `cubbyhole`.
+    pub secret_mounts: BTreeMap<String, Mount>,
+    /// Auth mounts of every type by their path below `auth/`, including `token`.
+    pub auth_mounts: BTreeMap<String, Mount>,
+    /// The text of each ACL policy by name, including `default` but not `root`.
+    pub policies: BTreeMap<String, String>,
+    /// By ID.
+    pub entities: BTreeMap<String, Entity>,
+    /// By ID.
+    pub groups: BTreeMap<String, Group>,
+    /// The text of each password policy by name.
+    pub password_policies: BTreeMap<String, String>,
+    /// Rate limit quotas by name.
+    pub quotas: BTreeMap<String, Fields>,
+    /// `sys/quotas/config`, which only the root namespace has.
+    pub quota_config: Option<Fields>,
+    /// What the token may not read or list. Anything that a gap covers may exist although it is missing above.
+    pub gaps: BTreeSet<Gap>,
+}
+
+/// A secrets engine or an auth mount.
+#[derive(Clone, Default, Debug)]
+pub struct Mount {
+    /// Its type, such as `kv`, `approle` or `ldap`. `generic` is read as `kv`, and `ns_token` as `token`.
+    pub engine: String,
+    pub accessor: String,
+    /// Its description, options and tunable settings, as a tune request has them.
+    pub settings: Fields,
+    /// `local`, `seal_wrap` and `external_entropy_access`, which can be set only when it is enabled.
+    pub flags: Fields,
+    /// Its `config` path, if it has one that was written.
+    pub config: Option<Fields>,
+    /// Roles, users or certificates by name. An AppRole role includes its `role_id`.
+    pub roles: BTreeMap<String, Fields>,
+    /// The CRLs of a cert mount by name.
+    pub crls: BTreeMap<String, Fields>,
+}
+
+/// An identity entity.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Entity {
+    pub id: String,
+    pub name: String,
+    pub disabled: bool,
+    #[serde(deserialize_with = "null_as_default")]
+    pub policies: BTreeSet<String>,
+    #[serde(deserialize_with = "null_as_default")]
+    pub metadata: BTreeMap<String, String>,
+    /// Sorted by ID.
+    #[serde(deserialize_with = "null_as_default")]
+    pub aliases: Vec<Alias>,
+}
+
+/// An entity's or an external group's name at one auth mount.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Alias {
+    pub id: String,
+    pub mount_accessor: String,
+    /// For AppRole this is the role ID, which must not appear in a report.
+    pub name: String,
+    /// What the auth method reported at the last login.
+    #[serde(deserialize_with = "null_as_default")]
+    pub metadata: BTreeMap<String, String>,
+    #[serde(deserialize_with = "null_as_default")]
+    pub custom_metadata: BTreeMap<String, String>,
+}
+
+/// An identity group.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Group {
+    pub id: String,
+    pub name: String,
+    /// `internal` or `external`.
+    #[serde(rename = "type")]
+    pub kind: String,
+    #[serde(deserialize_with = "null_as_default")]
+    pub policies: BTreeSet<String>,
+    #[serde(deserialize_with = "null_as_default")]
+    pub metadata: BTreeMap<String, String>,
+    /// For an external group, the entities whose last login reported it.
+    #[serde(deserialize_with = "null_as_default")]
+    pub member_entity_ids: BTreeSet<String>,
+    /// The groups whose members are also members of this one.
+    #[serde(deserialize_with = "null_as_default")]
+    pub member_group_ids: BTreeSet<String>,
+    pub alias: Option<Alias>,
+}
+
+/// Something that the token may not read or list.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Gap {
+    /// `sys/mounts` or `sys/auth`. Only the mounts that the token has access to are known.
+    MountTable,
+    /// The list of policies. Those that a role, an entity or a group names were still read.
+    Policies,
+    Policy(String),
+    /// The list of entities, or at least one of them.
+    Entities,
+    /// The list of groups, or at least one of them.
+    Groups,
+    /// The `config` of the mount at this path, such as `secret` or `auth/jwt`.
+    Config(String),
+    /// The list of roles of the auth mount at this path below `auth/`.
+    Roles(String),
+    /// A role or its role ID: the mount's path below `auth/`, and the role's name.
+    Role(String, String),
+    /// The list of CRLs of the cert mount at this path below `auth/`, or at least one of them.
+    Crls(String),
+    /// The list of password policies, or at least one of them.
+    PasswordPolicies,
+    /// The list of quotas, at least one of them, or their configuration.
+    Quotas,
+}
+
+impl Mount {
+    /// The path segment of its roles: `role`, `roles`, `users` or `certs`. `None` if Conclave lacks this auth method.
+    pub fn role_directory(&self) -> Option<&'static str> {
+        match self.engine.as_str() {
+            "approle" | "jwt" | "oidc" | "kubernetes" => Some("role"),
+            "token" => Some("roles"),
+            "userpass" => Some("users"),
+            "cert" => Some("certs"),
+            _ => None,
+        }
+    }
+
+    /// Whether it is a KV mount of either version.
+    pub fn is_kv(&self) -> bool {
+        self.engine == "kv"
+    }
+
+    /// Whether it is a KV version 2 mount.
+    pub fn has_versions(&self) -> bool {
+        self.is_kv() && self.settings.get("options").is_some_and(|options| options["version"] == "2")
+    }
+}
+
+impl Group {
+    /// Whether logins determine its members.
+    pub fn is_external(&self) -> bool {
+        self.kind == "external"
+    }
+}
+
+/// Vault returns `null` for an empty list or map.
+fn null_as_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {
+    Ok(Option::deserialize(from)?.unwrap_or_default())
+}
