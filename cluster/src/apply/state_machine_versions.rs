@@ -3,7 +3,7 @@
 
 /// The newest state machine version that this build supports. A leader must not propose a higher one, which
 /// it could not apply.
-pub const NEWEST_STATE_MACHINE_VERSION: u32 = IDENTITY_INDEX;
+pub const NEWEST_STATE_MACHINE_VERSION: u32 = SEAL_SLOTS;
 
 /// From this version, a request for a destroyed version is audited as not found instead of rejected.
 pub(super) const DESTROYED_IS_NOT_FOUND: u32 = 2;
@@ -38,3 +38,6 @@ pub const CHECKED_RETENTION: u32 = 9;
 
 /// From this version, audit entries are indexed by the identities that their stubs list.
 pub const IDENTITY_INDEX: u32 = 10;
+
+/// From this version, the API layer may store seal slots and other records that older builds cannot read. Apply is unchanged.
+pub const SEAL_SLOTS: u32 = 11;

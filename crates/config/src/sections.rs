@@ -1,13 +1,15 @@
 //! The sections and keys of the configuration file, with their defaults.
 
 use super::{
-    CrudSection, LimitsSection, ScalewaySection, TailnetName, TailnetSection, UsageSection, listen_address,
+    AwsKmsSeal, CommandSeal, CrudSection, LimitsSection, ScalewaySection, TailnetName, TailnetSection,
+    TransitSeal, UsageSection, listen_address,
 };
 use conclave_audit_retention::AuditLimitAction;
 use conclave_files::{FileContentError, FileError, text};
 use conclave_types::grants::GrantsTable;
 use serde::{Deserialize, Serialize};
 use std::{
+    collections::BTreeMap,
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
 };
@@ -193,9 +195,19 @@ pub struct SealSection {
     /// The seal key: a file of 32 bytes with mode 0600, created by `conclave seal generate-key`. Keep it on a
     /// different file system from the data. The node is sealed while the file is missing.
     pub key_file: Option<PathBuf>,
-    /// Use Shamir unseal keys instead of a key file. Operators initialize the cluster once and unseal each
-    /// node after every start. Default false.
+    /// Use Shamir unseal keys. Operators initialize the cluster once and, unless another key is configured, unseal
+    /// each node after every start. Default false.
     pub shares: bool,
+    /// Keys in the transit engine of Vault or OpenBao, each as `[seal.transit.NAME]`. `NAME` names its seal slot.
+    /// Reloaded on SIGHUP.
+    pub transit: BTreeMap<String, TransitSeal>,
+    /// Keys in AWS KMS, each as `[seal.awskms.NAME]`. Reloaded on SIGHUP.
+    pub awskms: BTreeMap<String, AwsKmsSeal>,
+    /// Programs that wrap and unwrap a key, each as `[seal.command.NAME]`. Reloaded on SIGHUP.
+    pub command: BTreeMap<String, CommandSeal>,
+    /// Interval at which the node checks that it can still open its seal slots, in milliseconds. After a failure it
+    /// checks at least once a minute. Default 600000 (ten minutes).
+    pub check_every_ms: u64,
     /// Rate at which stored data is re-encrypted after a key rotation, in bytes per second. Default 4 MiB.
     pub reseal_bytes_per_s: u64,
 }
@@ -313,6 +325,18 @@ impl Config {
             self.audit.archive.as_mut(),
             Some(&mut self.tailscale.socket),
         ];
+        self.seal
+            .transit
+            .values_mut()
+            .for_each(|key| key.resolve_paths(folder));
+        self.seal
+            .awskms
+            .values_mut()
+            .for_each(|key| key.resolve_paths(folder));
+        self.seal
+            .command
+            .values_mut()
+            .for_each(|key| key.resolve_paths(folder));
         let paths = paths.into_iter().chain(self.crud.paths());
         for path in paths.flatten() {
             // An empty path represents a missing key, which `conclave-config-check` reports.
@@ -435,6 +459,10 @@ impl Default for SealSection {
         Self {
             key_file: None,
             shares: false,
+            transit: BTreeMap::new(),
+            awskms: BTreeMap::new(),
+            command: BTreeMap::new(),
+            check_every_ms: 600_000,
             reseal_bytes_per_s: 4 << 20,
         }
     }

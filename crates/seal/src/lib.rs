@@ -49,7 +49,7 @@ pub use key_files::KeyFiles;
 pub use keyring::{DecryptError, Keyring};
 pub use offline::{EncryptedKeyring, describe_seal_key};
 pub use pgp_key::{Delivery, PgpKey, PgpKeyError, PgpMessage};
-pub use provider::{ProviderError, SealProvider, SealSource};
+pub use provider::{ConfiguredSlot, ProviderError, SealProvider, SealSource, SlotKind};
 pub use reason::SealedReason;
 pub use sealer::{ReencryptionProgress, SealOptions, SealStatus, Sealer};
 pub use shamir_operations::ShamirSealState;

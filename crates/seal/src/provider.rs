@@ -4,6 +4,7 @@
 
 use super::{key::Key, reason::SealedReason};
 use futures::future::BoxFuture;
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// Finds a node's seal keys. It is queried whenever a key is needed, so a fixed key file takes effect at the
@@ -18,6 +19,49 @@ pub trait SealSource: Send + Sync {
     /// Whether this is a Shamir seal, for which the source never returns a key.
     fn is_held_by_people(&self) -> bool {
         false
+    }
+
+    /// Whether a new cluster waits for an operator to initialize it, instead of creating its keyring automatically.
+    fn awaits_init(&self) -> bool {
+        self.is_held_by_people()
+    }
+
+    /// The configured keys that can have a slot, including the key file. It must not use the network.
+    fn slots(&self) -> Vec<ConfiguredSlot> {
+        Vec::new()
+    }
+}
+
+/// A key in a node's configuration that opens a seal slot without an operator.
+#[derive(Clone)]
+pub struct ConfiguredSlot {
+    /// The name by which the slot is found in the keyring.
+    pub name: String,
+    pub kind: SlotKind,
+    /// The key, or why its settings or its file are unusable.
+    pub provider: Result<Arc<dyn SealProvider>, String>,
+}
+
+/// What opens a seal slot. The position of each variant is stored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum SlotKind {
+    File,
+    Shares,
+    Transit,
+    AwsKms,
+    Command,
+}
+
+impl SlotKind {
+    /// The name in the configuration and the APIs. The slots of the kinds `file` and `shares` have it as their own name.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::File => "file",
+            Self::Shares => "shares",
+            Self::Transit => "transit",
+            Self::AwsKms => "awskms",
+            Self::Command => "command",
+        }
     }
 }
 
