@@ -12,6 +12,7 @@ pub mod identity;
 pub mod messages;
 mod permission;
 pub mod reports;
+pub mod seal_slots;
 pub mod setec;
 pub mod store;
 pub mod tailnet_permissions;
