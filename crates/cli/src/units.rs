@@ -2,7 +2,7 @@
 //!
 //! Options that were released with their unit in the name (`--timeout-s 5`) also take a bare number in that unit.
 
-use jiff::{Span, SpanRelativeTo};
+use conclave_types::time::parse_duration as parse_with_unit;
 use std::{ops::RangeInclusive, time::Duration};
 
 const DAY_S: u64 = 86_400;
@@ -42,12 +42,6 @@ pub fn bytes(
         Some(_) => Err(format!("expected {} to {} bytes", range.start(), range.end())),
         None => Err("expected a whole number of bytes, such as 4096, 64KiB, 500MB or 1.5GiB".to_owned()),
     }
-}
-
-/// Parses a duration with a unit. Months and years are rejected, because their length varies.
-fn parse_with_unit(text: &str) -> Option<Duration> {
-    let span: Span = text.trim().parse().ok()?;
-    Duration::try_from(span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?).ok()
 }
 
 /// Converts a duration to a number of units of `unit_s` seconds. A remainder is an error, not rounded away.

@@ -1,6 +1,6 @@
 //! Loads the configuration file and applies overrides from the environment and from flags.
 
-use super::{Config, TailnetName, crud};
+use super::{AwsSection, BackupSection, Config, S3Section, TailnetName, crud};
 use conclave_files::{FileError, text};
 use conclave_types::grants::redact_quoted;
 use serde::de::DeserializeOwned;
@@ -112,6 +112,9 @@ fn every_key() -> toml::Table {
     config.seal.key_file = Some(PathBuf::new());
     config.grants.file = Some(PathBuf::new());
     config.audit.archive = Some(PathBuf::new());
+    config.backup = BackupSection::with_every_key();
+    config.aws = AwsSection::with_every_key();
+    config.s3 = S3Section::with_every_key();
     config.root_token_file = Some(PathBuf::new());
     config.crud = config.crud.with_every_key();
     config.tailnet.name = TailnetName::try_from(config.cluster_name.clone()).ok();

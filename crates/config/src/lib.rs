@@ -7,6 +7,8 @@
 //!
 //! May depend on `conclave-types`, `conclave-files` and `conclave-audit-retention`.
 
+mod aws;
+mod backup;
 mod ca_bundles;
 mod crud;
 mod data_dir;
@@ -22,6 +24,8 @@ mod sections;
 mod tailnet;
 mod usage;
 
+pub use aws::{AwsCredentialSource, AwsSection, S3Encryption, S3Section};
+pub use backup::{BackupInterval, BackupSection, is_url};
 pub use ca_bundles::{ClientCaBundle, check_ca_separation};
 pub use crud::CrudSection;
 pub use data_dir::create_data_dir;

@@ -1,8 +1,8 @@
 //! The sections and keys of the configuration file, with their defaults.
 
 use super::{
-    AwsKmsSeal, CommandSeal, CrudSection, LimitsSection, ScalewaySection, TailnetName, TailnetSection,
-    TransitSeal, UsageSection, listen_address,
+    AwsKmsSeal, AwsSection, BackupSection, CommandSeal, CrudSection, LimitsSection, S3Section,
+    ScalewaySection, TailnetName, TailnetSection, TransitSeal, UsageSection, is_url, listen_address,
 };
 use conclave_audit_retention::AuditLimitAction;
 use conclave_files::{FileContentError, FileError, text};
@@ -55,6 +55,12 @@ pub struct Config {
     pub limits: LimitsSection,
     /// Audit log retention, archiving and checkpoints.
     pub audit: AuditSection,
+    /// Scheduled backups.
+    pub backup: BackupSection,
+    /// Credentials for S3 and KMS.
+    pub aws: AwsSection,
+    /// How `s3://` addresses are reached.
+    pub s3: S3Section,
     /// Tracking of which caller uses which secret.
     pub usage: UsageSection,
     /// Settings of the CRUD API.
@@ -249,7 +255,8 @@ pub struct AuditSection {
     pub at_limit: AuditLimitAction,
     /// Prune entries after this many days. Applies at bootstrap. Default 0, which means no age limit.
     pub keep_days: u32,
-    /// A directory shared by all nodes. One node at a time archives every audit entry there, with its proofs.
+    /// A directory shared by all nodes, or `s3://BUCKET/PREFIX`. One node at a time archives every audit entry
+    /// there, with its proofs. The archive holds names and identities in plaintext.
     pub archive: Option<PathBuf>,
     /// Interval between signed checkpoints while there are new entries, in milliseconds. The leader's setting
     /// applies. Default 600000 (ten minutes).
@@ -322,7 +329,11 @@ impl Config {
             self.tls.node_revocations.as_mut(),
             self.seal.key_file.as_mut(),
             self.grants.file.as_mut(),
-            self.audit.archive.as_mut(),
+            self.audit.archive.as_mut().filter(|address| !is_url(address)),
+            self.backup.to.as_mut().filter(|address| !is_url(address)),
+            self.aws.credentials_file.as_mut(),
+            self.aws.authority.as_mut(),
+            self.s3.credentials_file.as_mut(),
             Some(&mut self.tailscale.socket),
         ];
         self.seal
@@ -407,6 +418,9 @@ impl Default for Config {
             scaleway: ScalewaySection::default(),
             limits: LimitsSection::default(),
             audit: AuditSection::default(),
+            backup: BackupSection::default(),
+            aws: AwsSection::default(),
+            s3: S3Section::default(),
             usage: UsageSection::default(),
             crud: CrudSection::default(),
             log: LogSection::default(),

@@ -1,6 +1,7 @@
-//! Converts the cluster's times, which are milliseconds since 1970, to calendar times.
+//! Converts the cluster's times, which are milliseconds since 1970, to calendar times, and parses durations.
 
-use jiff::Timestamp;
+use jiff::{Span, SpanRelativeTo, Timestamp};
+use std::time::Duration;
 
 /// Returns `None` for a time beyond the year 9999.
 pub fn timestamp(time_ms: u64) -> Option<Timestamp> {
@@ -10,6 +11,12 @@ pub fn timestamp(time_ms: u64) -> Option<Timestamp> {
 /// Returns the latest possible timestamp for a time beyond the year 9999.
 pub fn saturating_timestamp(time_ms: u64) -> Timestamp {
     timestamp(time_ms).unwrap_or(Timestamp::MAX)
+}
+
+/// Parses a duration with a unit. Months and years are rejected, because their length varies.
+pub fn parse_duration(text: &str) -> Option<Duration> {
+    let span: Span = text.trim().parse().ok()?;
+    Duration::try_from(span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?).ok()
 }
 
 #[cfg(test)]

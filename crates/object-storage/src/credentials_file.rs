@@ -1,0 +1,95 @@
+//! Reads access keys from a file in the format of `~/.aws/credentials`.
+
+use async_trait::async_trait;
+use conclave_files::{Exposure, text};
+use conclave_types::credential;
+use object_store::{CredentialProvider, aws::AwsCredential};
+use std::{fs, path::PathBuf, sync::Arc};
+use zeroize::Zeroizing;
+
+/// One profile of a credentials file. The file is read for each request, so that keys can be replaced.
+#[derive(Clone, Debug)]
+pub(super) struct CredentialsFile {
+    pub(super) path: PathBuf,
+    pub(super) profile: String,
+}
+
+const LIMIT_BYTES: u64 = 1 << 20;
+
+impl CredentialsFile {
+    /// Reads the keys. The error names the file and never quotes it.
+    pub(super) fn read(&self) -> Result<AwsCredential, String> {
+        let path = self.path.display();
+        let metadata = fs::metadata(&self.path).map_err(|error| format!("{path}: {error}"))?;
+        if Exposure::of(&metadata) == Exposure::ToOthers {
+            return Err(format!("{path}: can be read by others; chmod 600 it"));
+        }
+        let text = text::read(&self.path, LIMIT_BYTES).map_err(|error| error.to_string())?;
+        parse(&Zeroizing::new(text), &self.profile).map_err(|reason| format!("{path}: {reason}"))
+    }
+}
+
+#[async_trait]
+impl CredentialProvider for CredentialsFile {
+    type Credential = AwsCredential;
+
+    async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
+        let file = self.clone();
+        let read = tokio::task::spawn_blocking(move || file.read()).await?;
+        read.map(Arc::new).map_err(|reason| object_store::Error::Generic {
+            store: "S3",
+            source: reason.into(),
+        })
+    }
+}
+
+fn parse(text: &str, profile: &str) -> Result<AwsCredential, String> {
+    let (mut section, mut settings) = (None, Vec::new());
+    for line in text.lines().map(str::trim) {
+        if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+            section = Some(name.trim());
+        } else if section == Some(profile) {
+            settings.extend(line.split_once('='));
+        }
+    }
+    let find = |name: &str| {
+        let mut settings = settings.iter().rev();
+        let found = settings.find(|(key, _)| key.trim().eq_ignore_ascii_case(name));
+        let found = found.filter(|(_, value)| !value.trim().is_empty());
+        let word = found.map(|(_, value)| credential::parse(value).map(str::to_owned));
+        word.map(|word| word.ok_or_else(|| format!("{name} is not one word of printable ASCII")))
+            .transpose()
+    };
+    let require = |name: &str| find(name)?.ok_or_else(|| format!("has no {name} under [{profile}]"));
+    Ok(AwsCredential {
+        key_id: require("aws_access_key_id")?,
+        secret_key: require("aws_secret_access_key")?,
+        token: find("aws_session_token")?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FILE: &str = "# keys\r\n[default]\r\naws_access_key_id = A\r\n#aws_secret_access_key = old\r\n\
+                        AWS_SECRET_ACCESS_KEY=a/b=\r\n\r\n[ backup ]\naws_access_key_id=B\n\
+                        aws_secret_access_key = b\naws_session_token = t==\n[half]\naws_access_key_id = C\n\
+                        [spaces]\naws_access_key_id = two words";
+
+    #[test]
+    fn each_profile_has_its_own_keys() {
+        let keys = |profile| parse(FILE, profile).map(|keys| (keys.key_id, keys.secret_key, keys.token));
+        assert_eq!(keys("default"), Ok(("A".into(), "a/b=".into(), None)));
+        assert_eq!(keys("backup"), Ok(("B".into(), "b".into(), Some("t==".into()))));
+        assert_eq!(
+            keys("half"),
+            Err("has no aws_secret_access_key under [half]".into())
+        );
+        assert_eq!(
+            keys("other"),
+            Err("has no aws_access_key_id under [other]".into())
+        );
+        assert!(keys("spaces").unwrap_err().contains("one word"));
+    }
+}

@@ -1,0 +1,69 @@
+//! Messages about scheduled backups, and about recovering one secret from a backup.
+
+use serde::{Deserialize, Serialize};
+
+/// The response of `GET backup/status`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BackupStatus {
+    /// This node's `[backup]` section. `None` if it takes no backups.
+    pub schedule: Option<BackupSchedule>,
+    /// The newest backup that any node has read back and verified. `None` if there is none, or this node is sealed.
+    pub last_success: Option<VerifiedBackup>,
+    /// Whether this node has a schedule, and no backup has succeeded for two intervals.
+    pub overdue: bool,
+    /// The backup that this node is taking.
+    pub running: Option<RunningBackup>,
+    /// Why this node's last attempt failed, unless a backup has succeeded since.
+    pub last_failure: Option<StorageFailure>,
+    /// Why this node could not delete old backups after its last backup.
+    pub retention_failure: Option<StorageFailure>,
+    /// This node's `audit.archive`.
+    pub archive: Option<String>,
+    /// Why this node's last attempt to archive the audit log failed, unless the archive has grown since.
+    pub archive_failure: Option<StorageFailure>,
+}
+
+/// A node's `[backup]` section.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BackupSchedule {
+    /// A directory or an `s3://` address.
+    pub to: String,
+    pub every_ms: u64,
+    /// `None` if no backup is deleted.
+    pub keep: Option<u32>,
+}
+
+/// A backup that was read back and verified.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct VerifiedBackup {
+    /// The file's path or `s3://` address.
+    pub location: String,
+    /// The index and time of the last Raft entry in the backup.
+    pub entry: u64,
+    pub time_ms: u64,
+    pub bytes: u64,
+    /// How long it took to write and verify.
+    pub duration_ms: u64,
+    /// The node that took it.
+    pub node: String,
+}
+
+/// A backup in progress.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RunningBackup {
+    pub started_ms: u64,
+    pub written_bytes: u64,
+    pub verified_bytes: u64,
+}
+
+/// A failed attempt to write to a directory or bucket.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StorageFailure {
+    pub time_ms: u64,
+    pub message: String,
+}
