@@ -7,6 +7,7 @@ pub mod audit_entry;
 pub mod audit_export;
 pub mod audit_histogram;
 pub mod audit_search;
+pub mod backups;
 pub mod bundle;
 pub mod events;
 pub mod identity;
