@@ -326,6 +326,18 @@ impl Cluster {
             .await
     }
 
+    /// Like [`Self::add_member`], but the learner is a standby, which cannot be promoted. The caller must check
+    /// that every member supports standbys.
+    pub async fn add_standby(
+        &self,
+        name: &str,
+        record: AuditKey,
+        deadline: Instant,
+    ) -> Result<RaftId, OperateError> {
+        let operation = MemberOperation::AddStandby { name: name.into() };
+        self.inner.operate(operation, record, deadline).await
+    }
+
     /// Makes a learner that has caught up a voter.
     pub async fn promote_member(
         &self,

@@ -20,6 +20,8 @@ pub const APPLIED_INDEX: &str = "conclave_raft_applied_index";
 pub const FOLLOWER_LAG: &str = "conclave_raft_follower_lag_entries";
 /// Time since a follower last answered its leader.
 pub const FOLLOWER_SILENCE_SECONDS: &str = "conclave_raft_follower_silence_seconds";
+/// Seconds of writes that a standby could be missing, as seen by the leader.
+pub const STANDBY_LAG_SECONDS: &str = "conclave_standby_lag_seconds";
 /// Round-trip time to another member.
 pub const ROUND_TRIP_SECONDS: &str = "conclave_raft_round_trip_seconds";
 /// The effective election timeout.
@@ -144,6 +146,12 @@ pub fn describe() {
         Unit::Seconds,
         "Time since a follower last responded, infinite if it never did; NaN if this node is not the \
          leader."
+    );
+    describe_gauge!(
+        STANDBY_LAG_SECONDS,
+        Unit::Seconds,
+        "Age of the oldest committed entry that a standby has not acknowledged, or the time since its last \
+         response if that is longer; NaN if this node is not the leader."
     );
     describe_gauge!(
         ROUND_TRIP_SECONDS,
@@ -329,6 +337,10 @@ pub(crate) fn log_indexes(last: Option<u64>, committed: Option<u64>, applied: Op
 pub(crate) fn follower(name: &str, lag_entries: f64, silence_s: f64) {
     gauge!(FOLLOWER_LAG, "follower" => name.to_owned()).set(lag_entries);
     gauge!(FOLLOWER_SILENCE_SECONDS, "follower" => name.to_owned()).set(silence_s);
+}
+
+pub(crate) fn standby_lag(name: &str, seconds: f64) {
+    gauge!(STANDBY_LAG_SECONDS, "standby" => name.to_owned()).set(seconds);
 }
 
 pub(crate) fn round_trip(name: &str, seconds: f64) {

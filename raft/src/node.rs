@@ -13,6 +13,7 @@ mod options;
 mod peer_rtt;
 mod peer_space;
 mod proposing;
+mod standby_lag;
 mod status;
 mod types;
 
@@ -179,7 +180,7 @@ impl RaftNode {
         };
         let target = Target {
             name: record.name.clone(),
-            address: record.address,
+            address: record.host_and_port().to_owned(),
             raft_id: Some(to),
         };
         let to = record.name;
@@ -251,6 +252,11 @@ impl RaftNode {
         self.inner.core.distances.round_trips()
     }
 
+    /// How far each standby is behind. Empty unless this node is the leader.
+    pub fn standby_lags(&self) -> BTreeMap<RaftId, Duration> {
+        self.inner.core.standby_lags.at(Instant::now())
+    }
+
     /// Updates the metrics that are sampled at scrape time. Blocks for a few milliseconds.
     pub fn show_metrics(&self) {
         let Inner { core, transport, .. } = &*self.inner;
@@ -258,6 +264,9 @@ impl RaftNode {
         self.inner.figures.update(&status);
         let round_trips = core.distances.round_trips();
         self.inner.figures.update_round_trips(&status, &round_trips);
+        self.inner
+            .figures
+            .update_standby_lags(&status, &self.standby_lags());
         metric_definitions::election_timeout(core.election_timeout());
         if let Some(expires) = transport.network.expires() {
             metric_definitions::certificate_expires(expires);

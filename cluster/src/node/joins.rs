@@ -46,7 +46,8 @@ pub(super) struct Joins {
 struct RecentJoins {
     /// When this node last allocated an ID for each name. The ID may not have reached the membership.
     given_out: BTreeMap<String, Instant>,
-    approved: BTreeMap<String, Instant>,
+    /// Until when each name may join, and whether as a standby.
+    approved: BTreeMap<String, (Instant, bool)>,
 }
 
 /// The inputs of a join decision.
@@ -61,20 +62,19 @@ struct JoinContext<'n> {
 
 impl Joins {
     /// Allows a name to join until the deadline, however recently it joined before.
-    pub(super) fn approve(&self, name: &str, until: Instant) {
+    pub(super) fn approve(&self, name: &str, is_standby: bool, until: Instant) {
         let mut memory = self.lock_recent();
-        memory.approved.retain(|_, until| *until > Instant::now());
-        memory.approved.insert(name.to_owned(), until);
+        memory.approved.retain(|_, (until, _)| *until > Instant::now());
+        memory.approved.insert(name.to_owned(), (until, is_standby));
     }
 
-    fn may_join(&self, name: &str, now: &JoinContext<'_>) -> Result<(), String> {
+    /// Returns whether the node joins as a standby, or why it may not join. A wiped standby remains one.
+    fn may_join(&self, name: &str, now: &JoinContext<'_>) -> Result<bool, String> {
         let memory = self.lock_recent();
-        if memory
-            .approved
-            .get(name)
-            .is_some_and(|&until| now.instant < until)
+        if let Some(&(until, is_standby)) = memory.approved.get(name)
+            && now.instant < until
         {
-            return Ok(());
+            return Ok(is_standby);
         }
         let incarnations: Vec<_> = now
             .members
@@ -113,7 +113,7 @@ impl Joins {
                 ));
             }
         }
-        Ok(())
+        Ok(incarnations.iter().any(|(_, member)| member.record.is_standby()))
     }
 
     fn record_allocation(&self, name: &str) {
@@ -157,14 +157,20 @@ impl Inner {
     async fn admit(&self, name: &str, address: &str) -> Result<RaftId, String> {
         let _one = self.joins.one_at_a_time.lock().await;
         let status = self.raft.status().borrow().clone();
-        self.may_join_now(name, &status)?;
-        let raft_id = self.add_as_learner(name, address, &status).await?;
+        let mut record = NodeRecord {
+            name: name.to_owned(),
+            address: address.to_owned(),
+        };
+        if self.may_join_now(name, &status)? {
+            record = record.into_standby();
+        }
+        let raft_id = self.add_as_learner(record, &status).await?;
         tracing::info!(node = name, %raft_id, "a node with an empty data directory joined as a learner");
         metrics::counter!(metric_definitions::MEMBERS_JOINED).increment(1);
         Ok(raft_id)
     }
 
-    fn may_join_now(&self, name: &str, status: &RaftStatus) -> Result<(), String> {
+    fn may_join_now(&self, name: &str, status: &RaftStatus) -> Result<bool, String> {
         let time_ms = self.leaders_time_ms().ok_or("leadership is changing")?;
         let joined = self
             .store
@@ -180,13 +186,13 @@ impl Inner {
         self.joins.may_join(name, &now)
     }
 
-    async fn add_as_learner(&self, name: &str, address: &str, status: &RaftStatus) -> Result<RaftId, String> {
+    async fn add_as_learner(&self, record: NodeRecord, status: &RaftStatus) -> Result<RaftId, String> {
         let deadline = Instant::now() + JOIN_TIMEOUT;
         // Existing learners of that name are incarnations whose directory is gone.
         for (&raft_id, _) in status
             .members
             .iter()
-            .filter(|(_, member)| !member.voter && member.record.name == name)
+            .filter(|(_, member)| !member.voter && member.record.name == record.name)
         {
             self.apply_membership_change(MembershipChange::Remove { raft_id }, deadline)
                 .await?;
@@ -195,11 +201,7 @@ impl Inner {
             .allocate_raft_id(deadline)
             .await
             .map_err(|error| error.to_string())?;
-        self.joins.record_allocation(name);
-        let record = NodeRecord {
-            name: name.to_owned(),
-            address: address.to_owned(),
-        };
+        self.joins.record_allocation(&record.name);
         self.apply_membership_change(MembershipChange::AddLearner { raft_id, record }, deadline)
             .await?;
         Ok(raft_id)
@@ -279,7 +281,7 @@ mod tests {
     }
 
     impl Cluster {
-        fn may_join(&self, joins: &Joins, name: &str, time_ms: u64) -> Result<(), String> {
+        fn may_join(&self, joins: &Joins, name: &str, time_ms: u64) -> Result<bool, String> {
             let now = JoinContext {
                 members: &self.members,
                 joined: &self.joined,
@@ -351,9 +353,9 @@ mod tests {
         let joins = Joins::default();
         let members = cluster(&[(1, "a", true, None, 0)]);
         assert!(members.may_join(&joins, "d", NOW_MS).is_err());
-        joins.approve("d", Instant::now() + Duration::from_secs(3600));
+        joins.approve("d", false, Instant::now() + Duration::from_secs(3600));
         assert!(members.may_join(&joins, "d", NOW_MS).is_ok());
-        joins.approve("d", Instant::now());
+        joins.approve("d", false, Instant::now());
         assert!(members.may_join(&joins, "d", NOW_MS).is_err());
     }
 }

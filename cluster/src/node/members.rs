@@ -1,13 +1,14 @@
 //! What operators are shown about members beyond the membership records.
 
 use super::{
-    Cluster,
+    Cluster, Inner,
     peer_message::{PeerRequest, PeerResponse},
 };
 use crate::apply::NEWEST_STATE_MACHINE_VERSION;
 use bytes::Bytes;
 use conclave_raft::{codec, identity::RaftId};
 use futures::future::join_all;
+use std::collections::BTreeMap;
 use tokio::time::Instant;
 
 impl Cluster {
@@ -34,6 +35,20 @@ impl Cluster {
         join_all(asked).await
     }
 
+    /// Each standby's lag in milliseconds, as the leader sees it. Empty if no leader responds in time.
+    pub async fn standby_lags(&self, deadline: Instant) -> BTreeMap<RaftId, u64> {
+        let seen = self.inner.leadership.borrow().clone();
+        let Some(leader) = seen.leader.filter(|_| !seen.is_leader()) else {
+            return self.inner.standby_lags_ms();
+        };
+        let request = Bytes::from(codec::encode(&PeerRequest::StandbyLags));
+        let response = self.inner.raft.call(leader, request, deadline).await;
+        match response.map(|response| codec::decode(&response)) {
+            Ok(Ok(PeerResponse::StandbyLags(lags_ms))) => lags_ms,
+            _ => BTreeMap::new(),
+        }
+    }
+
     async fn version_supported_by(&self, member: RaftId, deadline: Instant) -> Option<u32> {
         let request = Bytes::from(codec::encode(&PeerRequest::Clock));
         let answer = self.inner.raft.call(member, request, deadline).await.ok()?;
@@ -41,5 +56,12 @@ impl Cluster {
             PeerResponse::Clock { rules_known, .. } => Some(rules_known),
             _ => None,
         }
+    }
+}
+
+impl Inner {
+    pub(super) fn standby_lags_ms(&self) -> BTreeMap<RaftId, u64> {
+        let lags = self.raft.standby_lags().into_iter();
+        lags.map(|(id, lag)| (id, lag.as_millis() as u64)).collect()
     }
 }

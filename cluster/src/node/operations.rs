@@ -110,7 +110,8 @@ impl Inner {
         self.require_audit_entry(asker, record, &operation, deadline)
             .await?;
         match operation {
-            MemberOperation::Add { name } => self.add(&name, deadline).await,
+            MemberOperation::Add { name } => self.add(&name, false, deadline).await,
+            MemberOperation::AddStandby { name } => self.add(&name, true, deadline).await,
             MemberOperation::Promote { raft_id } => {
                 let change = MembershipChange::Promote { raft_id };
                 self.change_once_caught_up(change, deadline)
@@ -127,7 +128,7 @@ impl Inner {
         }
     }
 
-    async fn add(&self, name: &str, deadline: Instant) -> Result<RaftId, OperateError> {
+    async fn add(&self, name: &str, is_standby: bool, deadline: Instant) -> Result<RaftId, OperateError> {
         if let Some((raft_id, _)) = self
             .members()
             .iter()
@@ -138,7 +139,7 @@ impl Inner {
                  run `conclave cluster replace {raft_id}`"
             )));
         }
-        self.joins.approve(name, deadline);
+        self.joins.approve(name, is_standby, deadline);
         self.wait_for_join(name, None, deadline).await
     }
 
@@ -155,15 +156,16 @@ impl Inner {
     }
 
     async fn replace(&self, predecessor: RaftId, deadline: Instant) -> Result<RaftId, OperateError> {
-        let Some(name) = self
-            .members()
-            .get(&predecessor)
-            .map(|member| member.record.name.clone())
-        else {
+        let Some(Member { record, voter, .. }) = self.members().remove(&predecessor) else {
             return Err(MembershipError::UnknownMember(predecessor).into());
         };
-        self.joins.approve(&name, deadline);
-        let successor = self.wait_for_join(&name, Some(predecessor), deadline).await?;
+        let name = &record.name;
+        self.joins.approve(name, record.is_standby(), deadline);
+        let successor = self.wait_for_join(name, Some(predecessor), deadline).await?;
+        // A join removes the learners of the same name.
+        if !voter {
+            return Ok(successor);
+        }
         let replaced = self
             .change_once_caught_up(
                 MembershipChange::Replace {
@@ -360,6 +362,7 @@ impl From<MembershipError> for OperateError {
             MembershipError::UnknownMember(_)
             | MembershipError::WouldLoseQuorum(_)
             | MembershipError::NoSpace
+            | MembershipError::Standby(_)
             | MembershipError::NotCaughtUp { .. } => Self::Refused(error.to_string()),
         }
     }

@@ -3,7 +3,7 @@
 //!
 //! For clients, only proposals (already encrypted) and read index requests are sent. For operators, the
 //! requesting node has checked the permission and written the audit entry. The leader verifies that entry for
-//! `Operate`. For `Verify` and `Standing`, which change nothing, it trusts the other node (see
+//! `Operate`. For the requests that change nothing, it trusts the other node (see
 //! docs/security.md).
 
 use super::{MemberStatus, OperateError, ScannedDigest};
@@ -14,6 +14,7 @@ use crate::{
 use bytes::Bytes;
 use conclave_raft::identity::RaftId;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// A request to another node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -36,6 +37,8 @@ pub(crate) enum PeerRequest {
     },
     /// To the leader: return each member's replication status.
     Standing,
+    /// To the leader: return each standby's lag.
+    StandbyLags,
 }
 
 /// The response to a [`PeerRequest`].
@@ -63,6 +66,8 @@ pub(crate) enum PeerResponse {
     Operated(Result<RaftId, OperateError>),
     /// Each member's replication status.
     Standing(Vec<MemberStatus>),
+    /// Each standby's lag in milliseconds.
+    StandbyLags(BTreeMap<RaftId, u64>),
 }
 
 /// A proposal forwarded to the leader. It does not name its sender: the leader takes that from the
@@ -82,6 +87,7 @@ pub(crate) enum MemberOperation {
     Remove { raft_id: RaftId },
     Replace { predecessor: RaftId },
     Transfer { to: Option<RaftId> },
+    AddStandby { name: String },
 }
 
 #[cfg(test)]
@@ -136,6 +142,7 @@ mod tests {
                 &[1, 4, 6, 5, 0, 7],
             ),
             (PeerRequest::Standing, &[]),
+            (PeerRequest::StandbyLags, &[]),
         ]);
         golden(&[
             (MemberOperation::Add { name: "n4".into() }, &[2, b'n', b'4']),
@@ -148,6 +155,7 @@ mod tests {
                 &[4],
             ),
             (MemberOperation::Transfer { to: Some(RaftId(4)) }, &[1, 4]),
+            (MemberOperation::AddStandby { name: "s".into() }, &[1, b's']),
         ]);
     }
 
@@ -202,6 +210,7 @@ mod tests {
                 }]),
                 &[1, 4, 1, 9, 0, 1, 1],
             ),
+            (PeerResponse::StandbyLags([(RaftId(4), 9)].into()), &[1, 4, 9]),
         ]);
         golden(&[
             (OperateError::NoLeader, [].as_slice()),

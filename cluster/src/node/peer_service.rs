@@ -145,6 +145,7 @@ impl Inner {
                 Some(standing) => PeerResponse::Standing(standing),
                 None => PeerResponse::Unready,
             },
+            PeerRequest::StandbyLags => PeerResponse::StandbyLags(self.standby_lags_ms()),
         }
     }
 

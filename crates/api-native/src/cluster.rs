@@ -8,7 +8,7 @@ use super::{
 use conclave_cluster::node;
 use conclave_proto::messages::{
     AddMember, ClusterMembers, ClusterVersions, ErrorCode, MemberChanged, MemberEntry, MemberId,
-    NodeVerification, TransferLeadership, Verification, Verify,
+    NodeVerification, Standbys, TransferLeadership, Verification, Verify,
 };
 use conclave_raft::identity::RaftId;
 use conclave_service::operator::Members;
@@ -35,7 +35,7 @@ pub(super) async fn members(
         snapshot_total_bytes: snapshots.get(id).map(|progress| progress.total_bytes),
         id: id.0,
         name: member.record.name.clone(),
-        address: member.record.address.clone(),
+        address: member.record.host_and_port().to_owned(),
         voter: member.voter,
         matched_index: member.matched_index,
         last_acknowledged_ms: member.last_acknowledged_ms,
@@ -67,7 +67,27 @@ pub(super) async fn query_member_versions(call: &Call) -> Result<ClusterVersions
     ))
 }
 
+pub(super) async fn standbys(
+    PartitionTolerantCall(call): PartitionTolerantCall,
+) -> Result<Json<Standbys>, NativeError> {
+    let standbys = call.app.operator.standbys(&call.caller).await?.into_iter();
+    let standbys = standbys.map(|(id, name, lag_ms)| (id.0, name, lag_ms));
+    Ok(Json(Standbys::new(standbys)))
+}
+
 pub(super) async fn add(call: Call) -> MemberResult {
+    let (name, timeout) = parse_add_request(&call)?;
+    let added = call.app.operator.add_member(&call.caller, &name, timeout);
+    Ok(member_changed_response(added.await?))
+}
+
+pub(super) async fn add_standby(call: Call) -> MemberResult {
+    let (name, timeout) = parse_add_request(&call)?;
+    let added = call.app.operator.add_standby(&call.caller, &name, timeout);
+    Ok(member_changed_response(added.await?))
+}
+
+fn parse_add_request(call: &Call) -> Result<(String, Duration), NativeError> {
     let AddMember { name, timeout_ms } = call.parse_body()?;
     if !conclave_pki::is_valid_node_name(&name) {
         return Err(NativeError::new(
@@ -75,9 +95,7 @@ pub(super) async fn add(call: Call) -> MemberResult {
             "invalid request: name: is not a node name",
         ));
     }
-    let timeout = operation_timeout(timeout_ms, CHANGE_TIMEOUT);
-    let added = call.app.operator.add_member(&call.caller, &name, timeout);
-    Ok(member_changed_response(added.await?))
+    Ok((name, operation_timeout(timeout_ms, CHANGE_TIMEOUT)))
 }
 
 pub(super) async fn promote(call: Call) -> MemberResult {

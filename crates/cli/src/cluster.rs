@@ -7,14 +7,16 @@ use super::{
     output::{Format, table},
     progress::{Progress, to_mib},
     recover::Recover,
-    units,
+    standby, units,
 };
 use clap::{Args, Subcommand};
 use conclave_backoff::Backoff;
 use conclave_client::{Client, ClientError};
 use conclave_proto::messages::{
-    AddMember, ClusterMembers, MemberChanged, MemberEntry, MemberId, Status, TransferLeadership, Verification,
+    AddMember, ClusterMembers, MemberChanged, MemberEntry, MemberId, Standby, Standbys, Status,
+    TransferLeadership, Verification,
 };
+use serde::Serialize;
 use std::{
     future::Future,
     io::{self, IsTerminal},
@@ -40,6 +42,9 @@ enum Action {
     Add {
         /// The node's `node_name`
         name: String,
+        /// Add it as a standby, which receives every write but never votes and cannot be promoted
+        #[arg(long)]
+        standby: bool,
         #[command(flatten)]
         long: WaitOptions,
     },
@@ -119,20 +124,21 @@ impl Cluster {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
         match self.action {
             Action::List { connection } => list(&connection.client()?, format).await,
-            Action::Add { name, long } => {
+            Action::Add { name, standby, long } => {
                 let client = long.waiting_client()?;
                 let request = AddMember {
                     name: name.clone(),
                     timeout_ms: long.timeout_ms(),
                 };
-                let changed = watch_members(
-                    format,
-                    &client,
-                    format!("adding {name}"),
-                    client.add_member(&request),
-                )
-                .await?;
-                report(format, changed, |id| format!("{name} is a learner with id {id}"))
+                let adding = async {
+                    match standby {
+                        true => client.add_standby(&request).await,
+                        false => client.add_member(&request).await,
+                    }
+                };
+                let changed = watch_members(format, &client, format!("adding {name}"), adding).await?;
+                let role = if standby { "standby" } else { "learner" };
+                report(format, changed, |id| format!("{name} is a {role} with id {id}"))
             }
             Action::Promote { member, long } => {
                 let client = long.waiting_client()?;
@@ -236,13 +242,21 @@ impl Cluster {
 
 async fn list(client: &Client, format: Format) -> Result<(), CliError> {
     let members = best_member_list(client).await?;
-    format.print(&members, || {
+    let standbys = match members.members.iter().all(|member| member.voter) {
+        true => Standbys::default(),
+        false => standby::fetch(client).await,
+    };
+    let list = MemberList {
+        members: &members,
+        standbys: &standbys.standbys,
+    };
+    format.print(&list, || {
         let rows: Vec<_> = members
             .members
             .iter()
-            .map(|member| row(&members, member))
+            .map(|member| row(&members, member, standbys.get(member.id).is_some()))
             .collect();
-        table(
+        let table = table(
             [
                 "ID",
                 "NAME",
@@ -254,8 +268,19 @@ async fn list(client: &Client, format: Format) -> Result<(), CliError> {
                 "DISK",
             ],
             &rows,
-        )
+        );
+        let lags = standbys.standbys.iter().map(standby::describe);
+        [table].into_iter().chain(lags).collect::<Vec<_>>().join("\n")
     })
+}
+
+/// The JSON output of `cluster list`.
+#[derive(Serialize)]
+struct MemberList<'a> {
+    #[serde(flatten)]
+    members: &'a ClusterMembers,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    standbys: &'a [Standby],
 }
 
 /// Returns the leader's view of the members if it is reachable, because only the leader knows replication
@@ -284,10 +309,11 @@ async fn best_member_list(client: &Client) -> Result<ClusterMembers, ClientError
     Ok(any)
 }
 
-fn row(members: &ClusterMembers, member: &MemberEntry) -> [String; 8] {
+fn row(members: &ClusterMembers, member: &MemberEntry, is_standby: bool) -> [String; 8] {
     let part = match (members.leader_id == Some(member.id), member.voter) {
         (true, _) => "leader",
         (false, true) => "voter",
+        (false, false) if is_standby => "standby",
         (false, false) => "learner",
     };
     let known = |number: Option<u64>, unit: &str| {

@@ -45,6 +45,7 @@ mod report;
 mod restore;
 mod run;
 mod seal;
+mod standby;
 mod status;
 mod units;
 mod vault;

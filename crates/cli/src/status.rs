@@ -8,7 +8,7 @@ use super::{
 use clap::Args;
 use conclave_client::{Client, ClientError};
 use conclave_cluster::apply::NEWEST_STATE_MACHINE_VERSION;
-use conclave_proto::messages::{NodeRole, Status as NodeStatus};
+use conclave_proto::messages::{NodeRole, Standbys, Status as NodeStatus};
 use serde_json::json;
 use std::collections::BTreeMap;
 
@@ -34,13 +34,21 @@ impl Status {
             .addresses()
             .map(|url| url.as_str().trim_end_matches('/').to_owned())
             .collect();
+        let standbys = fetch_standbys(&client, &answers).await;
+        let as_standby = |answer: &Result<NodeStatus, ClientError>| {
+            let id = answer.as_ref().ok()?.node_id?;
+            standbys.get(id)
+        };
         match format {
             Format::Json => {
                 for (address, answer) in addresses.iter().zip(&answers) {
-                    let line = match answer {
+                    let mut line = match answer {
                         Ok(status) => json!({"address": address, "status": status}),
                         Err(error) => json!({"address": address, "error": error.to_string()}),
                     };
+                    if let Some(standby) = as_standby(answer) {
+                        line["standby"] = json!(standby);
+                    }
                     format.print(&line, String::new)?;
                 }
             }
@@ -48,13 +56,16 @@ impl Status {
                 let rows: Vec<_> = addresses
                     .iter()
                     .zip(&answers)
-                    .map(|(address, answer)| row(address, answer))
+                    .map(|(address, answer)| row(address, answer, as_standby(answer).is_some()))
                     .collect();
                 super::output::write_line(&table(HEADINGS, &rows))?;
                 for (address, notes) in addresses.iter().zip(answers.iter().map(node_warnings)) {
                     for note in notes {
                         super::output::write_line(&format!("{address}: {note}"))?;
                     }
+                }
+                for standby in &standbys.standbys {
+                    super::output::write_line(&super::standby::describe(standby))?;
                 }
                 if let Some(note) = differing_grants(&addresses, &answers) {
                     super::output::write_line(&note)?;
@@ -65,6 +76,20 @@ impl Status {
             }
         }
         overall_result(answers).map_err(CliError::from)
+    }
+}
+
+/// The standbys according to the leader, or otherwise to the first node that responded.
+pub(super) async fn fetch_standbys(client: &Client, answers: &[Result<NodeStatus, ClientError>]) -> Standbys {
+    let is_leader = |answer: &Result<NodeStatus, ClientError>| {
+        answer
+            .as_ref()
+            .is_ok_and(|status| status.role == NodeRole::Leader)
+    };
+    let leader = answers.iter().position(is_leader);
+    match leader.or_else(|| answers.iter().position(Result::is_ok)) {
+        Some(position) => super::standby::fetch(&client.at(position)).await,
+        None => Standbys::default(),
     }
 }
 
@@ -156,7 +181,7 @@ const HEADINGS: [&str; 11] = [
     "STATE-MACHINE",
 ];
 
-fn row(address: &str, answer: &Result<NodeStatus, ClientError>) -> [String; 11] {
+fn row(address: &str, answer: &Result<NodeStatus, ClientError>, is_standby: bool) -> [String; 11] {
     let number = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
     match answer {
         Err(_) => {
@@ -171,6 +196,8 @@ fn row(address: &str, answer: &Result<NodeStatus, ClientError>) -> [String; 11] 
             number(status.node_id),
             if status.removed {
                 "removed"
+            } else if is_standby {
+                "standby"
             } else {
                 role(status.role)
             }
@@ -330,6 +357,6 @@ pub(super) mod tests {
             differing_grants(&addresses, &behind).as_deref(),
             Some("the grants differ: 01234567 on https://b:1; ba987654 on https://a:1, https://c:1")
         );
-        assert_eq!(row("https://a:1", &Ok(status(new)))[8], "ba987654");
+        assert_eq!(row("https://a:1", &Ok(status(new)), false)[8], "ba987654");
     }
 }

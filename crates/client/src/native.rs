@@ -13,7 +13,7 @@ use conclave_proto::messages::{
     CreateScalewayKey, CreatedKey, DeleteApiKey, DeleteDevice, DeleteSecret, DeletedApiKey, DeviceEntry,
     DeviceList, ErrorBody, ErrorCode, Health, ListDevices, MemberChanged, MemberId, Rekey, RemovedMount,
     RemovedMounts, RestoreMount, RevokeCertificate, RootToken, RotateAuthority, ScalewayKey, SealStatus,
-    SecretDeleted, Status, TransferLeadership, Verification, Verify, VersionCreated,
+    SecretDeleted, Standbys, Status, TransferLeadership, Verification, Verify, VersionCreated,
 };
 use reqwest::{
     Method, StatusCode,
@@ -194,6 +194,17 @@ impl Client {
     /// idempotent.**
     pub async fn add_member(&self, request: &AddMember) -> Result<MemberChanged, ClientError> {
         self.post_json("cluster/add", request, Repetition::Harmful).await
+    }
+
+    /// Like [`Self::add_member`], but the node becomes a standby, which never votes. **Not idempotent.**
+    pub async fn add_standby(&self, request: &AddMember) -> Result<MemberChanged, ClientError> {
+        self.post_json("cluster/add-standby", request, Repetition::Harmful)
+            .await
+    }
+
+    /// Returns the standbys and their lag. Requires `operate`.
+    pub async fn standbys(&self) -> Result<Standbys, ClientError> {
+        self.get_json("cluster/standbys").await
     }
 
     /// Makes a learner a voter once it has caught up. Requires `operate`. **Not idempotent.**

@@ -20,6 +20,8 @@
 //! | `GET /conclave/v1/cluster` | – | [`ClusterMembers`] | `operate` |
 //! | `GET /conclave/v1/cluster/versions` | – | [`ClusterVersions`] | `operate` |
 //! | `POST /conclave/v1/cluster/add` | [`AddMember`] | [`MemberChanged`] | `operate` |
+//! | `POST /conclave/v1/cluster/add-standby` | [`AddMember`] | [`MemberChanged`] | `operate` |
+//! | `GET /conclave/v1/cluster/standbys` | – | [`Standbys`] | `operate` |
 //! | `POST /conclave/v1/cluster/promote` | [`MemberId`] | [`MemberChanged`] | `operate` |
 //! | `POST /conclave/v1/cluster/remove` | [`MemberId`] | [`MemberChanged`] | `operate` |
 //! | `POST /conclave/v1/cluster/replace` | [`MemberId`] (the old member) | [`MemberChanged`] | `operate` |
@@ -58,6 +60,7 @@
 
 mod devices;
 mod import;
+mod standbys;
 mod versions;
 
 pub use conclave_audit_retention::ExpiryAction;
@@ -65,6 +68,7 @@ pub use devices::{ApproveDevice, DeleteDevice, DeviceEntry, DeviceList, ListDevi
 pub use import::{
     Base64Value, ImportMetadata, ImportSecret, ImportVersion, SecretImported, SourceVersionState,
 };
+pub use standbys::{Standby, Standbys};
 pub use versions::{ClusterVersions, MemberVersion};
 
 use crate::{

@@ -42,6 +42,7 @@ const LEADER: &str = "conclave_leader";
 const HAS_LEADER: &str = "conclave_has_leader";
 const VOTERS: &str = "conclave_voters";
 const LEARNERS: &str = "conclave_learners";
+const STANDBYS: &str = "conclave_standbys";
 const LEADER_CHANGES: &str = "conclave_leader_changes_total";
 const ELECTIONS: &str = "conclave_elections_total";
 const TERM: &str = "conclave_term";
@@ -196,7 +197,8 @@ fn describe() {
          paths, as of its last listing"
     );
     describe_gauge!(VOTERS, Unit::Count, "Voting members, as this node knows them");
-    describe_gauge!(LEARNERS, Unit::Count, "Non-voting members");
+    describe_gauge!(LEARNERS, Unit::Count, "Non-voting members, except standbys");
+    describe_gauge!(STANDBYS, Unit::Count, "Standbys, which never vote");
     describe_counter!(
         LEADER_CHANGES,
         Unit::Count,
@@ -340,7 +342,10 @@ pub fn set_node_gauges(status: &conclave_cluster::node::ClusterStatus) {
     gauge!(HAS_LEADER).set(f64::from(u8::from(has_leader)));
     let voters = raft.members.values().filter(|member| member.voter).count();
     gauge!(VOTERS).set(voters as f64);
-    gauge!(LEARNERS).set((raft.members.len() - voters) as f64);
+    let others = raft.members.values().filter(|member| !member.voter);
+    let standbys = others.filter(|member| member.record.is_standby()).count();
+    gauge!(STANDBYS).set(standbys as f64);
+    gauge!(LEARNERS).set((raft.members.len() - voters - standbys) as f64);
     gauge!(TERM).set(raft.term as f64);
 }
 

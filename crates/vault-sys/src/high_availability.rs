@@ -48,7 +48,7 @@ async fn show(call: Call) -> Result<ApiResponse, VaultError> {
         json!({
             "hostname": member.record.name,
             "api_address": "",
-            "cluster_address": format!("https://{}", member.record.address),
+            "cluster_address": format!("https://{}", member.record.host_and_port()),
             "active_node": leads,
             "last_echo": heard.map(|heard| times::format_time(heard.as_millis() as u64)),
             "version": VERSION,

@@ -5,6 +5,7 @@ use super::{
     options::RaftOptions,
     peer_rtt::{NEAR_ELECTION_TIMEOUT, PeerRoundTrips},
     peer_space::{LeaderState, PeerSpace},
+    standby_lag::StandbyLags,
 };
 use crate::{
     formation::{
@@ -66,6 +67,8 @@ pub(crate) struct Core {
     pub doubts: watch::Sender<u64>,
     /// The round-trip times to the other members.
     pub distances: PeerRoundTrips,
+    /// How far the standbys are behind this node, while it is the leader.
+    pub standby_lags: StandbyLags,
     /// The clock that openraft reads.
     pub pace: ScaledClock,
     probe: Arc<dyn SpaceProbe>,
@@ -109,6 +112,7 @@ impl Core {
             space,
             doubts: watch::Sender::default(),
             distances: PeerRoundTrips::default(),
+            standby_lags: StandbyLags::default(),
             pace: ScaledClock::default(),
             probe,
             raft: watch::Sender::default(),

@@ -111,8 +111,8 @@ async fn probe_voter(
 ) -> Option<RaftId> {
     let record = status.members.get(&voter)?.record.clone();
     let target = Target {
+        address: record.host_and_port().to_owned(),
         name: record.name,
-        address: record.address,
         raft_id: Some(voter),
     };
     let formed = FormationState::Formed(core.identity.current().formation()?.cluster_id);

@@ -18,6 +18,8 @@ pub(super) struct NodeGauges {
     shown: Mutex<BTreeSet<String>>,
     /// The members whose round-trip time has ever been reported.
     shown_distances: Mutex<BTreeSet<String>>,
+    /// The standbys whose lag has ever been reported.
+    shown_standbys: Mutex<BTreeSet<String>>,
 }
 
 impl NodeGauges {
@@ -43,24 +45,35 @@ impl NodeGauges {
     }
 
     pub(super) fn update_round_trips(&self, status: &RaftStatus, round_trips: &BTreeMap<RaftId, Duration>) {
-        let distances: BTreeMap<&str, Duration> = round_trips
-            .iter()
-            .filter_map(|(raft_id, round_trip)| {
-                let member = status.members.get(raft_id)?;
-                Some((member.record.name.as_str(), *round_trip))
-            })
-            .collect();
-        let mut shown = self
-            .shown_distances
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        for name in shown.iter().filter(|name| !distances.contains_key(name.as_str())) {
-            metric::round_trip(name, f64::NAN);
-        }
-        for (name, distance) in distances {
-            metric::round_trip(name, distance.as_secs_f64());
-            shown.insert(name.to_owned());
-        }
+        update_by_member(&self.shown_distances, status, round_trips, metric::round_trip);
+    }
+
+    pub(super) fn update_standby_lags(&self, status: &RaftStatus, lags: &BTreeMap<RaftId, Duration>) {
+        update_by_member(&self.shown_standbys, status, lags, metric::standby_lag);
+    }
+}
+
+/// Sets a gauge in seconds for each member that has a duration, and to NaN for the other members in `shown`.
+fn update_by_member(
+    shown: &Mutex<BTreeSet<String>>,
+    status: &RaftStatus,
+    durations: &BTreeMap<RaftId, Duration>,
+    set_gauge: fn(&str, f64),
+) {
+    let by_name: BTreeMap<&str, Duration> = durations
+        .iter()
+        .filter_map(|(raft_id, duration)| {
+            let member = status.members.get(raft_id)?;
+            Some((member.record.name.as_str(), *duration))
+        })
+        .collect();
+    let mut shown = shown.lock().unwrap_or_else(PoisonError::into_inner);
+    for name in shown.iter().filter(|name| !by_name.contains_key(name.as_str())) {
+        set_gauge(name, f64::NAN);
+    }
+    for (name, duration) in by_name {
+        set_gauge(name, duration.as_secs_f64());
+        shown.insert(name.to_owned());
     }
 }
 

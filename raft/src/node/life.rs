@@ -134,7 +134,7 @@ async fn remaining_voters(core: &Arc<Core>, transport: &Arc<Transport>) -> BTree
         .map(|(raft_id, member)| async move {
             let target = Target {
                 name: member.record.name.clone(),
-                address: member.record.address.clone(),
+                address: member.record.host_and_port().to_owned(),
                 raft_id: Some(*raft_id),
             };
             let answer = formation::send_to_target(

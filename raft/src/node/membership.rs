@@ -285,7 +285,7 @@ impl MembershipView {
                 if self.member(raft_id)?.voter {
                     return Ok(None);
                 }
-                self.require_caught_up(raft_id)?;
+                self.require_promotable(raft_id)?;
                 self.require_quorums(self.voters().chain([raft_id]).collect())?;
                 Some(ChangeMembers::AddVoterIds(BTreeSet::from([raft_id.0])))
             }
@@ -315,7 +315,7 @@ impl MembershipView {
         if !self.member(predecessor)?.voter {
             return Ok(Some(ChangeMembers::RemoveNodes(BTreeSet::from([predecessor.0]))));
         }
-        self.require_caught_up(successor)?;
+        self.require_promotable(successor)?;
         let voters: BTreeSet<RaftId> = self
             .voters()
             .filter(|voter| *voter != predecessor)
@@ -371,6 +371,13 @@ impl MembershipView {
                 .get(&raft_id)
                 .and_then(|member| member.last_acknowledged_ms)
                 .is_some_and(|ago_ms| ago_ms <= self.answering_ms)
+    }
+
+    fn require_promotable(&self, raft_id: RaftId) -> Result<(), MembershipError> {
+        if self.member(raft_id)?.record.is_standby() {
+            return Err(MembershipError::Standby(raft_id));
+        }
+        self.require_caught_up(raft_id)
     }
 
     fn require_caught_up(&self, raft_id: RaftId) -> Result<(), MembershipError> {
@@ -490,6 +497,30 @@ mod tests {
         assert!(five.decide(remove(4)).unwrap().is_some() && five.decide(remove(5)).unwrap().is_some());
         // If nothing can be written anyway, the removal is allowed, because it may be the fix.
         view.full.insert(RaftId(2));
+        assert!(view.decide(remove(3)).unwrap().is_some());
+    }
+
+    #[test]
+    fn no_change_makes_a_standby_a_voter() {
+        let mut view = view(&[(1, true, true), (2, true, true), (3, false, true)]);
+        let raft_id = RaftId(3);
+        let changes = [
+            MembershipChange::Promote { raft_id },
+            MembershipChange::Replace {
+                predecessor: RaftId(2),
+                successor: raft_id,
+            },
+        ];
+        assert!(changes.iter().all(|change| view.decide(change.clone()).is_ok()));
+        let member = view.members.get_mut(&raft_id).unwrap();
+        member.record = member.record.clone().into_standby();
+        for change in changes {
+            let rejected = view.decide(change);
+            assert!(
+                matches!(rejected, Err(MembershipError::Standby(_))),
+                "{rejected:?}"
+            );
+        }
         assert!(view.decide(remove(3)).unwrap().is_some());
     }
 

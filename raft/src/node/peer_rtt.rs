@@ -190,8 +190,8 @@ async fn measure_all(core: &Core, transport: &Arc<Transport>) {
 
 async fn measure(core: &Core, transport: &Arc<Transport>, raft_id: RaftId, record: NodeRecord) {
     let target = Target {
+        address: record.host_and_port().to_owned(),
         name: record.name,
-        address: record.address,
         raft_id: Some(raft_id),
     };
     let ask = async || {

@@ -109,7 +109,9 @@ fn close_departed(transport: &Transport, metrics: &Metrics, members: &mut Vec<(R
     *members = present;
     transport.retain(|target| {
         members.iter().any(|(raft_id, record)| {
-            Some(*raft_id) == target.raft_id && record.name == target.name && record.address == target.address
+            Some(*raft_id) == target.raft_id
+                && record.name == target.name
+                && record.host_and_port() == target.address
         })
     });
 }
@@ -179,6 +181,7 @@ fn publish(core: &Core, metrics: &Metrics, leader: Option<RaftId>, out_of_space:
         *status = next;
         changed
     });
+    core.standby_lags.observe(&core.status.borrow(), Instant::now());
 }
 
 fn role(metrics: &Metrics) -> Role {

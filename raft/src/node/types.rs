@@ -154,6 +154,12 @@ pub enum MembershipError {
     /// The remaining voters that respond would not be a quorum.
     #[error("refused: {0}")]
     WouldLoseQuorum(String),
+    /// A standby cannot become a voter.
+    #[error(
+        "member {0} is a standby and never votes; to make that node a voter, remove it and add it again with \
+         an empty data directory"
+    )]
+    Standby(RaftId),
     /// The learner is too far behind to vote.
     #[error("the learner has not caught up: {behind_entries} entries behind")]
     NotCaughtUp { behind_entries: u64 },

@@ -71,7 +71,7 @@ impl NetworkFactory {
     fn network(&self, raft_id: u64, node: &NodeRecord, path: impl FnOnce(Target) -> AppendRoute) -> Network {
         let target = Target {
             name: node.name.clone(),
-            address: node.address.clone(),
+            address: node.host_and_port().to_owned(),
             raft_id: Some(RaftId(raft_id)),
         };
         Network {

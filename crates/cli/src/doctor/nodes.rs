@@ -12,6 +12,8 @@ const CLOCK_OFFSET_MAX_MS: u64 = 5_000;
 const FIX_CLOCK: &str =
     "Check NTP on the host whose clock is wrong. Certificates and tokens depend on the time.";
 
+pub const IS_LEARNER: &str = "the node is a learner, and does not vote";
+
 pub fn check(probes: &[Probe], report: &mut Report) {
     let mut observations = Vec::new();
     for probe in probes {
@@ -107,8 +109,8 @@ fn problems(node: &Observation) -> Vec<Finding> {
         ),
         HealthState::Learner => Finding::warn(
             Check::Quorum,
-            "the node is a learner, and does not vote",
-            "If it stays one after it has caught up, run `conclave cluster promote`.",
+            IS_LEARNER,
+            "Unless it is a standby, wait until it has caught up and run `conclave cluster promote`.",
         ),
         HealthState::NoQuorum => Finding::fail(
             Check::Quorum,

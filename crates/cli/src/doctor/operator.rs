@@ -1,12 +1,16 @@
 //! The checks that need `operate`: the nodes' versions and warnings, and members that the leader does not hear from.
 
 use super::{
+    nodes::IS_LEARNER,
     probe::Probe,
     report::{Check, Finding, Report},
 };
-use crate::status::{differing_grants, node_warnings, pending_upgrade};
+use crate::{
+    standby,
+    status::{differing_grants, fetch_standbys, node_warnings, pending_upgrade},
+};
 use conclave_client::{Client, ClientError};
-use conclave_proto::messages::{HealthState, Status};
+use conclave_proto::messages::{HealthState, Standbys, Status};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 
@@ -72,6 +76,12 @@ pub async fn check(client: &Client, probes: &[Probe], report: &mut Report) {
     }
     report.conclude(Finding::ok(Check::Nodes, "no warnings, and the same grants"));
 
+    check_standbys(
+        &fetch_standbys(client, &responses).await,
+        &addresses,
+        &responses,
+        report,
+    );
     if let Some(position) = probes
         .iter()
         .position(|probe| probe.state() == Some(HealthState::Leader))
@@ -101,6 +111,32 @@ fn compare_versions(statuses: &[&Status]) -> Finding {
         format!("{}; this CLI is {CLI_VERSION}", nodes.join(", ")),
         advice,
     )
+}
+
+/// Reports the standbys' lag. A health check cannot tell a standby from a learner, so its warning is withdrawn.
+fn check_standbys(
+    standbys: &Standbys,
+    addresses: &[String],
+    responses: &[Result<Status, ClientError>],
+    report: &mut Report,
+) {
+    for (address, response) in addresses.iter().zip(responses) {
+        let id = response.as_ref().ok().and_then(|status| status.node_id);
+        if id.is_some_and(|id| standbys.get(id).is_some()) {
+            report.withdraw(address, IS_LEARNER);
+        }
+    }
+    for standby in &standbys.standbys {
+        let message = standby::describe(standby);
+        report.add(match standby::is_current(standby) {
+            true => Finding::ok(Check::Nodes, message),
+            false => Finding::warn(
+                Check::Nodes,
+                message,
+                "Start the standby, and check its disk and the cluster port between the regions.",
+            ),
+        });
+    }
 }
 
 /// Finds voters that are down, including those that are not among the addresses.

@@ -136,6 +136,12 @@ impl Report {
         self.0.push(finding);
     }
 
+    /// Removes a finding about one node that a later check has explained.
+    pub fn withdraw(&mut self, address: &str, message: &str) {
+        self.0
+            .retain(|finding| finding.address.as_deref() != Some(address) || finding.message != message);
+    }
+
     /// Adds the summary of a check, unless the check already has a finding.
     pub fn conclude(&mut self, summary: Finding) {
         if !self.0.iter().any(|finding| finding.check == summary.check) {

@@ -2,7 +2,10 @@
 
 use super::{Operator, OperatorError};
 use crate::operations::{AuditMode, Caller, OperationError};
-use conclave_cluster::node::{MemberStatus, OperateError, Verification};
+use conclave_cluster::{
+    apply::SEAL_SLOTS,
+    node::{MemberStatus, OperateError, Verification},
+};
 use conclave_raft::{
     identity::RaftId,
     node::{Member, MemberDisk, RaftStatus, SnapshotProgress},
@@ -69,7 +72,7 @@ impl Operator {
         let mut raft = self.cluster.raft_status_now(deadline).await;
         for member in raft.members.values_mut() {
             if let Some(address) = self.cluster.configured_address(&member.record.name) {
-                address.clone_into(&mut member.record.address);
+                member.record.set_host_and_port(address);
             }
         }
         raft
@@ -99,7 +102,54 @@ impl Operator {
         let record = self.record_change(caller, &format!("cluster add {name}")).await?;
         let deadline = Instant::now() + patience;
         let id = self.cluster.add_member(name, record, deadline).await?;
-        // The leader responds as soon as it has proposed the change, so wait for the commit.
+        self.wait_until_added(name, id, deadline).await
+    }
+
+    /// Like [`Self::add_member`], but the node becomes a standby, which never votes.
+    pub async fn add_standby(
+        &self,
+        caller: &Caller,
+        name: &str,
+        timeout: Duration,
+    ) -> Result<RaftId, OperatorError> {
+        let what = format!("cluster add --standby {name}");
+        let record = self.record_change(caller, &what).await?;
+        let version = self.cluster.state_machine_version();
+        if version < SEAL_SLOTS {
+            return Err(OperatorError::Conflict(format!(
+                "a standby needs state machine version {SEAL_SLOTS}, and the cluster is at {version}; \
+                 upgrade and start every member first"
+            )));
+        }
+        let deadline = Instant::now() + timeout;
+        let id = self.cluster.add_standby(name, record, deadline).await?;
+        self.wait_until_added(name, id, deadline).await
+    }
+
+    /// Each standby's ID and name, and its lag in milliseconds if a leader responds.
+    pub async fn standbys(
+        &self,
+        caller: &Caller,
+    ) -> Result<Vec<(RaftId, String, Option<u64>)>, OperationError> {
+        self.audit_operation(caller, "cluster standbys", AuditMode::WhenPossible)
+            .await?;
+        let mut members = self.raft_status(Instant::now() + STATUS_TIMEOUT).await.members;
+        members.retain(|_, member| member.record.is_standby());
+        if members.is_empty() {
+            return Ok(Vec::new());
+        }
+        let lags_ms = self.cluster.standby_lags(Instant::now() + STATUS_TIMEOUT).await;
+        let with_lag = |(id, member): (RaftId, Member)| (id, member.record.name, lags_ms.get(&id).copied());
+        Ok(members.into_iter().map(with_lag).collect())
+    }
+
+    /// Waits for the commit, because the leader responds as soon as it has proposed the change.
+    async fn wait_until_added(
+        &self,
+        name: &str,
+        id: RaftId,
+        deadline: Instant,
+    ) -> Result<RaftId, OperatorError> {
         let mut status = self.cluster.status();
         let is_committed =
             status.wait_for(|status| status.raft.members_committed && status.raft.members.contains_key(&id));

@@ -68,7 +68,7 @@ fn render_state(MemberHealth { raft, standing }: &MemberHealth) -> Value {
         let about = json!({
             "id": called,
             "name": member.record.name,
-            "address": member.record.address,
+            "address": member.record.host_and_port(),
             "node_status": if health.is_heard { "alive" } else { "failed" },
             "last_contact": health.last_contact.map(times::format_duration),
             "last_term": if health.is_heard { raft.term } else { 0 },

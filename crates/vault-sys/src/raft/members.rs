@@ -37,7 +37,7 @@ pub(super) async fn list(call: Call) -> Result<ApiResponse, VaultError> {
     let shown = |(id, member): (&RaftId, &Member)| -> Value {
         json!({
             "node_id": name(&raft.members, *id),
-            "address": member.record.address,
+            "address": member.record.host_and_port(),
             "leader": raft.leader == Some(*id),
             "protocol_version": "3",
             "voter": member.voter,
