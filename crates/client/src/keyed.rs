@@ -4,13 +4,13 @@ use super::{
     Client, ClientError, Repetition, SettingsError,
     settings::parse_server,
     source_retries::SourceRetries,
-    transport::{Accept, Request},
+    transport::{Accept, Request, Response},
 };
 use bytes::Bytes;
 use conclave_outbound::{self as outbound, ServerTrust};
 use conclave_types::plaintext;
 use reqwest::{
-    Method, StatusCode,
+    Method, StatusCode, Url,
     header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -43,6 +43,7 @@ pub struct KeyedClient {
     headers: HeaderMap,
     /// `None` for our own cluster, whose nodes the client tries in turn.
     retries: Option<Arc<SourceRetries>>,
+    follows_redirects: bool,
 }
 
 /// A response with any status. It may contain a secret, so it cannot be printed and is wiped when dropped.
@@ -73,6 +74,7 @@ impl KeyedClient {
             client: Client::from_builder(http, [address].into(), None, timeout)?,
             headers: HeaderMap::new(),
             retries: Some(Arc::default()),
+            follows_redirects: false,
         })
     }
 
@@ -82,7 +84,22 @@ impl KeyedClient {
             client: client.clone(),
             headers: HeaderMap::new(),
             retries: None,
+            follows_redirects: false,
         }
+    }
+
+    /// Follows a standby's redirect to the active node, which receives the same headers and must have a certificate of
+    /// the same CA. A redirect never leads from HTTPS to HTTP, nor from a loopback address to another host over HTTP.
+    pub fn following_redirects(mut self) -> Self {
+        self.follows_redirects = true;
+        self
+    }
+
+    /// Queues the requests that a rate limit rejects, so that none of many concurrent ones starves. A client from
+    /// [`Self::of_server`] always does.
+    pub fn queueing_when_rate_limited(mut self) -> Self {
+        self.retries.get_or_insert_default();
+        self
     }
 
     /// Adds a header to every request. Returns `None` if `presented` is not a valid header value.
@@ -118,6 +135,12 @@ impl KeyedClient {
             .await
     }
 
+    /// Sends a DELETE, which is retried like [`Self::get`].
+    pub async fn delete(&self, path: &str) -> Result<KeyedAnswer, ClientError> {
+        self.send_request(Method::DELETE, path, Bytes::new(), Repetition::Harmless)
+            .await
+    }
+
     async fn send_request(
         &self,
         method: Method,
@@ -129,26 +152,53 @@ impl KeyedClient {
         if !body.is_empty() {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         }
-        let request = |accept| Request {
-            method: method.clone(),
+        let request = Request {
+            method,
             path: path.to_owned(),
-            headers: headers.clone(),
-            body: body.clone(),
+            headers,
+            body,
             repetition,
-            accept,
+            accept: Accept::Served,
         };
-        let response = match &self.retries {
-            Some(retries) if repetition == Repetition::Harmless => {
-                retries
-                    .send(&self.client, || request(Accept::ServedOrRateLimited))
-                    .await?
-            }
-            _ => self.client.send(request(Accept::Served)).await?,
-        };
+        let mut response = self.send_to(&self.client, &request).await?;
+        for attempts_left in (0..REDIRECT_ATTEMPTS).rev() {
+            let Some(active) = self.redirected_client(&response) else {
+                break;
+            };
+            response = match self.send_to(&active, &request).await {
+                // During an election, a standby names a node that is no longer active.
+                Err(ClientError::Unavailable(_)) if attempts_left > 0 => {
+                    self.send_to(&self.client, &request).await?
+                }
+                response => response?,
+            };
+        }
         Ok(KeyedAnswer {
             status: response.status,
             body: response.body,
         })
+    }
+
+    async fn send_to(&self, client: &Client, request: &Request) -> Result<Response, ClientError> {
+        match &self.retries {
+            Some(retries) if request.repetition == Repetition::Harmless => {
+                let request = || Request {
+                    accept: Accept::ServedOrRateLimited,
+                    ..request.clone()
+                };
+                retries.send(client, request).await
+            }
+            _ => client.send(request.clone()).await,
+        }
+    }
+
+    /// A client of the server that a redirect names, if it is to be followed.
+    fn redirected_client(&self, response: &Response) -> Option<Client> {
+        let location = response.location.as_ref().filter(|_| self.follows_redirects)?;
+        let address = redirect_origin(self.client.addresses.first()?, location.to_str().ok()?)?;
+        let mut client = self.client.at(0);
+        client.addresses = [address].into();
+        Some(client)
     }
 }
 
@@ -184,6 +234,19 @@ impl KeyedAnswer {
             status => ClientError::Other(format!("the server returned {status}: {reason}")),
         }
     }
+}
+
+/// How many redirects one request follows.
+const REDIRECT_ATTEMPTS: usize = 2;
+
+/// The origin of a redirect's target, unless that would send the token in plaintext where the user did not allow it.
+fn redirect_origin(from: &Url, location: &str) -> Option<Url> {
+    let to = Url::parse(location).ok()?;
+    let allows_http = from.scheme() == "http" && (outbound::is_loopback(&to) || !outbound::is_loopback(from));
+    let is_allowed = to.scheme() == "https" || to.scheme() == "http" && allows_http;
+    Url::parse(&to.origin().ascii_serialization())
+        .ok()
+        .filter(|_| is_allowed)
 }
 
 /// Extracts the message from an error body: Vault's `errors` list, Scaleway's `message`, or plain text.
@@ -227,6 +290,33 @@ mod tests {
             ("<html>Bad Gateway</html>\n", "<html>Bad Gateway</html>"),
         ] {
             assert_eq!(error_message(body.as_bytes()), reason);
+        }
+    }
+
+    #[test]
+    fn a_redirect_never_exposes_the_token() {
+        for (from, location, expected) in [
+            (
+                "https://a.example",
+                "https://b.example:8200/v1/x?y",
+                Some("https://b.example:8200/"),
+            ),
+            ("https://a.example", "http://b.example/v1/x", None),
+            (
+                "http://127.0.0.1:1",
+                "http://127.0.0.1:2/v1/x",
+                Some("http://127.0.0.1:2/"),
+            ),
+            ("http://127.0.0.1:1", "http://b.example/v1/x", None),
+            (
+                "http://a.example",
+                "http://b.example/v1/x",
+                Some("http://b.example/"),
+            ),
+            ("https://a.example", "/ui/", None),
+        ] {
+            let origin = redirect_origin(&from.parse().expect("a URL"), location);
+            assert_eq!(origin.as_ref().map(Url::as_str), expected, "{from} to {location}");
         }
     }
 

@@ -262,6 +262,7 @@ mod tests {
         Response {
             status: StatusCode::OK,
             body: Zeroizing::new(body.as_bytes().to_vec()),
+            location: None,
         }
     }
 

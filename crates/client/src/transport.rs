@@ -12,7 +12,7 @@ use conclave_proto::messages::{ErrorBody, ErrorCode};
 use conclave_types::credential;
 use reqwest::{
     ClientBuilder, Method, RequestBuilder, StatusCode, Url,
-    header::{HeaderMap, HeaderValue, RETRY_AFTER},
+    header::{HeaderMap, HeaderValue, LOCATION, RETRY_AFTER},
 };
 use rustls::ClientConfig;
 use std::{
@@ -78,6 +78,7 @@ pub enum Repetition {
 }
 
 /// A request that any node may serve.
+#[derive(Clone)]
 pub(super) struct Request {
     pub method: Method,
     /// Absolute path with query.
@@ -104,6 +105,8 @@ pub(super) enum Accept {
 pub(super) struct Response {
     pub status: StatusCode,
     pub body: Zeroizing<Vec<u8>>,
+    /// The `Location` header of a redirect.
+    pub location: Option<HeaderValue>,
 }
 
 /// The result of one attempt on one node.
@@ -307,6 +310,7 @@ impl Client {
         let retry_after = headers
             .contains_key(RETRY_AFTER)
             .then(|| outbound::retry_after(headers).unwrap_or(BACKOFF_MIN));
+        let location = headers.get(LOCATION).filter(|_| status.is_redirection()).cloned();
         let body = match outbound::read_body(response, RESPONSE_BYTES_MAX).await {
             Ok(Some(body)) => body,
             Ok(None) => {
@@ -320,7 +324,11 @@ impl Client {
             Accept::Any => true,
         };
         if is_accepted || !is_retryable_status(status, retry_after.is_some()) {
-            return Attempt::Answered(Response { status, body });
+            return Attempt::Answered(Response {
+                status,
+                body,
+                location,
+            });
         }
         let (reason, is_unknown) = match serde_json::from_slice::<ErrorBody>(&body) {
             Ok(body) => (body.error.message, body.error.code == ErrorCode::OutcomeUnknown),

@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 
 /// The destination's accessor for each source mount that exists on both servers.
 #[derive(Default)]
-pub(super) struct AccessorMap(BTreeMap<String, String>);
+pub struct AccessorMap(BTreeMap<String, String>);
 
 impl AccessorMap {
-    pub(super) fn insert(&mut self, source: &str, destination: &str) {
+    pub fn insert(&mut self, source: &str, destination: &str) {
         if !source.is_empty() {
             self.0.insert(source.to_owned(), destination.to_owned());
         }
     }
 
     /// The first accessor in these rules' templates that has no counterpart.
-    pub(super) fn unresolved<'a>(&self, rules: &'a [RuleOutline]) -> Option<&'a str> {
+    pub fn unresolved<'a>(&self, rules: &'a [RuleOutline]) -> Option<&'a str> {
         let accessors = rules
             .iter()
             .flat_map(RuleOutline::selectors)
@@ -26,7 +26,7 @@ impl AccessorMap {
     }
 
     /// A policy's text with the destination's accessors, also where they are parameter values.
-    pub(super) fn rewrite(&self, text: &str) -> String {
+    pub fn rewrite(&self, text: &str) -> String {
         let is_separator = |letter: char| !(letter.is_ascii_alphanumeric() || matches!(letter, '_' | '-'));
         let mut rewritten = String::with_capacity(text.len());
         for piece in text.split_inclusive(is_separator) {
@@ -39,7 +39,7 @@ impl AccessorMap {
 }
 
 /// The accessor and the field of a selector `identity.entity.aliases.ACCESSOR.FIELD`.
-pub(super) fn alias_selector(selector: &str) -> Option<(&str, &str)> {
+pub fn alias_selector(selector: &str) -> Option<(&str, &str)> {
     selector.strip_prefix("identity.entity.aliases.")?.split_once('.')
 }
 

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `server` | a Vault API client, used for the source and the destination |
 //! | `snapshot` | a namespace's mounts, roles, policies and identities |
+//! | `accessors` | rewrites mount accessors in policies |
 //! | `secrets` | lists and copies secrets |
 //! | `copy` | moves a whole Vault: `conclave import vault --all` |
 //! | `compare` | compares the values and permissions of both servers |
@@ -11,6 +12,7 @@
 //!
 //! May depend on `conclave-client`, `conclave-vault-policy` and the crates below them.
 
+pub mod accessors;
 pub mod compare;
 pub mod copy;
 pub mod report;

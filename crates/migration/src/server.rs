@@ -1,15 +1,18 @@
 //! A minimal Vault API client, used for the source (Vault or OpenBao) and for the destination cluster.
 
-use crate::CliError;
-use conclave_client::{ClientError, KeyedAnswer, KeyedClient};
+use conclave_client::{Client, ClientError, KeyedAnswer, KeyedClient, SettingsError};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::StatusCode;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 /// A client for one namespace of a server, authenticated by a token.
 #[derive(Clone)]
-pub(super) struct Server(KeyedClient);
+pub struct Server {
+    http: KeyedClient,
+    /// The same client and token, without a namespace.
+    root: KeyedClient,
+}
 
 /// The wrapper around the data of every response.
 #[derive(Deserialize)]
@@ -19,52 +22,88 @@ struct Envelope<T> {
 
 /// Mount tables, by path.
 #[derive(Deserialize)]
-pub(super) struct Mounts {
+pub struct Mounts {
     /// Secrets engines.
     #[serde(default)]
-    pub(super) secret: Map<String, Value>,
+    pub secret: Map<String, Value>,
     /// Auth methods.
     #[serde(default)]
-    pub(super) auth: Map<String, Value>,
+    pub auth: Map<String, Value>,
 }
 
 /// One page of a folder's names, in order.
 #[derive(PartialEq, Debug)]
-pub(super) struct Page {
-    pub(super) names: Vec<String>,
+pub struct Page {
+    pub names: Vec<String>,
     /// The `after` parameter for the next page, if there is one.
-    pub(super) last: Option<String>,
+    pub last: Option<String>,
 }
 
 /// The number of names requested per page.
 const PAGE_NAMES: usize = 2_000;
 
 impl Server {
-    pub(super) fn new(http: KeyedClient, token: &str, namespace: &str) -> Result<Self, CliError> {
-        let unfit = |what: &str| {
-            CliError::Usage(format!(
-                "the {what} contains characters that are not allowed in an HTTP header"
-            ))
+    /// # Errors
+    /// The token or the namespace cannot be sent in a header.
+    pub fn new(http: KeyedClient, token: &str, namespace: &str) -> Result<Self, SettingsError> {
+        let root = http.presenting("x-vault-token", token);
+        let root = root.ok_or_else(|| SettingsError(invalid_header("token")))?;
+        let server = Self {
+            http: root.clone(),
+            root,
         };
-        let http = http
-            .presenting("x-vault-token", token)
-            .ok_or_else(|| unfit("token"))?;
-        match namespace.trim_matches('/') {
-            "" => Ok(Self(http)),
-            namespace => {
-                let http = http.presenting("x-vault-namespace", namespace);
-                Ok(Self(http.ok_or_else(|| unfit("namespace"))?))
-            }
+        let server = server.in_namespace(namespace);
+        server.map_err(|_| SettingsError(invalid_header("namespace")))
+    }
+
+    /// A client of our own cluster with a new root token, which expires even if the command is killed. It is `Denied`
+    /// unless the caller is an administrator.
+    pub async fn with_temporary_root_token(client: &Client, ttl: &str) -> Result<Self, ClientError> {
+        #[derive(Deserialize)]
+        struct CreateTokenResponse {
+            auth: Auth,
         }
+        #[derive(Deserialize)]
+        struct Auth {
+            client_token: String,
+        }
+        let http = KeyedClient::of_cluster(client).queueing_when_rate_limited();
+        let with_token =
+            |token: &str| Self::new(http.clone(), token, "").map_err(|error| ClientError::Other(error.0));
+        let lasting = with_token(&client.make_root_token().await?.token)?;
+        let wanted = json!({
+            "display_name": "import", "no_parent": true, "policies": ["root"], "renewable": true, "period": ttl
+        });
+        let made = lasting.write("auth/token/create", &wanted).await;
+        // Revoke the token without an expiry immediately, even if creating the other one failed.
+        lasting.write("auth/token/revoke-self", &json!({})).await?;
+        let CreateTokenResponse { auth } = made?.expect()?;
+        with_token(&auth.client_token)
+    }
+
+    /// Revokes the token. Errors are ignored, because it expires anyway.
+    pub async fn revoke_token(&self) {
+        let _ = self.root.post("/v1/auth/token/revoke-self", &json!({})).await;
+    }
+
+    /// A client with the same token, for a path from the root namespace.
+    pub fn in_namespace(&self, namespace: &str) -> Result<Self, ClientError> {
+        let root = self.root.clone();
+        let http = match namespace.trim_matches('/') {
+            "" => Some(root.clone()),
+            namespace => root.clone().presenting("x-vault-namespace", namespace),
+        };
+        let http = http.ok_or_else(|| ClientError::Invalid(invalid_header("namespace")))?;
+        Ok(Self { http, root })
     }
 
     /// Sends a GET request, and returns the response whatever its status.
-    pub(super) async fn get(&self, path: &str) -> Result<KeyedAnswer, ClientError> {
-        self.0.get(&format!("/v1/{path}")).await
+    pub async fn get(&self, path: &str) -> Result<KeyedAnswer, ClientError> {
+        self.http.get(&format!("/v1/{path}")).await
     }
 
     /// Reads the data at a path. Returns `None` for 404.
-    pub(super) async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, ClientError> {
+    pub async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, ClientError> {
         let answer = self.get(path).await?;
         if answer.status == StatusCode::NOT_FOUND {
             return Ok(None);
@@ -77,7 +116,7 @@ impl Server {
     }
 
     /// Lists one page of the names below a path, starting after `after`.
-    pub(super) async fn list(&self, path: &str, after: &str) -> Result<Page, ClientError> {
+    pub async fn list(&self, path: &str, after: &str) -> Result<Page, ClientError> {
         #[derive(Deserialize)]
         struct Keys {
             /// Missing from an empty list that comes with a warning, as Vault's about the unknown `limit`.
@@ -95,7 +134,7 @@ impl Server {
     }
 
     /// Lists all names below a path. Returns `None` if the token may not list them.
-    pub(super) async fn names(&self, path: &str) -> Result<Option<Vec<String>>, ClientError> {
+    pub async fn names(&self, path: &str) -> Result<Option<Vec<String>>, ClientError> {
         let (mut all, mut after) = (Vec::new(), Some(String::new()));
         while let Some(last) = after {
             let page = match self.list(path, &last).await {
@@ -109,7 +148,7 @@ impl Server {
     }
 
     /// All mounts, and true; or, without permission to read the mount tables, those that the token has access to, and false.
-    pub(super) async fn all_mounts(&self) -> Result<(Mounts, bool), ClientError> {
+    pub async fn all_mounts(&self) -> Result<(Mounts, bool), ClientError> {
         let table = async |path: &str| match self.read(path).await {
             Err(ClientError::Denied(_)) => Ok(None),
             table => table,
@@ -121,16 +160,38 @@ impl Server {
     }
 
     /// Writes to a path.
-    pub(super) async fn write(&self, path: &str, body: &impl Serialize) -> Result<KeyedAnswer, ClientError> {
-        let answer = self.0.post(&format!("/v1/{path}"), body).await?;
+    pub async fn write(&self, path: &str, body: &impl Serialize) -> Result<KeyedAnswer, ClientError> {
+        let answer = self.http.post(&format!("/v1/{path}"), body).await?;
         match answer.status.is_success() {
             true => Ok(answer),
             false => Err(answer.refusal()),
         }
     }
 
+    /// Deletes a path, which need not exist.
+    pub async fn delete(&self, path: &str) -> Result<(), ClientError> {
+        let answer = self.http.delete(&format!("/v1/{path}")).await?;
+        match answer.status.is_success() || answer.status == StatusCode::NOT_FOUND {
+            true => Ok(()),
+            false => Err(answer.refusal()),
+        }
+    }
+
+    /// Sends a POST that only reads, such as a lookup. Returns `None` if the response has no data.
+    pub async fn query<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<Option<T>, ClientError> {
+        let answer = self.http.post(&format!("/v1/{path}"), body).await?;
+        if [StatusCode::NO_CONTENT, StatusCode::NOT_FOUND].contains(&answer.status) {
+            return Ok(None);
+        }
+        answer.expect().map(|Envelope { data }| data)
+    }
+
     /// The mounts in the namespace that the token has access to.
-    pub(super) async fn mounts(&self) -> Result<Mounts, ClientError> {
+    pub async fn mounts(&self) -> Result<Mounts, ClientError> {
         let mounts: Option<Mounts> = self.read("sys/internal/ui/mounts").await?;
         mounts.ok_or_else(|| ClientError::NotFound("the namespace does not exist".to_owned()))
     }
@@ -150,8 +211,20 @@ impl Page {
     }
 }
 
+/// The path from the root namespace.
+pub fn full_path(namespace: &str, path: &str) -> String {
+    match namespace.trim_matches('/') {
+        "" => path.to_owned(),
+        namespace => format!("{namespace}/{path}"),
+    }
+}
+
+fn invalid_header(what: &str) -> String {
+    format!("the {what} contains characters that are not allowed in an HTTP header")
+}
+
 /// The warnings in the response to a write, which may have no body.
-pub(super) fn warnings_of(response: &KeyedAnswer) -> Vec<String> {
+pub fn warnings_of(response: &KeyedAnswer) -> Vec<String> {
     #[derive(Deserialize)]
     struct Response {
         warnings: Vec<String>,
@@ -172,7 +245,7 @@ const PATH_ENCODE_SET: &AsciiSet = &NON_ALPHANUMERIC
 
 /// Encodes a name for a URL path. Returns `None` if it has an empty, `.` or `..` segment, because the URL
 /// would address something else.
-pub(super) fn encode_path(name: &str) -> Option<String> {
+pub fn encode_path(name: &str) -> Option<String> {
     let parts = name.strip_suffix('/').unwrap_or(name).split('/');
     let is_plain = parts.into_iter().all(|part| !matches!(part, "" | "." | ".."));
     (is_plain || name.is_empty()).then(|| utf8_percent_encode(name, PATH_ENCODE_SET).to_string())

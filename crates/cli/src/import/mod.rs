@@ -1,4 +1,5 @@
 //! `conclave import`: migrates secrets and their versions from other servers, and reads .env files.
+//! `conclave-migration` does the copying.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -7,15 +8,11 @@
 //! | `setec_copy` | copies one setec secret, version by version |
 //! | `vault` | imports a KV mount, policies and AppRole roles from Vault or OpenBao |
 //! | `scaleway` | imports a project from Scaleway's Secret Manager |
-//! | `destination` | writes one Vault or Scaleway secret to the cluster |
-//! | `memory_budget` | limits the memory used by values |
 //! | `runner` | drives the concurrent copies, and handles signals |
 //! | `report` | each object's outcome, and the summary |
 //! | `source_key` | reads the credential for the source server |
 
-mod destination;
 mod env;
-mod memory_budget;
 mod report;
 mod runner;
 mod scaleway;

@@ -7,42 +7,9 @@ use crate::{
     output::{Format, table},
 };
 use conclave_client::ClientError;
+pub(super) use conclave_migration::secrets::outcome::{ImportResult, Outcome};
 use serde::Serialize;
 use std::collections::BTreeMap;
-
-/// The outcome for a secret or another imported object.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[serde(tag = "outcome", content = "reason", rename_all = "kebab-case")]
-pub(super) enum Outcome {
-    /// The destination now matches the source.
-    Copied,
-    /// The destination already matched the source.
-    Alike,
-    /// The destination has a different object of this name, which is left unchanged.
-    Differs(String),
-    /// The source does not let the caller read it.
-    Unreadable,
-    /// The cluster rejected all or part of it.
-    Refused(String),
-    /// The import stopped before the copy was complete.
-    Unfinished,
-}
-
-/// One object's line in the report.
-#[derive(Serialize)]
-pub(super) struct ImportResult {
-    pub(super) name: String,
-    /// The kind of object. `None` for a secret.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) kind: Option<&'static str>,
-    /// The versions that were copied.
-    pub(super) versions: Vec<u32>,
-    /// The versions that were copied without a value, because it cannot be read at the source.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) only_numbers: Vec<u32>,
-    #[serde(flatten)]
-    pub(super) outcome: Outcome,
-}
 
 /// The number of objects with each outcome.
 #[derive(Default, Serialize)]
@@ -97,45 +64,24 @@ const NOT_COPIED_NAMES_MAX: usize = 50;
 const PLAIN_ROWS_MAX: usize = 1_000;
 const ATTENTION_ROWS_MAX: usize = 100_000;
 
-impl ImportResult {
-    /// The outcome for an object other than a secret.
-    pub(super) fn other(kind: &'static str, name: impl Into<String>, outcome: Outcome) -> Self {
-        Self {
-            name: name.into(),
-            kind: Some(kind),
-            versions: Vec::new(),
-            only_numbers: Vec::new(),
-            outcome,
-        }
-    }
-
-    /// The outcome for a secret of which no version was copied.
-    pub(super) fn secret(name: impl Into<String>, outcome: Outcome) -> Self {
-        Self {
-            kind: None,
-            ..Self::other("", name, outcome)
-        }
-    }
-
-    fn row(&self) -> [String; 3] {
-        let name = match self.kind {
-            None => self.name.clone(),
-            Some(kind) => format!("{kind} {}", self.name),
-        };
-        let versions = match self.versions.as_slice() {
-            [] => "-".to_owned(),
-            versions => join_numbers(versions),
-        };
-        let outcome = match self.only_numbers.as_slice() {
-            [] => self.outcome.text(),
-            numbers => format!(
-                "{}; deleted or disabled there, so without its value: version {}",
-                self.outcome.text(),
-                join_numbers(numbers)
-            ),
-        };
-        [name, versions, outcome]
-    }
+fn row(imported: &ImportResult) -> [String; 3] {
+    let name = match imported.kind {
+        None => imported.name.clone(),
+        Some(kind) => format!("{kind} {}", imported.name),
+    };
+    let versions = match imported.versions.as_slice() {
+        [] => "-".to_owned(),
+        versions => join_numbers(versions),
+    };
+    let outcome = match imported.only_numbers.as_slice() {
+        [] => outcome_text(&imported.outcome),
+        numbers => format!(
+            "{}; deleted or disabled there, so without its value: version {}",
+            outcome_text(&imported.outcome),
+            join_numbers(numbers)
+        ),
+    };
+    [name, versions, outcome]
 }
 
 /// The noun for this many objects of a kind.
@@ -155,16 +101,14 @@ pub(super) fn join_numbers(numbers: &[u32]) -> String {
     numbers.join(",")
 }
 
-impl Outcome {
-    fn text(&self) -> String {
-        match self {
-            Self::Copied => "copied".to_owned(),
-            Self::Alike => "alike".to_owned(),
-            Self::Differs(reason) => format!("differs: {reason}"),
-            Self::Unreadable => "you may not read it there".to_owned(),
-            Self::Refused(reason) => format!("refused: {reason}"),
-            Self::Unfinished => "not finished".to_owned(),
-        }
+fn outcome_text(outcome: &Outcome) -> String {
+    match outcome {
+        Outcome::Copied => "copied".to_owned(),
+        Outcome::Alike => "alike".to_owned(),
+        Outcome::Differs(reason) => format!("differs: {reason}"),
+        Outcome::Unreadable => "you may not read it there".to_owned(),
+        Outcome::Refused(reason) => format!("refused: {reason}"),
+        Outcome::Unfinished => "not finished".to_owned(),
     }
 }
 
@@ -323,7 +267,7 @@ impl Report {
 impl Rows {
     fn add(&mut self, imported: &ImportResult) {
         if self.rows.len() < self.most {
-            self.rows.push(imported.row());
+            self.rows.push(row(imported));
             self.others += usize::from(imported.kind.is_some());
         } else {
             self.left_out += 1;

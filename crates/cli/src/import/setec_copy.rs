@@ -7,8 +7,9 @@
 //! overwritten or deleted. A difference stops the secret's copy before anything is written. The exception is
 //! a version number that a deleted secret already used, which shows only when the version is created.
 
-use super::{destination::CopyError, report::Outcome};
+use super::report::Outcome;
 use conclave_client::{Client, ClientError, SecretInfo, SecretValue};
+use conclave_migration::secrets::destination::CopyError;
 use std::{
     collections::BTreeSet,
     sync::atomic::{AtomicBool, Ordering},

@@ -5,7 +5,7 @@
 
 use super::{
     memory_budget::MemoryBudget,
-    report::{ImportResult, Outcome},
+    outcome::{ImportResult, Outcome},
 };
 use conclave_client::{Client, ClientError};
 use conclave_proto::messages::{
@@ -15,16 +15,16 @@ use conclave_types::plaintext::Plaintext;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 /// The destination mount and the options of an import.
-pub(super) struct Destination {
-    pub(super) client: Client,
+pub struct Destination {
+    pub client: Client,
     /// The mount's path from the root namespace.
-    pub(super) mount: String,
+    pub mount: String,
     /// The mount does not exist, so there is nothing to compare with. Only in a dry run.
-    pub(super) is_missing: bool,
+    pub is_missing: bool,
     /// Only report what would be done.
-    pub(super) is_dry_run: bool,
+    pub is_dry_run: bool,
     /// Set by a signal or an error. A secret whose values are being sent is left unfinished.
-    pub(super) is_stopped: AtomicBool,
+    pub is_stopped: AtomicBool,
     /// How many of the most recent secrets in a row were new to the cluster.
     new_in_a_row: AtomicUsize,
     room: MemoryBudget,
@@ -35,11 +35,11 @@ pub(super) struct Destination {
 const NEW_SECRET_STREAK: usize = 8;
 
 /// The final note of every import into a mount that an earlier import may have written to.
-pub(super) const DESTINATION_ONLY_NOTE: &str = "Secrets that exist only in this cluster were not checked. \
+pub const DESTINATION_ONLY_NOTE: &str = "Secrets that exist only in this cluster were not checked. \
     One that was removed or renamed at the source since an earlier import stays readable until you delete it.";
 
 /// Why the copy of a secret stops early.
-pub(super) enum CopyError {
+pub enum CopyError {
     /// Only this secret is affected.
     Secret(Outcome),
     /// One of the servers failed, so the whole import stops.
@@ -69,7 +69,7 @@ struct SecretCopy<'d> {
 
 impl Destination {
     /// Creates a destination for an existing mount.
-    pub(super) fn new(client: Client, mount: String, is_dry_run: bool) -> Self {
+    pub fn new(client: Client, mount: String, is_dry_run: bool) -> Self {
         Self {
             client,
             mount,
@@ -87,7 +87,7 @@ impl Destination {
     ///
     /// # Errors
     /// One of the servers is unavailable.
-    pub(super) async fn copy(
+    pub async fn copy(
         &self,
         secret: ImportSecret<Base64Value>,
         read: impl AsyncFn(u32) -> Result<Plaintext, CopyError>,
@@ -323,7 +323,7 @@ impl SecretCopy<'_> {
 const SENT_MARKER: &str = "compared";
 
 /// A version with this number and state, and no other attributes.
-pub(super) fn version(number: u32, written: &str, state: SourceVersionState) -> ImportVersion<Base64Value> {
+pub fn version(number: u32, written: &str, state: SourceVersionState) -> ImportVersion<Base64Value> {
     ImportVersion {
         version: Some(number),
         written: written.to_owned(),
@@ -336,7 +336,7 @@ pub(super) fn version(number: u32, written: &str, state: SourceVersionState) -> 
 }
 
 /// Classifies an error from the source as affecting one secret or the whole import.
-pub(super) fn source_error(error: ClientError) -> CopyError {
+pub fn source_error(error: ClientError) -> CopyError {
     match error {
         ClientError::Denied(_) => CopyError::Secret(Outcome::Unreadable),
         ClientError::NotFound(_) => CopyError::Secret(changed_at_source()),
@@ -349,7 +349,7 @@ pub(super) fn source_error(error: ClientError) -> CopyError {
 }
 
 /// The outcome for an object that was changed or removed at the source during the import.
-pub(super) fn changed_at_source() -> Outcome {
+pub fn changed_at_source() -> Outcome {
     Outcome::Differs("it changed at the source during the import; run the import again".to_owned())
 }
 

@@ -1,12 +1,11 @@
 //! Reads a project's secrets and versions through Scaleway's API.
 
-use super::super::{
+use super::{
     destination::{self, CopyError, Destination, changed_at_source, source_error},
-    report::{ImportResult, Outcome},
+    outcome::{ImportResult, Outcome},
 };
-use crate::CliError;
 use base64::{Engine, engine::general_purpose::STANDARD};
-use conclave_client::{ClientError, KeyedClient};
+use conclave_client::{ClientError, KeyedClient, SettingsError};
 use conclave_proto::messages::{
     Base64Value, ExpiryAction, ImportMetadata, ImportSecret, ImportVersion, SourceVersionState,
 };
@@ -22,7 +21,7 @@ use std::{
 use zeroize::Zeroizing;
 
 /// One region of a project.
-pub(super) struct Source {
+pub struct Source {
     http: KeyedClient,
     /// The URL path of the region's secrets.
     secrets: String,
@@ -50,7 +49,7 @@ struct PageMarker {
 
 /// A secret as it appears in a listing.
 #[derive(Deserialize)]
-pub(super) struct Secret {
+pub struct Secret {
     id: String,
     name: String,
     #[serde(default)]
@@ -96,7 +95,7 @@ struct ExpiryPolicy {
 const PAGE_SIZE: usize = 100;
 
 impl Source {
-    pub(super) fn new(http: KeyedClient, key: &str, region: &str, project: &str) -> Result<Self, CliError> {
+    pub fn new(http: KeyedClient, key: &str, region: &str, project: &str) -> Result<Self, SettingsError> {
         let is_plain = |text: &str| {
             !text.is_empty()
                 && text
@@ -105,13 +104,11 @@ impl Source {
         };
         if !is_plain(region) || !is_plain(project) {
             let reason = "--region must be a name such as fr-par, and --project must be the project's UUID";
-            return Err(CliError::Usage(reason.to_owned()));
+            return Err(SettingsError(reason.to_owned()));
         }
         let http = http.presenting("x-auth-token", key);
         let unfit = || {
-            CliError::Usage(
-                "the API key contains characters that are not allowed in an HTTP header".to_owned(),
-            )
+            SettingsError("the API key contains characters that are not allowed in an HTTP header".to_owned())
         };
         Ok(Self {
             http: http.ok_or_else(unfit)?,
@@ -123,7 +120,7 @@ impl Source {
     }
 
     /// Lists all secrets, oldest first, so that new ones do not shift pages. The stream ends after an error.
-    pub(super) fn secrets<'a>(
+    pub fn secrets<'a>(
         &'a self,
         is_stopped: &'a AtomicBool,
     ) -> impl Stream<Item = Result<Secret, ClientError>> + 'a {
@@ -157,11 +154,11 @@ impl Source {
     }
 
     /// Fails if the listing may have missed a secret.
-    pub(super) fn check_all_were_listed(&self) -> Result<(), CliError> {
+    pub fn check_all_were_listed(&self) -> Result<(), ClientError> {
         if self.has_shifted.get() {
             let reason = "secrets were created or deleted at the source during the listing, so the import may have \
                  missed one; run it again";
-            return Err(CliError::Other(reason.to_owned()));
+            return Err(ClientError::Other(reason.to_owned()));
         }
         Ok(())
     }
@@ -187,7 +184,7 @@ impl Source {
     }
 
     /// Copies one secret.
-    pub(super) async fn copy(&self, secret: Secret, to: &Destination) -> Result<ImportResult, ClientError> {
+    pub async fn copy(&self, secret: Secret, to: &Destination) -> Result<ImportResult, ClientError> {
         let name = secret.full_name();
         let versions = match self.versions(&secret.id).await {
             Ok(versions) => versions,

@@ -1,14 +1,11 @@
 //! Reads names, metadata and values from a KV mount of Vault or OpenBao.
 
 use super::{
-    super::{
-        destination::{self, CopyError, Destination, changed_at_source, source_error},
-        report::{ImportResult, Outcome},
-    },
-    server::{Page, Server, encode_path},
-    target::full_path,
-    undelete::UndeleteJournal,
+    destination::{self, CopyError, Destination, changed_at_source, source_error},
+    outcome::{ImportResult, Outcome},
+    undelete::UndeleteLog,
 };
+use crate::server::{Page, Server, encode_path, full_path};
 use conclave_client::ClientError;
 use conclave_proto::messages::{
     Base64Value, ExpiryAction, ImportMetadata, ImportSecret, ImportVersion, SourceVersionState,
@@ -17,32 +14,32 @@ use conclave_types::{object::Object, plaintext::Plaintext};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, rc::Rc};
 
 /// The source KV mount.
-pub(super) struct Source {
-    pub(super) server: Server,
+pub struct Source {
+    pub server: Server,
     /// The mount's URL-encoded path in its namespace, without a trailing slash.
-    pub(super) path: String,
+    pub path: String,
     /// Identifies the mount across servers, even after the mount or its server moves.
-    id: String,
+    pub id: String,
     /// Whether it is KV v2.
-    pub(super) has_versions: bool,
+    pub has_versions: bool,
     /// The mount's configuration. `None` if the token may not read it.
-    pub(super) rules: Option<KvSettings>,
+    pub rules: Option<KvSettings>,
     /// Whether the token may look itself up, as almost all may. That reveals when it has expired.
     can_look_up_token: bool,
     /// Set if deleted versions are copied with their values.
-    pub(super) undeletions: Option<UndeleteJournal>,
+    pub undeletions: Option<Rc<dyn UndeleteLog>>,
 }
 
 /// The version settings of a KV v2 mount or secret.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
-pub(super) struct KvSettings {
-    pub(super) max_versions: u32,
-    pub(super) cas_required: bool,
-    pub(super) delete_version_after: String,
+pub struct KvSettings {
+    pub max_versions: u32,
+    pub cas_required: bool,
+    pub delete_version_after: String,
 }
 
 /// A KV v2 secret's metadata.
@@ -74,7 +71,7 @@ const KV_V1_WRITE_TIME: &str = "kv version 1";
 
 impl Source {
     /// Finds a KV mount in the server's namespace.
-    pub(super) async fn open(server: Server, namespace: &str, mount: &str) -> Result<Self, ClientError> {
+    pub async fn open(server: Server, namespace: &str, mount: &str) -> Result<Self, ClientError> {
         let name = mount.trim_matches('/');
         let mounts = server.mounts().await?;
         let Some(mounted) = mounts.secret.get(&format!("{name}/")) else {
@@ -112,7 +109,7 @@ impl Source {
     }
 
     /// Lists one page of a folder. Returns `None` if the token may not list it.
-    pub(super) async fn list(&self, folder: &str, after: &str) -> Result<Option<Page>, ClientError> {
+    pub async fn list(&self, folder: &str, after: &str) -> Result<Option<Page>, ClientError> {
         let Some(folder) = encode_path(folder) else {
             return Ok(None);
         };
@@ -135,7 +132,7 @@ impl Source {
     }
 
     /// Copies one secret.
-    pub(super) async fn copy(&self, name: &str, to: &Destination) -> Result<ImportResult, ClientError> {
+    pub async fn copy(&self, name: &str, to: &Destination) -> Result<ImportResult, ClientError> {
         let Some(path) = encode_path(name) else {
             let reason = "its name is not valid in a Vault path".to_owned();
             return Ok(ImportResult::secret(name, Outcome::Refused(reason)));
@@ -164,7 +161,7 @@ impl Source {
             let path = format!("{}/data/{path}?version={version}", self.path);
             let value = match &self.undeletions {
                 Some(undeletions) if deleted.contains(&version) => {
-                    self.while_undeleted(undeletions, name, version, self.value(&path))
+                    self.while_undeleted(&**undeletions, name, version, self.value(&path))
                         .await
                 }
                 _ => self.value(&path).await,
@@ -256,7 +253,7 @@ impl Source {
     }
 
     /// Reads a value that the metadata listed as readable.
-    async fn value(&self, path: &str) -> Result<Plaintext, CopyError> {
+    pub async fn value(&self, path: &str) -> Result<Plaintext, CopyError> {
         #[derive(Deserialize)]
         struct ValueResponse<'a> {
             #[serde(borrow)]
@@ -282,6 +279,22 @@ impl Source {
         let object = Object::parse(data.as_bytes());
         let object = object.map_err(|error| CopyError::Secret(Outcome::Refused(error.to_string())))?;
         Ok(object.into_value())
+    }
+}
+
+impl KvSettings {
+    /// Whether all settings have their defaults.
+    pub fn are_default(&self) -> bool {
+        self.is_same(&Self::default())
+    }
+
+    /// Whether both have the same effect.
+    pub fn is_same(&self, other: &Self) -> bool {
+        let nothing = |text: &str| matches!(text, "" | "0s");
+        let (own, others) = (&self.delete_version_after, &other.delete_version_after);
+        self.max_versions == other.max_versions
+            && self.cas_required == other.cas_required
+            && (own == others || nothing(own) && nothing(others))
     }
 }
 

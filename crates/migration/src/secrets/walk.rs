@@ -3,7 +3,8 @@
 //! A few folders are listed ahead, so that copying never waits for a listing. Of the remaining folders, only
 //! the names of their siblings are in memory.
 
-use super::{server::encode_path, source::Source};
+use super::source::Source;
+use crate::server::encode_path;
 use conclave_client::ClientError;
 use futures::{
     FutureExt,
@@ -16,7 +17,7 @@ use std::{
 };
 
 /// An item found by the walk.
-pub(super) enum WalkItem {
+pub enum WalkItem {
     /// A secret with this name.
     Secret(String),
     /// A folder that the token may not list.
@@ -24,7 +25,7 @@ pub(super) enum WalkItem {
 }
 
 /// Walks the mount until `is_stopped` is set. The stream ends after an error.
-pub(super) fn all<'a>(
+pub fn all<'a>(
     source: &'a Source,
     is_stopped: &'a AtomicBool,
 ) -> impl Stream<Item = Result<WalkItem, ClientError>> + 'a {

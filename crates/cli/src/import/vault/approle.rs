@@ -4,18 +4,18 @@
 //! a difference. Where the token cannot read enough to check this, the report says so.
 
 use super::{
-    super::{
-        destination::changed_at_source,
-        report::{ImportResult, Outcome, Report},
-    },
-    accessors::AccessorMap,
+    super::report::{ImportResult, Outcome, Report},
     identity::{EntityLookup, depends_on_entity, loss_may_grant_more},
     policies::{BUILT_IN, DEFAULT, DefaultPolicy, PolicyCopier},
-    server::{Mounts, Server, encode_path, warnings_of},
     target::TargetCluster,
 };
 use crate::CliError;
 use conclave_client::ClientError;
+use conclave_migration::{
+    accessors::AccessorMap,
+    secrets::destination::changed_at_source,
+    server::{Mounts, Server, encode_path, warnings_of},
+};
 use conclave_vault_policy::RuleOutline;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};

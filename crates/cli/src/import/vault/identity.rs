@@ -1,11 +1,11 @@
 //! Finds the permissions that a role's tokens get from their entity and groups. Identities are not copied, so
 //! a migration loses these.
 
-use super::{
+use conclave_client::ClientError;
+use conclave_migration::{
     accessors::alias_selector,
     server::{Server, encode_path},
 };
-use conclave_client::ClientError;
 use conclave_vault_policy::RuleOutline;
 use reqwest::StatusCode;
 use serde::Deserialize;

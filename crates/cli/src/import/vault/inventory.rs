@@ -1,10 +1,8 @@
 //! Lists everything at the source that the import does not copy.
 
-use super::{
-    super::report::Report,
-    server::{Mounts, Server},
-};
+use super::super::report::Report;
 use conclave_client::ClientError;
+use conclave_migration::server::{Mounts, Server};
 use serde_json::{Map, Value};
 
 /// What this run has already copied or reported.

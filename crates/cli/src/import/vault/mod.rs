@@ -4,30 +4,21 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `server` | a Vault API client, used for both sides |
-//! | `source` | reads the source mount's names, metadata and values |
-//! | `walk` | lists the source mount recursively, in bounded memory |
-//! | `undelete` | undeletes versions temporarily to copy their values |
+//! | `undelete` | the journal of `--undelete` |
 //! | `target` | creates the destination's namespace and mount |
 //! | `approle` | copies AppRole mounts and roles |
 //! | `policies` | copies ACL policies |
-//! | `accessors` | rewrites mount accessors in policies |
 //! | `identity` | finds permissions that come from entities and groups |
 //! | `inventory` | lists everything that is not copied |
 
-mod accessors;
 mod approle;
 mod identity;
 mod inventory;
 mod policies;
-mod server;
-mod source;
 mod target;
 mod undelete;
-mod walk;
 
 use super::{
-    destination::{DESTINATION_ONLY_NOTE, Destination},
     report::{ImportResult, Outcome, Report},
     runner::{concurrency_parser, copy_all},
     source_key,
@@ -35,14 +26,19 @@ use super::{
 use crate::{CliError, connection::Connection, output::Format};
 use clap::Args;
 use conclave_client::KeyedClient;
+use conclave_migration::{
+    secrets::{
+        destination::{DESTINATION_ONLY_NOTE, Destination},
+        source::Source,
+        walk::{self, WalkItem},
+    },
+    server::{Server, full_path},
+};
 use futures::StreamExt;
 use inventory::ImportScope;
-use server::Server;
-use source::Source;
 use std::path::PathBuf;
 use target::{MountState, TargetCluster};
 use undelete::UndeleteJournal;
-use walk::WalkItem;
 
 /// Import a KV mount, policies and AppRole roles from Vault or OpenBao
 ///
@@ -117,7 +113,7 @@ impl Vault {
         let Some(folder) = &self.undelete else {
             return self.copy(format, None).await;
         };
-        let store = target::full_path(&self.namespace, self.mount.trim_matches('/'));
+        let store = full_path(&self.namespace, self.mount.trim_matches('/'));
         let store = format!("{}/{store}", self.address.trim_end_matches('/'));
         let undeletions = UndeleteJournal::open(folder, store)?;
         let ended = self.copy(format, Some(undeletions.clone())).await;
@@ -137,9 +133,7 @@ impl Vault {
         let mut report = Report::new(format, SERVER, self.dry_run);
         let mount = self.mount.trim_matches('/');
         if let Some(undeletions) = undeletions {
-            source
-                .copy_deleted(undeletions, self.dry_run, &mut report)
-                .await?;
+            undeletions.attach(&mut source, self.dry_run, &mut report).await?;
         }
         let to = self.to.as_deref().map_or(mount, |to| to.trim_matches('/'));
         let here = TargetCluster::open(&client, &self.namespace).await?;
@@ -179,7 +173,7 @@ impl Vault {
         if let Some(here) = here {
             here.revoke_token().await;
         }
-        let mut destination = Destination::new(client, target::full_path(&self.namespace, to), self.dry_run);
+        let mut destination = Destination::new(client, full_path(&self.namespace, to), self.dry_run);
         destination.is_missing = store == MountState::Missing;
         let (from, to) = (&source, &destination);
         let copies = walk::all(from, &to.is_stopped).map(|found| async move {

@@ -2,12 +2,11 @@
 
 use super::{
     super::report::{ImportResult, Outcome, Report},
-    accessors::AccessorMap,
     approle::Servers,
-    server::encode_path,
 };
 use crate::CliError;
 use conclave_client::ClientError;
+use conclave_migration::{accessors::AccessorMap, server::encode_path};
 use conclave_vault_policy::{Policy, RuleOutline};
 use serde::Deserialize;
 use serde_json::json;

@@ -1,24 +1,19 @@
 //! Prepares the destination of a Vault import: its namespace, KV mount and mount configuration. It uses the
 //! cluster's Vault API, because only that API manages mounts, policies and roles.
 
-use super::{
-    super::report::{ImportResult, Outcome, Report},
-    server::{Server, encode_path, warnings_of},
-    source::{KvSettings, Source},
-};
+use super::super::report::{ImportResult, Outcome, Report};
 use crate::CliError;
-use conclave_client::{Client, ClientError, KeyedClient};
-use serde::Deserialize;
+use conclave_client::{Client, ClientError};
+use conclave_migration::{
+    secrets::source::{KvSettings, Source},
+    server::{Server, encode_path, full_path, warnings_of},
+};
 use serde_json::json;
 
 /// The destination cluster, accessed with a temporary root token.
 pub(super) struct TargetCluster {
     pub(super) server: Server,
     namespace: String,
-    /// The same client and token, without a namespace.
-    root: Server,
-    http: KeyedClient,
-    token: String,
 }
 
 /// The state of the destination mount.
@@ -38,40 +33,18 @@ const TOKEN_TTL: &str = "1h";
 impl TargetCluster {
     /// Creates a token for this import. Returns `None` if the caller is not an administrator.
     pub(super) async fn open(client: &Client, namespace: &str) -> Result<Option<Self>, CliError> {
-        #[derive(Deserialize)]
-        struct CreateTokenResponse {
-            auth: Auth,
-        }
-        #[derive(Deserialize)]
-        struct Auth {
-            client_token: String,
-        }
-        let root_token = match client.make_root_token().await {
-            Ok(made) => made.token,
+        let root = match Server::with_temporary_root_token(client, TOKEN_TTL).await {
             Err(ClientError::Denied(_)) => return Ok(None),
-            Err(error) => return Err(error.into()),
+            root => root?,
         };
-        let http = KeyedClient::of_cluster(client);
-        let lasting = Server::new(http.clone(), &root_token, "")?;
-        let wanted = json!({
-            "display_name": "import", "no_parent": true, "policies": ["root"], "renewable": false, "ttl": TOKEN_TTL
-        });
-        let made = lasting.write("auth/token/create", &wanted).await;
-        // Revoke the token without an expiry immediately, even if creating the other one failed.
-        lasting.write("auth/token/revoke-self", &json!({})).await?;
-        let CreateTokenResponse { auth } = made?.expect()?;
         Ok(Some(Self {
-            server: Server::new(http.clone(), &auth.client_token, namespace)?,
-            root: Server::new(http.clone(), &auth.client_token, "")?,
+            server: root.in_namespace(namespace)?,
             namespace: namespace.trim_matches('/').to_owned(),
-            http,
-            token: auth.client_token,
         }))
     }
 
-    /// Revokes the token. Errors are ignored, because it expires anyway.
     pub(super) async fn revoke_token(self) {
-        let _ = self.root.write("auth/token/revoke-self", &json!({})).await;
+        self.server.revoke_token().await;
     }
 
     /// Creates a KV mount like the source's, unless it exists.
@@ -156,7 +129,7 @@ impl TargetCluster {
     async fn ensure_namespaces(&self, is_dry_run: bool, report: &mut Report) -> Result<bool, CliError> {
         let mut above = String::new();
         for part in self.namespace.split('/').filter(|part| !part.is_empty()) {
-            let server = Server::new(self.http.clone(), &self.token, &above)?;
+            let server = self.server.in_namespace(&above)?;
             let unaddressable = || ClientError::Invalid(format!("{part:?} is not a valid namespace name"));
             let path = format!("sys/namespaces/{}", encode_path(part).ok_or_else(unaddressable)?);
             above = full_path(&above, part);
@@ -170,28 +143,5 @@ impl TargetCluster {
             server.write(&path, &json!({})).await?;
         }
         Ok(true)
-    }
-}
-
-impl KvSettings {
-    /// Whether all settings have their defaults.
-    pub(super) fn are_default(&self) -> bool {
-        self.is_same(&Self::default())
-    }
-
-    fn is_same(&self, other: &Self) -> bool {
-        let nothing = |text: &str| matches!(text, "" | "0s");
-        let (own, others) = (&self.delete_version_after, &other.delete_version_after);
-        self.max_versions == other.max_versions
-            && self.cas_required == other.cas_required
-            && (own == others || nothing(own) && nothing(others))
-    }
-}
-
-/// The path from the root namespace.
-pub(super) fn full_path(namespace: &str, path: &str) -> String {
-    match namespace.trim_matches('/') {
-        "" => path.to_owned(),
-        namespace => format!("{namespace}/{path}"),
     }
 }

@@ -5,14 +5,7 @@
 //! after any interruption, the next import with the same directory finds the leftovers and deletes them
 //! first.
 
-use super::{
-    super::{
-        destination::{CopyError, source_error},
-        report::{Outcome, Report, join_numbers},
-    },
-    server::encode_path,
-    source::Source,
-};
+use super::super::report::{Report, join_numbers};
 use crate::{
     CliError,
     new_file::NewFile,
@@ -20,7 +13,8 @@ use crate::{
 };
 use conclave_client::ClientError;
 use conclave_files::text;
-use conclave_types::plaintext::Plaintext;
+use conclave_migration::secrets::{source::Source, undelete::UndeleteLog};
+use futures::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -29,6 +23,7 @@ use std::{
     io::{self, Write},
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
+    rc::Rc,
 };
 use tokio::task::spawn_blocking;
 
@@ -53,72 +48,20 @@ const JOURNAL_EXTENSION: &str = "undeleted";
 /// More than the journal file of any secret needs.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-impl Source {
-    /// Enables copying deleted versions, after deleting what an interrupted import left undeleted.
-    pub(super) async fn copy_deleted(
-        &mut self,
-        undeletions: UndeleteJournal,
-        is_dry_run: bool,
-        report: &mut Report,
-    ) -> Result<(), CliError> {
-        for left in undeletions.leftovers()? {
-            if is_dry_run {
-                continue;
-            }
-            let (secret, versions) = (&left.secret, join_numbers(&left.versions));
-            match self.change("delete", secret, &left.versions).await {
-                Ok(()) | Err(ClientError::NotFound(_)) => {}
-                Err(error) => return Err(error.into()),
-            }
-            undeletions.end(&left)?;
-            report.note(format!(
-                "{secret}: version {versions} was left undeleted at the source, and has now been deleted again."
-            ));
-        }
-        self.undeletions = Some(undeletions);
-        Ok(())
+impl UndeleteLog for UndeleteJournal {
+    fn before_undelete<'a>(
+        &'a self,
+        secret: &'a str,
+        versions: &'a [u32],
+    ) -> LocalBoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let begun = self.begin(secret, versions).await;
+            begun.map(drop).map_err(|error| error.to_string())
+        })
     }
 
-    /// Undeletes a version while `read` runs, unless the token may not delete it again.
-    pub(super) async fn while_undeleted(
-        &self,
-        undeletions: &UndeleteJournal,
-        secret: &str,
-        version: u32,
-        read: impl Future<Output = Result<Plaintext, CopyError>>,
-    ) -> Result<Plaintext, CopyError> {
-        let refused = |error| match error {
-            ClientError::Denied(_) => {
-                let reason = "the source token may not undelete it and delete it again";
-                CopyError::Secret(Outcome::Refused(reason.to_owned()))
-            }
-            error => source_error(error),
-        };
-        let of_folder = |error: CliError| CopyError::All(ClientError::Other(error.to_string()));
-        let versions = [version];
-        // The version is already deleted, so this only tests the permission.
-        let tried = self.change("delete", secret, &versions).await;
-        tried.map_err(refused)?;
-        let undeleted = undeletions.begin(secret, &versions).await.map_err(of_folder)?;
-        let value = match self.change("undelete", secret, &versions).await {
-            Ok(()) => read.await,
-            // The undelete may have taken effect despite the error.
-            Err(error) => Err(refused(error)),
-        };
-        if let Err(error) = self.change("delete", secret, &versions).await {
-            let reason = format!("{secret}: version {version} could not be deleted again: {error}");
-            return Err(CopyError::All(ClientError::Unavailable(reason)));
-        }
-        undeletions.end(&undeleted).map_err(of_folder)?;
-        value
-    }
-
-    /// Deletes or undeletes versions.
-    async fn change(&self, verb: &str, secret: &str, versions: &[u32]) -> Result<(), ClientError> {
-        let path = encode_path(secret).unwrap_or_default();
-        let path = format!("{}/{verb}/{path}", self.path);
-        let body = json!({"versions": versions});
-        self.server.write(&path, &body).await.map(drop)
+    fn after_delete(&self, secret: &str) -> Result<(), String> {
+        self.end(secret).map_err(|error| error.to_string())
     }
 }
 
@@ -131,6 +74,31 @@ impl UndeleteJournal {
             folder: folder.to_owned(),
             store,
         })
+    }
+
+    /// Makes `source` copy deleted versions, after deleting what an interrupted import left undeleted.
+    pub(super) async fn attach(
+        self,
+        source: &mut Source,
+        is_dry_run: bool,
+        report: &mut Report,
+    ) -> Result<(), CliError> {
+        for left in self.leftovers()? {
+            if is_dry_run {
+                continue;
+            }
+            let (secret, versions) = (&left.secret, join_numbers(&left.versions));
+            match source.change("delete", secret, &left.versions).await {
+                Ok(()) | Err(ClientError::NotFound(_)) => {}
+                Err(error) => return Err(error.into()),
+            }
+            self.end(secret)?;
+            report.note(format!(
+                "{secret}: version {versions} was left undeleted at the source, and has now been deleted again."
+            ));
+        }
+        source.undeletions = Some(Rc::new(self));
+        Ok(())
     }
 
     /// Reports the versions that are still undeleted. It uses standard error, because standard output may be
@@ -192,8 +160,8 @@ impl UndeleteJournal {
     }
 
     /// Removes the record after the versions were deleted again.
-    fn end(&self, undeleted: &JournalEntry) -> Result<(), CliError> {
-        let path = self.path(&undeleted.secret);
+    fn end(&self, secret: &str) -> Result<(), CliError> {
+        let path = self.path(secret);
         fs::remove_file(&path).map_err(|error| journal_error(&path, &error))
     }
 
@@ -224,7 +192,7 @@ mod tests {
             *undeleted = Some(begun.unwrap_or_else(|error| panic!("{error}")));
         }
         let (one, other) = (one.expect("it began"), other.expect("it began"));
-        first.end(&one).unwrap_or_else(|error| panic!("{error}"));
+        first.end(&one.secret).unwrap_or_else(|error| panic!("{error}"));
         let left = |store: &str| open(store).and_then(|undeletions| undeletions.leftovers());
         assert_eq!(left("there").unwrap_or_default(), [other]);
         let refused = left("elsewhere").expect_err("it is another store's");

@@ -1,9 +1,6 @@
 //! `conclave import scaleway`: migrates a project from Scaleway's Secret Manager.
 
-mod source;
-
 use super::{
-    destination::{DESTINATION_ONLY_NOTE, Destination},
     report::Report,
     runner::{concurrency_parser, copy_all},
     source_key,
@@ -11,8 +8,11 @@ use super::{
 use crate::{CliError, connection::Connection, output::Format};
 use clap::Args;
 use conclave_client::KeyedClient;
+use conclave_migration::secrets::{
+    destination::{DESTINATION_ONLY_NOTE, Destination},
+    scaleway::Source,
+};
 use futures::StreamExt;
-use source::Source;
 use std::path::PathBuf;
 
 /// Import a project from Scaleway's Secret Manager
@@ -81,6 +81,6 @@ impl Scaleway {
             report.mark_interrupted(0);
         }
         report.note(DESTINATION_ONLY_NOTE);
-        report.finish(ended.and(source.check_all_were_listed()))
+        report.finish(ended.and(source.check_all_were_listed().map_err(CliError::from)))
     }
 }

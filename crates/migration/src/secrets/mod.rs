@@ -1,0 +1,19 @@
+//! Lists and copies secrets, for every kind of import.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `source` | reads a KV mount's names, metadata and values |
+//! | `walk` | lists a KV mount recursively, in bounded memory |
+//! | `undelete` | undeletes versions temporarily to copy their values |
+//! | `scaleway` | reads a project of Scaleway's Secret Manager |
+//! | `destination` | writes one secret to the cluster |
+//! | `memory_budget` | limits the memory used by values |
+//! | `outcome` | the outcome for one secret |
+
+pub mod destination;
+mod memory_budget;
+pub mod outcome;
+pub mod scaleway;
+pub mod source;
+pub mod undelete;
+pub mod walk;

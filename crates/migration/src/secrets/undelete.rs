@@ -1,0 +1,72 @@
+//! Reads the value of a deleted version by undeleting it at the source, reading it and deleting it again.
+
+use super::{
+    destination::{CopyError, source_error},
+    outcome::Outcome,
+    source::Source,
+};
+use crate::server::encode_path;
+use conclave_client::ClientError;
+use conclave_types::plaintext::Plaintext;
+use futures::future::LocalBoxFuture;
+use serde_json::json;
+
+/// A durable record of the versions that may currently be undeleted at the source. Errors are messages.
+pub trait UndeleteLog {
+    /// Records versions before they are undeleted.
+    fn before_undelete<'a>(
+        &'a self,
+        secret: &'a str,
+        versions: &'a [u32],
+    ) -> LocalBoxFuture<'a, Result<(), String>>;
+
+    /// Removes the record after the versions were deleted again.
+    fn after_delete(&self, secret: &str) -> Result<(), String>;
+}
+
+impl Source {
+    /// Undeletes a version while `read` runs, unless the token may not delete it again.
+    pub(super) async fn while_undeleted(
+        &self,
+        undeletions: &dyn UndeleteLog,
+        secret: &str,
+        version: u32,
+        read: impl Future<Output = Result<Plaintext, CopyError>>,
+    ) -> Result<Plaintext, CopyError> {
+        let refused = |error| match error {
+            ClientError::Denied(_) => {
+                let reason = "the source token may not undelete it and delete it again";
+                CopyError::Secret(Outcome::Refused(reason.to_owned()))
+            }
+            error => source_error(error),
+        };
+        let of_folder = |reason| CopyError::All(ClientError::Other(reason));
+        let versions = [version];
+        // The version is already deleted, so this only tests the permission.
+        let tried = self.change("delete", secret, &versions).await;
+        tried.map_err(refused)?;
+        undeletions
+            .before_undelete(secret, &versions)
+            .await
+            .map_err(of_folder)?;
+        let value = match self.change("undelete", secret, &versions).await {
+            Ok(()) => read.await,
+            // The undelete may have taken effect despite the error.
+            Err(error) => Err(refused(error)),
+        };
+        if let Err(error) = self.change("delete", secret, &versions).await {
+            let reason = format!("{secret}: version {version} could not be deleted again: {error}");
+            return Err(CopyError::All(ClientError::Unavailable(reason)));
+        }
+        undeletions.after_delete(secret).map_err(of_folder)?;
+        value
+    }
+
+    /// Deletes or undeletes versions.
+    pub async fn change(&self, verb: &str, secret: &str, versions: &[u32]) -> Result<(), ClientError> {
+        let path = encode_path(secret).unwrap_or_default();
+        let path = format!("{}/{verb}/{path}", self.path);
+        let body = json!({"versions": versions});
+        self.server.write(&path, &body).await.map(drop)
+    }
+}
