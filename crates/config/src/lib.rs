@@ -20,6 +20,7 @@ mod listen_address;
 mod parse_errors;
 mod root_token;
 mod scaleway;
+mod seal_providers;
 mod sections;
 mod tailnet;
 mod usage;
@@ -35,6 +36,7 @@ pub use limits::LimitsSection;
 pub use parse_errors::{ConfigParseError, collect_parse_errors};
 pub use root_token::{InvalidTokenError, RootToken};
 pub use scaleway::{InvalidRegionError, Region, ScalewaySection};
+pub use seal_providers::{AwsKmsSeal, CommandSeal, TransitAuth, TransitSeal};
 pub use sections::{
     ApiSection, AuditSection, ClusterSection, Config, GrantsSection, LogFormat, LogSection, MetricsSection,
     NodeAddress, RejoinMode, SealSection, TailscaleSection, TlsSection, keep_days, keep_ms,

@@ -341,10 +341,6 @@ impl Config {
             .values_mut()
             .for_each(|key| key.resolve_paths(folder));
         self.seal
-            .awskms
-            .values_mut()
-            .for_each(|key| key.resolve_paths(folder));
-        self.seal
             .command
             .values_mut()
             .for_each(|key| key.resolve_paths(folder));
