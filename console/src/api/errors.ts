@@ -1,0 +1,47 @@
+/** A failed request to the native API or Vault's API. */
+export class ApiError extends Error {
+  /** The HTTP status, or 0 if no response arrived. */
+  readonly status: number;
+  /** The native API's error code. Empty for Vault's API. */
+  readonly code: string;
+
+  constructor(status: number, code: string, message: string) {
+    super(message);
+    this.status = status;
+    this.code = code;
+  }
+
+  /** Reads the error body of either API. */
+  static async from(response: Response): Promise<ApiError> {
+    const body: { error?: { code?: string; message?: string }; errors?: string[] } | null = await response
+      .json()
+      .catch(() => null);
+    // Vault's API wraps a single message in "1 error occurred: * …".
+    const messages = body?.errors?.map((message) => message.replace(/^1 error occurred:\s*\* /, "").trim());
+    const message = body?.error?.message || messages?.join("\n") || `the node responded with ${response.status}`;
+    return new ApiError(response.status, body?.error?.code ?? "", message);
+  }
+
+  get isDenied(): boolean {
+    return this.status === 403;
+  }
+
+  get isNotFound(): boolean {
+    return this.status === 404;
+  }
+
+  get isUnavailable(): boolean {
+    return this.status === 0 || this.status >= 502;
+  }
+}
+
+export const hasStatus = (error: unknown, status: number): error is ApiError =>
+  error instanceof ApiError && error.status === status;
+
+/** For `.catch`: turns an error with one of these statuses into `undefined`. */
+export function ignoreStatus(...statuses: number[]): (error: unknown) => undefined {
+  return (error) => {
+    if (statuses.some((status) => hasStatus(error, status))) return undefined;
+    throw error;
+  };
+}

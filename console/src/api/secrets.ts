@@ -1,0 +1,143 @@
+// The `store/` routes of the native API. See docs/api/conclave.md.
+
+import { type Bytes, fromBase64, toBase64 } from "../lib/bytes";
+import { native } from "./client";
+
+/** A secret, or with a name that is empty or ends in a slash, a directory. */
+export interface SecretRef {
+  /** Without slashes around it. Empty for the root namespace. */
+  namespace: string;
+  /** The mount's path in the namespace, with a trailing slash. */
+  mount: string;
+  name: string;
+}
+
+export interface VersionInfo {
+  version: number;
+  state: "enabled" | "disabled" | "deleted" | "expired" | "used-up" | "destroyed" | "unknown";
+  created_ms: number;
+  updated_ms: number;
+  author: string | null;
+  author_identity: string | null;
+  description: string;
+  expires_ms: number | null;
+  reads_left: number | null;
+  recoverable_until_ms: number | null;
+}
+
+export interface SecretInfo {
+  name: string;
+  /** The active version, even if it is deleted. A check-and-set names it. */
+  active: number | null;
+  created_ms: number;
+  updated_ms: number;
+  description: string;
+  tags: string[];
+  custom: Record<string, string>;
+  metadata_version: number;
+  max_versions: number | null;
+  cas_required: boolean;
+  version_ttl_ms: number | null;
+  is_protected: boolean;
+  /** In ascending order. */
+  versions: VersionInfo[];
+}
+
+export interface MetadataEdit {
+  description?: string;
+  tags?: string[];
+  /** `null` removes a key. */
+  custom?: Record<string, string | null>;
+  max_versions?: number;
+  cas_required?: boolean;
+  version_ttl_ms?: number;
+  is_protected?: boolean;
+}
+
+export interface SecretSummary {
+  name: string;
+  active: number | null;
+  versions: number[];
+}
+
+export interface DirectoryPage {
+  /** Full names, each with a trailing slash. */
+  directories: string[];
+  secrets: SecretSummary[];
+  next: string | null;
+}
+
+export interface SecretMatch extends SecretRef {
+  path: string;
+  active: number | null;
+  /** The matched parts of `path`, in code points. */
+  ranges: [start: number, end: number][];
+}
+
+export type SecretAction =
+  | "info"
+  | "get"
+  | "put"
+  | "activate"
+  | "soft-delete"
+  | "undelete"
+  | "destroy-version"
+  | "delete"
+  | "metadata"
+  | "protect";
+
+export interface VersionWritten {
+  version: number;
+  is_active: boolean;
+  is_new: boolean;
+}
+
+const locationOf = ({ namespace, mount }: SecretRef) => ({ namespace, mount });
+
+function call<T>(route: string, secret: SecretRef, fields: object = {}, signal?: AbortSignal): Promise<T> {
+  return native(`store/${route}`, { body: { location: locationOf(secret), secret: secret.name, ...fields }, signal });
+}
+
+export function searchSecrets(query: string, limit: number, signal: AbortSignal) {
+  return native<{ matches: SecretMatch[]; has_more: boolean }>("store/search", { body: { query, limit }, signal });
+}
+
+export function listDirectory(directory: SecretRef, after: string, limit: number, signal?: AbortSignal) {
+  const body = { location: locationOf(directory), directory: directory.name, after, limit };
+  return native<DirectoryPage>("store/directory", { body, signal });
+}
+
+export const getInfo = (secret: SecretRef, signal?: AbortSignal) => call<SecretInfo>("info", secret, {}, signal);
+
+/** What the node would allow the user to do with a secret of this name, whether or not it exists. */
+export async function getPermissions(secret: SecretRef, signal?: AbortSignal): Promise<Set<SecretAction>> {
+  return new Set((await call<{ actions: SecretAction[] }>("permissions", secret, {}, signal)).actions);
+}
+
+/** One audited read. Without `version`, it reads the active one. */
+export async function readValue(secret: SecretRef, version?: number): Promise<{ version: number; bytes: Bytes }> {
+  const body = { location: locationOf(secret), secrets: [{ name: secret.name, version }] };
+  const { secrets } = await native<{ secrets: [{ version: number; value: string }] }>("store/get", { body });
+  return { version: secrets[0].version, bytes: fromBase64(secrets[0].value) };
+}
+
+/** `cas` is the version that must be active, or 0 for none. */
+export function writeValue(secret: SecretRef, bytes: Bytes, options: { activate: boolean; cas: number | undefined }) {
+  return call<VersionWritten>("put", secret, { value: toBase64(bytes), ...options });
+}
+
+export const activateVersion = (secret: SecretRef, version: number) => call("activate", secret, { version });
+export const undeleteVersion = (secret: SecretRef, version: number) =>
+  call("undelete", secret, { versions: [version] });
+export const destroyVersion = (secret: SecretRef, version: number) => call("destroy-version", secret, { version });
+export const destroySecret = (secret: SecretRef) => call("delete", secret);
+
+/** Without `version`, it deletes the active one, which takes another permission. */
+export function softDeleteVersion(secret: SecretRef, version?: number) {
+  return call("soft-delete", secret, { versions: version === undefined ? [] : [version] });
+}
+
+/** `cas` is the expected `metadata_version`. */
+export function editMetadata(secret: SecretRef, edit: MetadataEdit, cas: number) {
+  return call("metadata", secret, { edit: { ...edit, cas } });
+}

@@ -1,0 +1,39 @@
+// The browser's record of its session, which all tabs share. It holds no token, and is useless without the cookie.
+
+import { Observable } from "../lib/observable";
+
+const KEY = "conclave.session";
+
+export interface StoredSession {
+  secret: string;
+  /** Whether the console's login created the token, and so renews it and revokes it at logout. */
+  ownsToken: boolean;
+}
+
+export const storedSession = new Observable(read());
+
+export function storeSession(session: StoredSession | undefined): void {
+  if (session) localStorage.setItem(KEY, JSON.stringify(session));
+  else localStorage.removeItem(KEY);
+  storedSession.set(session);
+}
+
+/** Forgets a session that the node rejected, unless another tab has replaced it since. */
+export function forgetSession(secret: string): void {
+  const current = read();
+  if (current?.secret === secret) storeSession(undefined);
+  else if (current?.secret !== storedSession.value?.secret) storedSession.set(current);
+}
+
+addEventListener("storage", (event) => {
+  if (event.key === KEY || event.key === null) storedSession.set(read());
+});
+
+function read(): StoredSession | undefined {
+  try {
+    const session: Partial<StoredSession> | null = JSON.parse(localStorage.getItem(KEY) ?? "null");
+    return typeof session?.secret === "string" ? { secret: session.secret, ownsToken: !!session.ownsToken } : undefined;
+  } catch {
+    return undefined;
+  }
+}

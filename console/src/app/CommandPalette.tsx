@@ -1,0 +1,131 @@
+// The command palette: one text field that finds secrets, pages and commands.
+
+import { CornerDownLeft, KeyRound, Search } from "lucide";
+import type { ComponentChildren } from "preact";
+import { useEffect, useLayoutEffect, useState } from "preact/hooks";
+import { useSession } from "../api/session";
+import { Icon, type IconNode, Kbd, type MenuItem, Spinner, useModal } from "../components";
+import { sentence } from "../lib/format";
+import { href, navigate } from "../lib/router";
+import { secretHref } from "../pages/secrets/paths";
+import { MatchedPath, useSecretSearch } from "../pages/secrets/search";
+import { offeredSections } from "./sections";
+
+const MATCHES_SHOWN = 8;
+
+interface Command {
+  group: string;
+  label: ComponentChildren;
+  icon?: IconNode | undefined;
+  onSelect: () => void;
+}
+
+export function CommandPalette({ accountItems, onClose }: { accountItems: readonly MenuItem[]; onClose: () => void }) {
+  const dialog = useModal(onClose);
+  const [typed, setTyped] = useState("");
+  const [position, setPosition] = useState(0);
+  const [isEnterPending, setEnterPending] = useState(false);
+  const search = useSecretSearch(typed, MATCHES_SHOWN);
+  const query = typed.trim();
+  const open = (url: string) => () => navigate(url);
+
+  const pages = offeredSections(useSession().caller).flatMap(({ label, segment, icon, subpages = [] }) => [
+    { group: "Go to", label, icon, onSelect: open(href(`/${segment}`)) },
+    ...(query ? subpages : []).map(([name, path]) => ({
+      group: "Go to",
+      label: `${label}: ${name}`,
+      icon,
+      onSelect: open(href(path)),
+    })),
+  ]);
+  const words = query.toLowerCase().split(/\s+/);
+  const commands: Command[] = [...pages, ...accountItems.map((item) => ({ ...item, group: "Account" }))].filter(
+    ({ label }) => words.every((word) => ` ${label.toLowerCase()}`.includes(` ${word}`)),
+  );
+  const isCommandFirst = commands.length > 0;
+  if (query && search.data) {
+    for (const match of search.data.matches) {
+      const label = <MatchedPath match={match} />;
+      commands.push({ group: "Secrets", label, icon: KeyRound, onSelect: open(secretHref(match)) });
+    }
+    if (search.data.has_more) {
+      const onSelect = open(href("/secrets", { q: query }));
+      commands.push({ group: "Secrets", label: "Show all matches", icon: Search, onSelect });
+    }
+  }
+  const current = Math.min(position, commands.length - 1);
+
+  function run(command: Command | undefined) {
+    if (!command) return;
+    onClose();
+    command.onSelect();
+  }
+  function onKeyDown(event: KeyboardEvent) {
+    const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+    if (event.isComposing || (!step && event.key !== "Enter")) return;
+    event.preventDefault();
+    if (step) setPosition((current + step + commands.length) % Math.max(commands.length, 1));
+    // The matches on the screen are still those of an earlier query.
+    else if (search.isLoading && !isCommandFirst) setEnterPending(true);
+    else run(commands[current]);
+  }
+  useEffect(() => {
+    if (!isEnterPending || search.isLoading) return;
+    setEnterPending(false);
+    run(commands[current]);
+  }, [isEnterPending, search.isLoading]);
+  useLayoutEffect(() => {
+    document.getElementById(`command-${current}`)?.scrollIntoView({ block: "nearest" });
+  }, [current]);
+
+  return (
+    <dialog ref={dialog} class="dialog palette" data-size="medium" aria-label="Command palette">
+      <div class="palette-input">
+        {query && search.isLoading ? <Spinner /> : <Icon icon={Search} />}
+        <input
+          role="combobox"
+          aria-label="Search secrets and commands"
+          aria-expanded={commands.length > 0}
+          aria-controls="commands"
+          aria-activedescendant={current < 0 ? undefined : `command-${current}`}
+          placeholder="Search secrets and commands…"
+          autofocus
+          autocomplete="off"
+          spellcheck={false}
+          value={typed}
+          onInput={(event) => {
+            setTyped(event.currentTarget.value);
+            setPosition(0);
+            setEnterPending(false);
+          }}
+          onKeyDown={onKeyDown}
+        />
+        <Kbd>Esc</Kbd>
+      </div>
+      <div id="commands" class="palette-list" role="listbox" aria-label="Results" hidden={commands.length === 0}>
+        {commands.map((command, index) => (
+          // biome-ignore lint/a11y/useKeyWithClickEvents: the text field handles the keys.
+          <div
+            id={`command-${index}`}
+            class="palette-option"
+            role="option"
+            tabIndex={-1}
+            aria-selected={index === current}
+            data-group={command.group === commands[index - 1]?.group ? undefined : command.group}
+            onPointerMove={() => setPosition(index)}
+            onClick={() => run(command)}
+          >
+            {command.icon && <Icon icon={command.icon} />}
+            <span class="grow truncate">{command.label}</span>
+            {index === current && <Icon icon={CornerDownLeft} size={14} />}
+          </div>
+        ))}
+      </div>
+      {(search.error || commands.length === 0) && (
+        <p class="palette-note muted" role="status">
+          {search.error ? sentence(search.error.message) : search.isLoading ? "Searching…" : "Nothing matches."}
+        </p>
+      )}
+    </dialog>
+  );
+}

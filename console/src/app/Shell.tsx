@@ -1,0 +1,122 @@
+// The frame around every page: the sidebar, which becomes a top bar in a narrow window, and the global shortcuts.
+
+import { ChevronsUpDown, Keyboard, LogOut, Search, UserRound } from "lucide";
+import type { ComponentChildren } from "preact";
+import { useEffect, useRef, useState } from "preact/hooks";
+import { displayName, logOut, useSession } from "../api/session";
+import { Badge, Icon, Kbd, Menu, SafeText, toast } from "../components";
+import { isShortcut, toError, useShortcut } from "../lib/hooks";
+import { useObservable } from "../lib/observable";
+import { href, navigate, useRoute } from "../lib/router";
+import { CommandPalette } from "./CommandPalette";
+import { AccountDialog, PALETTE_KEY, ShortcutsDialog } from "./HelpDialogs";
+import { offeredSections, type Section } from "./sections";
+import { setTheme, THEMES, theme } from "./theme";
+import "./shell.css";
+
+export function Shell({ children }: { children: ComponentChildren }) {
+  const { caller, node } = useSession();
+  const { path, segments } = useRoute();
+  const currentTheme = useObservable(theme);
+  const [overlay, setOverlay] = useState<"palette" | "shortcuts" | "account">();
+  const main = useRef<HTMLElement>(null);
+  const sections = offeredSections(caller);
+  const close = () => setOverlay(undefined);
+  useGlobalKeys(sections, () => setOverlay((shown) => (shown === "palette" ? undefined : "palette")));
+  useShortcut("?", () => setOverlay("shortcuts"));
+  useEffect(() => {
+    // The link that had the focus is gone. The next Tab should start at the new page.
+    if (document.activeElement === document.body) main.current?.focus({ preventScroll: true });
+  }, [path]);
+
+  const name = displayName(caller);
+  const accountItems = [
+    { label: "Your permissions", icon: UserRound, onSelect: () => setOverlay("account") },
+    { label: "Keyboard shortcuts", icon: Keyboard, onSelect: () => setOverlay("shortcuts") },
+    ...THEMES.map(({ value, label, icon }, index) => ({
+      label,
+      icon,
+      isChecked: value === currentTheme,
+      startsGroup: index === 0,
+      onSelect: () => setTheme(value),
+    })),
+    {
+      label: "Log out",
+      icon: LogOut,
+      startsGroup: true,
+      onSelect: () => logOut().catch((error) => toast(`The logout failed: ${toError(error).message}.`, "danger")),
+    },
+  ];
+  return (
+    <div class="shell">
+      <header class="sidebar">
+        <button type="button" class="button primary skip" onClick={() => main.current?.focus()}>
+          Skip to the page
+        </button>
+        <a class="brand" href={href("/secrets")}>
+          <span class="logo" />
+          <span class="grow">
+            <strong>Conclave</strong>
+            <span class="muted small truncate">
+              <SafeText text={node.cluster_name} /> · <SafeText text={node.node_name} />
+            </span>
+          </span>
+          {node.dev && <Badge tone="warning">Dev</Badge>}
+        </a>
+        <button type="button" class="palette-button" aria-label="Search" onClick={() => setOverlay("palette")}>
+          <Icon icon={Search} size={14} />
+          <span class="grow from-900">Search</span>
+          <span class="from-900">
+            <Kbd>{PALETTE_KEY}</Kbd>
+          </span>
+        </button>
+        <nav aria-label="Main">
+          {sections.map(({ segment, label, icon }) => (
+            <a key={segment} href={href(`/${segment}`)} aria-current={segment === segments[0] ? "page" : undefined}>
+              <Icon icon={icon} />
+              {label}
+            </a>
+          ))}
+        </nav>
+        <Menu label={`Account: ${name}`} class="account" items={accountItems}>
+          <span class="avatar" aria-hidden="true">
+            {[...name][0]?.toUpperCase()}
+          </span>
+          <span class="grow medium truncate from-900">
+            <SafeText text={name} />
+          </span>
+          <span class="row muted from-900">
+            <Icon icon={ChevronsUpDown} size={14} />
+          </span>
+        </Menu>
+      </header>
+      <main ref={main} tabIndex={-1}>
+        {children}
+      </main>
+      {overlay === "palette" && <CommandPalette accountItems={accountItems} onClose={close} />}
+      {overlay === "shortcuts" && <ShortcutsDialog sections={sections} onClose={close} />}
+      {overlay === "account" && <AccountDialog caller={caller} onClose={close} />}
+    </div>
+  );
+}
+
+/** Ctrl-K toggles the palette, and `g` followed by a section's key opens the section. */
+function useGlobalKeys(sections: readonly Section[], togglePalette: () => void): void {
+  useEffect(() => {
+    let isAfterG = false;
+    function onKeyDown(event: KeyboardEvent) {
+      const section = isAfterG && isShortcut(event) && sections.find(({ key }) => key === event.key);
+      isAfterG = event.key === "g" && isShortcut(event);
+      if (section) {
+        event.preventDefault();
+        navigate(href(`/${section.segment}`));
+      } else if (event.key === "k" && (event.metaKey || event.ctrlKey)) {
+        event.preventDefault();
+        // Leaving the page would discard what was typed into an open dialog.
+        if (!document.querySelector("dialog[open]:not(.palette)")) togglePalette();
+      }
+    }
+    addEventListener("keydown", onKeyDown, true);
+    return () => removeEventListener("keydown", onKeyDown, true);
+  }, [sections.length]);
+}

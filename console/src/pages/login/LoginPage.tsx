@@ -1,0 +1,161 @@
+import { useState } from "preact/hooks";
+import { vault } from "../../api/client";
+import type { NodeDescription } from "../../api/session";
+import { Gate } from "../../app/Gate";
+import { Banner, Button, Card, Cli, ErrorBanner, Field, Input, Segmented } from "../../components";
+import { useAction, useResource } from "../../lib/hooks";
+import { useObservable } from "../../lib/observable";
+import { command, option } from "../../lib/shell";
+import { logInWithPassword, logInWithToken, redirectError, startOidcLogin } from "./flows";
+import "./login.css";
+
+const CHOICE_KEY = "conclave.login";
+
+const METHODS = [
+  { value: "oidc", label: "SSO" },
+  { value: "userpass", label: "Password" },
+  { value: "token", label: "Token" },
+] as const;
+
+type Method = (typeof METHODS)[number]["value"];
+
+/** How the user logs in. It is remembered for the next time, and holds no credential. */
+interface Choice {
+  method: Method;
+  namespace: string;
+  path: string;
+  role: string;
+}
+
+type ListedMethods = Record<string, { type: string }>;
+
+export function LoginPage({ node, hasEnded }: { node: NodeDescription; hasEnded: boolean }) {
+  // The auth methods that are tuned with `listing_visibility=unauth`. Without them, the usual paths apply.
+  const listed = useResource(async (signal) => {
+    const listing = vault<{ data: { auth?: ListedMethods } }>("sys/internal/ui/mounts", { signal, isAnonymous: true });
+    return (await listing.catch(() => undefined))?.data.auth ?? {};
+  }, []);
+  if (!listed.data) return <Gate isLoading />;
+  return (
+    <Gate title="Log in to Conclave" node={node}>
+      <LoginForm listed={listed.data} hasEnded={hasEnded} />
+      {node.dev && (
+        <p class="muted small login-note">
+          This is a development cluster. <code>conclave dev link</code> prints a link that logs you in.
+        </p>
+      )}
+    </Gate>
+  );
+}
+
+function LoginForm({ listed, hasEnded }: { listed: ListedMethods; hasEnded: boolean }) {
+  const listedPath = (method: Method) => Object.keys(listed).find((path) => listed[path]?.type === method);
+  const [choice, setChoice] = useState<Choice>(() => ({
+    method: METHODS.find(({ value }) => listedPath(value))?.value ?? "oidc",
+    namespace: "",
+    path: "",
+    role: "",
+    ...readChoice(),
+  }));
+  const [hasOptions] = useState(!!(choice.namespace || choice.path || choice.role));
+  const [user, setUser] = useState("");
+  const [credential, setCredential] = useState("");
+  const earlierError = useObservable(redirectError);
+  const { method, role } = choice;
+  const defaultPath = trimSlashes(listedPath(method) ?? method);
+  const mount = { namespace: trimSlashes(choice.namespace), path: trimSlashes(choice.path) || defaultPath };
+  const change = (fields: Partial<Choice>) => setChoice({ ...choice, ...fields });
+
+  const login = useAction(async () => {
+    redirectError.set(undefined);
+    localStorage.setItem(CHOICE_KEY, JSON.stringify(choice));
+    if (method === "oidc") await startOidcLogin(mount, role.trim());
+    else if (method === "userpass") await logInWithPassword(mount, user.trim(), credential);
+    else await logInWithToken(credential.trim());
+  });
+  const error = login.error ?? earlierError;
+  const cli = command("conclave", "login", option("--method", method), [
+    method === "userpass" && option("--username", user.trim()),
+    method === "oidc" && option("--role", role.trim()),
+    method !== "token" && [option("--namespace", mount.namespace), mount.path !== method && ["--path", mount.path]],
+  ]);
+  return (
+    <Card footer={<Cli command={cli} />}>
+      <form
+        class="stack login"
+        onSubmit={(event) => {
+          event.preventDefault();
+          void login.run();
+        }}
+      >
+        {hasEnded && !error && <Banner tone="warning">Your session has ended. Log in again to continue.</Banner>}
+        <Segmented
+          label="Login method"
+          options={METHODS}
+          value={method}
+          onValue={(chosen) => {
+            change({ method: chosen, path: "" });
+            setCredential("");
+            login.clearError();
+          }}
+        />
+        {method === "oidc" && (
+          <p class="muted">Your identity provider confirms who you are, and sends you back here.</p>
+        )}
+        {method === "userpass" && (
+          <>
+            <Field label="Username">
+              <Input value={user} onValue={setUser} autocomplete="username" required />
+            </Field>
+            <Field label="Password">
+              <Input
+                value={credential}
+                onValue={setCredential}
+                type="password"
+                autocomplete="current-password"
+                required
+              />
+            </Field>
+          </>
+        )}
+        {method === "token" && (
+          <Field label="Token" hint="It is exchanged for a session, and not stored in this browser.">
+            <Input value={credential} onValue={setCredential} type="password" required />
+          </Field>
+        )}
+        {method !== "token" && (
+          <details open={hasOptions}>
+            <summary>More options</summary>
+            <div class="stack">
+              {method === "oidc" && (
+                <Field label="Role">
+                  <Input value={role} onValue={(role) => change({ role })} placeholder="The default role" />
+                </Field>
+              )}
+              <Field label="Mount path">
+                <Input value={choice.path} onValue={(path) => change({ path })} placeholder={defaultPath} />
+              </Field>
+              <Field label="Namespace">
+                <Input value={choice.namespace} onValue={(namespace) => change({ namespace })} placeholder="root" />
+              </Field>
+            </div>
+          </details>
+        )}
+        <ErrorBanner error={error} />
+        <Button type="submit" variant="primary" size="large" isBusy={login.isRunning}>
+          {method === "oidc" ? "Continue with SSO" : "Log in"}
+        </Button>
+      </form>
+    </Card>
+  );
+}
+
+const trimSlashes = (path: string) => path.trim().replace(/^\/+|\/+$/g, "");
+
+function readChoice(): Partial<Choice> {
+  try {
+    return JSON.parse(localStorage.getItem(CHOICE_KEY) ?? "{}");
+  } catch {
+    return {};
+  }
+}

@@ -1,0 +1,101 @@
+// The ways to obtain a token. Each exchanges it for a session immediately, and keeps it nowhere.
+
+import { encodePath, vault } from "../../api/client";
+import { hasStatus } from "../../api/errors";
+import { describeNode, refreshLogin, startSession } from "../../api/session";
+import { toError } from "../../lib/hooks";
+import { Observable } from "../../lib/observable";
+import { BASE, navigate } from "../../lib/router";
+
+const PENDING_KEY = "conclave.oidc";
+/** Vault's UI uses the same path, so a redirect URI that is registered for it works here too. */
+const CALLBACK_PATH = /^\/ui\/vault\/auth\/.+\/oidc\/callback$/;
+
+/** An auth method. Its path has no `auth/` and no slashes around it. */
+export interface AuthMount {
+  namespace: string;
+  path: string;
+}
+
+/** An OIDC login that waits for the provider's redirect to this tab. */
+interface PendingLogin {
+  mount: AuthMount;
+  /** The node accepts the callback only with this nonce, so nobody can make this browser finish their login. */
+  nonce: string;
+  returnTo: string;
+}
+
+interface LoginResponse {
+  auth: { client_token: string };
+}
+
+/** Why the login that the URL asked for failed. */
+export const redirectError = new Observable<Error | undefined>(undefined);
+
+/** Finishes the login in the page's URL, if there is one, and otherwise restores the stored session. */
+export async function startLogin(): Promise<void> {
+  // Opening the development link in a tab that shows the console changes only the fragment.
+  addEventListener("hashchange", startLogin, { once: true });
+  const code = new URLSearchParams(location.hash.slice(1)).get("code");
+  try {
+    if (code) return await redeemDevelopmentLink(code);
+    if (CALLBACK_PATH.test(location.pathname)) return await finishOidcLogin();
+  } catch (error) {
+    redirectError.set(toError(error));
+  }
+  await refreshLogin();
+}
+
+export async function logInWithPassword(mount: AuthMount, user: string, password: string): Promise<void> {
+  const { auth } = await callMount<LoginResponse>(mount, `login/${encodePath(user)}`, { password });
+  await startSession(auth.client_token, { ownsToken: true });
+}
+
+export async function logInWithToken(token: string): Promise<void> {
+  if (!/^[!-~]+$/.test(token)) throw new Error("this is not a token");
+  await startSession(token, { ownsToken: false });
+}
+
+/** Sends the browser to the identity provider. */
+export async function startOidcLogin(mount: AuthMount, role: string): Promise<void> {
+  const nonce = crypto.randomUUID();
+  const redirectUri = `${location.origin}${BASE}/vault/auth/${encodePath(mount.path)}/oidc/callback`;
+  const request = { role, redirect_uri: redirectUri, client_nonce: nonce };
+  const { data } = await callMount<{ data: { auth_url: string; state?: string } }>(mount, "oidc/auth_url", request);
+  if (!data.auth_url) throw new Error(`the role does not exist, or does not allow the redirect URI ${redirectUri}`);
+  if (data.state) throw new Error("this role uses the device flow, which only the CLI supports");
+  // The URL comes from the provider's metadata.
+  if (!/^https?:\/\//i.test(data.auth_url)) throw new Error("the provider's login URL is not an HTTP URL");
+  const pending: PendingLogin = { mount, nonce, returnTo: location.pathname + location.search };
+  sessionStorage.setItem(PENDING_KEY, JSON.stringify(pending));
+  location.assign(data.auth_url);
+}
+
+async function finishOidcLogin(): Promise<void> {
+  const response = new URLSearchParams(location.search);
+  const pending: PendingLogin | null = JSON.parse(sessionStorage.getItem(PENDING_KEY) ?? "null");
+  sessionStorage.removeItem(PENDING_KEY);
+  navigate(pending?.returnTo ?? `${BASE}/`, { replace: true });
+  if (!pending) throw new Error("this login was not started in this tab; start it again");
+  const refusal = response.get("error_description") ?? response.get("error");
+  if (refusal) throw new Error(`the identity provider refused the login: ${refusal}`);
+  response.set("client_nonce", pending.nonce);
+  const { auth } = await callMount<LoginResponse>(pending.mount, `oidc/callback?${response}`);
+  await startSession(auth.client_token, { ownsToken: true });
+}
+
+async function redeemDevelopmentLink(code: string): Promise<void> {
+  navigate(location.pathname + location.search, { replace: true });
+  // Elsewhere, such a link could log its reader in as somebody else, who would then see what they store.
+  if (!(await describeNode()).dev) throw new Error("login links work only on a development cluster");
+  const options = { method: "POST", headers: { "X-Vault-Token": code }, isAnonymous: true } as const;
+  const { data } = await vault<{ data: { token: string } }>("sys/wrapping/unwrap", options).catch((error) => {
+    if (!hasStatus(error, 400) && !hasStatus(error, 403)) throw error;
+    throw new Error("this link has been used or has expired. Run `conclave dev link` for a new one");
+  });
+  await startSession(data.token, { ownsToken: true });
+}
+
+function callMount<T>({ namespace, path }: AuthMount, route: string, body?: object): Promise<T> {
+  return vault(`auth/${encodePath(path)}/${route}`, { namespace, body, isAnonymous: true });
+}

@@ -1,0 +1,3 @@
+import { Page } from "../../components";
+
+export const SecretsPage = () => <Page title="Secrets">{null}</Page>;

@@ -1,0 +1,71 @@
+// A secret's path, its URL in the console, and its arguments in the CLI. The URL holds the same path as Vault's CLI takes.
+
+import { type Mount, mountPath, mounts } from "../../api/mounts";
+import type { SecretRef } from "../../api/secrets";
+import { decodePath, href, type QueryValues } from "../../lib/router";
+import { type Argument, command, option } from "../../lib/shell";
+
+const PREFIX = "/secrets/";
+
+/** Namespace, mount and name together, such as `eu/team/prod/db`. */
+export const secretPath = ({ namespace, mount, name }: SecretRef): string =>
+  mountPath({ namespace, path: mount }) + name;
+
+/** The URL of a secret, given as a reference or as its full path. */
+export function secretHref(secret: SecretRef | string, query?: QueryValues): string {
+  return href(PREFIX + encode(typeof secret === "string" ? secret : secretPath(secret)), query);
+}
+
+/** The URL of a directory or mount, whose path ends in a slash. */
+export function directoryHref(path: string, query?: QueryValues): string {
+  return href(`${PREFIX}${encode(path.slice(0, -1))}/`, query);
+}
+
+/** Browsers resolve `.` and `..`, and a trailing slash marks a directory. Such paths have their slashes encoded. */
+function encode(path: string): string {
+  const segments = path.split("/");
+  const isPlain = segments.every((segment) => !["", ".", ".."].includes(segment));
+  return isPlain ? segments.map(encodeURIComponent).join("/") : encodeURIComponent(path);
+}
+
+export interface SecretsLocation {
+  mount: Mount;
+  ref: SecretRef;
+  isDirectory: boolean;
+}
+
+/** Finds what a route's path names. `undefined` if it is in none of the KV mounts. */
+export function resolveRoute(routePath: string, known: readonly Mount[]): SecretsLocation | undefined {
+  const path = decodePath(routePath.slice(PREFIX.length));
+  const mount = known
+    .filter((candidate) => candidate.kv_version && `${path}/`.startsWith(mountPath(candidate)))
+    .sort((left, right) => mountPath(right).length - mountPath(left).length)[0];
+  if (!mount) return undefined;
+  const name = path.slice(mountPath(mount).length);
+  return { mount, ref: refIn(mount, name), isDirectory: name === "" || routePath.endsWith("/") };
+}
+
+export const refIn = ({ namespace, path }: Mount, name: string): SecretRef => ({ namespace, mount: path, name });
+
+/** Splits a path into its directory, with the trailing slash, and its last segment. */
+export function splitName(name: string): [directory: string, base: string] {
+  const start = name.slice(0, -1).lastIndexOf("/") + 1;
+  return [name.slice(0, start), name.slice(start)];
+}
+
+/** The CLI's `--namespace` and `--mount` for a secret. The default mount needs neither. */
+export function mountOptions({ namespace, mount }: Pick<SecretRef, "namespace" | "mount">): Argument {
+  const isDefault = mounts.value.some((known) => known.is_default && known.path === mount && !namespace);
+  return isDefault ? undefined : [option("--namespace", namespace), option("--mount", mount.replace(/\/$/, ""))];
+}
+
+/** A command on a secret: `secretCommand("activate", secret, { operands: [2] })`. */
+export function secretCommand(
+  verb: string,
+  secret: SecretRef,
+  { operands = [], options = [] }: { operands?: Argument[]; options?: Argument[] } = {},
+): string {
+  const start = ["conclave", verb.split(" "), mountOptions(secret)];
+  if (secret.name.startsWith("-")) return command(start, options, "--", secret.name, operands);
+  return command(start, secret.name || undefined, operands, options);
+}
