@@ -1,0 +1,74 @@
+//! Compares the source with the destination after a copy. It only reads, and evaluates policies locally.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `values` | reads every version of every secret from both servers |
+//! | `index` | one server's parsed policies, aliases and group memberships |
+//! | `access` | the policies and identity of a token, and their comparison |
+//! | `logins` | enumerates the logins that each role admits |
+
+mod access;
+mod index;
+mod logins;
+#[cfg(test)]
+mod tests;
+mod values;
+
+pub use logins::permissions;
+pub use values::{ValueComparison, values};
+
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// The findings for the roles, users and entities that exist on both servers.
+#[derive(Default, Debug)]
+pub struct PermissionComparison {
+    /// By the mount's path below `auth/`, and the name. A finding covers every entity and external group that can
+    /// log in through the role.
+    pub roles: BTreeMap<(String, String), Finding>,
+    /// By the ID at the source. A finding covers the policies of the entity and its groups.
+    pub entities: BTreeMap<String, Finding>,
+}
+
+/// How the permissions of one role, user or entity compare.
+#[derive(Clone, Default, Debug, Serialize)]
+pub struct Finding {
+    pub verdict: Verdict,
+    /// A phrase that explains any verdict but `Same`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub detail: String,
+    /// The effective policies at the source. Those of a role that several entities share are its own.
+    pub policies: Vec<String>,
+    /// The first paths on which the login with this verdict differs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub differences: Vec<PathCapabilities>,
+}
+
+/// The permissions in Conclave, relative to the source. The order is that of severity.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    #[default]
+    Same,
+    /// Conclave denies a request that the source allows, and allows none that it denies.
+    Narrower,
+    /// A policy, entity or group of the source cannot be read or parsed.
+    Unverifiable,
+    /// Conclave allows a request that the source denies.
+    Wider,
+}
+
+/// A token's capabilities on one path. `…` in the path stands for any name.
+#[derive(Clone, Debug, Serialize)]
+pub struct PathCapabilities {
+    pub path: String,
+    pub source: Vec<&'static str>,
+    pub conclave: Vec<&'static str>,
+}
+
+impl Verdict {
+    /// Whether a role with this verdict may be activated.
+    pub fn is_safe(self) -> bool {
+        self <= Self::Narrower
+    }
+}
