@@ -15,7 +15,10 @@ use conclave_proto::messages::{
 };
 use conclave_service::{
     mounts::{KvMountPath, MountUnchanged},
-    operations::{Caller, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions, OperationError},
+    operations::{
+        Caller, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions, OperationError,
+        source_marker,
+    },
 };
 use conclave_types::{
     grants::{Action as Right, Grants},
@@ -38,8 +41,7 @@ pub(super) async fn import_secret(call: Call) -> Result<Json<SecretImported>, Na
     }
     let name = SecretName::new(request.secret.as_str());
     let name = name.map_err(|error| invalid_field("secret", &error.to_string()))?;
-    // The length prefix keeps one source from being a prefix of another.
-    let source = format!("{}:{}", request.source.len(), request.source);
+    let source = source_marker(&request.source);
     let there = ImportedSecret {
         active: request.active.map(parse_version_number).transpose()?,
         metadata: metadata(&request.about),

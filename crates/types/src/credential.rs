@@ -3,6 +3,12 @@
 //! They often come from a file (`jwt=@token`), so they may end with a newline or start with a byte-order mark. Neither
 //! is part of the credential. Passwords are not read here, because they may contain any character.
 
+/// The bcrypt hash that an import gives a user whose password it does not know. Its digest is all zeros, so no password
+/// matches it.
+pub const PLACEHOLDER_PASSWORD_HASH: &str = "$2b$10$.....................................................";
+/// The OIDC client secret that an import stores if it does not know the real one. The provider rejects it.
+pub const PLACEHOLDER_CLIENT_SECRET: &str = "not-imported";
+
 /// A credential without the white space and byte-order marks around it.
 pub fn trim(text: &str) -> &str {
     text.trim_matches(|character: char| character.is_whitespace() || character == '\u{feff}')

@@ -6,7 +6,7 @@
 use super::mount_record::MountRecord;
 use conclave_api::{ApiResponse, AppState};
 use conclave_catalog::registry::Record;
-use conclave_cluster::model::Action;
+use conclave_cluster::{apply::SEAL_SLOTS, model::Action};
 use conclave_files::pem::parse_blocks;
 use conclave_raft::codec;
 use conclave_service::operations::OperationError;
@@ -55,8 +55,14 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
 
 const CRL: &str = "crl";
 const URL: &str = "url";
-const FIELDS: [Field; 2] = [
+const SERIALS: &str = "serials";
+const FIELDS: [Field; 3] = [
     field(CRL, Kind::Text, "The CRL in PEM."),
+    field(
+        SERIALS,
+        Kind::Texts,
+        "Instead of `crl`: decimal serial numbers, as a read returns them. They apply to every CA.",
+    ),
     field(
         URL,
         Kind::Text,
@@ -72,7 +78,8 @@ pub(super) struct Crls(BTreeMap<String, RevocationList>);
 /// The certificates that one CA revoked.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct RevocationList {
-    /// The CA's DER-encoded name. Serial numbers are unique only per issuer.
+    /// The CA's DER-encoded name. Serial numbers are unique only per issuer. Empty if it is unknown, and then
+    /// the list applies to every CA.
     issuer: Vec<u8>,
     serials: BTreeSet<Vec<u8>>,
 }
@@ -117,7 +124,10 @@ impl Crls {
             return false;
         };
         let issuer = certificate.issuer().as_raw();
-        let mut lists = self.0.values().filter(|list| list.issuer == issuer);
+        let mut lists = self
+            .0
+            .values()
+            .filter(|list| list.issuer.is_empty() || list.issuer == issuer);
         lists.any(|list| list.serials.contains(certificate.raw_serial()))
     }
 }
@@ -152,6 +162,27 @@ impl RevocationList {
         })
     }
 
+    /// Vault reveals only the serial numbers of a CRL.
+    fn from_serials(serials: &[String]) -> Result<Self, VaultError> {
+        let encode = |decimal: &String| {
+            let is_short = decimal.len() <= SERIAL_DIGITS_MAX;
+            let number: BigUint = is_short.then(|| decimal.parse().ok()).flatten()?;
+            // DER's integers are signed, so a zero byte precedes a high bit.
+            let mut bytes = number.to_bytes_be();
+            if bytes[0] >= 0x80 {
+                bytes.insert(0, 0);
+            }
+            Some(bytes)
+        };
+        let serials: Option<_> = serials.iter().map(encode).collect();
+        Ok(Self {
+            issuer: Vec::new(),
+            serials: serials.ok_or_else(|| {
+                VaultError::field(SERIALS, "they must be decimal numbers of at most 100 digits")
+            })?,
+        })
+    }
+
     fn render(&self) -> Value {
         let serials = self.serials.iter();
         let serials = serials.map(|serial| (BigUint::from_bytes_be(serial).to_string(), json!({})));
@@ -162,6 +193,7 @@ impl RevocationList {
     }
 }
 
+const SERIAL_DIGITS_MAX: usize = 100;
 /// The OID of the delta CRL indicator.
 const DELTA_CRL_OID: &str = "2.5.29.27";
 /// The record's name, below the mount's accessor.
@@ -183,6 +215,9 @@ async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiRespons
     let (name, fields) = (name_from_path(&name)?, Fields::read(&body)?);
     let supplied = |name| Ok::<_, VaultError>(fields.string(name)?.filter(|supplied| !supplied.is_empty()));
     let new = match (supplied(CRL)?, supplied(URL)?) {
+        (Some(_), _) if fields.has(SERIALS) => {
+            return Err(VaultError::field(SERIALS, "it cannot be used with `crl`"));
+        }
         (Some(list), _) => RevocationList::parse(&list).map_err(|reason| VaultError::field(CRL, reason))?,
         (None, Some(_)) => {
             let reason = "\
@@ -190,7 +225,16 @@ async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiRespons
                 new one";
             return Err(VaultError::field(URL, reason));
         }
-        (None, None) => return Err(invalid("one of 'crl' or 'url' must be provided")),
+        (None, None) => {
+            let missing = || invalid("one of 'crl' or 'url' must be provided");
+            let list = RevocationList::from_serials(&fields.strings(SERIALS)?.ok_or_else(missing)?)?;
+            // Older nodes would find no CA with an empty name, and admit the certificates.
+            let operations = &call.app.operations;
+            operations
+                .wait_briefly_for_version(SEAL_SLOTS, call.deadline())
+                .await?;
+            list
+        }
     };
     change(&call, |lists| {
         lists.0.insert(name.clone(), new.clone());
@@ -202,7 +246,7 @@ async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiRespons
     })
     .await?;
     // Some clients repeat the path's `name` in the body.
-    let warnings = fields.unknown_field_warnings(&[CRL, URL, "name"]);
+    let warnings = fields.unknown_field_warnings(&[CRL, SERIALS, URL, "name"]);
     Ok(envelope::no_content(&call.caller, &warnings))
 }
 

@@ -7,7 +7,7 @@ use conclave_identity::jwt::{
     Algorithm, Client, KeySource, ProviderError, ProviderUrl, ProviderUrlError, PublicKey, VerificationKeys,
 };
 use conclave_service::operations::OperationError;
-use conclave_types::{plaintext, random::random_bytes};
+use conclave_types::{credential::PLACEHOLDER_CLIENT_SECRET, plaintext, random::random_bytes};
 use conclave_vault::{
     address::MountAddress,
     body::Body,
@@ -463,6 +463,9 @@ async fn read(call: Call) -> Result<ApiResponse, VaultError> {
     let asked = config.probe_providers(&call.app, call.deadline()).await;
     let mut shown = SETTINGS.render(&config);
     shown.insert("status", json!(if asked.is_ok() { "valid" } else { "invalid" }));
+    if config.client_secret.0 == PLACEHOLDER_CLIENT_SECRET {
+        shown.insert("oidc_client_secret_set", json!(false));
+    }
     let warnings: Vec<String> = asked
         .err()
         .map(|error| config.describe_probe_failure(&error))

@@ -5,6 +5,7 @@
 
 use conclave_process::telemetry::in_current_span;
 use conclave_service::operations::{Caller, FairSemaphore, OperationError};
+use conclave_types::credential::PLACEHOLDER_PASSWORD_HASH;
 use conclave_vault::{errors::VaultError, fields::Fields, logins::lockout::Queue};
 use serde::{Deserialize, Serialize};
 use std::{num::NonZero, sync::LazyLock, thread::available_parallelism};
@@ -52,6 +53,11 @@ impl PasswordHash {
                 Ok(Some(Self(hash)))
             }
         }
+    }
+
+    /// Whether an import created the user without a password.
+    pub(super) fn is_placeholder(&self) -> bool {
+        self.0 == PLACEHOLDER_PASSWORD_HASH
     }
 
     fn parse(hash: &str) -> Result<Self, VaultError> {

@@ -95,7 +95,11 @@ impl Record for User {
 
 async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
     let user = records::audited_read::<User>(&call, &name_from_path(&name)?).await?;
-    Ok(envelope::ok(&call.caller, &user.parameters.render()))
+    let mut shown = user.parameters.render();
+    if user.password.is_placeholder() {
+        shown.insert("password_set", false.into());
+    }
+    Ok(envelope::ok(&call.caller, &shown))
 }
 
 async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {

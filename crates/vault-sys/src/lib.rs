@@ -20,6 +20,7 @@
 //! | `password_policies` | password generation |
 //! | `capabilities` | a token's capabilities on paths |
 //! | `quotas` | rate limit quotas |
+//! | `import` | the routes that `conclave import vault --all` needs |
 //!
 //! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
 
@@ -28,6 +29,7 @@ mod capabilities;
 mod cors;
 mod high_availability;
 mod host;
+mod import;
 mod lease_lookup;
 mod leases;
 mod mount_config;
@@ -133,5 +135,6 @@ fn routes() -> Vec<(&'static str, RouteSpec)> {
     paths.extend(policies::routes());
     paths.extend(capabilities::routes());
     paths.extend(wrapping::routes());
+    paths.extend(import::routes());
     paths
 }

@@ -1,7 +1,7 @@
 //! The handlers that soft-delete, undelete and destroy.
 
 use super::{
-    mount::{AuthorizedSecret, KvMount, parse_name},
+    mount::{AuthorizedSecret, KvMount, MountKind, parse_name},
     parse_version, versions_changed,
 };
 use crate::{
@@ -55,6 +55,14 @@ pub(crate) async fn undelete(call: Call) -> Result<Json<VersionsChanged>, Native
     let request: VersionsRequest = call.parse_body()?;
     let (name, mut versions) = (parse_name(&request.secret)?, parse_versions(&request.versions)?);
     let mount = KvMount::resolve(&call, &request.location, Action::Restore, &request.secret).await?;
+    // A KV v1 mount has no versions to undelete, but an import may have scheduled a secret's deletion.
+    if mount.kind == MountKind::KvV1 && versions.is_empty() {
+        let secret = mount.authorize(&name, SecretAccess::Undelete(&versions)).await?;
+        match Box::pin(restore(&call, &mount, &secret)).await {
+            Err(OperationError::NotFound) => {}
+            restored => return restored.map_err(|error| mount.error(error, &request.secret)),
+        }
+    }
     let secret = mount
         .authorize_versioned(&name, SecretAccess::Undelete(&versions))
         .await?;

@@ -86,7 +86,10 @@ use std::{
     sync::{Arc, OnceLock, Weak},
 };
 use tokio::{sync::Semaphore, time::Instant};
-pub use write::{ImportProgress, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions, Transfer};
+pub use write::{
+    ImportProgress, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions, PruneMethod,
+    PruneVerdict, Transfer, source_marker,
+};
 
 const LOG_TARGET: &str = "conclave::operations";
 

@@ -178,7 +178,7 @@ async fn upsert(call: &Call, id: Option<String>, fields: &Fields) -> Result<ApiR
 
 impl Group {
     /// A copy with its modification time and counter advanced.
-    fn touched(&self, now_ms: u64) -> Self {
+    pub(super) fn touched(&self, now_ms: u64) -> Self {
         Self {
             changed_ms: now_ms,
             changes: self.changes + 1,

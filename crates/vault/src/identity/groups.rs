@@ -246,7 +246,7 @@ struct GroupRequest {
 }
 
 /// The maximum length of a member list. Every node keeps these lists in memory.
-const MEMBERS_MAX: usize = 16_384;
+pub(super) const MEMBERS_MAX: usize = 16_384;
 
 async fn upsert(
     call: &Call,

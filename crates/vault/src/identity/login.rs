@@ -23,7 +23,7 @@ pub(crate) struct LoginAlias<'a> {
 }
 
 /// The maximum number of groups that a login can report.
-const GROUPS_MAX: usize = 1_024;
+pub(super) const GROUPS_MAX: usize = 1_024;
 /// The maximum length of an entity, alias or group name.
 pub(super) const NAME_BYTES_MAX: usize = 1_024;
 

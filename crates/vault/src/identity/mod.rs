@@ -9,6 +9,7 @@
 //! | `alias_cleanup` | removes the aliases of a destroyed auth mount |
 //! | `entities`, `merge`, `aliases` | the routes for entities and their aliases |
 //! | `groups`, `group_aliases` | the routes for groups and their aliases |
+//! | `import` | the routes that write an entity or group with given IDs |
 //! | `lookup` | the routes that find an entity or group |
 //! | `common`, `validation`, `views` | shared lookups, field validation and response bodies |
 //!
@@ -23,6 +24,7 @@ mod group;
 mod group_aliases;
 mod groups;
 pub(crate) mod holders;
+pub mod import;
 mod login;
 mod lookup;
 mod merge;

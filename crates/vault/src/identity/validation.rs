@@ -56,6 +56,19 @@ pub(super) fn is_valid_name(name: &str) -> bool {
     !name.is_empty() && name.len() <= NAME_BYTES_MAX && !name.contains(char::is_control)
 }
 
+/// Normalizes and checks the policy names in the request field `name`.
+pub(super) fn clean_policies(policies: Vec<String>, name: &'static str) -> Result<Vec<String>, VaultError> {
+    let policies = tokens::cleaned_policies(policies);
+    if policies.iter().any(|policy| policy == ROOT) {
+        return Err(invalid("policies cannot contain root"));
+    }
+    if policies.len() > POLICIES_MAX || policies.iter().any(|policy| policy.len() > POLICY_BYTES_MAX) {
+        let reason = "it has more than 1024 policies, or a name with more than 512 bytes";
+        return Err(VaultError::field(name, reason));
+    }
+    Ok(policies)
+}
+
 /// The policies of an entity or a group.
 pub(super) struct Policies;
 
@@ -65,18 +78,10 @@ impl Codec for Policies {
     const KIND: Kind = Kind::Texts;
 
     fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<String>>, VaultError> {
-        let Some(policies) = fields.strings(name)? else {
-            return Ok(None);
-        };
-        let policies = tokens::cleaned_policies(policies);
-        if policies.iter().any(|policy| policy == ROOT) {
-            return Err(invalid("policies cannot contain root"));
-        }
-        if policies.len() > POLICIES_MAX || policies.iter().any(|policy| policy.len() > POLICY_BYTES_MAX) {
-            let reason = "it has more than 1024 policies, or a name with more than 512 bytes";
-            return Err(VaultError::field(name, reason));
-        }
-        Ok(Some(policies))
+        let policies = fields.strings(name)?;
+        policies
+            .map(|policies| clean_policies(policies, name))
+            .transpose()
     }
 
     fn render(stored: &Vec<String>) -> Value {

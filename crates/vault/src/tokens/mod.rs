@@ -4,6 +4,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `create`, `lookup`, `renew`, `revoke` | the handlers |
+//! | `import` | registers a token that another server issued |
 //! | `new_token` | builds a token from a create request |
 //! | `policies` | the policies of a new token |
 //! | `lifetime`, `mount_ttls` | TTLs, and the limits of an auth mount |
@@ -14,6 +15,7 @@
 
 mod any_token;
 pub(super) mod create;
+pub mod import;
 mod lifetime;
 pub(super) mod lookup;
 mod mount_ttls;

@@ -6,7 +6,10 @@ mod import;
 mod put;
 mod transfer;
 
-pub use import::{ImportProgress, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions};
+pub use import::{
+    ImportProgress, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions, PruneMethod,
+    PruneVerdict, source_marker,
+};
 pub use transfer::Transfer;
 
 use super::{

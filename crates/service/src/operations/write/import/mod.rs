@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `compare` | finds missing versions, changes at the source and local changes |
 //! | `steps` | builds the command that applies the result |
+//! | `prune` | deletes a secret that no longer exists at the source |
 //!
 //! Invariants: local changes are never overwritten, and a secret with any conflict is not written at all. The
 //! locally active version stays active until everything else is imported. Nothing is destroyed, except
@@ -12,7 +13,10 @@
 //! whether the local data matches.
 
 mod compare;
+mod prune;
 mod steps;
+
+pub use prune::{PruneMethod, PruneVerdict};
 
 use crate::operations::{
     Caller, OperationError, Operations,
@@ -299,6 +303,11 @@ impl Operations {
         }
         Ok(())
     }
+}
+
+/// The value of [`ImportedSecret::source`] for a source's ID. The length keeps one from being a prefix of another.
+pub fn source_marker(id: &str) -> String {
+    format!("{}:{id}", id.len())
 }
 
 /// Audits a comparison.

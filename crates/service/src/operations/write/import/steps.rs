@@ -35,6 +35,8 @@ pub(super) struct ImportPlan<'a> {
 /// The most versions that one command creates, and likewise marks and changes. Creating one takes up to two
 /// steps, and a command has at most 1,024.
 const VERSIONS_MAX: usize = 200;
+/// The operation that the author of an imported version has.
+pub(super) const AUTHOR_OPERATION: &str = "import";
 
 impl<'a> ImportPlan<'a> {
     pub(super) fn new(
@@ -251,7 +253,7 @@ impl<'a> ImportPlan<'a> {
         let metadata = version
             .value
             .as_ref()
-            .map(|_| with_author(version.metadata(), call.caller, "import"));
+            .map(|_| with_author(version.metadata(), call.caller, AUTHOR_OPERATION));
         let metadata = metadata.map(|metadata| metadata.seal(&call.keyring, secret));
         let is_active = match number {
             NumberChoice::Next => true,
@@ -412,7 +414,7 @@ fn first_batch<T>(all: &[T]) -> &[T] {
 
 /// Builds the step that changes the state of those versions that are retained. The audit detail has `verb`
 /// and their numbers.
-fn change_step(
+pub(super) fn change_step(
     call: &Call<'_>,
     place: NameKey,
     versions: Vec<Version>,

@@ -1,0 +1,126 @@
+//! Deletes the copy of a secret that no longer exists at its source.
+
+use super::{
+    audit_comparison,
+    compare::{CopiedFields, LocalSecret, LocalVersion, UNFINISHED},
+    source_marker,
+    steps::{AUTHOR_OPERATION, change_step},
+};
+use crate::operations::{
+    Caller, OperationError, Operations,
+    call::{Call, by_name_key},
+    change::USER_DELETION,
+};
+use conclave_audit::Subject;
+use conclave_cluster::{
+    apply::CHANGED_VERSIONS_MAX,
+    command::{Operation, Outcome, Precondition},
+    model::{Action, Version, VersionState},
+};
+use conclave_types::{grants::Action as Right, name::FullName};
+use futures::future::BoxFuture;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How an imported secret is deleted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PruneMethod {
+    /// It is only examined.
+    DryRun,
+    /// Its versions are soft-deleted, and can be undeleted at any time.
+    DeleteVersions,
+    /// It can be restored for this long. This is for mounts without versions.
+    ScheduleDeletion(Duration),
+}
+
+/// Whether a secret may be pruned.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PruneVerdict {
+    /// An import from the source created it, and it is unchanged. It was deleted, except in a dry run.
+    Prunable,
+    /// It has no readable version.
+    Deleted,
+    /// It was imported from the source, but written, configured or restored here since.
+    Changed,
+    /// No import from the source created any of its versions.
+    NotImported,
+}
+
+impl Operations {
+    /// Deletes a secret recoverably if its verdict is [`PruneVerdict::Prunable`]. Requires `delete`.
+    pub fn prune_imported<'a>(
+        &'a self,
+        caller: &'a Caller,
+        name: &'a FullName,
+        source: &'a str,
+        method: PruneMethod,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<PruneVerdict, OperationError>> {
+        Box::pin(async move {
+            let mut call = Call::begin(self, caller, Action::Delete, Subject::Secret(name), deadline).await?;
+            call.require(Right::Delete, None).await?;
+            let place = call.keyring.name_key(name);
+            let _turn = self.changes.lock_name_key(&place, deadline).await?;
+            let present = self.local_state(&call, name, place).await?.present;
+            let verdict = present
+                .as_ref()
+                .map(|present| verdict(present, &source_marker(source)));
+            let verdict = verdict.unwrap_or(PruneVerdict::Deleted);
+            let is_to_delete = verdict == PruneVerdict::Prunable && method != PruneMethod::DryRun;
+            let Some(present) = present.filter(|_| is_to_delete) else {
+                audit_comparison(&call, place).await?;
+                return Ok(verdict);
+            };
+            call.based_on = Some(Precondition::Unchanged {
+                secret: present.secret,
+                revision: present.revision,
+            });
+            call.detail = Some("pruned by an import".to_owned());
+            let steps = match method {
+                PruneMethod::ScheduleDeletion(period) => vec![call.step(Operation::Delete {
+                    at: by_name_key(place),
+                    recoverable_ms: Some(period.as_millis() as u64),
+                })],
+                _ => {
+                    let versions: Vec<Version> = undeleted(&present).map(|(number, _)| *number).collect();
+                    let step = |versions: &[Version]| {
+                        change_step(&call, place, versions.to_vec(), USER_DELETION, "pruned")
+                    };
+                    versions.chunks(CHANGED_VERSIONS_MAX).map(step).collect()
+                }
+            };
+            match call.propose_steps(steps).await?.outcome {
+                Outcome::Done(_) => Ok(verdict),
+                Outcome::Refused { refusal, .. } => Err(refusal.into()),
+            }
+        })
+    }
+}
+
+fn verdict(secret: &LocalSecret, marker: &str) -> PruneVerdict {
+    // An import also marks a version that already had the source's value, but is not its author.
+    let is_imported = |version: &LocalVersion| {
+        let author = version.metadata.created_by.as_ref();
+        version.metadata.imported.starts_with(marker)
+            && author.is_none_or(|author| author.operation == AUTHOR_OPERATION)
+    };
+    let is_unchanged =
+        |(_, version): (&Version, &LocalVersion)| is_imported(version) && !version.metadata.hidden_there;
+    let fingerprint = CopiedFields::new(&secret.metadata, &secret.settings).fingerprint();
+    if !secret.versions.values().any(is_imported) {
+        PruneVerdict::NotImported
+    } else if undeleted(secret).next().is_none() {
+        PruneVerdict::Deleted
+    } else if undeleted(secret).all(is_unchanged)
+        && [&*fingerprint, UNFINISHED].contains(&&*secret.metadata.imported)
+    {
+        PruneVerdict::Prunable
+    } else {
+        PruneVerdict::Changed
+    }
+}
+
+fn undeleted(secret: &LocalSecret) -> impl Iterator<Item = (&Version, &LocalVersion)> {
+    let versions = secret.versions.iter();
+    versions.filter(|(_, version)| matches!(version.state, VersionState::Enabled | VersionState::Disabled))
+}

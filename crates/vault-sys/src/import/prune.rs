@@ -1,0 +1,80 @@
+//! `sys/import/prune-secret`: deletes the copy of a secret that no longer exists at its source.
+
+use conclave_api::ApiResponse;
+use conclave_cluster::model::Action;
+use conclave_service::{
+    mounts::{Engine, RECOVERY_PERIOD},
+    operations::{PruneMethod, PruneVerdict},
+};
+use conclave_types::name::SecretName;
+use conclave_vault::{
+    body::Body,
+    call::Call,
+    envelope,
+    errors::VaultError,
+    fields::{Field, Fields, Kind, field},
+    routes::RouteSpec,
+};
+use serde_json::json;
+
+pub(super) fn route() -> RouteSpec {
+    RouteSpec::new(
+        "Deletes a secret recoverably, if an import from `source` created it and it was not changed since.",
+    )
+    .write(Action::Delete, prune)
+    .fields(&FIELDS)
+}
+
+const FIELDS: [Field; 4] = [
+    field("mount", Kind::Text, "The path of a KV mount."),
+    field("secret", Kind::Text, "The secret's name in that mount."),
+    field("source", Kind::Text, "The `source` with which it was imported."),
+    field(
+        "dry_run",
+        Kind::Flag,
+        "Whether to return the verdict without deleting.",
+    ),
+];
+
+async fn prune(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
+    let fields = Fields::read(&body)?;
+    let required = |name: &'static str| -> Result<String, VaultError> {
+        let text = fields.string(name)?.filter(|text| !text.is_empty());
+        text.map(|text| text.to_string())
+            .ok_or_else(|| VaultError::field(name, "it is required"))
+    };
+    let (path, source) = (
+        format!("{}/", required("mount")?.trim_matches('/')),
+        required("source")?,
+    );
+    let secret =
+        SecretName::new(required("secret")?.as_str()).map_err(|error| VaultError::field("secret", error))?;
+    let mounts = call
+        .app
+        .mounts
+        .all(&call.address.namespace, call.deadline())
+        .await?;
+    let mounted = mounts.iter().find(|mounted| mounted.path == path);
+    let not_kv = || VaultError::field("mount", "there is no KV mount at this path");
+    let mounted = mounted.ok_or_else(not_kv)?;
+    let method = match mounted.mount.engine {
+        Engine::KvV1 | Engine::KvV2 if fields.flag("dry_run")? == Some(true) => PruneMethod::DryRun,
+        Engine::KvV1 => PruneMethod::ScheduleDeletion(RECOVERY_PERIOD),
+        Engine::KvV2 => PruneMethod::DeleteVersions,
+        _ => return Err(not_kv()),
+    };
+    let (name, operations) = (mounted.store().secret(secret), &call.app.operations);
+    let pruning = operations.prune_imported(&call.caller, &name, &source, method, call.deadline());
+    let verdict = match pruning.await? {
+        PruneVerdict::Prunable => "prunable",
+        PruneVerdict::Deleted => "deleted",
+        PruneVerdict::Changed => "changed",
+        PruneVerdict::NotImported => "not-imported",
+    };
+    let shown = json!({ "verdict": verdict });
+    Ok(envelope::ok_with_warnings(
+        &call.caller,
+        &shown,
+        &fields.warnings(&FIELDS),
+    ))
+}
