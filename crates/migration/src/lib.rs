@@ -8,6 +8,7 @@
 //! | `secrets` | lists and copies secrets |
 //! | `copy` | moves a whole Vault: `conclave import vault --all` |
 //! | `compare` | compares the values and permissions of both servers |
+//! | `progress` | counts the work done |
 //! | `report` | the report of `--all` |
 //!
 //! May depend on `conclave-client`, `conclave-vault-policy` and the crates below them.
@@ -15,6 +16,7 @@
 pub mod accessors;
 pub mod compare;
 pub mod copy;
+pub mod progress;
 pub mod report;
 pub mod secrets;
 pub mod server;

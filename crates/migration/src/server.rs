@@ -20,6 +20,13 @@ struct Envelope<T> {
     data: T,
 }
 
+#[derive(Deserialize)]
+struct Keys {
+    /// Missing from an empty list that comes with a warning, as Vault's about the unknown `limit`.
+    #[serde(default)]
+    keys: Vec<String>,
+}
+
 /// Mount tables, by path.
 #[derive(Deserialize)]
 pub struct Mounts {
@@ -117,12 +124,6 @@ impl Server {
 
     /// Lists one page of the names below a path, starting after `after`.
     pub async fn list(&self, path: &str, after: &str) -> Result<Page, ClientError> {
-        #[derive(Deserialize)]
-        struct Keys {
-            /// Missing from an empty list that comes with a warning, as Vault's about the unknown `limit`.
-            #[serde(default)]
-            keys: Vec<String>,
-        }
         let behind = match after {
             "" => String::new(),
             after => format!("&after={}", utf8_percent_encode(after, NON_ALPHANUMERIC)),
@@ -145,6 +146,14 @@ impl Server {
             after = page.last;
         }
         Ok(Some(all))
+    }
+
+    /// Like [`Self::names`], in one request. Conclave's pages of entities and tokens are not sorted by name.
+    pub async fn names_at_once(&self, path: &str) -> Result<Option<Vec<String>>, ClientError> {
+        match self.read::<Keys>(&format!("{path}?list=true")).await {
+            Err(ClientError::Denied(_)) => Ok(None),
+            found => Ok(Some(found?.map(|found| found.keys).unwrap_or_default())),
+        }
     }
 
     /// All mounts, and true; or, without permission to read the mount tables, those that the token has access to, and false.

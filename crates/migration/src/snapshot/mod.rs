@@ -4,9 +4,12 @@
 //! Paths have no leading or trailing slash. Entity, alias and group IDs are the same on both servers after an import.
 //! Mount accessors are not, so mounts are paired by path.
 
+pub mod normalize;
+mod object;
 mod read;
 
-pub use read::{read_namespace, read_namespace_paths};
+pub use object::{MOUNT_FLAGS, Object, to_fields};
+pub use read::{read_namespace, role_policies};
 
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
@@ -20,6 +23,8 @@ pub type Fields = Map<String, Value>;
 pub struct Namespace {
     /// Its path from the root namespace, which is `""`.
     pub path: String,
+    /// The namespaces directly below it by name, with their `custom_metadata`.
+    pub children: BTreeMap<String, Fields>,
     /// Secrets engines of every type by path, without `sys`, `identity` and `cubbyhole`.
     pub secret_mounts: BTreeMap<String, Mount>,
     /// Auth mounts of every type by their path below `auth/`, including `token`.
@@ -32,7 +37,7 @@ pub struct Namespace {
     pub groups: BTreeMap<String, Group>,
     /// The text of each password policy by name.
     pub password_policies: BTreeMap<String, String>,
-    /// Rate limit quotas by name.
+    /// Rate limit quotas by name. The root namespace has those of all namespaces.
     pub quotas: BTreeMap<String, Fields>,
     /// `sys/quotas/config`, which only the root namespace has.
     pub quota_config: Option<Fields>,
@@ -114,6 +119,8 @@ pub struct Group {
 /// Something that the token may not read or list.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Gap {
+    /// The list of child namespaces, or at least one of them.
+    Namespaces,
     /// `sys/mounts` or `sys/auth`. Only the mounts that the token has access to are known.
     MountTable,
     /// The list of policies. Those that a role, an entity or a group names were still read.
@@ -149,6 +156,11 @@ impl Mount {
         }
     }
 
+    /// Whether it is an auth mount with a `config` path.
+    pub fn has_auth_config(&self) -> bool {
+        matches!(self.engine.as_str(), "cert" | "jwt" | "kubernetes" | "oidc")
+    }
+
     /// Whether it is a KV mount of either version.
     pub fn is_kv(&self) -> bool {
         self.engine == "kv"
@@ -156,7 +168,11 @@ impl Mount {
 
     /// Whether it is a KV version 2 mount.
     pub fn has_versions(&self) -> bool {
-        self.is_kv() && self.settings.get("options").is_some_and(|options| options["version"] == "2")
+        self.is_kv()
+            && self
+                .settings
+                .get("options")
+                .is_some_and(|options| options["version"] == "2")
     }
 }
 

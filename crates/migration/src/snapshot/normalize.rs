@@ -1,0 +1,170 @@
+//! Gives an object the same form whichever server and version returned it, so that it can be compared and written.
+
+use super::{
+    Entity, Fields, Group,
+    object::{MOUNT_FLAGS, Object, from_fields, to_fields},
+};
+use conclave_client::ClientError;
+use serde_json::{Value, json};
+
+/// The default of both TTLs of a mount, in seconds.
+pub const SYSTEM_TTL_S: u64 = 768 * 60 * 60;
+
+/// Settings that a mount table omits when they are empty.
+const OPTIONAL_MOUNT_SETTINGS: [&str; 8] = [
+    "allowed_response_headers",
+    "audit_non_hmac_request_keys",
+    "audit_non_hmac_response_keys",
+    "force_no_cache",
+    "listing_visibility",
+    "passthrough_request_headers",
+    "trim_request_trailing_slashes",
+    "user_lockout_config",
+];
+
+/// The deprecated fields of roles, and their current names.
+const DEPRECATED_ROLE_FIELDS: [(&str, &str); 8] = [
+    ("bound_cidr_list", "secret_id_bound_cidrs"),
+    ("bound_cidrs", "token_bound_cidrs"),
+    ("explicit_max_ttl", "token_explicit_max_ttl"),
+    ("max_ttl", "token_max_ttl"),
+    ("num_uses", "token_num_uses"),
+    ("period", "token_period"),
+    ("policies", "token_policies"),
+    ("ttl", "token_ttl"),
+];
+
+/// A mount's fields. `entry` is from the mount table, and may have the response of its `tune` path in `effective`.
+pub fn mount(entry: &Value, is_auth: bool) -> Fields {
+    let config = &entry["config"];
+    let ttl_s = |name: &str| {
+        let ttl_s = entry["effective"][name].as_u64().or(config[name].as_u64());
+        ttl_s.filter(|ttl_s| *ttl_s > 0).unwrap_or(SYSTEM_TTL_S)
+    };
+    let engine = match entry["type"].as_str().unwrap_or_default() {
+        "generic" => "kv",
+        engine => engine.trim_start_matches("ns_"),
+    };
+    let mut fields = to_fields(&json!({
+        "type": engine,
+        "accessor": entry["accessor"],
+        "description": entry["description"],
+        "default_lease_ttl": ttl_s("default_lease_ttl").min(ttl_s("max_lease_ttl")),
+        "max_lease_ttl": ttl_s("max_lease_ttl"),
+    }));
+    fields.extend(OPTIONAL_MOUNT_SETTINGS.map(|name| (name.to_owned(), config[name].clone())));
+    fields.extend(MOUNT_FLAGS.map(|name| (name.to_owned(), entry[name].clone())));
+    if engine == "kv" {
+        let mut options = entry["options"].as_object().cloned().unwrap_or_default();
+        let version = if entry["options"]["version"] == "2" {
+            "2"
+        } else {
+            "1"
+        };
+        options.insert("version".to_owned(), version.into());
+        fields.insert("options".to_owned(), options.into());
+    }
+    if is_auth && engine != "token" {
+        let token_type = config["token_type"].as_str().unwrap_or("default-service");
+        fields.insert("token_type".to_owned(), token_type.into());
+    }
+    fields
+}
+
+/// The fields of any object but a mount.
+pub(super) fn object(object: &Object, mut fields: Fields) -> Result<Fields, ClientError> {
+    let malformed = || ClientError::Other(format!("{}: cannot parse the server's response", object.path()));
+    match object {
+        Object::Namespace(_) => {
+            fields = to_fields(&json!({"custom_metadata": fields.get("custom_metadata")}))
+        }
+        Object::Policy(_) | Object::PasswordPolicy(_) => fields.retain(|name, _| name == "policy"),
+        Object::Entity(_) => {
+            let mut entity: Entity = from_fields(fields).ok_or_else(malformed)?;
+            entity.aliases.sort_by(|one, other| one.id.cmp(&other.id));
+            entity.policies = entity.policies.iter().map(|name| name.to_lowercase()).collect();
+            fields = to_fields(&entity);
+        }
+        Object::Group(_) => {
+            let mut group: Group = from_fields(fields).ok_or_else(malformed)?;
+            group.alias.take_if(|alias| alias.id.is_empty());
+            group.policies = group.policies.iter().map(|name| name.to_lowercase()).collect();
+            if !group.is_external() {
+                group.kind = "internal".to_owned();
+            }
+            fields = to_fields(&group);
+        }
+        Object::Role { .. } => {
+            fields.remove("name");
+            for (deprecated, current) in DEPRECATED_ROLE_FIELDS {
+                if let Some(value) = fields.remove(deprecated)
+                    && fields.get(current).is_none_or(is_unset)
+                    && !is_unset(&value)
+                {
+                    fields.insert(current.to_owned(), value);
+                }
+            }
+        }
+        Object::Crl { .. } => {
+            let serials = fields.get("serials").and_then(Value::as_object);
+            let serials: Vec<&String> = serials.into_iter().flat_map(Fields::keys).collect();
+            let is_fetched = fields.get("cdp").is_some_and(|point| !is_unset(&point["url"]));
+            fields = to_fields(&json!({"serials": serials, "is_fetched": is_fetched}));
+        }
+        Object::AuthConfig(_) => drop(fields.remove("status")),
+        Object::Quota(_) => fields.retain(|name, _| name != "name" && name != "type"),
+        _ => {}
+    }
+    Ok(fields)
+}
+
+/// Whether a value is one of the spellings of "not set".
+pub fn is_unset(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(flag) => !flag,
+        Value::Number(number) => number.as_f64() == Some(0.0),
+        Value::String(text) => matches!(text.as_str(), "" | "0s"),
+        Value::Array(list) => list.is_empty(),
+        Value::Object(fields) => fields.is_empty(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mount_has_its_effective_ttls() {
+        let ttls = |entry: Value| {
+            let fields = mount(&entry, true);
+            (
+                fields["default_lease_ttl"].as_u64(),
+                fields["max_lease_ttl"].as_u64(),
+            )
+        };
+        let config = json!({"default_lease_ttl": 0, "max_lease_ttl": 600});
+        assert_eq!(ttls(json!({})), (Some(SYSTEM_TTL_S), Some(SYSTEM_TTL_S)));
+        assert_eq!(ttls(json!({"config": config})), (Some(600), Some(600)));
+        let effective = json!({"default_lease_ttl": 60, "max_lease_ttl": 600});
+        assert_eq!(
+            ttls(json!({"config": config, "effective": effective})),
+            (Some(60), Some(600))
+        );
+    }
+
+    #[test]
+    fn deprecated_role_fields_get_their_current_names() {
+        let role = Object::Role {
+            mount: "jwt".to_owned(),
+            directory: "role".to_owned(),
+            name: "web".to_owned(),
+        };
+        let read = json!({"policies": ["a"], "token_policies": [], "ttl": 60, "token_ttl": 90, "period": 0});
+        let normalized = object(&role, to_fields(&read)).expect("a role");
+        assert_eq!(
+            Value::from(normalized),
+            json!({"token_policies": ["a"], "token_ttl": 90})
+        );
+    }
+}

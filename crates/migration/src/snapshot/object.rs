@@ -1,0 +1,263 @@
+//! The address of one object in a namespace, and how it is read from a server and stored in a snapshot.
+
+use super::{Entity, Fields, Group, Mount, Namespace, normalize};
+use crate::server::{Server, encode_path};
+use conclave_client::ClientError;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// One object of a namespace. The paths of auth mounts are without `auth/`.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Deserialize, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Object {
+    /// A child namespace, by name.
+    Namespace(String),
+    SecretMount(String),
+    AuthMount(String),
+    KvConfig(String),
+    AuthConfig(String),
+    Crl {
+        mount: String,
+        name: String,
+    },
+    Policy(String),
+    PasswordPolicy(String),
+    /// By ID.
+    Group(String),
+    /// By ID.
+    Entity(String),
+    /// `directory` is the mount's [`Mount::role_directory`].
+    Role {
+        mount: String,
+        directory: String,
+        name: String,
+    },
+    Quota(String),
+    QuotaConfig,
+}
+
+impl Object {
+    /// Its API path in the namespace, not percent-encoded.
+    pub fn path(&self) -> String {
+        match self {
+            Self::Namespace(name) => format!("sys/namespaces/{name}"),
+            Self::SecretMount(mount) => format!("sys/mounts/{mount}"),
+            Self::AuthMount(mount) => format!("sys/auth/{mount}"),
+            Self::KvConfig(mount) => format!("{mount}/config"),
+            Self::AuthConfig(mount) => format!("auth/{mount}/config"),
+            Self::Crl { mount, name } => format!("auth/{mount}/crls/{name}"),
+            Self::Policy(name) => format!("sys/policies/acl/{name}"),
+            Self::PasswordPolicy(name) => format!("sys/policies/password/{name}"),
+            Self::Group(id) => format!("identity/group/id/{id}"),
+            Self::Entity(id) => format!("identity/entity/id/{id}"),
+            Self::Role {
+                mount,
+                directory,
+                name,
+            } => format!("auth/{mount}/{directory}/{name}"),
+            Self::Quota(name) => format!("sys/quotas/rate-limit/{name}"),
+            Self::QuotaConfig => "sys/quotas/config".to_owned(),
+        }
+    }
+
+    /// Its path for a URL.
+    pub fn url_path(&self) -> Result<String, ClientError> {
+        encode(&self.path())
+    }
+
+    /// Reads it from a server, in the form that [`Self::get`] returns. `within` needs to have its mount.
+    pub async fn read(&self, server: &Server, within: &Namespace) -> Result<Option<Fields>, ClientError> {
+        let path = self.url_path()?;
+        let (table, mount) = match self {
+            Self::SecretMount(mount) => ("sys/mounts", mount),
+            Self::AuthMount(mount) => ("sys/auth", mount),
+            _ => return self.read_path(server, &path, within).await,
+        };
+        let mut table: Fields = server.read(table).await?.unwrap_or_default();
+        match table.remove(&format!("{mount}/")) {
+            Some(entry) => self.mount_from_entry(server, entry).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// A mount's fields, from its entry in the mount table.
+    pub(super) async fn mount_from_entry(
+        &self,
+        server: &Server,
+        mut entry: Value,
+    ) -> Result<Fields, ClientError> {
+        if let Self::AuthMount(mount) = self {
+            // Only this path includes the server-wide TTLs.
+            match server
+                .read::<Fields>(&encode(&format!("sys/mounts/auth/{mount}/tune"))?)
+                .await
+            {
+                Ok(Some(effective)) => entry["effective"] = effective.into(),
+                Ok(None) | Err(ClientError::Denied(_) | ClientError::Invalid(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(normalize::mount(&entry, matches!(self, Self::AuthMount(_))))
+    }
+
+    async fn read_path(
+        &self,
+        server: &Server,
+        path: &str,
+        within: &Namespace,
+    ) -> Result<Option<Fields>, ClientError> {
+        let mut fields = match server.read::<Fields>(path).await {
+            Ok(Some(fields)) => fields,
+            // Vault reports these two with 400 instead of 404.
+            Err(ClientError::Invalid(reason)) if reason.contains("no such CRL") => return Ok(None),
+            Err(ClientError::Invalid(reason)) if reason.contains("policy does not exist") => return Ok(None),
+            other => return other,
+        };
+        if let Self::Role { mount, .. } = self
+            && within
+                .auth_mounts
+                .get(mount)
+                .is_some_and(|mount| mount.engine == "approle")
+        {
+            fields.extend(
+                server
+                    .read::<Fields>(&format!("{path}/role-id"))
+                    .await?
+                    .unwrap_or_default(),
+            );
+        }
+        normalize::object(self, fields).map(Some)
+    }
+
+    /// Its fields in a snapshot.
+    pub fn get(&self, namespace: &Namespace) -> Option<Fields> {
+        let text = |text: &String| Fields::from_iter([("policy".to_owned(), text.as_str().into())]);
+        match self {
+            Self::Namespace(name) => namespace.children.get(name).cloned(),
+            Self::SecretMount(mount) => namespace.secret_mounts.get(mount).map(Mount::fields),
+            Self::AuthMount(mount) => namespace.auth_mounts.get(mount).map(Mount::fields),
+            Self::KvConfig(mount) => namespace.secret_mounts.get(mount)?.config.clone(),
+            Self::AuthConfig(mount) => namespace.auth_mounts.get(mount)?.config.clone(),
+            Self::Crl { mount, name } => namespace.auth_mounts.get(mount)?.crls.get(name).cloned(),
+            Self::Policy(name) => namespace.policies.get(name).map(text),
+            Self::PasswordPolicy(name) => namespace.password_policies.get(name).map(text),
+            Self::Group(id) => namespace.groups.get(id).map(to_fields),
+            Self::Entity(id) => namespace.entities.get(id).map(to_fields),
+            Self::Role {
+                mount,
+                directory,
+                name,
+            } => {
+                let mount = namespace.auth_mounts.get(mount)?;
+                let role = mount
+                    .roles
+                    .get(name)
+                    .filter(|_| mount.role_directory() == Some(directory.as_str()));
+                role.cloned()
+            }
+            Self::Quota(name) => namespace.quotas.get(name).cloned(),
+            Self::QuotaConfig => namespace.quota_config.clone(),
+        }
+    }
+
+    /// Stores its fields in a snapshot, or removes it. An object whose mount is missing is not stored.
+    pub fn set(&self, namespace: &mut Namespace, fields: Option<Fields>) {
+        let text = |fields: Fields| {
+            fields
+                .get("policy")
+                .and_then(Value::as_str)
+                .unwrap_or_default()
+                .to_owned()
+        };
+        match self {
+            Self::Namespace(name) => put(&mut namespace.children, name, fields),
+            Self::SecretMount(mount) => put_mount(&mut namespace.secret_mounts, mount, fields),
+            Self::AuthMount(mount) => put_mount(&mut namespace.auth_mounts, mount, fields),
+            Self::KvConfig(mount) => {
+                if let Some(mount) = namespace.secret_mounts.get_mut(mount) {
+                    mount.config = fields;
+                }
+            }
+            Self::AuthConfig(mount) | Self::Crl { mount, .. } | Self::Role { mount, .. } => {
+                match (self, namespace.auth_mounts.get_mut(mount)) {
+                    (_, None) => {}
+                    (Self::Crl { name, .. }, Some(mount)) => put(&mut mount.crls, name, fields),
+                    (Self::Role { name, .. }, Some(mount)) => put(&mut mount.roles, name, fields),
+                    (_, Some(mount)) => mount.config = fields,
+                }
+            }
+            Self::Policy(name) => put(&mut namespace.policies, name, fields.map(text)),
+            Self::PasswordPolicy(name) => put(&mut namespace.password_policies, name, fields.map(text)),
+            Self::Group(id) => put(&mut namespace.groups, id, fields.and_then(from_fields::<Group>)),
+            Self::Entity(id) => put(
+                &mut namespace.entities,
+                id,
+                fields.and_then(from_fields::<Entity>),
+            ),
+            Self::Quota(name) => put(&mut namespace.quotas, name, fields),
+            Self::QuotaConfig => namespace.quota_config = fields,
+        }
+    }
+}
+
+/// The fields of a mount that cannot be tuned.
+pub const MOUNT_FLAGS: [&str; 3] = ["local", "seal_wrap", "external_entropy_access"];
+
+impl Mount {
+    /// Its settings and flags, with `type` and `accessor`.
+    fn fields(&self) -> Fields {
+        let mut fields = self.settings.clone();
+        fields.extend(self.flags.clone());
+        fields.insert("type".to_owned(), self.engine.as_str().into());
+        fields.insert("accessor".to_owned(), self.accessor.as_str().into());
+        fields
+    }
+}
+
+/// A mount with the same accessor keeps its configuration and roles.
+fn put_mount(mounts: &mut BTreeMap<String, Mount>, path: &str, fields: Option<Fields>) {
+    let former = mounts.remove(path);
+    let Some(mut settings) = fields else { return };
+    let mut text = |name: &str| {
+        let value = settings.remove(name).unwrap_or_default();
+        value.as_str().unwrap_or_default().to_owned()
+    };
+    let (engine, accessor) = (text("type"), text("accessor"));
+    let flags = MOUNT_FLAGS
+        .iter()
+        .filter_map(|name| settings.remove_entry(*name))
+        .collect();
+    let former = former.filter(|former| former.accessor == accessor);
+    let mount = Mount {
+        engine,
+        accessor,
+        settings,
+        flags,
+        ..former.unwrap_or_default()
+    };
+    mounts.insert(path.to_owned(), mount);
+}
+
+fn put<T>(all: &mut BTreeMap<String, T>, name: &str, value: Option<T>) {
+    match value {
+        Some(value) => drop(all.insert(name.to_owned(), value)),
+        None => drop(all.remove(name)),
+    }
+}
+
+/// Converts a struct or a JSON object.
+pub fn to_fields(value: &impl Serialize) -> Fields {
+    match serde_json::to_value(value) {
+        Ok(Value::Object(fields)) => fields,
+        _ => Fields::new(),
+    }
+}
+
+pub(super) fn from_fields<T: DeserializeOwned>(fields: Fields) -> Option<T> {
+    serde_json::from_value(fields.into()).ok()
+}
+
+pub(super) fn encode(path: &str) -> Result<String, ClientError> {
+    encode_path(path).ok_or_else(|| ClientError::Invalid(format!("{path:?} is not a valid Vault path")))
+}

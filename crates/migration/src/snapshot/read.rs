@@ -1,0 +1,251 @@
+//! Reads the configuration of a namespace, as far as the token may.
+
+use super::{
+    Fields, Gap, Namespace,
+    object::{Object, encode},
+};
+use crate::{
+    progress::Progress,
+    server::{Server, full_path},
+};
+use conclave_client::ClientError;
+use futures::{StreamExt, stream};
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+/// Reads a namespace. `server` is a client of that namespace, and `side` names the server in the progress display.
+pub async fn read_namespace(
+    server: &Server,
+    path: &str,
+    side: &str,
+    concurrency: usize,
+    progress: &Progress<'_>,
+) -> Result<Namespace, ClientError> {
+    let mut reader = Reader {
+        server,
+        side,
+        concurrency,
+        progress,
+        namespace: Namespace {
+            path: path.to_owned(),
+            ..Namespace::default()
+        },
+    };
+    reader.read_mounts().await?;
+    reader.read_mount_contents().await?;
+    reader
+        .read_directory("sys/namespaces", Object::Namespace, Gap::Namespaces)
+        .await?;
+    reader
+        .read_directory("identity/entity/id", Object::Entity, Gap::Entities)
+        .await?;
+    reader
+        .read_directory("identity/group/id", Object::Group, Gap::Groups)
+        .await?;
+    reader.read_policies().await?;
+    reader
+        .read_directory(
+            "sys/policies/password",
+            Object::PasswordPolicy,
+            Gap::PasswordPolicies,
+        )
+        .await?;
+    // Vault lists the quotas of all namespaces in the root namespace.
+    if path.is_empty() {
+        reader
+            .read_directory("sys/quotas/rate-limit", Object::Quota, Gap::Quotas)
+            .await?;
+        reader
+            .read("sys/quotas/config", vec![Object::QuotaConfig], |_| Gap::Quotas)
+            .await?;
+    }
+    Ok(reader.namespace)
+}
+
+/// Mount types that every namespace has, and that hold nothing to copy.
+const BUILT_IN_ENGINES: [&str; 4] = ["agent_registry", "cubbyhole", "identity", "system"];
+/// Policies that the server defines, and that cannot be written.
+const FIXED_POLICIES: [&str; 3] = ["control-group", "response-wrapping", "root"];
+
+struct Reader<'a> {
+    server: &'a Server,
+    side: &'a str,
+    concurrency: usize,
+    progress: &'a Progress<'a>,
+    namespace: Namespace,
+}
+
+impl Reader<'_> {
+    async fn read_mounts(&mut self) -> Result<(), ClientError> {
+        let (mounts, is_complete) = self.server.all_mounts().await?;
+        if !is_complete {
+            self.namespace.gaps.insert(Gap::MountTable);
+        }
+        let name = |path: &str| path.trim_end_matches('/').to_owned();
+        let engines = mounts
+            .secret
+            .into_iter()
+            .map(|(path, entry)| (Object::SecretMount(name(&path)), entry));
+        let methods = mounts
+            .auth
+            .into_iter()
+            .map(|(path, entry)| (Object::AuthMount(name(&path)), entry));
+        for (object, entry) in engines.chain(methods) {
+            let fields = object.mount_from_entry(self.server, entry).await?;
+            if !BUILT_IN_ENGINES.iter().any(|engine| fields["type"] == *engine) {
+                object.set(&mut self.namespace, Some(fields));
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_mount_contents(&mut self) -> Result<(), ClientError> {
+        for (path, mount) in self.namespace.secret_mounts.clone() {
+            if mount.has_versions() {
+                let gap = |_: &Object| Gap::Config(path.clone());
+                self.read(&path, vec![Object::KvConfig(path.clone())], gap)
+                    .await?;
+            }
+        }
+        for (path, mount) in self.namespace.auth_mounts.clone() {
+            let Some(directory) = mount.role_directory() else {
+                continue;
+            };
+            let prefix = format!("auth/{path}");
+            if mount.has_auth_config() {
+                let gap = |_: &Object| Gap::Config(prefix.clone());
+                self.read(&prefix, vec![Object::AuthConfig(path.clone())], gap)
+                    .await?;
+            }
+            if mount.engine == "cert" {
+                let crl = |name: String| Object::Crl {
+                    mount: path.clone(),
+                    name,
+                };
+                self.read_directory(&format!("{prefix}/crls"), crl, Gap::Crls(path.clone()))
+                    .await?;
+            }
+            let roles = format!("{prefix}/{directory}");
+            let role = |name: String| Object::Role {
+                mount: path.clone(),
+                directory: directory.to_owned(),
+                name,
+            };
+            let gap = |role: &Object| match role {
+                Object::Role { name, .. } => Gap::Role(path.clone(), name.clone()),
+                _ => Gap::Roles(path.clone()),
+            };
+            let names = self.list(&roles, Gap::Roles(path.clone())).await?;
+            self.read(&roles, names.into_iter().map(role).collect(), gap)
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn read_policies(&mut self) -> Result<(), ClientError> {
+        const DIRECTORY: &str = "sys/policies/acl";
+        let mut names = BTreeSet::from_iter(self.list(DIRECTORY, Gap::Policies).await?);
+        if self.namespace.gaps.contains(&Gap::Policies) {
+            names = self.namespace.named_policies();
+        }
+        names.retain(|name| !FIXED_POLICIES.contains(&name.as_str()));
+        let gap = |policy: &Object| match policy {
+            Object::Policy(name) => Gap::Policy(name.clone()),
+            _ => Gap::Policies,
+        };
+        self.read(DIRECTORY, names.into_iter().map(Object::Policy).collect(), gap)
+            .await
+    }
+
+    async fn read_directory(
+        &mut self,
+        directory: &str,
+        object: impl Fn(String) -> Object,
+        gap: Gap,
+    ) -> Result<(), ClientError> {
+        let names = self.list(directory, gap.clone()).await?;
+        self.read(directory, names.into_iter().map(object).collect(), |_| {
+            gap.clone()
+        })
+        .await
+    }
+
+    /// Lists a directory, or records `gap`.
+    async fn list(&mut self, directory: &str, gap: Gap) -> Result<Vec<String>, ClientError> {
+        self.progress.check()?;
+        let names = self.server.names_at_once(&encode(directory)?).await?;
+        if names.is_none() {
+            self.namespace.gaps.insert(gap);
+        }
+        let names = names.into_iter().flatten();
+        Ok(names.map(|name| name.trim_end_matches('/').to_owned()).collect())
+    }
+
+    /// Reads objects concurrently, and records a gap for each that the token may not read or no URL can address.
+    async fn read(
+        &mut self,
+        what: &str,
+        objects: Vec<Object>,
+        gap: impl Fn(&Object) -> Gap,
+    ) -> Result<(), ClientError> {
+        let step = format!(
+            "reading {} of {}",
+            full_path(&self.namespace.path, what),
+            self.side
+        );
+        self.progress.start(step, objects.len());
+        for objects in objects.chunks(BATCH_OBJECTS) {
+            self.progress.check()?;
+            let (server, namespace, progress) = (self.server, &self.namespace, self.progress);
+            let reads = stream::iter(objects).map(|object| async move {
+                let fields = object.read(server, namespace).await;
+                progress.tick();
+                (object, fields)
+            });
+            let mut found = Vec::new();
+            let mut reads = reads.buffer_unordered(self.concurrency);
+            while let Some((object, fields)) = reads.next().await {
+                found.push(match fields {
+                    Err(ClientError::Denied(_)) => (object, None),
+                    Err(_) if object.url_path().is_err() => (object, None),
+                    fields => (object, Some(fields?)),
+                });
+            }
+            drop(reads);
+            for (object, fields) in found {
+                match fields {
+                    Some(fields) => object.set(&mut self.namespace, fields),
+                    None => drop(self.namespace.gaps.insert(gap(object))),
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// How many objects are in memory as JSON before they are converted.
+const BATCH_OBJECTS: usize = 1_000;
+
+impl Namespace {
+    /// The names of the policies that roles, entities and groups have, and `default`.
+    pub fn named_policies(&self) -> BTreeSet<String> {
+        let roles = self.auth_mounts.values().flat_map(|mount| mount.roles.values());
+        let of_entities = self.entities.values().flat_map(|entity| &entity.policies);
+        let of_groups = self.groups.values().flat_map(|group| &group.policies);
+        let mut names: BTreeSet<String> = roles.flat_map(role_policies).collect();
+        names.extend(of_entities.chain(of_groups).cloned());
+        names.insert("default".to_owned());
+        names
+    }
+}
+
+/// The policies that a role gives, or that a token role allows.
+pub fn role_policies(role: &Fields) -> BTreeSet<String> {
+    let lists = ["token_policies", "allowed_policies"].map(|name| role.get(name).and_then(Value::as_array));
+    let names = lists.into_iter().flatten().flatten().filter_map(Value::as_str);
+    let mut names: BTreeSet<String> = names.map(|name| name.trim().to_lowercase()).collect();
+    if role.get("token_no_default_policy") != Some(&Value::Bool(true)) {
+        names.insert("default".to_owned());
+    }
+    names
+}
