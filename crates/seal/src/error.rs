@@ -16,6 +16,9 @@ pub enum SealError {
          replace both with a rekey that sets `after_leak`"
     )]
     NeedsNewShares,
+    /// A slot's key is unusable, or the slots do not allow the change. Nothing was changed.
+    #[error("{0}")]
+    Slot(String),
     /// Another node replaced the seal key first.
     #[error("another node replaced the seal key first")]
     KeyReplaced,

@@ -1,15 +1,17 @@
 //! Creates a cluster's first keyring.
 //!
-//! With a key file, the nodes race to create it. With a Shamir seal, an operator initializes the cluster.
+//! With a key file alone, the nodes race to create it. With any other seal, an operator initializes the cluster.
 //! Either way, it is stored only if no keyring ever existed.
 
 use super::{
     error::SealError,
     keyring::Keyring,
+    keyring_lock::KeyringLock,
     pgp_key::Delivery,
     reason::SealedReason,
     sealer::Sealer,
     shares::{Share, ShareError, ShareLock, SplitRequest},
+    slots::{self, Slot, SlotList},
     stored_keyring::{self, KeyringLookup, KeyringSlot},
     unseal::unreadable_keyring_reason,
 };
@@ -68,7 +70,18 @@ impl Sealer {
         also: impl Fn(&Keyring) -> Vec<Step>,
         deadline: Instant,
     ) -> Result<Vec<Delivery<Share>>, ShareError> {
-        if !self.source.is_held_by_people() {
+        self.initialise_slots(Some(dealing), also, deadline).await
+    }
+
+    /// Like [`Self::initialise`], with a slot for each key in this node's configuration. Nodes that have one of those keys unseal
+    /// automatically. Without `dealing` there are no shares.
+    pub async fn initialise_slots(
+        &self,
+        dealing: Option<&SplitRequest>,
+        also: impl Fn(&Keyring) -> Vec<Step>,
+        deadline: Instant,
+    ) -> Result<Vec<Delivery<Share>>, ShareError> {
+        if !self.source.awaits_init() {
             return Err(ShareError::NotShared);
         }
         self.cluster
@@ -79,12 +92,17 @@ impl Sealer {
             return Err(ShareError::AlreadyInitialised);
         }
         self.check_no_keyring_existed()?;
-        let (dealt, key, shares) = dealing.deal()?;
         let keyring = Keyring::generate();
-        let lock = ShareLock::new(dealt, &key, &keyring).unlock_with_keyring(&keyring);
-        drop(key);
+        let (share_lock, shares) = match dealing.map(SplitRequest::deal).transpose()? {
+            Some((dealt, key, shares)) => (Some(ShareLock::new(dealt, &key, &keyring)), shares),
+            None => (None, Vec::new()),
+        };
+        let began = Instant::now();
+        let lock = self.first_lock(share_lock, &keyring).await?.unlock_with_keyring(&keyring);
+        // A slow KMS must not cause an unknown outcome, which would lose the shares.
+        let deadline = deadline + began.elapsed();
         for _ in 0..Self::WRITE_TRIES {
-            let Command { guards, mut steps } = stored_keyring::create_command(&keyring, None, &lock).await?;
+            let Command { guards, mut steps } = stored_keyring::create_command(&keyring, None, &*lock).await?;
             steps.extend(also(&keyring));
             let answer = self.cluster.propose(Command { guards, steps }, deadline).await;
             match answer.map(|answer| answer.outcome) {
@@ -104,11 +122,34 @@ impl Sealer {
                 }
                 Err(error) => return Err(SealError::from(error).into()),
             }
-            tracing::info!(target: LOG_TARGET, sharing = %dealing.sharing(), "initialized the cluster with a Shamir seal");
-            self.unseal().await;
+            tracing::info!(target: LOG_TARGET, seal = lock.id(), "initialized the cluster");
+            if self.source.is_held_by_people() {
+                self.unseal().await;
+            } else {
+                // The shares must be returned even if a KMS is slow.
+                self.attempt_unseal(Some(&*lock)).await;
+            }
             return Ok(shares);
         }
         Err(SealError::Contended.into())
+    }
+
+    /// The first keyring's lock: the Shamir seal alone if the node has no other key, and otherwise slots.
+    async fn first_lock(&self, shares: Option<ShareLock>, keyring: &Keyring) -> Result<KeyringLock, SealError> {
+        let configured = self.source.slots();
+        if configured.is_empty() {
+            let no_key = || SealError::Slot("the node has no seal key, so unseal keys are required".to_owned());
+            return shares.map(KeyringLock::Shares).ok_or_else(no_key);
+        }
+        self.require_slot_support()?;
+        let mut list = Vec::new();
+        for key in configured {
+            let provider = key.provider.map_err(|reason| slots::unusable_slot_error(&key.name, &reason))?;
+            list.push(Slot::unwrapped(&key.name, key.kind, provider.id()));
+        }
+        list.extend(shares.as_ref().map(Slot::of_shares));
+        let list = slots::wrap_missing(&*self.source, &SlotList::new(list), keyring).await?;
+        Ok(KeyringLock::Slots(list))
     }
 
     /// Whether a read barrier confirms in time that this keyring was stored.

@@ -45,6 +45,11 @@ impl KeyFiles {
         self.write().configured = path;
     }
 
+    /// Whether the configuration names a key file.
+    pub(super) fn is_configured(&self) -> bool {
+        self.read().configured.is_some()
+    }
+
     /// Loads and remembers a file passed to `rekey`, so that its key can be found by ID. The file of the key
     /// `in_use`, which the stored keyring needs, is never evicted, however many rekeys fail.
     pub fn add_rekey_file(

@@ -1,8 +1,8 @@
 //! The keyring, encryption of stored data, unsealing and key rotation.
 //!
-//! The seal key (a key file, or Shamir shares) wraps the key that encrypts the keyring. The keyring is stored
-//! in the cluster and contains the data keys, the token key and the digest keys. A node without the seal key
-//! is sealed: it votes and replicates, but serves no secrets.
+//! The seal key (a key file, Shamir shares, or any of several slots) wraps the key that encrypts the keyring.
+//! The keyring is stored in the cluster and contains the data keys, the token key and the digest keys. A node
+//! without the seal key is sealed: it votes and replicates, but serves no secrets.
 //!
 //! In function and type names, `seal` and `open` usually mean encrypt and decrypt, as in AEAD libraries.
 //!
@@ -19,6 +19,7 @@ mod key;
 mod key_file;
 mod key_files;
 mod keyring;
+mod keyring_lock;
 mod loaded_keyring;
 mod offline;
 mod pgp_key;
@@ -31,6 +32,7 @@ mod rotation;
 mod sealer;
 mod shamir_operations;
 mod shares;
+mod slots;
 mod stored_keyring;
 mod unseal;
 mod unseal_loop;
@@ -47,7 +49,7 @@ pub use key::{Key, mac_once};
 pub use key_file::{KeyFile, KeyFileError};
 pub use key_files::KeyFiles;
 pub use keyring::{DecryptError, Keyring};
-pub use offline::{EncryptedKeyring, describe_seal_key};
+pub use offline::{EncryptedKeyring, NoSlotOpens, describe_seal_key};
 pub use pgp_key::{Delivery, PgpKey, PgpKeyError, PgpMessage};
 pub use provider::{ConfiguredSlot, ProviderError, SealProvider, SealSource, SlotKind};
 pub use reason::SealedReason;
@@ -57,4 +59,7 @@ pub use shares::{
     RekeyMode, RekeyRequest, RekeyResult, RekeyStatus, RootTokenRequest, ShamirParameters, ShamirSealSource,
     Share, ShareError, ShareProgress, SplitRequest, VerificationResult,
 };
-pub use stored_keyring::{SYSTEM_NAMESPACE, seal_key_id_of};
+pub use slots::{
+    CheckOutcome, MemberChecks, NodeSealSource, SLOTS_MAX, Slot, SlotCheck, SlotOptions, SlotOverview, is_valid_slot_name,
+};
+pub use stored_keyring::{SYSTEM_NAMESPACE, seal_key_id_of, seal_slots_of};

@@ -2,7 +2,9 @@
 
 use super::{
     KeyFile, Keyring, Share,
-    provider::SealProvider,
+    keyring_lock::KeyringLock,
+    provider::{SealProvider, SealSource},
+    slots::{self, CheckOutcome, SlotCheck},
     shares::parameters_from_id,
     stored_keyring::{KeyringLookup, KeyringSlot, StoredKeyring},
 };
@@ -12,6 +14,14 @@ use std::io;
 
 /// A stored keyring that has not been decrypted.
 pub struct EncryptedKeyring(Box<StoredKeyring>);
+
+/// Why no slot opened a keyring.
+pub struct NoSlotOpens {
+    /// Whether the configuration has a key for any of its slots.
+    pub is_any_configured: bool,
+    /// The reason for each slot that needs no operator.
+    pub reasons: String,
+}
 
 impl EncryptedKeyring {
     /// Reads the keyring of a state. `None` if it has none.
@@ -32,6 +42,28 @@ impl EncryptedKeyring {
         parameters_from_id(self.seal_key_id()).is_some()
     }
 
+    /// Whether it is wrapped in slots, instead of a single seal key.
+    pub fn has_slots(&self) -> bool {
+        matches!(self.0.lock(), Some(KeyringLock::Slots(_)))
+    }
+
+    /// Whether unseal keys open it, alone or as one of its slots.
+    pub fn accepts_shares(&self) -> bool {
+        self.0.slots().share_lock().is_some()
+    }
+
+    /// Decrypts a keyring that [has slots](Self::has_slots) with any key of `source`.
+    ///
+    /// # Errors
+    /// No slot opens.
+    pub async fn decrypt_with_slots(&self, source: &dyn SealSource) -> Result<Keyring, NoSlotOpens> {
+        let opened = slots::open_any(source, &self.0, &self.0.slots()).await;
+        opened.map_err(|failures| NoSlotOpens {
+            is_any_configured: failures.iter().any(|check| check.outcome != CheckOutcome::NotConfigured),
+            reasons: SlotCheck::describe_failures(&failures),
+        })
+    }
+
     /// Decrypts it with a key file.
     ///
     /// # Errors
@@ -46,8 +78,10 @@ impl EncryptedKeyring {
     /// An unseal key belongs to a different seal key, there are too few, or the keyring is corrupt.
     pub fn decrypt_with_shares(&self, mut shares: Vec<Share>) -> Result<Keyring, String> {
         let id = self.seal_key_id();
-        let lock = self.0.share_lock();
-        let lock = lock.ok_or_else(|| format!("seal key {id} is a key file, and has no unseal keys"))?;
+        let whole = self.0.lock();
+        let whole = whole.ok_or_else(|| format!("seal key {id} is a key file, and has no unseal keys"))?;
+        let lock = whole.share_lock();
+        let lock = lock.ok_or_else(|| format!("seal key {id} has no slot for unseal keys"))?;
         if let Some(foreign) = shares.iter().position(|share| !lock.key_info().contains(share)) {
             return Err(format!(
                 "unseal key {} does not belong to seal key {id}",
@@ -59,8 +93,8 @@ impl EncryptedKeyring {
         let (given, threshold) = (shares.len(), lock.key_info().sharing().threshold());
         let too_few = || format!("seal key {id} needs {threshold} different unseal keys; given: {given}");
         let key = lock.key_info().combine(&shares).ok_or_else(too_few)?;
-        let lock = lock.unlock(&key);
-        self.decrypt(&lock.map_err(|_| "the stored keyring is corrupt".to_owned())?)
+        let unlocked = whole.unlock(&key);
+        self.decrypt(&*unlocked.ok_or_else(|| "the stored keyring is corrupt".to_owned())?)
     }
 
     /// Key files and shares unwrap without I/O, so the future is ready at once.
@@ -71,6 +105,9 @@ impl EncryptedKeyring {
 
 /// A seal key's ID with the form that the key has, for messages.
 pub fn describe_seal_key(id: &str) -> String {
+    if id.starts_with(slots::ID_PREFIX) {
+        return format!("{id} (any one of these slots)");
+    }
     match parameters_from_id(id) {
         Some(sharing) => format!(
             "{id} ({} of {} unseal keys)",

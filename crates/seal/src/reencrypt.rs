@@ -367,7 +367,8 @@ fn outdated_parts(
                 digest,
             );
         }
-        // Checkpoint signatures are the only records here that are not bound to a revision.
+        // Checkpoint signatures and slot reports, which share a store, are the only records here that are not
+        // bound to a revision.
         let decides_rights = place.store != NameHmac::AUDIT_SIGNATURES;
         return Ok((!parts.is_empty()).then_some(OutdatedSecret {
             revision: found.revision,

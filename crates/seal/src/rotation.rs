@@ -4,12 +4,14 @@ use super::{
     error::SealError,
     key::Key,
     keyring::Keyring,
+    keyring_lock::KeyringLock,
     loaded_keyring::LoadedKeyring,
-    provider::SealProvider,
+    provider::{SealProvider, SlotKind},
     reason::SealedReason,
     reencrypt_pass,
     sealer::Sealer,
     shares::{ShamirKeyInfo, ShareLock},
+    slots::{self, Slot, SlotEdit, SlotList},
     stored_keyring::{self, KeyringSlot, StoredKeyring},
 };
 use conclave_cluster::{
@@ -20,16 +22,21 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 /// The seal key for the rewritten keyring.
-enum Wrapping<'a> {
+pub(super) enum Wrapping<'a> {
     /// The current seal key.
     Kept,
-    /// This provider's key.
+    /// This provider's key. If the keyring has slots, it replaces the key of the slot `file`.
     By(&'a dyn SealProvider),
     /// A new Shamir seal key, provided that the current key's ID is `replaces`.
     Dealt {
         dealt: &'a ShamirKeyInfo,
         key: &'a Key,
         replaces: &'a str,
+    },
+    /// Changed slots, provided that the current ones are `expected`.
+    Edited {
+        expected: &'a SlotList,
+        edit: &'a SlotEdit,
     },
 }
 
@@ -99,11 +106,11 @@ impl Sealer {
         let KeyringSlot::Keyring(stored) = self.look_up_keyring()?.found else {
             return Ok(false);
         };
-        if stored.seal_key_id() != dealt.id() {
+        if !has_share_key(&stored.slots(), dealt.id()) {
             return Ok(false);
         }
-        if let Some(Ok(lock)) = stored.share_lock().map(|lock| lock.unlock(key)) {
-            self.attempt_unseal(Some(&lock)).await;
+        if let Some(unlocked) = stored.lock().and_then(|lock| lock.unlock(key)) {
+            self.attempt_unseal(Some(&*unlocked)).await;
         }
         Ok(true)
     }
@@ -115,7 +122,7 @@ impl Sealer {
     }
 
     /// Reads the stored keyring, changes it, and stores it on the precondition that it is unchanged.
-    async fn write(
+    pub(super) async fn write(
         &self,
         deadline: Instant,
         wrapping: Wrapping<'_>,
@@ -137,19 +144,16 @@ impl Sealer {
                     .map_err(|failure| failure.reason().clone())?;
             }
             let keyring = change(&held.keyring);
+            // Trust the stored lock only if a holder of the keys wrote it.
+            let lock = match stored.verify_writer(&held.keyring) {
+                true => stored.lock(),
+                false => held.lock.clone(),
+            };
             let made;
-            let provider = match wrapping {
-                Wrapping::By(provider) => provider,
-                Wrapping::Kept => {
-                    made = self.current_seal_provider(&stored, &held, &keyring)?;
-                    &*made
-                }
-                Wrapping::Dealt { replaces, .. } if stored.seal_key_id() != replaces => {
-                    return Err(SealError::KeyReplaced);
-                }
-                Wrapping::Dealt { dealt, key, .. } => {
-                    let lock = ShareLock::new(dealt.clone(), key, &keyring);
-                    made = Arc::new(lock.unlock_with_keyring(&keyring)) as Arc<dyn SealProvider>;
+            let provider = match (&wrapping, &lock) {
+                (Wrapping::By(provider), None | Some(KeyringLock::Shares(_))) => *provider,
+                _ => {
+                    made = self.next_provider(&stored, lock.as_ref(), &wrapping, &held, &keyring).await?;
                     &*made
                 }
             };
@@ -167,8 +171,8 @@ impl Sealer {
                         return Err(ProposeError::OutcomeUnknown.into());
                     }
                     // After a leak rotation, the keys in memory cannot decrypt the new keyring.
-                    let is_dealt = matches!(wrapping, Wrapping::Dealt { .. });
-                    self.attempt_unseal(is_dealt.then_some(provider)).await;
+                    let is_needed = lock.is_some() && keyring.holders_key() != held.keyring.holders_key();
+                    self.attempt_unseal(is_needed.then_some(provider)).await;
                     return Ok(keyring);
                 }
                 Outcome::Refused {
@@ -181,22 +185,53 @@ impl Sealer {
         Err(SealError::Contended)
     }
 
-    /// Returns the stored keyring's seal key as a provider for `keyring`, which was derived from `held`.
-    fn current_seal_provider(
+    /// Returns the provider that wraps `keyring`, which was derived from `held`. `lock` is the current one.
+    async fn next_provider(
         &self,
         stored: &StoredKeyring,
+        lock: Option<&KeyringLock>,
+        wrapping: &Wrapping<'_>,
         held: &LoadedKeyring,
         keyring: &Keyring,
     ) -> Result<Arc<dyn SealProvider>, SealError> {
-        // Trust the stored lock only if a holder of the keys wrote it.
-        let lock = match stored.share_lock() {
-            Some(lock) if stored.verify_writer(&held.keyring) => Some(lock),
-            _ => held.lock.clone(),
+        let current = KeyringLock::to_slots(lock, stored.seal_key_id());
+        let has_shares = current.share_lock().is_some();
+        let has_new_holders_key = keyring.holders_key() != held.keyring.holders_key();
+        let slots = match (wrapping, lock) {
+            (Wrapping::Kept, None) => return Ok(self.source.with_id(stored.seal_key_id())?),
+            (Wrapping::Kept, Some(_)) if has_new_holders_key && has_shares => return Err(SealError::NeedsNewShares),
+            (Wrapping::Kept, Some(_)) if has_new_holders_key => current.for_new_holders_key(),
+            (Wrapping::Kept, Some(lock)) => return Ok(lock.unlock_with_keyring(keyring)),
+            (Wrapping::Dealt { replaces, .. }, _) if !has_share_key(&current, replaces) => {
+                return Err(SealError::KeyReplaced);
+            }
+            (Wrapping::Dealt { dealt, key, .. }, _) => {
+                let new = ShareLock::new(ShamirKeyInfo::clone(dealt), key, keyring);
+                if !matches!(lock, Some(KeyringLock::Slots(_))) {
+                    return Ok(Arc::new(new.unlock_with_keyring(keyring)));
+                }
+                let slots = current.with(Slot::of_shares(&new));
+                if has_new_holders_key { slots.for_new_holders_key() } else { slots }
+            }
+            // With unseal keys, a new key file needs their approval like any new slot.
+            (Wrapping::By(_), _) if has_shares || current.get(SlotKind::File.as_str()).is_none() => {
+                return Err(SealError::Slot(
+                    "a rekey replaces only the key of the seal slot file, in a cluster without unseal keys; use \
+                     `conclave seal add` and `conclave seal remove`"
+                        .to_owned(),
+                ));
+            }
+            (Wrapping::By(provider), _) => {
+                current.with(slots::wrap_slot(&Slot::of_file(provider.id()), *provider, keyring).await?)
+            }
+            (Wrapping::Edited { expected, .. }, _) if current != **expected => return Err(SealError::Contended),
+            (Wrapping::Edited { edit, .. }, _) => edit.apply(&current, keyring),
         };
-        match lock {
-            None => Ok(self.source.with_id(stored.seal_key_id())?),
-            Some(_) if keyring.holders_key() != held.keyring.holders_key() => Err(SealError::NeedsNewShares),
-            Some(lock) => Ok(Arc::new(lock.unlock_with_keyring(keyring))),
-        }
+        let slots = slots::wrap_missing(&*self.source, &slots, keyring).await?;
+        Ok(slots.unlock(keyring.holders_key()))
     }
+}
+
+fn has_share_key(slots: &SlotList, id: &str) -> bool {
+    slots.share_lock().is_some_and(|lock| lock.key_info().id() == id)
 }

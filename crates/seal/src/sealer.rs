@@ -5,7 +5,8 @@
 //! ever creates a second one. If the stored keyring is lost, unsealed nodes restore it
 //! ([`super::unseal_loop`]).
 //!
-//! A node that was sealed manually stays sealed across reloads and writes of the keyring.
+//! A node that was sealed manually stays sealed across reloads and writes of the keyring. If the keyring
+//! has slots, it also stays sealed across restarts.
 
 use super::{
     attempt::{AttemptResult, NextAction},
@@ -16,7 +17,10 @@ use super::{
     reason::SealedReason,
     reencrypt,
     shares::ShareAttempts,
+    keyring_lock::KeyringLock,
+    slots::{self, SlotOptions, SlotState},
     stored_keyring::KeyringSlot,
+    unseal::closed_reason,
     unseal_loop,
 };
 use conclave_cluster::node::Cluster;
@@ -95,6 +99,10 @@ pub struct Sealer {
     /// Set when an operator seals the node, so that the key file or an unseal in flight does not unseal it
     /// again.
     is_closed: AtomicBool,
+    /// Interrupts an attempt that waits for a slot's key.
+    pub(super) operator_waits: Notify,
+    /// `None` if the sealer was started without [`SlotOptions`].
+    pub(super) slot_state: Option<SlotState>,
     /// Shares that were submitted to this node.
     pub(super) in_hand: Arc<ShareAttempts>,
     /// Caches of decrypted data, to be cleared when the node is sealed.
@@ -120,6 +128,18 @@ impl Sealer {
     /// Starts sealed and unseals in the background as soon as the seal key and the keyring allow.
     /// The background work ends when the last handle is dropped.
     pub fn start(cluster: Cluster, options: SealOptions) -> Arc<Self> {
+        Self::start_with_state(cluster, options, None)
+    }
+
+    /// Like [`Self::start`], and also checks the seal slots periodically and remembers a manual seal.
+    pub fn start_with_slots(cluster: Cluster, options: SealOptions, slots: &SlotOptions) -> Arc<Self> {
+        let sealer = Self::start_with_state(cluster, options, Some(SlotState::new(slots)));
+        tokio::spawn(slots::run_checks(Arc::downgrade(&sealer), slots.check_every));
+        sealer
+    }
+
+    fn start_with_state(cluster: Cluster, options: SealOptions, slot_state: Option<SlotState>) -> Arc<Self> {
+        let is_closed = slot_state.as_ref().is_some_and(|state| state.marker.exists());
         let status = SealStatus {
             sealed: Some(SealedReason::Starting),
             seal_key_id: None,
@@ -139,7 +159,9 @@ impl Sealer {
             reseal_asked: Arc::default(),
             attempt: tokio::sync::Mutex::new(()),
             has_caught_up: AtomicBool::new(false),
-            is_closed: AtomicBool::new(false),
+            is_closed: AtomicBool::new(is_closed),
+            operator_waits: Notify::new(),
+            slot_state,
             in_hand: Arc::default(),
             keepers: Mutex::default(),
         });
@@ -203,41 +225,64 @@ impl Sealer {
     /// Reloads the seal key and tries to unseal (on SIGHUP). Returns immediately; the outcome appears in
     /// [`Self::status`]. An unsealed node stays unsealed, and a manually sealed one stays sealed.
     pub fn retry(&self) {
+        if let Some(state) = &self.slot_state {
+            state.check_again();
+        }
         self.retry.notify_one();
     }
 
     /// Tries to unseal, even if the node was sealed manually, and waits for the outcome.
     pub async fn retry_and_wait(&self, deadline: Instant) -> Result<(), SealedReason> {
-        self.is_closed.store(false, Ordering::Release);
+        self.reopen();
         let _ = timeout_at(deadline, self.unseal()).await;
         // If the attempt failed, the background loop retries it.
-        self.retry.notify_one();
+        self.retry();
         self.keyring().map(drop)
     }
 
     /// Seals the node: drops the keys and the submitted shares. It stays sealed until it gets enough shares
-    /// or, with a key file, until [`Self::retry_and_wait`].
+    /// or, with a key file or another automatic slot, until [`Self::retry_and_wait`].
     pub async fn seal_node(&self) {
+        self.operator_waits.notify_waiters();
         let _one_at_a_time = self.attempt.lock().await;
         self.in_hand.discard_all();
         self.is_closed.store(true, Ordering::Release);
-        let reason = if self.source.is_held_by_people() {
-            let held = self.loaded_keyring().ok();
-            held.and_then(|held| self.source.with_id(&held.seal_key_id).err())
-        } else {
-            Some(SealedReason::Closed)
+        let lock = match (self.loaded_keyring(), self.look_up_keyring().map(|lookup| lookup.found)) {
+            (Ok(held), _) => held.lock,
+            (Err(_), Ok(KeyringSlot::Keyring(stored))) => stored.lock(),
+            (Err(_), _) => None,
         };
-        if let Some(reason) = reason {
-            self.set_keys(Err(reason), None);
+        if let (Some(KeyringLock::Slots(_)), Some(state)) = (&lock, &self.slot_state) {
+            state.marker.create();
+        }
+        if self.keyring().is_ok() || !self.source.is_held_by_people() {
+            self.set_keys(Err(closed_reason(lock.as_ref())), None);
         }
         // Refresh the status, because the stored keyring may need different shares by now.
         self.retry.notify_one();
     }
 
+    /// Whether an operator has sealed the node.
+    pub(super) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
+    }
+
+    /// Allows a manually sealed node to unseal.
+    fn reopen(&self) {
+        if self.is_closed.swap(false, Ordering::AcqRel)
+            && let Some(state) = &self.slot_state
+        {
+            state.marker.remove();
+        }
+    }
+
     /// Unseals with a key that was reconstructed from shares, even if the node was sealed manually.
     pub(super) async fn unseal_with_key(&self, key: &dyn SealProvider) {
-        self.is_closed.store(false, Ordering::Release);
+        self.reopen();
+        self.operator_waits.notify_waiters();
         self.attempt_unseal(Some(key)).await;
+        // If the attempt failed, the background loop goes on with the other slots.
+        self.retry.notify_one();
     }
 
     /// Makes one attempt to load the committed keyring.
@@ -255,8 +300,8 @@ impl Sealer {
     /// Makes one unseal attempt. `key` overrides the seal source.
     pub(super) async fn attempt_unseal(&self, key: Option<&dyn SealProvider>) -> NextAction {
         let _one_at_a_time = self.attempt.lock().await;
-        let is_closed = self.is_closed.load(Ordering::Acquire);
-        if is_closed && !self.source.is_held_by_people() {
+        let is_closed = self.is_closed();
+        if is_closed && matches!(self.keyring(), Err(SealedReason::Closed)) {
             return NextAction::Settled;
         }
         // A manually sealed node still runs the attempt, without a key, so that its status says which shares
@@ -287,6 +332,8 @@ impl Sealer {
         {
             tracing::warn!(target: LOG_TARGET, %warning, "the stored keyring cannot be loaded");
         }
+        let slot_warning = || self.slot_state.as_ref()?.latest().warning.clone();
+        let warning = warning.or_else(|| slot_warning().filter(|_| keys.is_ok()));
         let told = keys.as_ref().ok().map(|LoadedKeyring { keyring, .. }| {
             let id = hex::encode(keyring.id());
             (id, keyring.key_term())

@@ -2,11 +2,12 @@
 
 use super::{
     error::SealError,
+    keyring_lock::KeyringLock,
     reason::SealedReason,
     sealer::Sealer,
     shares::{
         NewKey, Rekey, RekeyRequest, RekeyResult, RekeyStatus, RekeyStep, RootTokenRequest, ShamirKeyInfo,
-        ShamirParameters, Share, ShareError, ShareLock, ShareProgress, VerificationResult,
+        ShamirParameters, Share, ShareError, ShareProgress, VerificationResult,
     },
     stored_keyring::{KeyringSlot, StoredKeyring},
 };
@@ -28,24 +29,23 @@ pub enum ShamirSealState {
 }
 
 impl Sealer {
-    /// Returns the state of the Shamir seal, or `None` if this node uses a key file.
+    /// Returns the state of the Shamir seal, or `None` if no unseal keys open the keyring or are expected to.
     pub fn shared_seal(&self) -> Option<ShamirSealState> {
-        if !self.source.is_held_by_people() {
-            return None;
-        }
-        let operators_key = |lock: ShareLock| self.operators_key(&lock).0;
-        Some(match self.loaded_keyring() {
-            Ok(held) => held.lock.map_or(ShamirSealState::Unknown, |lock| {
-                ShamirSealState::Open(lock.key_info().sharing())
-            }),
-            Err(SealedReason::NotInitialised) => ShamirSealState::NotInitialised,
-            Err(SealedReason::AwaitsShares(_)) => {
-                self.stored_lock().map_or(ShamirSealState::Unknown, |lock| {
-                    ShamirSealState::Sealed(self.in_hand.unseal_progress(&operators_key(lock)))
-                })
+        let reason = match self.loaded_keyring() {
+            Ok(held) => return Some(ShamirSealState::Open(held.lock?.share_lock()?.key_info().sharing())),
+            Err(SealedReason::NotInitialised) => return Some(ShamirSealState::NotInitialised),
+            Err(reason) => reason,
+        };
+        match self.stored_lock() {
+            Ok((key, lock)) if matches!(lock, KeyringLock::Slots(_)) || matches!(reason, SealedReason::AwaitsShares(_)) => {
+                Some(ShamirSealState::Sealed(self.in_hand.unseal_progress(&self.operators_key(&key).0)))
             }
-            Err(_) => ShamirSealState::Unknown,
-        })
+            stored => {
+                let may_have_shares = stored.is_ok() || self.data_key_made_ms().is_none();
+                let is_expected = self.source.is_held_by_people() || self.source.awaits_init() && may_have_shares;
+                is_expected.then_some(ShamirSealState::Unknown)
+            }
+        }
     }
 
     /// Submits an unseal key. It is ignored if the node is already unsealed.
@@ -56,16 +56,16 @@ impl Sealer {
         }
         // Catch up first, or shares of a replaced seal key could unseal this node's stale state.
         self.catch_up().await;
-        let mut lock = self.stored_lock()?;
-        let (mut dealt, mut undelivered) = self.operators_key(&lock);
+        let (mut current, mut lock) = self.stored_lock()?;
+        let (mut dealt, mut undelivered) = self.operators_key(&current);
         if !dealt.contains(&share) {
             // Another node may have replaced the seal key just now.
             let _ = self
                 .cluster
                 .read_barrier(Instant::now() + Self::QUORUM_TIMEOUT)
                 .await;
-            lock = self.stored_lock()?;
-            (dealt, undelivered) = self.operators_key(&lock);
+            (current, lock) = self.stored_lock()?;
+            (dealt, undelivered) = self.operators_key(&current);
         }
         let Some(key) = self.in_hand.submit_unseal_share(&dealt, share, from)? else {
             return standing();
@@ -75,18 +75,18 @@ impl Sealer {
             None => lock.unlock(&key),
         };
         drop(key);
-        let lock = lock.map_err(|_| {
+        let lock = lock.ok_or_else(|| {
             SealedReason::Damaged("its Shamir lock cannot be decrypted with the unseal keys".to_owned())
         })?;
-        self.unseal_with_key(&lock).await;
+        self.unseal_with_key(&*lock).await;
         if matches!(self.keyring(), Err(SealedReason::WrongSealKey { .. })) {
             // The seal key was replaced after the lock was read. If the new shares were never delivered, the
             // old ones still unseal the node.
-            let lock = self.stored_lock()?;
-            let (former, undelivered) = self.operators_key(&lock);
+            let (current, lock) = self.stored_lock()?;
+            let (former, undelivered) = self.operators_key(&current);
             let undelivered = undelivered.filter(|_| former == dealt);
-            if let Some(lock) = undelivered.and_then(|new| lock.unlock(&new.key).ok()) {
-                self.unseal_with_key(&lock).await;
+            if let Some(lock) = undelivered.and_then(|new| lock.unlock(&new.key)) {
+                self.unseal_with_key(&*lock).await;
             } else {
                 self.unseal().await;
             }
@@ -95,17 +95,17 @@ impl Sealer {
         standing()
     }
 
-    /// Returns the key whose shares the operators have. Normally that is the key of `lock`. If its shares
+    /// Returns the key whose shares the operators have. Normally that is `current`. If its shares
     /// were never delivered, it is the previous key, and the new key is returned too.
-    fn operators_key(&self, lock: &ShareLock) -> (ShamirKeyInfo, Option<Arc<NewKey>>) {
-        match self.in_hand.undelivered(lock.key_info()) {
+    fn operators_key(&self, current: &ShamirKeyInfo) -> (ShamirKeyInfo, Option<Arc<NewKey>>) {
+        match self.in_hand.undelivered(current) {
             Some((former, new)) => (former, Some(new)),
-            None => (lock.key_info().clone(), None),
+            None => (current.clone(), None),
         }
     }
 
-    /// Reads the Shamir lock of the locally stored keyring.
-    fn stored_lock(&self) -> Result<ShareLock, ShareError> {
+    /// Reads the Shamir key and the lock of the locally stored keyring.
+    fn stored_lock(&self) -> Result<(ShamirKeyInfo, KeyringLock), ShareError> {
         match self.look_up_keyring()?.found {
             KeyringSlot::Keyring(stored) => Ok(lock_of(&stored)?),
             // The keyring may also just not have been replicated here yet.
@@ -272,7 +272,7 @@ impl Sealer {
 
     /// Returns the cluster's current Shamir seal key, after a read barrier. The node must be unsealed.
     async fn current_shamir_key(&self, deadline: Instant) -> Result<ShamirKeyInfo, ShareError> {
-        if !self.source.is_held_by_people() {
+        if self.shared_seal().is_none() {
             return Err(ShareError::NotShared);
         }
         let keyring = self.keyring()?;
@@ -282,7 +282,7 @@ impl Sealer {
             .map_err(SealError::from)?;
         match self.look_up_keyring()?.found {
             KeyringSlot::Keyring(stored) if stored.verify_writer(&keyring) => {
-                Ok(lock_of(&stored)?.key_info().clone())
+                Ok(lock_of(&stored)?.0)
             }
             // The keyring is lost, and the unseal loop is about to restore it.
             _ => Err(SealError::Contended.into()),
@@ -324,10 +324,12 @@ impl Sealer {
     }
 }
 
-fn lock_of(stored: &StoredKeyring) -> Result<ShareLock, SealedReason> {
+fn lock_of(stored: &StoredKeyring) -> Result<(ShamirKeyInfo, KeyringLock), SealedReason> {
     let another = || SealedReason::WrongSealKey {
         needed: stored.seal_key_id().to_owned(),
         configured: "a Shamir seal".to_owned(),
     };
-    stored.share_lock().ok_or_else(another)
+    let lock = stored.lock().ok_or_else(another)?;
+    let shares = lock.share_lock().ok_or_else(another)?;
+    Ok((shares.key_info().clone(), lock))
 }

@@ -19,7 +19,8 @@ use super::{
     keyring::Keyring,
     provider::{ProviderError, SealProvider},
     reason::SealedReason,
-    shares::ShareLock,
+    keyring_lock::KeyringLock,
+    slots::SlotList,
 };
 use bytes::Bytes;
 use conclave_cluster::{
@@ -105,6 +106,16 @@ pub fn seal_key_id_of(value: &Ciphertext) -> Option<String> {
     Some(envelope.seal_key)
 }
 
+/// The names of the seal slots that open a stored keyring value. Empty if the value is not a keyring.
+pub fn seal_slots_of(value: &Ciphertext) -> Vec<String> {
+    let Ok(envelope) = codec::decode::<Envelope>(&value.ciphertext) else {
+        return Vec::new();
+    };
+    let lock = KeyringLock::read(&envelope.seal_key, &envelope.wrapped_key);
+    let slots = KeyringLock::to_slots(lock.as_ref(), &envelope.seal_key);
+    slots.iter().map(|slot| slot.name.clone()).collect()
+}
+
 impl KeyringLookup {
     /// Reads the local state. An error means local corruption.
     pub fn read(view: &StateView) -> io::Result<Self> {
@@ -186,9 +197,19 @@ impl StoredKeyring {
         &self.envelope.seal_key
     }
 
-    /// Returns the Shamir lock, or `None` if the seal is not a Shamir seal.
-    pub fn share_lock(&self) -> Option<ShareLock> {
-        ShareLock::read(&self.envelope.seal_key, &self.envelope.wrapped_key)
+    /// The ID of the keyring, as the envelope claims it.
+    pub fn keyring_id(&self) -> &KeyringId {
+        &self.envelope.keyring
+    }
+
+    /// Returns the lock, or `None` if a key file alone wraps the keyring.
+    pub fn lock(&self) -> Option<KeyringLock> {
+        KeyringLock::read(&self.envelope.seal_key, &self.envelope.wrapped_key)
+    }
+
+    /// Its seal as a list of slots.
+    pub fn slots(&self) -> SlotList {
+        KeyringLock::to_slots(self.lock().as_ref(), self.seal_key_id())
     }
 
     /// Whether the envelope names the same keyring and generation as `keyring`.

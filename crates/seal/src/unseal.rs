@@ -3,10 +3,12 @@
 use super::{
     attempt::UnsealError,
     keyring::Keyring,
+    keyring_lock::KeyringLock,
     loaded_keyring::LoadedKeyring,
     provider::SealProvider,
     reason::SealedReason,
     sealer::Sealer,
+    slots::{self, CheckOutcome, SlotCheck, SlotList},
     stored_keyring::{KeyringLookup, KeyringSlot, StoredKeyring},
 };
 use std::{
@@ -73,11 +75,12 @@ impl Sealer {
         held: Option<&LoadedKeyring>,
         key: Option<&dyn SealProvider>,
     ) -> Result<LoadedKeyring, UnsealError> {
-        // With a Shamir seal, an unsealed node needs no shares to reload the keyring, except after a leak
-        // rotation.
-        if let (Some(held), Some(lock)) = (held, stored.share_lock())
+        // With a Shamir seal or slots, an unsealed node needs no seal key to reload the keyring, except after a
+        // leak rotation.
+        let lock = stored.lock();
+        if let (Some(held), Some(lock)) = (held, &lock)
             && stored.verify_writer(&held.keyring)
-            && let Ok(keyring) = stored.decrypt(&lock.unlock_with_keyring(&held.keyring)).await
+            && let Ok(keyring) = stored.decrypt(&*lock.unlock_with_keyring(&held.keyring)).await
         {
             return accept(stored, Some(held), keyring);
         }
@@ -90,9 +93,18 @@ impl Sealer {
             _ => UnsealError::Sealed(reason),
         };
         let found;
-        let provider = match key {
-            Some(key) => key,
-            None => {
+        let provider = match (key, &lock) {
+            (Some(key), _) => key,
+            (None, _) if self.is_closed() => return Err(closed_reason(lock.as_ref()).into()),
+            // Do not send a forgery to a KMS.
+            (None, Some(KeyringLock::Slots(_))) if held.is_some_and(|held| !stored.verify_writer(&held.keyring)) => {
+                return Err(UnsealError::Lost(forged_keyring_reason()));
+            }
+            (None, Some(KeyringLock::Slots(slots))) => {
+                let keyring = self.open_slots(stored, slots).await.map_err(without_key)?;
+                return accept(stored, held, keyring);
+            }
+            (None, _) => {
                 found = self.source.with_id(stored.seal_key_id()).map_err(without_key)?;
                 &*found
             }
@@ -103,6 +115,34 @@ impl Sealer {
             other => without_key(other),
         })?;
         accept(stored, held, keyring)
+    }
+
+    /// Decrypts the keyring with any slot whose key this node has.
+    async fn open_slots(&self, stored: &StoredKeyring, slots: &SlotList) -> Result<Keyring, SealedReason> {
+        let failures = tokio::select! {
+            opened = slots::open_any(&*self.source, stored, slots) => match opened {
+                Ok(keyring) => return Ok(keyring),
+                Err(failures) => failures,
+            },
+            // A KMS that hangs must not make an operator wait.
+            () = self.operator_waits.notified() => {
+                return Err(SealedReason::SealKey("no seal slot has opened yet".to_owned()));
+            }
+        };
+        let sharing = slots.iter().find_map(|slot| slot.sharing());
+        let is_configured = |check: &SlotCheck| check.outcome != CheckOutcome::NotConfigured;
+        let reason = match sharing {
+            Some(sharing) if !failures.iter().any(is_configured) => SealedReason::AwaitsShares(sharing),
+            _ => SealedReason::SealKey(format!(
+                "no seal slot opens ({}); the node keeps trying{}",
+                SlotCheck::describe_failures(&failures),
+                sharing.map_or("", |_| ", and `conclave seal unseal` accepts the recovery keys")
+            )),
+        };
+        if let Some(state) = &self.slot_state {
+            state.record(failures, None);
+        }
+        Err(reason)
     }
 
     pub(super) fn look_up_keyring(&self) -> Result<KeyringLookup, SealedReason> {
@@ -131,8 +171,17 @@ fn accept(
             number: stored.number,
             seal_key_id: stored.seal_key_id().to_owned(),
             data_key_made_ms: stored.data_key_made_ms,
-            lock: stored.share_lock(),
+            lock: stored.lock(),
         }),
+    }
+}
+
+/// The reason of a node that an operator sealed, which says what unseals it.
+pub(super) fn closed_reason(lock: Option<&KeyringLock>) -> SealedReason {
+    match (lock, lock.and_then(KeyringLock::share_lock)) {
+        (Some(KeyringLock::Slots(slots)), _) if slots.automatic().next().is_some() => SealedReason::ClosedUntilRetry,
+        (_, Some(shares)) => SealedReason::AwaitsShares(shares.key_info().sharing()),
+        (_, None) => SealedReason::Closed,
     }
 }
 

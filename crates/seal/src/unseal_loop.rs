@@ -7,7 +7,7 @@
 //! stored version acts immediately and the others only after a delay. A node also replaces a stored keyring
 //! that is older than its own.
 //!
-//! Errors in reading the key file or the state are retried with backoff. Other failures wait for a new seal
+//! Errors of the key file, a slot or the state are retried with backoff. Other failures wait for a new seal
 //! key or keyring. A node with a Shamir seal, or one that was sealed manually, waits for an operator.
 
 use super::{
@@ -165,7 +165,7 @@ fn provider_for_restore(
     held: &LoadedKeyring,
 ) -> Result<Arc<dyn SealProvider>, SealedReason> {
     match &held.lock {
-        Some(lock) => Ok(Arc::new(lock.clone().unlock_with_keyring(&held.keyring))),
+        Some(lock) => Ok(lock.unlock_with_keyring(&held.keyring)),
         None => {
             let found = sealer.source.with_id(&held.seal_key_id);
             found.or_else(|_| sealer.source.configured())

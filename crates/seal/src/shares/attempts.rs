@@ -17,12 +17,24 @@ use zeroize::Zeroizing;
 /// How long the new shares can be fetched again after a rekey, in case the response was lost.
 const SHARE_RETENTION: Duration = Duration::from_secs(600);
 
+/// How long the keys that approve a change of the seal slots are retained.
+const APPROVAL_RETENTION: Duration = Duration::from_secs(3600);
+
 /// The attempts in progress, at most one of each kind.
 #[derive(Default)]
 pub struct ShareAttempts {
     opening: Mutex<Option<ShareCollector>>,
     proof: Mutex<Option<RootTokenAttempt>>,
     rekey: Mutex<Option<Rekey>>,
+    /// A description of a change of the seal slots, and the keys that approve it.
+    approval: Mutex<Option<(String, ShareCollector)>>,
+}
+
+/// Whether a threshold of unseal keys has approved a change of the seal slots.
+pub enum Approval {
+    Pending(ShareProgress),
+    /// Holds the reconstructed key.
+    Given(Box<Key>),
 }
 
 /// How a generated root token is hidden from the operator who submits the last share.
@@ -45,6 +57,7 @@ impl ShareAttempts {
     pub fn discard_all(&self) {
         *lock(&self.opening) = None;
         *lock(&self.proof) = None;
+        *lock(&self.approval) = None;
         lock(&self.rekey).take_if(|rekey| rekey.uncertain().is_none());
     }
 
@@ -123,6 +136,65 @@ impl ShareAttempts {
     /// Ends the root token generation.
     pub fn end_root_generation(&self) {
         *lock(&self.proof) = None;
+    }
+
+    /// Starts collecting the shares of `key` for a change, in place of any other. They are discarded after
+    /// [`APPROVAL_RETENTION`].
+    pub fn begin_approval(self: &Arc<Self>, change: &str, key: ShamirKeyInfo) -> ShareProgress {
+        let collector = self.expiring_collector(key);
+        let progress = collector.progress();
+        *lock(&self.approval) = Some((change.to_owned(), collector));
+        progress
+    }
+
+    /// The key whose shares are being collected for this change.
+    pub fn key_awaiting_approval(&self, change: &str) -> Option<ShamirKeyInfo> {
+        let approval = lock(&self.approval);
+        let (_, collector) = approval.as_ref().filter(|(pending, _)| pending == change)?;
+        Some(collector.key().clone())
+    }
+
+    /// Adds shares of `key` to the approval of a change. Shares count only for the change that they were entered for, and only a
+    /// valid share displaces those of another change.
+    pub fn approve(
+        self: &Arc<Self>,
+        change: &str,
+        key: &ShamirKeyInfo,
+        shares: Vec<Share>,
+        from: IpAddr,
+    ) -> Result<Approval, ShareError> {
+        if !shares.iter().all(|share| key.contains(share)) {
+            return Err(ShareError::WrongShare);
+        }
+        let mut approval = lock(&self.approval);
+        let is_same = |(pending, collector): &(String, ShareCollector)| pending == change && collector.key() == key;
+        if !approval.as_ref().is_some_and(is_same) {
+            if shares.is_empty() {
+                return Ok(Approval::Pending(ShareCollector::of(key.clone()).progress()));
+            }
+            *approval = None;
+        }
+        let (_, collector) = approval.get_or_insert_with(|| (change.to_owned(), self.expiring_collector(key.clone())));
+        for share in shares {
+            match collector.submit(share, from) {
+                Ok(Some(key)) => return Ok(Approval::Given(Box::new(key))),
+                Ok(None) | Err(ShareError::SameShare) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Approval::Pending(collector.progress()))
+    }
+
+    fn expiring_collector(self: &Arc<Self>, key: ShamirKeyInfo) -> ShareCollector {
+        let collector = ShareCollector::of(key);
+        let (attempts, nonce) = (Arc::downgrade(self), collector.nonce().to_owned());
+        tokio::spawn(async move {
+            tokio::time::sleep(APPROVAL_RETENTION).await;
+            if let Some(attempts) = attempts.upgrade() {
+                lock(&attempts.approval).take_if(|(_, collector)| collector.nonce() == nonce);
+            }
+        });
+        collector
     }
 
     /// Locks the rekey attempt.

@@ -51,7 +51,7 @@ pub enum ShareError {
     #[error("the cluster is initialised already")]
     AlreadyInitialised,
     /// The node does not have a Shamir seal.
-    #[error("this node uses a key file, not unseal keys")]
+    #[error("this node uses a key file or another automatic seal, not unseal keys")]
     NotShared,
     /// The keyring could not be read or written.
     #[error(transparent)]

@@ -54,6 +54,16 @@ impl ShareLock {
         })
     }
 
+    /// Rebuilds the lock from a seal slot.
+    pub fn from_parts(dealt: ShamirKeyInfo, holders_key: Vec<u8>) -> Self {
+        Self { dealt, holders_key }
+    }
+
+    /// The holders' key, wrapped with the seal key.
+    pub fn wrapped_holders_key(&self) -> &[u8] {
+        &self.holders_key
+    }
+
     /// The description of the seal key.
     pub fn key_info(&self) -> &ShamirKeyInfo {
         &self.dealt
@@ -74,6 +84,12 @@ impl ShareLock {
             lock: self,
             holders_key: keyring.holders_key(),
         }
+    }
+}
+
+impl UnlockedShareLock {
+    pub fn into_holders_key(self) -> Key {
+        self.holders_key
     }
 }
 

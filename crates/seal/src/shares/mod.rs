@@ -9,7 +9,7 @@
 //! | `key_info` | a seal key's ID and share digests |
 //! | `lock` | how the seal key wraps the keyring |
 //! | `collector` | collects submitted shares up to the threshold |
-//! | `attempts` | a node's unseal, root token and rekey attempts |
+//! | `attempts` | a node's unseal, root token, rekey and slot approval attempts |
 //! | `rekeying` | the stages of a rekey |
 //! | `source` | the seal source, which has no key |
 //! | `error` | the error type |
@@ -29,7 +29,7 @@ mod source;
 mod split_request;
 
 pub use attempts::RootTokenRequest;
-pub(super) use attempts::ShareAttempts;
+pub(super) use attempts::{Approval, ShareAttempts};
 pub use collector::ShareProgress;
 pub use error::ShareError;
 pub(super) use key_info::{ShamirKeyInfo, parameters_from_id};

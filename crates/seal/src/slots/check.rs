@@ -1,0 +1,309 @@
+//! The background job that checks this node's slots. Without it, an expired credential would show only at the next restart.
+//!
+//! A failed check never seals the node.
+
+use super::{
+    SealedMarker, Slot, SlotList, keys,
+    reports::{self, SlotReport},
+};
+use crate::{Keyring, Sealer, loaded_keyring::LoadedKeyring, stored_keyring::KeyringSlot};
+use conclave_cluster::model::Version;
+use futures::future::{join, join_all};
+use serde::{Deserialize, Serialize};
+use std::{
+    path::PathBuf,
+    sync::{
+        Mutex, MutexGuard, PoisonError, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+use tokio::time::{Instant, sleep};
+
+const LOG_TARGET: &str = "conclave::seal::slots";
+
+/// How often the job looks for a reason to check. It is cheaper than following every change of the state.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The longest pause after a failed check, so that an alert ends soon after its cause.
+const RECHECK_MAX: Duration = Duration::from_secs(60);
+/// An unchanged result is reported again after this time.
+const REPORT_INTERVAL: Duration = Duration::from_secs(600);
+
+/// The settings that a node needs for seal slots.
+pub struct SlotOptions {
+    pub node_name: String,
+    pub data_dir: PathBuf,
+    /// The interval between checks.
+    pub check_every: Duration,
+}
+
+/// The result of checking one slot on one node.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SlotCheck {
+    /// The slot's name.
+    pub slot: String,
+    /// The ID of the slot's key. Empty for a key that has no slot.
+    pub key_id: String,
+    pub outcome: CheckOutcome,
+}
+
+/// Whether a node can open a slot. The position of each variant is stored.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum CheckOutcome {
+    Usable,
+    Failed(String),
+    /// The node's configuration has no key of that name.
+    NotConfigured,
+    /// The configuration has the key, but the keyring has no slot for it. Holds the error if the key does not work.
+    NotAdded(Option<String>),
+}
+
+/// A node's settings for slots, and its latest results.
+pub struct SlotState {
+    pub node_name: String,
+    pub marker: SealedMarker,
+    reloads: AtomicU64,
+    latest: Mutex<LatestCheck>,
+}
+
+#[derive(Clone, Default)]
+pub struct LatestCheck {
+    pub checked_ms: Option<u64>,
+    pub checks: Vec<SlotCheck>,
+    /// Set if nothing would unseal the node after a restart.
+    pub warning: Option<String>,
+}
+
+/// The facts whose change starts a check.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct CheckTrigger {
+    keyring: Version,
+    request: Option<Version>,
+    reloads: u64,
+}
+
+impl SlotCheck {
+    pub(super) fn of(slot: &Slot, outcome: CheckOutcome) -> Self {
+        Self {
+            slot: slot.name.clone(),
+            key_id: slot.key_id.clone(),
+            outcome,
+        }
+    }
+
+    /// Whether it shows that the node opened `slot`.
+    pub(super) fn opens(&self, slot: &Slot) -> bool {
+        self.slot == slot.name && self.key_id == slot.key_id && self.outcome == CheckOutcome::Usable
+    }
+
+    /// Says why each of these slots did not open.
+    pub(crate) fn describe_failures<'a>(checks: impl IntoIterator<Item = &'a Self>) -> String {
+        let describe = |check: &Self| match &check.outcome {
+            CheckOutcome::Failed(reason) => Some(format!("{}: {reason}", check.slot)),
+            CheckOutcome::NotConfigured => Some(format!("{}: not in the node's configuration", check.slot)),
+            CheckOutcome::Usable | CheckOutcome::NotAdded(_) => None,
+        };
+        let failures: Vec<String> = checks.into_iter().filter_map(describe).collect();
+        failures.join("; ")
+    }
+}
+
+impl CheckOutcome {
+    /// Why the key does not work.
+    pub fn error(&self) -> Option<&str> {
+        match self {
+            Self::Failed(reason) | Self::NotAdded(Some(reason)) => Some(reason),
+            Self::Usable | Self::NotConfigured | Self::NotAdded(None) => None,
+        }
+    }
+}
+
+impl SlotState {
+    pub fn new(options: &SlotOptions) -> Self {
+        Self {
+            node_name: options.node_name.clone(),
+            marker: SealedMarker::in_directory(&options.data_dir),
+            reloads: AtomicU64::new(0),
+            latest: Mutex::default(),
+        }
+    }
+
+    /// Starts a check soon, because the configuration or a file may have changed.
+    pub fn check_again(&self) {
+        self.reloads.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub fn latest(&self) -> MutexGuard<'_, LatestCheck> {
+        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Stores new results, and returns the previous ones.
+    pub fn record(&self, checks: Vec<SlotCheck>, warning: Option<String>) -> LatestCheck {
+        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let new = LatestCheck {
+            checked_ms: u64::try_from(since_1970.as_millis()).ok(),
+            checks,
+            warning,
+        };
+        std::mem::replace(&mut *self.latest(), new)
+    }
+}
+
+/// Checks the slots while the node is unsealed, until the sealer is dropped.
+pub async fn run_checks(sealer: Weak<Sealer>, every: Duration) {
+    let mut seen = None;
+    let (mut check_at, mut report_at, mut retry_at) = (Instant::now(), Instant::now(), Instant::now());
+    let mut unreported = None;
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let Some(sealer) = sealer.upgrade() else { return };
+        let Some(state) = &sealer.slot_state else { return };
+        let Some(trigger) = sealer.check_trigger(state) else {
+            (seen, unreported) = (None, None);
+            continue;
+        };
+        let is_triggered = seen != Some(trigger);
+        if is_triggered || Instant::now() >= check_at {
+            let checked = tokio::select! {
+                checked = sealer.check_slots(state, is_triggered) => checked,
+                // A slow key must not delay the response to a newer request, or keep the keys of a node that was sealed.
+                () = sealer.trigger_changed(state, trigger) => None,
+            };
+            let Some((report, has_changed)) = checked else { continue };
+            let has_failure = (report.checks.iter()).any(|check| matches!(check.outcome, CheckOutcome::Failed(_)));
+            check_at = Instant::now() + if has_failure { every.min(RECHECK_MAX) } else { every };
+            seen = Some(trigger);
+            // A cluster that uses no slots stores nothing about them.
+            let is_wanted = trigger.request.is_some() || sealer.has_slots();
+            if is_wanted && (is_triggered || has_changed || Instant::now() >= report_at) {
+                unreported = Some(report);
+            }
+        }
+        if let Some(report) = unreported.as_ref().filter(|_| Instant::now() >= retry_at) {
+            match reports::publish(&sealer, report).await {
+                Ok(()) => (unreported, report_at) = (None, Instant::now() + REPORT_INTERVAL),
+                Err(error) => {
+                    tracing::debug!(target: LOG_TARGET, %error, "failed to report the check of the seal slots; will retry");
+                    retry_at = Instant::now() + Sealer::QUORUM_TIMEOUT;
+                }
+            }
+        }
+    }
+}
+
+impl Sealer {
+    /// This node's latest result for each slot.
+    pub fn slot_checks(&self) -> Vec<SlotCheck> {
+        let state = self.slot_state.as_ref();
+        state.map(|state| state.latest().checks.clone()).unwrap_or_default()
+    }
+
+    /// Whether the keyring in memory is wrapped in slots.
+    fn has_slots(&self) -> bool {
+        self.loaded_keyring().is_ok_and(|held| held.has_slots())
+    }
+
+    /// `None` while the node is sealed.
+    fn check_trigger(&self, state: &SlotState) -> Option<CheckTrigger> {
+        Some(CheckTrigger {
+            keyring: self.loaded_keyring().ok()?.number,
+            request: reports::last_request(&self.cluster.view()).ok()?,
+            reloads: state.reloads.load(Ordering::Relaxed),
+        })
+    }
+
+    async fn trigger_changed(&self, state: &SlotState, from: CheckTrigger) {
+        while self.check_trigger(state) == Some(from) {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Checks every slot, and with `tries_unused` also the configured keys that have none. Returns the report, and whether the
+    /// results have changed.
+    async fn check_slots(&self, state: &SlotState, tries_unused: bool) -> Option<(SlotReport, bool)> {
+        let index = self.cluster.view().applied_index()?;
+        let held = self.loaded_keyring().ok()?;
+        // The report claims to cover everything up to `index`, so wait for the unseal loop to load a newer keyring.
+        if self.is_about_to_load_keyring(&held) {
+            return None;
+        }
+        let slots = held.slots();
+        let mut checking = Vec::new();
+        for slot in slots.automatic() {
+            checking.push(keys::check_slot(&*self.source, slot, &held.keyring));
+        }
+        let unused = self.check_unused_keys(&slots, &held.keyring, tries_unused);
+        let (mut checks, unused) = join(join_all(checking), unused).await;
+        let opens = slots.share_lock().is_some() || checks.iter().any(|check| check.outcome == CheckOutcome::Usable);
+        let warning = (held.has_slots() && !opens).then(|| {
+            let failures = SlotCheck::describe_failures(&checks);
+            format!("no seal slot opens ({failures}); this node still has the keys in memory, but will start sealed")
+        });
+        checks.extend(unused);
+        let before = state.record(checks.clone(), warning.clone());
+        log_changes(&before.checks, &checks);
+        if before.warning != warning {
+            // The unseal loop publishes the status.
+            self.retry.notify_one();
+        }
+        let has_changed = before.checks != checks;
+        let report = SlotReport {
+            cluster_id: self.cluster.cluster_id()?.to_string(),
+            node: state.node_name.clone(),
+            index,
+            checked_ms: state.latest().checked_ms.unwrap_or_default(),
+            checks,
+        };
+        Some((report, has_changed))
+    }
+
+    fn is_about_to_load_keyring(&self, held: &LoadedKeyring) -> bool {
+        self.look_up_keyring().is_ok_and(|lookup| match lookup.found {
+            KeyringSlot::Keyring(stored) => {
+                stored.number != held.number && stored.lock().is_some() && stored.verify_writer(&held.keyring)
+            }
+            KeyringSlot::Nothing | KeyringSlot::NoKeyring(_) => false,
+        })
+    }
+
+    async fn check_unused_keys(&self, slots: &SlotList, keyring: &Keyring, tries: bool) -> Vec<SlotCheck> {
+        let mut unused = self.source.slots();
+        unused.retain(|key| slots.get(&key.name).is_none());
+        let earlier = self.slot_checks();
+        let mut checking = Vec::new();
+        for key in &unused {
+            let earlier = earlier.iter().find(|check| check.slot == key.name);
+            checking.push(async move {
+                let error = match tries {
+                    true => keys::probe(key, keyring).await.err(),
+                    false => earlier.and_then(|check| check.outcome.error()).map(str::to_owned),
+                };
+                SlotCheck {
+                    slot: key.name.clone(),
+                    key_id: String::new(),
+                    outcome: CheckOutcome::NotAdded(error),
+                }
+            });
+        }
+        join_all(checking).await
+    }
+}
+
+fn log_changes(before: &[SlotCheck], after: &[SlotCheck]) {
+    for check in after.iter().filter(|check| !before.contains(check)) {
+        let slot = check.slot.as_str();
+        let had_failed = |earlier: &SlotCheck| earlier.slot == slot && earlier.outcome.error().is_some();
+        match &check.outcome {
+            CheckOutcome::Failed(error) => {
+                tracing::warn!(target: LOG_TARGET, slot, error, "this node cannot open a seal slot; it keeps serving");
+            }
+            CheckOutcome::Usable if before.iter().any(had_failed) => {
+                tracing::info!(target: LOG_TARGET, slot, "this node can open the seal slot again");
+            }
+            CheckOutcome::NotAdded(_) => {
+                tracing::warn!(target: LOG_TARGET, slot, "a configured seal key has no slot; run `conclave seal add`, or remove it from the configuration");
+            }
+            CheckOutcome::Usable | CheckOutcome::NotConfigured => {}
+        }
+    }
+}

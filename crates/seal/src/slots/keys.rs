@@ -1,0 +1,170 @@
+//! Wraps and opens slots with the keys in this node's configuration.
+
+use super::{CheckOutcome, SLOTS_MAX, Slot, SlotCheck, SlotList};
+use crate::{
+    ConfiguredSlot, Key, Keyring, ProviderError, SealError, SealProvider, SealSource, SlotKind,
+    cipher::KeyringId, stored_keyring::StoredKeyring,
+};
+use futures::{StreamExt, future::try_join_all, stream::FuturesUnordered};
+use std::{future::Future, sync::Arc, time::Duration};
+
+/// The limit on one use of a slot's key. The providers' own timeouts are shorter, and say more.
+pub(super) const KEY_TIMEOUT: Duration = Duration::from_secs(12);
+const WRAPPED_BYTES_MAX: usize = 8 << 10;
+const ERROR_CHARACTERS_MAX: usize = 500;
+const WRONG_KEY: &str = "it returned a different key than the one that it wrapped";
+
+/// Finds the configured key of a slot. The error is [`CheckOutcome::NotConfigured`] or [`CheckOutcome::Failed`].
+fn provider_of(source: &dyn SealSource, slot: &Slot) -> Result<Arc<dyn SealProvider>, CheckOutcome> {
+    let configured = source.slots().into_iter().find(|key| key.name == slot.name);
+    if slot.kind == SlotKind::File {
+        // By ID, which also finds a file that was passed to `rekey`.
+        return source.with_id(&slot.key_id).map_err(|reason| match configured {
+            Some(_) => CheckOutcome::Failed(reason.to_string()),
+            None => CheckOutcome::NotConfigured,
+        });
+    }
+    let configured = configured.ok_or(CheckOutcome::NotConfigured)?;
+    let provider = configured.provider.map_err(CheckOutcome::Failed)?;
+    if configured.kind != slot.kind || provider.id() != slot.key_id {
+        return Err(CheckOutcome::Failed(format!(
+            "the slot needs the key {}, but the configuration names {}",
+            slot.key_id,
+            provider.id()
+        )));
+    }
+    Ok(provider)
+}
+
+fn context(keyring: &KeyringId) -> Vec<u8> {
+    [b"conclave seal slot 1\0".as_slice(), keyring].concat()
+}
+
+/// Bounds a provider's time, and the length of its error.
+async fn bounded<T>(call: impl Future<Output = Result<T, ProviderError>>) -> Result<T, String> {
+    match tokio::time::timeout(KEY_TIMEOUT, call).await {
+        Ok(result) => result.map_err(|error| error.to_string().chars().take(ERROR_CHARACTERS_MAX).collect()),
+        Err(_) => Err(format!("no response within {} s", KEY_TIMEOUT.as_secs())),
+    }
+}
+
+/// Wraps `key`, and verifies that the result unwraps. A credential may allow one without the other.
+async fn wrap_verified(provider: &dyn SealProvider, key: &Key, keyring: &KeyringId) -> Result<Vec<u8>, String> {
+    let context = context(keyring);
+    bounded(async {
+        let wrapped = provider.wrap(key, &context).await?;
+        let problem = if !(1..=WRAPPED_BYTES_MAX).contains(&wrapped.len()) {
+            format!("the wrapped key must have 1 to {WRAPPED_BYTES_MAX} bytes")
+        } else if wrapped.windows(32).any(|part| part == key.as_bytes()) {
+            "it returned the key unencrypted".to_owned()
+        } else if provider.unwrap(&wrapped, &context).await? != *key {
+            WRONG_KEY.to_owned()
+        } else {
+            return Ok(wrapped);
+        };
+        Err(ProviderError::Unavailable(problem))
+    })
+    .await
+}
+
+/// Tries a configured key with a random value.
+pub(super) async fn probe(configured: &ConfiguredSlot, keyring: &Keyring) -> Result<(), String> {
+    let provider = configured.provider.clone()?;
+    let wrapped = wrap_verified(&*provider, &Key::random(), keyring.id()).await;
+    wrapped.map(drop)
+}
+
+pub fn unusable_slot_error(name: &str, reason: &str) -> SealError {
+    SealError::Slot(format!(
+        "this node cannot use the seal slot {name}: {reason}; nothing was changed"
+    ))
+}
+
+/// Returns `slot` with the holders' key of `keyring`, wrapped by `provider`.
+pub async fn wrap_slot(slot: &Slot, provider: &dyn SealProvider, keyring: &Keyring) -> Result<Slot, SealError> {
+    let wrapped = wrap_verified(provider, &keyring.holders_key(), keyring.id()).await;
+    let mut slot = slot.clone();
+    slot.wrapped = wrapped.map_err(|reason| unusable_slot_error(&slot.name, &reason))?;
+    Ok(slot)
+}
+
+/// Wraps the holders' key of `keyring` in each slot that does not have it yet.
+pub async fn wrap_missing(
+    source: &dyn SealSource,
+    slots: &SlotList,
+    keyring: &Keyring,
+) -> Result<SlotList, SealError> {
+    if !slots.has_valid_names() {
+        return Err(SealError::Slot(format!(
+            "there must be 1 to {SLOTS_MAX} seal slots, with different and valid names"
+        )));
+    }
+    let mut wrapping = Vec::new();
+    for slot in slots.iter() {
+        wrapping.push(wrap_if_missing(source, slot, keyring));
+    }
+    Ok(SlotList::new(try_join_all(wrapping).await?))
+}
+
+async fn wrap_if_missing(source: &dyn SealSource, slot: &Slot, keyring: &Keyring) -> Result<Slot, SealError> {
+    if !slot.wrapped.is_empty() {
+        return Ok(slot.clone());
+    }
+    let provider = provider_of(source, slot).map_err(|outcome| {
+        unusable_slot_error(&slot.name, outcome.error().unwrap_or("it is not in the node's configuration"))
+    })?;
+    wrap_slot(slot, &*provider, keyring).await
+}
+
+/// Checks that this node's key for a slot returns the holders' key of `keyring`.
+pub(super) async fn check_slot(source: &dyn SealSource, slot: &Slot, keyring: &Keyring) -> SlotCheck {
+    let outcome = match provider_of(source, slot) {
+        Err(outcome) => outcome,
+        // A keyring without slots has only this key file, whose ID is a hash of the key.
+        Ok(_) if slot.wrapped.is_empty() => CheckOutcome::Usable,
+        Ok(provider) => match bounded(provider.unwrap(&slot.wrapped, &context(keyring.id()))).await {
+            Ok(key) if key == keyring.holders_key() => CheckOutcome::Usable,
+            Ok(_) => CheckOutcome::Failed(WRONG_KEY.to_owned()),
+            Err(reason) => CheckOutcome::Failed(reason),
+        },
+    };
+    SlotCheck::of(slot, outcome)
+}
+
+/// Decrypts the keyring with whichever automatic slot opens first, so that one that hangs delays nothing.
+///
+/// # Errors
+/// None opens. The error has the result for each.
+pub async fn open_any(
+    source: &dyn SealSource,
+    stored: &StoredKeyring,
+    slots: &SlotList,
+) -> Result<Keyring, Vec<SlotCheck>> {
+    let mut attempts = FuturesUnordered::new();
+    for slot in slots.automatic() {
+        attempts.push(open(source, stored, slots, slot));
+    }
+    let mut failures = Vec::new();
+    while let Some(opened) = attempts.next().await {
+        match opened {
+            Ok(keyring) => return Ok(keyring),
+            Err(failure) => failures.push(failure),
+        }
+    }
+    failures.sort_by(|a, b| a.slot.cmp(&b.slot));
+    Err(failures)
+}
+
+async fn open(
+    source: &dyn SealSource,
+    stored: &StoredKeyring,
+    slots: &SlotList,
+    slot: &Slot,
+) -> Result<Keyring, SlotCheck> {
+    let failed = |reason: String| SlotCheck::of(slot, CheckOutcome::Failed(reason));
+    let provider = provider_of(source, slot).map_err(|outcome| SlotCheck::of(slot, outcome))?;
+    let holders_key = bounded(provider.unwrap(&slot.wrapped, &context(stored.keyring_id()))).await;
+    let unlocked = slots.clone().unlock(holders_key.map_err(failed)?);
+    let keyring = stored.decrypt(&*unlocked).await;
+    keyring.map_err(|_| failed("the key that it returned does not decrypt the keyring".to_owned()))
+}

@@ -1,0 +1,182 @@
+//! The slots, each member's results and the warnings that follow from them.
+
+use super::{CheckOutcome, Slot, SlotCheck, SlotList, keys::KEY_TIMEOUT, reports};
+use crate::{SealError, SealedReason, Sealer, SlotKind, stored_keyring::KeyringSlot};
+use std::{collections::BTreeSet, time::Duration};
+use tokio::time::{Instant, sleep};
+
+/// How long members have to respond to a request for a check.
+const RESPONSE_TIMEOUT: Duration = KEY_TIMEOUT.saturating_add(Duration::from_secs(3));
+/// A member that the leader has not heard from for this long is not waited for.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The cluster's slots, and what each member reports about them.
+#[derive(Clone, Debug, Default)]
+pub struct SlotOverview {
+    /// Empty if the cluster has no keyring.
+    pub slots: Vec<Slot>,
+    /// In the order of their names.
+    pub members: Vec<MemberChecks>,
+}
+
+/// One member's latest check.
+#[derive(Clone, Debug)]
+pub struct MemberChecks {
+    pub name: String,
+    /// In milliseconds since 1970. `None` if the member has reported nothing.
+    pub checked_ms: Option<u64>,
+    pub checks: Vec<SlotCheck>,
+}
+
+impl MemberChecks {
+    pub(super) fn opens(&self, slot: &Slot) -> bool {
+        self.checks.iter().any(|check| check.opens(slot))
+    }
+}
+
+impl SlotOverview {
+    /// What an operator should fix.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if let [only] = self.slots.as_slice()
+            && !matches!(only.kind, SlotKind::File | SlotKind::Shares)
+        {
+            warnings.push(format!(
+                "{} is the only seal slot: if its key is lost, so are the cluster and its backups. Create recovery keys with \
+                 `conclave seal add shares`",
+                only.name
+            ));
+        }
+        let mut unused: BTreeSet<&String> = BTreeSet::new();
+        for MemberChecks { name, checks, .. } in &self.members {
+            for SlotCheck { slot, outcome, .. } in checks {
+                match outcome {
+                    CheckOutcome::Failed(reason) => {
+                        warnings.push(format!("{name} cannot open the seal slot {slot}: {reason}"));
+                    }
+                    CheckOutcome::NotAdded(_) => unused.extend([slot]),
+                    CheckOutcome::Usable | CheckOutcome::NotConfigured => {}
+                }
+            }
+            let has = |wanted: fn(&CheckOutcome) -> bool| checks.iter().any(|check| wanted(&check.outcome));
+            if has(|outcome| *outcome == CheckOutcome::NotConfigured)
+                && !has(|outcome| matches!(outcome, CheckOutcome::Usable | CheckOutcome::Failed(_)))
+            {
+                warnings.push(format!(
+                    "{name} has the key of no seal slot in its configuration, and will not unseal automatically"
+                ));
+            }
+        }
+        warnings.extend(unused.into_iter().map(|slot| {
+            format!(
+                "the seal key {slot} is configured, but has no slot. Run `conclave seal add {slot}`, or remove it from the \
+                 configuration"
+            )
+        }));
+        warnings
+    }
+}
+
+impl Sealer {
+    /// Returns the slots and the latest results from this node's state. A sealed node knows only its own results.
+    pub fn slot_overview(&self) -> Result<SlotOverview, SealedReason> {
+        let mut overview = self.reported_since(0)?;
+        if let Some(state) = &self.slot_state
+            && let Some(own) = overview.members.iter_mut().find(|member| member.name == state.node_name)
+        {
+            let latest = state.latest().clone();
+            (own.checked_ms, own.checks) = (latest.checked_ms, latest.checks);
+        }
+        // Results from before the last change of the slots would mislead.
+        let slots = &overview.slots;
+        let is_current = |check: &SlotCheck| match slots.iter().find(|slot| slot.name == check.slot) {
+            Some(slot) => slot.key_id == check.key_id,
+            None => matches!(check.outcome, CheckOutcome::NotAdded(_)),
+        };
+        for member in &mut overview.members {
+            member.checks.retain(is_current);
+        }
+        Ok(overview)
+    }
+
+    /// Has every member check its slots now. A member that does not respond has no results.
+    pub async fn test_slots(&self, deadline: Instant) -> Result<SlotOverview, SealError> {
+        let index = reports::request(self, deadline).await?;
+        self.cluster.wait_applied(index, deadline).await;
+        let began = Instant::now();
+        let mut silent = None;
+        loop {
+            let overview = self.reported_since(index)?;
+            let is_settled = |member: &MemberChecks| {
+                let is_silent = |silent: &BTreeSet<String>| silent.contains(&member.name);
+                member.checked_ms.is_some() || silent.as_ref().is_some_and(is_silent)
+            };
+            if overview.members.iter().all(is_settled) || began.elapsed() >= RESPONSE_TIMEOUT {
+                return Ok(overview);
+            }
+            if silent.is_none() && began.elapsed() >= SILENCE_MAX + POLL_INTERVAL * 10 {
+                silent = Some(self.silent_members().await);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// The kind of slot that unseals this node without an operator, or that will once the cluster is initialized. An external
+    /// key takes precedence over a key file.
+    pub fn automatic_seal_kind(&self) -> Option<SlotKind> {
+        if self.source.is_held_by_people() {
+            return None;
+        }
+        let slots = self.loaded_keyring().map(|held| held.slots());
+        let kinds: Vec<SlotKind> = match slots.ok().or_else(|| self.stored_slots().ok().flatten()) {
+            Some(slots) => slots.automatic().map(|slot| slot.kind).collect(),
+            None => self.source.slots().iter().map(|key| key.kind).collect(),
+        };
+        kinds.into_iter().min_by_key(|kind| *kind == SlotKind::File)
+    }
+
+    fn stored_slots(&self) -> Result<Option<SlotList>, SealedReason> {
+        Ok(match self.look_up_keyring()?.found {
+            KeyringSlot::Keyring(stored) => Some(stored.slots()),
+            KeyringSlot::Nothing | KeyringSlot::NoKeyring(_) => None,
+        })
+    }
+
+    /// The overview with the reports of checks that began at `index` or later.
+    fn reported_since(&self, index: u64) -> Result<SlotOverview, SealedReason> {
+        let (view, keyring) = (self.cluster.view(), self.keyring().ok());
+        let raft = self.cluster.current_status().raft;
+        let cluster_id = raft.cluster_id.map(|id| id.to_string()).unwrap_or_default();
+        let names: BTreeSet<&String> = raft.members.values().map(|member| &member.record.name).collect();
+        let members = names.into_iter().map(|name| {
+            let report = keyring
+                .as_ref()
+                .and_then(|keyring| reports::read(&view, keyring, &cluster_id, name).ok().flatten())
+                .filter(|report| report.index >= index);
+            MemberChecks {
+                name: name.clone(),
+                checked_ms: report.as_ref().map(|report| report.checked_ms),
+                checks: report.map(|report| report.checks).unwrap_or_default(),
+            }
+        });
+        let slots = self.stored_slots()?;
+        Ok(SlotOverview {
+            slots: slots.iter().flat_map(SlotList::iter).cloned().collect(),
+            members: members.collect(),
+        })
+    }
+
+    async fn silent_members(&self) -> BTreeSet<String> {
+        let statuses = self.cluster.member_status(Instant::now() + SILENCE_MAX).await;
+        let raft = self.cluster.current_status().raft;
+        let mut silent = BTreeSet::new();
+        for status in statuses.unwrap_or_default() {
+            let silence = status.last_acknowledged_ms.map(Duration::from_millis);
+            if Some(status.raft_id) != raft.leader && silence.is_none_or(|silence| silence >= SILENCE_MAX) {
+                silent.extend(raft.members.get(&status.raft_id).map(|member| member.record.name.clone()));
+            }
+        }
+        silent
+    }
+}
