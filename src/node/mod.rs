@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `config_source` | the configuration file and its overrides |
 //! | `signals` | SIGHUP reloads; SIGTERM and SIGINT stop |
-//! | `reload` | reloads certificates, grants and the seal key's path |
+//! | `reload` | reloads certificates, grants and the seal keys |
 //! | `open_files` | raises and checks the file descriptor limit |
 //! | `audit_events` | audit entries for the node's own actions |
 //! | `runtime_file` | `runtime.json`, with the process ID and addresses |
@@ -38,7 +38,7 @@ use conclave_config_check::{self as config_check, Finding, Severity};
 use conclave_identity::{Authenticator, CrudSettings, DevelopmentMode, Revocations, Tailscale};
 use conclave_process::{hardening, telemetry};
 use conclave_raft::transport::{certificates::Certificates, tls::Revocations as NodeRevocations};
-use conclave_seal::{KeyFiles, SealOptions, SealSource, Sealer, ShamirSealSource};
+use conclave_seal::{KeyFiles, NodeSealSource, SealOptions, Sealer, SlotOptions};
 use conclave_server::{ApiCaFiles, Listener, RequestGuard, Slots, Tls};
 use conclave_service::{
     devices::{self, DeviceAuthenticator, DeviceCa, DeviceSettings, Devices},
@@ -201,16 +201,22 @@ impl Node {
         let revocations = Revocations::follow(cluster.clone(), certificates.clone(), authorities, bound)
             .map_err(start("cannot load the revoked certificates".to_owned()))?;
         let key_files = Arc::new(KeyFiles::new(config.seal.key_file.clone()));
-        let seal_source: Arc<dyn SealSource> = if config.seal.shares {
-            Arc::new(ShamirSealSource)
-        } else {
-            key_files.clone()
-        };
+        let external_keys = conclave_seal_providers::configured_slots(&config);
+        let seal_source = Arc::new(NodeSealSource::new(
+            key_files.clone(),
+            config.seal.shares,
+            external_keys,
+        ));
         let options = SealOptions {
-            source: seal_source,
+            source: seal_source.clone(),
             reseal_bytes_per_s: config.seal.reseal_bytes_per_s,
         };
-        let sealer = Sealer::start(cluster.clone(), options);
+        let slot_options = SlotOptions {
+            node_name: config.node_name.clone(),
+            data_dir: config.data_dir.clone(),
+            check_every: Duration::from_millis(config.seal.check_every_ms),
+        };
+        let sealer = Sealer::start_with_slots(cluster.clone(), options, &slot_options);
         let operations = Operations::start(
             cluster.clone(),
             sealer.clone(),
@@ -337,7 +343,13 @@ impl Node {
             cluster_name: config.cluster_name.clone(),
         });
         metrics::set_grants_gauges(&app.grants.status());
-        let reloader = Arc::new(Reloader::new(source, config.clone(), app.clone(), tls.clone()));
+        let reloader = Arc::new(Reloader::new(
+            source,
+            config.clone(),
+            app.clone(),
+            tls.clone(),
+            seal_source,
+        ));
 
         let listeners = tokio_util::task::TaskTracker::new();
         let router = router_with(app.clone(), backends);

@@ -1,4 +1,4 @@
-//! Handles SIGHUP: reloads certificates, grants and the seal key's path, and tries to unseal.
+//! Handles SIGHUP: reloads certificates, grants and the seal keys' settings, and tries to unseal.
 //!
 //! A reload rejects whatever startup would reject. The previous content then stays in effect, and the log,
 //! `conclave status` and a metric report the error.
@@ -7,6 +7,7 @@ use super::{ConfigSource, audit_events};
 use conclave_api::AppState;
 use conclave_config::{self as config, Config};
 use conclave_config_check::{self as config_check, Severity};
+use conclave_seal::NodeSealSource;
 use conclave_server::Tls;
 use conclave_service::metric_definitions as metrics;
 use std::{fs, os::unix::fs::MetadataExt, path::Path, sync::Arc, time::Duration};
@@ -23,18 +24,26 @@ pub(super) struct Reloader {
     config: Config,
     app: Arc<AppState>,
     tls: Arc<Tls>,
+    seal_source: Arc<NodeSealSource>,
 }
 
 /// The polling interval for a grants file that was unreadable at startup, or that `grants.follow` watches.
 const GRANTS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Reloader {
-    pub(super) fn new(source: ConfigSource, config: Config, app: Arc<AppState>, tls: Arc<Tls>) -> Self {
+    pub(super) fn new(
+        source: ConfigSource,
+        config: Config,
+        app: Arc<AppState>,
+        tls: Arc<Tls>,
+        seal_source: Arc<NodeSealSource>,
+    ) -> Self {
         Self {
             source,
             config,
             app,
             tls,
+            seal_source,
         }
     }
 
@@ -57,6 +66,8 @@ impl Reloader {
         self.app.not_reloaded.set(not_reloaded);
         metrics::count_reload(succeeded);
         if let Ok(config) = config {
+            let external_keys = conclave_seal_providers::configured_slots(&config);
+            self.seal_source.configure(config.seal.shares, external_keys);
             self.app.key_files.configure(config.seal.key_file);
         }
         self.app.sealer.retry();

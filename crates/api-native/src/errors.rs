@@ -213,9 +213,10 @@ impl From<SealError> for NativeError {
     fn from(error: SealError) -> Self {
         match error {
             SealError::Sealed(reason) => reason.into(),
-            SealError::Contended | SealError::NeedsNewShares | SealError::KeyReplaced => {
-                Self::new(ErrorCode::Conflict, error.to_string())
-            }
+            SealError::Contended
+            | SealError::NeedsNewShares
+            | SealError::KeyReplaced
+            | SealError::Slot(_) => Self::new(ErrorCode::Conflict, error.to_string()),
             SealError::Propose(error) => OperationError::from(error).into(),
             SealError::Damaged(reason) => OperationError::Damaged(reason).into(),
         }

@@ -15,6 +15,7 @@
 //! | `cluster` | membership, leadership transfer and verification |
 //! | `backup` | downloading a backup |
 //! | `seal` | seal status and key rotation |
+//! | `seal_slots` | listing, testing, adding and removing seal slots |
 //! | `secrets` | adding an inactive version; deleting a secret |
 //! | `store` | the secrets of any mount and namespace |
 //! | `views` | read-only views of the caller, mounts, namespaces, policies and grants |
@@ -52,6 +53,7 @@ mod mounts;
 mod proofs;
 mod reports;
 mod seal;
+mod seal_slots;
 mod secrets;
 mod status;
 mod store;
@@ -161,6 +163,10 @@ pub fn router() -> Router<Arc<AppState>> {
         .route("seal/rotate", Operate, post(seal::rotate))
         .route("seal/rotate-after-leak", Operate, post(seal::rotate_after_leak))
         .route("seal/rekey", Operate, post(seal::rekey))
+        .route("seal/slots", Operate, get(seal_slots::list))
+        .route("seal/slots/test", Operate, post(seal_slots::test))
+        .route("seal/slots/add", Operate, post(seal_slots::add))
+        .route("seal/slots/remove", Operate, post(seal_slots::remove))
         .route("certificates", Operate, get(certificates::list))
         .route("certificates/revoke", Operate, post(certificates::revoke))
         .route("certificates/rotate", Operate, post(certificates::rotate))

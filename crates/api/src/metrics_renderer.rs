@@ -54,6 +54,7 @@ impl MetricsRenderer {
         metrics::set_node_gauges(&cluster.status().borrow());
         let data_key_made_ms = sealer.data_key_made_ms();
         metrics::set_seal_gauges(&sealer.status().borrow(), data_key_made_ms);
+        metrics::set_seal_slot_gauges(&sealer.slot_checks());
         metrics::set_certificate_expiry(self.tls.current().expires);
         metrics::set_dropped_log_lines(telemetry::dropped_lines());
         metrics::set_stream_gauges(streams.count(), streams.lag_records());

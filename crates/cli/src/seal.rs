@@ -1,8 +1,10 @@
-//! `conclave seal`: seal key generation, seal status, sealing and unsealing, key rotation and rekeying.
+//! `conclave seal`: seal key generation, seal status, sealing and unsealing, slots, key rotation and rekeying.
 
 mod init;
+mod slots;
 mod unseal;
 
+pub use slots::{fetch_slots, summarize_slots};
 pub use unseal::UnsealProgress;
 
 use super::{
@@ -20,7 +22,7 @@ use conclave_seal::KeyFile;
 use serde_json::json;
 use std::{future::Future, path::PathBuf, time::Duration};
 
-/// Initialize, unseal and seal nodes, and rotate keys
+/// Initialize, unseal and seal nodes, manage seal slots, and rotate keys
 #[derive(Args, Debug)]
 pub struct Seal {
     #[command(subcommand)]
@@ -29,10 +31,11 @@ pub struct Seal {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Initialize a cluster that has a Shamir seal, and print its unseal keys and first root token
+    /// Initialize a cluster, and print its unseal keys and first root token
     ///
-    /// Run it once, after the first start. It needs no credential. The keys are returned once, and the cluster does not store
-    /// them.
+    /// Run it once, after the first start, unless seal.key_file is the only seal setting. It needs no credential. The keys are
+    /// returned once, and the cluster does not store them. Each other key in the node's configuration gets a seal slot; the
+    /// nodes then unseal automatically, and the unseal keys are for recovery.
     Init(init::Init),
     /// Enter unseal keys at every sealed node. Exits with 6 while a node stays sealed
     ///
@@ -43,6 +46,28 @@ enum Action {
     ///
     /// A sealed node still votes and replicates. Requires `operate`, or a token with `sudo` on sys/seal.
     Seal(unseal::SealNodes),
+    /// List the seal slots, any one of which opens the keyring, and the members that opened each at their last check
+    List {
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Make every member try its seal slots now. Exits with 6 if a key fails or a member does not respond
+    ///
+    /// It also tries configured keys that have no slot yet. A failure seals no node.
+    Test {
+        #[command(flatten)]
+        connection: Connection,
+    },
+    /// Add a seal slot. Exits with 6 while more unseal keys must approve it
+    ///
+    /// Put the key into every node's configuration and reload the nodes first. A slot opens all data, so this requires `operate`
+    /// and all permissions on all secrets. If the cluster has unseal keys, a threshold of them must approve: the node collects
+    /// them, so that each holder can run the same command on their own host.
+    Add(slots::Add),
+    /// Remove a seal slot, if every member opens a remaining one. Exits with 6 while more unseal keys must approve it
+    ///
+    /// It needs the same permissions and approval as `conclave seal add`.
+    Remove(slots::Remove),
     /// Generate a seal key file
     ///
     /// Writes 32 random bytes with mode 0600, and never overwrites a file. Keep a copy: without the key, the
@@ -97,6 +122,10 @@ impl Seal {
             Action::Init(command) => command.run(format).await,
             Action::Unseal(command) => command.run(format).await,
             Action::Seal(command) => command.run(format).await,
+            Action::List { connection } => slots::list(&connection, format).await,
+            Action::Test { connection } => slots::test(&connection, format).await,
+            Action::Add(command) => command.run(format).await,
+            Action::Remove(command) => command.run(format).await,
             Action::GenerateKey { output, file } => {
                 let file = output.or(file).expect("clap requires one of them");
                 let (id, stream) = match NewFile::special(&file)? {
@@ -155,7 +184,7 @@ impl Seal {
                 if after_leak && format == Format::Text {
                     eprintln!(
                         "The new keys are encrypted with the seal key {}. If that is the key that leaked, \
-                         run `conclave seal rekey`, and then this command again.",
+                         run `conclave seal rekey` (or remove its slot), and then this command again.",
                         status.seal_key_id.as_deref().unwrap_or("?")
                     );
                 }

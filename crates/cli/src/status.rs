@@ -67,6 +67,11 @@ impl Status {
                 for standby in &standbys.standbys {
                     super::output::write_line(&super::standby::describe(standby))?;
                 }
+                if let Some(seal) = super::seal::fetch_slots(&client, &answers).await {
+                    for line in super::seal::summarize_slots(&seal, seal.slots.len() > 1) {
+                        super::output::write_line(&line)?;
+                    }
+                }
                 if let Some(note) = differing_grants(&addresses, &answers) {
                     super::output::write_line(&note)?;
                 }

@@ -93,6 +93,7 @@ mod join;
 mod keyed;
 mod native;
 mod report;
+mod seal_slots;
 mod setec;
 mod setec_server;
 mod settings;

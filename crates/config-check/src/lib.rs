@@ -1,7 +1,9 @@
 //! Validates a configuration beyond its syntax: missing keys, contradictions, unusable files and unsafe
 //! settings. `conclave config check` runs these checks, and the server does not start if they find an error.
 //!
-//! May depend on `conclave-server` and the crates below it.
+//! May depend on `conclave-server`, `conclave-seal-providers` and the crates below them.
+
+mod seal_slots;
 
 use conclave_config::{
     ClientCaBundle, Config, ConfigError, FILE_LIMIT_BYTES, Override, RootToken, check_ca_separation,
@@ -449,19 +451,25 @@ impl<'a> Checker<'a> {
     }
 
     fn check_seal(&mut self, config: &Config) {
-        let Some(key_file) = &config.seal.key_file else {
-            if config.seal.shares {
-                return;
+        for (key, message) in seal_slots::errors(config) {
+            self.error(&key, message);
+        }
+        for (key, message) in conclave_seal_providers::check_files(config) {
+            self.warning(&key, message);
+        }
+        let seal = &config.seal;
+        let has_other_keys = !(seal.transit.is_empty() && seal.awskms.is_empty() && seal.command.is_empty());
+        let Some(key_file) = &seal.key_file else {
+            if !seal.shares && !has_other_keys {
+                self.warning("seal.key_file", "is missing: the node starts sealed");
             }
-            self.warning("seal.key_file", "is missing: the node starts sealed");
             return;
         };
-        if config.seal.shares {
-            self.error(
+        if seal.shares {
+            self.warning(
                 "seal.shares",
-                "cannot be combined with seal.key_file: choose unseal keys or automatic unsealing",
+                "is combined with seal.key_file: if the file has a slot, the node unseals without unseal keys",
             );
-            return;
         }
         match KeyFile::load(key_file) {
             Ok(_) => {}
@@ -654,6 +662,7 @@ impl<'a> Checker<'a> {
             ("limits.send_timeout_ms", limits.send_timeout_ms),
             ("cluster.staleness_bound_ms", cluster.staleness_bound_ms),
             ("cluster.clock_skew_bound_ms", cluster.clock_skew_bound_ms),
+            ("seal.check_every_ms", config.seal.check_every_ms),
             ("seal.reseal_bytes_per_s", config.seal.reseal_bytes_per_s),
             ("cluster.scrub_bytes_per_s", cluster.scrub_bytes_per_s),
             ("audit.limit_bytes", config.audit.limit_bytes),
@@ -974,7 +983,7 @@ key_file = "seal.key"
             (
                 "[seal]",
                 "[seal]\nshares = true",
-                "node.toml:17: error: seal.shares: cannot be combined with seal.key_file",
+                "node.toml:17: warning: seal.shares: is combined with seal.key_file",
             ),
             (
                 "[seal]",

@@ -98,11 +98,15 @@ impl Sealer {
             None => (None, Vec::new()),
         };
         let began = Instant::now();
-        let lock = self.first_lock(share_lock, &keyring).await?.unlock_with_keyring(&keyring);
+        let lock = self
+            .first_lock(share_lock, &keyring)
+            .await?
+            .unlock_with_keyring(&keyring);
         // A slow KMS must not cause an unknown outcome, which would lose the shares.
         let deadline = deadline + began.elapsed();
         for _ in 0..Self::WRITE_TRIES {
-            let Command { guards, mut steps } = stored_keyring::create_command(&keyring, None, &*lock).await?;
+            let Command { guards, mut steps } =
+                stored_keyring::create_command(&keyring, None, &*lock).await?;
             steps.extend(also(&keyring));
             let answer = self.cluster.propose(Command { guards, steps }, deadline).await;
             match answer.map(|answer| answer.outcome) {
@@ -135,16 +139,23 @@ impl Sealer {
     }
 
     /// The first keyring's lock: the Shamir seal alone if the node has no other key, and otherwise slots.
-    async fn first_lock(&self, shares: Option<ShareLock>, keyring: &Keyring) -> Result<KeyringLock, SealError> {
+    async fn first_lock(
+        &self,
+        shares: Option<ShareLock>,
+        keyring: &Keyring,
+    ) -> Result<KeyringLock, SealError> {
         let configured = self.source.slots();
         if configured.is_empty() {
-            let no_key = || SealError::Slot("the node has no seal key, so unseal keys are required".to_owned());
+            let no_key =
+                || SealError::Slot("the node has no seal key, so unseal keys are required".to_owned());
             return shares.map(KeyringLock::Shares).ok_or_else(no_key);
         }
         self.require_slot_support()?;
         let mut list = Vec::new();
         for key in configured {
-            let provider = key.provider.map_err(|reason| slots::unusable_slot_error(&key.name, &reason))?;
+            let provider = key
+                .provider
+                .map_err(|reason| slots::unusable_slot_error(&key.name, &reason))?;
             list.push(Slot::unwrapped(&key.name, key.kind, provider.id()));
         }
         list.extend(shares.as_ref().map(Slot::of_shares));

@@ -60,6 +60,7 @@ pub use shares::{
     Share, ShareError, ShareProgress, SplitRequest, VerificationResult,
 };
 pub use slots::{
-    CheckOutcome, MemberChecks, NodeSealSource, SLOTS_MAX, Slot, SlotCheck, SlotOptions, SlotOverview, is_valid_slot_name,
+    CheckOutcome, MemberChecks, NodeSealSource, SLOTS_MAX, Slot, SlotCheck, SlotOptions, SlotOverview,
+    is_valid_slot_name,
 };
 pub use stored_keyring::{SYSTEM_NAMESPACE, seal_key_id_of, seal_slots_of};

@@ -4,8 +4,8 @@ use super::{
     KeyFile, Keyring, Share,
     keyring_lock::KeyringLock,
     provider::{SealProvider, SealSource},
-    slots::{self, CheckOutcome, SlotCheck},
     shares::parameters_from_id,
+    slots::{self, CheckOutcome, SlotCheck},
     stored_keyring::{KeyringLookup, KeyringSlot, StoredKeyring},
 };
 use conclave_cluster::state::StateView;
@@ -59,7 +59,9 @@ impl EncryptedKeyring {
     pub async fn decrypt_with_slots(&self, source: &dyn SealSource) -> Result<Keyring, NoSlotOpens> {
         let opened = slots::open_any(source, &self.0, &self.0.slots()).await;
         opened.map_err(|failures| NoSlotOpens {
-            is_any_configured: failures.iter().any(|check| check.outcome != CheckOutcome::NotConfigured),
+            is_any_configured: failures
+                .iter()
+                .any(|check| check.outcome != CheckOutcome::NotConfigured),
             reasons: SlotCheck::describe_failures(&failures),
         })
     }

@@ -28,7 +28,9 @@ pub enum SealedReason {
     #[error("an operator sealed it; run `conclave seal retry` or restart the node to unseal it")]
     Closed,
     /// An operator sealed a node whose keyring has slots, which lasts across restarts.
-    #[error("an operator sealed it, and a restart does not unseal it; run `conclave seal retry`, or enter unseal keys")]
+    #[error(
+        "an operator sealed it, and a restart does not unseal it; run `conclave seal retry`, or enter unseal keys"
+    )]
     ClosedUntilRetry,
     /// No seal key is configured.
     #[error("no seal key is configured")]

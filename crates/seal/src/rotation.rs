@@ -153,7 +153,9 @@ impl Sealer {
             let provider = match (&wrapping, &lock) {
                 (Wrapping::By(provider), None | Some(KeyringLock::Shares(_))) => *provider,
                 _ => {
-                    made = self.next_provider(&stored, lock.as_ref(), &wrapping, &held, &keyring).await?;
+                    made = self
+                        .next_provider(&stored, lock.as_ref(), &wrapping, &held, &keyring)
+                        .await?;
                     &*made
                 }
             };
@@ -199,7 +201,9 @@ impl Sealer {
         let has_new_holders_key = keyring.holders_key() != held.keyring.holders_key();
         let slots = match (wrapping, lock) {
             (Wrapping::Kept, None) => return Ok(self.source.with_id(stored.seal_key_id())?),
-            (Wrapping::Kept, Some(_)) if has_new_holders_key && has_shares => return Err(SealError::NeedsNewShares),
+            (Wrapping::Kept, Some(_)) if has_new_holders_key && has_shares => {
+                return Err(SealError::NeedsNewShares);
+            }
             (Wrapping::Kept, Some(_)) if has_new_holders_key => current.for_new_holders_key(),
             (Wrapping::Kept, Some(lock)) => return Ok(lock.unlock_with_keyring(keyring)),
             (Wrapping::Dealt { replaces, .. }, _) if !has_share_key(&current, replaces) => {
@@ -211,7 +215,11 @@ impl Sealer {
                     return Ok(Arc::new(new.unlock_with_keyring(keyring)));
                 }
                 let slots = current.with(Slot::of_shares(&new));
-                if has_new_holders_key { slots.for_new_holders_key() } else { slots }
+                if has_new_holders_key {
+                    slots.for_new_holders_key()
+                } else {
+                    slots
+                }
             }
             // With unseal keys, a new key file needs their approval like any new slot.
             (Wrapping::By(_), _) if has_shares || current.get(SlotKind::File.as_str()).is_none() => {
@@ -224,7 +232,9 @@ impl Sealer {
             (Wrapping::By(provider), _) => {
                 current.with(slots::wrap_slot(&Slot::of_file(provider.id()), *provider, keyring).await?)
             }
-            (Wrapping::Edited { expected, .. }, _) if current != **expected => return Err(SealError::Contended),
+            (Wrapping::Edited { expected, .. }, _) if current != **expected => {
+                return Err(SealError::Contended);
+            }
             (Wrapping::Edited { edit, .. }, _) => edit.apply(&current, keyring),
         };
         let slots = slots::wrap_missing(&*self.source, &slots, keyring).await?;

@@ -12,12 +12,12 @@ use super::{
     attempt::{AttemptResult, NextAction},
     cache_eviction::{self, PlaintextCache},
     keyring::Keyring,
+    keyring_lock::KeyringLock,
     loaded_keyring::LoadedKeyring,
     provider::{SealProvider, SealSource},
     reason::SealedReason,
     reencrypt,
     shares::ShareAttempts,
-    keyring_lock::KeyringLock,
     slots::{self, SlotOptions, SlotState},
     stored_keyring::KeyringSlot,
     unseal::closed_reason,
@@ -217,6 +217,11 @@ impl Sealer {
         }
     }
 
+    /// Whether this node's configuration has a key that can have a slot.
+    pub fn has_slot_keys(&self) -> bool {
+        !self.source.slots().is_empty()
+    }
+
     /// Subscribes to the seal status.
     pub fn status(&self) -> watch::Receiver<SealStatus> {
         self.status.subscribe()
@@ -247,7 +252,10 @@ impl Sealer {
         let _one_at_a_time = self.attempt.lock().await;
         self.in_hand.discard_all();
         self.is_closed.store(true, Ordering::Release);
-        let lock = match (self.loaded_keyring(), self.look_up_keyring().map(|lookup| lookup.found)) {
+        let lock = match (
+            self.loaded_keyring(),
+            self.look_up_keyring().map(|lookup| lookup.found),
+        ) {
             (Ok(held), _) => held.lock,
             (Err(_), Ok(KeyringSlot::Keyring(stored))) => stored.lock(),
             (Err(_), _) => None,

@@ -32,17 +32,27 @@ impl Sealer {
     /// Returns the state of the Shamir seal, or `None` if no unseal keys open the keyring or are expected to.
     pub fn shared_seal(&self) -> Option<ShamirSealState> {
         let reason = match self.loaded_keyring() {
-            Ok(held) => return Some(ShamirSealState::Open(held.lock?.share_lock()?.key_info().sharing())),
+            Ok(held) => {
+                return Some(ShamirSealState::Open(
+                    held.lock?.share_lock()?.key_info().sharing(),
+                ));
+            }
             Err(SealedReason::NotInitialised) => return Some(ShamirSealState::NotInitialised),
             Err(reason) => reason,
         };
         match self.stored_lock() {
-            Ok((key, lock)) if matches!(lock, KeyringLock::Slots(_)) || matches!(reason, SealedReason::AwaitsShares(_)) => {
-                Some(ShamirSealState::Sealed(self.in_hand.unseal_progress(&self.operators_key(&key).0)))
+            Ok((key, lock))
+                if matches!(lock, KeyringLock::Slots(_))
+                    || matches!(reason, SealedReason::AwaitsShares(_)) =>
+            {
+                Some(ShamirSealState::Sealed(
+                    self.in_hand.unseal_progress(&self.operators_key(&key).0),
+                ))
             }
             stored => {
                 let may_have_shares = stored.is_ok() || self.data_key_made_ms().is_none();
-                let is_expected = self.source.is_held_by_people() || self.source.awaits_init() && may_have_shares;
+                let is_expected =
+                    self.source.is_held_by_people() || self.source.awaits_init() && may_have_shares;
                 is_expected.then_some(ShamirSealState::Unknown)
             }
         }
@@ -281,9 +291,7 @@ impl Sealer {
             .await
             .map_err(SealError::from)?;
         match self.look_up_keyring()?.found {
-            KeyringSlot::Keyring(stored) if stored.verify_writer(&keyring) => {
-                Ok(lock_of(&stored)?.0)
-            }
+            KeyringSlot::Keyring(stored) if stored.verify_writer(&keyring) => Ok(lock_of(&stored)?.0),
             // The keyring is lost, and the unseal loop is about to restore it.
             _ => Err(SealError::Contended.into()),
         }

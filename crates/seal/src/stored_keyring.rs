@@ -17,9 +17,9 @@ use super::{
     cipher::{self, Binding, KeyringId, Kind},
     key::Key,
     keyring::Keyring,
+    keyring_lock::KeyringLock,
     provider::{ProviderError, SealProvider},
     reason::SealedReason,
-    keyring_lock::KeyringLock,
     slots::SlotList,
 };
 use bytes::Bytes;

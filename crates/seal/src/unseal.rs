@@ -97,7 +97,9 @@ impl Sealer {
             (Some(key), _) => key,
             (None, _) if self.is_closed() => return Err(closed_reason(lock.as_ref()).into()),
             // Do not send a forgery to a KMS.
-            (None, Some(KeyringLock::Slots(_))) if held.is_some_and(|held| !stored.verify_writer(&held.keyring)) => {
+            (None, Some(KeyringLock::Slots(_)))
+                if held.is_some_and(|held| !stored.verify_writer(&held.keyring)) =>
+            {
                 return Err(UnsealError::Lost(forged_keyring_reason()));
             }
             (None, Some(KeyringLock::Slots(slots))) => {
@@ -179,7 +181,9 @@ fn accept(
 /// The reason of a node that an operator sealed, which says what unseals it.
 pub(super) fn closed_reason(lock: Option<&KeyringLock>) -> SealedReason {
     match (lock, lock.and_then(KeyringLock::share_lock)) {
-        (Some(KeyringLock::Slots(slots)), _) if slots.automatic().next().is_some() => SealedReason::ClosedUntilRetry,
+        (Some(KeyringLock::Slots(slots)), _) if slots.automatic().next().is_some() => {
+            SealedReason::ClosedUntilRetry
+        }
         (_, Some(shares)) => SealedReason::AwaitsShares(shares.key_info().sharing()),
         (_, None) => SealedReason::Closed,
     }

@@ -24,6 +24,7 @@ const LOG_DROPPED_LINES: &str = "conclave_log_dropped_lines_total";
 const REFUSED_CONNECTIONS: &str = "conclave_refused_connections_total";
 const SEALED: &str = "conclave_sealed";
 const SEAL_WARNING: &str = "conclave_seal_warning";
+const SEAL_SLOT_USABLE: &str = "conclave_seal_slot_usable";
 const KEY_TERM: &str = "conclave_seal_key_term";
 const DATA_KEY_MADE_SECONDS: &str = "conclave_seal_data_key_made_timestamp_seconds";
 const CERTIFICATE_EXPIRY_SECONDS: &str = "conclave_api_certificate_expiry_timestamp_seconds";
@@ -117,6 +118,12 @@ fn describe() {
         Unit::Count,
         "1 while this node is unsealed but could not unseal after a restart, because its seal key or the \
          stored keyring is gone"
+    );
+    describe_gauge!(
+        SEAL_SLOT_USABLE,
+        Unit::Count,
+        "By slot: 1 if this node opened the seal slot at its last check, and 0 if it failed to. NaN once the slot \
+         was removed from the keyring or from this node's configuration"
     );
     describe_gauge!(
         KEY_TERM,
@@ -317,6 +324,25 @@ pub fn set_seal_gauges(status: &conclave_seal::SealStatus, data_key_made_ms: Opt
     gauge!(KEY_TERM).set(f64::from(status.key_term.unwrap_or_default()));
     if let Some(made_ms) = data_key_made_ms {
         gauge!(DATA_KEY_MADE_SECONDS).set(made_ms as f64 / 1000.0);
+    }
+}
+
+pub fn set_seal_slot_gauges(checks: &[conclave_seal::SlotCheck]) {
+    use conclave_seal::CheckOutcome;
+    use std::sync::{Mutex, PoisonError};
+    // The recorder cannot drop a series, so a slot that is gone must stop reporting its last result.
+    static EXPORTED: Mutex<BTreeMap<String, f64>> = Mutex::new(BTreeMap::new());
+    let mut exported = EXPORTED.lock().unwrap_or_else(PoisonError::into_inner);
+    exported.values_mut().for_each(|value| *value = f64::NAN);
+    for check in checks {
+        match check.outcome {
+            CheckOutcome::Usable => exported.insert(check.slot.clone(), 1.0),
+            CheckOutcome::Failed(_) => exported.insert(check.slot.clone(), 0.0),
+            CheckOutcome::NotConfigured | CheckOutcome::NotAdded(_) => None,
+        };
+    }
+    for (slot, value) in exported.iter() {
+        gauge!(SEAL_SLOT_USABLE, "slot" => slot.clone()).set(*value);
     }
 }
 

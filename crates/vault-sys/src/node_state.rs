@@ -55,7 +55,7 @@ pub(super) struct NodeStatus {
     pub(super) is_removed: bool,
     /// The node has its keys and is in contact with a quorum.
     pub(super) serves: bool,
-    /// The state of the Shamir seal. `None` if a key file unseals the node.
+    /// The state of the Shamir seal. `None` if the cluster has no unseal keys.
     pub(super) shared: Option<ShamirSealState>,
     cluster_id: Option<String>,
 }

@@ -143,7 +143,9 @@ impl From<SealError> for VaultError {
             SealError::Sealed(reason) => OperationError::Sealed { reason }.into(),
             SealError::Propose(error) => OperationError::from(error).into(),
             SealError::Damaged(reason) => OperationError::Damaged(reason).into(),
-            error @ (SealError::NeedsNewShares | SealError::KeyReplaced) => invalid(error.to_string()),
+            error @ (SealError::NeedsNewShares | SealError::KeyReplaced | SealError::Slot(_)) => {
+                invalid(error.to_string())
+            }
             error @ SealError::Contended => Self::Unfinished(error.to_string()),
         }
     }

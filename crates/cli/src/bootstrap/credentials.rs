@@ -20,10 +20,10 @@ use std::{
 #[derive(Args, Debug)]
 pub struct CredentialOptions {
     /// Revoke all tokens, secret-ids and API keys, including root tokens and others without an expiry. Needs the seal
-    /// key: the configured key file, or --unseal-keys.
+    /// key: one in the configuration, or --unseal-keys.
     #[arg(long)]
     revoke_credentials: bool,
-    /// For a Shamir seal: a file or pipe with enough unseal keys, one per line. They are verified, and credentials are
+    /// If there are unseal keys: a file or pipe with enough unseal keys, one per line. They are verified, and credentials are
     /// counted by kind.
     #[arg(long, value_name = "FILE")]
     unseal_keys: Option<PathBuf>,

@@ -4,11 +4,16 @@
 use super::super::{CliError, output::Format};
 use conclave_cluster::state::StateView;
 use conclave_config::Config;
-use conclave_seal::{EncryptedKeyring, KeyFile, Keyring, SealProvider, Share, describe_seal_key};
+use conclave_seal::{
+    EncryptedKeyring, KeyFile, KeyFiles, Keyring, NodeSealSource, SealProvider, SealSource, Share,
+    describe_seal_key,
+};
 use std::{
     fs::File,
     io::Read,
     path::{Path, PathBuf},
+    sync::Arc,
+    thread,
 };
 use zeroize::Zeroizing;
 
@@ -18,7 +23,7 @@ const UNSEAL_KEYS_BYTES_MAX: usize = 32 * 1024;
 /// The `[seal]` section of the node's configuration.
 pub struct ConfiguredSeal {
     key_file: Option<PathBuf>,
-    is_shamir: bool,
+    source: NodeSealSource,
 }
 
 /// The result of trying to decrypt a state's keyring.
@@ -38,13 +43,15 @@ pub enum KeyringAccess {
 
 impl ConfiguredSeal {
     pub fn from_config(config: &Config) -> Self {
+        let key_files = Arc::new(KeyFiles::new(config.seal.key_file.clone()));
+        let external = conclave_seal_providers::configured_slots(config);
         Self {
             key_file: config.seal.key_file.clone(),
-            is_shamir: config.seal.shares,
+            source: NodeSealSource::new(key_files, config.seal.shares, external),
         }
     }
 
-    /// Opens the keyring with the configured key file, or with `shares` if there are any.
+    /// Opens the keyring with a configured key, or with `shares` if there are any.
     ///
     /// # Errors
     /// The state cannot be read, or the shares do not open it.
@@ -58,8 +65,11 @@ impl ConfiguredSeal {
         let wrong =
             |configured: &str| KeyringAccess::WrongSeal(format!("the node is configured {configured}"));
         let access = match (locked.has_shamir_seal(), &self.key_file, shares) {
-            (false, ..) if self.is_shamir => wrong("for unseal keys (seal.shares)"),
-            (true, Some(path), _) if !self.is_shamir => {
+            (_, _, None) if locked.has_slots() => self.open_slots(&locked)?,
+            (false, ..) if self.source.is_held_by_people() && !locked.accepts_shares() => {
+                wrong("for unseal keys (seal.shares)")
+            }
+            (true, Some(path), _) if !self.source.awaits_init() => {
                 wrong(&format!("with the key file {}", path.display()))
             }
             (_, _, Some(shares)) => {
@@ -84,6 +94,27 @@ impl ConfiguredSeal {
         Ok(SealCheck {
             seal_key_id: Some(locked.seal_key_id().to_owned()),
             access,
+        })
+    }
+
+    fn open_slots(&self, locked: &EncryptedKeyring) -> Result<KeyringAccess, CliError> {
+        // The caller may be blocking a thread of the CLI's runtime.
+        let open = || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            runtime.map(|runtime| runtime.block_on(locked.decrypt_with_slots(&self.source)))
+        };
+        let opened = thread::scope(|scope| scope.spawn(open).join());
+        let failure = match opened.unwrap_or_else(|panic| std::panic::resume_unwind(panic))? {
+            Ok(keyring) => return Ok(KeyringAccess::Open(Box::new(keyring))),
+            Err(failure) => failure,
+        };
+        let reason = match failure.reasons.is_empty() {
+            true => "no --unseal-keys were given".to_owned(),
+            false => format!("no slot opens ({})", failure.reasons),
+        };
+        Ok(match failure.is_any_configured || locked.accepts_shares() {
+            true => KeyringAccess::Unavailable(reason),
+            false => KeyringAccess::WrongSeal(reason),
         })
     }
 }

@@ -137,11 +137,16 @@ fn problems(node: &Observation) -> Vec<Finding> {
 }
 
 fn sealed(node: &Observation) -> Finding {
-    match node.seal.as_ref().filter(|seal| seal.is_shamir()) {
+    match node.seal.as_ref().filter(|seal| seal.accepts_unseal_keys()) {
         Some(seal) if !seal.initialized => Finding::fail(
             Check::Seal,
             "the cluster is not initialized",
             "Run `conclave seal init`.",
+        ),
+        Some(seal) if !seal.is_shamir() => Finding::fail(
+            Check::Seal,
+            "the node is sealed",
+            "`conclave seal status` shows why. If its seal key is lost, the key holders run `conclave seal unseal`.",
         ),
         Some(seal) => Finding::fail(
             Check::Seal,
@@ -154,7 +159,7 @@ fn sealed(node: &Observation) -> Finding {
         None => Finding::fail(
             Check::Seal,
             "the node is sealed",
-            "`conclave seal status` shows why. Correct the key file if necessary, and run `conclave seal retry`.",
+            "`conclave seal status` shows why. Correct the key file or the access to the KMS if necessary, and run `conclave seal retry`.",
         ),
     }
 }

@@ -76,6 +76,15 @@ pub async fn check(client: &Client, probes: &[Probe], report: &mut Report) {
     }
     report.conclude(Finding::ok(Check::Nodes, "no warnings, and the same grants"));
 
+    for warning in crate::seal::fetch_slots(client, &responses)
+        .await
+        .unwrap_or_default()
+        .warnings
+    {
+        let advice =
+            "`conclave seal test` checks every slot on every member. See the page Seal slots in the manual.";
+        report.add(Finding::warn(Check::Seal, warning, advice));
+    }
     check_standbys(
         &fetch_standbys(client, &responses).await,
         &addresses,

@@ -1,4 +1,4 @@
-//! `conclave seal init`: creates the first keys of a cluster with a Shamir seal.
+//! `conclave seal init`: creates the first keys of a cluster that has a Shamir seal or seal slots.
 
 use crate::{
     CliError,
@@ -35,6 +35,9 @@ pub struct Init {
     /// Encrypt an unseal key for this public key from `gpg --export`, binary or in base64. Give one for each share
     #[arg(long, value_name = "FILE")]
     pgp_key: Vec<PathBuf>,
+    /// With an automatic seal, create no unseal keys. If the seal's key is lost, so are the cluster and its backups
+    #[arg(long, conflicts_with_all = ["key_shares", "key_threshold", "pgp_key", "output"])]
+    no_recovery_keys: bool,
     /// Encrypt the root token for this public key
     #[arg(long, value_name = "FILE")]
     root_token_pgp_key: Option<PathBuf>,
@@ -51,11 +54,17 @@ struct FirstKeys {
     #[serde(rename(deserialize = "keys_base64"))]
     unseal_keys: Vec<String>,
     root_token: String,
+    /// Returned instead of `unseal_keys` if the cluster has an automatic seal.
+    #[serde(default, skip_serializing)]
+    recovery_keys_base64: Vec<String>,
+    #[serde(skip)]
+    is_automatic: bool,
 }
 
 impl Drop for FirstKeys {
     fn drop(&mut self) {
         self.unseal_keys.zeroize();
+        self.recovery_keys_base64.zeroize();
         self.root_token.zeroize();
     }
 }
@@ -99,14 +108,27 @@ impl Init {
         if format == Format::Json {
             return Ok(());
         }
+        if self.no_recovery_keys {
+            print_stderr(
+                "\nWarning: there are no recovery keys. If the seal's key is lost, neither the cluster nor its backups can be \
+                 decrypted. `conclave seal add shares` creates them.",
+            );
+            return Ok(());
+        }
         let location = match &self.output {
             Some(path) => format!("The unseal keys are only in {}", path.display()),
             None => "The unseal keys are shown only once".to_owned(),
         };
-        print_stderr(&format!(
-            "\n{location}. Give each to its holder: without {threshold} of the {shares}, neither the cluster nor its backups \
-             can be decrypted.\nNext, run `conclave seal unseal`."
-        ));
+        print_stderr(&match keys.is_automatic {
+            true => format!(
+                "\n{location}. The nodes unseal automatically. Give each key to its holder: if the seal's key is lost, \
+                 {threshold} of the {shares} open the cluster and its backups."
+            ),
+            false => format!(
+                "\n{location}. Give each to its holder: without {threshold} of the {shares}, neither the cluster nor its \
+                 backups can be decrypted.\nNext, run `conclave seal unseal`."
+            ),
+        });
         if !self.pgp_key.is_empty() || self.root_token_pgp_key.is_some() {
             print_stderr("Decrypt what was encrypted for you with `base64 -d | gpg -dq`.");
         }
@@ -143,15 +165,30 @@ impl Init {
     async fn initialize(&self) -> Result<FirstKeys, CliError> {
         let holders: Result<Vec<_>, _> = self.pgp_key.iter().map(|path| read_pgp_key(path)).collect();
         let token_holder = self.root_token_pgp_key.as_deref().map(read_pgp_key).transpose()?;
-        let request = json!({
-            "secret_shares": self.key_shares,
-            "secret_threshold": self.key_threshold,
-            "pgp_keys": holders?,
-            "root_token_pgp_key": token_holder.unwrap_or_default(),
-        });
-        let vault = KeyedClient::of_cluster(&self.connection.anonymous_client()?);
+        let (holders, client) = (holders?, self.connection.anonymous_client()?);
+        // If no node responds, the next request reports that.
+        let is_automatic = super::unseal::query(&client)
+            .await
+            .is_ok_and(|seal| !seal.is_shamir());
+        let mut request = match (is_automatic, self.no_recovery_keys) {
+            (_, true) => json!({"recovery_shares": 0}),
+            (true, false) => {
+                json!({"recovery_shares": self.key_shares, "recovery_threshold": self.key_threshold, "recovery_pgp_keys": holders})
+            }
+            (false, false) => {
+                json!({"secret_shares": self.key_shares, "secret_threshold": self.key_threshold, "pgp_keys": holders})
+            }
+        };
+        request["root_token_pgp_key"] = token_holder.unwrap_or_default().into();
+        let vault = KeyedClient::of_cluster(&client);
         let response = vault.post_once("/v1/sys/init", &request).await;
         let keys = response.and_then(|response| response.expect::<FirstKeys>());
+        let keys = keys.map(|mut keys| {
+            let recovery = std::mem::take(&mut keys.recovery_keys_base64);
+            keys.unseal_keys.extend(recovery);
+            keys.is_automatic = is_automatic;
+            keys
+        });
         keys.map_err(|error| match error {
             ClientError::OutcomeUnknown(reason) => {
                 ClientError::OutcomeUnknown(format!("{reason}. {KEYS_LOST}")).into()
@@ -165,7 +202,7 @@ impl Init {
 }
 
 /// Reads a public key, and returns it in base64.
-fn read_pgp_key(path: &Path) -> Result<String, CliError> {
+pub(super) fn read_pgp_key(path: &Path) -> Result<String, CliError> {
     let invalid = |reason: &str| CliError::Invalid(format!("{}: {reason}", path.display()));
     let mut bytes = Vec::new();
     File::open(path)

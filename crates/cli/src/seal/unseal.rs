@@ -56,6 +56,9 @@ pub struct SealNodes {
 pub struct UnsealProgress {
     #[serde(rename = "type")]
     kind: String,
+    /// Set if the node has an automatic seal and also accepts unseal keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    recovery_seal_type: Option<String>,
     pub initialized: bool,
     pub sealed: bool,
     #[serde(rename(deserialize = "t"))]
@@ -64,9 +67,14 @@ pub struct UnsealProgress {
 }
 
 impl UnsealProgress {
-    /// Whether unseal keys unseal the node, and not a key file.
+    /// Whether only unseal keys unseal the node.
     pub fn is_shamir(&self) -> bool {
         self.kind == "shamir"
+    }
+
+    /// Whether unseal keys unseal the node, alone or in addition to an automatic seal.
+    pub fn accepts_unseal_keys(&self) -> bool {
+        self.is_shamir() || self.recovery_seal_type.is_some()
     }
 }
 
@@ -128,6 +136,8 @@ impl SealNodes {
         if !unsealed.is_empty() {
             let remedy = if states(&nodes).any(UnsealProgress::is_shamir) {
                 "the key holders run `conclave seal unseal`"
+            } else if states(&nodes).any(|state| state.kind != "keyfile" || state.accepts_unseal_keys()) {
+                "you run `conclave seal retry` with a client certificate, even if it restarts"
             } else {
                 "it restarts, or you run `conclave seal retry` with a client certificate"
             };
@@ -205,7 +215,7 @@ impl Node {
     }
 }
 
-async fn query(node: &Client) -> Result<UnsealProgress, ClientError> {
+pub(super) async fn query(node: &Client) -> Result<UnsealProgress, ClientError> {
     let node = node.with_timeout(node.timeout().min(STATUS_TIMEOUT));
     let vault = KeyedClient::of_cluster(&node);
     vault.get("/v1/sys/seal-status").await?.expect()
@@ -248,7 +258,7 @@ async fn prompt_for_keys(nodes: &mut [Node]) -> Result<(), CliError> {
     Ok(())
 }
 
-fn read_keys(file: Option<&Path>) -> Result<Zeroizing<String>, CliError> {
+pub(super) fn read_keys(file: Option<&Path>) -> Result<Zeroizing<String>, CliError> {
     let keys = match file {
         Some(path) => text::read(path, KEYS_BYTES_MAX).map_err(|error| error.to_string()),
         None => {
@@ -281,8 +291,8 @@ fn least_progress(nodes: &[Node]) -> Option<&UnsealProgress> {
 fn require_unseal_keys(nodes: &[Node]) -> Result<(), CliError> {
     let reason = if states(nodes).next().is_none() {
         return require_responses(nodes);
-    } else if !states(nodes).any(UnsealProgress::is_shamir) {
-        "this cluster is unsealed by a key file and has no unseal keys; run `conclave seal retry`"
+    } else if !states(nodes).any(UnsealProgress::accepts_unseal_keys) {
+        "this cluster is unsealed by a key file or another automatic seal, and has no unseal keys; run `conclave seal retry`"
     } else if !states(nodes).any(|state| state.initialized) {
         "the cluster is not initialized; run `conclave seal init`"
     } else {
@@ -313,7 +323,7 @@ fn show(nodes: &[Node], format: Format) -> Result<(), CliError> {
         let state = match &node.state {
             Err(error) => error.to_string(),
             Ok(state) if !state.sealed => "unsealed".to_owned(),
-            Ok(state) if state.is_shamir() && state.threshold > 0 => {
+            Ok(state) if state.accepts_unseal_keys() && state.threshold > 0 => {
                 format!("sealed, {} of {} keys", state.progress, state.threshold)
             }
             Ok(_) => "sealed".to_owned(),

@@ -167,14 +167,16 @@ impl ShareAttempts {
             return Err(ShareError::WrongShare);
         }
         let mut approval = lock(&self.approval);
-        let is_same = |(pending, collector): &(String, ShareCollector)| pending == change && collector.key() == key;
+        let is_same =
+            |(pending, collector): &(String, ShareCollector)| pending == change && collector.key() == key;
         if !approval.as_ref().is_some_and(is_same) {
             if shares.is_empty() {
                 return Ok(Approval::Pending(ShareCollector::of(key.clone()).progress()));
             }
             *approval = None;
         }
-        let (_, collector) = approval.get_or_insert_with(|| (change.to_owned(), self.expiring_collector(key.clone())));
+        let (_, collector) =
+            approval.get_or_insert_with(|| (change.to_owned(), self.expiring_collector(key.clone())));
         for share in shares {
             match collector.submit(share, from) {
                 Ok(Some(key)) => return Ok(Approval::Given(Box::new(key))),

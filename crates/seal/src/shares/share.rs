@@ -1,6 +1,7 @@
 //! One Shamir share of a seal key (an unseal key), in Vault's format.
 
 use super::ShareError;
+use crate::Delivery;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use sha2::{Digest as _, Sha256};
 use std::fmt::Write;
@@ -78,6 +79,20 @@ impl Share {
         let mut digest = Digest::default();
         digest.copy_from_slice(&hash.finalize()[..8]);
         digest
+    }
+}
+
+impl Delivery<Share> {
+    /// The share, or the PGP message that contains it, in base64.
+    pub fn to_base64(&self) -> Zeroizing<String> {
+        let bytes = match self {
+            Self::InClear(share) => share.as_bytes().as_slice(),
+            Self::Encrypted(encrypted) => encrypted.message.as_slice(),
+        };
+        // Reserve the full length, because a reallocation would leave a copy in freed memory.
+        let mut text = Zeroizing::new(String::with_capacity(bytes.len().div_ceil(3) * 4));
+        STANDARD.encode_string(bytes, &mut text);
+        text
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::{ShamirKeyInfo, ShamirParameters, Share, ShareError};
 use crate::{Delivery, Key, PgpKey};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 
 /// The parameters for generating and splitting a seal key.
 pub struct SplitRequest {
@@ -24,6 +25,28 @@ impl SplitRequest {
         let (shares, keys) = (sharing.shares(), holders.len());
         if usize::from(shares) != keys {
             return Err(ShareError::Holders { shares, keys });
+        }
+        Ok(Self { sharing, holders })
+    }
+
+    /// Like [`Self::encrypted`] with keys in base64, or like [`Self::in_clear`] if there are none. Parsing takes CPU time.
+    pub fn for_base64_keys(sharing: ShamirParameters, keys: &[String]) -> Result<Self, String> {
+        let shares = sharing.shares();
+        if !keys.is_empty() && keys.len() != usize::from(shares) {
+            return Err(ShareError::Holders {
+                shares,
+                keys: keys.len(),
+            }
+            .to_string());
+        }
+        let mut holders = Vec::new();
+        for (number, key) in (1_usize..).zip(keys) {
+            // The `base64` command wraps lines.
+            let text: String = key.split_ascii_whitespace().collect();
+            let bytes = STANDARD
+                .decode(text)
+                .map_err(|_| format!("key {number}: it is not valid base64"))?;
+            holders.push(PgpKey::read(&bytes).map_err(|error| format!("key {number}: {error}"))?);
         }
         Ok(Self { sharing, holders })
     }

@@ -30,7 +30,9 @@ impl SlotEdit {
     pub fn apply(&self, slots: &SlotList, keyring: &Keyring) -> SlotList {
         match self {
             Self::Add(slot) => slots.with(slot.clone()),
-            Self::AddShares(info, key) => slots.with(Slot::of_shares(&ShareLock::new(info.clone(), key, keyring))),
+            Self::AddShares(info, key) => {
+                slots.with(Slot::of_shares(&ShareLock::new(info.clone(), key, keyring)))
+            }
             Self::Remove(name) => slots.without(name),
         }
     }
@@ -148,7 +150,9 @@ impl Sealer {
         };
         let remaining = slots.without(name);
         if remaining.iter().next().is_none() {
-            return Err(rejection(format!("{name} is the only seal slot; add another first")));
+            return Err(rejection(format!(
+                "{name} is the only seal slot; add another first"
+            )));
         }
         let has_no_keys = shares.is_empty();
         let pending = self.approve(&slots, &format!("remove {name} {}", removed.key_id), shares, from)?;
@@ -174,10 +178,12 @@ impl Sealer {
         match slots.share_lock() {
             None if shares.is_empty() => Ok(None),
             None => Err(rejection("the cluster has no unseal keys; omit them".to_owned())),
-            Some(lock) => Ok(match self.in_hand.approve(change, lock.key_info(), shares, from)? {
-                Approval::Pending(progress) => Some(progress),
-                Approval::Given(_) => None,
-            }),
+            Some(lock) => Ok(
+                match self.in_hand.approve(change, lock.key_info(), shares, from)? {
+                    Approval::Pending(progress) => Some(progress),
+                    Approval::Given(_) => None,
+                },
+            ),
         }
     }
 
@@ -204,8 +210,13 @@ impl Sealer {
 
     /// Stores the change, unless the slots are no longer those against which it was checked and approved.
     async fn edit_slots(&self, expected: &SlotList, edit: SlotEdit) -> Result<(), SealError> {
-        let wrapping = Wrapping::Edited { expected, edit: &edit };
-        let keyring = self.write(Instant::now() + WRITE_TIMEOUT, wrapping, Keyring::duplicate).await?;
+        let wrapping = Wrapping::Edited {
+            expected,
+            edit: &edit,
+        };
+        let keyring = self
+            .write(Instant::now() + WRITE_TIMEOUT, wrapping, Keyring::duplicate)
+            .await?;
         let slots = edit.apply(expected, &keyring).id();
         tracing::info!(target: LOG_TARGET, slots, "changed the seal slots");
         Ok(())
@@ -223,7 +234,11 @@ fn require_room(slots: &SlotList) -> Result<(), ShareError> {
 
 /// Fails unless every member has opened a remaining slot. If unseal keys remain, they are enough for a member that cannot open the
 /// removed slot either: otherwise two broken slots would each prevent the other's removal.
-fn require_remaining_slot(overview: &SlotOverview, removed: &Slot, remaining: &SlotList) -> Result<(), String> {
+fn require_remaining_slot(
+    overview: &SlotOverview,
+    removed: &Slot,
+    remaining: &SlotList,
+) -> Result<(), String> {
     let has_shares = remaining.iter().any(|slot| !slot.is_automatic());
     let problem = |member: &MemberChecks| {
         if member.checked_ms.is_none() {
@@ -263,7 +278,10 @@ mod tests {
         let member = |opens_a, opens_b| MemberChecks {
             name: "node".to_owned(),
             checked_ms: Some(1),
-            checks: vec![SlotCheck::of(&a, outcome(opens_a)), SlotCheck::of(&b, outcome(opens_b))],
+            checks: vec![
+                SlotCheck::of(&a, outcome(opens_a)),
+                SlotCheck::of(&b, outcome(opens_b)),
+            ],
         };
         let silent = MemberChecks {
             checked_ms: None,
@@ -273,7 +291,11 @@ mod tests {
         other_key.checks[1].key_id.push('2');
         for (second, has_shares, expected) in [
             (member(false, true), false, None),
-            (member(true, false), false, Some("node opens no remaining slot (b: denied)")),
+            (
+                member(true, false),
+                false,
+                Some("node opens no remaining slot (b: denied)"),
+            ),
             (member(true, false), true, Some("b: denied")),
             (member(false, false), false, Some("b: denied")),
             (member(false, false), true, None),

@@ -169,9 +169,17 @@ pub async fn run_checks(sealer: Weak<Sealer>, every: Duration) {
                 // A slow key must not delay the response to a newer request, or keep the keys of a node that was sealed.
                 () = sealer.trigger_changed(state, trigger) => None,
             };
-            let Some((report, has_changed)) = checked else { continue };
-            let has_failure = (report.checks.iter()).any(|check| matches!(check.outcome, CheckOutcome::Failed(_)));
-            check_at = Instant::now() + if has_failure { every.min(RECHECK_MAX) } else { every };
+            let Some((report, has_changed)) = checked else {
+                continue;
+            };
+            let has_failure =
+                (report.checks.iter()).any(|check| matches!(check.outcome, CheckOutcome::Failed(_)));
+            check_at = Instant::now()
+                + if has_failure {
+                    every.min(RECHECK_MAX)
+                } else {
+                    every
+                };
             seen = Some(trigger);
             // A cluster that uses no slots stores nothing about them.
             let is_wanted = trigger.request.is_some() || sealer.has_slots();
@@ -195,7 +203,9 @@ impl Sealer {
     /// This node's latest result for each slot.
     pub fn slot_checks(&self) -> Vec<SlotCheck> {
         let state = self.slot_state.as_ref();
-        state.map(|state| state.latest().checks.clone()).unwrap_or_default()
+        state
+            .map(|state| state.latest().checks.clone())
+            .unwrap_or_default()
     }
 
     /// Whether the keyring in memory is wrapped in slots.
@@ -234,7 +244,8 @@ impl Sealer {
         }
         let unused = self.check_unused_keys(&slots, &held.keyring, tries_unused);
         let (mut checks, unused) = join(join_all(checking), unused).await;
-        let opens = slots.share_lock().is_some() || checks.iter().any(|check| check.outcome == CheckOutcome::Usable);
+        let opens =
+            slots.share_lock().is_some() || checks.iter().any(|check| check.outcome == CheckOutcome::Usable);
         let warning = (held.has_slots() && !opens).then(|| {
             let failures = SlotCheck::describe_failures(&checks);
             format!("no seal slot opens ({failures}); this node still has the keys in memory, but will start sealed")

@@ -49,7 +49,11 @@ async fn bounded<T>(call: impl Future<Output = Result<T, ProviderError>>) -> Res
 }
 
 /// Wraps `key`, and verifies that the result unwraps. A credential may allow one without the other.
-async fn wrap_verified(provider: &dyn SealProvider, key: &Key, keyring: &KeyringId) -> Result<Vec<u8>, String> {
+async fn wrap_verified(
+    provider: &dyn SealProvider,
+    key: &Key,
+    keyring: &KeyringId,
+) -> Result<Vec<u8>, String> {
     let context = context(keyring);
     bounded(async {
         let wrapped = provider.wrap(key, &context).await?;
@@ -81,7 +85,11 @@ pub fn unusable_slot_error(name: &str, reason: &str) -> SealError {
 }
 
 /// Returns `slot` with the holders' key of `keyring`, wrapped by `provider`.
-pub async fn wrap_slot(slot: &Slot, provider: &dyn SealProvider, keyring: &Keyring) -> Result<Slot, SealError> {
+pub async fn wrap_slot(
+    slot: &Slot,
+    provider: &dyn SealProvider,
+    keyring: &Keyring,
+) -> Result<Slot, SealError> {
     let wrapped = wrap_verified(provider, &keyring.holders_key(), keyring.id()).await;
     let mut slot = slot.clone();
     slot.wrapped = wrapped.map_err(|reason| unusable_slot_error(&slot.name, &reason))?;
@@ -111,7 +119,10 @@ async fn wrap_if_missing(source: &dyn SealSource, slot: &Slot, keyring: &Keyring
         return Ok(slot.clone());
     }
     let provider = provider_of(source, slot).map_err(|outcome| {
-        unusable_slot_error(&slot.name, outcome.error().unwrap_or("it is not in the node's configuration"))
+        unusable_slot_error(
+            &slot.name,
+            outcome.error().unwrap_or("it is not in the node's configuration"),
+        )
     })?;
     wrap_slot(slot, &*provider, keyring).await
 }

@@ -110,7 +110,10 @@ impl SlotList {
     /// Whether it has 1 to [`SLOTS_MAX`] slots, whose names are valid and differ.
     pub fn has_valid_names(&self) -> bool {
         let is_unique = |slot: &Slot| self.iter().filter(|other| other.name == slot.name).count() == 1;
-        (1..=SLOTS_MAX).contains(&self.0.len()) && self.iter().all(|slot| is_valid_slot_name(&slot.name) && is_unique(slot))
+        (1..=SLOTS_MAX).contains(&self.0.len())
+            && self
+                .iter()
+                .all(|slot| is_valid_slot_name(&slot.name) && is_unique(slot))
     }
 
     /// The seal key ID of a keyring with these slots.
@@ -172,7 +175,12 @@ impl SlotList {
 }
 
 fn bind_to_slots(context: &[u8], slots: &[Slot]) -> Vec<u8> {
-    [b"conclave seal slots 1\0".as_slice(), &codec::encode(slots), context].concat()
+    [
+        b"conclave seal slots 1\0".as_slice(),
+        &codec::encode(slots),
+        context,
+    ]
+    .concat()
 }
 
 impl SealProvider for UnlockedSlots {

@@ -27,11 +27,11 @@ mod reports;
 mod source;
 
 pub(super) use change::SlotEdit;
-pub(super) use check::{SlotState, run_checks};
 pub use check::{CheckOutcome, SlotCheck, SlotOptions};
+pub(super) use check::{SlotState, run_checks};
 pub(super) use keys::{open_any, unusable_slot_error, wrap_missing, wrap_slot};
-pub use list::{SLOTS_MAX, Slot, is_valid_slot_name};
 pub(super) use list::{ID_PREFIX, SlotList};
+pub use list::{SLOTS_MAX, Slot, is_valid_slot_name};
 pub(super) use marker::SealedMarker;
 pub use overview::{MemberChecks, SlotOverview};
 pub use source::NodeSealSource;

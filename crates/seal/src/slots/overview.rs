@@ -83,7 +83,10 @@ impl Sealer {
     pub fn slot_overview(&self) -> Result<SlotOverview, SealedReason> {
         let mut overview = self.reported_since(0)?;
         if let Some(state) = &self.slot_state
-            && let Some(own) = overview.members.iter_mut().find(|member| member.name == state.node_name)
+            && let Some(own) = overview
+                .members
+                .iter_mut()
+                .find(|member| member.name == state.node_name)
         {
             let latest = state.latest().clone();
             (own.checked_ms, own.checks) = (latest.checked_ms, latest.checks);
@@ -102,6 +105,7 @@ impl Sealer {
 
     /// Has every member check its slots now. A member that does not respond has no results.
     pub async fn test_slots(&self, deadline: Instant) -> Result<SlotOverview, SealError> {
+        self.require_slot_support()?;
         let index = reports::request(self, deadline).await?;
         self.cluster.wait_applied(index, deadline).await;
         let began = Instant::now();
@@ -174,7 +178,11 @@ impl Sealer {
         for status in statuses.unwrap_or_default() {
             let silence = status.last_acknowledged_ms.map(Duration::from_millis);
             if Some(status.raft_id) != raft.leader && silence.is_none_or(|silence| silence >= SILENCE_MAX) {
-                silent.extend(raft.members.get(&status.raft_id).map(|member| member.record.name.clone()));
+                silent.extend(
+                    raft.members
+                        .get(&status.raft_id)
+                        .map(|member| member.record.name.clone()),
+                );
             }
         }
         silent

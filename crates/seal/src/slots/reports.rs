@@ -46,7 +46,9 @@ fn name_key(node: &str) -> NameKey {
 }
 
 fn secret_of(view: &StateView, node: &str) -> io::Result<Option<SecretId>> {
-    Ok(view.name_key_record(&name_key(node))?.and_then(|record| record.secret))
+    Ok(view
+        .name_key_record(&name_key(node))?
+        .and_then(|record| record.secret))
 }
 
 fn active_version(view: &StateView, node: &str) -> io::Result<Option<(SecretId, Version)>> {
@@ -63,7 +65,12 @@ pub fn last_request(view: &StateView) -> io::Result<Option<Version>> {
 }
 
 /// Reads a member's report. `None` if it has none for this cluster, or the record was not written with the keyring.
-pub fn read(view: &StateView, keyring: &Keyring, cluster_id: &str, node: &str) -> io::Result<Option<SlotReport>> {
+pub fn read(
+    view: &StateView,
+    keyring: &Keyring,
+    cluster_id: &str,
+    node: &str,
+) -> io::Result<Option<SlotReport>> {
     let Some((secret, number)) = active_version(view, node)? else {
         return Ok(None);
     };

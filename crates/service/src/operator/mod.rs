@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `cluster` | membership, leadership and verification |
 //! | `seal` | seal status, sealing and key rotation |
+//! | `slots` | listing, testing, adding and removing seal slots |
 //! | `certificates` | listing and revoking certificates |
 //! | `root_token` | creating a Vault root token |
 //! | `shares` | init, unseal, rekey and generate-root with Shamir shares |
@@ -22,6 +23,7 @@ mod keys;
 mod root_token;
 mod seal;
 mod shares;
+mod slots;
 
 pub use certificates::{KnownCertificates, RevocationRequest};
 pub use cluster::{MemberHealth, Members};

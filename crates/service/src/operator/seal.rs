@@ -59,8 +59,15 @@ impl Operator {
         self.audit_operation(caller, "seal rekey", AuditMode::Required)
             .await?;
         if self.shared_seal().is_some() {
-            let reason = "this cluster is unsealed with Shamir shares, not a key file; \
-                          replace them with `vault operator rekey`";
+            let reason = match self.sealer.automatic_seal_kind() {
+                None => {
+                    "this cluster is unsealed with Shamir shares, not a key file; replace them with `vault operator rekey`"
+                }
+                Some(_) => {
+                    "this cluster has unseal keys, which must approve a new key; use `conclave seal add` and \
+                     `conclave seal remove`"
+                }
+            };
             return Err(OperatorError::Conflict(reason.to_owned()));
         }
         let in_use = self.sealer.status().borrow().seal_key_id.clone();

@@ -60,7 +60,7 @@ pub enum SharesError {
 }
 
 impl Operator {
-    /// The node's Shamir seal status. `None`: it uses a key file.
+    /// The node's Shamir seal status. `None`: it has no unseal keys.
     pub fn shared_seal(&self) -> Option<ShamirSealState> {
         self.sealer.shared_seal()
     }
@@ -74,14 +74,31 @@ impl Operator {
         dealing: &SplitRequest,
         token_for: Option<&PgpKey>,
     ) -> Result<InitResult, SharesError> {
+        self.initialise_slots(caller, Some(dealing), token_for).await
+    }
+
+    /// Like [`Self::initialise`], with a seal slot for each key in this node's configuration. Nodes that have such a key unseal
+    /// automatically. Without `dealing` there are no shares.
+    pub async fn initialise_slots(
+        &self,
+        caller: &Caller,
+        dealing: Option<&SplitRequest>,
+        token_for: Option<&PgpKey>,
+    ) -> Result<InitResult, SharesError> {
         if self.shared_seal().is_none() {
             return Err(ShareError::NotShared.into());
+        }
+        if self.sealer.has_slot_keys() {
+            self.wait_for_slot_support().await;
         }
         let deadline = self.deadline();
         // A new cluster reaches a state machine version with tokens within seconds.
         self.operations.wait_briefly_for_version(FETCH, deadline).await?;
         let (what, names) = (
-            format!("seal init, {} shares", dealing.sharing()),
+            match dealing {
+                Some(dealing) => format!("seal init, {} shares", dealing.sharing()),
+                None => "seal init, no shares".to_owned(),
+            },
             LeaseIdentifiers::random(Token::PREFIX),
         );
         let root_token = match token_for {
@@ -106,7 +123,7 @@ impl Operator {
         };
         let shares = self
             .sealer
-            .initialise(dealing, and_a_root_token, deadline)
+            .initialise_slots(dealing, and_a_root_token, deadline)
             .await?;
         Ok(InitResult { shares, root_token })
     }
@@ -269,7 +286,7 @@ impl Operator {
     }
 
     /// Audits a wrong share.
-    fn audit_wrong_share(&self, caller: &Caller, error: &ShareError) {
+    pub(super) fn audit_wrong_share(&self, caller: &Caller, error: &ShareError) {
         if matches!(error, ShareError::WrongShare) {
             self.operations
                 .note_refused(caller, "a wrong share of the seal key");

@@ -19,12 +19,13 @@ pub(super) const PGP_KEYS: Field = field(
      encrypted for its holder.",
 );
 
-/// How to split the seal key, and the PGP keys to encrypt the shares for, if any.
+/// How to split the seal key, and the PGP keys in the field `name` to encrypt the shares for, if any.
 pub(super) async fn split_options(
     fields: &Fields,
+    name: &'static str,
     sharing: ShamirParameters,
 ) -> Result<SplitRequest, VaultError> {
-    let supplied = fields.strings(PGP_KEYS.name)?.unwrap_or_default();
+    let supplied = fields.strings(name)?.unwrap_or_default();
     if supplied.is_empty() {
         return Ok(SplitRequest::in_clear(sharing));
     }
@@ -35,10 +36,10 @@ pub(super) async fn split_options(
             sharing.shares(),
             supplied.len()
         );
-        return Err(VaultError::field(PGP_KEYS.name, reason));
+        return Err(VaultError::field(name, reason));
     }
-    let holders = parse_keys(PGP_KEYS.name, supplied).await?;
-    SplitRequest::encrypted(sharing, holders).map_err(|error| VaultError::field(PGP_KEYS.name, error))
+    let holders = parse_keys(name, supplied).await?;
+    SplitRequest::encrypted(sharing, holders).map_err(|error| VaultError::field(name, error))
 }
 
 /// Parses the single PGP key in a field, if it is set.

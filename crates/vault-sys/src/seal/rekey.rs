@@ -90,10 +90,6 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
             .with_options(RouteOptions::UNAUDITED)
             .only_in_root()
     };
-    let recovery = || {
-        let about = "Not supported: there are no recovery keys.";
-        RouteSpec::for_all_operations(about, Operate, no_recovery_keys).with_options(RouteOptions::UNAUDITED)
-    };
     vec![
         ("/sys/rekey/init", begun()),
         ("/sys/rotate/root/init", begun()),
@@ -103,9 +99,16 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
         ("/sys/rotate/root/verify", verified()),
         ("/sys/rekey/backup", backed_up()),
         ("/sys/rotate/root/backup", backed_up()),
-        ("/sys/rekey/recovery-key-backup", recovery()),
-        ("/sys/rekey-recovery-key/{*step}", recovery()),
-        ("/sys/rotate/recovery/{*step}", recovery()),
+        // Recovery keys are the unseal keys of a cluster that also has an automatic seal.
+        ("/sys/rekey-recovery-key/init", begun()),
+        ("/sys/rotate/recovery/init", begun()),
+        ("/sys/rekey-recovery-key/update", updated()),
+        ("/sys/rotate/recovery/update", updated()),
+        ("/sys/rekey-recovery-key/verify", verified()),
+        ("/sys/rotate/recovery/verify", verified()),
+        ("/sys/rekey/recovery-key-backup", backed_up()),
+        ("/sys/rekey-recovery-key/backup", backed_up()),
+        ("/sys/rotate/recovery/backup", backed_up()),
     ]
 }
 
@@ -170,7 +173,7 @@ async fn begin(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultErro
             ));
         }
     };
-    let dealing = pgp::split_options(&fields, share::parse_share_counts(&fields)?).await?;
+    let dealing = pgp::split_options(&fields, PGP_KEYS.name, share::parse_share_counts(&fields)?).await?;
     let new = RekeyRequest { dealing, replacing };
     let begun = operator.begin_rekey(&holder.caller, new).await;
     let begun = begun.map_err(|error| share::share_error(&holder.app, &holder.caller, error))?;
@@ -281,11 +284,7 @@ async fn delete_backup() -> ApiResponse {
 
 fn no_shares_error() -> VaultError {
     invalid(
-        "this cluster is unsealed by a key file, not by shares; use `conclave seal rekey` to replace its key",
+        "this cluster is unsealed by a key file or another automatic seal, not by shares; use `conclave seal rekey` to replace \
+         its key, or `conclave seal add shares` to create recovery keys",
     )
-}
-
-/// Recovery keys belong to auto-unseal, which is not supported.
-async fn no_recovery_keys() -> VaultError {
-    invalid("recovery keys are not supported: a cluster is unsealed by Shamir shares or by a key file")
 }

@@ -44,25 +44,34 @@ fn parse(text: &str) -> Result<Share, VaultError> {
 
 /// Parses the number of shares and the threshold.
 pub(super) fn parse_share_counts(fields: &Fields) -> Result<ShamirParameters, VaultError> {
-    let count = |field: Field| {
-        let count = fields.integer(field.name)?.unwrap_or(0);
+    parse_counts(fields, SECRET_SHARES.name, SECRET_THRESHOLD.name)
+}
+
+/// Like [`parse_share_counts`], from the fields with these names.
+pub(super) fn parse_counts(
+    fields: &Fields,
+    shares_name: &'static str,
+    threshold_name: &'static str,
+) -> Result<ShamirParameters, VaultError> {
+    let count = |name: &'static str| {
+        let count = fields.integer(name)?.unwrap_or(0);
         Ok::<_, VaultError>(u64::try_from(count).unwrap_or(0))
     };
-    let (shares, threshold) = (count(SECRET_SHARES)?, count(SECRET_THRESHOLD)?);
+    let (shares, threshold) = (count(shares_name)?, count(threshold_name)?);
     let wrong = if (1..=255).contains(&shares) {
-        SECRET_THRESHOLD
+        threshold_name
     } else {
-        SECRET_SHARES
+        shares_name
     };
-    ShamirParameters::new(shares, threshold).map_err(|error| VaultError::field(wrong.name, error))
+    ShamirParameters::new(shares, threshold).map_err(|error| VaultError::field(wrong, error))
 }
 
 /// New unseal keys in a response. They are returned once and never stored.
 #[derive(Serialize)]
 pub(super) struct UnsealKeys {
     /// In hexadecimal.
-    keys: Vec<SecretText>,
-    keys_base64: Vec<SecretText>,
+    pub(super) keys: Vec<SecretText>,
+    pub(super) keys_base64: Vec<SecretText>,
 }
 
 impl UnsealKeys {
@@ -76,10 +85,7 @@ impl UnsealKeys {
                 Delivery::InClear(share) => share.to_digits(),
                 Delivery::Encrypted(encrypted) => to_hex(&encrypted.message),
             }),
-            keys_base64: each(|share| match share {
-                Delivery::InClear(share) => to_base64(share.as_bytes()),
-                Delivery::Encrypted(encrypted) => to_base64(&encrypted.message),
-            }),
+            keys_base64: each(Delivery::<Share>::to_base64),
         }
     }
 }

@@ -8,7 +8,7 @@ use conclave_api::AppState;
 use conclave_service::operations::Caller;
 use conclave_vault::{
     call::PublicCall,
-    errors::VaultError,
+    errors::{VaultError, invalid},
     routes::{AllowedCallers, RouteOptions},
 };
 use conclave_vault_policy::Operation;
@@ -40,6 +40,11 @@ impl FromRequestParts<Arc<AppState>> for ShareHolder {
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, VaultError> {
         let Ok(call) = PublicCall::from_request_parts(parts, app).await;
+        if parts.uri.path().contains("recovery") && call.app.sealer.automatic_seal_kind().is_none() {
+            return Err(invalid(
+                "this cluster has no recovery keys, because it has no automatic seal; rekey its unseal keys instead",
+            ));
+        }
         Ok(Self {
             app: call.app,
             caller: call.caller,

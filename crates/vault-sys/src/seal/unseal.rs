@@ -9,7 +9,7 @@ use super::{
 use axum::extract::State;
 use conclave_api::{ApiResponse, AppState};
 use conclave_cluster::model::Action;
-use conclave_seal::{Delivery, ShamirSealState, ShareError};
+use conclave_seal::{Delivery, ShamirSealState, ShareError, SlotKind, SplitRequest};
 use conclave_types::plaintext;
 use conclave_vault::{
     body::Body,
@@ -46,27 +46,28 @@ pub(crate) const INIT_FIELDS: [Field; 8] = [
         "The PGP key to encrypt the root token for, in the same form as `pgp_keys`.",
     ),
     field(
-        "recovery_shares",
+        RECOVERY_FIELDS[0],
         Kind::Integer,
-        "Not supported: there are no recovery keys.",
-    )
-    .rejected_by_handler(),
+        "With an automatic seal, the number of recovery keys, which also unseal a node. 0 creates none.",
+    ),
     field(
-        "recovery_threshold",
+        RECOVERY_FIELDS[1],
         Kind::Integer,
-        "Not supported: there are no recovery keys.",
-    )
-    .rejected_by_handler(),
+        "The number of recovery keys that are needed.",
+    ),
     field(
-        "recovery_pgp_keys",
+        RECOVERY_FIELDS[2],
         Kind::Texts,
-        "Not supported: there are no recovery keys.",
-    )
-    .rejected_by_handler(),
+        "One PGP key for each recovery key, in the same form as `pgp_keys`.",
+    ),
     field("stored_shares", Kind::Integer, "It has no effect.").informational(),
 ];
 
 const TOKEN_PGP_KEY: &str = "root_token_pgp_key";
+
+/// The fields for the number of shares, the threshold and the PGP keys: with a Shamir seal, and with an automatic one.
+const SHAMIR_FIELDS: [&str; 3] = [SECRET_SHARES.name, SECRET_THRESHOLD.name, PGP_KEYS.name];
+const RECOVERY_FIELDS: [&str; 3] = ["recovery_shares", "recovery_threshold", "recovery_pgp_keys"];
 
 /// Reports whether the cluster is initialized.
 pub(crate) async fn init_status(State(app): State<Arc<AppState>>) -> ApiResponse {
@@ -84,11 +85,19 @@ pub(crate) async fn initialize(
     struct InitResponse {
         #[serde(flatten)]
         shares: UnsealKeys,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        recovery_keys: Vec<SecretText>,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        recovery_keys_base64: Vec<SecretText>,
         root_token: SecretText,
     }
     let fields = Fields::read(&body)?;
     fields.check(&INIT_FIELDS)?;
+    let automatic = app.sealer.automatic_seal_kind();
     match app.operator.shared_seal() {
+        None if automatic.is_some_and(|kind| kind != SlotKind::File) => {
+            return Err(invalid("Vault is already initialized"));
+        }
         None => {
             return Err(invalid(
                 "Vault is already initialized: this cluster is unsealed by a key file, so it has no \
@@ -105,16 +114,26 @@ pub(crate) async fn initialize(
         }
         Some(ShamirSealState::NotInitialised | ShamirSealState::Unknown) => {}
     }
-    reject_recovery_fields(&fields)?;
-    let dealing = pgp::split_options(&fields, share::parse_share_counts(&fields)?).await?;
+    let dealing = parse_split_request(&fields, automatic).await?;
     let token_for = pgp::key(&fields, TOKEN_PGP_KEY).await?;
     let made = app
         .operator
-        .initialise(&caller, &dealing, token_for.as_ref())
+        .initialise_slots(&caller, dealing.as_ref(), token_for.as_ref())
         .await;
     let made = made.map_err(|error| share::share_error(&app, &caller, error))?;
+    let (keys, none) = (
+        UnsealKeys::from_shares(&made.shares),
+        UnsealKeys::from_shares(&[]),
+    );
+    let (shares, recovery) = if automatic.is_some() {
+        (none, keys)
+    } else {
+        (keys, none)
+    };
     let answer = InitResponse {
-        shares: UnsealKeys::from_shares(&made.shares),
+        shares,
+        recovery_keys: recovery.keys,
+        recovery_keys_base64: recovery.keys_base64,
         root_token: SecretText(match made.root_token {
             Delivery::InClear(token) => token,
             Delivery::Encrypted(encrypted) => share::to_base64(&encrypted.message),
@@ -123,27 +142,51 @@ pub(crate) async fn initialize(
     Ok(ApiResponse::json_bytes(StatusCode::OK, plaintext::json(&answer)))
 }
 
-fn reject_recovery_fields(fields: &Fields) -> Result<(), VaultError> {
+/// Parses how to split the key of the unseal or recovery keys. `None` if the request explicitly asks for no recovery keys.
+async fn parse_split_request(
+    fields: &Fields,
+    automatic: Option<SlotKind>,
+) -> Result<Option<SplitRequest>, VaultError> {
+    let (used, unused) = match automatic {
+        Some(_) => (RECOVERY_FIELDS, SHAMIR_FIELDS),
+        None => (SHAMIR_FIELDS, RECOVERY_FIELDS),
+    };
+    let misplaced = supplied_fields(fields, unused)?.join(",");
+    if !misplaced.is_empty() {
+        let kind = automatic.map_or(SHAMIR, seal_type);
+        return Err(invalid(format!(
+            "parameters {misplaced} not applicable to seal type {kind}"
+        )));
+    }
+    let [shares, threshold, pgp_keys] = used;
+    if automatic.is_some() && fields.integer(shares)? == Some(0) && supplied_fields(fields, used)?.is_empty()
+    {
+        return Ok(None);
+    }
+    let sharing = share::parse_counts(fields, shares, threshold)?;
+    Ok(Some(pgp::split_options(fields, pgp_keys, sharing).await?))
+}
+
+/// The fields whose value is not zero or empty, which is how Vault's clients send unset ones.
+fn supplied_fields(fields: &Fields, names: [&'static str; 3]) -> Result<Vec<&'static str>, VaultError> {
+    let [shares, threshold, pgp_keys] = names;
     let mut supplied = Vec::new();
-    for name in ["recovery_shares", "recovery_threshold"] {
+    for name in [shares, threshold] {
         if fields.integer(name)?.unwrap_or(0) != 0 {
             supplied.push(name);
         }
     }
-    if !fields
-        .strings("recovery_pgp_keys")?
-        .unwrap_or_default()
-        .is_empty()
-    {
-        supplied.push("recovery_pgp_keys");
+    if !fields.strings(pgp_keys)?.unwrap_or_default().is_empty() {
+        supplied.push(pgp_keys);
     }
-    if supplied.is_empty() {
-        return Ok(());
+    Ok(supplied)
+}
+
+fn seal_type(kind: SlotKind) -> &'static str {
+    match kind {
+        SlotKind::File => "keyfile",
+        other => other.as_str(),
     }
-    let supplied = supplied.join(",");
-    Err(invalid(format!(
-        "parameters {supplied} not applicable to seal type {SHAMIR}"
-    )))
 }
 
 /// The fields of `sys/unseal`.
@@ -157,7 +200,7 @@ pub(crate) const UNSEAL_FIELDS: [Field; 3] = [
     field(
         "migrate",
         Kind::Flag,
-        "Not supported: there is no other seal type to migrate from.",
+        "Not supported: `conclave seal add` and `conclave seal remove` change the seal while the cluster runs.",
     )
     .rejected_by_handler(),
 ];
@@ -171,6 +214,17 @@ pub(crate) async fn unseal(
     let fields = Fields::read(&body)?;
     fields.check(&UNSEAL_FIELDS)?;
     if app.operator.shared_seal().is_none() {
+        if let Some(kind) = app
+            .sealer
+            .automatic_seal_kind()
+            .filter(|kind| *kind != SlotKind::File)
+        {
+            return Err(invalid(format!(
+                "this node is unsealed by its {} seal, and the cluster has no recovery keys; `conclave seal status` reports \
+                 why it is sealed",
+                kind.as_str()
+            )));
+        }
         return Err(invalid(
             "this node is unsealed by a key file, not by shares: once the file is readable, run \
              `conclave seal retry` or restart the node; `conclave seal status` reports what is wrong \
@@ -210,10 +264,12 @@ fn seal_status_response(app: &AppState) -> ApiResponse {
         Some(ShamirSealState::Open(sharing)) => (None, Some(*sharing)),
         Some(ShamirSealState::NotInitialised | ShamirSealState::Unknown) | None => (None, None),
     };
-    // A key file is reported as one share with a threshold of one.
+    // An automatic seal without recovery keys is reported as one share with a threshold of one.
     let alone = u8::from(shared.is_none());
+    let automatic = app.sealer.automatic_seal_kind();
+    let automatic = automatic.or(shared.is_none().then_some(SlotKind::File));
     let mut body = json!({
-        "type": if shared.is_some() { SHAMIR } else { "keyfile" },
+        "type": automatic.map_or(SHAMIR, seal_type),
         "initialized": standing.is_initialised,
         "sealed": standing.is_sealed,
         "t": sharing.map_or(alone, |sharing| sharing.threshold()),
@@ -222,9 +278,12 @@ fn seal_status_response(app: &AppState) -> ApiResponse {
         "nonce": gathering.map_or("", |gathering| &gathering.nonce),
         "version": VERSION,
         "migration": false,
-        "recovery_seal": shared.is_none(),
+        "recovery_seal": automatic.is_some(),
         "storage_type": "raft",
     });
+    if automatic.is_some() && shared.is_some() {
+        body["recovery_seal_type"] = SHAMIR.into();
+    }
     add_cluster_identity(&mut body, app, &standing);
     ApiResponse::json(StatusCode::OK, &body)
 }

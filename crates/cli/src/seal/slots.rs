@@ -1,0 +1,369 @@
+//! `conclave seal list`, `test`, `add` and `remove`.
+
+use super::{init::read_pgp_key, unseal::read_keys};
+use crate::{
+    CliError,
+    connection::Connection,
+    input::Confirmation,
+    output::{Format, print_stderr, table, write_line},
+    progress::Progress,
+};
+use clap::{Args, value_parser};
+use conclave_client::{Client, ClientError};
+use conclave_proto::seal_slots::{
+    AddSlot, KeysEntered, RemoveSlot, SHARES_SLOT, SealSlots, SlotChange, SlotState,
+};
+use conclave_types::{credential, plaintext};
+use serde_json::json;
+use std::{
+    fs::{self, File},
+    io::{self, IsTerminal, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+use zeroize::Zeroizing;
+
+/// A node that is down must not delay the command for long.
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Added to the timeout, because a node waits for the members' checks and for the keys.
+const KEY_TIMEOUT: Duration = Duration::from_secs(30);
+
+// No doc comment: the subcommand has the description.
+#[derive(Args, Debug)]
+pub struct Add {
+    /// "file" for seal.key_file, "shares" for new unseal keys, or a NAME from the nodes' configuration, such as
+    /// [seal.transit.NAME]
+    name: String,
+    /// For "shares": how many unseal keys to create. Default: 5
+    #[arg(long, value_name = "COUNT", value_parser = value_parser!(u8).range(1..))]
+    key_shares: Option<u8>,
+    /// For "shares": how many of them open the slot. Default: 3
+    #[arg(long, value_name = "COUNT", value_parser = value_parser!(u8).range(1..))]
+    key_threshold: Option<u8>,
+    /// For "shares": encrypt an unseal key for this public key from `gpg --export`. Give one for each share
+    #[arg(long, value_name = "FILE")]
+    pgp_key: Vec<PathBuf>,
+    /// For "shares": write the unseal keys to this new file, one per line and with mode 0600, instead of printing them
+    #[arg(long, short, value_name = "FILE")]
+    output: Option<PathBuf>,
+    /// For "shares": enter new unseal keys that were encrypted with --pgp-key. The slot is added at the threshold
+    #[arg(long, conflicts_with_all = ["key_shares", "key_threshold", "pgp_key", "output"])]
+    verify: bool,
+    #[command(flatten)]
+    approval: Approval,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+// No doc comment: the subcommand has the description.
+#[derive(Args, Debug)]
+pub struct Remove {
+    /// The slot's name in `conclave seal list`
+    name: String,
+    #[command(flatten)]
+    approval: Approval,
+    #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Args, Debug)]
+struct Approval {
+    /// Read unseal keys from this file, one per line ("-" is standard input). Default: a hidden prompt on a terminal
+    #[arg(long, value_name = "FILE")]
+    unseal_keys: Option<PathBuf>,
+}
+
+pub async fn list(connection: &Connection, format: Format) -> Result<(), CliError> {
+    show(&connection.client()?.seal_slots().await?, format)
+}
+
+pub async fn test(connection: &Connection, format: Format) -> Result<(), CliError> {
+    let client = connection.client()?;
+    let progress = Progress::start(format, "checking the seal slots on every member".into());
+    let seal = client
+        .with_timeout(client.timeout() + KEY_TIMEOUT)
+        .test_seal_slots()
+        .await?;
+    drop(progress);
+    show(&seal, format)?;
+    let mut problems = Vec::new();
+    for member in &seal.members {
+        if member.checked_ms.is_none() {
+            problems.push(format!("{} did not respond, or is sealed", member.name));
+        }
+        for check in member.checks.iter().filter(|check| check.error.is_some()) {
+            problems.push(format!("{} cannot use {}", member.name, check.slot));
+        }
+    }
+    match problems.is_empty() {
+        true => Ok(()),
+        false => Err(ClientError::Unavailable(problems.join("; ")).into()),
+    }
+}
+
+impl Add {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
+        let is_shares = self.name == SHARES_SLOT;
+        let has_share_options = self.key_shares.or(self.key_threshold).is_some()
+            || !self.pgp_key.is_empty()
+            || self.output.is_some();
+        if !is_shares && (has_share_options || self.verify) {
+            let message = "--key-shares, --key-threshold, --pgp-key, --output and --verify are only for the slot \"shares\"";
+            return Err(CliError::Usage(message.into()));
+        }
+        if is_shares && !self.verify && self.approval.unseal_keys.is_some() {
+            return Err(CliError::Usage(
+                "add --verify to enter the new unseal keys".into(),
+            ));
+        }
+        let node = first_unsealed_node(&self.connection).await?;
+        if is_shares && !self.verify {
+            return self.create_shares(&node, format).await;
+        }
+        let change = self
+            .approval
+            .submit(async |keys| node.add_seal_slot(&self.request(keys)).await)
+            .await?;
+        let verify = if self.verify { " --verify" } else { "" };
+        finish(&change, &format!("add {}{verify}", self.name), format)
+    }
+
+    fn request(&self, unseal_keys: Vec<String>) -> AddSlot {
+        let mut request = AddSlot::default();
+        (request.name, request.unseal_keys) = (self.name.clone(), unseal_keys);
+        request
+    }
+
+    /// The slot is added only after the keys are in the user's hands.
+    async fn create_shares(&self, node: &Client, format: Format) -> Result<(), CliError> {
+        let mut request = self.request(Vec::new());
+        request.shares = Some(self.key_shares.unwrap_or(5));
+        request.threshold = Some(self.key_threshold.unwrap_or(3));
+        request.pgp_keys = self
+            .pgp_key
+            .iter()
+            .map(|path| read_pgp_key(path))
+            .collect::<Result<_, _>>()?;
+        let dealt = node.add_seal_slot(&request).await?;
+        deliver(&dealt.unseal_keys, self.output.as_deref(), format)?;
+        if !self.pgp_key.is_empty() {
+            format.print_stderr("Each holder decrypts their key with `base64 -d | gpg -dq`.");
+            return finish(&dealt, "add shares --verify", format);
+        }
+        let added = node.add_seal_slot(&self.request(dealt.unseal_keys.clone())).await;
+        let added = added.inspect_err(|_| {
+            print_stderr("Keep the unseal keys if `conclave seal list` shows the slot \"shares\". Otherwise discard them.");
+        })?;
+        format.print_stderr("Give each unseal key to its holder. From now on, a threshold of them must approve every change of the slots.");
+        finish(&added, "add shares --verify", format)
+    }
+}
+
+/// Writes new unseal keys to a new file, or to standard output. Unlike with other output, a closed pipe is an error.
+fn deliver(keys: &[String], output: Option<&Path>, format: Format) -> Result<(), CliError> {
+    let failed =
+        |name: &str, error: io::Error| CliError::Other(format!("{name}: {error}; no slot was added"));
+    let Some(path) = output.filter(|path| *path != Path::new("-")) else {
+        let mut out = io::stdout().lock();
+        let written = match format {
+            Format::Json => {
+                let line = plaintext::json(&std::collections::BTreeMap::from([("unseal_keys", keys)]));
+                out.write_all(&line).and_then(|()| writeln!(out))
+            }
+            Format::Text => (1..)
+                .zip(keys)
+                .try_for_each(|(number, key): (u32, _)| writeln!(out, "Unseal key {number}: {key}")),
+        };
+        return written
+            .and_then(|()| out.flush())
+            .map_err(|error| failed("standard output", error));
+    };
+    let name = path.display().to_string();
+    let created = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path);
+    let mut file = created.map_err(|error| failed(&name, error))?;
+    let lines = Zeroizing::new(keys.join("\n"));
+    let written = writeln!(file, "{}", lines.as_str()).and_then(|()| file.sync_all());
+    written.map_err(|error| {
+        let _ = fs::remove_file(path);
+        failed(&name, error)
+    })
+}
+
+impl Remove {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
+        let name = &self.name;
+        let node = first_unsealed_node(&self.connection).await?;
+        self.confirmation.require(&format!(
+            "Remove the seal slot {name}? Its key will no longer unseal a node or open new backups."
+        ))?;
+        let remove = async |keys: Vec<String>| {
+            let mut request = RemoveSlot::default();
+            (request.name, request.unseal_keys) = (name.clone(), keys);
+            node.remove_seal_slot(&request).await
+        };
+        finish(
+            &self.approval.submit(remove).await?,
+            &format!("remove {name}"),
+            format,
+        )?;
+        format.print_stderr(
+            "Earlier backups still open only with the slots that they had, so take a new backup now. If the removed key may have \
+             leaked, also run `conclave seal rotate --after-leak`.",
+        );
+        Ok(())
+    }
+}
+
+impl Approval {
+    /// Sends a change with the keys in the file. On a terminal, it then prompts for as many keys as the user has.
+    async fn submit(
+        &self,
+        send: impl AsyncFn(Vec<String>) -> Result<SlotChange, ClientError>,
+    ) -> Result<SlotChange, CliError> {
+        if let Some(path) = &self.unseal_keys {
+            let text = read_keys(Some(path.as_path()).filter(|path| *path != Path::new("-")))?;
+            let keys = text.lines().map(credential::trim).filter(|key| !key.is_empty());
+            return Ok(send(keys.map(str::to_owned).collect()).await?);
+        }
+        let mut change = send(Vec::new()).await?;
+        while let Some(KeysEntered {
+            progress, threshold, ..
+        }) = change.pending.filter(|_| io::stdin().is_terminal())
+        {
+            let prompt = format!(
+                "Unseal key {} of {threshold} (Enter to stop): ",
+                progress.saturating_add(1)
+            );
+            let key = Zeroizing::new(rpassword::prompt_password(prompt)?);
+            if credential::trim(&key).is_empty() {
+                break;
+            }
+            match send(vec![credential::trim(&key).to_owned()]).await {
+                // A typing error is easy at a hidden prompt.
+                Err(ClientError::Invalid(reason)) if reason.starts_with("invalid request") => {
+                    print_stderr(&reason)
+                }
+                response => change = response?,
+            }
+        }
+        Ok(change)
+    }
+}
+
+/// The node that collects the unseal keys. Every key holder gets the same one from the same addresses.
+async fn first_unsealed_node(connection: &Connection) -> Result<Client, CliError> {
+    let client = connection.client()?;
+    let mut position = 0;
+    while position + 1 < client.addresses().len() {
+        let health = client
+            .at(position)
+            .with_timeout(client.timeout().min(LIST_TIMEOUT))
+            .seal_status()
+            .await;
+        match health {
+            Ok(status) if status.sealed => position += 1,
+            Err(ClientError::Unavailable(_) | ClientError::OutcomeUnknown(_)) => position += 1,
+            _ => break,
+        }
+    }
+    Ok(client.at(position).with_timeout(client.timeout() + KEY_TIMEOUT))
+}
+
+/// Shows the slots, or fails if the change awaits more unseal keys.
+fn finish(change: &SlotChange, command: &str, format: Format) -> Result<(), CliError> {
+    let Some(pending) = change.pending else {
+        return format.print(&change.seal, || summarize_slots(&change.seal, true).join("\n"));
+    };
+    if format == Format::Json {
+        format.print(&json!({"pending": pending}), String::new)?;
+    }
+    Err(ClientError::Unavailable(format!(
+        "nothing was changed yet, with {} of {} unseal keys; within an hour, the next key holder runs `conclave seal {command}` \
+         with the same addresses",
+        pending.progress, pending.threshold
+    ))
+    .into())
+}
+
+fn show(seal: &SealSlots, format: Format) -> Result<(), CliError> {
+    if format == Format::Json {
+        return format.print(seal, String::new);
+    }
+    let members_where = |name: &str, state: SlotState| {
+        let members = seal.members.iter();
+        let members = members.filter(|member| {
+            member
+                .checks
+                .iter()
+                .any(|check| check.slot == name && check.state == state)
+        });
+        let names: Vec<&str> = members.map(|member| member.name.as_str()).collect();
+        if names.is_empty() {
+            "-".to_owned()
+        } else {
+            names.join(",")
+        }
+    };
+    let mut rows = Vec::new();
+    for slot in &seal.slots {
+        let opens = match slot.threshold.zip(slot.shares) {
+            Some((threshold, shares)) => format!("{threshold} of {shares} unseal keys"),
+            None => members_where(&slot.name, SlotState::Usable),
+        };
+        let fails = members_where(&slot.name, SlotState::Failed);
+        rows.push([
+            slot.name.clone(),
+            slot.kind.clone(),
+            slot.key_id.clone(),
+            opens,
+            fails,
+        ]);
+    }
+    write_line(&table(["SLOT", "KIND", "KEY", "OPENED-BY", "FAILS-ON"], &rows))?;
+    for member in &seal.members {
+        if member.checked_ms.is_none() {
+            write_line(&format!(
+                "{} has not reported; `conclave seal test` asks every member",
+                member.name
+            ))?;
+        }
+        for check in member
+            .checks
+            .iter()
+            .filter(|check| check.state == SlotState::NotAdded)
+        {
+            let result = check.error.as_deref().unwrap_or("it works");
+            write_line(&format!(
+                "{} has the key {} configured: {result}",
+                member.name, check.slot
+            ))?;
+        }
+    }
+    summarize_slots(seal, false)
+        .iter()
+        .try_for_each(|line| write_line(line))
+}
+
+/// One line with the slots' names if `with_names`, and one for each warning.
+pub fn summarize_slots(seal: &SealSlots, with_names: bool) -> Vec<String> {
+    let names: Vec<&str> = seal.slots.iter().map(|slot| slot.name.as_str()).collect();
+    let names = with_names.then(|| format!("seal slots: {}", names.join(", ")));
+    let warnings = seal.warnings.iter().map(|warning| format!("Warning: {warning}"));
+    names.into_iter().chain(warnings).collect()
+}
+
+/// Returns the slots from the first of these nodes, for `status` and `doctor`. `None` if it does not report them.
+pub async fn fetch_slots<T, E>(client: &Client, responses: &[Result<T, E>]) -> Option<SealSlots> {
+    let node = client.at(responses.iter().position(Result::is_ok)?);
+    node.with_timeout(client.timeout().min(LIST_TIMEOUT))
+        .seal_slots()
+        .await
+        .ok()
+}

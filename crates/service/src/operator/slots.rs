@@ -1,0 +1,119 @@
+//! Lists, tests, adds and removes seal slots. A slot opens all data, so changing them needs the permissions that creating a root
+//! token needs.
+
+use super::{Operator, SharesError};
+use crate::operations::{AuditMode, Caller, OperationError};
+use conclave_cluster::apply::SEAL_SLOTS;
+use conclave_seal::{
+    Delivery, ShamirParameters, Share, ShareError, ShareProgress, SlotKind, SlotOverview, SplitRequest,
+    is_valid_slot_name,
+};
+
+impl Operator {
+    /// Returns the slots and the members' latest checks.
+    pub async fn seal_slots(&self, caller: &Caller) -> Result<SlotOverview, OperationError> {
+        self.audit_operation(caller, "seal list", AuditMode::WhenPossible)
+            .await?;
+        Ok(self.sealer.slot_overview()?)
+    }
+
+    /// Has every member check its slots now.
+    pub async fn test_seal_slots(&self, caller: &Caller) -> Result<SlotOverview, SharesError> {
+        self.audit_operation(caller, "seal test", AuditMode::Required)
+            .await?;
+        self.wait_for_slot_support().await;
+        Ok(self
+            .sealer
+            .test_slots(self.deadline())
+            .await
+            .map_err(ShareError::from)?)
+    }
+
+    /// Adds the slot for a key in this node's configuration, or for the unseal keys from [`Self::deal_slot_shares`]. Returns the
+    /// progress instead if more unseal keys are needed.
+    pub async fn add_seal_slot(
+        &self,
+        caller: &Caller,
+        name: &str,
+        shares: Vec<Share>,
+    ) -> Result<Option<ShareProgress>, SharesError> {
+        let what = self.authorize_slot_change(caller, "add", name).await?;
+        let (entered, deadline) = ((shares, caller.remote.ip()), self.deadline());
+        let added = match name == SlotKind::Shares.as_str() {
+            true => self.sealer.add_shares_slot(entered, deadline).await,
+            false => self.sealer.add_slot(name, entered, deadline).await,
+        };
+        self.audit_slot_change(caller, &what, added)
+    }
+
+    /// Creates unseal keys for a new slot, each encrypted for a PGP key in base64 if there are any. Nothing is stored.
+    pub async fn deal_slot_shares(
+        &self,
+        caller: &Caller,
+        sharing: ShamirParameters,
+        pgp_keys: Vec<String>,
+    ) -> Result<(Vec<Delivery<Share>>, ShareProgress), SharesError> {
+        self.authorize_slot_change(caller, "add", SlotKind::Shares.as_str())
+            .await?;
+        // Verifying the keys' signatures takes CPU time.
+        let parsed =
+            tokio::task::spawn_blocking(move || SplitRequest::for_base64_keys(sharing, &pgp_keys)).await;
+        let dealing = parsed.unwrap_or_else(|_| Err("a key cannot be parsed".to_owned()));
+        let dealing = dealing.map_err(|reason| OperationError::Invalid(format!("pgp_keys: {reason}")))?;
+        Ok(self.sealer.deal_slot_shares(&dealing, self.deadline()).await?)
+    }
+
+    /// Removes a slot. Returns the progress instead if more unseal keys are needed.
+    pub async fn remove_seal_slot(
+        &self,
+        caller: &Caller,
+        name: &str,
+        shares: Vec<Share>,
+    ) -> Result<Option<ShareProgress>, SharesError> {
+        let what = self.authorize_slot_change(caller, "remove", name).await?;
+        let entered = (shares, caller.remote.ip());
+        let removed = self.sealer.remove_slot(name, entered, self.deadline()).await;
+        self.audit_slot_change(caller, &what, removed)
+    }
+
+    /// Authorizes and audits the request, and returns its description.
+    async fn authorize_slot_change(
+        &self,
+        caller: &Caller,
+        verb: &str,
+        name: &str,
+    ) -> Result<String, OperationError> {
+        if !is_valid_slot_name(name) {
+            let reason = "name: a slot's name has 1 to 63 characters from a-z, 0-9, - and _";
+            return Err(OperationError::Invalid(reason.to_owned()));
+        }
+        let what = format!("seal {verb} {name}");
+        self.audit_operation(caller, &what, AuditMode::Required).await?;
+        self.require_every_secret(caller, &what).await?;
+        self.wait_for_slot_support().await;
+        Ok(what)
+    }
+
+    /// Audits a completed change or a wrong unseal key. The request's own entry does not show whether it took effect.
+    fn audit_slot_change(
+        &self,
+        caller: &Caller,
+        what: &str,
+        result: Result<Option<ShareProgress>, ShareError>,
+    ) -> Result<Option<ShareProgress>, SharesError> {
+        match &result {
+            Ok(None) => self.operations.record_own(caller, &format!("{what}, done")),
+            Ok(Some(_)) => {}
+            Err(error) => self.audit_wrong_share(caller, error),
+        }
+        Ok(result?)
+    }
+
+    /// Gives a new or just upgraded cluster time to reach the version with slots. If it does not, the sealer says so.
+    pub(super) async fn wait_for_slot_support(&self) {
+        let _ = self
+            .operations
+            .wait_briefly_for_version(SEAL_SLOTS, self.deadline())
+            .await;
+    }
+}
