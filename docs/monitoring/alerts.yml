@@ -68,6 +68,15 @@ groups:
           summary: "{{ $labels.job }} has {{ $value }} learners that were not promoted"
           runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavelearnerstays
 
+      - alert: ConclaveStandbyBehind
+        expr: max by (job, standby) (conclave_standby_lag_seconds) > 60
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: Standby {{ $labels.standby }} of {{ $labels.job }} is {{ $value | humanizeDuration }} behind
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavestandbybehind
+
       - alert: ConclaveLeaderChanges
         expr: max by (job) (increase(conclave_leader_changes_total[30m])) > 4
         labels:
@@ -93,6 +102,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} could not unseal again after a restart"
           runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavesealkeylost
+
+      - alert: ConclaveSealSlotUnusable
+        expr: conclave_seal_slot_usable == 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot open the seal slot {{ $labels.slot }}"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavesealslotunusable
 
       - alert: ConclaveRequestsFail
         expr: |
@@ -163,6 +181,25 @@ groups:
           summary: RocksDB is stalling writes to the {{ $labels.database }} database on {{ $labels.instance }}
           runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavewritesstall
 
+      - alert: ConclaveBackupOverdue
+        expr: |
+          time() - max by (job) (conclave_backup_last_success_timestamp_seconds)
+            > 2 * max by (job) (conclave_backup_interval_seconds) + max by (job) (conclave_backup_last_duration_seconds)
+        for: 15m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} has no recent verified backup"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavebackupoverdue
+
+      - alert: ConclaveBackupFailing
+        expr: sum by (job) (increase(conclave_backup_failures_total[30m])) > 2
+        labels:
+          severity: warning
+        annotations:
+          summary: Backups of {{ $labels.job }} fail
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavebackupfailing
+
       - alert: ConclaveAuditFills
         expr: min by (job) (conclave_audit_full_in_seconds) < 30 * 86400
         for: 6h
@@ -194,6 +231,14 @@ groups:
         annotations:
           summary: The audit log of {{ $labels.job }} has not been archived for over a day
           runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavearchivestopped
+
+      - alert: ConclaveAuditArchiveFailing
+        expr: sum by (job) (increase(conclave_audit_archive_failures_total[1h])) > 2
+        labels:
+          severity: warning
+        annotations:
+          summary: Archiving the audit log of {{ $labels.job }} fails
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveauditarchivefailing
 
       - alert: ConclaveAuditNearlyFull
         expr: |

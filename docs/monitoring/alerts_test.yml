@@ -767,3 +767,103 @@ tests:
             exp_annotations:
               summary: 'Secrets of conclave that are overdue for rotation: 2'
               runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaverotationoverdue
+
+  - name: one standby falls behind, and a former leader reports NaN
+    interval: 1m
+    input_series:
+      - series: 'conclave_standby_lag_seconds{job="conclave",instance="a",standby="west-1"}'
+        values: NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN
+      - series: 'conclave_standby_lag_seconds{job="conclave",instance="b",standby="west-1"}'
+        values: 0.2x5 120x5
+      - series: 'conclave_standby_lag_seconds{job="conclave",instance="b",standby="west-2"}'
+        values: 0.2x11
+    alert_rule_test:
+      - alertname: ConclaveStandbyBehind
+        eval_time: 5m
+        exp_alerts: []
+      - alertname: ConclaveStandbyBehind
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: conclave
+              standby: west-1
+            exp_annotations:
+              summary: 'Standby west-1 of conclave is 2m 0s behind'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavestandbybehind
+
+  - name: one seal slot stops working on one node, and briefly on another
+    interval: 1m
+    input_series:
+      - series: 'conclave_seal_slot_usable{job="conclave",instance="a",slot="kms"}'
+        values: 1x4 0x30
+      - series: 'conclave_seal_slot_usable{job="conclave",instance="a",slot="vault"}'
+        values: 1x35
+      - series: 'conclave_seal_slot_usable{job="conclave",instance="b",slot="kms"}'
+        values: 1x19 0x5 1x10
+    alert_rule_test:
+      - alertname: ConclaveSealSlotUnusable
+        eval_time: 15m
+        exp_alerts: []
+      - alertname: ConclaveSealSlotUnusable
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: conclave
+              instance: a
+              slot: kms
+            exp_annotations:
+              summary: 'a cannot open the seal slot kms'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavesealslotunusable
+
+  - name: backups every ten minutes stop, and so does the archive
+    interval: 1m
+    input_series:
+      - series: 'conclave_backup_last_success_timestamp_seconds{job="conclave",instance="a"}'
+        values: 0x9 600x9 1200x60
+      - series: 'conclave_backup_interval_seconds{job="conclave",instance="a"}'
+        values: 600x80
+      - series: 'conclave_backup_last_duration_seconds{job="conclave",instance="a"}'
+        values: 30x80
+      - series: 'conclave_backup_failures_total{job="conclave",instance="a"}'
+        values: 0x10 1x20 2+1x48
+      - series: 'conclave_audit_archive_failures_total{job="conclave",instance="a"}'
+        values: 0x10 1x20 2+1x48
+    alert_rule_test:
+      - alertname: ConclaveBackupOverdue
+        eval_time: 50m
+        exp_alerts: []
+      - alertname: ConclaveBackupOverdue
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: conclave
+            exp_annotations:
+              summary: 'conclave has no recent verified backup'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavebackupoverdue
+      - alertname: ConclaveBackupFailing
+        eval_time: 30m
+        exp_alerts: []
+      - alertname: ConclaveBackupFailing
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: conclave
+            exp_annotations:
+              summary: 'Backups of conclave fail'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavebackupfailing
+      - alertname: ConclaveAuditArchiveFailing
+        eval_time: 30m
+        exp_alerts: []
+      - alertname: ConclaveAuditArchiveFailing
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: conclave
+            exp_annotations:
+              summary: 'Archiving the audit log of conclave fails'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveauditarchivefailing

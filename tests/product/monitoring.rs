@@ -19,11 +19,14 @@ async fn prometheus_scrapes_three_nodes_and_evaluates_every_query() {
     if !is_installed("prometheus") || !is_installed("promtool") {
         return skip("Debian's package `prometheus` is missing: no metrics are scraped");
     }
-    let cluster = TestCluster::builder()
+    // Some metrics exist only with scheduled backups or a standby.
+    let backups = tempfile::tempdir().expect("a temporary directory");
+    let builder = TestCluster::builder()
         .production()
         .grant("uri:app", &["get", "put"], &["*"])
-        .start()
-        .await;
+        .setting("backup.to", backups.path().to_str().expect("a path in UTF-8"))
+        .setting("backup.every", "1h");
+    let cluster = crate::standby::start_with_standby(builder).await;
     let prometheus = Prometheus::start(&cluster).await;
     let app = Setec::principal(&cluster, "uri:app");
     for node in 0..cluster.len() {
