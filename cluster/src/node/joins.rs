@@ -349,6 +349,15 @@ mod tests {
     }
 
     #[test]
+    fn a_wiped_standby_rejoins_as_a_standby() {
+        let mut cluster = cluster(&[(1, "a", true, None, 0), (2, "b", false, Some(9), 0)]);
+        assert_eq!(cluster.may_join(&Joins::default(), "b", NOW_MS), Ok(false));
+        let member = cluster.members.get_mut(&RaftId(2)).unwrap();
+        member.record = member.record.clone().into_standby();
+        assert_eq!(cluster.may_join(&Joins::default(), "b", NOW_MS), Ok(true));
+    }
+
+    #[test]
     fn unknown_names_wait_for_an_operator() {
         let joins = Joins::default();
         let members = cluster(&[(1, "a", true, None, 0)]);

@@ -4,7 +4,7 @@
 //! written by hand. With `CONCLAVE_UPDATE_DOCS=1` the tests rewrite the generated parts instead of comparing them.
 
 use super::{files_below, read};
-use conclave_config::Config;
+use conclave_config::{AwsKmsSeal, CommandSeal, Config, TransitSeal};
 use conclave_testkit::{BINARY, repository};
 use std::{collections::BTreeMap, fs, process::Command};
 
@@ -38,6 +38,30 @@ fn configuration_reference_is_current() {
         let defaults = defaults[section.name].as_table().expect("a section is a table");
         let table = key_table(&fields_of(section.rust_type, &source), defaults);
         parts.push((section.name.to_owned(), table));
+    }
+    let seal_keys = [
+        (
+            "transit",
+            "TransitSeal",
+            toml::Table::try_from(TransitSeal::default()),
+        ),
+        (
+            "awskms",
+            "AwsKmsSeal",
+            toml::Table::try_from(AwsKmsSeal::default()),
+        ),
+        (
+            "command",
+            "CommandSeal",
+            toml::Table::try_from(CommandSeal::default()),
+        ),
+    ];
+    for (kind, rust_type, defaults) in seal_keys {
+        let defaults = defaults.expect("the defaults are valid TOML");
+        parts.push((
+            format!("seal.{kind}"),
+            key_table(&fields_of(rust_type, &source), &defaults),
+        ));
     }
     check_page("configuration.md", &parts);
 }

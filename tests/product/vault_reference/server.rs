@@ -21,6 +21,11 @@ pub struct RealServer {
 impl RealServer {
     /// Starts the binary that `scripts/install-vault-server` provides.
     pub async fn start() -> Self {
+        Self::start_with(&[]).await
+    }
+
+    /// Like [`Self::start`], with more options for `vault server`.
+    pub async fn start_with(options: &[&str]) -> Self {
         let installed =
             Command::new(conclave_testkit::repository().join("scripts/install-vault-server")).output();
         let program = assert_succeeded("installing Vault", &installed.expect("the script runs"));
@@ -29,6 +34,7 @@ impl RealServer {
             .args(["server", "-dev", "-dev-no-store-token"])
             .arg(format!("-dev-root-token-id={ROOT_TOKEN}"))
             .arg(format!("-dev-listen-address={address}"))
+            .args(options)
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .kill_on_drop(true)
