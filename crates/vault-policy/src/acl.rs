@@ -39,7 +39,7 @@ enum AclKind {
 }
 
 #[derive(Default)]
-struct RuleIndex {
+pub(super) struct RuleIndex {
     exact: RulesByPath,
     prefixes: RulesByPath,
     /// Sorted by priority: the first match decides.
@@ -95,6 +95,14 @@ impl Acl {
             rules.folded = Some(RuleIndex::new(folded).into());
         }
         Self(AclKind::Ruled(rules))
+    }
+
+    /// `None` for the `root` policy.
+    pub(super) fn rules(&self) -> Option<&RuleIndex> {
+        match &self.0 {
+            AclKind::Root(_) => None,
+            AclKind::Ruled(rules) => Some(rules),
+        }
     }
 
     /// The last millisecond in which this ACL is valid. After that, one of its rules has expired.
@@ -351,7 +359,7 @@ impl RuleIndex {
     }
 
     /// Returns the rule set for a path, and the full path in that set's spelling.
-    fn for_path<'p>(&self, namespace: &NamespacePath, path: &'p str) -> (&Self, Cow<'p, str>) {
+    pub(super) fn for_path<'p>(&self, namespace: &NamespacePath, path: &'p str) -> (&Self, Cow<'p, str>) {
         let path = path.trim_start_matches('/');
         let whole = full_path(namespace, path);
         if !case_folding::has_name(path) {
@@ -362,7 +370,7 @@ impl RuleIndex {
     }
 
     /// The most specific rule for a path. For a list, a rule matches with or without the trailing slash.
-    fn deciding_rule(&self, path: &str, is_listing: bool) -> Option<&Rule> {
+    pub(super) fn deciding_rule(&self, path: &str, is_listing: bool) -> Option<&Rule> {
         let bare = path.strip_suffix('/').filter(|_| is_listing);
         let exact = |path: &str| self.exact.get(path);
         exact(path)
@@ -373,7 +381,7 @@ impl RuleIndex {
 
     /// A rule that a list must satisfy in addition to the decisive one: a more specific pattern that matches only without the
     /// trailing slash, such as `kv/+/private` compared with `kv/*`.
-    fn second_list_rule(&self, path: &str) -> Option<&Rule> {
+    pub(super) fn second_list_rule(&self, path: &str) -> Option<&Rule> {
         let bare = path.strip_suffix('/')?;
         if self.exact.contains_key(path) || self.exact.contains_key(bare) {
             return None;
@@ -381,6 +389,29 @@ impl RuleIndex {
         let (first_weight, _) = self.best_pattern_match(path)?;
         let (weight, rule) = self.best_pattern_match(bare)?;
         (weight > first_weight).then_some(rule)
+    }
+
+    /// The rule that decides a list on a server that tries the patterns without the trailing slash first.
+    pub(super) fn list_rule_without_slash_first(&self, path: &str) -> Option<&Rule> {
+        let bare = path.strip_suffix('/').unwrap_or(path);
+        let exact = self.exact.get(path).or_else(|| self.exact.get(bare));
+        exact
+            .or_else(|| Some(self.best_pattern_match(bare)?.1))
+            .or_else(|| Some(self.best_pattern_match(path)?.1))
+    }
+
+    /// All rules, by their paths with wildcards.
+    pub(super) fn by_pattern(&self) -> BTreeMap<String, &Rule> {
+        let exact = self.exact.iter().map(|(path, rule)| (path.clone(), rule));
+        let prefixes = self
+            .prefixes
+            .iter()
+            .map(|(path, rule)| (format!("{path}*"), rule));
+        let wildcards = self
+            .wildcards
+            .iter()
+            .map(|(pattern, rule)| (pattern.as_written(), rule));
+        exact.chain(prefixes).chain(wildcards).collect()
     }
 
     fn best_pattern_match(&self, path: &str) -> Option<(Priority, &Rule)> {

@@ -110,7 +110,7 @@ impl Template {
 
 impl Identity {
     /// Resolves a selector. Groups are found by name only in the policy's namespace, and by ID in any.
-    fn resolve(&self, selector: &str, namespace: &NamespacePath) -> Option<&str> {
+    pub fn resolve(&self, selector: &str, namespace: &NamespacePath) -> Option<&str> {
         if let Some(selector) = selector.strip_prefix("identity.entity.") {
             return self.entity.as_ref()?.resolve(selector);
         }

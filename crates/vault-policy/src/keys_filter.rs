@@ -4,17 +4,17 @@
 //! is supported.
 
 /// A template that builds a key's path from the list's path and the key.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub struct KeysFilter(Vec<TemplatePart>);
 
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 enum TemplatePart {
     Text(String),
     Path(Vec<Transform>),
     Key(Vec<Transform>),
 }
 
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 enum Transform {
     Replace { from: String, to: String },
     Lowercase,

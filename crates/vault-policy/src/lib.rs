@@ -16,6 +16,8 @@
 //! | `pattern` | path patterns and their priority |
 //! | `acl` | merges a token's policies and evaluates requests |
 //! | `outline` | a summary of a policy's rules, for imports |
+//! | `difference` | the paths on which two ACLs decide differently, for imports |
+//! | `path_set` | the paths that two patterns both match |
 //! | `built_in` | the built-in policies |
 //!
 //! The references are OpenBao 2.6.2 and Vault 2.0. The syntax of either is accepted, and the stricter
@@ -26,6 +28,7 @@
 mod acl;
 mod built_in;
 mod case_folding;
+mod difference;
 mod error;
 pub mod field_types;
 #[cfg(test)]
@@ -36,6 +39,7 @@ mod lexer;
 mod outline;
 mod parameters;
 mod parser;
+mod path_set;
 mod pattern;
 mod permissions;
 mod request;
@@ -44,6 +48,7 @@ mod values;
 
 pub use acl::{Acl, GrantedPolicy};
 pub use built_in::{DEFAULT, RESPONSE_WRAPPING};
+pub use difference::{AclDifference, ListMatching};
 pub use error::{PolicyError, SyntaxError};
 pub use identity::{Alias, Entity, Group, Identity, TemplateOptions};
 pub use keys_filter::KeysFilter;

@@ -180,7 +180,9 @@ impl Report {
 
     /// The number of objects of a kind that were recorded so far.
     pub fn count(&self, kind: Kind) -> u64 {
-        self.counts.get(&kind).map_or(0, |statuses| statuses.values().sum())
+        self.counts
+            .get(&kind)
+            .map_or(0, |statuses| statuses.values().sum())
     }
 
     /// The whole report, without a final newline. The caller escapes it for a terminal.
@@ -214,7 +216,11 @@ impl Report {
         }
         let unverifiable = self.verdict_count(Verdict::Unverifiable);
         if unverifiable > 0 {
-            let list = if denied.is_empty() { &mut mismatches } else { &mut denied };
+            let list = if denied.is_empty() {
+                &mut mismatches
+            } else {
+                &mut denied
+            };
             list.push(format!("{unverifiable} whose permissions cannot be compared"));
         }
         if !mismatches.is_empty() {
@@ -250,7 +256,8 @@ impl Report {
 
 impl ObjectRow {
     fn needs_attention(&self) -> bool {
-        !self.detail.is_empty() || !matches!(self.status, Status::Created | Status::Updated | Status::Unchanged)
+        !self.detail.is_empty()
+            || !matches!(self.status, Status::Created | Status::Updated | Status::Unchanged)
     }
 }
 
@@ -271,9 +278,18 @@ mod tests {
         use Status::{Conflict, Created, DeletedAtSource, Kept, Pruned, StillActive, Unfinished, Unreadable};
         let result = |statuses: &[Status]| report(statuses).result();
         assert!(result(&[Created, Kept, DeletedAtSource, Pruned, Status::Unsupported]).is_ok());
-        assert!(matches!(result(&[Created, Unreadable]), Err(ClientError::Denied(_))));
-        assert!(matches!(result(&[Unreadable, StillActive]), Err(ClientError::Invalid(_))));
-        assert!(matches!(result(&[Conflict, Unfinished]), Err(ClientError::Other(_))));
+        assert!(matches!(
+            result(&[Created, Unreadable]),
+            Err(ClientError::Denied(_))
+        ));
+        assert!(matches!(
+            result(&[Unreadable, StillActive]),
+            Err(ClientError::Invalid(_))
+        ));
+        assert!(matches!(
+            result(&[Conflict, Unfinished]),
+            Err(ClientError::Other(_))
+        ));
         let message = result(&[Conflict, Conflict]).unwrap_err().to_string();
         assert!(message.ends_with("2 policies in conflict"), "{message}");
     }

@@ -100,7 +100,8 @@ mod tests {
 
     #[test]
     fn a_configuration_is_written_with_its_other_fields() {
-        let config = json!({"oidc_client_id": "vault", "oidc_client_secret": "placeholder", "jwks_url": null});
+        let config =
+            json!({"oidc_client_id": "vault", "oidc_client_secret": "placeholder", "jwks_url": null});
         let missing = MissingCredential::OidcClientSecret(config.as_object().unwrap());
         assert_eq!(
             ManualStep::new("", "sso", missing).command,

@@ -1,0 +1,282 @@
+//! Compares what one token may do at the source and in the destination.
+
+use super::{
+    Finding, PathCapabilities, Verdict,
+    index::{ServerIndex, TokenAccess, neutral_accessor},
+};
+use crate::snapshot::{Gap, Namespace};
+use conclave_types::name::NamespacePath;
+use conclave_vault_policy::{Acl, AclDifference, GrantedPolicy, ListMatching};
+use jiff::Timestamp;
+use std::{cell::RefCell, collections::BTreeSet};
+
+/// Something of the source, and its counterpart in the destination.
+pub(super) type Pair<T> = [T; 2];
+
+/// Compares tokens of one namespace.
+pub(super) struct AccessComparer<'a> {
+    pub(super) servers: Pair<ServerIndex<'a>>,
+    /// The selectors of all templates on both servers.
+    pub(super) selectors: BTreeSet<String>,
+    /// The path segments of the policies that differ. A template value that equals one may behave unlike any other.
+    pub(super) changed_segments: BTreeSet<String>,
+    /// The selectors that yield an AppRole role ID.
+    role_id_selectors: Vec<String>,
+    list_matching: ListMatching,
+    /// Sets of policies that exist unchanged on both servers, and decide all lists alike.
+    verified: RefCell<BTreeSet<BTreeSet<String>>>,
+    now_ms: u64,
+}
+
+/// The number of paths in a finding.
+const DIFFERENCES_MAX: usize = 16;
+const ROOT_POLICY: &str = "root";
+
+impl<'a> AccessComparer<'a> {
+    pub(super) fn new(source: &'a Namespace, destination: &'a Namespace) -> Self {
+        let servers = [source, destination].map(ServerIndex::new);
+        let (mut selectors, mut changed_segments) = (BTreeSet::new(), BTreeSet::new());
+        for (name, policy) in servers.iter().flat_map(|server| &server.policies) {
+            let has_changed = !servers[0].has_same_policy(&servers[1], name);
+            for rule in policy.parsed.iter().flat_map(|policy| policy.outline()) {
+                selectors.extend(rule.selectors().map(str::to_owned));
+                if has_changed {
+                    let segments = rule.path.trim_end_matches('*').split('/');
+                    let literal = segments.filter(|text| !text.is_empty() && !text.contains(['+', '*', '{']));
+                    changed_segments.extend(literal.map(str::to_owned));
+                }
+            }
+        }
+        let mounts = source.auth_mounts.iter().chain(&destination.auth_mounts);
+        let role_id_selectors = mounts
+            .filter(|(_, mount)| mount.engine == "approle")
+            .map(|(path, _)| format!("identity.entity.aliases.{}.name", neutral_accessor(path)))
+            .filter(|selector| selectors.contains(selector))
+            .collect();
+        Self {
+            servers,
+            selectors,
+            changed_segments,
+            role_id_selectors,
+            list_matching: list_matching(&source.server_version),
+            verified: RefCell::default(),
+            now_ms: u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0),
+        }
+    }
+
+    /// Whether the source may decide a list differently even with the same policies.
+    pub(super) fn lists_differ(&self) -> bool {
+        self.list_matching != ListMatching::MostSpecific
+    }
+
+    /// Why no token's entity and groups are known, if they are not.
+    pub(super) fn identity_problem(&self) -> Option<&'static str> {
+        let has = |gap: Gap| {
+            self.servers
+                .iter()
+                .any(|server| server.namespace.gaps.contains(&gap))
+        };
+        (has(Gap::Entities) || has(Gap::Groups)).then_some("the token may not read all entities and groups")
+    }
+
+    /// Whether both tokens have the same policies, with the same rules and the same template values.
+    pub(super) fn are_identical(&self, [old, new]: &Pair<TokenAccess>) -> bool {
+        let ([source, destination], root) = (&self.servers, NamespacePath::root());
+        old.is_disabled == new.is_disabled
+            && old.policies == new.policies
+            && old
+                .policies
+                .iter()
+                .all(|name| source.has_same_policy(destination, name))
+            && (self.selectors.iter()).all(|selector| {
+                old.identity.resolve(selector, &root) == new.identity.resolve(selector, &root)
+            })
+    }
+
+    /// Compares two tokens. `subject` names their holder in the finding.
+    pub(super) fn compare(&self, subject: &str, tokens: &Pair<TokenAccess>) -> Finding {
+        let [old, new] = tokens;
+        match (old.is_disabled, new.is_disabled) {
+            (true, true) => return Finding::default(),
+            (true, false) => {
+                return Finding::new(
+                    Verdict::Wider,
+                    format!("{subject} is disabled only at the source"),
+                );
+            }
+            (false, true) => {
+                return Finding::new(
+                    Verdict::Narrower,
+                    format!("{subject} is disabled only in Conclave"),
+                );
+            }
+            (false, false) => {}
+        }
+        let are_identical = self.are_identical(tokens);
+        if are_identical && (!self.lists_differ() || self.verified.borrow().contains(&old.policies)) {
+            return Finding::default();
+        }
+        for (server, token) in self.servers.iter().zip(tokens) {
+            if let Some(problem) = token.policies.iter().find_map(|name| server.policy_problem(name)) {
+                return Finding::new(Verdict::Unverifiable, problem);
+            }
+        }
+        let mut differences = self.differences(tokens);
+        differences.retain(|difference| !tokens.iter().any(|token| is_own_entity(token, difference)));
+        differences.sort_by_key(|difference| !difference.is_wider);
+        differences.truncate(DIFFERENCES_MAX);
+        self.hide_role_ids(tokens, &mut differences);
+        let Some(first) = differences.first() else {
+            if are_identical {
+                self.verified.borrow_mut().insert(old.policies.clone());
+            }
+            return Finding::default();
+        };
+        let verdict = if first.is_wider {
+            Verdict::Wider
+        } else {
+            Verdict::Narrower
+        };
+        let cause = match are_identical {
+            true => "the source ignores the trailing slash when it matches this list; add a rule for exactly this path".to_owned(),
+            false => self.cause(tokens),
+        };
+        let detail = format!("{subject} {}: {cause}", describe(first));
+        let paths = differences.into_iter().map(|difference| PathCapabilities {
+            path: difference.path,
+            source: difference.before,
+            conclave: difference.after,
+        });
+        Finding {
+            differences: paths.collect(),
+            ..Finding::new(verdict, detail)
+        }
+    }
+
+    /// The differences now, and those that appear when a rule expires.
+    fn differences(&self, tokens: &Pair<TokenAccess>) -> Vec<AclDifference> {
+        let (mut differences, mut time_ms) = (Vec::new(), self.now_ms);
+        loop {
+            let [old, new] = [0, 1].map(|side| acl(&self.servers[side], &tokens[side], time_ms));
+            for difference in old.differences(self.list_matching, &new) {
+                if time_ms == self.now_ms || !differences.contains(&difference) {
+                    differences.push(difference);
+                }
+            }
+            match old.valid_until_ms().into_iter().chain(new.valid_until_ms()).min() {
+                Some(until_ms) if until_ms < u64::MAX => time_ms = until_ms + 1,
+                _ => return differences,
+            }
+        }
+    }
+
+    fn cause(&self, [old, new]: &Pair<TokenAccess>) -> String {
+        let [source, destination] = &self.servers;
+        let causes = old.policies.union(&new.policies).filter_map(|name| {
+            let state = if !new.policies.contains(name) {
+                "is attached only at the source"
+            } else if !old.policies.contains(name) {
+                "is attached only in Conclave"
+            } else if source.has_same_policy(destination, name) {
+                return None;
+            } else if !destination.policies.contains_key(name) {
+                "does not exist in Conclave"
+            } else if !source.policies.contains_key(name) {
+                "exists only in Conclave"
+            } else {
+                "differs"
+            };
+            Some(format!("policy {name} {state}"))
+        });
+        let causes: Vec<String> = causes.take(3).collect();
+        match causes.is_empty() {
+            true => "its entity or groups fill a policy template differently".to_owned(),
+            false => causes.join(", "),
+        }
+    }
+
+    /// A role ID is half of a credential, and a template can put it into a path.
+    fn hide_role_ids(&self, tokens: &Pair<TokenAccess>, differences: &mut [AclDifference]) {
+        let root = NamespacePath::root();
+        for token in tokens {
+            let selectors = self.role_id_selectors.iter();
+            for role_id in selectors.filter_map(|selector| token.identity.resolve(selector, &root)) {
+                for difference in differences.iter_mut() {
+                    difference.path = difference.path.replace(role_id, "ROLE_ID");
+                }
+            }
+        }
+    }
+}
+
+impl Finding {
+    pub(super) fn new(verdict: Verdict, detail: impl Into<String>) -> Self {
+        Self {
+            verdict,
+            detail: detail.into(),
+            ..Self::default()
+        }
+    }
+}
+
+/// OpenBao 2.6, whose version Conclave reports, matches lists as Conclave does. Vault 2.0 does not, and every lower
+/// version is assumed not to. An unknown version is that of a planned Conclave.
+fn list_matching(version: &str) -> ListMatching {
+    let mut numbers = version
+        .trim_start_matches('v')
+        .split('.')
+        .map(|number| number.parse::<u32>().ok());
+    match (numbers.next().flatten(), numbers.next().flatten()) {
+        (Some(major), Some(minor)) if (major, minor) < (2, 6) => ListMatching::WithoutSlashFirst,
+        _ => ListMatching::MostSpecific,
+    }
+}
+
+fn acl(server: &ServerIndex<'_>, token: &TokenAccess, time_ms: u64) -> Acl {
+    let namespace = NamespacePath::root();
+    if token.policies.contains(ROOT_POLICY) {
+        return Acl::root(&namespace);
+    }
+    let granted = token.policies.iter().filter_map(|name| {
+        let found = server.policies.get(name)?;
+        Some(GrantedPolicy {
+            policy: found.parsed.as_ref().ok()?,
+            namespace: &namespace,
+            filling: found.options,
+        })
+    });
+    Acl::from_policies(granted, &token.identity, time_ms)
+}
+
+/// Whether the difference is only that a token reads its own entity, which has another ID or name on each server.
+fn is_own_entity(token: &TokenAccess, difference: &AclDifference) -> bool {
+    let Some(entity) = &token.identity.entity else {
+        return false;
+    };
+    let is_own = |prefix: &str, key: &str| difference.path.strip_prefix(prefix) == Some(key);
+    (is_own("identity/entity/id/", &entity.id) || is_own("identity/entity/name/", &entity.name))
+        && difference.before.iter().chain(&difference.after).eq([&"read"])
+}
+
+/// A phrase such as `gains read on kv/app`.
+fn describe(difference: &AclDifference) -> String {
+    let AclDifference {
+        path,
+        before,
+        after,
+        is_wider,
+    } = difference;
+    let (verb, more, fewer) = match is_wider {
+        true => ("gains", after, before),
+        false => ("loses", before, after),
+    };
+    let changed: Vec<&str> = more
+        .iter()
+        .copied()
+        .filter(|name| !fewer.contains(name))
+        .collect();
+    match changed.is_empty() {
+        true => format!("has different constraints on {path}"),
+        false => format!("{verb} {} on {path}", changed.join(", ")),
+    }
+}

@@ -1,0 +1,250 @@
+//! Reads every version of every secret of a KV mount from both servers, through the API that applications use, and
+//! compares the values. It does not rely on what the copy recorded.
+
+use crate::{
+    report::Report,
+    secrets::{
+        destination::{CopyError, source_error},
+        outcome::Outcome,
+        source::Source,
+        walk::{self, WalkItem},
+    },
+    server::{Server, encode_path, full_path},
+};
+use conclave_client::ClientError;
+use conclave_types::plaintext::Plaintext;
+use futures::StreamExt;
+use jiff::Timestamp;
+use serde::Deserialize;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    pin::pin,
+    sync::atomic::AtomicBool,
+};
+
+/// The comparison of one KV mount, which has the same path on both servers.
+pub struct ValueComparison<'a> {
+    pub source: &'a Source,
+    /// A client of the destination in the mount's namespace.
+    pub destination: &'a Server,
+    pub namespace: &'a str,
+    pub mount: &'a str,
+    /// Selects the secrets that the report already lists as not copied.
+    pub skip: &'a dyn Fn(&str) -> bool,
+    pub concurrency: usize,
+    pub is_stopped: &'a AtomicBool,
+    /// Called after each secret.
+    pub tick: &'a dyn Fn(),
+}
+
+/// Why a secret was not found to be equal.
+enum Mismatch {
+    Differs(String),
+    /// A server failed, which ends the comparison.
+    Failed(ClientError),
+}
+
+/// The parts of a KV v2 secret's metadata that decide what a read returns.
+#[derive(Deserialize)]
+struct SecretVersions {
+    current_version: u32,
+    versions: Option<BTreeMap<u32, VersionState>>,
+}
+
+#[derive(Deserialize)]
+struct VersionState {
+    deletion_time: String,
+    destroyed: bool,
+}
+
+const SOURCE: &str = "the source";
+const DESTINATION: &str = "Conclave";
+/// Each comparison holds two values of unknown size, so this bounds their memory.
+const CONCURRENCY_MAX: usize = 32;
+
+/// Compares a mount's values, and records the result.
+pub async fn values(comparison: ValueComparison<'_>, report: &mut Report) -> Result<(), ClientError> {
+    let ValueComparison {
+        source,
+        namespace,
+        mount,
+        skip,
+        ..
+    } = comparison;
+    let destination = &Source::open(comparison.destination.clone(), namespace, mount).await?;
+    let results = walk::all(source, comparison.is_stopped).map(|found| async move {
+        let result = match found? {
+            WalkItem::Secret(name) if !skip(&name) => {
+                let result = compare_secret(source, destination, &name).await;
+                Some((name, result))
+            }
+            // The copy has reported it.
+            WalkItem::Secret(_) | WalkItem::Hidden(_) => None,
+        };
+        Ok::<_, ClientError>(result)
+    });
+    let mut results = pin!(results.buffer_unordered(comparison.concurrency.clamp(1, CONCURRENCY_MAX)));
+    while let Some(result) = results.next().await {
+        match result? {
+            Some((_, Ok(versions))) => report.values_match(versions),
+            Some((name, Err(Mismatch::Differs(detail)))) => {
+                report.values_differ(full_path(namespace, &format!("{mount}/{name}")), detail);
+            }
+            Some((_, Err(Mismatch::Failed(error)))) => return Err(error),
+            None => {}
+        }
+        (comparison.tick)();
+    }
+    Ok(())
+}
+
+/// Returns the number of versions that were compared.
+async fn compare_secret(source: &Source, destination: &Source, name: &str) -> Result<u64, Mismatch> {
+    let name = encode_path(name)
+        .ok_or_else(|| Mismatch::Differs("its name is not valid in a Vault path".to_owned()))?;
+    let selectors = match source.has_versions && destination.has_versions {
+        true => {
+            let (old, new) = tokio::join!(
+                versions(source, SOURCE, &name),
+                versions(destination, DESTINATION, &name)
+            );
+            let readable =
+                same_readable_versions(&old?, &new?, Timestamp::now()).map_err(Mismatch::Differs)?;
+            readable.into_iter().map(Some).collect()
+        }
+        false => vec![None],
+    };
+    for &version in &selectors {
+        let (old, new) = tokio::join!(
+            value(source, SOURCE, &name, version),
+            value(destination, DESTINATION, &name, version)
+        );
+        if old? != new? {
+            let which = version.map_or_else(|| "it".to_owned(), |version| format!("version {version}"));
+            return Err(Mismatch::Differs(format!(
+                "{which} has a different value in Conclave"
+            )));
+        }
+    }
+    Ok(selectors.len() as u64)
+}
+
+/// The versions that can be read, or how the servers disagree about them.
+fn same_readable_versions(
+    old: &SecretVersions,
+    new: &SecretVersions,
+    now: Timestamp,
+) -> Result<BTreeSet<u32>, String> {
+    let (old_readable, new_readable) = (old.readable(now), new.readable(now));
+    if let Some(version) = old_readable.difference(&new_readable).next() {
+        return Err(format!(
+            "version {version} can be read only at the source; if it is new, run the import again"
+        ));
+    }
+    if let Some(version) = new_readable.difference(&old_readable).next() {
+        return Err(format!("version {version} can be read only in Conclave"));
+    }
+    // Which unreadable version is current makes no difference to a read.
+    let current = |secret: &SecretVersions| {
+        old_readable
+            .contains(&secret.current_version)
+            .then_some(secret.current_version)
+    };
+    if current(old) != current(new) {
+        return Err(format!(
+            "the current version is {} at the source, but {} in Conclave",
+            old.current_version, new.current_version
+        ));
+    }
+    Ok(old_readable)
+}
+
+async fn versions(mount: &Source, server: &str, name: &str) -> Result<SecretVersions, Mismatch> {
+    match mount
+        .server
+        .read(&format!("{}/metadata/{name}", mount.path))
+        .await
+    {
+        Ok(Some(versions)) => Ok(versions),
+        Ok(None) => Err(Mismatch::Differs(format!(
+            "{server} does not have it; run the import again"
+        ))),
+        Err(error) => Err(Mismatch::new(source_error(error), server)),
+    }
+}
+
+/// Reads a version, or the current value.
+async fn value(
+    mount: &Source,
+    server: &str,
+    name: &str,
+    version: Option<u32>,
+) -> Result<Plaintext, Mismatch> {
+    let path = match mount.has_versions {
+        true => format!("{}/data/{name}?version={}", mount.path, version.unwrap_or(0)),
+        false => format!("{}/{name}", mount.path),
+    };
+    mount
+        .value(&path)
+        .await
+        .map_err(|error| Mismatch::new(error, server))
+}
+
+impl Mismatch {
+    fn new(error: CopyError, server: &str) -> Self {
+        Self::Differs(match error {
+            CopyError::All(error) => return Self::Failed(error),
+            CopyError::Secret(Outcome::Unreadable) => format!("{server} denied the read that compares it"),
+            CopyError::Secret(Outcome::Refused(reason)) => format!("{server} did not return it: {reason}"),
+            CopyError::Secret(_) => format!("{server} does not have its value; run the import again"),
+        })
+    }
+}
+
+impl SecretVersions {
+    fn readable(&self, now: Timestamp) -> BTreeSet<u32> {
+        let readable = self.versions.iter().flatten().filter(|(_, state)| {
+            let is_deleted = state
+                .deletion_time
+                .parse()
+                .is_ok_and(|time: Timestamp| time <= now);
+            !state.destroyed && !is_deleted
+        });
+        readable.map(|(version, _)| *version).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One letter per version: readable, deleted, expiring or destroyed (`x`).
+    fn secret(states: &str, current_version: u32) -> SecretVersions {
+        let states = states.chars().map(|state| VersionState {
+            deletion_time: match state {
+                'd' => "2020-01-01T00:00:00Z".to_owned(),
+                'e' => "2090-01-01T00:00:00Z".to_owned(),
+                _ => String::new(),
+            },
+            destroyed: state == 'x',
+        });
+        SecretVersions {
+            current_version,
+            versions: Some((1..).zip(states).collect()),
+        }
+    }
+
+    #[test]
+    fn the_same_versions_must_be_readable_and_current() {
+        let now = "2026-01-01T00:00:00Z".parse().unwrap();
+        let compare = |old, new| same_readable_versions(&old, &new, now);
+        assert_eq!(compare(secret("rde", 3), secret("rxe", 3)), Ok([1, 3].into()));
+        for (old, new, message) in [
+            (secret("rr", 2), secret("r", 1), "only at the source"),
+            (secret("rd", 2), secret("rr", 2), "only in Conclave"),
+            (secret("rd", 2), secret("rx", 1), "current version"),
+        ] {
+            assert!(compare(old, new).unwrap_err().contains(message), "{message}");
+        }
+    }
+}

@@ -1,0 +1,300 @@
+//! Finds the paths on which two ACLs decide differently.
+//!
+//! On each side one rule decides a request. So if a path is decided differently, the same is true of a generic path that
+//! both of those rules match, and one of the two has changed. It is enough to try a sample of each changed rule, and of
+//! its intersection with each other rule.
+
+use super::{
+    Acl,
+    acl::RuleIndex,
+    parser::Value,
+    path_set::PathSet,
+    permissions::{Permissions, Rule, Values},
+};
+use conclave_types::name::NamespacePath;
+use std::{collections::BTreeSet, ptr};
+
+/// A path on which two ACLs decide differently.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AclDifference {
+    /// From the root namespace. `…` stands for any text.
+    pub path: String,
+    /// The capabilities of the first ACL: either `list` and `scan`, or the others. If both ACLs have the same, their
+    /// constraints differ.
+    pub before: Vec<&'static str>,
+    /// Those of the second.
+    pub after: Vec<&'static str>,
+    /// Whether the second ACL may allow a request that the first denies.
+    pub is_wider: bool,
+}
+
+/// How a server finds the rule for `LIST kv/a/` if no rule names that path exactly.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ListMatching {
+    /// `kv/a/*` overrides `kv/*`, as in Conclave.
+    MostSpecific,
+    /// It tries `kv/a` first, so `kv/*` overrides `kv/a/*`, as in Vault 2.0.1.
+    WithoutSlashFirst,
+}
+
+/// What an ACL allows on one path, either for lists or for all other operations.
+struct Decision<'a> {
+    rule: Option<&'a Rule>,
+    capabilities: Vec<&'static str>,
+}
+
+impl Acl {
+    /// The differences between this ACL, on a server with this matching of lists, and `after` in Conclave. There is at
+    /// most one for each pair of deciding rules.
+    pub fn differences(&self, matching: ListMatching, after: &Self) -> Vec<AclDifference> {
+        let (before, after) = match (self.rules(), after.rules()) {
+            (Some(before), Some(after)) => (before, after),
+            (None, None) => return Vec::new(),
+            (before, after) => {
+                let names = |rules: Option<&RuleIndex>| Vec::from_iter(rules.is_none().then_some("root"));
+                return vec![AclDifference {
+                    path: "…".to_owned(),
+                    before: names(before),
+                    after: names(after),
+                    is_wider: after.is_none(),
+                }];
+            }
+        };
+        let (mut differences, mut seen) = (Vec::new(), BTreeSet::new());
+        for sample in sample_paths(before, matching, after) {
+            let directory = format!("{}/", sample.strip_suffix('/').unwrap_or(&sample));
+            for (path, is_listing) in [(sample, false), (directory, true)] {
+                let old = Decision::new(before, &path, is_listing.then_some(matching));
+                let new = Decision::new(after, &path, is_listing.then_some(ListMatching::MostSpecific));
+                let Some(is_wider) = old.change_to(&new, is_listing) else {
+                    continue;
+                };
+                let rules = [old.rule, new.rule].map(|rule| rule.map(ptr::from_ref));
+                if seen.insert((rules, is_listing, is_wider)) {
+                    differences.push(AclDifference {
+                        path,
+                        before: old.capabilities,
+                        after: new.capabilities,
+                        is_wider,
+                    });
+                }
+            }
+        }
+        differences
+    }
+}
+
+fn sample_paths(before: &RuleIndex, matching: ListMatching, after: &RuleIndex) -> BTreeSet<String> {
+    let (before, after) = (before.by_pattern(), after.by_pattern());
+    let patterns: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+    let lists_differ = matching != ListMatching::MostSpecific;
+    let mut sets = Vec::new();
+    for pattern in patterns {
+        let rules = before.get(pattern).zip(after.get(pattern));
+        let has_changed = !rules.is_some_and(|(before, after)| is_same_rule(before, after));
+        let set = PathSet::new(pattern);
+        // The matching of lists matters where a pattern matches a path only with, or only without, its trailing slash.
+        let depends_on_slash = lists_differ && !set.is_single_path();
+        sets.extend(
+            set.directories()
+                .map(|set| (set, has_changed || depends_on_slash)),
+        );
+        let is_relevant = has_changed || (depends_on_slash && !set.is_open());
+        sets.push((set, is_relevant));
+    }
+    let depth_max = sets.iter().map(|(set, _)| set.depth() + 1).max().unwrap_or(0);
+    let mut samples = BTreeSet::new();
+    for (set, _) in sets.iter().filter(|(_, is_relevant)| *is_relevant) {
+        samples.extend(set.samples(depth_max));
+        if !set.is_single_path() {
+            let shared = sets.iter().filter_map(|(other, _)| set.intersect(other));
+            samples.extend(shared.flat_map(|shared| shared.samples(depth_max)));
+        }
+    }
+    samples
+}
+
+impl<'a> Decision<'a> {
+    /// `listing` is `None` for the operations other than lists.
+    fn new(rules: &'a RuleIndex, path: &str, listing: Option<ListMatching>) -> Self {
+        let (rules, path) = rules.for_path(&NamespacePath::root(), path);
+        let (rule, second) = match listing {
+            None => (rules.deciding_rule(&path, false), None),
+            Some(ListMatching::MostSpecific) => {
+                (rules.deciding_rule(&path, true), rules.second_list_rule(&path))
+            }
+            Some(ListMatching::WithoutSlashFirst) => (rules.list_rule_without_slash_first(&path), None),
+        };
+        let mut capabilities = rule.map(|rule| rule.capabilities().names()).unwrap_or_default();
+        capabilities.retain(|name| {
+            matches!(*name, "list" | "scan") == listing.is_some()
+                && second.is_none_or(|second| second.capabilities().names().contains(name))
+        });
+        Self { rule, capabilities }
+    }
+
+    /// `None` if both allow the same. Otherwise whether `after` may allow more.
+    fn change_to(&self, after: &Self, is_listing: bool) -> Option<bool> {
+        let is_kept = |name: &&'static str| self.capabilities.contains(name);
+        if !after.capabilities.iter().all(is_kept) {
+            return Some(true);
+        }
+        let constraints = match (self.rule, after.rule) {
+            (Some(Rule::Permit(old)), Some(Rule::Permit(new))) if !after.capabilities.is_empty() => {
+                constraint_change(old, new, is_listing)
+            }
+            _ => None,
+        };
+        constraints.or((self.capabilities != after.capabilities).then_some(false))
+    }
+}
+
+/// `None` if the constraints are equal. Otherwise whether one that `old` has was changed, which may allow more.
+fn constraint_change(old: &Permissions, new: &Permissions, is_listing: bool) -> Option<bool> {
+    // For each constraint: whether it is unchanged, and whether `old` has it.
+    let wrapping = (old.wrap_min, old.wrap_max);
+    let mut constraints = vec![(wrapping == (new.wrap_min, new.wrap_max), wrapping != (None, None))];
+    if is_listing {
+        constraints.push((old.page_max == new.page_max, old.page_max.is_some()));
+        constraints.push((old.keys == new.keys, old.keys.is_some()));
+    } else {
+        constraints.push((
+            are_same_values(&old.allowed, &new.allowed),
+            !old.allowed.is_empty(),
+        ));
+        constraints.push((are_same_values(&old.denied, &new.denied), !old.denied.is_empty()));
+        constraints.push((old.required == new.required, !old.required.is_empty()));
+    }
+    let changed = constraints.into_iter().filter(|(is_unchanged, _)| !is_unchanged);
+    changed.map(|(_, was_set)| was_set).max()
+}
+
+fn is_same_rule(one: &Rule, other: &Rule) -> bool {
+    match (one, other) {
+        (Rule::Deny, Rule::Deny) => true,
+        (Rule::Permit(one), Rule::Permit(other)) => {
+            one.capabilities.names() == other.capabilities.names()
+                && constraint_change(one, other, true).is_none()
+                && constraint_change(one, other, false).is_none()
+        }
+        _ => false,
+    }
+}
+
+fn are_same_values(one: &Values, other: &Values) -> bool {
+    let is_subset = |some: &[Value], all: &[Value]| {
+        some.iter()
+            .all(|value| all.iter().any(|other| is_same_value(value, other)))
+    };
+    one.keys().eq(other.keys())
+        && (one.values().zip(other.values()))
+            .all(|(one, other)| is_subset(one, other) && is_subset(other, one))
+}
+
+/// Compares values without their positions in the text.
+fn is_same_value(one: &Value, other: &Value) -> bool {
+    match (one, other) {
+        (Value::List(one), Value::List(other)) => {
+            let mut pairs = one.iter().zip(other);
+            one.len() == other.len() && pairs.all(|(one, other)| is_same_value(&one.value, &other.value))
+        }
+        (Value::Object(one), Value::Object(other)) => {
+            let mut pairs = one.iter().zip(other);
+            one.len() == other.len()
+                && pairs.all(|(one, other)| {
+                    one.name == other.name && is_same_value(&one.node.value, &other.node.value)
+                })
+        }
+        _ => one == other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{GrantedPolicy, Identity, Operation, Policy, TemplateOptions};
+    use ListMatching::{MostSpecific, WithoutSlashFirst};
+    use proptest::prelude::*;
+
+    fn acl(rules: &[(impl AsRef<str>, &str)]) -> Acl {
+        let rules = rules
+            .iter()
+            .map(|(path, body)| format!("path \"{}\" {{\n{body}\n}}\n", path.as_ref()));
+        let granted = GrantedPolicy {
+            policy: &Policy::parse(&rules.collect::<Vec<_>>().concat()).unwrap(),
+            namespace: &NamespacePath::root(),
+            filling: TemplateOptions::default(),
+        };
+        Acl::from_policies([granted], &Identity::default(), 0)
+    }
+
+    fn summary(before: &Acl, matching: ListMatching, after: &Acl) -> Vec<String> {
+        let differences = before.differences(matching, after).into_iter();
+        differences
+            .map(|found| format!("{}{}", if found.is_wider { '+' } else { '-' }, found.path))
+            .collect()
+    }
+
+    const READ: &str = r#"capabilities = ["read"]"#;
+    const LIST: &str = r#"capabilities = ["list"]"#;
+    const DENY: &str = r#"capabilities = ["deny"]"#;
+
+    #[test]
+    fn a_lost_deny_is_found_where_it_overlaps_an_allow() {
+        let (before, after) = (
+            acl(&[("kv/+/db", READ), ("kv/pay/*", DENY)]),
+            acl(&[("kv/+/db", READ)]),
+        );
+        assert_eq!(summary(&before, MostSpecific, &after), ["+kv/pay/db"]);
+        assert_eq!(summary(&after, MostSpecific, &before), ["-kv/pay/db"]);
+        assert!(summary(&before, MostSpecific, &before).is_empty());
+    }
+
+    #[test]
+    fn a_lost_constraint_is_wider_and_a_new_one_narrower() {
+        let constrained = |padding: &str| {
+            let body = format!("{READ}\n{padding}denied_parameters = {{ \"a\" = [[\"b\"]] }}");
+            acl(&[("kv/a", body.as_str())])
+        };
+        let free = acl(&[("kv/a", READ)]);
+        assert_eq!(summary(&constrained(""), MostSpecific, &free), ["+kv/a"]);
+        assert_eq!(summary(&free, MostSpecific, &constrained("")), ["-kv/a"]);
+        assert!(summary(&constrained(""), MostSpecific, &constrained("   ")).is_empty());
+    }
+
+    #[test]
+    fn the_same_rules_can_decide_a_list_differently() {
+        let opened = acl(&[("kv/*", DENY), ("kv/a/*", LIST)]);
+        assert_eq!(summary(&opened, WithoutSlashFirst, &opened), ["+kv/a/"]);
+        let closed = acl(&[("kv/*", LIST), ("kv/a/*", DENY)]);
+        assert_eq!(summary(&closed, WithoutSlashFirst, &closed), ["-kv/a/"]);
+        let exact = acl(&[("kv/*", DENY), ("kv/a/*", LIST), ("kv/a/", LIST)]);
+        assert!(summary(&exact, WithoutSlashFirst, &exact).is_empty());
+    }
+
+    fn rules() -> impl Strategy<Value = Vec<(String, &'static str)>> {
+        let segments = prop::collection::vec(prop::sample::select(vec!["a", "ab", "+"]), 1..4);
+        let path = (segments, prop::sample::select(vec!["", "*", "/*"]));
+        let path = path.prop_map(|(segments, end)| (segments.join("/") + end).replace("+*", "+"));
+        prop::collection::vec((path, prop::sample::select(vec![READ, DENY])), 0..4)
+    }
+
+    proptest! {
+        #[test]
+        fn sampling_finds_what_trying_every_path_finds(shared in rules(), old in rules(), new in rules()) {
+            let (before, after) = (acl(&[shared.clone(), old].concat()), acl(&[shared, new].concat()));
+            let root = NamespacePath::root();
+            let (mut paths, mut found) = (vec![String::new()], BTreeSet::new());
+            for _depth in 0..5 {
+                let below = |path: &String| ["a", "ab", "ac", "abc", "c"].map(|name| format!("{path}/{name}"));
+                paths = paths.iter().flat_map(below).collect();
+                for path in &paths {
+                    let [old, new] = [&before, &after].map(|acl| acl.may_allow(&root, path, Operation::Read));
+                    found.extend((old != new).then_some(new));
+                }
+            }
+            let sampled = before.differences(MostSpecific, &after).into_iter();
+            prop_assert_eq!(sampled.map(|difference| difference.is_wider).collect::<BTreeSet<_>>(), found);
+        }
+    }
+}
