@@ -44,6 +44,7 @@ mod resource_limits;
 mod run;
 mod scaleway;
 mod seal_providers;
+mod seal_slots;
 mod setec_conformance;
 mod shared_rules;
 mod smoke;

@@ -19,6 +19,8 @@ async fn only_an_unlimited_root_token_creates_credentials() {
         ("devices/approve", json!({"device": "absent"}), 404),
         ("mounts/restore", json!({"mount": "absent/"}), 404),
         ("seal/rekey", json!({"key_file": absent_key}), 400),
+        ("seal/slots/add", json!({"name": "absent"}), 409),
+        ("seal/slots/remove", json!({"name": "absent"}), 409),
     ];
 
     let everything = format!("{WILDCARDS}\n{AUDITOR}\n{OPERATOR}");

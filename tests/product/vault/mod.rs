@@ -14,7 +14,7 @@ mod mounts;
 mod namespaces;
 mod operator_routes;
 mod other_apis;
-mod pgp_holder;
+pub mod pgp_holder;
 mod policies;
 mod requests;
 mod retention;
