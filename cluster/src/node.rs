@@ -495,6 +495,7 @@ pub(crate) struct Inner {
     change_records: ChangeAuthorizations,
     space: Arc<dyn SpaceProbe>,
     status: watch::Sender<ClusterStatus>,
+    report: watch::Sender<bytes::Bytes>,
     /// Background tasks, aborted when the node stops.
     tasks: Mutex<JoinSet<()>>,
     /// Dropped last, which unlocks the data directory.

@@ -49,6 +49,24 @@ impl Cluster {
         }
     }
 
+    /// Sets the API layer's description of this node's health. It must name no secret and no caller.
+    pub fn publish_report(&self, report: Bytes) {
+        self.inner.report.send_replace(report);
+    }
+
+    /// A member's last report, which is empty if it publishes none. `None` if it did not respond in time.
+    pub async fn report_of(&self, member: RaftId, deadline: Instant) -> Option<Bytes> {
+        if Some(member) == self.raft_id() {
+            return Some(self.inner.report.borrow().clone());
+        }
+        let request = Bytes::from(codec::encode(&PeerRequest::Report));
+        let answer = self.inner.raft.call(member, request, deadline).await.ok()?;
+        match codec::decode(&answer) {
+            Ok(PeerResponse::Report(report)) => Some(report),
+            _ => Some(Bytes::new()),
+        }
+    }
+
     async fn version_supported_by(&self, member: RaftId, deadline: Instant) -> Option<u32> {
         let request = Bytes::from(codec::encode(&PeerRequest::Clock));
         let answer = self.inner.raft.call(member, request, deadline).await.ok()?;

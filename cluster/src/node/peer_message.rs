@@ -39,6 +39,8 @@ pub(crate) enum PeerRequest {
     Standing,
     /// To the leader: return each standby's lag.
     StandbyLags,
+    /// To any member: return what it last passed to [`super::Cluster::publish_report`].
+    Report,
 }
 
 /// The response to a [`PeerRequest`].
@@ -68,6 +70,8 @@ pub(crate) enum PeerResponse {
     Standing(Vec<MemberStatus>),
     /// Each standby's lag in milliseconds.
     StandbyLags(BTreeMap<RaftId, u64>),
+    /// The API layer's description of the node's health.
+    Report(Bytes),
 }
 
 /// A proposal forwarded to the leader. It does not name its sender: the leader takes that from the
@@ -143,6 +147,7 @@ mod tests {
             ),
             (PeerRequest::Standing, &[]),
             (PeerRequest::StandbyLags, &[]),
+            (PeerRequest::Report, &[]),
         ]);
         golden(&[
             (MemberOperation::Add { name: "n4".into() }, &[2, b'n', b'4']),
@@ -211,6 +216,7 @@ mod tests {
                 &[1, 4, 1, 9, 0, 1, 1],
             ),
             (PeerResponse::StandbyLags([(RaftId(4), 9)].into()), &[1, 4, 9]),
+            (PeerResponse::Report(Bytes::from_static(&[7])), &[1, 7]),
         ]);
         golden(&[
             (OperateError::NoLeader, [].as_slice()),

@@ -141,6 +141,7 @@ impl Inner {
                     result => PeerResponse::Operated(result),
                 }
             }
+            PeerRequest::Report => PeerResponse::Report(self.report.borrow().clone()),
             PeerRequest::Standing => match self.local_member_status() {
                 Some(standing) => PeerResponse::Standing(standing),
                 None => PeerResponse::Unready,

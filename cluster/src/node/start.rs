@@ -144,6 +144,7 @@ async fn open_and_spawn(
         change_records: ChangeAuthorizations::default(),
         space,
         status: watch::Sender::new(ClusterStatus::default()),
+        report: watch::Sender::default(),
         tasks: Mutex::default(),
         _directory: directory,
     });
