@@ -226,14 +226,14 @@ fn an_unrelated_directory_is_never_modified() {
     assert!(strange.path().join("thesis.txt").exists());
 }
 
-struct DevProcess {
+pub(crate) struct DevProcess {
     child: Child,
     lines: Lines<BufReader<ChildStdout>>,
     errors: Lines<BufReader<ChildStderr>>,
 }
 
 impl DevProcess {
-    fn start(folder: &Path, arguments: &[&str]) -> Self {
+    pub(crate) fn start(folder: &Path, arguments: &[&str]) -> Self {
         let free: &[&str] = if arguments.contains(&"--port-base") {
             &[]
         } else {
@@ -254,7 +254,7 @@ impl DevProcess {
         Self { child, lines, errors }
     }
 
-    async fn line(&mut self) -> String {
+    pub(crate) async fn line(&mut self) -> String {
         let line = tokio::time::timeout(2 * TIMEOUT, self.lines.next_line())
             .await
             .expect("a line in time");
@@ -289,7 +289,7 @@ impl DevProcess {
         .expect("the message is printed")
     }
 
-    async fn interrupt(mut self) {
+    pub(crate) async fn interrupt(mut self) {
         kill_process(pid(self.child.id().expect("it runs")), Signal::INT).expect("it runs");
         let ended = tokio::time::timeout(TIMEOUT, self.child.wait())
             .await

@@ -1,5 +1,5 @@
 //! `conclave dev`: runs a development cluster in the foreground. `conclave dev env` prints the variables that
-//! point clients at it.
+//! point clients at it, and `conclave dev link` a link to its web console.
 
 use super::{
     CliError,
@@ -9,9 +9,10 @@ use super::{
 use clap::{Args, Subcommand};
 use conclave_config::{InvalidTokenError, RootToken};
 use conclave_dev::{
-    ClusterDirectory, DevClusterInfo, DevError, Keys, Layout, LayoutOptions, NodeProcess, PortChoice, Ports,
-    Readiness, ScalewayCredentials, Seal, api_key_file, default_directory, find_leader, find_orphans,
-    unseal_with_shares, wait_until_ready,
+    ClusterDirectory, DEMO_PASSWORD, DEMO_SETTINGS, DEMO_USERS, DevClusterInfo, DevError, Keys, Layout,
+    LayoutOptions, NodeProcess, PortChoice, Ports, Readiness, ScalewayCredentials, Seal, api_key_file,
+    console_link, default_directory, fill_with_demo, find_leader, find_orphans, unseal_with_shares,
+    wait_until_ready,
 };
 use futures::{StreamExt, stream::FuturesUnordered};
 use std::{
@@ -43,6 +44,9 @@ pub struct Dev {
     /// Delete the existing cluster first. Only works on a directory that `conclave dev` created
     #[arg(long)]
     fresh: bool,
+    /// Fill a new cluster with example secrets, users, applications and audit history
+    #[arg(long)]
+    demo: bool,
     /// Set a configuration key on every node of a new cluster, as in: --set limits.value_bytes=65536
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_key_value)]
     settings: Vec<(String, String)>,
@@ -60,6 +64,8 @@ pub struct Dev {
 enum Action {
     /// Print the environment variables for clients, as in: eval "$(conclave dev env)"
     Env,
+    /// Print a new link that logs in to the web console. It works once, within an hour
+    Link,
 }
 
 impl Dev {
@@ -71,6 +77,7 @@ impl Dev {
         })?;
         match self.action {
             Some(Action::Env) => print_environment(&path, format),
+            Some(Action::Link) => print_link(&path, format).await,
             None => self.run_cluster(&path, format).await,
         }
     }
@@ -98,7 +105,7 @@ impl Dev {
             nodes.push(NodeProcess::start(&program, node, [])?);
         }
         let announced = tokio::select! {
-            result = announce(&layout, &mut nodes, &program, path, format) => result,
+            result = announce(&layout, &mut nodes, &program, path, self.demo, format) => result,
             _ = interrupts.recv() => Err(CliError::Other("interrupted".into())),
             _ = terminations.recv() => Err(CliError::Other("interrupted".into())),
         };
@@ -136,6 +143,11 @@ impl Dev {
                     "--set applies only to a new cluster; add --fresh to delete the existing one".into(),
                 ));
             }
+            if self.demo {
+                return Err(CliError::Usage(
+                    "--demo applies only to a new cluster; add --fresh to delete the existing one".into(),
+                ));
+            }
             return self.apply_port_base(layout);
         }
         let choice = match self.port_base {
@@ -144,9 +156,11 @@ impl Dev {
         };
         let nodes = usize::from(self.nodes.unwrap_or(DEFAULT_NODES));
         let ports = Ports::choose(choice, nodes)?;
+        let for_demo = DEMO_SETTINGS.iter().filter(|_| self.demo);
+        let for_demo = for_demo.map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         let options = LayoutOptions {
             nodes,
-            settings: self.settings.clone(),
+            settings: for_demo.chain(self.settings.iter().cloned()).collect(),
             dev: true,
             seal: self.seal.unwrap_or_default(),
         };
@@ -184,6 +198,7 @@ async fn announce(
     nodes: &mut [NodeProcess],
     program: &Path,
     path: &Path,
+    is_demo: bool,
     format: Format,
 ) -> Result<(), CliError> {
     let progress = Progress::start(format, format!("starting {} nodes", nodes.len()));
@@ -200,14 +215,23 @@ async fn announce(
     let announced = announced
         .map(|((node, id), process)| node.announce(*id, process.pid()))
         .collect();
-    let announcement = DevClusterInfo::new(layout, readiness.cluster_id, announced, keys)?;
+    let mut announcement = DevClusterInfo::new(layout, readiness.cluster_id, announced, keys)?;
+    if is_demo {
+        let _progress = Progress::start(format, "creating the demo data".into());
+        fill_with_demo(&announcement).await?;
+    }
+    // The cluster is useful without the link, for example if its audit log is full.
+    announcement.console_link = console_link(&announcement).await.unwrap_or_else(|error| {
+        eprintln!("{error}");
+        None
+    });
     announcement.write(&layout.announcement())?;
     match format {
         Format::Json => {
             eprintln!("{WARNING}");
             format.write_line(&announcement.to_json()).map(drop)
         }
-        Format::Text => write_line(&welcome_message(&announcement, layout, program, path)),
+        Format::Text => write_line(&welcome_message(&announcement, layout, program, path, is_demo)),
     }
 }
 
@@ -272,7 +296,13 @@ async fn stop_all(nodes: &mut [NodeProcess], layout: &Layout, format: Format) {
     drop(progress);
 }
 
-fn welcome_message(announcement: &DevClusterInfo, layout: &Layout, program: &Path, path: &Path) -> String {
+fn welcome_message(
+    announcement: &DevClusterInfo,
+    layout: &Layout,
+    program: &Path,
+    path: &Path,
+    is_demo: bool,
+) -> String {
     let mut text = format!("{WARNING}\n\nCluster {} serves:\n", announcement.cluster_id);
     let mut line = |line: String| {
         text.push_str(&line);
@@ -340,6 +370,22 @@ fn welcome_message(announcement: &DevClusterInfo, layout: &Layout, program: &Pat
         "  export SSL_CERT_FILE={ca} REQUESTS_CA_BUNDLE={ca} NODE_EXTRA_CA_CERTS={ca}",
         ca = shell_quote(&announcement.ca)
     ));
+    if let Some(link) = &announcement.console_link {
+        line(format!(
+            "\nThe web console (the link works once; `conclave dev link{folder}` prints a new one):"
+        ));
+        line(format!("  {link}"));
+        line(
+            "Your browser will warn about the certificate, unless you make it trust the CA above.".to_owned(),
+        );
+    }
+    if is_demo {
+        let users = DEMO_USERS.map(|(name, policy)| format!("{name} ({policy})"));
+        line(format!(
+            "Demo users, with the password \"{DEMO_PASSWORD}\": {}",
+            users.join(", ")
+        ));
+    }
     text.push_str("\nCtrl-C stops all nodes.");
     text
 }
@@ -358,6 +404,13 @@ fn print_environment(path: &Path, format: Format) -> Result<(), CliError> {
         lines.push_str(&path_line());
         lines.trim_end().to_owned()
     })
+}
+
+async fn print_link(path: &Path, format: Format) -> Result<(), CliError> {
+    let link = console_link(&DevClusterInfo::read(path)?).await?;
+    let link = link
+        .ok_or_else(|| CliError::Other("this cluster has no web console: console.enabled is false".into()))?;
+    format.print(&serde_json::json!({ "console_link": link }), || link.clone())
 }
 
 /// A shell line that adds `conclave` to `PATH`, if it is not there yet.

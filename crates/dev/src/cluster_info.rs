@@ -29,6 +29,9 @@ pub struct DevClusterInfo {
     /// A file with a Tailscale API key that has the scope `all`. Absent if an older version wrote the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api_key_file: Option<PathBuf>,
+    /// A link that logs in to the web console, once and within an hour of the start. Absent if the console is disabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub console_link: Option<String>,
 }
 
 /// A cluster's unseal keys and API keys.
@@ -75,6 +78,7 @@ impl DevClusterInfo {
             unseal_keys: keys.unseal_keys,
             scaleway: Some(keys.scaleway),
             api_key_file: Some(keys.api_key_file),
+            console_link: None,
         })
     }
 
@@ -169,6 +173,7 @@ mod tests {
                 region: "fr-par".into(),
             }),
             api_key_file: Some("/d/api-key".into()),
+            console_link: None,
         };
         let expected = serde_json::json!({
             "cluster_id": "c",

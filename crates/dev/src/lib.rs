@@ -9,6 +9,8 @@
 
 mod cluster_directory;
 mod cluster_info;
+mod console_link;
+mod demo;
 mod layout;
 mod orphan_process;
 mod ports;
@@ -17,9 +19,12 @@ mod readiness;
 mod scaleway;
 mod shares;
 mod tailnet;
+mod token_client;
 
 pub use cluster_directory::{ClusterDirectory, default_directory};
 pub use cluster_info::{DevClusterInfo, DevNodeInfo, Keys};
+pub use console_link::console_link;
+pub use demo::{DEMO_PASSWORD, DEMO_SETTINGS, DEMO_USERS, fill_with_demo};
 pub use layout::{Layout, LayoutOptions, NodeLayout, Seal, generate_seal_key};
 pub use orphan_process::{OrphanProcess, find_orphans};
 pub use ports::{NodePorts, PortChoice, Ports};
