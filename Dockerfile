@@ -6,11 +6,11 @@ ARG PROGRAM=compiled
 # Base images are referenced by tag, because Debian rebuilds a tag with security fixes, which a digest would exclude.
 # docs/install.md shows how to pin one.
 FROM rust:1.95-slim-bookworm AS compiled
-RUN apt-get update && apt-get install -y --no-install-recommends g++ libclang-dev
+RUN apt-get update && apt-get install -y --no-install-recommends g++ libclang-dev nodejs npm
 WORKDIR /source
 COPY . .
-RUN cargo build --locked --profile distribution --bin conclave && cp target/distribution/conclave /conclave \
-    && scripts/write-licences /licences
+RUN CONCLAVE_REQUIRE_CONSOLE=1 cargo build --locked --profile distribution --bin conclave \
+    && cp target/distribution/conclave /conclave && scripts/write-licences /licences
 
 FROM ${PROGRAM} AS program
 

@@ -34,6 +34,7 @@ DESTDIR ?=
 help:
 	@echo 'Develop:'
 	@echo '  make dev                    build, and run a three-node cluster on loopback; installs missing dependencies'
+	@echo '                              DEV="--fresh --demo" fills it with example data for the web console'
 	@echo '  make test                   run the unit, API and CLI tests; select some with TEST="--test product streams::"'
 	@echo '  make test-all               also run fault and stress tests, long simulations and third-party clients'
 	@echo '  make lint                   run rustfmt and clippy, with warnings denied'
@@ -61,6 +62,7 @@ help:
 needs:
 	@scripts/install-needs
 	@scripts/install-rocksdb
+	@scripts/install-node
 
 dev: needs
 	cargo build --release --workspace --bin conclave

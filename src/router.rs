@@ -8,6 +8,7 @@
 //! | `/conclave/v1/`                 | `conclave-api-native`    |
 //! | `/v1/`                          | `conclave-vault-sys`     |
 //! | `/secret-manager/`, `/metadata` | `conclave-api-scaleway`  |
+//! | `/ui/`                          | `conclave-console`       |
 //!
 //! An unknown path gets a plain-text 404, unless it is below a prefix whose API has its own error format.
 
@@ -26,7 +27,10 @@ use conclave_api_tailscale as tailscale;
 use conclave_server::RouteLabels;
 use conclave_service::operations::ApiKind;
 use conclave_vault::backend::Backends;
-use hyper::{Method, StatusCode};
+use hyper::{
+    HeaderMap, Method, StatusCode,
+    header::{HeaderValue, LOCATION},
+};
 use std::sync::Arc;
 
 /// Routes requests to all APIs.
@@ -49,10 +53,16 @@ pub(crate) fn router_with(app: Arc<AppState>, backends: Backends) -> Router {
         handler: serve_root,
     };
     let elsewhere = GuardedHandler {
-        entering: middleware_settings("none", None, ApiResponse::text),
+        entering: middleware_settings(MiddlewareSettings::NO_API, None, ApiResponse::text),
         handler: async || not_found(),
     };
+    let console = if app.console.enabled {
+        conclave_console::router().merge(native::console_router())
+    } else {
+        Router::new()
+    };
     Router::new()
+        .merge(console)
         .merge(setec::router())
         .merge(native::router())
         .merge(scaleway::router())
@@ -81,8 +91,12 @@ fn middleware_settings(
     }
 }
 
-/// Serves `/`, which load balancers check by default.
-async fn serve_root(State(app): State<Arc<AppState>>, method: Method) -> ApiResponse {
+/// Serves `/`, which load balancers check by default. A user who opens it in a browser is sent to the console.
+async fn serve_root(State(app): State<Arc<AppState>>, method: Method, headers: HeaderMap) -> ApiResponse {
+    if app.console.enabled && conclave_console::is_navigation(&method, &headers) {
+        let console = HeaderValue::from_static(conclave_console::PATH);
+        return ApiResponse::empty(StatusCode::TEMPORARY_REDIRECT).with_header(LOCATION, console);
+    }
     native::root_health_response(&app, &method).unwrap_or_else(not_found)
 }
 

@@ -335,6 +335,9 @@ impl Node {
             api_authorities: ApiCaFiles::new(&config.tls),
             allowed_origins: config.api.allowed_origins.clone(),
             exposition: MetricsRenderer::new(prometheus, tls.clone()),
+            console: config.console.clone(),
+            traffic: tokio::sync::watch::Sender::default(),
+            stopping: stop.clone(),
             scaleway,
             limits: config.limits.clone(),
             crud: CrudSettings::of(&config).map_err(|fault| RunError::Start(fault.to_string()))?,
@@ -353,6 +356,7 @@ impl Node {
 
         let listeners = tokio_util::task::TaskTracker::new();
         let router = router_with(app.clone(), backends);
+        let listener = listener.with_console(config.console.enabled);
         listeners.spawn(listener.serve(router, request_guard(&config), stop.clone()));
         listeners.spawn(metrics_listener::serve(
             metrics_socket,
@@ -365,6 +369,9 @@ impl Node {
         listeners.spawn(audit_events::record_unsealing(app.clone(), stop.clone()));
         listeners.spawn(reloader.clone().follow_grants(stop.clone()));
         listeners.spawn(stale_gauges::run(app.clone(), usage, stop.clone()));
+        if config.console.enabled {
+            listeners.spawn(conclave_api_native::run_sampler(app.clone()));
+        }
         listeners.close();
         // Not cancelled by `stop`, because the node may remain the leader during shutdown.
         tokio::spawn(audit_events::record_membership(app.clone()));

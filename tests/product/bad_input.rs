@@ -595,7 +595,7 @@ async fn check_hosts_and_origins(cluster: &TestCluster) {
         (format!("{local}{evil_host}"), 421, "host"),
         (String::new(), 421, "host"),
         (format!("{local}Origin: https://evil.example\r\n"), 403, "origin"),
-        (format!("{local}Origin: https://localhost\r\n"), 403, "origin"),
+        (format!("{local}Origin: https://localhost:1\r\n"), 403, "origin"),
         (format!("{local}Origin: null\r\n"), 403, "origin"),
         (
             format!("{local}Sec-Fetch-Site: cross-site\r\n"),

@@ -14,6 +14,7 @@ use conclave_audit_search::Selector;
 use conclave_cluster::model::AuditKey;
 use conclave_identity::Effect;
 use conclave_proto::{
+    audit_histogram::{AuditHistogram, AuditHistogramRequest},
     audit_search::{AuditSearchPage, AuditSearchRequest},
     messages::{AuditEntry, AuditLimit, AuditList, AuditListRequest, ErrorCode},
 };
@@ -32,6 +33,12 @@ pub(super) async fn search(call: Call) -> Result<Json<AuditSearchPage>, NativeEr
             .page(&call.caller, "audit list", &request, deadline)
             .await?,
     ))
+}
+
+pub(super) async fn histogram(call: Call) -> Result<Json<AuditHistogram>, NativeError> {
+    let request: AuditHistogramRequest = call.parse_body()?;
+    let (search, deadline) = (&call.app.audit_search, call.app.deadline());
+    Ok(Json(search.histogram(&call.caller, &request, deadline).await?))
 }
 
 pub(super) async fn list(call: Call) -> Result<Json<AuditList>, NativeError> {

@@ -10,6 +10,7 @@ use axum::{
 };
 use conclave_api::AppState;
 use conclave_proto::messages::ErrorCode;
+use conclave_server::RequestContext;
 use hyper::header::{ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue, ORIGIN};
 use std::sync::Arc;
 
@@ -24,7 +25,7 @@ pub(super) fn allow_cross_origin(methods: MethodRouter<Arc<AppState>>) -> Method
 }
 
 async fn reject_cross_origin_request(request: Request, next: Next) -> Result<Response, NativeError> {
-    if request.headers().contains_key(ORIGIN) {
+    if foreign_origin(&request).is_some() {
         let message = "cross-origin requests may only read streams";
         return Err(NativeError::new(ErrorCode::Denied, message));
     }
@@ -34,7 +35,7 @@ async fn reject_cross_origin_request(request: Request, next: Next) -> Result<Res
 /// Adds the CORS headers, with credentials because the browser sends its user's certificate. The server has
 /// already checked the origin. The response is never cached, so it needs no `Vary`.
 async fn add_cors_headers(request: Request, next: Next) -> Response {
-    let origin = request.headers().get(ORIGIN).cloned();
+    let origin = foreign_origin(&request).cloned();
     let mut response = next.run(request).await;
     if let Some(origin) = origin {
         let headers = response.headers_mut();
@@ -42,4 +43,10 @@ async fn add_cors_headers(request: Request, next: Next) -> Response {
         headers.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
     }
     response
+}
+
+/// The request's `Origin`, unless that is the console's.
+fn foreign_origin(request: &Request) -> Option<&HeaderValue> {
+    let origin = request.headers().get(ORIGIN)?;
+    (!RequestContext::of(request.extensions()).is_from_console()).then_some(origin)
 }

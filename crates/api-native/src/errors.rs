@@ -2,7 +2,9 @@
 
 use super::denial::Denial;
 use axum::response::{IntoResponse, Response};
-use conclave_api::{ApiResponse, admission::CallerAdmissionError, retry, token_auth::TokenError};
+use conclave_api::{
+    ApiResponse, admission::CallerAdmissionError, retry, session_auth::SESSION_ENDED, token_auth::TokenError,
+};
 use conclave_cluster::{model::Action, node::OperateError};
 use conclave_proto::messages::{ErrorBody, ErrorCode, ErrorDetail};
 use conclave_seal::{KeyFileError, SealError, SealedReason};
@@ -21,6 +23,8 @@ pub(super) struct NativeError {
     retry_after: Option<Duration>,
     /// Set if the caller lacks a permission.
     denial: Option<Denial>,
+    /// Whether the status is 401 instead of the code's. Released clients cannot parse a new code.
+    pub(super) is_session_ended: bool,
 }
 
 impl NativeError {
@@ -36,6 +40,15 @@ impl NativeError {
             message: message.into(),
             retry_after,
             denial: None,
+            is_session_ended: false,
+        }
+    }
+
+    /// The error for a request that needs a valid session and has none.
+    pub(super) fn session_ended() -> Self {
+        Self {
+            is_session_ended: true,
+            ..Self::new(ErrorCode::Denied, SESSION_ENDED)
         }
     }
 
@@ -80,8 +93,11 @@ impl NativeError {
     }
 
     pub(super) fn into_api_response(self) -> ApiResponse {
-        let status =
-            StatusCode::from_u16(self.code.http_status()).expect("every error code has a valid HTTP status");
+        let status = if self.is_session_ended {
+            StatusCode::UNAUTHORIZED
+        } else {
+            StatusCode::from_u16(self.code.http_status()).expect("every error code has a valid HTTP status")
+        };
         let detail = ErrorDetail {
             code: self.code,
             message: self.message,
@@ -240,6 +256,7 @@ impl From<TokenError> for NativeError {
     fn from(error: TokenError) -> Self {
         match error {
             TokenError::Rejected(reason) => Self::new(ErrorCode::Denied, reason),
+            TokenError::SessionEnded => Self::session_ended(),
             TokenError::NotAdmitted(error) => error.into(),
         }
     }

@@ -3,7 +3,10 @@
 use axum::extract::State;
 use conclave_api::{ApiResponse, AppState};
 use conclave_cluster::node::ClusterStatus;
-use conclave_proto::messages::{Health, HealthState};
+use conclave_proto::{
+    messages::{Health, HealthState},
+    session::NodeDescription,
+};
 use conclave_raft::node::Role;
 use conclave_seal::SealedReason;
 use hyper::{Method, StatusCode, Uri};
@@ -22,6 +25,18 @@ pub(super) async fn show(State(app): State<Arc<AppState>>, uri: Uri) -> ApiRespo
         return ApiResponse::json(StatusCode::TOO_EARLY, &Health { state });
     }
     ApiResponse::json(status_of(state), &Health { state })
+}
+
+/// Names the node, so that a user can see where unseal keys go. It needs no credential, and always returns 200.
+pub(super) async fn describe_node(State(app): State<Arc<AppState>>) -> ApiResponse {
+    let is_dev = app.identifier.is_for_development();
+    let node = NodeDescription::new(
+        app.node_name.clone(),
+        app.cluster_name.clone(),
+        state(&app),
+        is_dev,
+    );
+    ApiResponse::json(StatusCode::OK, &node)
 }
 
 fn wants_voter(uri: &Uri) -> bool {
@@ -49,7 +64,7 @@ fn normalize_success_status(status: StatusCode) -> StatusCode {
     }
 }
 
-fn state(app: &AppState) -> HealthState {
+pub(super) fn state(app: &AppState) -> HealthState {
     let without_keys = app.sealer.status().borrow().sealed.clone();
     state_of(&app.cluster.status().borrow(), without_keys.as_ref())
 }

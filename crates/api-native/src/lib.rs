@@ -26,6 +26,8 @@
 //! | `keys` | keys of the Scaleway and Tailscale APIs |
 //! | `devices` | managing devices |
 //! | `join` | device enrollment and certificate renewal |
+//! | `sessions` | browser sessions |
+//! | `monitor` | the stream of the cluster's state, traffic and problems |
 //! | `errors` | error codes and statuses |
 //!
 //! The wire types are in `conclave-proto`. Health and device enrollment need no grant. The other routes
@@ -49,12 +51,14 @@ mod health;
 mod import;
 mod join;
 mod keys;
+mod monitor;
 mod mounts;
 mod proofs;
 mod reports;
 mod seal;
 mod seal_slots;
 mod secrets;
+mod sessions;
 mod status;
 mod store;
 mod streams;
@@ -62,6 +66,7 @@ mod vault;
 mod views;
 
 pub use health::root_health_response;
+pub use monitor::run_sampler;
 
 use axum::{
     Router,
@@ -70,8 +75,8 @@ use axum::{
 };
 use conclave_api::{ApiResponse, AppState, middleware::Routes};
 use conclave_cluster::model::Action::{
-    Activate, AuditRead, Configure, CreateVersion, Delete, DeleteVersion, Get, Info, List, Login, Operate,
-    Put, Restore,
+    Activate, AuditRead, Configure, CreateVersion, Delete, DeleteVersion, Get, Grant, Info, List, Login,
+    Operate, Put, Renew, Restore, Revoke,
 };
 use conclave_service::operations::{ApiKind, StreamKind};
 use hyper::{
@@ -93,6 +98,7 @@ pub fn router() -> Router<Arc<AppState>> {
         .route("status", Operate, get(status::show))
         .route("audit/list", AuditRead, post(audit::list))
         .route("audit/search", AuditRead, post(audit::search))
+        .route("audit/histogram", AuditRead, post(audit::histogram))
         .route("audit/limit", Operate, post(audit::limit))
         .route("audit/key", AuditRead, get(proofs::key))
         .route(
@@ -118,6 +124,7 @@ pub fn router() -> Router<Arc<AppState>> {
         .route("secrets/delete", Delete, post(secrets::delete))
         .route("secrets/import", CreateVersion, post(import::import_secret))
         .route("store/list", List, post(store::read::list))
+        .route("store/search", List, post(store::search::search))
         .route("store/info", Info, post(store::read::info))
         .route("store/get", Get, post(store::read::get))
         .route("store/put", Put, post(store::write::put))
@@ -146,6 +153,7 @@ pub fn router() -> Router<Arc<AppState>> {
         .route("namespaces/list", List, post(views::namespaces))
         .route("policies/list", List, post(views::policies))
         .route("policies/get", Info, post(views::policy))
+        .route("policies/validate", Info, post(views::validate_policy))
         .route("cluster", Operate, get(cluster::members))
         .route("cluster/versions", Operate, get(cluster::versions))
         .route("cluster/standbys", Operate, get(cluster::standbys))
@@ -184,6 +192,18 @@ pub fn router() -> Router<Arc<AppState>> {
         .route("keys/create", Operate, post(keys::create_auth))
         .route("keys/create-api", Operate, post(keys::create_api))
         .route("keys/delete", Operate, post(keys::delete))
+        .into()
+}
+
+/// The routes that a node has only if it serves the web console.
+pub fn console_router() -> Router<Arc<AppState>> {
+    Routes::new(ApiKind::Conclave, "/conclave/v1/", errors::rejection_response)
+        .route("node", Info, get(health::describe_node))
+        .route("session", Info, get(sessions::show))
+        .route("session/create", Grant, post(sessions::create))
+        .route("session/renew", Renew, post(sessions::renew))
+        .route("session/logout", Revoke, post(sessions::log_out))
+        .route("cluster/stream", Operate, get(monitor::stream))
         .into()
 }
 

@@ -23,7 +23,7 @@ pub(super) async fn show(
     Ok(Json(status))
 }
 
-fn status(app: &AppState) -> Status {
+pub(super) fn status(app: &AppState) -> Status {
     let status = app.cluster.current_status();
     let seal = app.sealer.status().borrow().clone();
     let grants = app.grants.status();

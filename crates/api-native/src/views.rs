@@ -10,6 +10,7 @@ use conclave_cluster::model::Action;
 use conclave_identity::PreconditionGranularity;
 use conclave_proto::{
     messages::ErrorCode,
+    policy_check::{PolicyValidation, ValidatePolicy},
     views::{
         CallerDescription, GetPolicy, GrantList, GrantRule, MountDescription, MountList,
         NamespaceDescription, NamespaceList, NamespaceRequest, PolicyDescription, PolicyList,
@@ -114,6 +115,13 @@ pub(super) async fn policy(call: Call) -> Result<Json<PolicyDescription>, Native
             .policy(app, &records, name)?
             .ok_or_else(missing)?,
     ))
+}
+
+/// Parses a policy for an editor. It reads and stores nothing, so it needs no permission and is not audited.
+pub(super) async fn validate_policy(call: Call) -> Result<Json<PolicyValidation>, NativeError> {
+    let request: ValidatePolicy = call.parse_body()?;
+    confirm_caller(&call).await?;
+    Ok(Json(call.app.policy_access.validate(&request.text)))
 }
 
 const POLICY_NAME_BYTES_MAX: usize = 512;

@@ -58,6 +58,7 @@ impl From<TokenError> for SetecError {
     fn from(error: TokenError) -> Self {
         match error {
             TokenError::Rejected(reason) => HeaderError(StatusCode::FORBIDDEN, reason).into(),
+            TokenError::SessionEnded => CallerAdmissionError::Unidentified.into(),
             TokenError::NotAdmitted(error) => error.into(),
         }
     }

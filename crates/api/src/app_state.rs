@@ -3,8 +3,9 @@
 use super::{FailedAuthLimiter, MetricsRenderer, token_auth::TokenAuthenticator};
 use conclave_audit_search::AuditSearch;
 use conclave_cluster::node::Cluster;
-use conclave_config::{LimitsSection, ScalewaySection};
+use conclave_config::{ConsoleSection, LimitsSection, ScalewaySection};
 use conclave_identity::{Authenticator, CrudSettings, Revocations};
+use conclave_monitor::TrafficHistory;
 use conclave_process::telemetry::in_current_span;
 use conclave_seal::{KeyFiles, Sealer};
 use conclave_server::{ApiCaFiles, Slots};
@@ -17,7 +18,8 @@ use std::{
     sync::{Arc, PoisonError, RwLock},
     time::Duration,
 };
-use tokio::{task::spawn_blocking, time::Instant};
+use tokio::{sync::watch, task::spawn_blocking, time::Instant};
+use tokio_util::sync::CancellationToken;
 
 /// One node's services and settings, as handlers use them.
 pub struct AppState {
@@ -63,6 +65,12 @@ pub struct AppState {
     pub allowed_origins: Vec<String>,
     /// Renders the Prometheus metrics.
     pub exposition: MetricsRenderer,
+    /// The settings of the web console.
+    pub console: ConsoleSection,
+    /// The last hour of this node's traffic. It stays empty if the console is disabled.
+    pub traffic: watch::Sender<TrafficHistory>,
+    /// Cancelled when the node begins to shut down.
+    pub stopping: CancellationToken,
     /// The projects and regions of the Scaleway API.
     pub scaleway: Arc<ScalewaySection>,
     /// The configured request limits.

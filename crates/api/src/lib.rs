@@ -19,6 +19,7 @@ pub mod query;
 pub mod retry;
 pub mod routes;
 pub mod secret_access;
+pub mod session_auth;
 pub mod state_time;
 pub mod token_auth;
 

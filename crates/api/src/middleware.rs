@@ -10,7 +10,7 @@ use axum::{
     routing::any,
 };
 use conclave_cluster::model::Action;
-use conclave_server::{RequestContext, ResponseBudgetError, RouteLabels};
+use conclave_server::{RequestContext, RequestGuardError, ResponseBudgetError, RouteLabels};
 use conclave_service::operations::ApiKind;
 use hyper::{StatusCode, body::Body};
 use std::{
@@ -123,6 +123,14 @@ impl From<Routes> for Router<Arc<AppState>> {
 }
 
 impl MiddlewareSettings {
+    /// The `api` label of paths that belong to no API.
+    pub const NO_API: &'static str = "none";
+
+    /// Only the native and Vault APIs know sessions.
+    fn is_open_to_console(&self) -> bool {
+        [ApiKind::Conclave.as_str(), ApiKind::Vault.as_str(), Self::NO_API].contains(&self.asked.api)
+    }
+
     /// Runs `answer` unless the server's request checks reject the request.
     pub(super) fn run_guarded<F>(
         self,
@@ -131,7 +139,12 @@ impl MiddlewareSettings {
     ) -> GuardedFuture<F> {
         let arrival = RequestContext::of(request.extensions()).clone();
         arrival.set_route_labels(self.asked);
-        let answer = match arrival.check_guard(self.by_any_name) {
+        let checked = if arrival.is_from_console() && !self.is_open_to_console() {
+            Err(RequestGuardError::ClosedToConsole)
+        } else {
+            arrival.check_guard(self.by_any_name)
+        };
+        let answer = match checked {
             Ok(()) => Ok(answer(request)),
             Err(refused) => Err(Some((self.refuse)(refused.status(), refused.message()))),
         };

@@ -3,6 +3,7 @@
 use super::AppState;
 use conclave_catalog::registry::Records;
 use conclave_proto::{
+    policy_check::PolicyValidation,
     reports::{AccessRow, HolderKind, SecretPermission},
     views::PolicyDescription,
 };
@@ -52,6 +53,9 @@ pub trait PolicyAccess: Send + Sync {
 
     /// The names of the policies among a namespace's records, and of the built-in ones.
     fn policy_names(&self, app: &AppState, namespace: &Namespace, records: &Records) -> Vec<String>;
+
+    /// Parses a policy without storing it.
+    fn validate(&self, text: &str) -> PolicyValidation;
 
     /// The policy with this name among a namespace's records, or the built-in one.
     fn policy(

@@ -9,7 +9,7 @@ use conclave_cluster::model::{Action, Version};
 use conclave_proto::views::TokenDescription;
 use conclave_server::RequestContext;
 use conclave_service::{
-    leases::Token,
+    leases::{BrowserSession, Lease, Token},
     mounts::{LocatedMount, Namespace},
     operations::{ApiKind, Caller, OperationError},
 };
@@ -70,6 +70,18 @@ pub trait AdmittedToken: Send + Sync {
 
     /// The token's policies and limits.
     fn describe(&self) -> BoxFuture<'_, Result<TokenDescription, OperationError>>;
+
+    /// The leases under which the request was admitted. `None` for the root token of a development cluster.
+    fn leases(&self) -> Option<TokenLeases<'_>>;
+}
+
+/// A token's lease, as of the request's admission.
+pub struct TokenLeases<'a> {
+    pub token: &'a Lease<Token>,
+    /// The namespace that issued the token.
+    pub namespace: &'a Namespace,
+    /// Set if the request presented a session instead of the token itself.
+    pub session: Option<&'a Lease<BrowserSession>>,
 }
 
 /// Removes the names that a token's policies hide from a list.
@@ -92,6 +104,8 @@ pub enum TokenScope {
     Secret,
     /// `info` on the secrets of the default mount whose names and metadata the token can see.
     Listing,
+    /// The same in every KV mount.
+    Search,
     /// The same in every KV mount, for as long as the stream is open.
     ChangeStream,
 }
@@ -126,6 +140,8 @@ pub enum SecretAccess<'a> {
 pub enum TokenError {
     /// A 403 with this message.
     Rejected(&'static str),
+    /// A 401: the request is from the console and has no valid session.
+    SessionEnded,
     NotAdmitted(CallerAdmissionError),
 }
 
@@ -161,8 +177,11 @@ impl Credential {
 }
 
 /// Whether a request presents a token. `Authorization` counts only if it holds something shaped like one, because proxies
-/// put their own credentials there.
+/// put their own credentials there. A request from the console is always a token's, through its session.
 pub fn is_presented(app: &AppState, parts: &Parts) -> bool {
+    if RequestContext::of(&parts.extensions).is_from_console() {
+        return true;
+    }
     let is_token = |bearer: &str| {
         let connection = &RequestContext::of(&parts.extensions).connection;
         let as_dev_root = || {

@@ -14,6 +14,7 @@
 //! | `archive` | which bundles hold the pruned entries |
 //! | `bundle` | verifies and reads one bundle |
 //! | `secret_history` | notices about renamed, deleted and unknown secrets |
+//! | `histogram` | counts the entries of a selection over time |
 //! | `stream` | a selection for an open stream |
 //!
 //! May depend on `conclave-service` and the crates below it.
@@ -21,6 +22,7 @@
 mod archive;
 mod bundle;
 mod caller;
+mod histogram;
 mod live;
 mod location;
 mod mounts;

@@ -89,6 +89,8 @@ struct Scan<'a> {
     stop_at: Option<Instant>,
     visit: &'a mut dyn FnMut(FoundEntry) -> ControlFlow<()>,
     progress: &'a mut dyn FnMut(ScanProgress) -> ControlFlow<()>,
+    /// If set, it receives the matching entries instead of `visit`, and nothing is decrypted.
+    count: Option<&'a mut dyn FnMut(&AuditRecord)>,
     examined: u64,
     /// The time of the last candidate.
     reached_ms: Option<u64>,
@@ -148,6 +150,34 @@ impl LogSnapshot {
         visit: &mut dyn FnMut(FoundEntry) -> ControlFlow<()>,
         progress: &mut dyn FnMut(ScanProgress) -> ControlFlow<()>,
     ) -> Result<ScanResult, OperationError> {
+        self.run_scan(selector, options, visit, progress, None)
+    }
+
+    /// Like [`Self::scan`] without decrypting, for a selector that filters only by time, action and outcome.
+    pub(crate) fn scan_unencrypted_fields(
+        &self,
+        selector: &Selector,
+        options: ScanOptions,
+        count: &mut dyn FnMut(&AuditRecord),
+    ) -> Result<ScanResult, OperationError> {
+        let proceed = ControlFlow::Continue(());
+        self.run_scan(
+            selector,
+            options,
+            &mut |_| proceed,
+            &mut |_| proceed,
+            Some(&mut |record: &AuditRecord| count(record)),
+        )
+    }
+
+    fn run_scan<'a>(
+        &'a self,
+        selector: &'a Selector,
+        options: ScanOptions,
+        visit: &'a mut dyn FnMut(FoundEntry) -> ControlFlow<()>,
+        progress: &'a mut dyn FnMut(ScanProgress) -> ControlFlow<()>,
+        count: Option<&'a mut dyn FnMut(&AuditRecord)>,
+    ) -> Result<ScanResult, OperationError> {
         let end_of_log = if options.newest_first { LAST_KEY } else { FIRST_KEY };
         let mut scan = Scan {
             log: self,
@@ -158,6 +188,7 @@ impl LogSnapshot {
             stop_at: options.time_limit.map(|limit| Instant::now() + limit),
             visit,
             progress,
+            count,
             examined: 0,
             reached_ms: None,
             coverage: AuditCoverage::default(),
@@ -442,7 +473,14 @@ impl Scan<'_> {
     fn count_candidate(&mut self, record: &AuditRecord) -> bool {
         self.examined += 1;
         self.reached_ms = Some(record.time_ms);
-        self.prefilter.may_match(record)
+        let may_match = self.prefilter.may_match(record);
+        match &mut self.count {
+            Some(count) if may_match => {
+                count(record);
+                false
+            }
+            _ => may_match,
+        }
     }
 
     /// Visits an entry if it matches.

@@ -673,7 +673,7 @@ impl<'a> Checker<'a> {
                 self.error(key, "must be greater than 0");
             }
         }
-        for (key, message) in config.usage.problems() {
+        for (key, message) in [config.usage.problems(), config.console.problems()].concat() {
             self.error(key, message);
         }
     }

@@ -10,6 +10,7 @@
 mod aws;
 mod backup;
 mod ca_bundles;
+mod console;
 mod crud;
 mod data_dir;
 #[cfg(test)]
@@ -28,6 +29,7 @@ mod usage;
 pub use aws::{AwsCredentialSource, AwsSection, S3Encryption, S3Section};
 pub use backup::{BackupInterval, BackupSection, is_url};
 pub use ca_bundles::{ClientCaBundle, check_ca_separation};
+pub use console::ConsoleSection;
 pub use crud::CrudSection;
 pub use data_dir::create_data_dir;
 pub use layers::{ConfigError, Override, load, overrides_from_environment};

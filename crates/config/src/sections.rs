@@ -1,8 +1,9 @@
 //! The sections and keys of the configuration file, with their defaults.
 
 use super::{
-    AwsKmsSeal, AwsSection, BackupSection, CommandSeal, CrudSection, LimitsSection, S3Section,
-    ScalewaySection, TailnetName, TailnetSection, TransitSeal, UsageSection, is_url, listen_address,
+    AwsKmsSeal, AwsSection, BackupSection, CommandSeal, ConsoleSection, CrudSection, LimitsSection,
+    S3Section, ScalewaySection, TailnetName, TailnetSection, TransitSeal, UsageSection, is_url,
+    listen_address,
 };
 use conclave_audit_retention::AuditLimitAction;
 use conclave_files::{FileContentError, FileError, text};
@@ -63,6 +64,8 @@ pub struct Config {
     pub s3: S3Section,
     /// Tracking of which caller uses which secret.
     pub usage: UsageSection,
+    /// The web console and its sessions.
+    pub console: ConsoleSection,
     /// Settings of the CRUD API.
     pub crud: CrudSection,
     /// Logging.
@@ -418,6 +421,7 @@ impl Default for Config {
             aws: AwsSection::default(),
             s3: S3Section::default(),
             usage: UsageSection::default(),
+            console: ConsoleSection::default(),
             crud: CrudSection::default(),
             log: LogSection::default(),
         }

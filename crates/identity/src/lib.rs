@@ -176,6 +176,8 @@ pub struct ConnectionIdentity {
     pub for_logins: Arc<[CertificateDer<'static>]>,
     /// Whether only a role trusts the certificate. Such a connection has no identity.
     is_of_role: bool,
+    /// Whether the request must be authenticated by a credential that it carries.
+    is_anonymous: bool,
     tailnet: Mutex<Option<(Instant, Result<Identity, CallerAuthError>)>>,
 }
 
@@ -261,6 +263,9 @@ impl Authenticator {
 
     /// Authenticates a caller that is not a device.
     async fn identify(&self, connection: &ConnectionIdentity) -> Result<Identity, CallerAuthError> {
+        if connection.is_anonymous {
+            return Err(CallerAuthError::TokenMissing);
+        }
         if connection.is_of_role {
             return Err(CallerAuthError::CertificateOfRole);
         }
@@ -337,7 +342,18 @@ impl ConnectionIdentity {
             certificate,
             for_logins: Arc::default(),
             is_of_role: false,
+            is_anonymous: false,
             tailnet: Mutex::new(None),
+        }
+    }
+
+    /// The same addresses without any identity: no certificate, no tailnet user, and not `dev`. A browser attaches those
+    /// to every request of a page, whoever is logged in.
+    #[must_use]
+    pub fn to_anonymous(&self) -> Self {
+        Self {
+            is_anonymous: true,
+            ..Self::new(self.local, self.remote, None)
         }
     }
 

@@ -85,6 +85,8 @@ pub struct NodeState {
     pub is_reachable: bool,
     /// The entries by which its log is behind the leader's. `None` if no leader responded.
     pub lag_entries: Option<u64>,
+    /// For a standby: how far it is behind the leader in time.
+    pub lag_ms: Option<u64>,
     /// The time since the leader last heard from it.
     pub last_acknowledged_ms: Option<u64>,
     /// `None` if it is unreachable, runs an older version, or has the console disabled.

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 /// The request header with a session's secret. It is valid only together with the session's cookie.
 pub const SESSION_HEADER: &str = "x-conclave-session";
 
+/// The request header that names the node for which a request is meant. Another node rejects an unseal key that has it.
+pub const NODE_HEADER: &str = "x-conclave-node";
+
 /// The response of `session/create`, `GET session` and `session/renew`. Times are in the cluster's clock.
 #[derive(Clone, Default, Deserialize, Serialize)]
 #[non_exhaustive]

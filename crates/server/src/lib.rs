@@ -40,7 +40,7 @@ pub use api_ca_files::ApiCaFiles;
 pub use listener::Listener;
 pub use listener_limits::ListenerLimits;
 pub use request_context::{BodyError, RequestContext, RouteLabels};
-pub use request_guard::RequestGuard;
+pub use request_guard::{RequestGuard, RequestGuardError, request_authority};
 pub use requests::Outage;
 pub use response_budget::ResponseBudgetError;
 pub use slots::Slots;

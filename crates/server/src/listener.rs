@@ -26,6 +26,7 @@ pub struct Listener {
     socket: TcpListener,
     tls: Arc<Tls>,
     limits: ListenerLimits,
+    serves_console: bool,
 }
 
 impl Listener {
@@ -34,7 +35,17 @@ impl Listener {
             socket: TcpListener::bind(address).await?,
             tls,
             limits,
+            serves_console: false,
         })
+    }
+
+    /// Sets whether pages of the listener's own origin may send requests. By default they may not.
+    #[must_use]
+    pub fn with_console(self, serves_console: bool) -> Self {
+        Self {
+            serves_console,
+            ..self
+        }
     }
 
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -43,8 +54,13 @@ impl Listener {
 
     /// Serves `router` until `stop` is cancelled, then gives open connections the shutdown grace period.
     pub async fn serve(self, router: Router, entrance: RequestGuard, stop: CancellationToken) {
-        let Self { socket, tls, limits } = self;
-        let requests = Requests::new(router, entrance, tls.clone());
+        let Self {
+            socket,
+            tls,
+            limits,
+            serves_console,
+        } = self;
+        let requests = Requests::new(router, entrance, serves_console, tls.clone());
         let slots = Arc::new(Semaphore::new(limits.connections));
         let sources = SourceLimits::new(limits.connections_per_source);
         let failures = LogThrottle::new();

@@ -123,6 +123,16 @@ impl RequestContext {
         }
     }
 
+    /// Fails if the `Host` check failed.
+    pub fn check_host(&self) -> Result<(), RequestGuardError> {
+        self.entrance.host
+    }
+
+    /// Whether the request is from the web console. Its [`Self::connection`] then has no identity.
+    pub fn is_from_console(&self) -> bool {
+        self.entrance.is_from_console
+    }
+
     /// Sets the route's labels.
     pub fn set_route_labels(&self, asked: RouteLabels) {
         self.state().asked = asked;
@@ -345,6 +355,7 @@ pub(super) mod tests {
         let entrance = GuardResults {
             host: Ok(()),
             page: Ok(()),
+            is_from_console: false,
         };
         RequestContext::new(connection, entrance, &HeaderMap::new(), body)
     }

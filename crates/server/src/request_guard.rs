@@ -1,7 +1,10 @@
 //! The checks that every request passes before authentication. They reject an unknown `Host` (DNS rebinding),
 //! an `Origin` that is not listed, and a browser's cross-site request. Health checks accept any `Host` or
 //! none, because load balancers probe by address, by their own name, or with HTTP/1.0.
+//!
+//! If the node serves the web console, requests from its own origin pass too, but without the connection's identity.
 
+use conclave_proto::session::SESSION_HEADER;
 use hyper::{HeaderMap, StatusCode, Uri, header};
 use std::net::IpAddr;
 
@@ -20,6 +23,8 @@ pub enum RequestGuardError {
     Host,
     Origin,
     CrossSite,
+    /// The console called an API that is closed to it.
+    ClosedToConsole,
 }
 
 /// The results of both checks. The route decides which of them apply.
@@ -29,6 +34,8 @@ pub(super) struct GuardResults {
     pub(super) host: Result<(), RequestGuardError>,
     /// The result of the `Origin` and cross-site checks.
     pub(super) page: Result<(), RequestGuardError>,
+    /// Whether the request is from the web console.
+    pub(super) is_from_console: bool,
 }
 
 impl RequestGuard {
@@ -44,7 +51,30 @@ impl RequestGuard {
         GuardResults {
             host: self.check_host(uri, headers, local, certificate),
             page: self.check_origin(headers),
+            is_from_console: false,
         }
+    }
+
+    /// Whether a request is from a page of this node's own origin, or presents a session and names no other page.
+    pub(super) fn is_from_console(&self, uri: &Uri, headers: &HeaderMap) -> bool {
+        let mut is_same_origin = false;
+        for site in headers.get_all("sec-fetch-site") {
+            if is_foreign_site(site.as_bytes()) {
+                return false;
+            }
+            is_same_origin |= site.as_bytes().eq_ignore_ascii_case(b"same-origin");
+        }
+        if !headers.contains_key(header::ORIGIN) {
+            return is_same_origin || headers.contains_key(SESSION_HEADER);
+        }
+        let own = request_authority(uri, headers);
+        headers.get_all(header::ORIGIN).iter().all(|origin| {
+            let origin = origin.to_str().unwrap_or_default();
+            let named = origin.strip_prefix("https://").zip(own);
+            // Behind a proxy that rewrites `Host`, only the browser knows that a listed origin is the node's own.
+            named.is_some_and(|(named, own)| named.eq_ignore_ascii_case(own))
+                || (is_same_origin && self.origins.iter().any(|listed| listed == origin))
+        })
     }
 
     /// Runs the checks and fails if any of them does.
@@ -88,14 +118,8 @@ impl RequestGuard {
         if !origins.all(|origin| is_listed(origin.as_bytes())) {
             return Err(RequestGuardError::Origin);
         }
-        // A page on a sibling domain or another port (`same-site`) is foreign too.
-        let is_foreign = |site: &[u8]| {
-            [&b"cross-site"[..], b"same-site"]
-                .iter()
-                .any(|foreign| site.eq_ignore_ascii_case(foreign))
-        };
         let mut sites = headers.get_all("sec-fetch-site").iter();
-        if !has_origin && sites.any(|site| is_foreign(site.as_bytes())) {
+        if !has_origin && sites.any(|site| is_foreign_site(site.as_bytes())) {
             return Err(RequestGuardError::CrossSite);
         }
         Ok(())
@@ -128,7 +152,7 @@ impl RequestGuardError {
     pub fn status(self) -> StatusCode {
         match self {
             Self::Host => StatusCode::MISDIRECTED_REQUEST,
-            Self::Origin | Self::CrossSite => StatusCode::FORBIDDEN,
+            Self::Origin | Self::CrossSite | Self::ClosedToConsole => StatusCode::FORBIDDEN,
         }
     }
 
@@ -138,8 +162,22 @@ impl RequestGuardError {
             Self::Host => "this host name is not served here; to allow it, add it to api.allowed_hosts",
             Self::Origin => "requests from this origin are not allowed (api.allowed_origins)",
             Self::CrossSite => "requests across sites are not allowed",
+            Self::ClosedToConsole => "this API is closed to the web console",
         }
     }
+}
+
+/// The `host[:port]` that a request is addressed to.
+pub fn request_authority<'r>(uri: &'r Uri, headers: &'r HeaderMap) -> Option<&'r str> {
+    match uri.authority() {
+        Some(authority) => Some(authority.as_str()),
+        None => headers.get(header::HOST)?.to_str().ok(),
+    }
+}
+
+/// Whether a `Sec-Fetch-Site` names another origin. A page on a sibling domain or another port is `same-site`.
+fn is_foreign_site(site: &[u8]) -> bool {
+    site.eq_ignore_ascii_case(b"cross-site") || site.eq_ignore_ascii_case(b"same-site")
 }
 
 /// The name in `host[:port]`, in lower case, without the brackets of an IPv6 address and the final
@@ -286,6 +324,40 @@ mod tests {
         );
         for site in ["same-origin", "none"] {
             assert_eq!(check(&[host, ("sec-fetch-site", site)]), Ok(()));
+        }
+    }
+
+    #[test]
+    fn only_the_own_origin_is_the_console() {
+        let guard = RequestGuard {
+            hosts: Vec::new(),
+            origins: vec!["https://proxy.example".into()],
+        };
+        let (own, site) = (("origin", "https://node.example:8200"), "sec-fetch-site");
+        let (session, listed) = ((SESSION_HEADER, "1"), ("origin", "https://proxy.example"));
+        for (given, expected) in [
+            (&[own][..], true),
+            (&[own, (site, "same-origin")], true),
+            (&[(site, "same-origin")], true),
+            (&[session], true),
+            (&[listed, (site, "same-origin")], true),
+            (&[], false),
+            (&[(site, "none")], false),
+            (&[listed, session], false),
+            (&[own, listed], false),
+            (&[own, (site, "same-site")], false),
+            (&[session, (site, "cross-site")], false),
+            (&[session, ("origin", "https://node.example:8210")], false),
+            (&[session, ("origin", "https://node.example")], false),
+            (&[session, ("origin", "http://node.example:8200")], false),
+            (&[(site, "same-origin"), ("origin", "null")], false),
+        ] {
+            let mut headers = HeaderMap::new();
+            for (name, value) in given.iter().chain(&[("host", "node.example:8200")]) {
+                headers.append(HeaderName::from_static(name), HeaderValue::from_static(value));
+            }
+            let found = guard.is_from_console(&Uri::from_static("/"), &headers);
+            assert_eq!(found, expected, "{given:?}");
         }
     }
 

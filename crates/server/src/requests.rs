@@ -41,32 +41,45 @@ pub struct Outage;
 pub(super) struct Requests {
     router: Router,
     entrance: RequestGuard,
+    serves_console: bool,
     tls: Arc<Tls>,
 }
 
 impl Requests {
-    pub(super) fn new(router: Router, entrance: RequestGuard, tls: Arc<Tls>) -> Arc<Self> {
+    pub(super) fn new(
+        router: Router,
+        entrance: RequestGuard,
+        serves_console: bool,
+        tls: Arc<Tls>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             router,
             entrance,
+            serves_console,
             tls,
         })
     }
 
     pub(super) async fn dispatch(
         &self,
-        connection: Arc<ConnectionIdentity>,
+        mut connection: Arc<ConnectionIdentity>,
         busy: InFlightGuard,
         request: Request<Incoming>,
     ) -> Response<TrackedBody> {
         let began = Instant::now();
         let (mut parts, body) = request.into_parts();
-        let entrance = {
+        let mut entrance = {
             let certificate = &self.tls.current().names;
             let local = connection.local.ip();
             self.entrance
                 .inspect(&parts.uri, &parts.headers, local, certificate)
         };
+        if self.serves_console && self.entrance.is_from_console(&parts.uri, &parts.headers) {
+            (entrance.page, entrance.is_from_console) = (Ok(()), true);
+            // A browser or its proxy adds these credentials without the page's help, so they must not count.
+            connection = Arc::new(connection.to_anonymous());
+            parts.headers.remove(header::AUTHORIZATION);
+        }
         let arrival = RequestContext::new(connection, entrance, &parts.headers, Body::new(body));
         parts.extensions.insert(arrival.clone());
         // `OPTIONS *` addresses the server as a whole.
@@ -197,7 +210,10 @@ fn set_common_headers(response: &mut Response, request_id: &str, is_head: bool) 
         response.headers_mut().remove(header::CONTENT_LENGTH);
     }
     let headers = response.headers_mut();
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    // Only the console's static files may be cached.
+    headers
+        .entry(header::CACHE_CONTROL)
+        .or_insert(HeaderValue::from_static("no-store"));
     headers.insert(
         header::X_CONTENT_TYPE_OPTIONS,
         HeaderValue::from_static("nosniff"),

@@ -11,6 +11,7 @@ use axum::{
 };
 use conclave_api::ApiResponse;
 use conclave_cluster::model::Action::{Info, List, Put};
+use conclave_server::RequestContext;
 use conclave_vault::{
     call::Call,
     envelope,
@@ -32,7 +33,7 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
             .with_options(RouteOptions::REQUIRES_SUDO)
             .only_in_root()
     };
-    let headers = || at("Not supported: there is no UI to add headers to.");
+    let headers = || at("Not supported: the headers of the web console are fixed.");
     vec![
         (
             "/sys/config/cors",
@@ -66,8 +67,8 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
                 .write(Put, reject_ui_header_write)
                 .delete(Put, delete_ui_header)
                 .fields(&[
-                    field("values", Kind::Texts, "There is no UI.").rejected_by_handler(),
-                    field("multivalue", Kind::Flag, "There is no UI.").rejected_by_handler(),
+                    field("values", Kind::Texts, "Not supported.").rejected_by_handler(),
+                    field("multivalue", Kind::Flag, "Not supported.").rejected_by_handler(),
                 ]),
         ),
     ]
@@ -114,12 +115,18 @@ async fn delete_ui_header() -> ApiResponse {
 }
 
 async fn reject_ui_header_write() -> VaultError {
-    invalid("UI headers are not supported, because there is no UI")
+    invalid("UI headers are not supported, because the headers of the web console are fixed")
 }
 
 /// The CORS middleware. It responds to preflight requests and allows the origin to read responses.
 pub(crate) async fn cors_middleware(request: Request, next: Next) -> Response {
-    let Some(origin) = request.headers().get(ORIGIN).cloned() else {
+    let is_from_console = RequestContext::of(request.extensions()).is_from_console();
+    let Some(origin) = request
+        .headers()
+        .get(ORIGIN)
+        .filter(|_| !is_from_console)
+        .cloned()
+    else {
         return next.run(request).await;
     };
     let asks_first =

@@ -49,13 +49,15 @@ mod ui;
 
 pub use status::is_health_check;
 
-use axum::{Router, extract::Request, middleware::from_fn};
+use axum::{Router, extract::Request, http::StatusCode, middleware::from_fn, response::IntoResponse};
 use conclave_api::AppState;
 use conclave_cluster::model::Action;
+use conclave_proto::session::NODE_HEADER;
 use conclave_service::mounts::Engine;
 use conclave_vault::{
     address::Dispatcher,
     backend::{Backend, Backends},
+    error_response,
     logins::lockout,
     openapi, policies,
     routes::{RouteOptions, RouteSpec, build_router},
@@ -75,6 +77,16 @@ pub fn router(app: Arc<AppState>, backends: Backends) -> Router {
     let dispatcher = Arc::new(Dispatcher { app, backends, table });
     let answer = async move |request: Request| {
         if status::is_status_request(request.uri()) {
+            // A load balancer must not scatter unseal keys over the nodes.
+            let node_name = dispatcher.app.node_name.as_str();
+            if request
+                .headers()
+                .get(NODE_HEADER)
+                .is_some_and(|wanted| wanted != node_name)
+            {
+                let message = "the request reached another node than the one that X-Conclave-Node names";
+                return error_response(StatusCode::MISDIRECTED_REQUEST, message).into_response();
+            }
             let answer = status.oneshot(request).await;
             return answer.unwrap_or_else(|never| match never {});
         }

@@ -16,6 +16,7 @@ use conclave_api::{
 use conclave_catalog::registry::Records;
 use conclave_identity::PreconditionGranularity;
 use conclave_proto::{
+    policy_check::PolicyValidation,
     reports::{HolderKind, SecretPermission},
     views::PolicyDescription,
 };
@@ -35,6 +36,10 @@ use tokio::runtime::Handle;
 const TOKENS_PER_PAGE: usize = 256;
 
 impl PolicyAccess for Backends {
+    fn validate(&self, text: &str) -> PolicyValidation {
+        crate::policies::validate(text)
+    }
+
     fn visit_holders(
         &self,
         app: &AppState,

@@ -1,7 +1,7 @@
 //! Authenticates a request by its Vault token, then has it authorized.
 //!
 //! Client certificates do not authenticate callers here. On routes that need no token, such as logins, the
-//! caller is identified by IP address.
+//! caller is identified by IP address. A request from the console presents its token through a session.
 
 use super::{
     address::RequestTarget,
@@ -10,13 +10,13 @@ use super::{
     errors::VaultError,
     token_namespace,
 };
-use conclave_api::{self as api, AppState, admission, failed_auth_limiter};
+use conclave_api::{self as api, AppState, admission, failed_auth_limiter, session_auth};
 use conclave_cluster::model::Action;
 use conclave_identity::{CallerAuthError, Identity};
 use conclave_proto::audit_entry::AuditedVaultRequest;
 use conclave_server::RequestContext;
 use conclave_service::{
-    leases::{Lease, Token},
+    leases::{Lease, LeaseSelector, Token},
     mounts::Namespace,
     operations::{ApiKind, Caller},
 };
@@ -26,7 +26,7 @@ use conclave_types::{
 };
 use conclave_vault_policy::Operation;
 use hyper::{HeaderMap, http::request::Parts};
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
@@ -152,16 +152,20 @@ async fn look_up_token(
     deadline: Instant,
 ) -> Result<TokenLookup, VaultError> {
     let presented = token_from_headers(&parts.headers);
-    let connection = &RequestContext::of(&parts.extensions).connection;
+    let arrival = RequestContext::of(&parts.extensions);
+    if presented.is_none() && arrival.is_from_console() {
+        // Boxed, because few requests are from the console.
+        return Box::pin(look_up_session(app, parts, target, deadline)).await;
+    }
+    let connection = &arrival.connection;
     let identified = app.identifier.identify_by_token(connection, presented);
-    let denied = || VaultError::from(admission::CallerAdmissionError::Unidentified);
     let presented = match (identified, presented) {
         (Ok(identity), _) => return Ok(TokenLookup::As(identity, None)),
         (Err(CallerAuthError::TokenUnknown), Some(presented)) => presented,
         (Err(reason @ CallerAuthError::TokenMissing), _) => {
             return Ok(TokenLookup::Not(reason, VaultError::TokenMissing));
         }
-        (Err(reason), _) => return Ok(TokenLookup::Not(reason, denied())),
+        (Err(reason), _) => return Ok(TokenLookup::Not(reason, unidentified_error())),
     };
     let from = connection.remote.ip();
     failed_auth_limiter::allow_lookup(app, presented, from, deadline).await?;
@@ -173,33 +177,81 @@ async fn look_up_token(
         .leases
         .presented_in::<Token>(&homes, presented, from, deadline)
         .await?;
-    if found.is_none() {
+    let Some((at, token)) = found else {
         app.guesses.count(from);
         return Ok(TokenLookup::Not(
             CallerAuthError::TokenUnknown,
             VaultError::InvalidToken,
         ));
+    };
+    let held = PresentedToken {
+        token,
+        namespace: namespaces[at].clone(),
+        session: None,
+    };
+    Ok(accept_if_usable(held, at < on_the_way.len(), from))
+}
+
+/// Looks up the session of a request from the console, and the token that it stands for.
+async fn look_up_session(
+    app: &AppState,
+    parts: &Parts,
+    target: &RequestTarget,
+    deadline: Instant,
+) -> Result<TokenLookup, VaultError> {
+    let ended = || TokenLookup::Not(CallerAuthError::TokenUnknown, VaultError::SessionEnded);
+    let Some(session) = session_auth::find(app, parts, deadline).await? else {
+        return Ok(ended());
+    };
+    let namespace_id = session.content.namespace_id.as_str();
+    let mut on_the_way = target.above.iter().chain([&target.namespace]);
+    let own = on_the_way
+        .find(|namespace| namespace.id() == namespace_id)
+        .cloned();
+    let is_on_the_way = own.is_some();
+    let namespace = match own {
+        Some(namespace) => Some(namespace),
+        None => app.mounts.namespace_by_id(namespace_id, deadline).await?,
+    };
+    let Some(namespace) = namespace else {
+        return Ok(ended());
+    };
+    let (home, id) = (&namespace.home, LeaseSelector::Id(session.content.token));
+    let mut token = app.leases.find::<Token>(home, id, 0, deadline).await?;
+    if token.is_none() {
+        token = app.leases.find_now(home, id, deadline).await?;
     }
-    // A token is unusable outside its bound CIDRs. A root token is unusable outside its namespace and those
-    // below.
-    let is_usable = |(at, token): &(usize, Lease<Token>)| {
-        token.content.is_usable_from(from) && (*at < on_the_way.len() || !token.content.is_root())
+    let Some(token) = token else {
+        return Ok(ended());
     };
-    let Some((at, token)) = found.filter(is_usable) else {
+    let held = PresentedToken {
+        token,
+        namespace,
+        session: Some(session),
+    };
+    let from = RequestContext::of(&parts.extensions).connection.remote.ip();
+    Ok(accept_if_usable(held, is_on_the_way, from))
+}
+
+/// A token is unusable outside its bound CIDRs. A root token is unusable outside its namespace and those below.
+/// `is_on_the_way` says whether the token's namespace is the request's or one of its ancestors.
+fn accept_if_usable(held: PresentedToken, is_on_the_way: bool, from: IpAddr) -> TokenLookup {
+    let token: &Lease<Token> = &held.token;
+    if !token.content.is_usable_from(from) || (token.content.is_root() && !is_on_the_way) {
         // Not `InvalidToken`: a client that logged in again would be denied again.
-        return Ok(TokenLookup::Not(CallerAuthError::TokenUnknown, denied()));
-    };
-    let namespace = namespaces[at].clone();
+        return TokenLookup::Not(CallerAuthError::TokenUnknown, unidentified_error());
+    }
     let identity = Identity {
         principal: token_principal(token.holder()),
         device: None,
         // The token's policies authorize each request, so grants must not restrict it.
         grants: Arc::new(Grants::all()),
     };
-    Ok(TokenLookup::As(
-        identity,
-        Some(PresentedToken { token, namespace }),
-    ))
+    TokenLookup::As(identity, Some(held))
+}
+
+fn unidentified_error() -> VaultError {
+    admission::CallerAdmissionError::Unidentified.into()
 }
 
 fn token_principal(name: String) -> Principal {

@@ -20,7 +20,7 @@ use conclave_cluster::{
 };
 use conclave_identity::{Authorizer, AuthzDecision, AuthzError, PreconditionGranularity};
 use conclave_service::{
-    leases::{self, Lease, Token},
+    leases::{self, BrowserSession, Lease, Token},
     mounts::Namespace,
     operations::{Caller, OperationError},
 };
@@ -55,6 +55,8 @@ pub(super) struct RouteOperation {
 pub(super) struct PresentedToken {
     pub(super) token: Lease<Token>,
     pub(super) namespace: Namespace,
+    /// The session through which the token was presented. The request needs it to stay valid too.
+    pub(super) session: Option<Lease<BrowserSession>>,
 }
 
 /// A request's token and its permissions.
@@ -173,7 +175,9 @@ pub(super) async fn authorize_request(
         let denied = app
             .operations
             .deny(caller, asked.action, question.subject(), deadline);
+        let is_session = judge.held.as_ref().is_some_and(|held| held.session.is_some());
         return Err(match denied.await {
+            OperationError::Denied if decision.is_token_invalid && is_session => VaultError::SessionEnded,
             OperationError::Denied if decision.is_token_invalid => VaultError::InvalidToken,
             error => error.into(),
         });
@@ -413,7 +417,7 @@ impl PolicyAuthorizer {
             by: by_what,
         };
         let is_restricted = |held: &&PresentedToken| !held.token.content.is_root();
-        if let Some(PresentedToken { token, namespace }) = self.held.as_ref().filter(is_restricted) {
+        if let Some(PresentedToken { token, namespace, .. }) = self.held.as_ref().filter(is_restricted) {
             let rights = policies::acl_for_token(&self.app, namespace, &token.content, by, deadline);
             let (acl, unchanged) = rights.await?;
             decision.permission = self.evaluate(&acl, deadline).await?;
@@ -431,9 +435,23 @@ impl PolicyAuthorizer {
     ) -> Result<Decision, OperationError> {
         let (app, target) = (&self.app, &self.question.target);
         let found = match &self.held {
-            Some(PresentedToken { token, namespace }) => {
+            Some(PresentedToken {
+                token,
+                namespace,
+                session,
+            }) => {
                 let id = leases::LeaseSelector::Id(token.id);
-                app.leases.find_now(&namespace.home, id, deadline).await?
+                let found = app
+                    .leases
+                    .find_now::<Token>(&namespace.home, id, deadline)
+                    .await?;
+                match (found, session) {
+                    (Some(token), Some(session)) => {
+                        let session = app.cluster.view().lease(session.id, token.seen_ms)?;
+                        session.is_some_and(|session| session.is_living).then_some(token)
+                    }
+                    (found, _) => found,
+                }
             }
             None => {
                 app.cluster.read_barrier(deadline).await?;
@@ -453,10 +471,10 @@ impl PolicyAuthorizer {
         Ok(decision)
     }
 
-    /// Preconditions on the leases that must stay valid: the token until its use is spent, and the parent of
-    /// a limited-use token.
+    /// Preconditions on the leases that must stay valid: the token until its use is spent, the parent of
+    /// a limited-use token, and the session.
     fn lease_preconditions(&self) -> io::Result<Vec<Precondition>> {
-        let Some(PresentedToken { token, .. }) = &self.held else {
+        let Some(PresentedToken { token, session, .. }) = &self.held else {
             return Ok(Vec::new());
         };
         let is_own_left = !self.is_use_spent.load(Ordering::Acquire);
@@ -475,7 +493,13 @@ impl PolicyAuthorizer {
         }
         let own = Some(token.id).filter(|_| is_own_left);
         let living = |lease| Precondition::Living { lease };
-        Ok(own.into_iter().chain(*lives_by).map(living).collect())
+        let session = session.as_ref().map(|session| session.id);
+        Ok(own
+            .into_iter()
+            .chain(*lives_by)
+            .chain(session)
+            .map(living)
+            .collect())
     }
 
     async fn evaluate(&self, acl: &Acl, deadline: Instant) -> Result<Option<AccessDetails>, OperationError> {

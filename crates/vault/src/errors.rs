@@ -5,7 +5,7 @@
 //! giving up.
 
 use axum::response::{IntoResponse, Response};
-use conclave_api::{ApiResponse, admission::CallerAdmissionError, retry};
+use conclave_api::{ApiResponse, admission::CallerAdmissionError, retry, session_auth::SESSION_ENDED};
 use conclave_cluster::node::OperateError;
 use conclave_seal::SealError;
 use conclave_server::BodyError;
@@ -24,6 +24,8 @@ pub enum VaultError {
     TokenMissing,
     /// The presented token is unknown, revoked or expired.
     InvalidToken,
+    /// A 401: the request is from the console and has no valid session.
+    SessionEnded,
     /// The caller is not authenticated, or is over a limit.
     NotAdmitted(CallerAdmissionError),
     /// The token that the request is about, not the caller's own, is invalid.
@@ -180,6 +182,7 @@ fn to_response(refusal: &VaultError) -> ApiResponse {
         VaultError::InvalidToken => {
             error_response(StatusCode::FORBIDDEN, &format!("{DENIED}: invalid token"))
         }
+        VaultError::SessionEnded => error_response(StatusCode::UNAUTHORIZED, SESSION_ENDED),
         VaultError::BadToken => error_response(StatusCode::FORBIDDEN, "bad token"),
         VaultError::NotAdmitted(
             CallerAdmissionError::Unidentified

@@ -22,7 +22,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::any,
 };
-use conclave_api::AppState;
+use conclave_api::{AppState, session_auth};
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
 use conclave_vault_policy::Operation;
@@ -384,9 +384,10 @@ impl Route {
         let is_public = match at.options.callers {
             AllowedCallers::Holders | AllowedCallers::ShareHolders(_) => false,
             AllowedCallers::Anybody => true,
-            AllowedCallers::WithOrWithoutToken => {
-                authenticate::token_from_headers(&parts.headers).is_none_or(wrapping::is_wrapping_token)
-            }
+            AllowedCallers::WithOrWithoutToken => match authenticate::token_from_headers(&parts.headers) {
+                Some(token) => wrapping::is_wrapping_token(token),
+                None => !session_auth::is_presented(&parts),
+            },
         };
         let format = self.body_format(&parts, operation, is_public);
         parts.extensions.insert(format);

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `mount` | resolving a request's location, and authorizing the caller in it |
 //! | `read` | listings, metadata and values |
+//! | `search` | the fuzzy search of all mounts |
 //! | `write` | new versions, and the active version |
 //! | `delete` | deleting, undeleting and destroying |
 //! | `metadata` | editing metadata |
@@ -12,6 +13,7 @@ pub(super) mod delete;
 pub(super) mod metadata;
 pub(super) mod mount;
 pub(super) mod read;
+pub(super) mod search;
 pub(super) mod write;
 
 use crate::{audit::invalid_field, call::Json, errors::NativeError};

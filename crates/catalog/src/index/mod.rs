@@ -13,6 +13,7 @@
 //! | `selection` | filtering and pagination by metadata |
 //! | `folders` | listing of folders and tags |
 //! | `selection_queries` | the result pages of a selection |
+//! | `fuzzy_query`, `fuzzy_search` | ranks the names of several stores by a typed query |
 //! | `versions` | the cache of listed secrets' versions |
 //!
 //! Each query first applies the changes that the cluster has reported, so the index is never behind the state
@@ -27,6 +28,8 @@
 mod benchmark;
 mod entry;
 mod folders;
+mod fuzzy_query;
+mod fuzzy_search;
 mod names;
 mod paths;
 mod prefix_scan;
@@ -38,6 +41,8 @@ mod store_index;
 mod version_ranges;
 mod versions;
 
+pub use fuzzy_query::FuzzyQuery;
+pub use fuzzy_search::{FuzzyPage, SearchedStore};
 pub use paths::OrderBy;
 pub use prefix_scan::Depth;
 pub use selection::{Kind, Pagination, Selection};

@@ -29,7 +29,7 @@ pub struct CredentialOptions {
     unseal_keys: Option<PathBuf>,
 }
 
-/// Which credentials survive. Single-use and counted credentials and pending logins never do.
+/// Which credentials survive. Single-use and counted credentials, pending logins and console sessions never do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CredentialRetention {
     None,
@@ -103,7 +103,7 @@ impl CredentialRetention {
 
     fn retains(self, kind: LeaseKind, lease: &LeaseRecord) -> bool {
         match (self, kind) {
-            (_, LeaseKind::PendingLogin) => false,
+            (_, LeaseKind::PendingLogin | LeaseKind::ConsoleSession) => false,
             (Self::WithOrWithoutExpiry, _) => true,
             (Self::WithoutExpiry, _) | (Self::None, LeaseKind::Internal) => lease.ends_ms.is_none(),
             (Self::None, _) => false,

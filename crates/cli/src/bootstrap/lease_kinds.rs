@@ -30,10 +30,11 @@ const PENDING_LOGIN_MS: u64 = 10 * 60 * 1000;
 const CUBBYHOLE_ENTRY: &str = "cubbyhole entry";
 
 /// The `LeaseContent::KIND` of each lease that has one store per namespace. These strings are stored, so they never change.
-const KINDS: [(&str, LeaseKind); 13] = [
+const KINDS: [(&str, LeaseKind); 14] = [
     (Token::KIND, LeaseKind::VaultToken),
     ("wrapped answer", LeaseKind::WrappingToken),
     ("oidc login", LeaseKind::PendingLogin),
+    ("console session", LeaseKind::ConsoleSession),
     (ApiKey::KIND, LeaseKind::ApiKey),
     (AccessToken::KIND, LeaseKind::OauthToken),
     (audit_details::DEVICE_LEASE, LeaseKind::EphemeralDevice),
@@ -67,6 +68,7 @@ pub enum LeaseKind {
     WithExpiry,
     Counted,
     PendingLogin,
+    ConsoleSession,
     /// Not a credential: the parent of a mount's tokens, a device's name, a cubbyhole entry.
     Internal,
 }
@@ -93,6 +95,7 @@ impl LeaseKind {
             Self::WithExpiry => ("with_expiry", "tokens, keys and internal leases with an expiry"),
             Self::Counted => ("counted", "single-use and counted credentials"),
             Self::PendingLogin => ("pending_login", "pending OIDC logins"),
+            Self::ConsoleSession => ("console_session", "console sessions"),
             Self::Internal => ("internal", "internal leases"),
         }
     }

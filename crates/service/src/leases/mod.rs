@@ -26,6 +26,7 @@
 //! | `capacity` | limits on the number of API keys and access tokens |
 //! | `random_text` | random bearers and handles |
 //! | `token` | the stored form of Vault tokens |
+//! | `browser_session` | the sessions of the web console |
 //! | `barrier_limit` | the limit on unknown callers that wait for a read barrier |
 //!
 //! Validity is decided by the state machine when it applies the holder's command
@@ -37,6 +38,7 @@ mod anchor;
 mod api_key;
 mod audit_identity;
 mod barrier_limit;
+mod browser_session;
 mod cache;
 mod capacity;
 mod change;
@@ -61,6 +63,7 @@ pub use api_key::{
     ApiKey, DescriptionError, ExpiredKeyMarker, KeyPermissions, OauthClient, ProjectPermissions,
     TailnetPrefix,
 };
+pub use browser_session::{BrowserSession, SessionTtls};
 pub use change::{GrantedLease, LeaseIdentifiers, NewLease};
 pub use find::{LeasePage, LeaseSelector};
 pub use key_holder::{AuthKey, KeyEndReason, KeyHolder};

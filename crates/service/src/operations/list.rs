@@ -8,13 +8,13 @@ use super::{
 };
 use conclave_audit::Subject;
 use conclave_catalog::index::{
-    FolderPage, FolderQuery, IndexError, ListedSecret, ListingPage, NameIndex, QueryResult, SearchQuery,
-    Selection, SelectionPage, VersionedPage,
+    FolderPage, FolderQuery, FuzzyPage, FuzzyQuery, IndexError, ListedSecret, ListingPage, NameIndex,
+    QueryResult, SearchQuery, SearchedStore, Selection, SelectionPage, VersionedPage,
 };
 use conclave_cluster::{command::MetadataRead, model::Action};
 use conclave_process::telemetry::in_current_span;
 use conclave_types::{
-    grants::{Action as Right, Grants},
+    grants::{Action as Right, Grants, PrincipalKind},
     name::{Folder, FullName, StorePath},
 };
 use std::ops::Deref;
@@ -190,6 +190,42 @@ impl Operations {
         let read = move |index: &NameIndex, grants: &Grants, _| index.tags(&asked, grants);
         let (tags, _) = self.read_names(caller, store, deadline, read).await?;
         Ok(tags)
+    }
+
+    /// Finds the `limit` best matches in several stores, among the secrets on which the caller has `info`. The audit entry
+    /// does not record the query.
+    pub async fn search_stores(
+        &self,
+        caller: &Caller,
+        stores: Vec<SearchedStore>,
+        query: FuzzyQuery,
+        limit: usize,
+        deadline: Instant,
+    ) -> Result<FuzzyPage, OperationError> {
+        let subject = Subject::Other("a search of all mounts");
+        let call = Call::begin(self, caller, Action::List, subject, deadline).await?;
+        // A token without access to any mount has no grants. It is a known caller, and finds nothing.
+        if caller.principal.kind() != PrincipalKind::Token {
+            call.require_any_grant().await?;
+        }
+        call.audit_read(MetadataRead::Other).await?;
+        let (applied, now_ms) = {
+            let view = self.cluster.view();
+            (view.applied_index().unwrap_or(0), view.time_ms())
+        };
+        // Some names may be encrypted with a data key that this node has not loaded yet.
+        self.sealer.keyring_as_of(applied, deadline).await?;
+        let read = move |index: &NameIndex, grants: &Grants, now_ms| {
+            index.fuzzy_search(
+                &stores,
+                &query,
+                limit,
+                |name| grants.allows(Right::Info, name),
+                now_ms,
+            )
+        };
+        let (page, _) = self.read_index(caller, now_ms, deadline, read).await?;
+        Ok(page.found)
     }
 
     /// Audits the listing and then reads the name index. `read` gets the caller's grants and the state time

@@ -28,7 +28,7 @@ impl Operator {
 }
 
 /// The lease of a root token without an expiry, which `creator` creates.
-pub(super) fn root_token_lease(creator: &Caller) -> NewLease<Token> {
+pub(crate) fn root_token_lease(creator: &Caller) -> NewLease<Token> {
     NewLease {
         parent: None,
         lifetime_ms: None,

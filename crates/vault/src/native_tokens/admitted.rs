@@ -13,7 +13,7 @@ use crate::{
 };
 use conclave_api::{
     AppState,
-    token_auth::{AdmittedToken, PolicyReader, SecretAccess, TokenScope},
+    token_auth::{AdmittedToken, PolicyReader, SecretAccess, TokenLeases, TokenScope},
 };
 use conclave_cluster::model::Action;
 use conclave_identity::{AuthzPreconditions, PreconditionGranularity};
@@ -96,7 +96,7 @@ impl AdmittedToken for NativeToken {
         mounts: &'a mut Vec<Arc<LocatedMount>>,
     ) -> BoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
-            let Some(PresentedToken { token, namespace }) = &self.held else {
+            let Some(PresentedToken { token, namespace, .. }) = &self.held else {
                 return Ok(());
             };
             if !token.content.is_root() {
@@ -112,7 +112,7 @@ impl AdmittedToken for NativeToken {
     fn describe(&self) -> BoxFuture<'_, Result<TokenDescription, OperationError>> {
         Box::pin(async move {
             let mut description = TokenDescription::default();
-            let Some(PresentedToken { token, namespace }) = &self.held else {
+            let Some(PresentedToken { token, namespace, .. }) = &self.held else {
                 description.display_name = Token::ROOT.to_owned();
                 description.policies = vec![Token::ROOT.to_owned()];
                 return Ok(description);
@@ -130,6 +130,14 @@ impl AdmittedToken for NativeToken {
             description.is_renewable = token.content.is_renewable;
             (description.expires_ms, description.uses_left) = (token.ends_ms, token.uses_left);
             Ok(description)
+        })
+    }
+
+    fn leases(&self) -> Option<TokenLeases<'_>> {
+        self.held.as_ref().map(|held| TokenLeases {
+            token: &held.token,
+            namespace: &held.namespace,
+            session: held.session.as_ref(),
         })
     }
 }

@@ -137,7 +137,10 @@ impl GrantRules {
         if !decision.is_allowed() {
             return Ok(Grants::none());
         }
-        let is_about_names = matches!(self.scope, TokenScope::Listing | TokenScope::ChangeStream);
+        let is_about_names = matches!(
+            self.scope,
+            TokenScope::Listing | TokenScope::Search | TokenScope::ChangeStream
+        );
         Ok(match &decision.acl {
             Some(acl) if is_about_names => self.visible_secrets(acl, deadline).await?,
             Some(acl) => self.cluster_permissions(acl),

@@ -122,6 +122,7 @@ impl From<VaultError> for TokenError {
     fn from(error: VaultError) -> Self {
         match error {
             VaultError::NotAdmitted(CallerAdmissionError::Unidentified) => Self::Rejected(UNUSABLE_TOKEN),
+            VaultError::SessionEnded => Self::SessionEnded,
             VaultError::NotAdmitted(error) => Self::NotAdmitted(error),
             VaultError::Operation(error) => Self::NotAdmitted(CallerAdmissionError::Limited(error)),
             _ => Self::Rejected(INVALID_TOKEN),

@@ -4,7 +4,10 @@
 pub(crate) mod separate;
 mod stored;
 mod token_acl;
+mod validation;
 mod write_request;
+
+pub(crate) use validation::validate;
 
 pub use stored::{ROOT, expiry_clock_ms, missing};
 pub use token_acl::acl_for_token;

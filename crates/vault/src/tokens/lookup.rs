@@ -78,6 +78,9 @@ pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<ApiResponse, V
 
 /// Lists the accessors of service tokens, then those of wrapping tokens.
 pub(crate) async fn accessors(call: Call) -> Result<ApiResponse, VaultError> {
+    if query::flag_parameter(call.query(), "detailed")? {
+        return super::detailed_list::list(call).await;
+    }
     let (app, namespace) = (&call.app, &call.address.namespace);
     let after = query::parameter(call.query(), "after").filter(|after| !after.is_empty());
     let requested = listing::limit(&call)?;

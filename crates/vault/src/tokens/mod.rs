@@ -15,6 +15,7 @@
 
 mod any_token;
 pub(super) mod create;
+mod detailed_list;
 pub mod import;
 mod lifetime;
 pub(super) mod lookup;

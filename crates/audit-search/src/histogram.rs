@@ -1,0 +1,200 @@
+//! Counts the entries of a selection per period, newest first, in pages of about a second.
+
+use crate::{AuditSearch, FoundEntry, LogSnapshot, ScanOptions, Selector, invalid};
+use conclave_audit::entry_id::{format_entry_id, parse_entry_id};
+use conclave_cluster::{
+    model::{AuditKey, AuditRecord, OutcomeKind},
+    state::AuditFilter,
+};
+use conclave_process::telemetry::in_current_span;
+use conclave_proto::{
+    audit_histogram::{AuditBucket, AuditHistogram, AuditHistogramRequest},
+    audit_search::AuditSelection,
+};
+use conclave_service::operations::{Caller, OperationError};
+use std::{
+    ops::{ControlFlow, Range},
+    time::Duration,
+};
+use tokio::time::{Instant, timeout_at};
+
+const PAGE_TIME_LIMIT: Duration = Duration::from_secs(1);
+
+/// Bucket widths in seconds that read well on a time axis. Larger ones are multiples of the last.
+const ROUND_SECONDS: [u64; 18] = [
+    1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1_800, 3_600, 7_200, 10_800, 21_600, 43_200, 86_400,
+];
+
+/// One page's parameters.
+struct HistogramPage {
+    selector: Selector,
+    buckets_max: usize,
+    /// Whether a filter needs the encrypted part of an entry.
+    needs_details: bool,
+    /// The period of the first page, so that later ones have the same buckets, and where to resume.
+    cursor: Option<(Range<u64>, AuditKey)>,
+    time_limit: Duration,
+}
+
+impl AuditSearch {
+    /// Returns one page of a histogram. Requires `audit`, and is audited.
+    pub async fn histogram(
+        &self,
+        caller: &Caller,
+        request: &AuditHistogramRequest,
+        deadline: Instant,
+    ) -> Result<AuditHistogram, OperationError> {
+        let buckets_max = request.buckets.unwrap_or(AuditHistogramRequest::BUCKETS_DEFAULT);
+        if !(1..=AuditHistogramRequest::BUCKETS_MAX).contains(&buckets_max) {
+            return Err(invalid(
+                "buckets",
+                format!("must be 1 to {}", AuditHistogramRequest::BUCKETS_MAX),
+            ));
+        }
+        let cursor = request.cursor.as_deref().map(|text| {
+            parse_cursor(text).ok_or_else(|| invalid("cursor", "must be the `next` value of a previous page"))
+        });
+        let cursor = cursor.transpose()?;
+        Selector::check(&request.selection)?;
+        self.authorize(caller, "audit histogram", deadline).await?;
+        let page = HistogramPage {
+            selector: self.resolve(&request.selection, deadline).await?,
+            buckets_max,
+            needs_details: needs_details(&request.selection),
+            cursor,
+            time_limit: PAGE_TIME_LIMIT.min(deadline.saturating_duration_since(Instant::now()) / 4),
+        };
+        let log = self.snapshot(caller, deadline).await?;
+        let counting = tokio::task::spawn_blocking(in_current_span(move || page.count(&log)));
+        match timeout_at(deadline, counting).await {
+            Err(_) => Err(OperationError::Overloaded),
+            Ok(Err(_)) => Err(OperationError::Damaged(
+                "the histogram was interrupted".to_owned(),
+            )),
+            Ok(Ok(histogram)) => histogram,
+        }
+    }
+}
+
+impl HistogramPage {
+    fn count(mut self, log: &LogSnapshot) -> Result<AuditHistogram, OperationError> {
+        // The time of the first live entry at or after a key.
+        let time_at = |key: Option<AuditKey>| {
+            let page = log.view().audit(&AuditFilter::default(), key, 1, false);
+            page.map(|page| page.records.first().map(|(_, record)| record.time_ms))
+        };
+        let period = match &self.cursor {
+            Some((period, _)) => period.clone(),
+            None => {
+                let until_ms = self.selector.until_ms.unwrap_or(log.view().time_ms() + 1);
+                let since_ms = self.selector.since_ms.or(time_at(None)?).unwrap_or(until_ms);
+                since_ms.min(until_ms)..until_ms
+            }
+        };
+        (self.selector.since_ms, self.selector.until_ms) = (Some(period.start), Some(period.end));
+        let mut histogram = empty_histogram(&period, self.buckets_max);
+        let mut oldest_ms = period.end;
+        let mut add = |time_ms: u64, outcome: OutcomeKind| {
+            let position = time_ms.saturating_sub(histogram.since_ms) / histogram.bucket_ms;
+            if let Some(bucket) = histogram.buckets.get_mut(position as usize) {
+                bucket.total += 1;
+                bucket.denied += u64::from(outcome == OutcomeKind::Denied);
+                bucket.failed += u64::from(!matches!(outcome, OutcomeKind::Done | OutcomeKind::Denied));
+            }
+            oldest_ms = oldest_ms.min(time_ms);
+        };
+        let options = ScanOptions {
+            newest_first: true,
+            cursor: self.cursor.as_ref().map(|(_, key)| *key),
+            time_limit: Some(self.time_limit),
+        };
+        let result = if self.needs_details {
+            let mut visit = |found: FoundEntry| {
+                add(found.entry.time_ms, found.entry.outcome);
+                ControlFlow::Continue(())
+            };
+            log.scan(&self.selector, options, &mut visit, &mut |_| {
+                ControlFlow::Continue(())
+            })?
+        } else {
+            let mut count = |record: &AuditRecord| add(record.time_ms, record.outcome);
+            log.scan_unencrypted_fields(&self.selector, options, &mut count)?
+        };
+        histogram.complete_since_ms = match result.next {
+            Some(key) => time_at(Some(key))?.unwrap_or(oldest_ms).min(oldest_ms),
+            None => period.start,
+        };
+        histogram.next = result
+            .next
+            .map(|key| format!("{}:{}:{}", period.start, period.end, format_entry_id(&key)));
+        histogram.coverage = result.coverage;
+        Ok(histogram)
+    }
+}
+
+fn needs_details(selection: &AuditSelection) -> bool {
+    let mut others = selection.clone();
+    (others.since_ms, others.until_ms, others.outcome) = (None, None, None);
+    others.actions.clear();
+    others != AuditSelection::default()
+}
+
+fn parse_cursor(text: &str) -> Option<(Range<u64>, AuditKey)> {
+    let (since_ms, rest) = text.split_once(':')?;
+    let (until_ms, key) = rest.split_once(':')?;
+    let period: Range<u64> = since_ms.parse().ok()?..until_ms.parse().ok()?;
+    Some((period, parse_entry_id(key)?)).filter(|(period, _)| !period.is_empty())
+}
+
+/// The narrowest round buckets of which at most `buckets_max` cover the period.
+fn empty_histogram(period: &Range<u64>, buckets_max: usize) -> AuditHistogram {
+    let last_ms = period.end.saturating_sub(1).max(period.start).min(u64::MAX - 1);
+    let count = |bucket_ms: u64| last_ms / bucket_ms - period.start.min(last_ms) / bucket_ms + 1;
+    let mut round = ROUND_SECONDS.iter().map(|seconds| seconds * 1_000);
+    let mut bucket_ms = 0_u64;
+    while bucket_ms == 0 || count(bucket_ms) > buckets_max as u64 {
+        bucket_ms = round.next().unwrap_or(bucket_ms.saturating_mul(2));
+    }
+    let mut histogram = AuditHistogram::default();
+    (histogram.since_ms, histogram.bucket_ms) = (period.start - period.start % bucket_ms, bucket_ms);
+    histogram.buckets = vec![AuditBucket::default(); count(bucket_ms) as usize];
+    histogram
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn buckets_have_round_widths() {
+        let hour = empty_histogram(&(90_000..3_690_000), 61);
+        assert_eq!(
+            (hour.since_ms, hour.bucket_ms, hour.buckets.len()),
+            (60_000, 60_000, 61)
+        );
+        assert_eq!(empty_histogram(&(0..u64::MAX), 1).buckets.len(), 1);
+        assert_eq!(empty_histogram(&(u64::MAX..u64::MAX), 1).buckets.len(), 1);
+    }
+
+    #[test]
+    fn a_cursor_has_the_period() {
+        assert_eq!(
+            parse_cursor("5:9:7-0-1").map(|(period, key)| (period, key.index)),
+            Some((5..9, 7))
+        );
+        for text in ["", "7-0-1", "9:5:7-0-1", "5:9:x"] {
+            assert!(parse_cursor(text).is_none(), "{text}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn the_buckets_cover_the_period(since_ms in 0_u64..1 << 42, length_ms in 1_u64..1 << 36, buckets_max in 1_usize..500) {
+            let histogram = empty_histogram(&(since_ms..since_ms + length_ms), buckets_max);
+            let end_ms = histogram.since_ms + histogram.bucket_ms * histogram.buckets.len() as u64;
+            prop_assert!(histogram.buckets.len() <= buckets_max);
+            prop_assert!(histogram.since_ms <= since_ms && since_ms + length_ms <= end_ms);
+        }
+    }
+}

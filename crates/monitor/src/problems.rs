@@ -1,0 +1,472 @@
+//! The conditions of the alerts in `docs/monitoring/alerts.yml`, evaluated now.
+//!
+//! A problem is reported as soon as its condition holds, without the alert's `for` delay. Alerts that need more than an hour of
+//! history, or whose condition is normal for a short time, are left to Prometheus.
+
+use crate::{TrafficHistory, scrape::Scrape};
+use conclave_proto::monitor::{NodeState, Problem};
+use std::time::Duration;
+
+const CRITICAL: &str = "critical";
+const WARNING: &str = "warning";
+
+const MINUTE: Duration = Duration::from_secs(60);
+const DAY_SECONDS: f64 = 86_400.0;
+
+/// An alert's name and severity.
+type Alert = (&'static str, &'static str);
+
+/// A counter, its alert, the window in minutes, the largest harmless increase, and the summary.
+type CounterRule = (&'static str, Alert, u32, f64, &'static str);
+
+const COUNTER_RULES: [CounterRule; 4] = [
+    (
+        "conclave_audit_forks_total",
+        ("ConclaveAuditForked", CRITICAL),
+        60,
+        0.0,
+        "detected a fork in the audit log",
+    ),
+    (
+        "conclave_digests_differing_total",
+        ("ConclaveStatesDiffer", CRITICAL),
+        60,
+        0.0,
+        "detected that replicas have diverged",
+    ),
+    (
+        "conclave_leader_changes_total",
+        ("ConclaveLeaderChanges", WARNING),
+        30,
+        4.0,
+        "saw frequent leader changes",
+    ),
+    (
+        "conclave_log_dropped_lines_total",
+        ("ConclaveLogLinesLost", WARNING),
+        15,
+        0.0,
+        "is dropping log lines",
+    ),
+];
+
+/// The counters whose recent increase the history keeps.
+pub(crate) const WATCHED_COUNTERS: [&str; COUNTER_RULES.len()] = {
+    let (mut names, mut at) = ([""; COUNTER_RULES.len()], 0);
+    while at < names.len() {
+        names[at] = COUNTER_RULES[at].0;
+        at += 1;
+    }
+    names
+};
+
+/// The problems that one node can detect: its own, and those of the replicated state.
+pub fn node_problems(node: &str, scrape: &Scrape<'_>, history: &TrafficHistory, now_ms: u64) -> Vec<Problem> {
+    let now_seconds = now_ms as f64 / 1_000.0;
+    let mut problems = Vec::new();
+    let mut report =
+        |alert: Alert, what: &str| problems.push(problem(alert, Some(node), format!("{node} {what}")));
+    check_gauges(scrape, now_seconds, &mut report);
+    for (counter, alert, minutes, harmless, what) in COUNTER_RULES {
+        if history.increase(counter, MINUTE * minutes) > harmless {
+            report(alert, what);
+        }
+    }
+    let (requests, errors) = history.requests_and_errors(MINUTE * 5);
+    // An election fails a few requests, which is more than 1% on a quiet node.
+    if errors >= 10.0 && errors > 0.01 * requests {
+        let what = format!(
+            "failed {:.0}% of its requests in the last five minutes",
+            100.0 * errors / requests
+        );
+        report(("ConclaveRequestsFail", CRITICAL), &what);
+    }
+    check_replicated_state(scrape, now_seconds, &mut |alert, summary| {
+        problems.push(problem(alert, None, summary))
+    });
+    problems
+}
+
+/// Adds the problems that only a comparison of the nodes shows to those that the nodes reported. Critical ones come first.
+pub fn cluster_problems(nodes: &[NodeState], has_quorum: bool, mut problems: Vec<Problem>) -> Vec<Problem> {
+    if !has_quorum {
+        let summary = "This node cannot reach a leader with a quorum".to_owned();
+        problems.push(problem(("ConclaveNoQuorum", CRITICAL), None, summary));
+    }
+    for node in nodes {
+        let name = node.name.as_str();
+        if !node.is_reachable {
+            problems.push(problem(
+                ("ConclaveNodeDown", WARNING),
+                Some(name),
+                format!("{name} does not respond"),
+            ));
+        } else if let Some(lag_ms) = node.lag_ms.filter(|lag_ms| *lag_ms > 60_000) {
+            let summary = format!("The standby {name} is {} behind", period(lag_ms as f64 / 1_000.0));
+            problems.push(problem(("ConclaveStandbyBehind", WARNING), Some(name), summary));
+        } else if let Some(entries) = node.lag_entries.filter(|entries| *entries > 10_000) {
+            let summary = format!("{name} is {entries} entries behind the leader");
+            problems.push(problem(("ConclaveFollowerBehind", WARNING), Some(name), summary));
+        }
+    }
+    let mut digests = nodes
+        .iter()
+        .filter_map(|node| Some(&node.report.as_ref()?.grants_digest));
+    if digests
+        .next()
+        .is_some_and(|first| digests.any(|other| other != first))
+    {
+        let summary = "The nodes have different grants".to_owned();
+        problems.push(problem(("ConclaveGrantsDiffer", WARNING), None, summary));
+    }
+    problems.sort_by_cached_key(|problem| {
+        (
+            problem.severity != CRITICAL,
+            problem.alert.clone(),
+            problem.node.clone(),
+        )
+    });
+    // Every node reports the problems of the replicated state.
+    problems.dedup_by(|a, b| a.alert == b.alert && a.node.is_none() && b.node.is_none());
+    problems
+}
+
+fn check_gauges(scrape: &Scrape<'_>, now_seconds: f64, report: &mut dyn FnMut(Alert, &str)) {
+    let is = |name, value: f64| scrape.value(name) == Some(value);
+    if is("conclave_sealed", 1.0) {
+        report(("ConclaveSealed", CRITICAL), "is sealed and rejects requests");
+    }
+    if is("conclave_seal_warning", 1.0) {
+        report(
+            ("ConclaveSealKeyLost", CRITICAL),
+            "could not unseal again after a restart",
+        );
+    }
+    for slot in scrape
+        .series("conclave_seal_slot_usable")
+        .filter(|slot| slot.value == 0.0)
+    {
+        report(
+            ("ConclaveSealSlotUnusable", WARNING),
+            &format!("cannot use the seal slot {}", slot.label("slot")),
+        );
+    }
+    if is("conclave_has_leader", 0.0) {
+        report(("ConclaveNodeCutOff", WARNING), "knows no leader with a quorum");
+    }
+    if is("conclave_raft_space_below_reserve", 1.0) {
+        report(
+            ("ConclaveDiskFull", WARNING),
+            "has less free disk space than its reserve",
+        );
+    }
+    if is("conclave_grants_load_error", 1.0) || is("conclave_reload_failed", 1.0) {
+        report(
+            ("ConclaveReloadFailed", WARNING),
+            "failed to reload its grants or certificates",
+        );
+    }
+    if let Some(skew) = scrape
+        .value("conclave_clock_skew_seconds")
+        .filter(|skew| skew.abs() > 1.0)
+    {
+        report(
+            ("ConclaveClockWrong", WARNING),
+            &format!("has a clock that is off by {:.1} s", skew.abs()),
+        );
+    }
+    for (name, which) in [
+        ("conclave_api_certificate_expiry_timestamp_seconds", "API"),
+        ("conclave_raft_certificate_expiry_timestamp_seconds", "node"),
+    ] {
+        let left = scrape.value(name).map(|expiry| expiry - now_seconds);
+        if let Some(left) = left.filter(|left| *left < 14.0 * DAY_SECONDS) {
+            let what = format!("needs a new {which} certificate within {}", period(left));
+            report(("ConclaveCertificateExpires", WARNING), &what);
+        }
+    }
+    let mut lists = scrape.series("conclave_revocation_lists_expiry_timestamp_seconds");
+    if lists.any(|list| list.value < now_seconds) {
+        report(
+            ("ConclaveRevocationListOutOfDate", WARNING),
+            "has a CRL that is out of date",
+        );
+    }
+    if ratio(scrape, "process_open_fds", "process_max_fds") > 0.8 {
+        report(
+            ("ConclaveFilesRunOut", WARNING),
+            "is using more than 80% of its file descriptors",
+        );
+    }
+    if let Some(entries) = scrape
+        .value("conclave_stream_lag_records")
+        .filter(|entries| *entries > 10_000.0)
+    {
+        report(
+            ("ConclaveStreamBehind", WARNING),
+            &format!("has a stream that is {entries} entries behind"),
+        );
+    }
+}
+
+fn check_replicated_state(scrape: &Scrape<'_>, now_seconds: f64, report: &mut dyn FnMut(Alert, String)) {
+    let below = |name, days: f64| scrape.value(name).filter(|seconds| *seconds < days * DAY_SECONDS);
+    if let Some(left) = below("conclave_audit_full_in_seconds", 30.0) {
+        report(
+            ("ConclaveAuditFills", WARNING),
+            format!("The audit log will be full in {}", period(left)),
+        );
+    }
+    if let Some(kept) = below("conclave_audit_kept_seconds", 7.0) {
+        let summary = format!("The audit log retains entries for only {}", period(kept));
+        report(("ConclaveAuditKeptBriefly", WARNING), summary);
+    }
+    let full = ratio(
+        scrape,
+        "conclave_audit_staying_bytes",
+        "conclave_audit_limit_bytes",
+    );
+    if full > 0.8 {
+        let summary = format!(
+            "The audit log is {:.0}% full of entries that cannot be pruned",
+            100.0 * full
+        );
+        report(("ConclaveAuditNearlyFull", CRITICAL), summary);
+    }
+    let key_age = scrape
+        .value("conclave_seal_data_key_made_timestamp_seconds")
+        .map(|made| now_seconds - made);
+    if let Some(age) = key_age.filter(|age| *age > 365.0 * DAY_SECONDS) {
+        report(
+            ("ConclaveKeysOld", WARNING),
+            format!("The data key was last rotated {} ago", period(age)),
+        );
+    }
+    if let Some(overdue) = scrape
+        .value("conclave_secrets_rotation_overdue")
+        .filter(|overdue| *overdue > 0.0)
+    {
+        report(
+            ("ConclaveRotationOverdue", WARNING),
+            format!("Secrets that are overdue for rotation: {overdue}"),
+        );
+    }
+}
+
+/// The quotient of two metrics, or 0 if it is undefined.
+fn ratio(scrape: &Scrape<'_>, part: &str, whole: &str) -> f64 {
+    let both = scrape
+        .value(part)
+        .zip(scrape.value(whole).filter(|whole| *whole > 0.0));
+    both.map_or(0.0, |(part, whole)| part / whole)
+}
+
+fn period(seconds: f64) -> String {
+    match seconds.max(0.0) {
+        seconds if seconds >= 2.0 * DAY_SECONDS => format!("{:.0} days", seconds / DAY_SECONDS),
+        seconds if seconds >= 7_200.0 => format!("{:.0} hours", seconds / 3_600.0),
+        seconds if seconds >= 120.0 => format!("{:.0} minutes", seconds / 60.0),
+        seconds => format!("{seconds:.0} s"),
+    }
+}
+
+fn problem((alert, severity): Alert, node: Option<&str>, summary: String) -> Problem {
+    let mut problem = Problem::default();
+    (problem.alert, problem.severity) = (alert.to_owned(), severity.to_owned());
+    (problem.node, problem.summary) = (node.map(str::to_owned), summary);
+    problem.runbook = format!("troubleshooting.md#{}", alert.to_ascii_lowercase());
+    problem
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::SAMPLE_INTERVAL;
+    use conclave_proto::monitor::NodeReport;
+
+    const NOW_MS: u64 = 2_000_000_000_000;
+
+    /// Each alert of a node, with metrics that do not raise it and with metrics that do.
+    const CASES: &[(&str, &str, &str)] = &[
+        ("ConclaveSealed", "conclave_sealed 0", "conclave_sealed 1"),
+        (
+            "ConclaveSealKeyLost",
+            "conclave_seal_warning 0",
+            "conclave_seal_warning 1",
+        ),
+        (
+            "ConclaveSealSlotUnusable",
+            "conclave_seal_slot_usable{slot=\"a\"} NaN",
+            "conclave_seal_slot_usable{slot=\"a\"} 0",
+        ),
+        (
+            "ConclaveNodeCutOff",
+            "conclave_has_leader 1",
+            "conclave_has_leader 0",
+        ),
+        ("ConclaveDiskFull", "", "conclave_raft_space_below_reserve 1"),
+        (
+            "ConclaveReloadFailed",
+            "",
+            "conclave_grants_load_error 1\nconclave_reload_failed 1",
+        ),
+        (
+            "ConclaveClockWrong",
+            "conclave_clock_skew_seconds -0.9",
+            "conclave_clock_skew_seconds -2",
+        ),
+        (
+            "ConclaveCertificateExpires",
+            "conclave_api_certificate_expiry_timestamp_seconds 2002000000",
+            "conclave_raft_certificate_expiry_timestamp_seconds 2001000000",
+        ),
+        (
+            "ConclaveRevocationListOutOfDate",
+            "conclave_revocation_lists_expiry_timestamp_seconds inf",
+            "conclave_revocation_lists_expiry_timestamp_seconds 1999999999",
+        ),
+        (
+            "ConclaveFilesRunOut",
+            "process_open_fds 9\nprocess_max_fds 0",
+            "process_open_fds 9\nprocess_max_fds 10",
+        ),
+        ("ConclaveStreamBehind", "", "conclave_stream_lag_records 10001"),
+        (
+            "ConclaveAuditFills",
+            "conclave_audit_full_in_seconds inf",
+            "conclave_audit_full_in_seconds 100",
+        ),
+        (
+            "ConclaveAuditKeptBriefly",
+            "conclave_audit_kept_seconds inf",
+            "conclave_audit_kept_seconds 100",
+        ),
+        (
+            "ConclaveAuditNearlyFull",
+            "",
+            "conclave_audit_staying_bytes 9\nconclave_audit_limit_bytes 10",
+        ),
+        (
+            "ConclaveKeysOld",
+            "",
+            "conclave_seal_data_key_made_timestamp_seconds 1900000000",
+        ),
+        (
+            "ConclaveRotationOverdue",
+            "conclave_secrets_rotation_overdue 0",
+            "conclave_secrets_rotation_overdue 2",
+        ),
+        (
+            "ConclaveAuditForked",
+            "conclave_audit_forks_total 0",
+            "conclave_audit_forks_total 1",
+        ),
+        ("ConclaveStatesDiffer", "", "conclave_digests_differing_total 1"),
+        (
+            "ConclaveLeaderChanges",
+            "conclave_leader_changes_total 4",
+            "conclave_leader_changes_total 5",
+        ),
+        ("ConclaveLogLinesLost", "", "conclave_log_dropped_lines_total 1"),
+        (
+            "ConclaveRequestsFail",
+            "conclave_requests_total{outcome=\"error\"} 9",
+            "conclave_requests_total{outcome=\"error\"} 10",
+        ),
+    ];
+
+    fn problems_of(metrics: &str) -> Vec<Problem> {
+        let (scrape, mut history) = (Scrape::parse(metrics), TrafficHistory::default());
+        history.record(&scrape, NOW_MS, SAMPLE_INTERVAL);
+        node_problems("n1", &scrape, &history, NOW_MS)
+    }
+
+    /// Checks a problem against the alert of the same name, and returns that alert's rule.
+    fn assert_documented(problem: &Problem) -> &'static str {
+        let rules = include_str!("../../../docs/monitoring/alerts.yml");
+        let mut rules = rules.split("- alert: ");
+        let rule = rules.find(|rule| rule.lines().next() == Some(problem.alert.as_str()));
+        let rule = rule.unwrap_or_else(|| panic!("no alert is called {}", problem.alert));
+        assert!(
+            rule.contains(&format!("severity: {}", problem.severity)),
+            "{problem:?}"
+        );
+        assert!(rule.contains(&problem.runbook), "{problem:?}");
+        rule
+    }
+
+    #[test]
+    fn each_problem_follows_its_alert() {
+        for (alert, healthy, unhealthy) in CASES {
+            assert_eq!(problems_of(healthy), [], "{alert}");
+            let [problem] = &problems_of(unhealthy)[..] else {
+                panic!("{alert}: {:?}", problems_of(unhealthy));
+            };
+            assert_eq!(problem.alert, *alert);
+            let rule = assert_documented(problem);
+            for line in unhealthy.lines() {
+                let metric = line.split([' ', '{']).next().unwrap();
+                assert!(rule.contains(metric), "{alert} does not use {metric}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_increase_is_forgotten_after_its_window() {
+        let (scrape, mut history) = (
+            Scrape::parse("conclave_log_dropped_lines_total 1"),
+            TrafficHistory::default(),
+        );
+        for _ in 0..=15 * 12 {
+            history.record(&scrape, NOW_MS, SAMPLE_INTERVAL);
+        }
+        assert_eq!(node_problems("n1", &scrape, &history, NOW_MS), []);
+    }
+
+    #[test]
+    fn nodes_are_compared_and_shared_problems_are_reported_once() {
+        let node = |name: &str, lag_entries, digest: Option<&str>| {
+            let mut node = NodeState::default();
+            (node.name, node.lag_entries, node.is_reachable) =
+                (name.to_owned(), Some(lag_entries), digest.is_some());
+            node.report = digest.map(|digest| {
+                let mut report = NodeReport::default();
+                report.grants_digest = digest.to_owned();
+                report
+            });
+            node
+        };
+        let healthy = [node("a", 0, Some("1")), node("b", 9, Some("1"))];
+        assert_eq!(cluster_problems(&healthy, true, Vec::new()), []);
+        let mut standby = node("d", 1, Some("1"));
+        standby.lag_ms = Some(61_000);
+        let nodes = [
+            node("a", 0, Some("1")),
+            node("b", 20_000, Some("2")),
+            node("c", 0, None),
+            standby,
+        ];
+        let reported = [(); 2]
+            .map(|()| problems_of("conclave_secrets_rotation_overdue 2"))
+            .concat();
+        let problems = cluster_problems(&nodes, false, reported);
+        let alerts: Vec<_> = problems
+            .iter()
+            .map(|problem| &problem.alert["Conclave".len()..])
+            .collect();
+        assert_eq!(
+            alerts,
+            [
+                "NoQuorum",
+                "FollowerBehind",
+                "GrantsDiffer",
+                "NodeDown",
+                "RotationOverdue",
+                "StandbyBehind"
+            ]
+        );
+        for problem in &problems {
+            assert_documented(problem);
+        }
+    }
+}
