@@ -62,7 +62,14 @@ async fn the_chart_renders_valid_manifests_and_node_configuration() {
         );
     }
     let keys = folder.path().join("keys/conclave-1");
-    for kind in ["beside-certificates", "secret", "shares", "cert-manager"] {
+    for kind in [
+        "beside-certificates",
+        "secret",
+        "shares",
+        "cert-manager",
+        "slots",
+        "standby",
+    ] {
         let etc = folder.path().join(kind);
         if kind != "cert-manager" {
             copy(&keys, &etc.join("keys"));
@@ -72,6 +79,8 @@ async fn the_chart_renders_valid_manifests_and_node_configuration() {
             .args(["config", "check", "--config"])
             .arg(etc.join("node.toml"))
             .env("CONCLAVE_NODE_NAME", "conclave-1")
+            .env("AWS_ACCESS_KEY_ID", "unused")
+            .env("AWS_SECRET_ACCESS_KEY", "unused")
             .env("CONCLAVE_DATA_DIR", folder.path().join("data"))
             .output();
         assert_succeeded(kind, &checked.expect("it runs"));

@@ -30,8 +30,43 @@ certificates:
 seal:
   # "secret": seal.key from the Secret named below or, if none is named, from each node's certificate Secret.
   # "shares": run `vault operator unseal` on each node after each start. A sealed pod is not ready.
+  # "slots": only the keys below.
   from: secret
   secret: ""
+  # Keys for auto-unseal, each as NAME: {KEY: VALUE} with the keys of [seal.KIND.NAME]; see docs/seal-providers.md.
+  # With any of them, a new cluster waits for `conclave seal init`.
+  transit: {}
+  awskms: {}
+  command: {}
+
+# The keys of [backup], [aws] and [s3]; see docs/backup.md. For example:
+#   backup: {to: "s3://BUCKET/backups", every: 1h, keep: 48}
+#   aws: {credentials: web-identity, region: eu-west-1}
+backup: {}
+aws: {}
+s3: {}
+
+# A Secret that is mounted at /etc/conclave/credentials, for the files that those settings name: a Vault token, a CA or AWS
+# credentials. Refer to its keys as credentials/KEY. Changes take effect without a restart.
+credentialsSecret: ""
+
+serviceAccount:
+  # Such as eks.amazonaws.com/role-arn, for aws.credentials=web-identity.
+  annotations: {}
+
+# For a cluster that spans releases in several Kubernetes clusters; see docs/standby.md.
+crossRegion:
+  # Creates a Service for each pod's cluster port. Its address must have the DNS name POD.DOMAIN.
+  domain: ""
+  serviceType: LoadBalancer
+  serviceAnnotations: {}
+  # The nodes of an existing cluster that this release joins, each as {name: NAME, address: "HOST:8201"}.
+  peers: []
+  # These pods are standbys, so they are ready without being voters.
+  standby: false
+
+# Starts the pods without their nodes, so that `kubectl exec` can run `conclave restore` or `conclave cluster recover`.
+maintenance: false
 
 # Permissions, in TOML; see docs/authentication.md. Changes take effect within two minutes, without a restart.
 grants: |

@@ -355,6 +355,8 @@ func TestConfigurationsAreWritten(t *testing.T) {
 		"beside-certificates": nil,
 		"secret":              {"seal": map[string]any{"secret": "conclave-seal"}},
 		"shares":              {"seal": map[string]any{"from": "shares"}},
+		"slots":               unattended(),
+		"standby":             standby(),
 		"cert-manager": {
 			"certificates": map[string]any{"from": "cert-manager"},
 			"seal":         map[string]any{"secret": "conclave-seal"},

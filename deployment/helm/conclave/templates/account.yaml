@@ -5,6 +5,10 @@ metadata:
   name: {{ $name }}
   labels:
     {{- include "conclave.labels" . | nindent 4 }}
+  {{- with (.Values.serviceAccount).annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 automountServiceAccountToken: false
 {{- if .Values.leaderService.enabled }}
 ---

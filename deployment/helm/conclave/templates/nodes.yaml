@@ -1,4 +1,5 @@
 {{- $name := include "conclave.name" . -}}
+{{- include "conclave.validate" . }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if and (gt (int .spec.replicas) (int $.Values.nodes)) (not $.Values.fewerNodes) }}
 {{- fail (printf "nodes: scaling down from %d nodes could lose the quorum. Remove the highest-numbered nodes with `conclave cluster remove`, then set fewerNodes=true" (int .spec.replicas)) }}
@@ -43,6 +44,10 @@ spec:
       annotations:
         # A configuration change restarts the nodes one at a time. Grants are reloaded without a restart.
         conclave/configuration: {{ include "conclave.configuration" . | sha256sum }}
+        {{- if and .Values.leaderService.enabled (hasKey ((.Values.serviceAccount).annotations | default dict) "eks.amazonaws.com/role-arn") }}
+        # The role can use the seal key, so the sidecar must not get it.
+        eks.amazonaws.com/skip-containers: leader-label
+        {{- end }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -84,7 +89,11 @@ spec:
         - name: conclave
           image: {{ include "conclave.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- if .Values.maintenance }}
+          command: [sh, -c, "trap exit TERM; sleep infinity & wait"]
+          {{- else }}
           args: [server]
+          {{- end }}
           securityContext: &confined
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -95,6 +104,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            {{- with (.Values.crossRegion).domain }}
+            - name: CONCLAVE_CLUSTER__ADVERTISE
+              value: "$(CONCLAVE_NODE_NAME).{{ . }}:8201"
+            {{- end }}
             {{- range $key, $value := .Values.settings }}
             - name: CONCLAVE_{{ $key | replace "." "__" | upper }}
               value: {{ if kindIs "string" $value }}{{ $value | quote }}{{ else }}{{ $value | toJson | quote }}{{ end }}
@@ -109,7 +122,7 @@ spec:
               containerPort: 8201
             - name: metrics
               containerPort: 8202
-          # A pod is ready when its node serves requests and is a voter. Rollouts and drains wait for that.
+          # A pod is ready when its node serves requests and is a voter or a standby. Rollouts and drains wait for that.
           #
           # There is no livenessProbe: a failed node exits by itself, and restarting one that is waiting for a quorum or
           # for its seal key would only lose progress.
@@ -117,7 +130,7 @@ spec:
             httpGet:
               scheme: HTTPS
               port: api
-              path: /conclave/v1/health?voter=true
+              path: /conclave/v1/health{{ if not (.Values.crossRegion).standby }}?voter=true{{ end }}
             periodSeconds: 5
             timeoutSeconds: 3
           lifecycle:
@@ -148,7 +161,12 @@ spec:
               mountPath: /etc/conclave/seal
               readOnly: true
             {{- end }}
-            {{- if (.Values.kubernetesAuth).enabled }}
+            {{- if .Values.credentialsSecret }}
+            - name: credentials
+              mountPath: /etc/conclave/credentials
+              readOnly: true
+            {{- end }}
+            {{- if include "conclave.needsToken" . }}
             - name: kubernetes
               mountPath: /var/run/secrets/kubernetes.io/serviceaccount
               readOnly: true
@@ -244,10 +262,16 @@ spec:
               - { key: node-ca.pem, path: node-ca.pem }
             {{- end }}
         {{- end }}
+        {{- with .Values.credentialsSecret }}
+        - name: credentials
+          secret:
+            secretName: {{ . }}
+            defaultMode: 0440
+        {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-        {{- if or .Values.leaderService.enabled (.Values.kubernetesAuth).enabled }}
+        {{- if or .Values.leaderService.enabled (include "conclave.needsToken" .) }}
         - name: kubernetes
           projected:
             defaultMode: 0440

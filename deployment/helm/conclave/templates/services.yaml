@@ -62,3 +62,30 @@ spec:
     - name: metrics
       port: 8202
       targetPort: metrics
+{{- with $region := .Values.crossRegion }}
+{{- range $number := until (ternary (int $.Values.nodes) 0 (not (empty $region.domain))) }}
+{{- $pod := printf "%s-%d" $name $number }}
+---
+# Lets the nodes in other regions reach this pod, also before it is ready. They authenticate with mutual TLS.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $pod }}
+  labels:
+    {{- include "conclave.labels" $ | nindent 4 }}
+  annotations:
+    external-dns.alpha.kubernetes.io/hostname: {{ $pod }}.{{ $region.domain }}
+    {{- with $region.serviceAnnotations }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  type: {{ $region.serviceType | default "LoadBalancer" }}
+  publishNotReadyAddresses: true
+  selector:
+    statefulset.kubernetes.io/pod-name: {{ $pod }}
+  ports:
+    - name: nodes
+      port: 8201
+      targetPort: nodes
+{{- end }}
+{{- end }}
