@@ -87,26 +87,25 @@ pub(super) async fn renew(call: Call) -> Result<Json<SessionDescription>, Native
     describe_if_valid(app, &held, unless_ended(renewal.await)?).await
 }
 
-/// Ends the request's session, if it has not ended yet, and removes its cookie.
+/// Ends the request's session and removes its cookie. If the session has already ended, the cookie stays, because it may be
+/// that of a newer one.
 pub(super) async fn log_out(
     uri: Uri,
     headers: HeaderMap,
     call: Result<Call, NativeError>,
 ) -> Result<ApiResponse, NativeError> {
-    match call {
-        Ok(call) => {
-            let NoFields {} = call.parse_body()?;
-            let (app, (_, session)) = (&call.app, presented(&call)?);
-            unless_ended(
-                app.leases
-                    .revoke(&call.caller, session, false, app.deadline())
-                    .await,
-            )?;
-        }
-        Err(error) if error.is_session_ended => {}
-        Err(error) => return Err(error),
-    }
     let response = ApiResponse::json(StatusCode::OK, &serde_json::json!({}));
+    let call = match call {
+        Err(error) if error.is_session_ended => return Ok(response),
+        call => call?,
+    };
+    let NoFields {} = call.parse_body()?;
+    let (app, (_, session)) = (&call.app, presented(&call)?);
+    unless_ended(
+        app.leases
+            .revoke(&call.caller, session, false, app.deadline())
+            .await,
+    )?;
     Ok(response.with_header(SET_COOKIE, session_auth::expired_cookie(&uri, &headers)))
 }
 

@@ -19,7 +19,21 @@ type Alert = (&'static str, &'static str);
 /// A counter, its alert, the window in minutes, the largest harmless increase, and the summary.
 type CounterRule = (&'static str, Alert, u32, f64, &'static str);
 
-const COUNTER_RULES: [CounterRule; 4] = [
+const COUNTER_RULES: [CounterRule; 6] = [
+    (
+        "conclave_backup_failures_total",
+        ("ConclaveBackupFailing", WARNING),
+        30,
+        2.0,
+        "fails to write backups",
+    ),
+    (
+        "conclave_audit_archive_failures_total",
+        ("ConclaveAuditArchiveFailing", WARNING),
+        60,
+        2.0,
+        "fails to archive the audit log",
+    ),
     (
         "conclave_audit_forks_total",
         ("ConclaveAuditForked", CRITICAL),
@@ -233,6 +247,12 @@ fn check_replicated_state(scrape: &Scrape<'_>, now_seconds: f64, report: &mut dy
         );
         report(("ConclaveAuditNearlyFull", CRITICAL), summary);
     }
+    if is_backup_overdue(scrape, now_seconds) {
+        report(
+            ("ConclaveBackupOverdue", CRITICAL),
+            "There is no recent verified backup".to_owned(),
+        );
+    }
     let key_age = scrape
         .value("conclave_seal_data_key_made_timestamp_seconds")
         .map(|made| now_seconds - made);
@@ -250,6 +270,25 @@ fn check_replicated_state(scrape: &Scrape<'_>, now_seconds: f64, report: &mut dy
             ("ConclaveRotationOverdue", WARNING),
             format!("Secrets that are overdue for rotation: {overdue}"),
         );
+    }
+}
+
+fn is_backup_overdue(scrape: &Scrape<'_>, now_seconds: f64) -> bool {
+    let positive = |name| scrape.value(name).filter(|value| *value > 0.0);
+    let Some(interval) = positive("conclave_backup_interval_seconds") else {
+        return false;
+    };
+    match positive("conclave_backup_last_success_timestamp_seconds") {
+        Some(last) => {
+            now_seconds - last
+                > 2.0 * interval + positive("conclave_backup_last_duration_seconds").unwrap_or(0.0)
+        }
+        // A sealed node does not know the last backup, and a new cluster needs time for its first.
+        None => {
+            let started = positive("process_start_time_seconds");
+            positive("conclave_sealed").is_none()
+                && started.is_some_and(|started| now_seconds - started > 900.0)
+        }
     }
 }
 
@@ -372,6 +411,21 @@ mod tests {
             "ConclaveRequestsFail",
             "conclave_requests_total{outcome=\"error\"} 9",
             "conclave_requests_total{outcome=\"error\"} 10",
+        ),
+        (
+            "ConclaveBackupFailing",
+            "conclave_backup_failures_total 2",
+            "conclave_backup_failures_total 3",
+        ),
+        (
+            "ConclaveAuditArchiveFailing",
+            "",
+            "conclave_audit_archive_failures_total 3",
+        ),
+        (
+            "ConclaveBackupOverdue",
+            "conclave_backup_interval_seconds 0\nconclave_backup_last_success_timestamp_seconds 1",
+            "conclave_backup_interval_seconds 60\nconclave_backup_last_success_timestamp_seconds 1999999800",
         ),
     ];
 

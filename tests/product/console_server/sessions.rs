@@ -299,3 +299,23 @@ async fn a_restore_ends_all_sessions_even_if_it_keeps_their_tokens() {
         .await
         .expect(200);
 }
+
+#[tokio::test]
+async fn a_caller_has_a_limited_number_of_sessions() {
+    let cluster = one_node().await;
+    let (page, token) = (Page::open(&cluster, 0), staff_token(&cluster).await);
+    let mut created = 0;
+    loop {
+        let batch = futures::future::join_all((0..20).map(|_| page.create_session(token.token()))).await;
+        created += batch.iter().filter(|response| response.status == 200).count();
+        assert!(created < 1_200, "there is no limit");
+        if let Some(rejected) = batch.into_iter().find(|response| response.status != 200) {
+            assert!(rejected.expect(400).text().contains("1000 sessions"));
+            break;
+        }
+    }
+    assert!(created >= 1_000, "{created}");
+    page.create_session(Vault::root(&cluster).token())
+        .await
+        .expect(200);
+}

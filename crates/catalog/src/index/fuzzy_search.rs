@@ -8,6 +8,7 @@ use conclave_types::name::{FullName, StorePath};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// A store to search.
+#[derive(Clone)]
 pub struct SearchedStore {
     pub store: StorePath,
     /// What precedes its names in the paths that the query is matched against.

@@ -3,7 +3,7 @@
 //! It is a child of its token's lease. That alone does not tie it to the token, because `revoke-orphan` releases children, so
 //! a request needs both leases to be valid.
 
-use super::{Lease, LeaseContent, LeaseIdentifiers, Leases, NewLease, Token};
+use super::{Lease, LeaseContent, LeaseIdentifiers, Leases, NewLease, PathIndexed, Quota, Subgroup, Token};
 use crate::{
     mounts::Namespace,
     operations::{Caller, OperationError},
@@ -38,7 +38,27 @@ pub struct SessionTtls {
 impl LeaseContent for BrowserSession {
     const KIND: &'static str = "console session";
     const IS_REMEMBERED: bool = true;
+    const IS_INDEXED: bool = true;
 }
+
+/// Sessions are indexed only to count those of one account.
+impl PathIndexed for BrowserSession {
+    const IS_SPLIT_BY_SEGMENT: bool = false;
+
+    fn path(&self) -> &str {
+        ""
+    }
+
+    fn stem(&self) -> &str {
+        ""
+    }
+}
+
+/// The most sessions of one account. Beginning one needs no policy, and every node stores it.
+const QUOTA: Quota = Quota {
+    leases: 1_000,
+    bytes: usize::MAX,
+};
 
 impl Leases {
     /// Begins a session for a token and the namespace that issued it.
@@ -54,6 +74,19 @@ impl Leases {
         deadline: Instant,
     ) -> Result<Lease<BrowserSession>, OperationError> {
         let (root, spare) = (NamespacePath::root(), LeaseIdentifiers::random(Token::PREFIX));
+        let account = Subgroup {
+            group: String::new(),
+            name: caller.account().as_str().to_owned(),
+        };
+        if !self
+            .is_within_quota::<BrowserSession>((&root, &account), QUOTA, deadline)
+            .await?
+        {
+            return Err(OperationError::Invalid(format!(
+                "a caller can have {} sessions; log out of some, or wait until they expire",
+                QUOTA.leases
+            )));
+        }
         let (token_id, namespace_id) = match token {
             Some((id, namespace)) => (id, namespace.id().to_owned()),
             None => {
@@ -76,9 +109,10 @@ impl Leases {
             },
         };
         let session = self
-            .grant_as(caller, Action::Grant, &root, names, new, deadline)
+            .grant_indexed(caller, Action::Grant, (&root, &account), names, new, deadline)
             .await?
             .lease;
+        self.charge_quota::<BrowserSession>(&session.handle, 0);
         if token.is_none() {
             let new = NewLease {
                 parent: Some(session.id),

@@ -213,8 +213,6 @@ impl Operations {
             let view = self.cluster.view();
             (view.applied_index().unwrap_or(0), view.time_ms())
         };
-        // Some names may be encrypted with a data key that this node has not loaded yet.
-        self.sealer.keyring_as_of(applied, deadline).await?;
         let read = move |index: &NameIndex, grants: &Grants, now_ms| {
             index.fuzzy_search(
                 &stores,
@@ -224,8 +222,10 @@ impl Operations {
                 now_ms,
             )
         };
-        let (page, _) = self.read_index(caller, now_ms, deadline, read).await?;
-        Ok(page.found)
+        let (page, _) = self
+            .read_whole_index(caller, (applied, now_ms), deadline, read)
+            .await?;
+        Ok(page)
     }
 
     /// Audits the listing and then reads the name index. `read` gets the caller's grants and the state time
@@ -250,6 +250,18 @@ impl Operations {
             }
             AuditedRead::Again(freshness) => (freshness.index, freshness.time_ms),
         };
+        self.read_whole_index(caller, (index, now_ms), deadline, read)
+            .await
+    }
+
+    /// Reads the name index, with every name up to the log index `index`.
+    async fn read_whole_index<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        (index, now_ms): (u64, u64),
+        deadline: Instant,
+        read: impl Fn(&NameIndex, &Grants, u64) -> Result<QueryResult<T>, IndexError> + Clone + Send + 'static,
+    ) -> Result<(T, FairPermit), OperationError> {
         let (found, turn) = self.read_index(caller, now_ms, deadline, read.clone()).await?;
         if found.is_complete {
             return Ok((found.found, turn));
