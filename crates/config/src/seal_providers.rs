@@ -60,7 +60,7 @@ pub struct AwsKmsSeal {
     /// are those of `[aws]`.
     pub key: String,
     /// The URL of KMS, such as that of a VPC endpoint. Plain HTTP is accepted only on loopback. Default:
-    /// `AWS_ENDPOINT_URL_KMS` or `AWS_ENDPOINT_URL`, and otherwise AWS in the key's region.
+    /// `AWS_ENDPOINT_URL_KMS`, and otherwise AWS in the key's region.
     pub endpoint: Option<String>,
 }
 

@@ -21,8 +21,9 @@ use std::{collections::BTreeMap, path::PathBuf};
 /// The one name in the encryption context. Key policies can require it, so it must not change.
 const CONTEXT_NAME: &str = "conclave";
 
-/// The variables that override the endpoint, in the order of AWS's SDKs.
-const ENDPOINT_VARIABLES: [&str; 2] = ["AWS_ENDPOINT_URL_KMS", "AWS_ENDPOINT_URL"];
+/// The variable that overrides the endpoint. `AWS_ENDPOINT_URL` is not used: it often names another vendor's S3, which
+/// would then receive the key.
+const ENDPOINT_VARIABLE: &str = "AWS_ENDPOINT_URL_KMS";
 
 /// A KMS key, and the credentials that may use it.
 pub(super) struct AwsKmsKey {
@@ -58,12 +59,17 @@ struct KmsResponse {
 impl AwsKmsKey {
     pub(super) fn new(settings: &AwsKmsSeal, aws: &AwsSection) -> Result<Self, String> {
         let (partition, region) = settings.partition_and_region()?;
-        let variable = |name: &str| std::env::var(name).ok();
+        let variable = std::env::var(ENDPOINT_VARIABLE).ok();
         Ok(Self {
             arn: settings.key.clone(),
             id: format!("awskms:{}", settings.key),
             region: region.to_owned(),
-            endpoint: endpoint(settings.endpoint.as_deref(), partition, region, variable)?,
+            endpoint: endpoint(
+                settings.endpoint.as_deref(),
+                partition,
+                region,
+                variable.as_deref(),
+            )?,
             authority: aws.authority.clone(),
             credentials: AwsCredentials::new(aws).map_err(|error| error.to_string())?,
         })
@@ -167,15 +173,13 @@ fn endpoint(
     setting: Option<&str>,
     partition: &str,
     region: &str,
-    variable: impl Fn(&str) -> Option<String>,
+    variable: Option<&str>,
 ) -> Result<Url, String> {
     if let Some(url) = setting {
         return http::parse_address("endpoint", url);
     }
-    for name in ENDPOINT_VARIABLES {
-        if let Some(url) = variable(name).filter(|url| !url.trim().is_empty()) {
-            return http::parse_address(name, &url);
-        }
+    if let Some(url) = variable.filter(|url| !url.trim().is_empty()) {
+        return http::parse_address(ENDPOINT_VARIABLE, url);
     }
     let domain = match partition {
         "aws" | "aws-us-gov" => "amazonaws.com",
@@ -223,10 +227,8 @@ mod tests {
     /// Only computes URLs, and sends nothing.
     #[test]
     fn the_endpoint_is_the_setting_or_a_variable_or_the_region() {
-        let url = |setting, partition, value: Option<&str>| {
-            let variable = |name: &str| value.filter(|_| name == "AWS_ENDPOINT_URL").map(str::to_owned);
-            endpoint(setting, partition, "r-1", variable).map(String::from)
-        };
+        let url =
+            |setting, partition, variable| endpoint(setting, partition, "r-1", variable).map(String::from);
         let (a, b) = ("https://a.example/", "https://b.example/");
         assert_eq!(url(Some(a), "aws", Some(b)).unwrap(), a);
         assert_eq!(url(None, "aws", Some(b)).unwrap(), b);

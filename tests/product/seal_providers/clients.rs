@@ -252,7 +252,7 @@ async fn the_pkcs11_example_unseals_with_softhsm() {
     let slot = json!({
         "program": repository().join("deployment/seal-pkcs11"),
         "args": [module, "conclave", "01", pin],
-        "environment": {"SOFTHSM2_CONF": settings},
+        "environment": {"SOFTHSM2_CONF": settings, "TMPDIR": cluster.path()},
     });
     set_slot(&mut cluster, "command", "hsm", &slot);
     use_only_slot(&mut cluster, "hsm").await;
@@ -260,6 +260,11 @@ async fn the_pkcs11_example_unseals_with_softhsm() {
     write_private(Path::new(&pin), "4321\n");
     let error = wait_for_slot(&cluster, "hsm", SlotState::Failed).await;
     assert!(error.contains("CKR_PIN_INCORRECT"), "{error}");
+    // The token would lock if the node kept trying this PIN.
+    let error = wait_for_slot(&cluster, "hsm", SlotState::Failed).await;
+    assert!(error.contains("rejected this PIN earlier"), "{error}");
+    write_private(Path::new(&pin), "1234\n");
+    wait_for_slot(&cluster, "hsm", SlotState::Usable).await;
 }
 
 /// Runs an installation script, and returns the path that it prints. Skips the test if it fails.
