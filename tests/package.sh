@@ -56,6 +56,20 @@ main() {
   eventually client health
   expect s3cret "$(client get app/database-password)"
 
+  step "systemd decrypts the seal key, and a drop-in allows backups to a directory"
+  inside systemd-creds encrypt --with-key=host --name=seal.key /etc/conclave/keys/seal.key /etc/conclave/seal.key.cred
+  inside install -D -m 644 -t /etc/systemd/system/conclave.service.d \
+    /usr/share/doc/conclave/examples/{seal-credential,backup-directory}.conf
+  inside sed -i 's|^key_file = .*|key_file = "/run/credentials/conclave.service/seal.key"|' /etc/conclave/node.toml
+  inside install -d -o conclave -g conclave -m 700 /srv/conclave-backups
+  echo CONCLAVE_BACKUP__TO=/srv/conclave-backups >"$folder/debian/etc/conclave/environment"
+  inside systemctl daemon-reload
+  inside systemctl restart conclave
+  eventually client health
+  expect s3cret "$(client get app/database-password)"
+  eventually inside sh -c 'find /srv/conclave-backups -name "*.backup" | grep .'
+  inside rm /etc/conclave/{seal.key.cred,environment}
+
   step "a purge leaves only keys and data"
   inside dpkg --purge conclave
   expect keys "$(inside ls /etc/conclave)"
