@@ -4,7 +4,7 @@
 .DEFAULT_GOAL := help
 BUILT = $(or $(CARGO_TARGET_DIR),target)/release
 DISTRIBUTION = $(or $(CARGO_TARGET_DIR),target)/distribution
-.PHONY: help dev test test-all clients references openbao lint bench bench-hour bench-siem jepsen soak planted simulate fuzz properties helm-rollout distribution package install needs
+.PHONY: help dev test test-all clients references openbao lint bench bench-hour bench-siem jepsen soak planted simulate fuzz properties regions helm-rollout distribution package install needs
 
 # Options for `conclave dev`, as in: make dev DEV="--fresh --nodes 5"
 DEV ?=
@@ -46,6 +46,7 @@ help:
 	@echo 'Search for bugs:'
 	@echo '  make jepsen                 inject faults into real nodes for a few minutes and check the history (needs root)'
 	@echo '  make soak HOURS=n           the same for hours, with every fault and combinations of them (needs root)'
+	@echo '  make regions                rehearse the loss of a region across network namespaces (needs root)'
 	@echo '  make planted                check that the Jepsen harness finds deliberately planted bugs (needs root)'
 	@echo '  make simulate               run the deterministic simulation with many seeds (SEEDS=1000) or one (SEED=7)'
 	@echo '  make fuzz SECONDS=60        fuzz the parsers of network, disk and user input, for SECONDS each'
@@ -142,6 +143,10 @@ properties: needs
 helm-rollout: needs
 	cargo build --release --workspace --bin conclave
 	tests/helm-rollout.sh
+
+regions: needs
+	cargo build --release --workspace --bin conclave
+	tests/regions.py
 
 lint: needs
 	cargo fmt --all --check
