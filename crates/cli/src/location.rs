@@ -1,7 +1,10 @@
 //! The `--mount` and `--namespace` options, the secret that a command names, and the hints for a user who looks for a
 //! secret in the wrong mount.
 
-use super::{CliError, connection::Connection};
+use super::{
+    CliError,
+    connection::{Connection, is_invalid_token},
+};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use conclave_client::{Client, ClientError, StoreClient, store::Location, views::MountDescription};
 use std::{borrow::Cow, fmt};
@@ -134,7 +137,7 @@ pub fn shell_word(text: &str) -> Cow<'_, str> {
 }
 
 /// Adds [`mount_hint`] to the error for a secret that was not found. It also adds it to a denial, which is what a caller
-/// gets whose permissions are in the other mount. Other errors are unchanged.
+/// gets whose permissions are in the other mount, unless the credential is no longer valid. Other errors are unchanged.
 pub async fn explain_not_found(
     client: &Client,
     location: &Location,
@@ -155,7 +158,11 @@ pub async fn explain_not_found(
             ClientError::NotFound(with_hint(message, mount_hint(client, location, name).await))
         }
         ClientError::Denied(message) if message.starts_with("access denied") => {
-            ClientError::Denied(with_hint(message, mount_hint(client, location, name).await))
+            // A token that expires or is revoked during a request is denied as if it lacked a permission.
+            match client.whoami().await {
+                Err(ClientError::Denied(cause)) if is_invalid_token(&cause) => ClientError::Denied(cause),
+                _ => ClientError::Denied(with_hint(message, mount_hint(client, location, name).await)),
+            }
         }
         error => error,
     }
