@@ -191,10 +191,10 @@ async fn put_changes_fields_and_keeps_the_others() {
     let cluster = one_node().await;
     let vault = Vault::root(&cluster);
     vault.put("db", json!({"user": "web", "port": 5432})).await;
-    fs::write(cluster.path().join("ca.pem"), "line\n\"two\"\n").expect("a file");
+    fs::write(cluster.path().join("db-ca.pem"), "line\n\"two\"\n").expect("a file");
     succeed(
         &cluster,
-        "put db --activate --field password --field ca=@ca.pem",
+        "put db --activate --field password --field ca=@db-ca.pem",
         "hunter2",
     );
     let fields = json!({"user": "web", "port": 5432, "password": "hunter2", "ca": "line\n\"two\"\n"});

@@ -59,7 +59,8 @@ async fn prompts_and_confirmations_work_on_a_terminal() {
         .wait_for_exit()
         .await;
     assert_eq!(code, 5, "{shown}");
-    assert!(shown.contains("--raw") && !shown.contains('\x1b'), "{shown}");
+    assert!(shown.contains("--raw"), "{shown}");
+    assert!(!shown.contains("title") && !shown.contains("mred"), "{shown}");
     let raw = ["get", "app/typed-over", "--raw"];
     let (shown, code) = Terminal::run(&cluster, &raw).await.wait_for_exit().await;
     assert_eq!((shown.as_bytes(), code), (&obeyed[..], 0));

@@ -29,7 +29,7 @@ impl User {
         Self {
             home: tempfile::tempdir().expect("a home directory"),
             addresses: cluster.api(0),
-            ca: cluster.layout().authority().display().to_string(),
+            ca: cluster.layout().ca_certificate().display().to_string(),
             variables: Vec::new(),
         }
     }
