@@ -2,20 +2,25 @@
 
 use crate::bundle::Bundle;
 use conclave_audit::{Archive, Log};
+use conclave_object_storage::Storage;
 use conclave_proto::audit_search::PrunedPeriod;
 use std::{
     collections::BTreeMap,
     io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
+    thread,
+    time::{Duration, Instant},
 };
 
 const LOG_TARGET: &str = "conclave::audit_search";
 
-/// The archive directory. It remembers what it has read about each bundle, because bundles never change.
+/// The archive. It remembers what it has read about each bundle, because bundles never change.
 pub(crate) struct ArchiveReader {
     archive: Archive,
     known: Mutex<BTreeMap<PathBuf, Arc<Bundle>>>,
+    /// When `known` last had every bundle in the archive.
+    listed: Mutex<Option<Instant>>,
 }
 
 /// The part of a bundle that precedes the live log.
@@ -45,12 +50,17 @@ pub(crate) struct LiveStart {
 
 /// The maximum number of notices about unreadable bundles.
 const NOTICES_MAX: usize = 10;
+/// How long the listing of a bucket is reused, if it has all pruned entries. It takes one request per 1,000 bundles.
+const BUCKET_LISTING_TTL: Duration = Duration::from_secs(60);
+/// How many bundles in a bucket are opened concurrently.
+const BUCKET_READERS: usize = 16;
 
 impl ArchiveReader {
-    pub(crate) fn new(directory: PathBuf) -> Self {
+    pub(crate) fn new(archive: Archive) -> Self {
         Self {
-            archive: Archive::new(directory, false),
+            archive,
             known: Mutex::default(),
+            listed: Mutex::default(),
         }
     }
 
@@ -58,7 +68,7 @@ impl ArchiveReader {
     pub(crate) fn plan(&self, log: &Log, keys: &[String], live: LiveStart) -> ArchivePlan {
         let mut plan = ArchivePlan::default();
         let mut next_leaf = 0;
-        for bundle in self.bundles(&mut plan) {
+        for bundle in self.bundles(live, &mut plan) {
             // After a restore, an earlier log's entries belong to this one only up to the backup.
             let shared = match log.continues.iter().find(|earlier| earlier.log == bundle.log) {
                 Some(earlier) => earlier.records,
@@ -98,27 +108,56 @@ impl ArchiveReader {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .remove(&bundle.path);
+        *self.listed.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
-    fn bundles(&self, plan: &mut ArchivePlan) -> Vec<Arc<Bundle>> {
-        let paths = self.archive.bundles().unwrap_or_else(|error| {
-            plan.notices
-                .push(format!("this node cannot read the archive directory: {error}"));
-            Vec::new()
-        });
+    fn bundles(&self, live: LiveStart, plan: &mut ArchivePlan) -> Vec<Arc<Bundle>> {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        known.retain(|path, _| paths.binary_search(path).is_ok());
-        for path in &paths {
-            if known.contains_key(path) {
-                continue;
+        let mut listed = self.listed.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_bucket = self.archive.storage().is_bucket();
+        let is_recent = is_bucket && listed.is_some_and(|listed| listed.elapsed() < BUCKET_LISTING_TTL);
+        let last = known.last_key_value();
+        if is_recent && last.is_some_and(|(_, last)| last.leaves.end >= live.leaf) {
+            return known.values().cloned().collect();
+        }
+        let mut files = match self.archive.bundle_files() {
+            Ok(files) => files,
+            Err(error) => {
+                let place = if is_bucket { "bucket" } else { "directory" };
+                plan.notices
+                    .push(format!("this node cannot read the archive {place}: {error}"));
+                return Vec::new();
             }
-            match Bundle::peek(path) {
-                Ok(bundle) => drop(known.insert(path.clone(), Arc::new(bundle))),
-                Err(error) => plan.add_unreadable(path, &error),
+        };
+        let paths: Vec<PathBuf> = files.iter().map(|file| file.address().to_path()).collect();
+        known.retain(|path, _| paths.binary_search(path).is_ok());
+        files.retain(|file| !known.contains_key(&file.address().to_path()));
+        let readers = if is_bucket { BUCKET_READERS } else { 1 };
+        for (file, peeked) in files.iter().zip(peek_all(&files, readers)) {
+            match peeked {
+                Ok(bundle) => drop(known.insert(bundle.path.clone(), Arc::new(bundle))),
+                Err(error) => plan.add_unreadable(&file.address().to_path(), &error),
             }
         }
+        *listed = (known.len() == paths.len()).then(Instant::now);
         known.values().cloned().collect()
     }
+}
+
+/// Reads the start of each file, on up to `readers` threads.
+fn peek_all(files: &[Storage], readers: usize) -> Vec<io::Result<Bundle>> {
+    let peek = |files: &[Storage]| files.iter().map(Bundle::peek).collect::<Vec<_>>();
+    if readers == 1 || files.len() <= 1 {
+        return peek(files);
+    }
+    thread::scope(|scope| {
+        let portions = files.chunks(files.len().div_ceil(readers));
+        let threads: Vec<_> = portions.map(|portion| scope.spawn(move || peek(portion))).collect();
+        let join = |thread: thread::ScopedJoinHandle<'_, _>| {
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        };
+        threads.into_iter().flat_map(join).collect()
+    })
 }
 
 impl ArchivePlan {

@@ -8,12 +8,12 @@ use conclave_cluster::{
     audit::parse_preimage,
     model::{AuditKey, AuditRecord},
 };
+use conclave_object_storage::{Storage, StoredFile};
 use conclave_proto::bundle::{BundleHeader, ProvenRecord};
 use std::{
-    fs::File,
     io::{self, BufRead, BufReader, Read, Seek, SeekFrom},
     ops::Range,
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::{Arc, Mutex, PoisonError},
     time::SystemTime,
 };
@@ -21,6 +21,7 @@ use std::{
 /// A bundle file, as its first two lines describe it.
 pub(crate) struct Bundle {
     pub(crate) path: PathBuf,
+    file: Storage,
     /// The name of the log that it belongs to.
     pub(crate) log: String,
     pub(crate) leaves: Range<u64>,
@@ -66,12 +67,13 @@ const LINE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 impl Bundle {
     /// Reads the start of a bundle, without verifying it.
-    pub(crate) fn peek(path: &Path) -> io::Result<Self> {
-        let mut file = BufReader::new(File::open(path)?);
+    pub(crate) fn peek(stored: &Storage) -> io::Result<Self> {
+        let mut file = BufReader::new(stored.open()?);
         let header: BundleHeader = serde_json::from_str(&read_line(&mut file)?)?;
         let checkpoint = Checkpoint::read_unverified(&header.checkpoint).map_err(io::Error::other)?;
         Ok(Self {
-            path: path.to_owned(),
+            path: stored.address().to_path(),
+            file: stored.clone(),
             log: checkpoint.origin,
             leaves: header
                 .leaves
@@ -82,10 +84,9 @@ impl Bundle {
     }
 
     /// Opens the file, and verifies it unless it is unchanged since the last time.
-    pub(crate) fn open(&self, keys: &[String]) -> io::Result<(BufReader<File>, Arc<BundleIndex>)> {
-        let file = File::open(&self.path)?;
-        let metadata = file.metadata()?;
-        let stamp = (metadata.len(), metadata.modified()?);
+    pub(crate) fn open(&self, keys: &[String]) -> io::Result<(BufReader<StoredFile>, Arc<BundleIndex>)> {
+        let file = self.file.open()?;
+        let stamp = file.stamp()?;
         let mut file = BufReader::with_capacity(1 << 16, file);
         // Concurrent scans wait for one verification.
         let mut verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
@@ -99,7 +100,7 @@ impl Bundle {
 
     fn verify(
         &self,
-        file: &mut BufReader<File>,
+        file: &mut BufReader<StoredFile>,
         stamp: (u64, SystemTime),
         keys: &[String],
     ) -> io::Result<BundleIndex> {
@@ -157,7 +158,7 @@ impl Bundle {
 
 impl Chunk {
     /// Reads the entries before the leaf `end`, oldest first.
-    pub(crate) fn read(&self, file: &mut BufReader<File>, end: u64) -> io::Result<Vec<ArchivedEntry>> {
+    pub(crate) fn read(&self, file: &mut BufReader<StoredFile>, end: u64) -> io::Result<Vec<ArchivedEntry>> {
         file.seek(SeekFrom::Start(self.offset_bytes))?;
         let read = |_| -> io::Result<ArchivedEntry> {
             let line: ProvenRecord = serde_json::from_str(&read_line(&mut *file)?)?;
@@ -180,7 +181,7 @@ fn mark(proven: &ProvenRecord) -> io::Result<EntryMark> {
 }
 
 /// Reads a line with its line ending. A line that is too long is cut, and then fails to parse.
-fn read_line(file: &mut BufReader<File>) -> io::Result<String> {
+fn read_line(file: &mut BufReader<StoredFile>) -> io::Result<String> {
     let mut line = String::new();
     file.take(LINE_BYTES_MAX).read_line(&mut line)?;
     Ok(line)

@@ -11,7 +11,7 @@ use crate::{
     selector::Selector,
 };
 use conclave_audit::{
-    AuditQuery, CommitmentCache,
+    Archive, AuditQuery, CommitmentCache,
     entry_id::{format_entry_id, parse_entry_id},
 };
 use conclave_cluster::node::Cluster;
@@ -24,7 +24,7 @@ use conclave_service::{
 };
 use conclave_types::name::{NamespacePath, StorePath, Uuid};
 use futures::future::BoxFuture;
-use std::{collections::BTreeSet, ops::ControlFlow, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, ops::ControlFlow, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
 /// Finds an entity by ID, merged ID or name, given its namespace's storage path. Returns its ID and then those of the
@@ -54,14 +54,14 @@ const DEFAULT_LIMIT: usize = 100;
 const PAGE_TIME_LIMIT: Duration = Duration::from_secs(1);
 
 impl AuditSearch {
-    /// `archive` is the directory of the audit archive, if there is one.
+    /// `archive` is the audit archive, if there is one.
     pub fn new(
         cluster: Cluster,
         sealer: Arc<Sealer>,
         operations: Arc<Operations>,
         mounts: Arc<Mounts>,
         entities: Box<EntityLookup>,
-        archive: Option<PathBuf>,
+        archive: Option<Archive>,
     ) -> Self {
         Self {
             cluster,
@@ -69,7 +69,7 @@ impl AuditSearch {
             operations,
             mounts,
             entities,
-            archive: archive.map(|directory| Arc::new(ArchiveReader::new(directory))),
+            archive: archive.map(|archive| Arc::new(ArchiveReader::new(archive))),
             commitments: CommitmentCache::default(),
             slots: FairSemaphore::new(SCANS_MAX),
         }

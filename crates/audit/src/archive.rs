@@ -1,4 +1,4 @@
-//! The audit archive: a directory of consecutive bundles that hold every audit entry with its proof.
+//! The audit archive: a directory or S3 prefix of consecutive bundles that hold every audit entry with its proof.
 //!
 //! Invariant: from its first entry on, the directory holds each entry exactly once, despite concurrent
 //! writers and crashes. A bundle is named after the end of its predecessor. It gets that name only after it
@@ -12,25 +12,17 @@ use super::{
     signatures::VerifierKeys,
     verify::{Fault, Report, VerifyError},
 };
+use conclave_object_storage::{Draft, Storage};
 use conclave_proto::bundle::{BundleHeader, ConsistencyProof, FORMAT, Hash, ProvenRecord};
-use conclave_types::random::random_bytes;
-use std::{
-    ffi::OsStr,
-    fs::{self, File},
-    io::{self, ErrorKind},
-    ops::Range,
-    os::unix::fs::OpenOptionsExt,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{io, ops::Range, path::PathBuf};
 
 /// The prefix of the audit `detail` that records archive progress.
 pub const ARCHIVED_DETAIL_PREFIX: &str = "audit archived";
 
-/// An archive directory. All methods block.
+/// An archive in a directory or bucket. All methods block.
 #[derive(Clone, Debug)]
 pub struct Archive {
-    folder: PathBuf,
+    storage: Storage,
     may_begin: bool,
 }
 
@@ -103,6 +95,13 @@ pub enum ArchiveError<E> {
         present: u64,
         archived: u64,
     },
+    /// The bucket's archive is that of the cluster from which this one was restored.
+    #[error(
+        "{}: this archive belongs to {log}, from which this cluster was restored. Start one under a new prefix with \
+         `conclave audit archive --begin`, and set audit.archive to it",
+        folder.display()
+    )]
+    OtherCluster { folder: PathBuf, log: String },
     #[error("records from number {0} on were pruned while they were being archived; try again")]
     Pruned(u64),
     #[error(
@@ -118,24 +117,13 @@ pub enum ArchiveError<E> {
 
 /// A bundle ends at a multiple of this entry number, or at the end of the log.
 const BUNDLE_ENTRIES: u64 = 50_000;
+/// The same in a bucket, where a bundle is held in memory and uploaded in one request.
+const BUCKET_BUNDLE_ENTRIES: u64 = 5_000;
 const BUNDLE: &str = "bundle";
 /// The number of digits in a bundle's file name. Files with other names are ignored.
 const NAME_DIGITS: usize = 16;
 /// How many bundles in a row another writer may finish first before this one gives up.
 const LOST_RACES_MAX: u32 = 20;
-const UNFINISHED: &str = "unfinished";
-/// An unfinished bundle that was not modified for this long belongs to a writer that died.
-const ABANDONED_AFTER: Duration = Duration::from_secs(60 * 60);
-
-/// A bundle under its temporary name. The file is removed on drop.
-struct TemporaryBundle(PathBuf);
-
-impl Drop for TemporaryBundle {
-    fn drop(&mut self) {
-        // If this fails, `remove_abandoned` removes the file later.
-        let _ = fs::remove_file(&self.0);
-    }
-}
 
 /// The result of writing one bundle.
 struct Step {
@@ -146,7 +134,7 @@ struct Step {
 
 /// The last bundle of an archive, after verification.
 struct LastBundle {
-    path: PathBuf,
+    name: String,
     leaves: Range<u64>,
     checkpoint: Checkpoint,
 }
@@ -155,12 +143,21 @@ impl Archive {
     /// Uses an existing directory. With `may_begin`, archiving continues even if another archive holds more
     /// entries.
     pub fn new(folder: PathBuf, may_begin: bool) -> Self {
-        Self { folder, may_begin }
+        Self::in_storage(Storage::directory(folder), may_begin)
+    }
+
+    /// Like [`Self::new`], for a directory or a bucket.
+    pub fn in_storage(storage: Storage, may_begin: bool) -> Self {
+        Self { storage, may_begin }
+    }
+
+    pub fn storage(&self) -> &Storage {
+        &self.storage
     }
 
     /// Archives all entries that are not archived yet.
     pub fn catch_up<S: ArchiveSource>(&self, source: &S) -> Result<ArchiveProgress, ArchiveError<S::Error>> {
-        self.remove_abandoned().map_err(self.file_error())?;
+        self.storage.remove_abandoned().map_err(self.file_error())?;
         let keys = source.keys().map_err(ArchiveError::Source)?;
         let (mut missing, mut lost_races, mut last) = (None, 0, None);
         while lost_races < LOST_RACES_MAX {
@@ -175,18 +172,31 @@ impl Archive {
                 return Ok(ArchiveProgress { records, missing });
             }
         }
-        Err(ArchiveError::Contended(self.folder.clone()))
+        Err(ArchiveError::Contended(self.path()))
     }
 
     /// Lists the bundle files in order.
     pub fn bundles(&self) -> io::Result<Vec<PathBuf>> {
-        let mut bundles = self.files(BUNDLE)?;
-        bundles.retain(|path| {
-            let name = path.file_stem().and_then(OsStr::to_str).unwrap_or_default();
-            name.len() == NAME_DIGITS && name.bytes().all(|byte| byte.is_ascii_digit())
-        });
-        bundles.sort_unstable();
-        Ok(bundles)
+        let files = self.bundle_files()?;
+        Ok(files.iter().map(|file| file.address().to_path()).collect())
+    }
+
+    /// Like [`Self::bundles`], for files that may be in a bucket.
+    pub fn bundle_files(&self) -> io::Result<Vec<Storage>> {
+        let names = self.bundle_names()?;
+        Ok(names.iter().map(|name| self.storage.child(name)).collect())
+    }
+
+    fn bundle_names(&self) -> io::Result<Vec<String>> {
+        let is_bundle = |name: &String| {
+            name.split_once('.').is_some_and(|(number, extension)| {
+                extension == BUNDLE
+                    && number.len() == NAME_DIGITS
+                    && number.bytes().all(|byte| byte.is_ascii_digit())
+            })
+        };
+        let files = self.storage.list()?.files;
+        Ok(files.into_iter().map(|file| file.name).filter(is_bundle).collect())
     }
 
     /// Writes the next bundle and reports it to the cluster. Returns `None` if another writer was faster. The
@@ -206,7 +216,7 @@ impl Archive {
         let present = last.map_or(0, |last| last.leaves.end);
         if noted > present && !self.may_begin {
             return Err(ArchiveError::Elsewhere {
-                folder: self.folder.clone(),
+                folder: self.path(),
                 present,
                 archived: noted,
             });
@@ -215,14 +225,29 @@ impl Archive {
         let previous_size = previous.map(|previous| previous.roots.size);
         let made = source.checkpoint(previous_size).map_err(ArchiveError::Source)?;
         let all_keys = keys.all();
-        let roots = Checkpoint::open(&made.note, &all_keys)?.roots;
+        let Checkpoint { origin, roots, .. } = Checkpoint::open(&made.note, &all_keys)?;
+        // A copy that was restored for a rehearsal has the original's configuration. If it appended to the original's
+        // archive, the original could not.
+        if let Some(last) = last.filter(|last| last.checkpoint.origin != origin)
+            && self.storage.is_bucket()
+            && !self.may_begin
+        {
+            return Err(ArchiveError::OtherCluster {
+                folder: self.path(),
+                log: last.checkpoint.origin.clone(),
+            });
+        }
         let is_other =
             |previous: &Checkpoint| previous.roots.size == roots.size && previous.roots.tree != roots.tree;
         if previous.is_some_and(is_other) {
             return Err(ArchiveError::Unsound(Fault::NotContinued));
         }
         let first = present.max(roots.first);
-        let end = end_of_bundle(first, roots.size);
+        let entries_max = match self.storage.is_bucket() {
+            true => BUCKET_BUNDLE_ENTRIES,
+            false => BUNDLE_ENTRIES,
+        };
+        let end = end_of_bundle(first, roots.size, entries_max);
         if first < end {
             let beginning = BundleHeader {
                 conclave_audit_bundle: FORMAT,
@@ -238,26 +263,26 @@ impl Archive {
                     .map(|(size, proof)| ConsistencyProof { size, proof }),
                 scope: Default::default(),
             };
-            let unfinished = self.write(source, &beginning, first..end, roots.size)?;
-            let report = verify_bundle(&unfinished.0, &all_keys, previous)?;
+            let name = format!("{present:0NAME_DIGITS$}.{BUNDLE}");
+            let draft = self.write(source, &name, &beginning, first..end, roots.size)?;
+            let mut written = draft.read_back().map_err(self.file_error())?;
+            let report = verify_bundle(&mut written, &all_keys, previous)?;
+            drop(written);
             if let Some(fault) = disqualifying_fault(&report) {
                 return Err(ArchiveError::Unsound(fault.clone()));
             }
-            let path = self.folder.join(format!("{present:0NAME_DIGITS$}.{BUNDLE}"));
-            match fs::hard_link(&unfinished.0, &path) {
-                Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(None),
-                linked => linked.map_err(self.file_error())?,
+            if !draft.create_if_absent().map_err(self.file_error())? {
+                return Ok(None);
             }
             *known = Some(LastBundle {
-                path,
+                name,
                 leaves: first..end,
                 checkpoint: report.checkpoint,
             });
         }
         // The cluster may prune these entries next, so the bundle must survive a power cut, whichever process
         // wrote it.
-        let synced = File::open(&self.folder).and_then(|folder| folder.sync_all());
-        synced.map_err(self.file_error())?;
+        self.storage.sync().map_err(self.file_error())?;
         let archived = first.max(end);
         if archived > noted {
             source.note_archived(archived).map_err(ArchiveError::Source)?;
@@ -271,24 +296,16 @@ impl Archive {
         }))
     }
 
-    /// Writes and syncs a bundle under a unique temporary name.
+    /// Writes a bundle, which does not have its name yet.
     fn write<S: ArchiveSource>(
         &self,
         source: &S,
+        name: &str,
         beginning: &BundleHeader,
         leaves: Range<u64>,
         size: u64,
-    ) -> Result<TemporaryBundle, ArchiveError<S::Error>> {
-        let unique = u64::from_be_bytes(random_bytes());
-        let name = format!("{:0NAME_DIGITS$}-{unique:016x}.{UNFINISHED}", leaves.start);
-        let unfinished = TemporaryBundle(self.folder.join(name));
-        let mut options = File::options();
-        let file = options
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&unfinished.0);
-        let file = file.map_err(self.file_error())?;
+    ) -> Result<Draft, ArchiveError<S::Error>> {
+        let file = self.storage.draft(name).map_err(self.file_error())?;
         let mut bundle = BundleWriter::begin(file, beginning).map_err(self.file_error())?;
         let mut next = leaves.start;
         while next < leaves.end {
@@ -301,9 +318,8 @@ impl Archive {
             }
             next = records.last().map_or(next, |last| last.leaf + 1);
         }
-        let synced = bundle.finish().and_then(|(file, _)| file.sync_all());
-        synced.map_err(self.file_error())?;
-        Ok(unfinished)
+        let (draft, _) = bundle.finish().map_err(self.file_error())?;
+        Ok(draft)
     }
 
     /// Returns the last bundle. It is verified unless it is `known`.
@@ -312,15 +328,17 @@ impl Archive {
         keys: &VerifierKeys,
         known: Option<LastBundle>,
     ) -> Result<Option<LastBundle>, ArchiveError<E>> {
-        let Some(path) = self.bundles().map_err(self.file_error())?.pop() else {
+        let Some(name) = self.bundle_names().map_err(self.file_error())?.pop() else {
             return Ok(None);
         };
-        if known.as_ref().is_some_and(|known| known.path == path) {
+        if known.as_ref().is_some_and(|known| known.name == name) {
             return Ok(known);
         }
         // Use the log's keys, because the nodes' keys may have changed. The next bundle must still continue
         // this one.
-        let reason = match verify_bundle(&path, &keys.of_log(), None) {
+        let file = self.storage.child(&name).open().map_err(VerifyError::from);
+        let path = self.path().join(&name);
+        let reason = match file.and_then(|mut file| verify_bundle(&mut file, &keys.of_log(), None)) {
             Err(VerifyError::File(error)) => return Err(ArchiveError::File { path, error }),
             Err(error) => error.to_string(),
             Ok(report) => match (disqualifying_fault(&report).map(Fault::to_string), report.leaves) {
@@ -328,7 +346,7 @@ impl Archive {
                 (None, None) => "it is an export, not an archive bundle".to_owned(),
                 (None, Some(leaves)) => {
                     return Ok(Some(LastBundle {
-                        path,
+                        name,
                         leaves,
                         checkpoint: report.checkpoint,
                     }));
@@ -338,38 +356,13 @@ impl Archive {
         Err(ArchiveError::Unfollowable { path, reason })
     }
 
-    /// Removes the temporary files of writers that died.
-    fn remove_abandoned(&self) -> io::Result<()> {
-        for path in self.files(UNFINISHED)? {
-            let removed = match fs::metadata(&path).and_then(|file| file.modified()) {
-                Ok(modified) if modified.elapsed().is_ok_and(|age| age > ABANDONED_AFTER) => {
-                    fs::remove_file(&path)
-                }
-                looked => looked.map(drop),
-            };
-            match removed {
-                // Another writer removed or finished it.
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                removed => removed?,
-            }
-        }
-        Ok(())
-    }
-
-    fn files(&self, ending: &str) -> io::Result<Vec<PathBuf>> {
-        let mut files = Vec::new();
-        for file in fs::read_dir(&self.folder)? {
-            let path = file?.path();
-            if has_extension(&path, ending) {
-                files.push(path);
-            }
-        }
-        Ok(files)
+    fn path(&self) -> PathBuf {
+        self.storage.address().to_path()
     }
 
     fn file_error<E>(&self) -> impl Fn(io::Error) -> ArchiveError<E> {
         |error| ArchiveError::File {
-            path: self.folder.clone(),
+            path: self.path(),
             error,
         }
     }
@@ -382,13 +375,9 @@ fn disqualifying_fault(report: &Report) -> Option<&Fault> {
     faults.find(|fault| !matches!(fault, Fault::Unopened { .. } | Fault::Forged { .. }))
 }
 
-fn has_extension(path: &Path, ending: &str) -> bool {
-    path.extension().is_some_and(|found| found == ending)
-}
-
 /// Returns the exclusive end of the bundle that starts at `first`, in a log of `size` entries.
-fn end_of_bundle(first: u64, size: u64) -> u64 {
-    size.min((first / BUNDLE_ENTRIES + 1) * BUNDLE_ENTRIES)
+fn end_of_bundle(first: u64, size: u64, entries_max: u64) -> u64 {
+    size.min((first / entries_max + 1) * entries_max)
 }
 
 #[cfg(test)]
@@ -405,7 +394,7 @@ mod tests {
             (50_000, 70_000),
             (99_999, 100_001),
         ]
-        .map(|(first, size)| end_of_bundle(first, size));
+        .map(|(first, size)| end_of_bundle(first, size, BUNDLE_ENTRIES));
         assert_eq!(ends, [7, 9, 50_000, 50_000, 70_000, 100_000]);
     }
 }

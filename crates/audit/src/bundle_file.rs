@@ -7,6 +7,7 @@ use super::{
     verify::{Report, Verifier, VerifyError},
 };
 use conclave_cluster::audit::{HASH_BYTES, leaf_hash};
+use conclave_object_storage::{Storage, StoredFile};
 use conclave_proto::bundle::{BundleHeader, BundleTrailer, FORMAT, ProvenRecord};
 use serde::Serialize;
 use std::{
@@ -55,7 +56,17 @@ pub fn verify_bundles(
     previous: Option<&Checkpoint>,
     allow_pruned: bool,
 ) -> Result<Vec<Report>, VerifyError> {
-    let mut lines = BufReader::new(File::open(path)?);
+    verify_bundles_in(&mut File::open(path)?, keys, previous, allow_pruned)
+}
+
+/// Like [`verify_bundles`], for a file that is already open.
+pub fn verify_bundles_in(
+    file: &mut dyn Read,
+    keys: &[String],
+    previous: Option<&Checkpoint>,
+    allow_pruned: bool,
+) -> Result<Vec<Report>, VerifyError> {
+    let mut lines = BufReader::new(file);
     let first = next_line(&mut lines)?.unwrap_or_default();
     let mut verifier = Verifier::begin(&first, keys, previous)?;
     let (mut number, mut reports) = (1, Vec::new());
@@ -75,7 +86,7 @@ pub fn verify_bundles(
 
 /// Reads the entries of the bundles in a file, without verifying them.
 pub struct BundleReader {
-    lines: BufReader<File>,
+    lines: BufReader<StoredFile>,
     line_number: u64,
 }
 
@@ -92,10 +103,15 @@ pub enum BundleLine {
 impl BundleReader {
     /// Opens a file.
     pub fn open(path: &Path) -> io::Result<Self> {
-        Ok(Self {
-            lines: BufReader::new(File::open(path)?),
+        Ok(Self::new(File::open(path)?.into()))
+    }
+
+    /// Reads a file that is already open.
+    pub fn new(file: StoredFile) -> Self {
+        Self {
+            lines: BufReader::new(file),
             line_number: 0,
-        })
+        }
     }
 
     /// Parses the next line. Returns `None` at the end of the file.
@@ -121,13 +137,13 @@ impl BundleReader {
     }
 }
 
-/// Like [`verify_bundles`], for a file with exactly one bundle.
+/// Like [`verify_bundles_in`], for a file with exactly one bundle.
 pub fn verify_bundle(
-    path: &Path,
+    file: &mut dyn Read,
     keys: &[String],
     previous: Option<&Checkpoint>,
 ) -> Result<Report, VerifyError> {
-    let mut reports = verify_bundles(path, keys, previous, false)?;
+    let mut reports = verify_bundles_in(file, keys, previous, false)?;
     match (reports.pop(), reports.len()) {
         (Some(report), 0) => Ok(report),
         _ => Err(VerifyError::NoBundle(
@@ -139,9 +155,18 @@ pub fn verify_bundle(
 /// Computes the Merkle root of the log's first `size` entries from consecutive bundles. Returns `None` if one
 /// of those entries is missing. This does not verify the entries; use [`verify_bundles`] for that.
 pub fn root_from_bundles(bundles: &[PathBuf], size: u64) -> Result<Option<[u8; HASH_BYTES]>, VerifyError> {
+    let bundles: Vec<Storage> = bundles.iter().cloned().map(Storage::directory).collect();
+    root_from_stored_bundles(&bundles, size)
+}
+
+/// Like [`root_from_bundles`], for files that may be in a bucket.
+pub fn root_from_stored_bundles(bundles: &[Storage], size: u64) -> Result<Option<[u8; HASH_BYTES]>, VerifyError> {
     let mut tree = IncrementalTree::default();
     for bundle in bundles {
-        let mut lines = BufReader::new(File::open(bundle)?);
+        if tree.size() == size {
+            break;
+        }
+        let mut lines = BufReader::new(bundle.open()?);
         while tree.size() < size {
             let Some(line) = next_line(&mut lines)? else { break };
             match serde_json::from_str(&line) {

@@ -39,7 +39,7 @@ pub enum AwsCredentialSource {
 }
 
 /// `[s3]`: how `s3://` addresses are reached.
-#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct S3Section {
     /// The URL of an S3-compatible service. Plain HTTP is accepted only on loopback, unless `allow_http` is set.
@@ -56,6 +56,9 @@ pub struct S3Section {
     /// With `encryption = "aws:kms"`: the KMS key. Do not use a key that a seal slot uses. Default: the key that AWS
     /// manages for S3.
     pub kms_key_id: Option<String>,
+    /// Timeout of one request, which usually transfers at most 8 MiB, in milliseconds. From 100 to 3600000. Default
+    /// 60000.
+    pub timeout_ms: u64,
 }
 
 /// `s3.encryption`, with the values of the header `x-amz-server-side-encryption`.
@@ -117,20 +120,44 @@ impl AwsSection {
 }
 
 impl S3Section {
-    /// The keys that would be ignored, each with a message.
+    /// The keys that are out of range or would be ignored, each with a message.
     pub fn problems(&self) -> Vec<(&'static str, &'static str)> {
-        let is_ignored = self.kms_key_id.is_some() && self.encryption != Some(S3Encryption::Kms);
-        let problem = is_ignored.then_some(("s3.kms_key_id", "requires s3.encryption = \"aws:kms\""));
-        problem.into_iter().collect()
+        let checks = [
+            (
+                self.kms_key_id.is_some() && self.encryption != Some(S3Encryption::Kms),
+                "s3.kms_key_id",
+                "requires s3.encryption = \"aws:kms\"",
+            ),
+            (
+                !(100..=3_600_000).contains(&self.timeout_ms),
+                "s3.timeout_ms",
+                "must be 100 to 3600000",
+            ),
+        ];
+        let failed = checks.into_iter().filter(|(is_wrong, ..)| *is_wrong);
+        failed.map(|(_, key, message)| (key, message)).collect()
     }
 
     pub(super) fn with_every_key() -> Self {
         Self {
             endpoint: Some(String::new()),
-            allow_http: false,
             credentials_file: Some(PathBuf::new()),
             encryption: Some(S3Encryption::Kms),
             kms_key_id: Some(String::new()),
+            ..Self::default()
+        }
+    }
+}
+
+impl Default for S3Section {
+    fn default() -> Self {
+        Self {
+            endpoint: None,
+            allow_http: false,
+            credentials_file: None,
+            encryption: None,
+            kms_key_id: None,
+            timeout_ms: 60_000,
         }
     }
 }

@@ -11,7 +11,7 @@ use std::{
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct BackupSection {
-    /// Where scheduled backups go: an existing directory, or `s3://BUCKET/PREFIX`. If unset, this node takes none.
+    /// Where scheduled backups go: a directory, or `s3://BUCKET/PREFIX`. If unset, this node takes none.
     pub to: Option<PathBuf>,
     /// The interval between backups, with a unit: `15m`, `1h` or `1d`. At least `1s`. Default: one hour.
     pub every: Option<BackupInterval>,

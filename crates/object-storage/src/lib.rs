@@ -1,9 +1,27 @@
 //! Directories and S3 buckets that hold backups and audit archives, and the AWS credentials that KMS also uses.
 //!
+//! [`Storage`] blocks, like the code that writes and verifies these files. Its requests to S3 run on one thread of
+//! their own, so hashing and TLS take no time from the threads that serve clients.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `address` | parsing a directory's path or an `s3://` URL |
+//! | `storage` | listing, reading, writing and deleting files in either |
+//! | `directory` | durable writes to a directory |
+//! | `bucket` | the S3 client, ranged reads, multipart uploads and error messages |
+//! | `credentials`, `credentials_file` | the configured source of AWS credentials |
+//! | `http_client` | the HTTP client that `object_store` is given |
+//!
 //! May depend on `conclave-config`, `conclave-outbound` and the crates below them.
 
+mod address;
+mod bucket;
 mod credentials;
 mod credentials_file;
+mod directory;
 mod http_client;
+mod storage;
 
+pub use address::Address;
 pub use credentials::{AwsCredentials, AwsError, configured_region};
+pub use storage::{Draft, FileEntry, Listing, Storage, StoredFile, Upload};

@@ -35,6 +35,7 @@ const RELOAD_ERRORS: &str = "conclave_reload_errors_total";
 const RELOAD_FAILED: &str = "conclave_reload_failed";
 const AUDIT_FORKS: &str = "conclave_audit_forks_total";
 const AUDIT_ARCHIVED_RECORDS: &str = "conclave_audit_archived_records";
+const AUDIT_ARCHIVE_FAILURES: &str = "conclave_audit_archive_failures_total";
 const AUDIT_STAYING_BYTES: &str = "conclave_audit_staying_bytes";
 const AUDIT_FULL_IN_SECONDS: &str = "conclave_audit_full_in_seconds";
 const AUDIT_KEPT_SECONDS: &str = "conclave_audit_kept_seconds";

@@ -1,9 +1,9 @@
-//! The background job that writes the audit log to the archive directory, soon after each signed checkpoint.
+//! The background job that writes the audit log to the archive, soon after each signed checkpoint.
 //!
-//! The leader does it. If the leader cannot, because it is sealed or cannot write the directory, another node
+//! The leader does it. If the leader cannot, because it is sealed or cannot write the archive, another node
 //! takes over after a delay. Concurrent runs are harmless.
 
-use crate::operations::OperationError;
+use crate::{metric_definitions, operations::OperationError};
 use conclave_audit::{
     ARCHIVED_DETAIL_PREFIX, Archive, ArchiveProgress, ArchiveSource, AuditExport, Checkpoint,
     CheckpointSignatures, Log, PlainRecord, SignedCheckpoint, Subject, VerifierKeys,
@@ -18,10 +18,11 @@ use conclave_cluster::{
 use conclave_config::Config;
 use conclave_identity::Caller;
 use conclave_jobs::{JobOwner, JobRunner, JobSchedule};
-use conclave_proto::bundle::{Hash, ProvenRecord};
+use conclave_object_storage::Storage;
+use conclave_proto::{backups::StorageFailure, bundle::{Hash, ProvenRecord}};
 use conclave_seal::{Keyring, Sealer};
 use futures::stream;
-use std::{io, sync::Arc, time::Duration};
+use std::{io, sync::{Arc, Mutex, PoisonError}, time::Duration};
 use tokio::{runtime::Handle, task::spawn_blocking, time::Instant};
 
 const LOG_TARGET: &str = "conclave::proofs::archiver";
@@ -35,6 +36,8 @@ pub struct Archiver {
     itself: Caller,
     /// The takeover delay counts from the last progress of any node.
     schedule: JobSchedule,
+    /// The last attempt's failure, and how many entries were archived then.
+    failure: Mutex<Option<(StorageFailure, u64)>>,
 }
 
 /// This node's audit log, as the source of an archive.
@@ -60,14 +63,20 @@ impl JobOwner for Archiver {
 }
 
 impl Archiver {
-    /// Creates the archiver. `None`: no archive is configured.
+    /// Creates the archiver. `None`: no archive is configured, or its settings are invalid, which the checks at startup
+    /// rule out.
     pub fn new(cluster: Cluster, sealer: Arc<Sealer>, config: &Config) -> Option<Arc<Self>> {
-        let folder = config.audit.archive.clone()?;
+        let address = config.audit.archive.as_deref()?;
+        let storage = Storage::from_setting("audit.archive", address, &config.aws, &config.s3);
+        let storage = storage
+            .inspect_err(|error| tracing::error!(target: LOG_TARGET, %error, "the audit log will not be archived"))
+            .ok()?;
         let two_checkpoints = 2 * Duration::from_millis(config.audit.checkpoint_every_ms);
         Some(Arc::new(Self {
             cluster,
             sealer,
-            archive: Archive::new(folder, false),
+            archive: Archive::in_storage(storage, false),
+            failure: Mutex::default(),
             node_name: config.node_name.clone(),
             itself: Caller::node_itself(&config.cluster_name, &config.node_name),
             schedule: JobSchedule {
@@ -75,6 +84,31 @@ impl Archiver {
                 takeover_delay: two_checkpoints,
             },
         }))
+    }
+
+    /// The archive that this job writes.
+    pub fn destination(&self) -> &Archive {
+        &self.archive
+    }
+
+    /// Why the last attempt failed, unless some node has archived more since.
+    pub fn failure(&self) -> Option<StorageFailure> {
+        let (failure, archived) = self.failure.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        (self.archived_entries() <= archived).then_some(failure)
+    }
+
+    fn archived_entries(&self) -> u64 {
+        let retention = self.cluster.view().audit_retention_state();
+        retention.unwrap_or_default().unwrap_or_default().archived
+    }
+
+    fn set_failure(&self, message: Option<String>) {
+        let failure = message.map(|message| {
+            metric_definitions::count_archive_failure();
+            let failure = StorageFailure::new(SystemClocks::default().wall_ms(), message);
+            (failure, self.archived_entries())
+        });
+        *self.failure.lock().unwrap_or_else(PoisonError::into_inner) = failure;
     }
 
     /// Archives for as long as the node runs.
@@ -151,7 +185,12 @@ impl Archiver {
             runtime: Handle::current(),
         };
         let archive = self.archive.clone();
-        match spawn_blocking(move || archive.catch_up(&own)).await {
+        let result = spawn_blocking(move || archive.catch_up(&own)).await;
+        self.set_failure(match &result {
+            Ok(archived) => archived.as_ref().err().map(ToString::to_string),
+            Err(error) => Some(error.to_string()),
+        });
+        match result {
             Ok(Ok(ArchiveProgress {
                 missing: Some(missing),
                 ..

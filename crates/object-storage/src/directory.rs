@@ -1,0 +1,130 @@
+//! Lists a directory, and writes files that appear in it only when they are complete and synced.
+
+use super::{FileEntry, Listing};
+use conclave_types::random::random_bytes;
+use std::{
+    fs::{self, DirBuilder, File},
+    io::{self, ErrorKind, Write},
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+const UNFINISHED: &str = "unfinished";
+/// An unfinished file that was not modified for this long belongs to a writer that died.
+const ABANDONED_AFTER: Duration = Duration::from_secs(60 * 60);
+/// A large file is synced in portions. One long sync would delay the Raft log's, if they share a disk.
+const SYNC_EVERY_BYTES: usize = 4 << 20;
+
+/// A file under a temporary name, which is removed on drop.
+pub(super) struct NewFile {
+    file: File,
+    temporary: PathBuf,
+    directory: PathBuf,
+    name: String,
+    unsynced_bytes: usize,
+}
+
+impl NewFile {
+    pub(super) fn begin(directory: &Path, name: &str) -> io::Result<Self> {
+        let unique = u64::from_be_bytes(random_bytes());
+        let temporary = directory.join(format!("{name}-{unique:016x}.{UNFINISHED}"));
+        let mut options = File::options();
+        Ok(Self {
+            file: options.write(true).create_new(true).mode(0o600).open(&temporary)?,
+            temporary,
+            directory: directory.to_owned(),
+            name: name.to_owned(),
+            unsynced_bytes: 0,
+        })
+    }
+
+    pub(super) fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_all(bytes)?;
+        self.unsynced_bytes += bytes.len();
+        if self.unsynced_bytes >= SYNC_EVERY_BYTES {
+            self.unsynced_bytes = 0;
+            self.file.sync_data()?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn read_back(&self) -> io::Result<File> {
+        File::open(&self.temporary)
+    }
+
+    /// Gives the file its name. It is renamed, because not every file system has hard links.
+    pub(super) fn finish(self) -> io::Result<()> {
+        self.file.sync_all()?;
+        fs::rename(&self.temporary, self.directory.join(&self.name))?;
+        sync(&self.directory)
+    }
+
+    /// Gives the file its name, and returns true, only if that name is free.
+    pub(super) fn finish_if_absent(self) -> io::Result<bool> {
+        self.file.sync_all()?;
+        match fs::hard_link(&self.temporary, self.directory.join(&self.name)) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
+            linked => linked.and_then(|()| sync(&self.directory)).map(|()| true),
+        }
+    }
+}
+
+impl Drop for NewFile {
+    fn drop(&mut self) {
+        // If this fails, `remove_abandoned` removes the file later.
+        let _ = fs::remove_file(&self.temporary);
+    }
+}
+
+pub(super) fn list(directory: &Path) -> io::Result<Listing> {
+    let mut listing = Listing::default();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let Ok(name) = entry.file_name().into_string() else {
+            continue;
+        };
+        match fs::metadata(entry.path()) {
+            Ok(found) if found.is_dir() => listing.directories.push(name),
+            Ok(found) => listing.files.push(FileEntry {
+                name,
+                bytes: found.len(),
+            }),
+            // Another writer has just removed it.
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(listing)
+}
+
+/// Creates a directory, but not its parent: a missing parent is often a disk that is not mounted.
+pub(super) fn create(directory: &Path) -> io::Result<()> {
+    match DirBuilder::new().mode(0o700).create(directory) {
+        Err(_) if directory.is_dir() => Ok(()),
+        created => created.and_then(|()| sync(&directory.join(".."))),
+    }
+}
+
+pub(super) fn sync(directory: &Path) -> io::Result<()> {
+    File::open(directory)?.sync_all()
+}
+
+pub(super) fn remove_abandoned(directory: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        if path.extension().is_none_or(|extension| extension != UNFINISHED) {
+            continue;
+        }
+        let removed = match fs::metadata(&path).and_then(|file| file.modified()) {
+            Ok(modified) if modified.elapsed().is_ok_and(|age| age > ABANDONED_AFTER) => fs::remove_file(&path),
+            looked => looked.map(drop),
+        };
+        match removed {
+            // Another writer removed or finished it.
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            removed => removed?,
+        }
+    }
+    Ok(())
+}
