@@ -29,6 +29,7 @@ pub use runtime_file::RuntimeFile;
 use crate::{backends::BACKENDS, router::router_with};
 use conclave_api::{AppState, FailedAuthLimiter, MetricsRenderer, ReloadErrors};
 use conclave_audit_search::AuditSearch;
+use conclave_backup::ScheduledBackups;
 use conclave_cluster::{
     command::AuditRetention,
     node::{Cluster, ClusterOptions, RejoinPolicy, StartError},
@@ -231,9 +232,13 @@ impl Node {
         );
         operations.track_usage(usage.clone());
         tokio::spawn(Cosigner::new(cluster.clone(), sealer.clone(), &config).run());
-        if let Some(archiver) = Archiver::new(cluster.clone(), sealer.clone(), &config) {
-            tokio::spawn(archiver.run());
+        let archiver = Archiver::new(cluster.clone(), sealer.clone(), &config);
+        if let Some(archiver) = &archiver {
+            tokio::spawn(archiver.clone().run());
         }
+        let archive = archiver.as_ref().map(|archiver| archiver.destination().clone());
+        let backups = ScheduledBackups::new(cluster.clone(), sealer.clone(), operations.clone(), archiver, &config)
+            .map_err(|error| RunError::Start(error.to_string()))?;
         let grants = Arc::new(ConfiguredGrants::new(config.grants.read_table()));
         let development = DevelopmentMode::from_config(&config);
         if development.is_allowed() {
@@ -311,10 +316,11 @@ impl Node {
             Box::new(move |home, text, deadline| {
                 Box::pin(audited_entity_ids(entities.clone(), home, text, deadline))
             }),
-            config.audit.archive.clone(),
+            archive,
         );
         let app = Arc::new(AppState {
             audit_search: Arc::new(audit_search),
+            backups,
             leases,
             devices,
             mounts,
@@ -372,6 +378,7 @@ impl Node {
         if config.console.enabled {
             listeners.spawn(conclave_api_native::run_sampler(app.clone()));
         }
+        listeners.spawn(app.backups.clone().run(stop.clone()));
         listeners.close();
         // Not cancelled by `stop`, because the node may remain the leader during shutdown.
         tokio::spawn(audit_events::record_membership(app.clone()));

@@ -10,17 +10,20 @@
 //! | `format` | the file format |
 //! | `writer` | streams a state as a backup |
 //! | `reader` | reads and verifies an untrusted backup |
+//! | `secret_rows` | picks one version of one secret out of a backup |
 
 mod format;
 #[cfg(test)]
 mod fuzz;
 mod reader;
+mod secret_rows;
 #[cfg(test)]
 mod tests;
 mod writer;
 
 pub use format::Header;
-pub use reader::{BackupError, Contents, parse_header, verify};
+pub use reader::{BackupError, Contents, extract, parse_header, verify};
+pub use secret_rows::SecretRows;
 pub use writer::Backup;
 
 pub(crate) use format::Pair;

@@ -1,12 +1,15 @@
 //! Reads and verifies a backup as untrusted input: a length is used only after its checksum passed, and
 //! memory is allocated only as bytes arrive.
 
-use super::format::{Header, LENGTH_BYTES, Pair, Part, TITLE};
+use super::{
+    SecretRows,
+    format::{Header, LENGTH_BYTES, Pair, Part, TITLE},
+};
 use crate::{
     apply::NEWEST_STATE_MACHINE_VERSION,
     audit::SavedRoots,
-    model::{Ciphertext, NameKey, SecretId, SecretRecord},
-    state::{Digest as StateDigest, META_KEY, Meta, NameKeyRow, StoredValue, Table, keys},
+    model::{Ciphertext, NameKey, Version},
+    state::{Digest as StateDigest, META_KEY, Meta, Table},
 };
 use conclave_raft::{
     codec::{self, RECORD_LIMIT_BYTES},
@@ -63,6 +66,27 @@ pub fn verify(source: impl Read, tell: impl FnMut(&Header, u64)) -> Result<Conte
     read(source, |_| Ok(()), tell)
 }
 
+/// Like [`verify`], and also returns the rows of one version of the secret at `place`. `None` selects the active one.
+///
+/// # Errors
+/// See [`BackupError`].
+pub fn extract(
+    source: impl Read,
+    (place, version): (NameKey, Option<Version>),
+    tell: impl FnMut(&Header, u64),
+) -> Result<(Contents, SecretRows), BackupError> {
+    let mut rows = SecretRows {
+        version,
+        ..SecretRows::default()
+    };
+    let take = |pairs: &[Pair]| {
+        let observed = pairs.iter().try_for_each(|pair| rows.observe(place, pair));
+        observed.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))
+    };
+    let contents = read(source, take, tell)?;
+    Ok((contents, rows))
+}
+
 /// Like [`verify`], but passes the pairs to `take`. The caller must discard them if this returns an error.
 pub(crate) fn read(
     source: impl Read,
@@ -113,38 +137,7 @@ struct PairValidator {
     last: Option<Pair>,
     meta: Option<Meta>,
     roots: Option<SavedRoots>,
-    keyring: KeyringRows,
-}
-
-/// Follows the keyring's name key to its secret and then to that secret's active value. The tables come in
-/// this order.
-#[derive(Default)]
-struct KeyringRows {
-    secret: Option<SecretId>,
-    value_key: Option<Vec<u8>>,
-    value: Option<Ciphertext>,
-}
-
-impl KeyringRows {
-    fn observe(&mut self, pair: &Pair) -> Result<(), BackupError> {
-        match (pair.table, self.secret) {
-            (Table::Place, _) if pair.key[..] == NameKey::KEYRING.to_key()[..] => {
-                self.secret = NameKeyRow::decode(&pair.value)
-                    .map_err(decode_error)?
-                    .record
-                    .secret;
-            }
-            (Table::Secret, Some(secret)) if pair.key[..] == secret.0[..] => {
-                let record: SecretRecord = decode(pair)?;
-                self.value_key = record.active.map(|active| keys::version_key(secret, active));
-            }
-            (Table::Value, _) if self.value_key.as_deref() == Some(&pair.key[..]) => {
-                self.value = Some(decode::<StoredValue>(pair)?.sealed);
-            }
-            _ => {}
-        }
-        Ok(())
-    }
+    keyring: SecretRows,
 }
 
 impl PairValidator {
@@ -163,7 +156,9 @@ impl PairValidator {
         } else if pair.table == Table::AuditRoots && pair.key[..] == header.position.index.to_be_bytes() {
             self.roots = Some(decode(pair)?);
         }
-        self.keyring.observe(pair)?;
+        self.keyring
+            .observe(NameKey::KEYRING, pair)
+            .map_err(decode_error)?;
         self.last = Some(pair.clone());
         Ok(())
     }

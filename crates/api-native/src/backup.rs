@@ -1,11 +1,23 @@
-//! The backup handler. It streams the whole state as one file, requires `operate`, and is audited.
+//! The handlers that stream the whole state as one file, and report on scheduled backups. Both require `operate` and are
+//! audited.
 
-use super::{call::Call, errors::NativeError};
+use super::{
+    call::{Call, Json, PartitionTolerantCall},
+    errors::NativeError,
+};
 use conclave_api::ApiResponse;
+use conclave_proto::backups::BackupStatus;
 
 pub(super) async fn download(call: Call) -> Result<ApiResponse, NativeError> {
     let app = &call.app;
     let open = app.streams.open(&call.caller.principal)?;
     let backup = app.operations.backup(&call.caller, app.deadline()).await?;
     Ok(ApiResponse::file(backup, open))
+}
+
+pub(super) async fn status(
+    PartitionTolerantCall(call): PartitionTolerantCall,
+) -> Result<Json<BackupStatus>, NativeError> {
+    call.app.operator.look_at_status(&call.caller).await?;
+    Ok(Json(call.app.backups.status()))
 }

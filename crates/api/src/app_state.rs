@@ -2,6 +2,7 @@
 
 use super::{FailedAuthLimiter, MetricsRenderer, token_auth::TokenAuthenticator};
 use conclave_audit_search::AuditSearch;
+use conclave_backup::ScheduledBackups;
 use conclave_cluster::node::Cluster;
 use conclave_config::{ConsoleSection, LimitsSection, ScalewaySection};
 use conclave_identity::{Authenticator, CrudSettings, Revocations};
@@ -37,6 +38,8 @@ pub struct AppState {
     pub streams: Arc<Streams>,
     /// Searches of the audit log and its archive.
     pub audit_search: Arc<AuditSearch>,
+    /// Scheduled backups, for their status.
+    pub backups: Arc<ScheduledBackups>,
     /// The cluster node, for its status and read barriers.
     pub cluster: Cluster,
     /// The seal and the keyring.

@@ -152,9 +152,13 @@ fn peek_all(files: &[Storage], readers: usize) -> Vec<io::Result<Bundle>> {
     }
     thread::scope(|scope| {
         let portions = files.chunks(files.len().div_ceil(readers));
-        let threads: Vec<_> = portions.map(|portion| scope.spawn(move || peek(portion))).collect();
+        let threads: Vec<_> = portions
+            .map(|portion| scope.spawn(move || peek(portion)))
+            .collect();
         let join = |thread: thread::ScopedJoinHandle<'_, _>| {
-            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            thread
+                .join()
+                .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         };
         threads.into_iter().flat_map(join).collect()
     })

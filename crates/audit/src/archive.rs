@@ -196,7 +196,11 @@ impl Archive {
             })
         };
         let files = self.storage.list()?.files;
-        Ok(files.into_iter().map(|file| file.name).filter(is_bundle).collect())
+        Ok(files
+            .into_iter()
+            .map(|file| file.name)
+            .filter(is_bundle)
+            .collect())
     }
 
     /// Writes the next bundle and reports it to the cluster. Returns `None` if another writer was faster. The

@@ -160,7 +160,10 @@ pub fn root_from_bundles(bundles: &[PathBuf], size: u64) -> Result<Option<[u8; H
 }
 
 /// Like [`root_from_bundles`], for files that may be in a bucket.
-pub fn root_from_stored_bundles(bundles: &[Storage], size: u64) -> Result<Option<[u8; HASH_BYTES]>, VerifyError> {
+pub fn root_from_stored_bundles(
+    bundles: &[Storage],
+    size: u64,
+) -> Result<Option<[u8; HASH_BYTES]>, VerifyError> {
     let mut tree = IncrementalTree::default();
     for bundle in bundles {
         if tree.size() == size {

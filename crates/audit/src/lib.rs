@@ -73,7 +73,10 @@ pub use archive::{
     ARCHIVED_DETAIL_PREFIX, Archive, ArchiveError, ArchiveProgress, ArchiveSource, SignedCheckpoint,
 };
 pub use audited_names::AuditedNames;
-pub use bundle_file::{BundleLine, BundleReader, BundleWriter, root_from_bundles, root_from_stored_bundles, verify_bundles, verify_bundles_in};
+pub use bundle_file::{
+    BundleLine, BundleReader, BundleWriter, root_from_bundles, root_from_stored_bundles, verify_bundles,
+    verify_bundles_in,
+};
 pub use capacity::AuditCapacity;
 pub use checkpoint::{Checkpoint, CheckpointError, CheckpointKey};
 pub use command_binding::ForgeryEvidence;

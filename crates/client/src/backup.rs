@@ -1,11 +1,16 @@
-//! Downloads a backup.
+//! Downloads a backup, reports on scheduled backups, and recovers a secret from a backup.
 
 use super::{
-    Client, ClientError,
+    Client, ClientError, Repetition,
     follow::{STREAM_READ_TIMEOUT, connect},
+    store_client::explain_unknown_route,
 };
 use bytes::Bytes;
 use conclave_outbound as outbound;
+use conclave_proto::{
+    backups::{BackupStatus, LocateSecret, RecoverSecret, SecretLocated},
+    store::VersionWritten,
+};
 use reqwest::Response;
 use tokio::time::timeout;
 
@@ -33,6 +38,26 @@ impl Client {
     /// ```
     pub async fn backup(&self) -> Result<Download, ClientError> {
         connect(self, "backup", false).await.map(Download)
+    }
+
+    /// Returns the last scheduled backup, and one node's schedule and failures. Requires `operate`.
+    pub async fn backup_status(&self) -> Result<BackupStatus, ClientError> {
+        let response = self.get_json("backup/status").await;
+        response
+            .map_err(explain_unknown_route)
+            .map_err(ClientError::of_reading)
+    }
+
+    /// The first step of `conclave backup recover`: returns the key under which backups have a secret. Requires `operate`
+    /// and `get`.
+    pub async fn locate_in_backup(&self, request: &LocateSecret) -> Result<SecretLocated, ClientError> {
+        self.read_new_route("backup/locate", request).await
+    }
+
+    /// The second step: writes a version from a backup as a new version. Requires `operate`, `get` and `put`.
+    pub async fn recover_from_backup(&self, request: &RecoverSecret) -> Result<VersionWritten, ClientError> {
+        self.post_new_route("backup/recover", request, Repetition::Harmful)
+            .await
     }
 }
 

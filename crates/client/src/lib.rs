@@ -108,7 +108,7 @@ pub use backup::Download;
 #[doc(inline)]
 pub use conclave_proto::reports;
 #[doc(inline)]
-pub use conclave_proto::{audit_export, audit_search, events, messages, store, views};
+pub use conclave_proto::{audit_export, audit_search, backups, events, messages, store, views};
 pub use error::ClientError;
 pub use follow::{Followed, Follower, Received};
 pub use keyed::{KeyedAnswer, KeyedClient};

@@ -103,7 +103,7 @@ impl Client {
         response.map_err(ClientError::of_reading)
     }
 
-    async fn post_new_route<T: DeserializeOwned>(
+    pub(super) async fn post_new_route<T: DeserializeOwned>(
         &self,
         route: &str,
         request: &impl Serialize,

@@ -35,7 +35,8 @@ impl Address {
         }
         let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
         let is_of_name = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
-        if !bucket.starts_with(|first: char| first.is_ascii_alphanumeric()) || !bucket.bytes().all(is_of_name) {
+        if !bucket.starts_with(|first: char| first.is_ascii_alphanumeric()) || !bucket.bytes().all(is_of_name)
+        {
             return Err(
                 "s3:// must be followed by a bucket's name; the host belongs in s3.endpoint, and keys in [aws]"
                     .to_owned(),
@@ -44,7 +45,9 @@ impl Address {
         let key = key.trim_end_matches('/');
         let is_part = |part: &str| !matches!(part, "" | "." | "..") && !part.contains(char::is_control);
         if key.contains('?') || !(key.is_empty() || key.split('/').all(is_part)) {
-            return Err("the prefix must not contain //, a part . or .., a ? or a control character".to_owned());
+            return Err(
+                "the prefix must not contain //, a part . or .., a ? or a control character".to_owned(),
+            );
         }
         Ok(Self::S3 {
             bucket: bucket.to_owned(),

@@ -84,7 +84,9 @@ impl Bucket {
         };
         let (endpoint, region) = endpoint_and_region(aws, s3)?;
         let timeout = Duration::from_millis(s3.timeout_ms);
-        let http = PreparedClient::new(&endpoint, aws.authority.as_deref(), |client| client.timeout(timeout))?;
+        let http = PreparedClient::new(&endpoint, aws.authority.as_deref(), |client| {
+            client.timeout(timeout)
+        })?;
         let mut builder = AmazonS3Builder::new()
             .with_bucket_name(name)
             .with_region(region)
@@ -146,7 +148,10 @@ impl Bucket {
                 // An empty object has no range.
                 let client = self.client.clone();
                 let object = wait(async move { client.head(&key).await }).ok();
-                (object.filter(|object| object.size == 0).ok_or(error)?, Bytes::new())
+                (
+                    object.filter(|object| object.size == 0).ok_or(error)?,
+                    Bytes::new(),
+                )
             }
         };
         Ok(ObjectReader {
@@ -188,7 +193,8 @@ impl Bucket {
         if self.honors_conditions.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let content = Bytes::from_static(b"Conclave writes this file to test that it cannot be overwritten.\n");
+        let content =
+            Bytes::from_static(b"Conclave writes this file to test that it cannot be overwritten.\n");
         let create = || self.create_if_absent(&join_key(prefix, PROBE_NAME), content.clone());
         // The first write succeeds if the object is new.
         if create()? && create()? {
@@ -258,7 +264,9 @@ impl ObjectReader {
         let range = self.position..end.min(self.object.size);
         let (object, range) = self.bucket.get_range(&self.object.location, range)?;
         if (object.size, &object.e_tag) != (self.object.size, &self.object.e_tag) || range.is_empty() {
-            return Err(io::Error::other("the object was replaced while it was being read"));
+            return Err(io::Error::other(
+                "the object was replaced while it was being read",
+            ));
         }
         (self.range, self.range_start) = (range, self.position);
         Ok(())
@@ -328,7 +336,9 @@ fn endpoint_and_region(aws: &AwsSection, s3: &S3Section) -> Result<(Url, String)
         .or_else(|| from_variable("AWS_ENDPOINT_URL"));
     let (name, endpoint, region) = match (configured, configured_region(aws)?) {
         // Most other services accept any region.
-        (Some((name, endpoint)), region) => (name, endpoint, region.unwrap_or_else(|| "us-east-1".to_owned())),
+        (Some((name, endpoint)), region) => {
+            (name, endpoint, region.unwrap_or_else(|| "us-east-1".to_owned()))
+        }
         (None, Some(region)) => ("aws.region", format!("https://s3.{region}.amazonaws.com"), region),
         (None, None) => {
             return Err(AwsError::Setting(
@@ -354,7 +364,8 @@ fn wait<T: Send + 'static>(
     request: impl Future<Output = object_store::Result<T>> + Send + 'static,
 ) -> io::Result<T> {
     let runtime = RUNTIME.as_ref();
-    let runtime = runtime.map_err(|error| io::Error::other(format!("cannot start the S3 client: {error}")))?;
+    let runtime =
+        runtime.map_err(|error| io::Error::other(format!("cannot start the S3 client: {error}")))?;
     let (sender, receiver) = mpsc::sync_channel(1);
     runtime.spawn(async move {
         let _ = sender.send(request.await.map_err(|error| to_io_error(&error)));
@@ -387,24 +398,43 @@ fn summarize(text: &str) -> String {
     };
     let request = text.split_once("Error performing ").map(|(_, request)| request);
     // Skip headings such as "Error performing list request: Error performing GET".
-    let request = request.map(|request| request.split_once(": Error performing ").map_or(request, |(_, inner)| inner));
+    let request = request.map(|request| {
+        request
+            .split_once(": Error performing ")
+            .map_or(request, |(_, inner)| inner)
+    });
     let url = request.and_then(|request| request.split(' ').nth(1));
     let server = url.and_then(|url| Url::parse(url).ok());
-    let server = server.map_or_else(|| "the server".to_owned(), |url| url.origin().ascii_serialization());
-    let cause = request.and_then(|request| request.split_once(" - ")).map(|(_, cause)| cause);
-    let status = text.split_once("status code: ").and_then(|(_, rest)| rest.split(':').next());
+    let server = server.map_or_else(
+        || "the server".to_owned(),
+        |url| url.origin().ascii_serialization(),
+    );
+    let cause = request
+        .and_then(|request| request.split_once(" - "))
+        .map(|(_, cause)| cause);
+    let status = text
+        .split_once("status code: ")
+        .and_then(|(_, rest)| rest.split(':').next());
     let summary = match (status, cause) {
         (Some(status), _) => {
             let parts = [Some(status), element("Code"), element("Message")];
             let parts: Vec<&str> = parts.into_iter().flatten().collect();
             format!("{server} responded {}", parts.join(": "))
         }
-        (None, _) if text.contains("timed out") => format!("the request to {server} timed out (s3.timeout_ms)"),
-        (None, Some(cause)) => format!("the request to {server} failed: {}", cause.trim_start_matches("HTTP error: ")),
+        (None, _) if text.contains("timed out") => {
+            format!("the request to {server} timed out (s3.timeout_ms)")
+        }
+        (None, Some(cause)) => format!(
+            "the request to {server} failed: {}",
+            cause.trim_start_matches("HTTP error: ")
+        ),
         (None, None) => text.trim_start_matches("Generic S3 error: ").to_owned(),
     };
     let printable = summary.chars().take_while(|character| *character != '<');
-    printable.filter(|character| !character.is_control()).take(CHARACTERS_MAX).collect()
+    printable
+        .filter(|character| !character.is_control())
+        .take(CHARACTERS_MAX)
+        .collect()
 }
 
 #[cfg(test)]
@@ -429,7 +459,10 @@ mod tests {
                 "Generic S3 error: Error performing PUT http://127.0.0.1:9/b/k in 1s - HTTP error: operation timed out",
                 "the request to http://127.0.0.1:9 timed out (s3.timeout_ms)",
             ),
-            ("Generic S3 error: /etc/keys: No such file", "/etc/keys: No such file"),
+            (
+                "Generic S3 error: /etc/keys: No such file",
+                "/etc/keys: No such file",
+            ),
         ] {
             assert_eq!(summarize(text), summary);
         }

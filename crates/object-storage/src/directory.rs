@@ -31,7 +31,11 @@ impl NewFile {
         let temporary = directory.join(format!("{name}-{unique:016x}.{UNFINISHED}"));
         let mut options = File::options();
         Ok(Self {
-            file: options.write(true).create_new(true).mode(0o600).open(&temporary)?,
+            file: options
+                .write(true)
+                .create_new(true)
+                .mode(0o600)
+                .open(&temporary)?,
             temporary,
             directory: directory.to_owned(),
             name: name.to_owned(),
@@ -117,7 +121,9 @@ pub(super) fn remove_abandoned(directory: &Path) -> io::Result<()> {
             continue;
         }
         let removed = match fs::metadata(&path).and_then(|file| file.modified()) {
-            Ok(modified) if modified.elapsed().is_ok_and(|age| age > ABANDONED_AFTER) => fs::remove_file(&path),
+            Ok(modified) if modified.elapsed().is_ok_and(|age| age > ABANDONED_AFTER) => {
+                fs::remove_file(&path)
+            }
             looked => looked.map(drop),
         };
         match removed {

@@ -92,7 +92,8 @@ impl Storage {
 
     /// Like [`Self::new`], for the value of the configuration key `key`.
     pub fn from_setting(key: &str, value: &Path, aws: &AwsSection, s3: &S3Section) -> Result<Self, AwsError> {
-        let address = Address::parse(value).map_err(|reason| AwsError::Setting(format!("{key}: {reason}")))?;
+        let address =
+            Address::parse(value).map_err(|reason| AwsError::Setting(format!("{key}: {reason}")))?;
         Self::new(address, aws, s3)
     }
 
@@ -342,7 +343,10 @@ mod tests {
             assert_eq!(io::read_to_string(draft.read_back().unwrap()).unwrap(), content);
             assert_eq!(draft.create_if_absent().unwrap(), is_created);
         }
-        assert_eq!(io::read_to_string(storage.child("a").open().unwrap()).unwrap(), "first");
+        assert_eq!(
+            io::read_to_string(storage.child("a").open().unwrap()).unwrap(),
+            "first"
+        );
         assert_eq!(names(&storage), ["a"]);
     }
 

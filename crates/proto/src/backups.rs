@@ -1,5 +1,7 @@
 //! Messages about scheduled backups, and about recovering one secret from a backup.
 
+use crate::{messages::Base64Value, store::Location};
+use conclave_types::plaintext::Plaintext;
 use serde::{Deserialize, Serialize};
 
 /// The response of `GET backup/status`.
@@ -10,7 +12,7 @@ pub struct BackupStatus {
     pub schedule: Option<BackupSchedule>,
     /// The newest backup that any node has read back and verified. `None` if there is none, or this node is sealed.
     pub last_success: Option<VerifiedBackup>,
-    /// Whether this node has a schedule, and no backup has succeeded for two intervals.
+    /// Whether this node has a schedule, and no backup has succeeded for two intervals plus the time that they take.
     pub overdue: bool,
     /// The backup that this node is taking.
     pub running: Option<RunningBackup>,
@@ -66,4 +68,61 @@ pub struct RunningBackup {
 pub struct StorageFailure {
     pub time_ms: u64,
     pub message: String,
+}
+
+/// The request of `backup/locate`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct LocateSecret {
+    #[serde(default)]
+    pub location: Location,
+    pub secret: String,
+}
+
+/// The response of `backup/locate`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SecretLocated {
+    /// The 48 bytes under which this cluster's backups have the secret, in hexadecimal.
+    pub name_key: String,
+}
+
+/// The request of `backup/recover`.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct RecoverSecret {
+    #[serde(default)]
+    pub location: Location,
+    pub secret: String,
+    /// The signed note at the end of the backup.
+    pub statement: String,
+    /// The encrypted rows of one version, as `conclave backup recover` extracts them.
+    pub rows: Base64Value,
+    /// Also recover a version that has since been destroyed, has expired or is used up.
+    #[serde(default)]
+    pub force: bool,
+    /// Activate the new version. KV v1 mounts require this.
+    #[serde(default)]
+    pub activate: bool,
+}
+
+impl RecoverSecret {
+    pub fn new(location: Location, secret: &str, statement: String, rows: Vec<u8>) -> Self {
+        Self {
+            location,
+            secret: secret.to_owned(),
+            statement,
+            rows: Base64Value(Plaintext::new(rows)),
+            force: false,
+            activate: false,
+        }
+    }
+}
+
+impl StorageFailure {
+    pub fn new(time_ms: u64, message: String) -> Self {
+        Self { time_ms, message }
+    }
 }

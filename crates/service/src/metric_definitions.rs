@@ -169,6 +169,11 @@ fn describe() {
         "Conflicting audit histories that this node detected, in another node's signature or in its own \
          state"
     );
+    describe_counter!(
+        AUDIT_ARCHIVE_FAILURES,
+        Unit::Count,
+        "Attempts of this node to archive the audit log that failed"
+    );
     describe_gauge!(
         AUDIT_ARCHIVED_RECORDS,
         Unit::Count,
@@ -226,6 +231,7 @@ fn describe() {
         RELOADS,
         RELOAD_ERRORS,
         AUDIT_FORKS,
+        AUDIT_ARCHIVE_FAILURES,
         LEADER_CHANGES,
         ELECTIONS,
     ] {
@@ -303,6 +309,10 @@ pub fn count_reload(succeeded: bool) {
     if !succeeded {
         counter!(RELOAD_ERRORS).increment(1);
     }
+}
+
+pub(crate) fn count_archive_failure() {
+    counter!(AUDIT_ARCHIVE_FAILURES).increment(1);
 }
 
 pub(crate) fn count_audit_fork() {

@@ -8,12 +8,14 @@
 //! | `write` | new versions, and the active version |
 //! | `delete` | deleting, undeleting and destroying |
 //! | `metadata` | editing metadata |
+//! | `recover` | bringing a version back from a backup |
 
 pub(super) mod delete;
 pub(super) mod metadata;
 pub(super) mod mount;
 pub(super) mod read;
 pub(super) mod search;
+pub(super) mod recover;
 pub(super) mod write;
 
 use crate::{audit::invalid_field, call::Json, errors::NativeError};

@@ -19,7 +19,7 @@ use conclave_proto::store::{
 use conclave_service::operations::{CasCondition, NewValue, WriteRules};
 use conclave_types::grants::Action as Right;
 
-const YAML_IS_READ_ONLY: &str = "accepts new values only through the CRUD API";
+pub(super) const YAML_IS_READ_ONLY: &str = "accepts new values only through the CRUD API";
 
 pub(crate) async fn put(call: Call) -> Result<Json<VersionWritten>, NativeError> {
     let request: PutSecret = call.parse_body()?;
@@ -59,7 +59,7 @@ pub(crate) async fn put(call: Call) -> Result<Json<VersionWritten>, NativeError>
 }
 
 /// setec's rules, and outside the default mount also the mount's own settings.
-fn write_rules(kind: MountKind, activate: bool, cas: Option<u32>) -> WriteRules {
+pub(super) fn write_rules(kind: MountKind, activate: bool, cas: Option<u32>) -> WriteRules {
     let mut rules = WriteRules::setec().following(match cas.map(Version::new) {
         None => CasCondition::Anything,
         Some(None) => CasCondition::Nothing,

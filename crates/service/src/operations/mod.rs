@@ -87,8 +87,8 @@ use std::{
 };
 use tokio::{sync::Semaphore, time::Instant};
 pub use write::{
-    ImportProgress, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions, PruneMethod,
-    PruneVerdict, Transfer, source_marker,
+    BackedUpVersion, ImportProgress, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions,
+    PruneMethod, PruneVerdict, RecoveredValue, Transfer, source_marker,
 };
 
 const LOG_TARGET: &str = "conclave::operations";

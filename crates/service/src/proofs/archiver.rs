@@ -19,10 +19,17 @@ use conclave_config::Config;
 use conclave_identity::Caller;
 use conclave_jobs::{JobOwner, JobRunner, JobSchedule};
 use conclave_object_storage::Storage;
-use conclave_proto::{backups::StorageFailure, bundle::{Hash, ProvenRecord}};
+use conclave_proto::{
+    backups::StorageFailure,
+    bundle::{Hash, ProvenRecord},
+};
 use conclave_seal::{Keyring, Sealer};
 use futures::stream;
-use std::{io, sync::{Arc, Mutex, PoisonError}, time::Duration};
+use std::{
+    io,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 use tokio::{runtime::Handle, task::spawn_blocking, time::Instant};
 
 const LOG_TARGET: &str = "conclave::proofs::archiver";
@@ -69,7 +76,9 @@ impl Archiver {
         let address = config.audit.archive.as_deref()?;
         let storage = Storage::from_setting("audit.archive", address, &config.aws, &config.s3);
         let storage = storage
-            .inspect_err(|error| tracing::error!(target: LOG_TARGET, %error, "the audit log will not be archived"))
+            .inspect_err(
+                |error| tracing::error!(target: LOG_TARGET, %error, "the audit log will not be archived"),
+            )
             .ok()?;
         let two_checkpoints = 2 * Duration::from_millis(config.audit.checkpoint_every_ms);
         Some(Arc::new(Self {
@@ -93,7 +102,11 @@ impl Archiver {
 
     /// Why the last attempt failed, unless some node has archived more since.
     pub fn failure(&self) -> Option<StorageFailure> {
-        let (failure, archived) = self.failure.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        let (failure, archived) = self
+            .failure
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()?;
         (self.archived_entries() <= archived).then_some(failure)
     }
 

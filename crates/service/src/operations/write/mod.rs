@@ -4,12 +4,14 @@ mod active_value;
 mod author;
 mod import;
 mod put;
+mod recover;
 mod transfer;
 
 pub use import::{
     ImportProgress, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions, PruneMethod,
     PruneVerdict, source_marker,
 };
+pub use recover::{BackedUpVersion, RecoveredValue};
 pub use transfer::Transfer;
 
 use super::{

@@ -1,0 +1,204 @@
+//! The replicated record of scheduled backups.
+//!
+//! It is stored in an unaudited lease with a fixed ID and no expiry (rule 16), like the usage table. Each write is a
+//! compare-and-swap on the lease's revision. The content is JSON, so that later versions can add fields.
+
+use conclave_cluster::{
+    apply::CHECKED_RETENTION,
+    command::{Command, Grant, Operation, Outcome, Step},
+    model::LeaseId,
+    node::Cluster,
+};
+use conclave_proto::backups::VerifiedBackup;
+use conclave_seal::{DecryptError, Sealer};
+use conclave_service::operations::OperationError;
+use conclave_types::name::NamespacePath;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use tokio::time::Instant;
+
+/// What all nodes know about scheduled backups.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct BackupRecord {
+    /// A restored cluster inherits the lease, but not the backups.
+    cluster_id: String,
+    pub(crate) last_success: Option<VerifiedBackup>,
+    /// The Raft indexes of the newest verified backups, ascending.
+    verified: Vec<u64>,
+    pub(crate) claim: Option<Claim>,
+}
+
+/// A node's notice that it is taking a backup. It only avoids duplicate work: concurrent backups are safe.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Claim {
+    pub(crate) node: String,
+    /// The Raft term in which it was made or renewed.
+    pub(crate) term: u64,
+    pub(crate) until_ms: u64,
+}
+
+/// Reads and writes the record.
+pub(crate) struct RecordStore {
+    pub(crate) cluster: Cluster,
+    pub(crate) sealer: Arc<Sealer>,
+}
+
+/// The kind from which the lease's store is derived.
+const LEASE_KIND: &str = "backup";
+const VERIFIED_MAX: usize = 1024;
+const ATTEMPTS_MAX: usize = 4;
+
+impl BackupRecord {
+    pub(crate) fn add(&mut self, backup: &VerifiedBackup) {
+        if self
+            .last_success
+            .as_ref()
+            .is_none_or(|last| last.entry < backup.entry)
+        {
+            self.last_success = Some(backup.clone());
+        }
+        if let Err(position) = self.verified.binary_search(&backup.entry) {
+            self.verified.insert(position, backup.entry);
+        }
+        self.verified
+            .drain(..self.verified.len().saturating_sub(VERIFIED_MAX));
+    }
+
+    /// Whether the backup with this Raft index was verified. Those that are too old for the list count as verified.
+    pub(crate) fn is_verified(&self, entry: u64) -> bool {
+        match self.verified.binary_search(&entry) {
+            Ok(_) => true,
+            Err(position) => position == 0 && self.verified.len() == VERIFIED_MAX,
+        }
+    }
+}
+
+impl RecordStore {
+    /// The record in this node's applied state, and its revision if it is stored.
+    pub(crate) fn load(&self) -> Result<(BackupRecord, Option<u64>), OperationError> {
+        let keyring = self.sealer.keyring()?;
+        let cluster_id = self
+            .cluster
+            .cluster_id()
+            .ok_or(OperationError::NoMajority)?
+            .to_string();
+        let view = self.cluster.view();
+        let lease = view.lease(lease_id(), view.time_ms())?;
+        let decrypted = lease
+            .as_ref()
+            .map(|lease| keyring.decrypt_lease(lease.lease.0, lease.store, &lease.content));
+        let stored = match decrypted {
+            // This node is about to load a new data key.
+            Some(Err(DecryptError::UnknownTerm(_))) => return Err(OperationError::Changing),
+            Some(Ok(json)) => serde_json::from_slice::<BackupRecord>(&json).ok(),
+            // A corrupt record makes a backup due, which replaces it.
+            Some(Err(_)) | None => None,
+        };
+        let record = stored.filter(|stored| stored.cluster_id == cluster_id);
+        let record = record.unwrap_or(BackupRecord {
+            cluster_id,
+            ..BackupRecord::default()
+        });
+        Ok((record, lease.map(|lease| lease.revision)))
+    }
+
+    /// Changes the current record, unless `change` returns false. Returns whether it did.
+    pub(crate) async fn update(
+        &self,
+        change: &(dyn Fn(&mut BackupRecord) -> bool + Sync),
+        deadline: Instant,
+    ) -> Result<bool, OperationError> {
+        if self.cluster.state_machine_version() < CHECKED_RETENTION {
+            return Err(OperationError::NeedsUpgrade);
+        }
+        let mut error = OperationError::Changing;
+        for _ in 0..ATTEMPTS_MAX {
+            let index = self.cluster.read_barrier(deadline).await?.index;
+            let keyring = self.sealer.keyring_as_of(index, deadline).await?;
+            let (mut record, revision) = self.load()?;
+            if !change(&mut record) {
+                return Ok(false);
+            }
+            let lease = lease_id();
+            let store = keyring.lease_store(LEASE_KIND, &NamespacePath::root());
+            let json = serde_json::to_vec(&record).expect("the record has only strings and numbers");
+            let content = keyring.encrypt_lease(lease.0, store, &json);
+            let operation = match revision {
+                Some(at_revision) => Operation::Refill {
+                    lease,
+                    content,
+                    at_revision,
+                },
+                None => Operation::Grant(Grant {
+                    lease,
+                    store,
+                    handle: keyring.lease_handle(store, &lease.to_string()),
+                    parent: None,
+                    lifetime_ms: None,
+                    last_ms: None,
+                    uses: None,
+                    content,
+                    sealed_at_index: index,
+                }),
+            };
+            let step = Step {
+                preconditions: Vec::new(),
+                operation,
+                audit: None,
+            };
+            let command = Command {
+                guards: Vec::new(),
+                steps: vec![step],
+            };
+            let response = self.cluster.propose(command, deadline).await?;
+            match response.outcome {
+                Outcome::Done(_) => {
+                    // Otherwise this node could find its own claim, or a backup still due.
+                    self.cluster.wait_applied(response.index, deadline).await;
+                    return Ok(true);
+                }
+                Outcome::Refused { refusal, .. } => error = refusal.into(),
+            }
+        }
+        Err(error)
+    }
+}
+
+fn lease_id() -> LeaseId {
+    LeaseId::unaudited(*b"backup/s")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn backup(entry: u64) -> VerifiedBackup {
+        let mut backup = VerifiedBackup::default();
+        backup.entry = entry;
+        backup
+    }
+
+    #[test]
+    fn a_slow_older_backup_does_not_replace_the_last_success() {
+        let mut record = BackupRecord::default();
+        for entry in [20, 10, 20] {
+            record.add(&backup(entry));
+        }
+        assert_eq!(
+            [5, 10, 15, 20].map(|entry| record.is_verified(entry)),
+            [false, true, false, true]
+        );
+        assert_eq!(record.last_success, Some(backup(20)));
+    }
+
+    #[test]
+    fn the_list_is_bounded_and_older_backups_still_count() {
+        let mut record = BackupRecord::default();
+        for number in 0..2 * VERIFIED_MAX as u64 {
+            record.add(&backup(2 * number));
+        }
+        assert_eq!(record.verified.len(), VERIFIED_MAX);
+        assert!(record.is_verified(0) && !record.is_verified(3_001));
+    }
+}

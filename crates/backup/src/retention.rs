@@ -1,0 +1,80 @@
+//! Deletes a cluster's old backups.
+//!
+//! Invariant: a file is deleted only if `keep` newer ones were verified, so the newest verified backup never is. A file
+//! that was never verified does not count, because it may be corrupt.
+
+use crate::catalog::parse_file_name;
+use conclave_object_storage::Storage;
+use std::io;
+
+/// Deletes the files in a cluster's own directory that `keep` verified backups make unnecessary, oldest first. Files with
+/// other names stay.
+pub(crate) fn prune(directory: &Storage, keep: u32, is_verified: &dyn Fn(u64) -> bool) -> io::Result<()> {
+    let files = directory.list()?.files.into_iter();
+    let mut backups: Vec<(u64, String)> = files
+        .filter_map(|file| Some((parse_file_name(&file.name)?.0, file.name)))
+        .collect();
+    backups.sort_unstable();
+    let entries: Vec<u64> = backups.iter().map(|(entry, _)| *entry).collect();
+    let oldest_kept = oldest_kept(&entries, keep, is_verified).unwrap_or(0);
+    for (_, name) in backups.iter().take_while(|(entry, _)| *entry < oldest_kept) {
+        let deleted = directory.child(name).delete();
+        deleted.map_err(|error| io::Error::new(error.kind(), format!("cannot delete {name}: {error}")))?;
+    }
+    Ok(())
+}
+
+/// The Raft index of the oldest backup to keep, among ascending ones. `None`: all are kept.
+fn oldest_kept(entries: &[u64], keep: u32, is_verified: &dyn Fn(u64) -> bool) -> Option<u64> {
+    let mut verified: Vec<u64> = entries
+        .iter()
+        .copied()
+        .filter(|entry| is_verified(*entry))
+        .collect();
+    verified.dedup();
+    verified.into_iter().rev().nth(keep.checked_sub(1)? as usize)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalog::file_name;
+    use proptest::{collection::btree_map, prelude::*};
+    use std::fs;
+
+    #[test]
+    fn unverified_files_neither_count_nor_stay_forever() {
+        let directory = tempfile::tempdir().unwrap();
+        let name = |entry| file_name(entry, 0, "a");
+        for file in [1, 2, 3, 4, 5, 6]
+            .map(name)
+            .into_iter()
+            .chain(["manual.backup".to_owned()])
+        {
+            fs::write(directory.path().join(file), "").unwrap();
+        }
+        let storage = Storage::directory(directory.path().to_owned());
+        prune(&storage, 2, &|entry| [2, 3, 5].contains(&entry)).unwrap();
+        let left: Vec<String> = storage
+            .list()
+            .unwrap()
+            .files
+            .into_iter()
+            .map(|file| file.name)
+            .collect();
+        assert_eq!(
+            left,
+            [name(3), name(4), name(5), name(6), "manual.backup".to_owned()]
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn the_newest_verified_backups_stay(files in btree_map(0..50_u64, any::<bool>(), 0..20), keep in 1..5_u32) {
+            let entries: Vec<u64> = files.keys().copied().collect();
+            let oldest = oldest_kept(&entries, keep, &|entry| files[&entry]).unwrap_or(0);
+            let verified_from = |first: u64| files.range(first..).filter(|(_, is_verified)| **is_verified).count();
+            prop_assert_eq!(verified_from(oldest), verified_from(0).min(keep as usize));
+        }
+    }
+}

@@ -1,0 +1,360 @@
+//! The background job that takes a backup when one is due.
+//!
+//! The leader does it. If the leader cannot, because it is sealed, has no schedule or keeps failing, another node takes over
+//! after a delay. The job belongs to no connection and no term, so it survives a reload and a leadership transfer.
+
+use crate::{
+    LOG_TARGET,
+    catalog::directory_name,
+    metric_definitions as metrics,
+    record::{BackupRecord, Claim, RecordStore},
+    retention,
+    transfer::{Transfer, TransferProgress},
+};
+use conclave_backoff::Backoff;
+use conclave_cluster::{
+    node::Cluster,
+    time::{Clocks, SystemClocks},
+};
+use conclave_config::Config;
+use conclave_jobs::{JobOwner, JobRunner, JobSchedule};
+use conclave_object_storage::{AwsError, Storage};
+use conclave_proto::backups::{BackupSchedule, BackupStatus, RunningBackup, StorageFailure, VerifiedBackup};
+use conclave_seal::Sealer;
+use conclave_service::{
+    operations::{OperationError, Operations},
+    proofs::Archiver,
+};
+use std::{
+    convert::Infallible,
+    io,
+    path::Path,
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering},
+    time::Duration,
+};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
+use tokio_util::sync::CancellationToken;
+
+/// One node's part in scheduled backups. A node without a schedule only reports those of the others.
+pub struct ScheduledBackups {
+    records: RecordStore,
+    operations: Arc<Operations>,
+    archiver: Option<Arc<Archiver>>,
+    node_name: String,
+    settings: Option<Settings>,
+    started_ms: u64,
+    local: Mutex<LocalState>,
+}
+
+/// The `[backup]` section.
+struct Settings {
+    storage: Storage,
+    interval: Duration,
+    keep: Option<u32>,
+    bytes_per_s: u64,
+}
+
+/// What only this node knows.
+#[derive(Default)]
+struct LocalState {
+    /// This node's last backup, in case the cluster could not record it.
+    last_success: Option<VerifiedBackup>,
+    /// The start time and progress of the current backup.
+    running: Option<(u64, Arc<TransferProgress>)>,
+    last_failure: Option<StorageFailure>,
+    retention_failure: Option<StorageFailure>,
+}
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The bounds of the takeover delay, which is otherwise one interval.
+const TAKEOVER_DELAY_MIN: Duration = Duration::from_secs(5);
+const TAKEOVER_DELAY_MAX: Duration = Duration::from_secs(60);
+/// The pause after a failure doubles from the first value up to the second, or to the interval if that is shorter.
+const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5 * 60);
+const CLAIM_RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
+const CLAIM_TTL_MS: u64 = 30_000;
+/// The timeout of one cluster operation.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a stopping node waits for its upload to be aborted.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The slack before a backup counts as overdue, which matters for very short intervals.
+const OVERDUE_SLACK_MS: u64 = 10_000;
+
+impl JobOwner for ScheduledBackups {
+    fn is_unsealed(&self) -> bool {
+        self.records.sealer.is_unsealed()
+    }
+
+    fn is_leader(&self) -> bool {
+        self.records.sealer.is_leader()
+    }
+}
+
+impl ScheduledBackups {
+    /// Creates the job and its metrics. [`Self::status`] also reports the `archiver`'s failures.
+    pub fn new(
+        cluster: Cluster,
+        sealer: Arc<Sealer>,
+        operations: Arc<Operations>,
+        archiver: Option<Arc<Archiver>>,
+        config: &Config,
+    ) -> Result<Arc<Self>, AwsError> {
+        let settings = match &config.backup.to {
+            None => None,
+            Some(to) => Some(Settings {
+                storage: Storage::from_setting("backup.to", to, &config.aws, &config.s3)?,
+                interval: config.backup.interval(),
+                keep: config.backup.keep,
+                bytes_per_s: config.backup.bytes_per_s,
+            }),
+        };
+        metrics::register(settings.as_ref().map(|settings| settings.interval));
+        Ok(Arc::new(Self {
+            records: RecordStore { cluster, sealer },
+            operations,
+            archiver,
+            node_name: config.node_name.clone(),
+            settings,
+            started_ms: now_ms(),
+            local: Mutex::default(),
+        }))
+    }
+
+    /// The schedule, the last success and this node's failures, from its applied state.
+    pub fn status(&self) -> BackupStatus {
+        let record = self.record().ok();
+        let mut status = BackupStatus::default();
+        status.last_success = record.as_ref().and_then(|record| record.last_success.clone());
+        let last = status.last_success.as_ref();
+        let (last_ms, duration_ms) = last.map_or((0, 0), |last| (last.time_ms, last.duration_ms));
+        let since_ms = if last.is_some() { last_ms } else { self.started_ms };
+        if let Some(settings) = &self.settings {
+            let mut schedule = BackupSchedule::default();
+            schedule.to = settings.storage.address().to_string();
+            (schedule.every_ms, schedule.keep) = (settings.interval.as_millis() as u64, settings.keep);
+            // The data is already one duration old when a backup counts, and the next one takes as long.
+            let allowed_ms = 2 * (schedule.every_ms + duration_ms) + OVERDUE_SLACK_MS;
+            status.overdue = record.is_some() && now_ms().saturating_sub(since_ms) > allowed_ms;
+            status.schedule = Some(schedule);
+        }
+        if let Some(archiver) = &self.archiver {
+            status.archive = Some(archiver.destination().storage().address().to_string());
+            status.archive_failure = archiver.failure();
+        }
+        let local = self.local();
+        status.running = local.running.as_ref().map(|(started_ms, progress)| {
+            let mut running = RunningBackup::default();
+            running.started_ms = *started_ms;
+            running.written_bytes = progress.written_bytes.load(Ordering::Relaxed);
+            running.verified_bytes = progress.verified_bytes.load(Ordering::Relaxed);
+            running
+        });
+        let failure = local.last_failure.clone();
+        status.last_failure = failure.filter(|failure| failure.time_ms > last_ms + duration_ms);
+        status.retention_failure = local.retention_failure.clone();
+        status
+    }
+
+    /// Takes backups and updates the metrics until `stop` is cancelled.
+    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let settings = self.settings.as_ref();
+        let interval = settings.map_or(RETRY_PAUSE_MAX, |settings| settings.interval);
+        let schedule = JobSchedule {
+            interval: CHECK_INTERVAL,
+            takeover_delay: interval.clamp(TAKEOVER_DELAY_MIN, TAKEOVER_DELAY_MAX),
+        };
+        let mut runner = JobRunner::new(Arc::downgrade(&self), schedule);
+        let mut backoff = Backoff::new(RETRY_PAUSE_MIN, interval.min(RETRY_PAUSE_MAX));
+        let (mut due_since, mut retry_at) = (None, Instant::now());
+        while let Some(run) = stop.run_until_cancelled(runner.next_run()).await.flatten() {
+            let Ok(record) = self.record() else { continue };
+            if let Some(last) = &record.last_success {
+                metrics::set_last_success(last);
+            }
+            let Some(settings) = settings.filter(|settings| self.is_due(settings, &record)) else {
+                due_since = None;
+                continue;
+            };
+            if !run.is_due(*due_since.get_or_insert_with(Instant::now)) || Instant::now() < retry_at {
+                continue;
+            }
+            let stopped = async {
+                stop.cancelled().await;
+                sleep(ABORT_TIMEOUT).await;
+            };
+            let result = tokio::select! {
+                result = self.attempt(settings, &stop) => result,
+                () = stopped => return,
+            };
+            due_since = None;
+            match result {
+                Ok(()) => backoff.reset(),
+                Err(_) if stop.is_cancelled() => return,
+                Err(error) => {
+                    tracing::error!(target: LOG_TARGET, error, "a scheduled backup failed; will retry");
+                    metrics::count_failure();
+                    self.local().last_failure = Some(StorageFailure::new(now_ms(), error));
+                    retry_at = Instant::now() + backoff.pause();
+                }
+            }
+        }
+    }
+
+    /// The cluster's record, with this node's last backup.
+    fn record(&self) -> Result<BackupRecord, OperationError> {
+        let (mut record, _) = self.records.load()?;
+        if let Some(own) = &self.local().last_success {
+            record.add(own);
+        }
+        Ok(record)
+    }
+
+    /// Whether a backup is due and no other node is taking it.
+    fn is_due(&self, settings: &Settings, record: &BackupRecord) -> bool {
+        let now_ms = now_ms();
+        // After an election, the new leader does not wait for the claim of a node that has probably died.
+        let is_stale = |claim: &Claim| self.is_leader() && claim.term < self.term();
+        let is_claimed = record.claim.as_ref().is_some_and(|claim| {
+            claim.node != self.node_name
+                && (now_ms..=now_ms + 2 * CLAIM_TTL_MS).contains(&claim.until_ms)
+                && !is_stale(claim)
+        });
+        let is_old = record.last_success.as_ref().is_none_or(|last| {
+            let address = settings.storage.address().to_path();
+            let has_moved = last.node == self.node_name && !Path::new(&last.location).starts_with(address);
+            has_moved || u128::from(now_ms.saturating_sub(last.time_ms)) >= settings.interval.as_millis()
+        });
+        is_old && !is_claimed
+    }
+
+    /// Takes one backup, records it and deletes old ones. It does nothing if another node was faster.
+    async fn attempt(&self, settings: &Settings, stop: &CancellationToken) -> Result<(), String> {
+        let directory = self.prepare_directory(settings).await?;
+        let claim = |record: &mut BackupRecord| {
+            let is_due = self.is_due(settings, record);
+            record.claim = Some(self.claim());
+            is_due
+        };
+        // If the claim cannot be stored, a duplicate backup is better than none.
+        if matches!(
+            self.records.update(&claim, Instant::now() + TIMEOUT).await,
+            Ok(false)
+        ) {
+            return Ok(());
+        }
+        let progress = Arc::new(TransferProgress::default());
+        self.local().running = Some((now_ms(), progress.clone()));
+        let transfer = Transfer {
+            directory: directory.clone(),
+            node_name: self.node_name.clone(),
+            bytes_per_s: settings.bytes_per_s,
+            progress,
+            stop: stop.clone(),
+        };
+        let result = tokio::select! {
+            result = self.take(transfer) => result,
+            never = self.renew_claim() => match never {},
+        };
+        if let Ok(backup) = &result {
+            let (location, bytes, duration_ms) = (backup.location.as_str(), backup.bytes, backup.duration_ms);
+            tracing::info!(target: LOG_TARGET, location, bytes, duration_ms, "wrote and verified a scheduled backup");
+            let mut local = self.local();
+            (local.last_success, local.last_failure) = (Some(backup.clone()), None);
+            metrics::set_last_success(backup);
+        }
+        self.local().running = None;
+        let finish = |record: &mut BackupRecord| {
+            record.claim.take_if(|claim| claim.node == self.node_name);
+            if let Ok(backup) = &result {
+                record.add(backup);
+            }
+            true
+        };
+        if let Err(error) = self.records.update(&finish, Instant::now() + TIMEOUT).await {
+            tracing::warn!(target: LOG_TARGET, %error, "failed to tell the other nodes the result of a backup");
+        }
+        result?;
+        self.prune(settings, directory).await;
+        Ok(())
+    }
+
+    /// Returns the cluster's own directory. An unusable destination fails here, before anything is audited.
+    async fn prepare_directory(&self, settings: &Settings) -> Result<Storage, String> {
+        let cluster = &self.records.cluster;
+        let cluster_id = cluster.cluster_id().ok_or("the node belongs to no cluster")?;
+        let storage = settings.storage.clone();
+        let directory = storage.child(&directory_name(cluster.name(), &cluster_id.to_string()));
+        let prepared = spawn_blocking(move || -> io::Result<Storage> {
+            storage.create_directory()?;
+            directory.create_directory()?;
+            directory.remove_abandoned()?;
+            storage.list()?;
+            Ok(directory)
+        });
+        let prepared = prepared.await.unwrap_or_else(|error| Err(error.into()));
+        prepared.map_err(|error| format!("cannot use {}: {error}", settings.storage.address()))
+    }
+
+    async fn take(&self, transfer: Transfer) -> Result<VerifiedBackup, String> {
+        let begun = self.operations.scheduled_backup(Instant::now() + TIMEOUT).await;
+        let (parts, key) = begun.map_err(|error| format!("cannot start a backup: {error}"))?;
+        let transferred = spawn_blocking(move || transfer.run(parts, key)).await;
+        transferred.map_err(|error| format!("the backup was interrupted: {error}"))?
+    }
+
+    async fn renew_claim(&self) -> Infallible {
+        let renew = |record: &mut BackupRecord| {
+            let is_own = record
+                .claim
+                .as_ref()
+                .is_none_or(|claim| claim.node == self.node_name);
+            record.claim = Some(self.claim());
+            is_own
+        };
+        loop {
+            sleep(CLAIM_RENEWAL_INTERVAL).await;
+            if let Err(error) = self.records.update(&renew, Instant::now() + TIMEOUT).await {
+                tracing::debug!(target: LOG_TARGET, %error, "failed to tell the other nodes that a backup is running");
+            }
+        }
+    }
+
+    /// A failure does not fail the backup, because a bucket may forbid deletion on purpose.
+    async fn prune(&self, settings: &Settings, directory: Storage) {
+        let (Some(keep), Ok(record)) = (settings.keep, self.record()) else {
+            return;
+        };
+        let pruned =
+            spawn_blocking(move || retention::prune(&directory, keep, &|entry| record.is_verified(entry)));
+        let pruned = pruned.await.unwrap_or_else(|error| Err(error.into()));
+        self.local().retention_failure = pruned.err().map(|error| {
+            tracing::warn!(target: LOG_TARGET, %error, "failed to delete old backups");
+            metrics::count_retention_failure();
+            StorageFailure::new(now_ms(), error.to_string())
+        });
+    }
+
+    fn claim(&self) -> Claim {
+        Claim {
+            node: self.node_name.clone(),
+            term: self.term(),
+            until_ms: now_ms() + CLAIM_TTL_MS,
+        }
+    }
+
+    fn term(&self) -> u64 {
+        self.records.cluster.status().borrow().raft.term
+    }
+
+    fn local(&self) -> MutexGuard<'_, LocalState> {
+        self.local.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn now_ms() -> u64 {
+    SystemClocks::default().wall_ms()
+}

@@ -1,0 +1,34 @@
+//! Checks the signed statement at the end of a backup.
+
+use conclave_audit::Checkpoint;
+use conclave_cluster::backup::Contents;
+
+/// Checks that the checkpoint at the end of a backup covers this backup and, unless `keys` is empty, that they signed it.
+pub fn check_signature(contents: &Contents, keys: &[String]) -> Result<Checkpoint, String> {
+    let wrong = |error| format!("the backup's checkpoint: {error}");
+    let checkpoint = Checkpoint::read_unverified(&contents.statement).map_err(wrong)?;
+    if !keys.is_empty() {
+        // The node that wrote the backup signed it alone, with the log's key. Node keys sign only audit checkpoints.
+        let of_log = format!("{}+", checkpoint.origin);
+        let keys: Vec<String> = keys
+            .iter()
+            .filter(|key| key.starts_with(&of_log))
+            .cloned()
+            .collect();
+        if keys.is_empty() {
+            return Err(format!(
+                "none of the given keys (--key) belongs to the log {}",
+                checkpoint.origin
+            ));
+        }
+        Checkpoint::open(&contents.statement, &keys).map_err(wrong)?;
+    }
+    if checkpoint.backup != Some(contents.sha256) {
+        return Err("the backup's checkpoint belongs to another backup: the file was altered".to_owned());
+    }
+    let is_its_audit = checkpoint.entry == contents.header.position.index;
+    if !is_its_audit || Some(checkpoint.roots) != contents.roots {
+        return Err("the audit log in the backup does not match the backup's checkpoint".to_owned());
+    }
+    Ok(checkpoint)
+}

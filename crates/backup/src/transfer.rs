@@ -1,0 +1,150 @@
+//! Writes one backup at a limited rate, then reads it back and verifies it. Everything here blocks.
+
+use crate::{LOG_TARGET, catalog::file_name, check_signature};
+use conclave_cluster::backup::{self, BackupError, Header};
+use conclave_object_storage::{Storage, StoredFile};
+use conclave_proto::backups::VerifiedBackup;
+use conclave_service::operations::Backup;
+use std::{
+    io::{self, Read},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    thread,
+    time::{Duration, Instant},
+};
+use tokio_util::sync::CancellationToken;
+
+/// The transfer of one backup.
+pub(crate) struct Transfer {
+    /// The cluster's own directory.
+    pub(crate) directory: Storage,
+    pub(crate) node_name: String,
+    pub(crate) bytes_per_s: u64,
+    pub(crate) progress: Arc<TransferProgress>,
+    pub(crate) stop: CancellationToken,
+}
+
+#[derive(Default)]
+pub(crate) struct TransferProgress {
+    pub(crate) written_bytes: AtomicU64,
+    pub(crate) verified_bytes: AtomicU64,
+}
+
+/// Limits a rate by sleeping, and counts the bytes.
+struct Pacer<'a> {
+    transfer: &'a Transfer,
+    bytes: &'a AtomicU64,
+    /// When the bytes so far are paid for.
+    next: Instant,
+}
+
+struct PacedReader<'a> {
+    file: StoredFile,
+    pacer: Pacer<'a>,
+}
+
+/// At the lowest rate, this takes a quarter of a second. So a stopping node does not wait long.
+const SLICE_BYTES: usize = 16 << 10;
+/// Time that was spent waiting for the storage is made up for only up to this much, so that no long burst follows.
+const CREDIT_MAX: Duration = Duration::from_secs(1);
+
+impl Transfer {
+    /// `key` must have signed the backup. The error names the file.
+    pub(crate) fn run(&self, mut parts: Backup, key: String) -> Result<VerifiedBackup, String> {
+        let started = Instant::now();
+        let first = parts.next().transpose();
+        let first = first
+            .map_err(|error| format!("cannot read the state: {error}"))?
+            .unwrap_or_default();
+        let header = backup::parse_header(&first).ok_or("the backup has no header")?;
+        let name = file_name(header.position.index, header.time_ms, &self.node_name);
+        let file = self.directory.child(&name);
+        let location = file.address().to_string();
+        let written = self.write(&name, &header, &first, parts);
+        written.map_err(|error| format!("cannot write {location}: {error}"))?;
+        let bytes = match self.verify(&file, &header, key) {
+            Ok(bytes) => bytes,
+            // The file may be fine. It does not count, and retention deletes it in time.
+            Err(BackupError::Io(error)) => return Err(format!("cannot read back {location}: {error}")),
+            Err(BackupError::Unsound(reason)) => {
+                if let Err(error) = file.delete() {
+                    tracing::warn!(target: LOG_TARGET, location, %error, "failed to delete a corrupt backup");
+                }
+                return Err(format!("{location} failed verification: {reason}"));
+            }
+        };
+        let mut verified = VerifiedBackup::default();
+        (verified.location, verified.node) = (location, self.node_name.clone());
+        (verified.entry, verified.time_ms, verified.bytes) = (header.position.index, header.time_ms, bytes);
+        verified.duration_ms = started.elapsed().as_millis() as u64;
+        Ok(verified)
+    }
+
+    /// Consumes `rest`, so that the database's snapshot is released before the file is read back.
+    fn write(&self, name: &str, header: &Header, first: &[u8], rest: Backup) -> io::Result<()> {
+        let mut upload = self.directory.begin(name, header.approximate_bytes)?;
+        let mut pacer = Pacer::new(self, &self.progress.written_bytes);
+        let mut write = |part: &[u8]| {
+            part.chunks(SLICE_BYTES).try_for_each(|slice| {
+                upload.write_all(slice)?;
+                pacer.pace(slice.len())
+            })
+        };
+        write(first)?;
+        for part in rest {
+            write(&part?)?;
+        }
+        upload.finish()
+    }
+
+    /// Returns the file's size.
+    fn verify(&self, file: &Storage, header: &Header, key: String) -> Result<u64, BackupError> {
+        let reader = PacedReader {
+            file: file.open()?,
+            pacer: Pacer::new(self, &self.progress.verified_bytes),
+        };
+        let contents = backup::verify(reader, |_, _| {})?;
+        check_signature(&contents, &[key]).map_err(BackupError::Unsound)?;
+        if contents.header != *header {
+            return Err(BackupError::Unsound(
+                "it is not the backup that was written".to_owned(),
+            ));
+        }
+        Ok(contents.bytes)
+    }
+}
+
+impl<'a> Pacer<'a> {
+    fn new(transfer: &'a Transfer, bytes: &'a AtomicU64) -> Self {
+        Self {
+            transfer,
+            bytes,
+            next: Instant::now(),
+        }
+    }
+
+    /// Waits as long as `bytes` take at the rate. Fails if the node is stopping.
+    fn pace(&mut self, bytes: usize) -> io::Result<()> {
+        self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        let now = Instant::now();
+        let earliest = now.checked_sub(CREDIT_MAX).unwrap_or(now);
+        let cost = Duration::from_secs_f64(bytes as f64 / self.transfer.bytes_per_s as f64);
+        self.next = self.next.max(earliest) + cost;
+        thread::sleep(self.next.saturating_duration_since(now));
+        match self.transfer.stop.is_cancelled() {
+            true => Err(io::Error::other("the node is stopping")),
+            false => Ok(()),
+        }
+    }
+}
+
+impl Read for PacedReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = buffer.len().min(SLICE_BYTES);
+        let read = self.file.read(&mut buffer[..length])?;
+        self.pacer.pace(read)?;
+        Ok(read)
+    }
+}
