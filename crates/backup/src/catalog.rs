@@ -9,10 +9,7 @@ use conclave_cluster::backup::{self, Header};
 use conclave_object_storage::Storage;
 use conclave_types::time::saturating_timestamp;
 use jiff::{civil::DateTime, tz::Offset};
-use std::{
-    io::{self, Read},
-    path::Path,
-};
+use std::io::{self, Read};
 
 /// A file that claims to be a backup. Nothing about it is verified.
 #[derive(Clone, Debug)]
@@ -39,11 +36,6 @@ impl FoundBackup {
             && self.cluster_name == header.cluster_name
             && self.cluster_id == header.cluster_id.to_string()
     }
-}
-
-/// Whether a name ends like those of scheduled backups.
-pub fn has_backup_extension(name: &Path) -> bool {
-    name.to_str().is_some_and(|name| name.ends_with(EXTENSION))
 }
 
 /// Finds the backups in `storage` and in its clusters' subdirectories, ordered by cluster and Raft index. Files that end in

@@ -23,8 +23,8 @@ mod schedule;
 mod signature;
 mod transfer;
 
-pub use catalog::{FoundBackup, find_backups, has_backup_extension};
+pub use catalog::{FoundBackup, find_backups};
 pub use schedule::ScheduledBackups;
-pub use signature::check_signature;
+pub use signature::{NO_KEY_OF_LOG, check_signature};
 
 const LOG_TARGET: &str = "conclave::backup";

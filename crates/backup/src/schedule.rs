@@ -169,7 +169,7 @@ impl ScheduledBackups {
         };
         let mut runner = JobRunner::new(Arc::downgrade(&self), schedule);
         let mut backoff = Backoff::new(RETRY_PAUSE_MIN, interval.min(RETRY_PAUSE_MAX));
-        let (mut due_since, mut retry_at) = (None, Instant::now());
+        let (mut due_since, mut not_before) = (None, Instant::now());
         while let Some(run) = stop.run_until_cancelled(runner.next_run()).await.flatten() {
             let Ok(record) = self.record() else { continue };
             if let Some(last) = &record.last_success {
@@ -179,26 +179,32 @@ impl ScheduledBackups {
                 due_since = None;
                 continue;
             };
-            if !run.is_due(*due_since.get_or_insert_with(Instant::now)) || Instant::now() < retry_at {
+            if !run.is_due(*due_since.get_or_insert_with(Instant::now)) || Instant::now() < not_before {
                 continue;
             }
             let stopped = async {
                 stop.cancelled().await;
                 sleep(ABORT_TIMEOUT).await;
             };
+            let started = Instant::now();
             let result = tokio::select! {
                 result = self.attempt(settings, &stop) => result,
                 () = stopped => return,
             };
             due_since = None;
             match result {
-                Ok(()) => backoff.reset(),
+                Ok(false) => {}
+                Ok(true) => {
+                    backoff.reset();
+                    // With a clock that is ahead of the cluster's, the next backup would seem due immediately.
+                    not_before = started + interval;
+                }
                 Err(_) if stop.is_cancelled() => return,
                 Err(error) => {
                     tracing::error!(target: LOG_TARGET, error, "a scheduled backup failed; will retry");
                     metrics::count_failure();
                     self.local().last_failure = Some(StorageFailure::new(now_ms(), error));
-                    retry_at = Instant::now() + backoff.pause();
+                    not_before = Instant::now() + backoff.pause();
                 }
             }
         }
@@ -231,8 +237,8 @@ impl ScheduledBackups {
         is_old && !is_claimed
     }
 
-    /// Takes one backup, records it and deletes old ones. It does nothing if another node was faster.
-    async fn attempt(&self, settings: &Settings, stop: &CancellationToken) -> Result<(), String> {
+    /// Takes one backup, records it and deletes old ones. Returns false if another node was faster.
+    async fn attempt(&self, settings: &Settings, stop: &CancellationToken) -> Result<bool, String> {
         let directory = self.prepare_directory(settings).await?;
         let claim = |record: &mut BackupRecord| {
             let is_due = self.is_due(settings, record);
@@ -240,11 +246,8 @@ impl ScheduledBackups {
             is_due
         };
         // If the claim cannot be stored, a duplicate backup is better than none.
-        if matches!(
-            self.records.update(&claim, Instant::now() + TIMEOUT).await,
-            Ok(false)
-        ) {
-            return Ok(());
+        if matches!(self.records.update(&claim, Instant::now() + TIMEOUT).await, Ok(false)) {
+            return Ok(false);
         }
         let progress = Arc::new(TransferProgress::default());
         self.local().running = Some((now_ms(), progress.clone()));
@@ -279,7 +282,7 @@ impl ScheduledBackups {
         }
         result?;
         self.prune(settings, directory).await;
-        Ok(())
+        Ok(true)
     }
 
     /// Returns the cluster's own directory. An unusable destination fails here, before anything is audited.
@@ -292,7 +295,7 @@ impl ScheduledBackups {
             storage.create_directory()?;
             directory.create_directory()?;
             directory.remove_abandoned()?;
-            storage.list()?;
+            directory.list()?;
             Ok(directory)
         });
         let prepared = prepared.await.unwrap_or_else(|error| Err(error.into()));

@@ -1,21 +1,43 @@
-//! `conclave backup --output FILE` and `conclave backup verify FILE`: downloads a backup, and checks its integrity and
-//! signature.
+//! `conclave backup` and its subcommands. This file downloads a backup, and verifies backups.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `target` | protects the file that a download replaces |
+//! | `storage` | opens a path or an `s3://` address |
+//! | `source` | chooses the backup to read |
+//! | `list` | `backup list` |
+//! | `recover` | `backup recover` |
+//! | `status` | scheduled backups in `status` and `doctor` |
 
+mod list;
+mod recover;
+mod source;
+mod status;
+mod storage;
 mod target;
+
+pub use source::BackupSource;
+pub use status::BackupStatuses;
+pub use storage::{StorageOptions, is_directory, storage_error};
 
 use super::{
     CliError, backup_file,
     connection::Connection,
     new_file::NewFile,
-    output::{Format, Stream},
+    output::{Format, Stream, write_line},
     progress::{Progress, to_mib},
 };
 use bytes::{Buf, Bytes};
 use clap::{Args, Subcommand};
 use conclave_audit::{Checkpoint, format_time_ms};
+use conclave_backup::{FoundBackup, check_signature};
 use conclave_cluster::backup::{self, BackupError, Contents, Header};
-use conclave_seal::{describe_seal_key, seal_key_id_of};
+use conclave_config::is_url;
+use conclave_object_storage::Storage;
+use conclave_seal::{describe_seal_key, seal_key_id_of, seal_slots_of};
 use serde::Serialize;
+use serde_json::json;
+use source::{VerifiedFile, find_of_cluster};
 use std::{
     io::{self, Read, Write},
     path::{Path, PathBuf},
@@ -24,10 +46,11 @@ use std::{
 use target::ReplacedFile;
 use tokio::task::spawn_blocking;
 
-/// Back up the cluster to a file, or verify a backup
+/// Back up the cluster to a file; list or verify backups; recover a secret
 ///
 /// Any node can serve a backup while the cluster is running. A backup contains only ciphertext. Restoring it
-/// requires the seal key, which it does not contain.
+/// requires the seal key, which it does not contain. For scheduled backups, see [backup] in the nodes'
+/// configuration.
 #[derive(Args, Debug)]
 #[command(subcommand_negates_reqs = true)]
 pub struct Backup {
@@ -46,19 +69,21 @@ pub struct Backup {
 
 #[derive(Subcommand, Debug)]
 enum Action {
+    List(list::List),
     Verify(Verify),
+    Recover(Box<recover::Recover>),
 }
 
 /// Verify a backup offline
 ///
-/// Checks that the backup is complete and that no row was changed. Reports any problem and exits with 5.
+/// Checks that the backup is complete and that no row was changed. Given a directory or prefix without --latest, it
+/// checks every backup in it. Reports any problem and exits with 5.
 #[derive(Args, Debug)]
 struct Verify {
-    /// A file from `conclave backup` or `vault operator raft snapshot save`
-    #[arg(value_name = "FILE")]
-    backup: PathBuf,
     #[command(flatten)]
-    signers: Signers,
+    source: BackupSource,
+    #[command(flatten)]
+    storage: StorageOptions,
 }
 
 /// The keys that must have signed a backup.
@@ -73,6 +98,9 @@ pub struct Signers {
 /// The output for `--json`.
 #[derive(Serialize)]
 struct BackupSummary<'c> {
+    /// The file, if it was found in a directory or prefix.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    location: Option<String>,
     cluster_id: String,
     cluster_name: &'c str,
     /// The index and time of the last Raft entry in the backup.
@@ -87,6 +115,8 @@ struct BackupSummary<'c> {
     signed: bool,
     /// The ID of the seal key that a restore needs.
     seal_key_id: Option<String>,
+    /// The seal slots, any of which opens it.
+    seal_slots: Vec<String>,
     /// Whether a file was replaced, and where it was saved if it was not a backup of this cluster.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     replaced: bool,
@@ -101,11 +131,16 @@ impl Backup {
         }
         if self.action.is_some() && self.output.is_some() {
             return Err(CliError::Usage(
-                "`backup verify` writes no file, so it takes no --output".to_owned(),
+                "`backup list`, `verify` and `recover` write no file, so they take no --output".to_owned(),
             ));
         }
         match (self.action, self.output.or(self.file)) {
-            (Some(Action::Verify(verify)), _) => verify_file(&verify.backup, &verify.signers, format),
+            (Some(Action::Verify(verify)), _) => verify.run(format),
+            (Some(Action::List(list)), _) => list.run(format),
+            (Some(Action::Recover(recover)), _) => recover.run(format).await,
+            (None, Some(file)) if is_url(&file) => Err(CliError::Usage(
+                "--output takes a file; the nodes write to S3 themselves if they have a [backup] section".to_owned(),
+            )),
             (None, Some(file)) => download_backup(&file, &self.connection, format).await,
             (None, None) => unreachable!("clap requires one of them"),
         }
@@ -152,7 +187,7 @@ async fn download_backup(file: &Path, connection: &Connection, format: Format) -
             saved.display()
         ));
     }
-    print(&contents, &checkpoint, None, replaced.as_ref(), format, stream)
+    print(&contents, &checkpoint, Origin::Download(replaced), format, stream)
 }
 
 /// How many chunks the download may be ahead of the verifier.
@@ -185,50 +220,81 @@ impl Read for ChunkReader {
     }
 }
 
-fn verify_file(file: &Path, signers: &Signers, format: Format) -> Result<(), CliError> {
-    let opened = backup_file::open(file).map_err(BackupError::from);
-    let contents = opened.and_then(|opened| backup::verify(opened, progress(format, "verifying")));
-    let contents = contents.map_err(|error| backup_error(file, error))?;
-    let checkpoint = signers.check(&contents);
-    let checkpoint = checkpoint.map_err(|reason| backup_error(file, BackupError::Unsound(reason)))?;
-    print(
-        &contents,
-        &checkpoint,
-        Some(!signers.key.is_empty()),
-        None,
-        format,
-        Stream::Output,
-    )
+impl Verify {
+    fn run(&self, format: Format) -> Result<(), CliError> {
+        let source = &self.source;
+        let storage = self.storage.open(&source.backup)?;
+        if !source.is_directory(&storage)? {
+            let verified = read_verified(&storage, None, &source.signers, format);
+            let verified = verified.map_err(|error| backup_error(&source.backup, error))?;
+            self.print(&verified, false, format)
+        } else if source.latest {
+            self.print(&source.find_latest(&storage, None, format)?, true, format)
+        } else {
+            self.verify_all(&storage, format)
+        }
+    }
+
+    fn verify_all(&self, storage: &Storage, format: Format) -> Result<(), CliError> {
+        let found = find_of_cluster(storage, self.source.cluster.as_deref())?;
+        let mut invalid = 0;
+        for backup in &found {
+            let location = backup.file.address().to_string();
+            match self.source.verify_found(backup, format) {
+                Ok(verified) if format == Format::Json => self.print(&verified, true, format)?,
+                Ok(_) => write_line(&format!("ok       {location}"))?,
+                Err(BackupError::Unsound(reason)) => {
+                    invalid += 1;
+                    let line = json!({"location": location, "error": reason});
+                    format.print(&line, || format!("invalid  {location}: {reason}"))?;
+                }
+                // Retention has deleted it since the listing.
+                Err(BackupError::Io(error)) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(backup_error(Path::new(&location), error)),
+            }
+        }
+        if invalid > 0 {
+            let total = found.len();
+            return Err(CliError::Invalid(format!("{invalid} of {total} backups failed verification")));
+        }
+        if self.source.signers.key.is_empty() && format == Format::Text {
+            write_line("the signatures were not verified: pass --key to verify them")?;
+        }
+        Ok(())
+    }
+
+    fn print(&self, verified: &VerifiedFile, shows_location: bool, format: Format) -> Result<(), CliError> {
+        let origin = Origin::File {
+            is_signed: !self.source.signers.key.is_empty(),
+            location: shows_location.then(|| verified.file.address().to_string()),
+        };
+        print(&verified.contents, &verified.checkpoint, origin, format, Stream::Output)
+    }
+}
+
+/// Reads a whole backup and checks its signature. If it was `found` by its name, it must be what the name says.
+fn read_verified(
+    file: &Storage,
+    found: Option<&FoundBackup>,
+    signers: &Signers,
+    format: Format,
+) -> Result<VerifiedFile, BackupError> {
+    let contents = backup::verify(backup_file::open(file)?, progress(format, "verifying"))?;
+    if found.is_some_and(|found| !found.matches(&contents.header)) {
+        return Err(BackupError::Unsound("its name is that of another backup".to_owned()));
+    }
+    Ok(VerifiedFile {
+        file: file.clone(),
+        checkpoint: signers.check(&contents).map_err(BackupError::Unsound)?,
+        contents,
+    })
 }
 
 impl Signers {
     /// Checks that the checkpoint at the end of a backup covers this backup and, if keys were given, that
     /// they signed it.
     pub fn check(&self, contents: &Contents) -> Result<Checkpoint, String> {
-        let wrong = |error| format!("the backup's checkpoint: {error}");
-        let checkpoint = Checkpoint::read_unverified(&contents.statement).map_err(wrong)?;
-        if !self.key.is_empty() {
-            // The node that wrote the backup signed it alone, with the log's key. Node keys sign only audit
-            // checkpoints.
-            let of_log = format!("{}+", checkpoint.origin);
-            let keys = self.key.iter().filter(|key| key.starts_with(&of_log));
-            let keys: Vec<String> = keys.cloned().collect();
-            if keys.is_empty() {
-                return Err(format!(
-                    "none of the given keys (--key) belongs to the log {}",
-                    checkpoint.origin
-                ));
-            }
-            Checkpoint::open(&contents.statement, &keys).map_err(wrong)?;
-        }
-        if checkpoint.backup != Some(contents.sha256) {
-            return Err("the backup's checkpoint belongs to another backup: the file was altered".to_owned());
-        }
-        let is_its_audit = checkpoint.entry == contents.header.position.index;
-        if !is_its_audit || Some(checkpoint.roots) != contents.roots {
-            return Err("the audit log in the backup does not match the backup's checkpoint".to_owned());
-        }
-        Ok(checkpoint)
+        check_signature(contents, &self.key)
     }
 }
 
@@ -260,17 +326,28 @@ pub fn backup_error(file: &Path, error: BackupError) -> CliError {
     }
 }
 
-/// Prints a backup's summary. `is_signed` is `None` for a backup that was just downloaded from the cluster.
+/// Where the backup in a summary came from.
+enum Origin {
+    /// From the cluster, with the file that it replaced.
+    Download(Option<ReplacedFile>),
+    File { is_signed: bool, location: Option<String> },
+}
+
+/// Prints a backup's summary.
 fn print(
     contents: &Contents,
     checkpoint: &Checkpoint,
-    is_signed: Option<bool>,
-    replaced: Option<&ReplacedFile>,
+    origin: Origin,
     format: Format,
     stream: Stream,
 ) -> Result<(), CliError> {
+    let (is_signed, location, replaced) = match &origin {
+        Origin::Download(replaced) => (None, None, replaced.as_ref()),
+        Origin::File { is_signed, location } => (Some(*is_signed), location.clone(), None),
+    };
     let header = &contents.header;
     let described = BackupSummary {
+        location,
         cluster_id: header.cluster_id.to_string(),
         cluster_name: &header.cluster_name,
         entry: header.position.index,
@@ -281,6 +358,7 @@ fn print(
         audit_records: checkpoint.roots.size,
         signed: is_signed == Some(true),
         seal_key_id: contents.keyring.as_ref().and_then(seal_key_id_of),
+        seal_slots: contents.keyring.as_ref().map(seal_slots_of).unwrap_or_default(),
         replaced: replaced.is_some(),
         replaced_saved_as: match replaced {
             Some(ReplacedFile::Preserved(saved)) => Some(saved.display().to_string()),
@@ -299,8 +377,10 @@ fn print(
             Some(ReplacedFile::EarlierBackup { time_ms }) => format!("\nreplaced the backup of {}", format_time_ms(*time_ms)),
             _ => String::new(),
         };
+        let location = described.location.as_ref().map(|location| format!("{location}\n"));
+        let location = location.unwrap_or_default();
         format!(
-            "cluster {:?} ({}) on {}, up to entry {}\n{} rows in {} MiB, and {} audit records\ndigest {}\nseal key {seal_key}{signed}{replaced}",
+            "{location}cluster {:?} ({}) on {}, up to entry {}\n{} rows in {} MiB, and {} audit records\ndigest {}\nseal key {seal_key}{signed}{replaced}",
             described.cluster_name,
             described.cluster_id,
             format_time_ms(described.time_ms),

@@ -2,17 +2,14 @@
 //! snapshot save`. The archive splits the backup into several files of the same name, which this module
 //! concatenates.
 
+use conclave_object_storage::Storage;
 use flate2::read::MultiGzDecoder;
-use std::{
-    fs::File,
-    io::{self, BufRead, BufReader, Read},
-    path::Path,
-};
+use std::io::{self, BufRead, BufReader, Read};
 
 /// Opens a backup in either format.
-pub fn open(path: &Path) -> io::Result<Box<dyn Read>> {
+pub fn open(file: &Storage) -> io::Result<Box<dyn Read>> {
     const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
-    let mut file = BufReader::new(File::open(path)?);
+    let mut file = BufReader::new(file.open()?);
     if file.fill_buf()?.starts_with(&GZIP_MAGIC) {
         Ok(Box::new(TarBackupReader::new(MultiGzDecoder::new(file))))
     } else {
@@ -150,7 +147,7 @@ mod tests {
             .unwrap();
         assert!(made.status.success(), "{made:?}");
         let mut read = Vec::new();
-        open(&folder.path().join("archive"))?.read_to_end(&mut read)?;
+        open(&Storage::directory(folder.path().join("archive")))?.read_to_end(&mut read)?;
         Ok(read)
     }
 

@@ -2,6 +2,7 @@
 
 use super::{
     CliError,
+    backup::StorageOptions,
     output::{Format, write_line},
 };
 use clap::{Args, Subcommand};
@@ -42,12 +43,22 @@ pub struct ConfigOptions {
 impl ConfigOptions {
     /// The overrides from the environment and the flags. Later ones take precedence.
     pub fn overrides(&self) -> Vec<Override> {
-        let variables = std::env::vars_os()
-            .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-        let mut overrides = config::overrides_from_environment(variables);
-        overrides.extend(self.flags.iter().cloned());
-        overrides
+        overrides_with(&self.flags)
     }
+
+    /// The same configuration, for reaching an `s3://` address.
+    pub fn for_storage(&self) -> StorageOptions {
+        StorageOptions::new(self.file.clone(), self.flags.clone())
+    }
+}
+
+/// The overrides from the environment, followed by `flags`.
+pub fn overrides_with(flags: &[Override]) -> Vec<Override> {
+    let variables = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    let mut overrides = config::overrides_from_environment(variables);
+    overrides.extend(flags.iter().cloned());
+    overrides
 }
 
 impl Config {

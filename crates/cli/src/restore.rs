@@ -2,7 +2,7 @@
 
 use super::{
     CliError,
-    backup::{Signers, backup_error, progress},
+    backup::{BackupSource, backup_error, progress},
     backup_file,
     bootstrap::{self, CredentialOptions, CredentialRetention, KeyringAccess},
     config::ConfigOptions,
@@ -13,7 +13,6 @@ use conclave_cluster::{
     backup::{BackupError, Contents},
     state::StateView,
 };
-use std::path::PathBuf;
 
 /// Restore a backup into a new one-node cluster
 ///
@@ -24,11 +23,8 @@ use std::path::PathBuf;
 /// counted credentials and pending logins are always revoked.
 #[derive(Args, Debug)]
 pub struct Restore {
-    /// A file from `conclave backup` or `vault operator raft snapshot save`
-    #[arg(value_name = "FILE")]
-    backup: PathBuf,
     #[command(flatten)]
-    signers: Signers,
+    backup: BackupSource,
     /// Also keep tokens and keys with an expiry. Those that were revoked after the backup become valid again.
     #[arg(long, conflicts_with = "revoke_credentials")]
     keep_credentials: bool,
@@ -40,8 +36,13 @@ pub struct Restore {
 
 impl Restore {
     pub fn run(self, format: Format) -> Result<(), CliError> {
-        let backup =
-            backup_file::open(&self.backup).map_err(|error| backup_error(&self.backup, error.into()))?;
+        let options = self.source.for_storage();
+        let storage = options.open(&self.backup.backup)?;
+        let cluster_name = self.backup.latest.then(|| options.load()).transpose()?;
+        let cluster_name = cluster_name.map(|config| config.cluster_name);
+        let chosen = self.backup.choose(storage, cluster_name.as_deref(), format)?;
+        let path = chosen.file.address().to_path();
+        let backup = backup_file::open(&chosen.file).map_err(|error| backup_error(&path, error.into()))?;
         let shares = self.credentials.unseal_keys()?;
         let Some((founder, configured)) = bootstrap::prepare_bootstrap(&self.source, format)? else {
             return Ok(());
@@ -51,7 +52,7 @@ impl Restore {
         } else {
             CredentialRetention::WithoutExpiry
         });
-        let accept = |contents: &Contents| self.signers.check(contents).map(drop);
+        let accept = |contents: &Contents| self.backup.check(&chosen, contents);
         let mut reviewed = None;
         let review = |view: &StateView| {
             let seal = configured.check(view, shares)?;
@@ -59,7 +60,7 @@ impl Restore {
                 return Err(CliError::Invalid(format!(
                     "{} needs seal key {}, but {reason}. Configure the seal key that the cluster had when the backup \
                      was taken; nothing was changed",
-                    self.backup.display(),
+                    path.display(),
                     seal.required_key_description()
                 )));
             }
@@ -72,7 +73,7 @@ impl Restore {
         let founded = founded.map_err(|error| match error {
             // The error already names its file.
             BackupError::Io(error) => error.into(),
-            unsound @ BackupError::Unsound(_) => backup_error(&self.backup, unsound),
+            unsound @ BackupError::Unsound(_) => backup_error(&path, unsound),
         })??;
         let (seal, counts) = reviewed.expect("a restore is reviewed before it takes effect");
         bootstrap::report(&founded, &seal, &counts, format)

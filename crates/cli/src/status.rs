@@ -2,6 +2,7 @@
 
 use super::{
     CliError,
+    backup::BackupStatuses,
     connection::Connection,
     output::{Format, table},
 };
@@ -35,19 +36,23 @@ impl Status {
             .map(|url| url.as_str().trim_end_matches('/').to_owned())
             .collect();
         let standbys = fetch_standbys(&client, &answers).await;
+        let backups = BackupStatuses::fetch(&client, &answers).await;
         let as_standby = |answer: &Result<NodeStatus, ClientError>| {
             let id = answer.as_ref().ok()?.node_id?;
             standbys.get(id)
         };
         match format {
             Format::Json => {
-                for (address, answer) in addresses.iter().zip(&answers) {
+                for (position, (address, answer)) in addresses.iter().zip(&answers).enumerate() {
                     let mut line = match answer {
                         Ok(status) => json!({"address": address, "status": status}),
                         Err(error) => json!({"address": address, "error": error.to_string()}),
                     };
                     if let Some(standby) = as_standby(answer) {
                         line["standby"] = json!(standby);
+                    }
+                    if let Some(backups) = backups.of_node(position) {
+                        line["backups"] = json!(backups);
                     }
                     format.print(&line, String::new)?;
                 }
@@ -71,6 +76,12 @@ impl Status {
                     for line in super::seal::summarize_slots(&seal, seal.slots.len() > 1) {
                         super::output::write_line(&line)?;
                     }
+                }
+                if let Some(summary) = backups.summary() {
+                    super::output::write_line(&summary)?;
+                }
+                for (address, failure) in backups.failures(&addresses) {
+                    super::output::write_line(&format!("{address}: {failure}"))?;
                 }
                 if let Some(note) = differing_grants(&addresses, &answers) {
                     super::output::write_line(&note)?;

@@ -4,6 +4,7 @@
 //! May depend on `conclave-server`, `conclave-seal-providers` and the crates below them.
 
 mod seal_slots;
+mod storage;
 
 use conclave_config::{
     ClientCaBundle, Config, ConfigError, FILE_LIMIT_BYTES, Override, RootToken, check_ca_separation,
@@ -163,6 +164,7 @@ impl<'a> Checker<'a> {
         self.check_grants(config);
         self.check_crud(config);
         self.check_numbers(config);
+        self.check_storage(config);
         self.check_log(config);
     }
 

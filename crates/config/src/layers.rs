@@ -54,6 +54,11 @@ pub fn load(path: &Path, overrides: &[Override]) -> Result<Config, ConfigError> 
     parse(path, &text::read(path, FILE_LIMIT_BYTES)?, overrides)
 }
 
+/// The defaults with `overrides`, for a command that needs only a few keys. Paths are relative to the working directory.
+pub fn load_without_file(overrides: &[Override]) -> Result<Config, ConfigError> {
+    parse(Path::new(""), "", overrides)
+}
+
 /// The maximum size of a configuration file, which may contain grants.
 pub const FILE_LIMIT_BYTES: u64 = 16 << 20;
 

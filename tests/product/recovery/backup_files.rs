@@ -40,6 +40,7 @@ async fn a_backup_reports_what_it_replaces_and_saves_anything_else() {
     };
     assert_eq!(in_directory("list"), Some(2));
     assert!(!cluster.path().join("list").exists());
-    assert_eq!(in_directory("./list"), Some(0));
-    assert_eq!(in_directory("list"), Some(0));
+    assert_eq!(in_directory("save"), Some(2));
+    assert_eq!(in_directory("./save"), Some(0));
+    assert_eq!(in_directory("save"), Some(0));
 }

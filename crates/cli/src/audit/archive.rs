@@ -1,8 +1,9 @@
-//! `conclave audit archive`: appends the audit log, with proofs, to a directory of consecutive bundles. Nodes
-//! can do the same automatically (`audit.archive`).
+//! `conclave audit archive`: appends the audit log, with proofs, to consecutive bundles in a directory or
+//! bucket. Nodes can do the same automatically (`audit.archive`).
 
 use crate::{
     CliError,
+    backup::StorageOptions,
     connection::Connection,
     output::{Format, print_stderr},
     progress::Progress,
@@ -17,17 +18,17 @@ use conclave_proto::{
     bundle::ProvenRecord,
     messages::{AuditArchived, AuditCheckpointRequest, AuditExportRequest},
 };
-use std::{fs, path::PathBuf, sync::OnceLock, time::Duration};
+use std::{fs, io::ErrorKind, path::PathBuf, sync::OnceLock, time::Duration};
 use tokio::{runtime::Handle, task::spawn_blocking};
 
-/// Archive the audit log to a directory
+/// Archive the audit log to a directory or bucket
 ///
 /// Appends all new entries with their proofs, and tells the cluster, which may then prune them (`conclave
 /// audit limit --at-limit prune-archived`). Check the archive with `conclave audit verify DIR`.
 #[derive(Args, Debug)]
 pub struct Archive {
-    /// The archive directory. Its bundles name callers and secrets but contain no values. All but the newest
-    /// may be moved elsewhere
+    /// The archive directory, or s3://BUCKET/PREFIX. Its bundles name callers and secrets but contain no values.
+    /// All but the newest may be moved elsewhere
     #[arg(value_name = "DIR")]
     folder: PathBuf,
     /// Continue even if another archive is further ahead. From then on, this archive determines what may be
@@ -37,6 +38,8 @@ pub struct Archive {
     /// Keep running, and archive at this interval, such as 10m or 1h
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     every: Option<Duration>,
+    #[command(flatten)]
+    storage: StorageOptions,
     #[command(flatten)]
     connection: Connection,
 }
@@ -52,7 +55,10 @@ struct ClusterAuditSource {
 
 impl Archive {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
-        fs::create_dir_all(&self.folder)?;
+        let storage = self.storage.open(&self.folder)?;
+        if !storage.is_bucket() {
+            fs::create_dir_all(&self.folder)?;
+        }
         let mut may_begin = self.begin;
         loop {
             let cluster = ClusterAuditSource {
@@ -61,7 +67,7 @@ impl Archive {
                 progress: Progress::start(format, "archiving".to_owned()),
                 first_leaf: OnceLock::new(),
             };
-            let archive = audit::Archive::new(self.folder.clone(), may_begin);
+            let archive = audit::Archive::in_storage(storage.clone(), may_begin);
             let archived = spawn_blocking(move || archive.catch_up(&cluster)).await;
             let archived = archived.map_err(|error| CliError::Other(error.to_string()))?;
             if let Ok(ArchiveProgress { missing, .. }) = &archived {
@@ -81,7 +87,7 @@ impl Archive {
             };
             match archived {
                 Ok(_) => {}
-                Err(error) if is_transient(&error) => print_stderr(&format!("conclave: {error}; will retry")),
+                Err(error) if is_transient(&error, storage.is_bucket()) => print_stderr(&format!("conclave: {error}; will retry")),
                 Err(error) => return Err(error.into()),
             }
             tokio::time::sleep(pause).await;
@@ -90,7 +96,10 @@ impl Archive {
 }
 
 /// Whether the error is transient, so that a retry may succeed.
-fn is_transient(error: &ArchiveError<ClientError>) -> bool {
+fn is_transient(error: &ArchiveError<ClientError>, is_bucket: bool) -> bool {
+    if let ArchiveError::File { error, .. } = error {
+        return is_bucket && matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::Other);
+    }
     matches!(
         error,
         ArchiveError::Source(ClientError::Unavailable(_) | ClientError::OutcomeUnknown(_))

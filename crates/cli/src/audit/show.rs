@@ -5,18 +5,19 @@ use super::{
     entry_row::{self, cells, headings, hidden_notice, is_hidden},
     rows::{RowFormat, RowFormatArgs, RowWriter},
 };
-use crate::{CliError, output::Format};
+use crate::{CliError, backup::{StorageOptions, is_directory, storage_error}, output::Format};
 use clap::Args;
 use conclave_audit::{
     Archive, AuditEntry, BundleLine, BundleReader, Checkpoint, PlainRecord, format_time_ms,
 };
+use conclave_object_storage::Storage;
 use conclave_proto::{
     audit_search::AuditSearchEntry,
     bundle::{BundleHeader, ExportReceipt, ProvenRecord},
 };
 use std::{
     fmt::Display,
-    path::{Path, PathBuf},
+    path::PathBuf,
 };
 
 /// Print the entries of an audit export or archive
@@ -25,13 +26,15 @@ use std::{
 /// printed secret by secret, each in the order of the log.
 #[derive(Args, Debug)]
 pub struct Show {
-    /// A file from `conclave audit export`, or a directory from `conclave audit archive`
+    /// A file from `conclave audit export`, or an archive: a directory or s3://BUCKET/PREFIX
     bundle: PathBuf,
     /// Also show internal bookkeeping entries in the table. CSV and JSON always have them
     #[arg(long)]
     all: bool,
     #[command(flatten)]
     rows: RowFormatArgs,
+    #[command(flatten)]
+    storage: StorageOptions,
 }
 
 /// Prints the entries of bundles, and remembers what to say about them.
@@ -51,10 +54,12 @@ struct BundlePrinter {
 impl Show {
     pub fn run(self, format: Format) -> Result<(), CliError> {
         let row_format = self.rows.resolve(format)?;
-        let files = if self.bundle.is_dir() {
-            Archive::new(self.bundle, false).bundles()?
+        let storage = self.storage.open(&self.bundle)?;
+        let files = if is_directory(&storage, &["bundle"])? {
+            let files = Archive::in_storage(storage.clone(), false).bundle_files();
+            files.map_err(|error| storage_error(&storage, &error))?
         } else {
-            vec![self.bundle]
+            vec![storage]
         };
         if files.is_empty() {
             return Err(CliError::Invalid(
@@ -98,9 +103,9 @@ impl Show {
 
 impl BundlePrinter {
     /// Returns false if standard output is closed.
-    fn print_file(&mut self, path: &Path) -> Result<bool, CliError> {
-        let invalid = |error: &dyn Display| CliError::Invalid(format!("{}: {error}", path.display()));
-        let mut reader = BundleReader::open(path).map_err(|error| invalid(&error))?;
+    fn print_file(&mut self, file: &Storage) -> Result<bool, CliError> {
+        let invalid = |error: &dyn Display| CliError::Invalid(format!("{}: {error}", file.address()));
+        let mut reader = BundleReader::new(file.open().map_err(|error| invalid(&error))?);
         let (mut current, mut is_empty) = (None, true);
         while let Some(line) = reader.read().map_err(|error| invalid(&error))? {
             is_empty = false;

@@ -3,21 +3,23 @@
 use super::{NOTE_BYTES_MAX, fault_text::explain};
 use crate::{
     CliError,
+    backup::{StorageOptions, is_directory, storage_error},
     output::{Format, write_line},
     progress::Progress,
 };
 use clap::Args;
 use conclave_audit::{
     Archive, Checkpoint, ExportedSelection, Fault, Mirror, Report, continuation_fault, format_time_ms,
-    root_from_bundles, verify_bundles,
+    VerifyError, root_from_stored_bundles, verify_bundles_in,
 };
 use conclave_files::text;
+use conclave_object_storage::Storage;
 use conclave_proto::bundle::SelectionMatch;
 use serde::Serialize;
 use std::{
     fmt::Display,
     ops::Range,
-    path::{Path, PathBuf},
+    path::PathBuf,
 };
 
 /// Verify an audit export or archive offline
@@ -26,7 +28,7 @@ use std::{
 /// Lists any problems and exits with 5.
 #[derive(Args, Debug)]
 pub struct Verify {
-    /// A file from `conclave audit export`, or a directory from `conclave audit archive`
+    /// A file from `conclave audit export`, or an archive: a directory or s3://BUCKET/PREFIX
     bundle: PathBuf,
     /// The output of `conclave audit key`. A quorum of these nodes must have signed. Keys with the same name
     /// count as one node
@@ -44,6 +46,8 @@ pub struct Verify {
     /// Accept an export by identity, principal or another filter whose result cannot be proven complete
     #[arg(long)]
     allow_partial: bool,
+    #[command(flatten)]
+    storage: StorageOptions,
 }
 
 /// The output for `--json`.
@@ -94,10 +98,11 @@ impl Verify {
             None => None,
         };
         let progress = Progress::start(format, "verifying".to_owned());
-        let mut reports = if self.bundle.is_dir() {
-            vec![self.verify_archive(previous.as_ref(), &progress)?]
+        let storage = self.storage.open(&self.bundle)?;
+        let mut reports = if is_directory(&storage, &["bundle"])? {
+            vec![self.verify_archive(&storage, previous.as_ref(), &progress)?]
         } else {
-            self.verify_file(&self.bundle, previous.as_ref())?
+            self.verify_file(&storage, previous.as_ref())?
         };
         self.apply_options(&mut reports)?;
         drop(progress);
@@ -142,18 +147,29 @@ impl Verify {
         Ok(())
     }
 
-    fn verify_file(&self, file: &Path, previous: Option<&Checkpoint>) -> Result<Vec<Report>, CliError> {
-        let reports = verify_bundles(file, &self.key, previous, self.allow_pruned);
-        reports.map_err(|error| CliError::Invalid(format!("{}: {error}", file.display())))
+    fn verify_file(&self, file: &Storage, previous: Option<&Checkpoint>) -> Result<Vec<Report>, CliError> {
+        let opened = file.open().map_err(VerifyError::from);
+        let reports = opened.and_then(|mut opened| verify_bundles_in(&mut opened, &self.key, previous, self.allow_pruned));
+        reports.map_err(|error| match error {
+            // A failed request says nothing about the bundle.
+            VerifyError::File(error) if file.is_bucket() => storage_error(file, &error),
+            error => CliError::Invalid(format!("{}: {error}", file.address())),
+        })
     }
 
     /// Verifies each bundle in the directory, and that each extends the previous one.
-    fn verify_archive(&self, previous: Option<&Checkpoint>, progress: &Progress) -> Result<Report, CliError> {
-        let bundles = Archive::new(self.bundle.clone(), false).bundles()?;
+    fn verify_archive(
+        &self,
+        storage: &Storage,
+        previous: Option<&Checkpoint>,
+        progress: &Progress,
+    ) -> Result<Report, CliError> {
+        let bundles = Archive::in_storage(storage.clone(), false).bundle_files();
+        let bundles = bundles.map_err(|error| storage_error(storage, &error))?;
         let mut together: Option<Report> = None;
         for (done, bundle) in bundles.iter().enumerate() {
             progress.set_position(done as u64, bundles.len() as u64);
-            progress.set_message(format!("verifying {}", bundle.display()));
+            progress.set_message(format!("verifying {}", bundle.address()));
             let before = together.as_ref().map(|together| &together.checkpoint);
             let mut reports = self.verify_file(bundle, before)?;
             let part = reports
@@ -161,7 +177,7 @@ impl Verify {
                 .filter(|part| part.leaves.is_some() && reports.is_empty());
             let Some(report) = part else {
                 let what = "this bundle is not part of an archive; verify it separately";
-                return Err(CliError::Invalid(format!("{}: {what}", bundle.display())));
+                return Err(CliError::Invalid(format!("{}: {what}", bundle.address())));
             };
             together = Some(match together {
                 Some(before) => before.followed_by(report),
@@ -193,14 +209,14 @@ impl Verify {
 
 /// Returns the problem if an archive does not extend an earlier checkpoint.
 fn find_continuity_problem(
-    bundles: &[PathBuf],
+    bundles: &[Storage],
     now: &Checkpoint,
     previous: &Checkpoint,
 ) -> Result<Option<Fault>, CliError> {
     if let Some(fault) = continuation_fault(now, previous) {
         return Ok(Some(fault));
     }
-    let root = root_from_bundles(bundles, previous.roots.size);
+    let root = root_from_stored_bundles(bundles, previous.roots.size);
     let root = root.map_err(|error| CliError::Invalid(error.to_string()))?;
     Ok(match root {
         Some(root) if root == previous.roots.tree => None,

@@ -2,6 +2,7 @@
 
 use super::super::{CliError, backup_file};
 use conclave_cluster::backup::{self, Header};
+use conclave_object_storage::Storage;
 use std::{
     fs,
     io::{self, Read},
@@ -9,8 +10,8 @@ use std::{
 };
 
 /// Words that a user means as a subcommand, not as the name of a new file.
-const SUBCOMMAND_WORDS: [&str; 12] = [
-    "check", "create", "delete", "info", "inspect", "list", "ls", "restore", "save", "show", "status", "take",
+const SUBCOMMAND_WORDS: [&str; 11] = [
+    "check", "create", "delete", "info", "inspect", "ls", "restore", "save", "show", "status", "take",
 ];
 
 /// More than a backup's header takes.
@@ -24,12 +25,12 @@ pub enum ReplacedFile {
     Preserved(PathBuf),
 }
 
-/// Rejects `conclave backup list` and the like, unless such a file exists.
+/// Rejects `conclave backup save` and the like, unless such a file exists.
 pub fn check_name(file: &Path) -> Result<(), CliError> {
     match file.to_str() {
         Some(word) if SUBCOMMAND_WORDS.contains(&word) && !file.exists() => Err(CliError::Usage(format!(
-            "`conclave backup` has no subcommand {word:?}. Use `conclave backup -o FILE`, `conclave backup verify FILE` \
-             or `conclave restore FILE`. To write a backup to a file of this name, write ./{word}"
+            "`conclave backup` has no subcommand {word:?}. Use `conclave backup -o FILE`, `conclave backup list`, \
+             `conclave backup verify FILE` or `conclave restore FILE`. To write a backup to a file of this name, write ./{word}"
         ))),
         _ => Ok(()),
     }
@@ -66,7 +67,7 @@ pub fn prepare_to_replace(file: &Path, new: &Header) -> io::Result<Option<Replac
 
 fn header_of(file: &Path) -> Option<Header> {
     let mut start = Vec::new();
-    let mut source = backup_file::open(file).ok()?.take(HEADER_BYTES_MAX);
+    let mut source = backup_file::open(&Storage::directory(file.to_owned())).ok()?.take(HEADER_BYTES_MAX);
     source.read_to_end(&mut start).ok()?;
     backup::parse_header(&start)
 }

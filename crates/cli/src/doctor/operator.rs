@@ -6,6 +6,7 @@ use super::{
     report::{Check, Finding, Report},
 };
 use crate::{
+    backup::BackupStatuses,
     standby,
     status::{differing_grants, fetch_standbys, node_warnings, pending_upgrade},
 };
@@ -34,6 +35,7 @@ pub async fn check(client: &Client, probes: &[Probe], report: &mut Report) {
         {
             report.conclude(Finding::skip(Check::Versions, "needs the `operate` permission"));
             report.conclude(Finding::skip(Check::Nodes, "needs the `operate` permission"));
+            report.conclude(Finding::skip(Check::Backups, "needs the `operate` permission"));
         }
         return;
     }
@@ -91,6 +93,7 @@ pub async fn check(client: &Client, probes: &[Probe], report: &mut Report) {
         &responses,
         report,
     );
+    check_backups(&BackupStatuses::fetch(client, &responses).await, &addresses, report);
     if let Some(position) = probes
         .iter()
         .position(|probe| probe.state() == Some(HealthState::Leader))
@@ -145,6 +148,18 @@ fn check_standbys(
                 "Start the standby, and check its disk and the cluster port between the regions.",
             ),
         });
+    }
+}
+
+fn check_backups(backups: &BackupStatuses, addresses: &[String], report: &mut Report) {
+    const ADVICE: &str = "Check the directory or bucket, and the nodes' credentials for it.";
+    match backups.summary() {
+        Some(summary) if backups.is_overdue() => report.add(Finding::warn(Check::Backups, summary, ADVICE)),
+        Some(summary) => report.add(Finding::ok(Check::Backups, summary)),
+        None => report.add(Finding::skip(Check::Backups, "no node has a [backup] section")),
+    }
+    for (address, failure) in backups.failures(addresses) {
+        report.add(Finding::warn(Check::Backups, failure, ADVICE).at(address));
     }
 }
 

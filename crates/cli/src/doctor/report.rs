@@ -23,9 +23,10 @@ pub enum Check {
     Credential,
     Versions,
     Nodes,
+    Backups,
 }
 
-const CHECKS: [(Check, &str); 10] = [
+const CHECKS: [(Check, &str); 11] = [
     (Check::Config, "config"),
     (Check::Dns, "dns"),
     (Check::Connection, "connection"),
@@ -36,6 +37,7 @@ const CHECKS: [(Check, &str); 10] = [
     (Check::Credential, "credential"),
     (Check::Versions, "versions"),
     (Check::Nodes, "nodes"),
+    (Check::Backups, "backups"),
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

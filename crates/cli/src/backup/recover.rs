@@ -1,0 +1,96 @@
+//! `conclave backup recover`: brings one secret back from a backup, into the running cluster.
+
+use super::{backup_error, progress, source::BackupSource, storage::StorageOptions};
+use crate::{
+    CliError, backup_file,
+    connection::Connection,
+    location::{LocationArgs, SecretTarget},
+    output::Format,
+};
+use clap::{Args, value_parser};
+use conclave_audit::format_time_ms;
+use conclave_client::ClientError;
+use conclave_cluster::{
+    backup::{self, BackupError},
+    model::{NameKey, Version},
+};
+use conclave_proto::backups::{LocateSecret, RecoverSecret};
+use conclave_raft::codec;
+use conclave_service::operations::BackedUpVersion;
+use serde_json::json;
+use tokio::task::spawn_blocking;
+
+/// Bring one secret back from a backup
+///
+/// Writes its value from the backup as a new version, which is not activated. The cluster verifies the backup's signature
+/// and decrypts the value, so neither the seal key nor --key is needed. Requires the permissions operate, get and put.
+#[derive(Args, Debug)]
+pub struct Recover {
+    #[command(flatten)]
+    source: BackupSource,
+    /// The secret's name when the backup was taken
+    name: String,
+    #[command(flatten)]
+    location: LocationArgs,
+    /// The version to recover. Default: the one that was active
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    version: Option<u32>,
+    /// Also recover a version that has since been destroyed, has expired or is used up
+    #[arg(long)]
+    force: bool,
+    /// Activate the new version. A KV v1 mount requires this
+    #[arg(long)]
+    activate: bool,
+    #[command(flatten)]
+    storage: StorageOptions,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Recover {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
+        let storage = self.storage.open(&self.source.backup)?;
+        let target = SecretTarget::new(&self.name, &self.location, &self.connection)?;
+        let mut locate = LocateSecret::default();
+        (locate.location, locate.secret) = (target.location.clone(), self.name.clone());
+        let located = target.client.locate_in_backup(&locate).await?;
+        let mut name_key = [0; 48];
+        hex::decode_to_slice(&located.name_key, &mut name_key)
+            .map_err(|_| CliError::Other("the node returned an invalid name key".to_owned()))?;
+
+        let (source, wanted) = (self.source, (NameKey::from_key(name_key), self.version.and_then(Version::new)));
+        let extracted = spawn_blocking(move || -> Result<_, CliError> {
+            let chosen = source.choose(storage, None, format)?;
+            let extract = || -> Result<_, BackupError> {
+                let file = backup_file::open(&chosen.file)?;
+                let (contents, rows) = backup::extract(file, wanted, progress(format, "reading"))?;
+                source.check(&chosen, &contents).map_err(BackupError::Unsound)?;
+                Ok((contents, rows))
+            };
+            extract().map_err(|error| backup_error(&chosen.file.address().to_path(), error))
+        });
+        let (contents, rows) = extracted.await.map_err(|error| CliError::Other(error.to_string()))??;
+        let header = &contents.header;
+        let time = format_time_ms(header.time_ms);
+        let old = BackedUpVersion::from_rows(rows).map_err(|reason| {
+            let cluster = &header.cluster_name;
+            ClientError::NotFound(format!("{target}: {reason} (it is of cluster {cluster:?}, on {time})"))
+        })?;
+
+        let mut request = RecoverSecret::new(target.location.clone(), &self.name, contents.statement.clone(), codec::encode(&old));
+        (request.force, request.activate) = (self.force, self.activate);
+        let written = target.client.recover_from_backup(&request).await?;
+        let (from, version) = (old.version().get(), written.version);
+        let summary = json!({
+            "name": self.name, "version": version, "is_active": written.is_active, "from_version": from,
+            "backup_entry": header.position.index, "backup_time_ms": header.time_ms,
+        });
+        format.print(&summary, || {
+            let recovered = format!("version {from} of {target}, from the backup of {time}, is now version {version}");
+            match written.is_active {
+                true => format!("{recovered}, and active"),
+                false => format!("{recovered}\nit is not active; to activate it: {} {version}", target.command("activate")),
+            }
+        })
+    }
+}

@@ -1,0 +1,76 @@
+//! Fetches and describes the state of scheduled backups and of the audit archive, for `status` and `doctor`.
+
+use super::list::format_size;
+use conclave_audit::format_time_ms;
+use conclave_client::{Client, ClientError};
+use conclave_proto::{backups::BackupStatus, messages::Status};
+use futures::future::join_all;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Each node's status, in the order of the client's addresses. It is empty for a node that does not respond or is too old.
+pub struct BackupStatuses(Vec<BackupStatus>);
+
+impl BackupStatuses {
+    /// Asks the nodes that returned their status.
+    pub async fn fetch(client: &Client, responses: &[Result<Status, ClientError>]) -> Self {
+        let requests = responses.iter().enumerate().map(|(position, response)| async move {
+            let node = client.at(position).with_timeout(client.timeout().min(TIMEOUT));
+            match response {
+                Ok(_) => node.backup_status().await.unwrap_or_default(),
+                Err(_) => BackupStatus::default(),
+            }
+        });
+        Self(join_all(requests).await)
+    }
+
+    /// One node's status, unless there is nothing to report.
+    pub fn of_node(&self, position: usize) -> Option<&BackupStatus> {
+        self.0.get(position).filter(|status| **status != BackupStatus::default())
+    }
+
+    pub fn is_overdue(&self) -> bool {
+        self.0.iter().any(|status| status.overdue)
+    }
+
+    /// A sentence about the last backup. `None` if no node has a schedule.
+    pub fn summary(&self) -> Option<String> {
+        let schedule = self.0.iter().find_map(|status| status.schedule.as_ref())?;
+        let successes = self.0.iter().filter_map(|status| status.last_success.as_ref());
+        let mut text = match successes.max_by_key(|backup| backup.entry) {
+            None => format!("no verified backup yet in {}", schedule.to),
+            Some(last) => format!(
+                "last verified backup: {}, {}, {}",
+                format_time_ms(last.time_ms),
+                format_size(last.bytes),
+                last.location
+            ),
+        };
+        if self.is_overdue() {
+            text = format!("backups are overdue; {text}");
+        }
+        if let Some(running) = self.0.iter().find_map(|status| status.running.as_ref()) {
+            text += &format!("; one is running, with {} written", format_size(running.written_bytes));
+        }
+        Some(text)
+    }
+
+    /// Each failure, with the address of the node that reports it.
+    pub fn failures<'a>(&self, addresses: &'a [String]) -> Vec<(&'a str, String)> {
+        let mut failures = Vec::new();
+        for (address, status) in addresses.iter().zip(&self.0) {
+            for (what, failure) in [
+                ("the backup", &status.last_failure),
+                ("deleting old backups", &status.retention_failure),
+                ("archiving the audit log", &status.archive_failure),
+            ] {
+                failures.extend(failure.as_ref().map(|failure| {
+                    let time = format_time_ms(failure.time_ms);
+                    (address.as_str(), format!("{what} failed at {time}: {}", failure.message))
+                }));
+            }
+        }
+        failures
+    }
+}
