@@ -237,8 +237,14 @@ impl Node {
             tokio::spawn(archiver.clone().run());
         }
         let archive = archiver.as_ref().map(|archiver| archiver.destination().clone());
-        let backups = ScheduledBackups::new(cluster.clone(), sealer.clone(), operations.clone(), archiver, &config)
-            .map_err(|error| RunError::Start(error.to_string()))?;
+        let backups = ScheduledBackups::new(
+            cluster.clone(),
+            sealer.clone(),
+            operations.clone(),
+            archiver,
+            &config,
+        )
+        .map_err(|error| RunError::Start(error.to_string()))?;
         let grants = Arc::new(ConfiguredGrants::new(config.grants.read_table()));
         let development = DevelopmentMode::from_config(&config);
         if development.is_allowed() {

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     apply::NEWEST_STATE_MACHINE_VERSION,
     audit::SavedRoots,
-    model::{Ciphertext, NameKey, Version},
+    model::{Ciphertext, NameKey},
     state::{Digest as StateDigest, META_KEY, Meta, Table},
 };
 use conclave_raft::{
@@ -66,25 +66,14 @@ pub fn verify(source: impl Read, tell: impl FnMut(&Header, u64)) -> Result<Conte
     read(source, |_| Ok(()), tell)
 }
 
-/// Like [`verify`], and also returns the rows of one version of the secret at `place`. `None` selects the active one.
-///
-/// # Errors
-/// See [`BackupError`].
+/// Like [`verify`], and also fills `rows` from the secret at `place`. Discard them if this returns an error.
 pub fn extract(
     source: impl Read,
-    (place, version): (NameKey, Option<Version>),
+    (place, rows): (NameKey, &mut SecretRows),
     tell: impl FnMut(&Header, u64),
-) -> Result<(Contents, SecretRows), BackupError> {
-    let mut rows = SecretRows {
-        version,
-        ..SecretRows::default()
-    };
-    let take = |pairs: &[Pair]| {
-        let observed = pairs.iter().try_for_each(|pair| rows.observe(place, pair));
-        observed.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))
-    };
-    let contents = read(source, take, tell)?;
-    Ok((contents, rows))
+) -> Result<Contents, BackupError> {
+    let mut observe = |pair: &Pair| rows.observe(place, pair).map_err(io::Error::other);
+    read(source, |pairs| pairs.iter().try_for_each(&mut observe), tell)
 }
 
 /// Like [`verify`], but passes the pairs to `take`. The caller must discard them if this returns an error.

@@ -13,7 +13,7 @@ pub struct SecretRows {
     pub secret: Option<SecretId>,
     /// The secret's encrypted name.
     pub name: Option<Ciphertext>,
-    /// The requested number, or that of the active version.
+    /// The number to look for. If it is `None`, it becomes that of the active version.
     pub version: Option<Version>,
     pub record: Option<VersionRecord>,
     pub value: Option<Ciphertext>,

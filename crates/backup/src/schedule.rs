@@ -246,7 +246,10 @@ impl ScheduledBackups {
             is_due
         };
         // If the claim cannot be stored, a duplicate backup is better than none.
-        if matches!(self.records.update(&claim, Instant::now() + TIMEOUT).await, Ok(false)) {
+        if matches!(
+            self.records.update(&claim, Instant::now() + TIMEOUT).await,
+            Ok(false)
+        ) {
             return Ok(false);
         }
         let progress = Arc::new(TransferProgress::default());

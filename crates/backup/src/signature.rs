@@ -19,10 +19,7 @@ pub fn check_signature(contents: &Contents, keys: &[String]) -> Result<Checkpoin
             .cloned()
             .collect();
         if keys.is_empty() {
-            return Err(format!(
-                "{NO_KEY_OF_LOG} {}",
-                checkpoint.origin
-            ));
+            return Err(format!("{NO_KEY_OF_LOG} {}", checkpoint.origin));
         }
         Checkpoint::open(&contents.statement, &keys).map_err(wrong)?;
     }

@@ -139,7 +139,8 @@ impl Backup {
             (Some(Action::List(list)), _) => list.run(format),
             (Some(Action::Recover(recover)), _) => recover.run(format).await,
             (None, Some(file)) if is_url(&file) => Err(CliError::Usage(
-                "--output takes a file; the nodes write to S3 themselves if they have a [backup] section".to_owned(),
+                "--output takes a file; the nodes write to S3 themselves if they have a [backup] section"
+                    .to_owned(),
             )),
             (None, Some(file)) => download_backup(&file, &self.connection, format).await,
             (None, None) => unreachable!("clap requires one of them"),
@@ -255,7 +256,9 @@ impl Verify {
         }
         if invalid > 0 {
             let total = found.len();
-            return Err(CliError::Invalid(format!("{invalid} of {total} backups failed verification")));
+            return Err(CliError::Invalid(format!(
+                "{invalid} of {total} backups failed verification"
+            )));
         }
         if self.source.signers.key.is_empty() && format == Format::Text {
             write_line("the signatures were not verified: pass --key to verify them")?;
@@ -268,7 +271,13 @@ impl Verify {
             is_signed: !self.source.signers.key.is_empty(),
             location: shows_location.then(|| verified.file.address().to_string()),
         };
-        print(&verified.contents, &verified.checkpoint, origin, format, Stream::Output)
+        print(
+            &verified.contents,
+            &verified.checkpoint,
+            origin,
+            format,
+            Stream::Output,
+        )
     }
 }
 
@@ -281,7 +290,9 @@ fn read_verified(
 ) -> Result<VerifiedFile, BackupError> {
     let contents = backup::verify(backup_file::open(file)?, progress(format, "verifying"))?;
     if found.is_some_and(|found| !found.matches(&contents.header)) {
-        return Err(BackupError::Unsound("its name is that of another backup".to_owned()));
+        return Err(BackupError::Unsound(
+            "its name is that of another backup".to_owned(),
+        ));
     }
     Ok(VerifiedFile {
         file: file.clone(),
@@ -330,7 +341,10 @@ pub fn backup_error(file: &Path, error: BackupError) -> CliError {
 enum Origin {
     /// From the cluster, with the file that it replaced.
     Download(Option<ReplacedFile>),
-    File { is_signed: bool, location: Option<String> },
+    File {
+        is_signed: bool,
+        location: Option<String>,
+    },
 }
 
 /// Prints a backup's summary.

@@ -6,11 +6,19 @@ use conclave_object_storage::{Address, AwsError, Storage};
 
 impl Checker<'_> {
     pub(super) fn check_storage(&mut self, config: &Config) {
-        let problems = [config.backup.problems(), config.aws.problems(), config.s3.problems()].concat();
+        let problems = [
+            config.backup.problems(),
+            config.aws.problems(),
+            config.s3.problems(),
+        ]
+        .concat();
         for (key, message) in &problems {
             self.error(key, *message);
         }
-        let settings = [("backup.to", &config.backup.to), ("audit.archive", &config.audit.archive)];
+        let settings = [
+            ("backup.to", &config.backup.to),
+            ("audit.archive", &config.audit.archive),
+        ];
         let [backups, archive] = settings.map(|(key, value)| {
             let address = Address::parse(value.as_deref()?);
             address.map_err(|reason| self.error(key, reason)).ok()
@@ -23,7 +31,9 @@ impl Checker<'_> {
         if let Some(Address::Local(directory)) = &backups {
             if directory.starts_with(&config.data_dir) {
                 self.warning("backup.to", "is in data_dir, and would be lost with the data");
-            } else if !directory.is_dir() && !directory.parent().is_some_and(|parent| parent.join(".").is_dir()) {
+            } else if !directory.is_dir()
+                && !directory.parent().is_some_and(|parent| parent.join(".").is_dir())
+            {
                 let message = format!("neither {} nor its parent is a directory", directory.display());
                 self.warning("backup.to", message);
             }
@@ -31,9 +41,15 @@ impl Checker<'_> {
         if let Some((backups, archive)) = backups.zip(archive) {
             const REASON: &str = "the archive holds names and identities in plaintext";
             if archive.contains(&backups) {
-                self.error("audit.archive", format!("must have its own prefix, without the backups: {REASON}"));
+                self.error(
+                    "audit.archive",
+                    format!("must have its own prefix, without the backups: {REASON}"),
+                );
             } else if backups.contains(&archive) {
-                self.warning("audit.archive", format!("is below backup.to, so whoever reads backups can read it: {REASON}"));
+                self.warning(
+                    "audit.archive",
+                    format!("is below backup.to, so whoever reads backups can read it: {REASON}"),
+                );
             }
         }
     }
@@ -62,7 +78,10 @@ impl Checker<'_> {
             Err(error) => self.warning(key, format!("{error}; requests to S3 will fail")),
         }
         if config.s3.allow_http {
-            self.warning("s3.allow_http", "lets audit bundles and session tokens cross the network unencrypted");
+            self.warning(
+                "s3.allow_http",
+                "lets audit bundles and session tokens cross the network unencrypted",
+            );
         }
     }
 }

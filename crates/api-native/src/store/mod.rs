@@ -14,8 +14,8 @@ pub(super) mod delete;
 pub(super) mod metadata;
 pub(super) mod mount;
 pub(super) mod read;
-pub(super) mod search;
 pub(super) mod recover;
+pub(super) mod search;
 pub(super) mod write;
 
 use crate::{audit::invalid_field, call::Json, errors::NativeError};

@@ -87,7 +87,9 @@ impl Archive {
             };
             match archived {
                 Ok(_) => {}
-                Err(error) if is_transient(&error, storage.is_bucket()) => print_stderr(&format!("conclave: {error}; will retry")),
+                Err(error) if is_transient(&error, storage.is_bucket()) => {
+                    print_stderr(&format!("conclave: {error}; will retry"))
+                }
                 Err(error) => return Err(error.into()),
             }
             tokio::time::sleep(pause).await;

@@ -5,7 +5,11 @@ use super::{
     entry_row::{self, cells, headings, hidden_notice, is_hidden},
     rows::{RowFormat, RowFormatArgs, RowWriter},
 };
-use crate::{CliError, backup::{StorageOptions, is_directory, storage_error}, output::Format};
+use crate::{
+    CliError,
+    backup::{StorageOptions, is_directory, storage_error},
+    output::Format,
+};
 use clap::Args;
 use conclave_audit::{
     Archive, AuditEntry, BundleLine, BundleReader, Checkpoint, PlainRecord, format_time_ms,
@@ -15,10 +19,7 @@ use conclave_proto::{
     audit_search::AuditSearchEntry,
     bundle::{BundleHeader, ExportReceipt, ProvenRecord},
 };
-use std::{
-    fmt::Display,
-    path::PathBuf,
-};
+use std::{fmt::Display, path::PathBuf};
 
 /// Print the entries of an audit export or archive
 ///

@@ -9,18 +9,14 @@ use crate::{
 };
 use clap::Args;
 use conclave_audit::{
-    Archive, Checkpoint, ExportedSelection, Fault, Mirror, Report, continuation_fault, format_time_ms,
-    VerifyError, root_from_stored_bundles, verify_bundles_in,
+    Archive, Checkpoint, ExportedSelection, Fault, Mirror, Report, VerifyError, continuation_fault,
+    format_time_ms, root_from_stored_bundles, verify_bundles_in,
 };
 use conclave_files::text;
 use conclave_object_storage::Storage;
 use conclave_proto::bundle::SelectionMatch;
 use serde::Serialize;
-use std::{
-    fmt::Display,
-    ops::Range,
-    path::PathBuf,
-};
+use std::{fmt::Display, ops::Range, path::PathBuf};
 
 /// Verify an audit export or archive offline
 ///
@@ -149,7 +145,8 @@ impl Verify {
 
     fn verify_file(&self, file: &Storage, previous: Option<&Checkpoint>) -> Result<Vec<Report>, CliError> {
         let opened = file.open().map_err(VerifyError::from);
-        let reports = opened.and_then(|mut opened| verify_bundles_in(&mut opened, &self.key, previous, self.allow_pruned));
+        let reports = opened
+            .and_then(|mut opened| verify_bundles_in(&mut opened, &self.key, previous, self.allow_pruned));
         reports.map_err(|error| match error {
             // A failed request says nothing about the bundle.
             VerifyError::File(error) if file.is_bucket() => storage_error(file, &error),

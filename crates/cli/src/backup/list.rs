@@ -34,7 +34,8 @@ impl List {
             Some(address) => address,
             None => self.storage.load()?.backup.to.ok_or_else(|| {
                 CliError::Usage(
-                    "give a directory or s3://BUCKET/PREFIX, or --config with a file that sets backup.to".to_owned(),
+                    "give a directory or s3://BUCKET/PREFIX, or --config with a file that sets backup.to"
+                        .to_owned(),
                 )
             })?,
         };

@@ -11,7 +11,7 @@ use clap::{Args, value_parser};
 use conclave_audit::format_time_ms;
 use conclave_client::ClientError;
 use conclave_cluster::{
-    backup::{self, BackupError},
+    backup::{self, BackupError, SecretRows},
     model::{NameKey, Version},
 };
 use conclave_proto::backups::{LocateSecret, RecoverSecret};
@@ -58,26 +58,40 @@ impl Recover {
         hex::decode_to_slice(&located.name_key, &mut name_key)
             .map_err(|_| CliError::Other("the node returned an invalid name key".to_owned()))?;
 
-        let (source, wanted) = (self.source, (NameKey::from_key(name_key), self.version.and_then(Version::new)));
+        let (source, place) = (self.source, NameKey::from_key(name_key));
+        let version = self.version.and_then(Version::new);
         let extracted = spawn_blocking(move || -> Result<_, CliError> {
             let chosen = source.choose(storage, None, format)?;
             let extract = || -> Result<_, BackupError> {
                 let file = backup_file::open(&chosen.file)?;
-                let (contents, rows) = backup::extract(file, wanted, progress(format, "reading"))?;
+                let mut rows = SecretRows {
+                    version,
+                    ..SecretRows::default()
+                };
+                let contents = backup::extract(file, (place, &mut rows), progress(format, "reading"))?;
                 source.check(&chosen, &contents).map_err(BackupError::Unsound)?;
                 Ok((contents, rows))
             };
             extract().map_err(|error| backup_error(&chosen.file.address().to_path(), error))
         });
-        let (contents, rows) = extracted.await.map_err(|error| CliError::Other(error.to_string()))??;
+        let (contents, rows) = extracted
+            .await
+            .map_err(|error| CliError::Other(error.to_string()))??;
         let header = &contents.header;
         let time = format_time_ms(header.time_ms);
         let old = BackedUpVersion::from_rows(rows).map_err(|reason| {
             let cluster = &header.cluster_name;
-            ClientError::NotFound(format!("{target}: {reason} (it is of cluster {cluster:?}, on {time})"))
+            ClientError::NotFound(format!(
+                "{target}: {reason} (it is of cluster {cluster:?}, on {time})"
+            ))
         })?;
 
-        let mut request = RecoverSecret::new(target.location.clone(), &self.name, contents.statement.clone(), codec::encode(&old));
+        let mut request = RecoverSecret::new(
+            target.location.clone(),
+            &self.name,
+            contents.statement.clone(),
+            codec::encode(&old),
+        );
         (request.force, request.activate) = (self.force, self.activate);
         let written = target.client.recover_from_backup(&request).await?;
         let (from, version) = (old.version().get(), written.version);
@@ -86,10 +100,14 @@ impl Recover {
             "backup_entry": header.position.index, "backup_time_ms": header.time_ms,
         });
         format.print(&summary, || {
-            let recovered = format!("version {from} of {target}, from the backup of {time}, is now version {version}");
+            let recovered =
+                format!("version {from} of {target}, from the backup of {time}, is now version {version}");
             match written.is_active {
                 true => format!("{recovered}, and active"),
-                false => format!("{recovered}\nit is not active; to activate it: {} {version}", target.command("activate")),
+                false => format!(
+                    "{recovered}\nit is not active; to activate it: {} {version}",
+                    target.command("activate")
+                ),
             }
         })
     }

@@ -87,7 +87,9 @@ impl BackupSource {
     pub fn check(&self, chosen: &ChosenFile, contents: &Contents) -> Result<(), String> {
         self.signers.check(contents)?;
         match chosen.sha256 {
-            Some(sha256) if sha256 != contents.sha256 => Err("it was replaced after it was chosen".to_owned()),
+            Some(sha256) if sha256 != contents.sha256 => {
+                Err("it was replaced after it was chosen".to_owned())
+            }
             _ => Ok(()),
         }
     }
@@ -113,7 +115,8 @@ impl BackupSource {
                     // All files of this cluster ID have the same signer, and there may be thousands.
                     Err(BackupError::Unsound(reason)) if reason.starts_with(NO_KEY_OF_LOG) => {
                         let id = &candidate.cluster_id;
-                        format.print_stderr(&format!("Warning: skipped the backups of cluster {id}: {reason}"));
+                        format
+                            .print_stderr(&format!("Warning: skipped the backups of cluster {id}: {reason}"));
                         break;
                     }
                     Err(BackupError::Unsound(reason)) => {
@@ -127,7 +130,10 @@ impl BackupSource {
             let describe = |verified: &VerifiedFile| {
                 let header = &verified.contents.header;
                 let time = format_time_ms(header.time_ms);
-                format!("{} ({:?}, latest of {time})", header.cluster_id, header.cluster_name)
+                format!(
+                    "{} ({:?}, latest of {time})",
+                    header.cluster_id, header.cluster_name
+                )
             };
             let clusters: Vec<String> = latest.iter().map(describe).collect();
             return Err(CliError::Usage(format!(
@@ -136,7 +142,12 @@ impl BackupSource {
                 clusters.join(", ")
             )));
         }
-        let none = || CliError::Invalid(format!("no backup in {} verifies with these keys", storage.address()));
+        let none = || {
+            CliError::Invalid(format!(
+                "no backup in {} verifies with these keys",
+                storage.address()
+            ))
+        };
         latest.pop().ok_or_else(none)
     }
 
@@ -149,7 +160,8 @@ impl BackupSource {
 /// The backups of the cluster with this name or ID, or of all. It is an error if there are none.
 pub fn find_of_cluster(storage: &Storage, cluster: Option<&str>) -> Result<Vec<FoundBackup>, CliError> {
     let all = find_backups(storage).map_err(|error| storage_error(storage, &error))?;
-    let (found, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|backup| is_of_cluster(backup, cluster));
+    let (found, others): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|backup| is_of_cluster(backup, cluster));
     if !found.is_empty() {
         return Ok(found);
     }
@@ -157,7 +169,9 @@ pub fn find_of_cluster(storage: &Storage, cluster: Option<&str>) -> Result<Vec<F
     names.dedup();
     let address = storage.address();
     let message = match cluster.filter(|_| !names.is_empty()) {
-        Some(cluster) => format!("{address} has no backup of the cluster {cluster:?}, only of {names:?}; see --cluster"),
+        Some(cluster) => {
+            format!("{address} has no backup of the cluster {cluster:?}, only of {names:?}; see --cluster")
+        }
         None => format!("{address} has no backups"),
     };
     Err(ClientError::NotFound(message).into())

@@ -15,19 +15,24 @@ pub struct BackupStatuses(Vec<BackupStatus>);
 impl BackupStatuses {
     /// Asks the nodes that returned their status.
     pub async fn fetch(client: &Client, responses: &[Result<Status, ClientError>]) -> Self {
-        let requests = responses.iter().enumerate().map(|(position, response)| async move {
-            let node = client.at(position).with_timeout(client.timeout().min(TIMEOUT));
-            match response {
-                Ok(_) => node.backup_status().await.unwrap_or_default(),
-                Err(_) => BackupStatus::default(),
-            }
-        });
+        let requests = responses
+            .iter()
+            .enumerate()
+            .map(|(position, response)| async move {
+                let node = client.at(position).with_timeout(client.timeout().min(TIMEOUT));
+                match response {
+                    Ok(_) => node.backup_status().await.unwrap_or_default(),
+                    Err(_) => BackupStatus::default(),
+                }
+            });
         Self(join_all(requests).await)
     }
 
     /// One node's status, unless there is nothing to report.
     pub fn of_node(&self, position: usize) -> Option<&BackupStatus> {
-        self.0.get(position).filter(|status| **status != BackupStatus::default())
+        self.0
+            .get(position)
+            .filter(|status| **status != BackupStatus::default())
     }
 
     pub fn is_overdue(&self) -> bool {
@@ -51,7 +56,10 @@ impl BackupStatuses {
             text = format!("backups are overdue; {text}");
         }
         if let Some(running) = self.0.iter().find_map(|status| status.running.as_ref()) {
-            text += &format!("; one is running, with {} written", format_size(running.written_bytes));
+            text += &format!(
+                "; one is running, with {} written",
+                format_size(running.written_bytes)
+            );
         }
         Some(text)
     }
@@ -67,7 +75,10 @@ impl BackupStatuses {
             ] {
                 failures.extend(failure.as_ref().map(|failure| {
                     let time = format_time_ms(failure.time_ms);
-                    (address.as_str(), format!("{what} failed at {time}: {}", failure.message))
+                    (
+                        address.as_str(),
+                        format!("{what} failed at {time}: {}", failure.message),
+                    )
                 }));
             }
         }

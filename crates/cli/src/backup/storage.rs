@@ -59,7 +59,12 @@ pub fn is_directory(storage: &Storage, extensions: &[&str]) -> Result<bool, CliE
     match storage.address() {
         Address::Local(path) => Ok(path.is_dir()),
         Address::S3 { key, .. } if key.is_empty() => Ok(true),
-        _ if extensions.iter().any(|extension| path.extension().is_some_and(|own| own == *extension)) => Ok(false),
+        _ if extensions
+            .iter()
+            .any(|extension| path.extension().is_some_and(|own| own == *extension)) =>
+        {
+            Ok(false)
+        }
         Address::S3 { .. } => {
             let listing = storage.list().map_err(|error| storage_error(storage, &error))?;
             Ok(!listing.files.is_empty() || !listing.directories.is_empty())

@@ -67,7 +67,9 @@ pub fn prepare_to_replace(file: &Path, new: &Header) -> io::Result<Option<Replac
 
 fn header_of(file: &Path) -> Option<Header> {
     let mut start = Vec::new();
-    let mut source = backup_file::open(&Storage::directory(file.to_owned())).ok()?.take(HEADER_BYTES_MAX);
+    let mut source = backup_file::open(&Storage::directory(file.to_owned()))
+        .ok()?
+        .take(HEADER_BYTES_MAX);
     source.read_to_end(&mut start).ok()?;
     backup::parse_header(&start)
 }

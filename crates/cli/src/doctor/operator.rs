@@ -93,7 +93,11 @@ pub async fn check(client: &Client, probes: &[Probe], report: &mut Report) {
         &responses,
         report,
     );
-    check_backups(&BackupStatuses::fetch(client, &responses).await, &addresses, report);
+    check_backups(
+        &BackupStatuses::fetch(client, &responses).await,
+        &addresses,
+        report,
+    );
     if let Some(position) = probes
         .iter()
         .position(|probe| probe.state() == Some(HealthState::Leader))
