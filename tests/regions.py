@@ -282,7 +282,7 @@ class Region:
         if archive:
             config += f"""
                 s3.endpoint = "http://127.0.0.1:{MOTO_PORT}"
-                backup = {{ to = "s3://{self.name}/backups", every = "1h" }}
+                backup = {{ to = "s3://{self.name}/backups", every = "15s" }}
                 audit.archive = "s3://{self.name}/{archive}"
             """
         Path(f"{node}.toml").write_text(config)

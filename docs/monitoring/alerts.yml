@@ -184,7 +184,7 @@ groups:
       - alert: ConclaveBackupOverdue
         expr: |
           time() - max by (job) (conclave_backup_last_success_timestamp_seconds)
-            > 2 * max by (job) (conclave_backup_interval_seconds) + max by (job) (conclave_backup_last_duration_seconds)
+            > 2 * (max by (job) (conclave_backup_interval_seconds > 0) + max by (job) (conclave_backup_last_duration_seconds))
         for: 15m
         labels:
           severity: critical

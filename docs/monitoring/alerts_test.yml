@@ -826,6 +826,13 @@ tests:
         values: 600x80
       - series: 'conclave_backup_last_duration_seconds{job="conclave",instance="a"}'
         values: 30x80
+      # A cluster without a schedule.
+      - series: 'conclave_backup_last_success_timestamp_seconds{job="conclave-test",instance="c"}'
+        values: 0x80
+      - series: 'conclave_backup_interval_seconds{job="conclave-test",instance="c"}'
+        values: 0x80
+      - series: 'conclave_backup_last_duration_seconds{job="conclave-test",instance="c"}'
+        values: 0x80
       - series: 'conclave_backup_failures_total{job="conclave",instance="a"}'
         values: 0x10 1x20 2+1x48
       - series: 'conclave_audit_archive_failures_total{job="conclave",instance="a"}'
