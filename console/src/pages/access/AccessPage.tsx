@@ -1,0 +1,88 @@
+// Who may do what: policies, auth methods, and the credentials that exist. It offers only what the user may use.
+
+import type { ComponentType } from "preact";
+import { useMounts } from "../../api/mounts";
+import { useSession } from "../../api/session";
+import { Card, Denied, Loading, Page, Select } from "../../components";
+import { href, navigate, useRoute } from "../../lib/router";
+import { NEEDS_OPERATE } from "../cluster/ClusterPage";
+import { AuthMethods, authMountsIn, rolesPath } from "./AuthMethods";
+import { CheckAccess } from "./CheckAccess";
+import { Devices } from "./Devices";
+import { Grants } from "./Grants";
+import { Keys } from "./Keys";
+import { Policies } from "./Policies";
+import { ownNamespace, useCapabilities, useScope } from "./scope";
+import { Tokens } from "./Tokens";
+import "../secret-tabs/secret-tabs.css";
+import "./access.css";
+
+interface Section {
+  segment: string;
+  label: string;
+  view: ComponentType;
+  isOffered: boolean;
+  /** Whether it needs `operate`, and is the same in every namespace. */
+  isClusterWide?: boolean;
+}
+
+export function AccessPage() {
+  const { caller } = useSession();
+  const { segments } = useRoute();
+  const scope = useScope();
+  const mounts = useMounts();
+  const roleLists = authMountsIn(mounts, scope.namespace).map((mount) => `${rolesPath(mount)}/`);
+  const can = useCapabilities(["sys/policies/acl/", "auth/token/accessors/", ...roleLists]);
+  const canList = (path: string) => !!can?.(path, "list");
+  const clusterWide = { isOffered: caller.can_operate, isClusterWide: true };
+  const sections: Section[] = [
+    { segment: "policies", label: "Policies", view: Policies, isOffered: canList("sys/policies/acl/") },
+    { segment: "check", label: "Check access", view: CheckAccess, isOffered: true },
+    { segment: "auth", label: "Auth methods", view: AuthMethods, isOffered: roleLists.some(canList) },
+    { segment: "tokens", label: "Tokens", view: Tokens, isOffered: canList("auth/token/accessors/") },
+    { segment: "keys", label: "Keys", view: Keys, ...clusterWide },
+    { segment: "devices", label: "Devices", view: Devices, ...clusterWide },
+    { segment: "grants", label: "Grants", view: Grants, ...clusterWide },
+  ];
+  // A section that is not offered still has a URL, and the node decides.
+  const current =
+    sections.find(({ segment }) => segment === segments[1]) ?? (can && sections.find(({ isOffered }) => isOffered));
+  const tabs = sections
+    .filter((section) => can && (section.isOffered || section === current))
+    .map((section) => ({
+      label: section.label,
+      href: scope.href(`/${section.segment}`),
+      isCurrent: section === current,
+    }));
+  const namespaces = [
+    ...new Set([ownNamespace(caller), scope.namespace, ...mounts.map(({ namespace }) => namespace)]),
+  ].sort();
+  const picker = namespaces.length > 1 && !current?.isClusterWide && (
+    <Select
+      label="Namespace"
+      value={scope.namespace}
+      options={namespaces.map((value) => ({ value, label: value ? `Namespace ${value}` : "Root namespace" }))}
+      onValue={(namespace) => navigate(href(`/access/${current?.segment ?? ""}`, { namespace }))}
+    />
+  );
+  return (
+    <Page
+      title="Access"
+      description="Who can log in, what they may do, and the credentials that exist."
+      tabs={tabs}
+      actions={picker}
+    >
+      {!current ? (
+        <Card flush>
+          <Loading />
+        </Card>
+      ) : current.isClusterWide && !current.isOffered ? (
+        <Card flush>
+          <Denied>{NEEDS_OPERATE}</Denied>
+        </Card>
+      ) : (
+        <current.view key={scope.namespace} />
+      )}
+    </Page>
+  );
+}

@@ -1,0 +1,306 @@
+// Shows, edits and deletes one ACL policy. The node checks the text while the user types, and saves with check-and-set.
+
+import { CircleAlert, CircleCheck, Crown, Trash2 } from "lucide";
+import { useId, useRef } from "preact/hooks";
+import { encodePath, native, vault } from "../../api/client";
+import {
+  Async,
+  Badge,
+  Banner,
+  Button,
+  Card,
+  Cli,
+  confirm,
+  EmptyState,
+  ErrorBanner,
+  Field,
+  Icon,
+  Input,
+  SafeText,
+  Time,
+  toast,
+} from "../../components";
+import { plural, sentence } from "../../lib/format";
+import { useAction, useDebounced, useResource } from "../../lib/hooks";
+import { isInvisible, visibleText } from "../../lib/invisible";
+import { CodeEditor, moveCaret } from "./CodeEditor";
+import { useCapabilities, useScope } from "./scope";
+
+const VALIDATION_DELAY_MS = 250;
+/** The `cas` that creates a policy only if it does not exist. */
+const ABSENT = -1;
+const TEMPLATE = `# Read the secrets of one application.
+path "secret/data/app/*" {
+  capabilities = ["read"]
+}
+
+# See them in listings and in the console.
+path "secret/metadata/app/*" {
+  capabilities = ["read", "list"]
+}
+`;
+
+/** An unsaved edit. */
+export interface Draft {
+  name: string;
+  text: string;
+  /** The version that the edit started from. */
+  baseVersion: number;
+}
+
+interface StoredPolicy {
+  policy: string;
+  version: number;
+  modified?: string | null;
+  expiration?: string | null;
+}
+
+interface Validation {
+  errors: { line: number; column: number; message: string }[];
+  rules: number;
+}
+
+interface PolicyEditorProps {
+  /** Empty for a new policy. */
+  name: string;
+  draft: Draft | undefined;
+  onDraft: (draft: Draft | undefined) => void;
+  /** Called with the name of a created policy, or without one after a deletion. */
+  onListChanged: (name?: string) => void;
+}
+
+export function PolicyEditor(props: PolicyEditorProps) {
+  const { namespace } = useScope();
+  const stored = useResource(async (signal): Promise<StoredPolicy> => {
+    if (["", "root"].includes(props.name)) return { policy: TEMPLATE, version: ABSENT };
+    return (await vault<{ data: StoredPolicy }>(`sys/policies/acl/${encodePath(props.name)}`, { namespace, signal }))
+      .data;
+  }, []);
+  if (props.name === "root") {
+    return (
+      <Card flush title="root">
+        <EmptyState icon={Crown} title="The root policy allows everything">
+          It is built in, has no text, and cannot be changed.
+        </EmptyState>
+      </Card>
+    );
+  }
+  if (stored.data) return <Editing {...props} stored={stored.data} reload={stored.reload} />;
+  return (
+    <Card flush title={<SafeText text={props.name} />}>
+      <Async
+        resource={stored}
+        rows={8}
+        denied={
+          <>
+            This needs <code>read</code> on{" "}
+            <code>
+              <SafeText text={`sys/policies/acl/${props.name}`} />
+            </code>
+            .
+          </>
+        }
+      >
+        {() => null}
+      </Async>
+    </Card>
+  );
+}
+
+function Editing({
+  name,
+  draft,
+  stored,
+  reload,
+  onDraft,
+  onListChanged,
+}: PolicyEditorProps & { stored: StoredPolicy; reload: () => void }) {
+  const { namespace, vaultCommand } = useScope();
+  const isNew = name === "";
+  const path = `sys/policies/acl/${name}`;
+  const can = useCapabilities([path]);
+  const canEdit = isNew || (!!can?.(path, "update") && name !== "response-wrapping");
+  const canDelete = !isNew && !!can?.(path, "delete") && !["default", "response-wrapping"].includes(name);
+  const current = draft ?? { name, text: stored.policy, baseVersion: stored.version };
+  const edit = (changes: Partial<Draft>) => {
+    const changed = { ...current, ...changes };
+    onDraft(changed.name === name && changed.text === stored.policy ? undefined : changed);
+  };
+
+  const checkedText = useDebounced(current.text, VALIDATION_DELAY_MS);
+  const validation = useResource(
+    (signal) => native<Validation>("policies/validate", { body: { text: checkedText }, signal }),
+    [checkedText],
+    { keepPrevious: true },
+  );
+  const error = validation.data?.errors[0];
+  const [textArea, statusId] = [useRef<HTMLTextAreaElement>(null), useId()];
+  const hiddenLine =
+    1 +
+    current.text
+      .split(/\r?\n/)
+      .findIndex((line) => /[^ -~\t]/.test(line) && [...line.replaceAll("\t", "")].some(isInvisible));
+
+  const save = useAction(async (cas: number) => {
+    // The node stores policy names in lower case.
+    const savedName = isNew ? current.name.trim().toLowerCase() : name;
+    if (!savedName) throw new Error("give the policy a name");
+    try {
+      await vault(`sys/policies/acl/${encodePath(savedName)}`, { body: { policy: current.text, cas }, namespace });
+    } catch (error) {
+      if (!(error instanceof Error) || !error.message.includes("check-and-set")) throw error;
+      if (isNew) throw new Error("a policy with this name already exists");
+      // Loading the newer version shows the conflict.
+      return reload();
+    }
+    toast(`Saved the policy ${savedName}.`);
+    onDraft(undefined);
+    if (isNew) onListChanged(savedName);
+    else reload();
+  });
+  async function remove() {
+    const isDeleted = await confirm({
+      title: `Delete the policy ${name}?`,
+      message: "Every token, role and group that has this policy loses its permissions immediately.",
+      confirmLabel: "Delete",
+      isDangerous: true,
+      cli: vaultCommand("policy delete", name),
+      action: () => vault(`sys/policies/acl/${encodePath(name)}`, { method: "DELETE", namespace }),
+    });
+    if (!isDeleted) return;
+    toast(`Deleted the policy ${name}.`);
+    onDraft(undefined);
+    onListChanged();
+  }
+  const hasConflict = draft !== undefined && draft.baseVersion !== stored.version;
+
+  return (
+    <Card
+      flush
+      title={isNew ? "New policy" : <SafeText text={name} />}
+      description={
+        !isNew &&
+        (stored.modified ? (
+          <>
+            Version {stored.version}, changed <Time ms={Date.parse(stored.modified)} />
+          </>
+        ) : (
+          "Built in"
+        ))
+      }
+      actions={
+        <>
+          {stored.expiration && (
+            <Badge tone="warning">
+              Expires <Time ms={Date.parse(stored.expiration)} />
+            </Badge>
+          )}
+          {can && !canEdit && <Badge>Read-only</Badge>}
+          {canDelete && <Button variant="ghost" icon={Trash2} label="Delete the policy" onClick={remove} />}
+          {draft && (
+            <Button
+              onClick={() => {
+                onDraft(undefined);
+                save.clearError();
+              }}
+            >
+              Discard
+            </Button>
+          )}
+          {canEdit && (
+            <Button
+              variant="primary"
+              disabled={!draft || !!error || hasConflict}
+              isBusy={save.isRunning}
+              onClick={() => save.run(current.baseVersion)}
+            >
+              {isNew ? "Create" : "Save"}
+            </Button>
+          )}
+        </>
+      }
+      footer={
+        <Cli
+          command={
+            draft || isNew
+              ? vaultCommand("policy write", current.name || "NAME", "policy.hcl")
+              : vaultCommand("policy read", name)
+          }
+        />
+      }
+    >
+      {(isNew || hasConflict || save.error || hiddenLine > 0) && (
+        <div class="editor-header stack">
+          {isNew && (
+            <Field label="Name">
+              <Input value={current.name} onValue={(name) => edit({ name })} autofocus />
+            </Field>
+          )}
+          {hasConflict && (
+            <Banner
+              tone="warning"
+              title="This policy was changed while you edited it"
+              action={
+                <Button size="small" disabled={!!error} onClick={() => save.run(stored.version)}>
+                  Overwrite version {stored.version}
+                </Button>
+              }
+            >
+              Your text is not saved. Compare it with the current version, then overwrite that or discard your edit.
+              <details>
+                <summary>Show version {stored.version}</summary>
+                <pre>
+                  <SafeText text={stored.policy.trim()} multiline />
+                </pre>
+              </details>
+            </Banner>
+          )}
+          {hiddenLine > 0 && (
+            <Banner tone="warning" title={`Line ${hiddenLine} has invisible characters`}>
+              <code>
+                <SafeText text={current.text.split(/\r?\n/)[hiddenLine - 1]?.trim() ?? ""} />
+              </code>
+            </Banner>
+          )}
+          <ErrorBanner error={save.error} />
+        </div>
+      )}
+      <CodeEditor
+        label={isNew ? "Policy text" : `Text of the policy ${visibleText(name)}`}
+        value={current.text}
+        onValue={canEdit ? (text) => edit({ text }) : undefined}
+        errorLine={error?.line}
+        describedBy={statusId}
+        textArea={textArea}
+      />
+      <div
+        id={statusId}
+        class="editor-status"
+        role="status"
+        data-tone={error ? "danger" : validation.data ? "success" : "neutral"}
+      >
+        {error && (
+          <button
+            type="button"
+            onClick={() => textArea.current && moveCaret(textArea.current, error.line, error.column)}
+          >
+            <Icon icon={CircleAlert} size={14} />
+            <span>
+              <strong>
+                Line {error.line}, column {error.column}:
+              </strong>{" "}
+              <SafeText text={error.message} />
+            </span>
+          </button>
+        )}
+        {validation.data && !error && (
+          <span>
+            <Icon icon={CircleCheck} size={14} />
+            Valid, with {plural(validation.data.rules, "rule")}
+          </span>
+        )}
+        {validation.error && <span>Not checked. {sentence(validation.error.message)}</span>}
+      </div>
+    </Card>
+  );
+}

@@ -1,0 +1,328 @@
+// What an identity read and changed, as a checklist of the secrets to rotate.
+
+import { Circle, CircleCheck, Eye, KeyRound, ListFilter, Pencil, Radar, RefreshCw, ShieldCheck } from "lucide";
+import { useLayoutEffect, useMemo, useState } from "preact/hooks";
+import { type RunningReport, useReport } from "../../api/reports";
+import {
+  Badge,
+  Banner,
+  Button,
+  Card,
+  type Column,
+  EmptyState,
+  Field,
+  Icon,
+  Input,
+  SafeText,
+  Select,
+  Stat,
+  Table,
+  Time,
+  type Tone,
+} from "../../components";
+import { formatNumber, plural } from "../../lib/format";
+import { href, setQuery, useRoute } from "../../lib/router";
+import { command, option } from "../../lib/shell";
+import { ActionBadge } from "../audit/cells";
+import { PERIODS, withValue } from "../audit/FilterBar";
+import { ALL_TIME, CREDENTIAL_ERROR, looksLikeCredential, toSelection } from "../audit/filters";
+import { secretHref } from "../secrets/paths";
+import { type ChecklistItem, type ExposureRow, toChecklist } from "./checklist";
+import { Meter, Path, ReportActions, ReportView, timeCell } from "./ReportView";
+
+const STATUSES: Record<string, [label: string, tone: Tone]> = {
+  active: ["Still active", "danger"],
+  "same-value": ["Active version has the same value", "danger"],
+  unknown: ["May still be active", "warning"],
+  inactive: ["Replaced", "success"],
+  recoverable: ["Deleted, can be restored", "neutral"],
+  destroyed: ["Destroyed", "neutral"],
+};
+
+const CHECKLIST_COLUMNS: Column<ChecklistItem>[] = [
+  {
+    header: "Secret",
+    cell: ({ path, mustRotate }) => (
+      <span class="row checklist-item" data-tone={mustRotate ? "neutral" : "success"}>
+        <Icon icon={mustRotate ? Circle : CircleCheck} />
+        <span class="visually-hidden">{mustRotate ? "To rotate:" : "Done:"}</span>
+        <span class="truncate">
+          <Path path={path} />
+        </span>
+      </span>
+    ),
+  },
+  {
+    header: "Exposed value",
+    width: "min(34%, 240px)",
+    cell: ({ status }) => (
+      <Badge tone={STATUSES[status]?.[1]} dot>
+        {STATUSES[status]?.[0] ?? status}
+      </Badge>
+    ),
+  },
+  {
+    header: "Versions read",
+    width: "130px",
+    from: 900,
+    cell: ({ versions }) => versions.map((version) => `v${version}`).join(", "),
+  },
+  {
+    header: "Reads",
+    width: "80px",
+    align: "right",
+    from: 900,
+    cell: ({ reads }) => <span class="numeric">{formatNumber(reads)}</span>,
+  },
+  {
+    header: "Last read",
+    width: "130px",
+    align: "right",
+    from: 640,
+    cell: ({ lastMs }) => (
+      <span class="muted">
+        <Time ms={lastMs} />
+      </span>
+    ),
+  },
+];
+
+const ACTIVITY_COLUMNS: Column<ExposureRow>[] = [
+  { header: "Kind", width: "110px", from: 640, cell: ({ kind }) => kind },
+  { header: "Action", width: "120px", cell: ({ action }) => <ActionBadge action={action} /> },
+  {
+    header: "Target",
+    cell: ({ path, current_path, version, detail }) => (
+      <span class="audit-target" title={detail ?? undefined}>
+        {path && (
+          <a href={secretHref(current_path ?? path)}>
+            <Path path={current_path ?? path} />
+          </a>
+        )}
+        {path && version !== null && <span class="muted small">v{version}</span>}
+        {detail && (
+          <span class={path ? "muted" : undefined}>
+            <SafeText text={detail} />
+          </span>
+        )}
+      </span>
+    ),
+  },
+  {
+    header: "Times",
+    width: "80px",
+    align: "right",
+    from: 900,
+    cell: ({ count }) => <span class="numeric">{formatNumber(count)}</span>,
+  },
+  {
+    header: "Last",
+    width: "130px",
+    align: "right",
+    from: 640,
+    cell: ({ last_ms }) => (
+      <span class="muted">
+        <Time ms={last_ms} />
+      </span>
+    ),
+  },
+];
+
+export function exposureCommand(query: URLSearchParams): string {
+  return command(
+    "conclave",
+    "report",
+    "exposure",
+    option("--since", query.get("since")),
+    identityOperand(query.get("identity") || "IDENTITY"),
+  );
+}
+
+const identityOperand = (identity: string) => (identity.startsWith("-") ? ["--", identity] : identity);
+
+export function ExposureReport() {
+  const { query } = useRoute();
+  const [identity, since] = [query.get("identity") ?? "", query.get("since") || undefined];
+  const [draft, setDraft] = useState(identity);
+  useLayoutEffect(() => setDraft(identity), [identity]);
+  const isCredential = looksLikeCredential(draft);
+  const [runCount, setRunCount] = useState(0);
+  return (
+    <>
+      <form
+        class="report-options"
+        onSubmit={(event) => {
+          event.preventDefault();
+          if (isCredential) return;
+          setQuery({ identity: draft.trim() }, { replace: false });
+          if (draft.trim() === identity) setRunCount(runCount + 1);
+        }}
+      >
+        <Field label="Identity" error={isCredential ? CREDENTIAL_ERROR : undefined}>
+          <Input
+            value={draft}
+            onValue={setDraft}
+            placeholder="user:ada, role:ci, device:build-1, or a token's accessor"
+            required
+          />
+        </Field>
+        <Field label="Period">
+          <Select
+            value={since ?? ALL_TIME}
+            options={withValue(PERIODS, since ?? ALL_TIME)}
+            onValue={(value) => setQuery({ since: value !== ALL_TIME && value })}
+          />
+        </Field>
+        <Button type="submit" variant="primary">
+          Run report
+        </Button>
+      </form>
+      {identity ? (
+        <Result key={runCount} identity={identity} since={since} />
+      ) : (
+        <Card flush>
+          <EmptyState icon={Radar} tone="accent" title="Find out what to rotate">
+            When a token leaks or a person leaves, enter the identity. You get every secret that it read, also with
+            tokens that it created, and whether that value is still active.
+          </EmptyState>
+        </Card>
+      )}
+    </>
+  );
+}
+
+function Result({ identity, since }: { identity: string; since: string | undefined }) {
+  const report = useReport<ExposureRow>(
+    "exposure",
+    () => ({ selection: toSelection({ identity, since }, Date.now()) }),
+    [identity, since],
+  );
+  const entriesHref = href("/audit", { identity, since: since ?? ALL_TIME });
+  return (
+    <ReportView report={report}>
+      {({ rows }) =>
+        rows.length > 0 ? (
+          <Findings rows={rows} report={report} entriesHref={entriesHref} />
+        ) : (
+          <Card flush>
+            <EmptyState icon={Radar} title="No activity found">
+              The audit log has no successful request of{" "}
+              <strong>
+                <SafeText text={identity} />
+              </strong>{" "}
+              in this period. Check the spelling: a name needs its kind, as in user:ada.
+            </EmptyState>
+          </Card>
+        )
+      }
+    </ReportView>
+  );
+}
+
+function Findings({
+  rows,
+  report,
+  entriesHref,
+}: {
+  rows: ExposureRow[];
+  report: RunningReport<ExposureRow>;
+  entriesHref: string;
+}) {
+  const checklist = useMemo(() => toChecklist(rows), [rows]);
+  const others = useMemo(() => rows.filter(({ kind }) => kind !== "read"), [rows]);
+  const openCount = checklist.filter((item) => item.mustRotate).length;
+  const doneCount = checklist.length - openCount;
+  const countOf = (kind: string) => others.reduce((sum, row) => sum + (row.kind === kind ? row.count : 0), 0);
+  return (
+    <>
+      {countOf("backup") > 0 && (
+        <Banner tone="danger" title={`This identity took ${plural(countOf("backup"), "backup")}`}>
+          Together with a seal key, a backup discloses every secret.
+        </Banner>
+      )}
+      <div class="stat-row">
+        <Stat
+          label="To rotate"
+          icon={RefreshCw}
+          value={formatNumber(openCount)}
+          tone={openCount > 0 ? "danger" : "success"}
+        />
+        <Stat label="Secrets read" icon={Eye} value={formatNumber(checklist.length)} />
+        <Stat label="Changes" icon={Pencil} value={formatNumber(countOf("change"))} />
+        <Stat label="Credentials created" icon={KeyRound} value={formatNumber(countOf("credential"))} />
+      </div>
+      <Card
+        flush
+        title="Rotation checklist"
+        description="A secret is checked off once the value that was read is no longer active. Also revoke that value in the system that it protects."
+        actions={
+          <>
+            {checklist.length > 0 && (
+              <span class="row small muted numeric checklist-progress">
+                {formatNumber(doneCount)} of {formatNumber(checklist.length)} done
+                <Meter label="Secrets rotated" tone="success" fraction={doneCount / checklist.length} />
+              </span>
+            )}
+            <ReportActions
+              name="exposure"
+              report={report}
+              rows={rows}
+              headings="KIND ACTION SECRET VERSION STATUS ROTATE TIMES LAST PRINCIPAL DETAIL"
+              cells={csvCells}
+            />
+          </>
+        }
+      >
+        <Table
+          label="Rotation checklist"
+          columns={CHECKLIST_COLUMNS}
+          rows={checklist}
+          rowKey={({ path }) => path}
+          rowHref={({ path }) => secretHref(path)}
+          windowed
+          empty={
+            <EmptyState icon={ShieldCheck} tone="success" title="Nothing to rotate">
+              This identity read no secret in the period.
+            </EmptyState>
+          }
+        />
+      </Card>
+      {others.length > 0 && (
+        <Card
+          flush
+          title="Other activity"
+          actions={
+            <Button size="small" icon={ListFilter} href={entriesHref}>
+              Audit entries
+            </Button>
+          }
+        >
+          <Table
+            label="Other activity"
+            columns={ACTIVITY_COLUMNS}
+            rows={others}
+            rowKey={(row) => JSON.stringify(row)}
+            windowed
+          />
+        </Card>
+      )}
+    </>
+  );
+}
+
+function csvCells(row: ExposureRow) {
+  const detail = [row.current_path && `now ${row.current_path}`, row.detail].filter(Boolean).join("; ");
+  const mustRotate = row.status && (row.must_rotate ? "yes" : "no");
+  return [
+    row.kind,
+    row.action,
+    row.path,
+    row.version,
+    row.status,
+    mustRotate,
+    row.count,
+    timeCell(row.last_ms),
+    row.principal,
+    detail,
+  ];
+}

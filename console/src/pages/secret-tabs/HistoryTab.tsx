@@ -1,0 +1,132 @@
+// What happened to a secret, from the audit log.
+
+import { Ban, CircleDot, Eye, History, Info, ListFilter, Plus, Settings2, Trash2, Undo2 } from "lucide";
+import { useState } from "preact/hooks";
+import type { SecretRef } from "../../api/secrets";
+import {
+  Badge,
+  Button,
+  Card,
+  Cli,
+  EmptyState,
+  ErrorBanner,
+  ErrorState,
+  Icon,
+  type IconNode,
+  Loading,
+  SafeText,
+  Segmented,
+  Time,
+  type Tone,
+} from "../../components";
+import { href, setQuery, useRoute } from "../../lib/router";
+import { command } from "../../lib/shell";
+import { NEEDS_AUDIT } from "../audit/AuditPage";
+import { CoverageWarnings } from "../audit/Coverage";
+import { hostOf, Outcome, Who } from "../audit/cells";
+import { EntryDrawer } from "../audit/EntryDrawer";
+import { type AuditEntry, entryDetail } from "../audit/entry";
+import { CHANGE_ACTIONS } from "../audit/FilterBar";
+import { useAuditFeed } from "../audit/feed";
+import { ALL_TIME, type Filters, toCliOptions, toSelection } from "../audit/filters";
+import { filtersFor } from "./selection";
+import "./secret-tabs.css";
+
+const VIEWS: { value: string; label: string; filters: Filters; empty: string }[] = [
+  { value: "", label: "Activity", filters: { action: `get,${CHANGE_ACTIONS}` }, empty: "No reads or changes" },
+  { value: "changes", label: "Changes", filters: { action: CHANGE_ACTIONS }, empty: "No changes" },
+  { value: "reads", label: "Reads", filters: { action: "get" }, empty: "No one has read this secret" },
+  { value: "denied", label: "Denied", filters: { outcome: "denied" }, empty: "No request was denied" },
+];
+
+/** `#` stands for the version, or for the secret if the entry names no version. */
+const EVENTS: Record<string, [done: string, attempted: string, icon: IconNode, tone: Tone]> = {
+  get: ["read #", "read #", Eye, "accent"],
+  info: ["read the metadata", "read the metadata", Info, "neutral"],
+  put: ["wrote #", "write #", Plus, "success"],
+  "create-version": ["created #", "create #", Plus, "success"],
+  activate: ["activated #", "activate #", CircleDot, "success"],
+  "delete-version": ["deleted #", "delete #", Trash2, "warning"],
+  delete: ["deleted #", "delete #", Trash2, "warning"],
+  restore: ["restored #", "restore #", Undo2, "success"],
+  move: ["renamed the secret", "rename the secret", Settings2, "neutral"],
+  configure: ["changed the metadata", "change the metadata", Settings2, "neutral"],
+};
+
+export function HistoryTab(secret: SecretRef & { info?: { updated_ms: number } | undefined }) {
+  const shown = useRoute().query.get("show");
+  const view = VIEWS.find(({ value }) => value === shown) ?? VIEWS[0];
+  const filters = { ...filtersFor(secret), ...view?.filters };
+  const feed = useAuditFeed(() => toSelection(filters, Date.now()), [filters, secret.info?.updated_ms]);
+  const [opened, setOpened] = useState<AuditEntry>();
+  const entries = feed.entries?.filter((entry) => entry.secret === secret.name);
+  return (
+    <>
+      <CoverageWarnings coverage={feed.coverage} />
+      <div class="row wrap">
+        <Segmented label="Show" value={view?.value ?? ""} options={VIEWS} onValue={(show) => setQuery({ show })} />
+        <span class="grow" />
+        <Button icon={ListFilter} href={href("/audit", { ...filters, since: ALL_TIME })}>
+          Open in Audit
+        </Button>
+      </div>
+      <Card flush footer={<Cli command={command("conclave", "audit", "list", toCliOptions(filters))} />}>
+        {!entries && feed.error && <ErrorState error={feed.error} onRetry={feed.reload} denied={NEEDS_AUDIT} />}
+        {!entries?.length && feed.isLoading && <Loading />}
+        {entries?.length === 0 && !feed.isLoading && !feed.next && (
+          <EmptyState icon={History} title={view?.empty}>
+            This covers the part of the audit log that is retained.
+          </EmptyState>
+        )}
+        {!!entries?.length && (
+          <ol class="timeline" aria-label="History">
+            {entries.map((entry) => (
+              <Event key={entry.id} entry={entry} onOpen={() => setOpened(entry)} />
+            ))}
+          </ol>
+        )}
+        {feed.next && (
+          <div class="timeline-more">
+            <Button size="small" isBusy={feed.isLoading} onClick={feed.loadOlder}>
+              Load older entries
+            </Button>
+          </div>
+        )}
+      </Card>
+      {entries && <ErrorBanner error={feed.error} />}
+      {opened && <EntryDrawer entry={opened} onClose={() => setOpened(undefined)} />}
+    </>
+  );
+}
+
+function Event({ entry, onOpen }: { entry: AuditEntry; onOpen: () => void }) {
+  const [done, attempted, icon, tone] = EVENTS[entry.action] ?? [entry.action, entry.action, Info, "neutral"];
+  const isDone = entry.outcome === "done";
+  const text = (isDone ? done : `tried to ${attempted}`).replace(
+    "#",
+    entry.version === null ? "the secret" : `version ${entry.version}`,
+  );
+  const facts = [entryDetail(entry), entry.api && `${entry.api} API`, entry.remote && hostOf(entry.remote)];
+  return (
+    <li>
+      <button type="button" onClick={onOpen}>
+        <span class="timeline-icon" data-tone={isDone ? tone : "danger"}>
+          <Icon icon={isDone ? icon : Ban} size={14} />
+        </span>
+        <span class="grow">
+          <span class="medium">
+            <Who {...entry} />
+          </span>{" "}
+          {text} {(!isDone || entry.error) && <Outcome entry={entry} />}{" "}
+          {entry.attempts > 1 && <Badge>{entry.attempts} requests</Badge>}
+          <span class="timeline-facts muted small">
+            <SafeText text={facts.filter(Boolean).join(" · ")} />
+          </span>
+        </span>
+        <span class="muted small">
+          <Time ms={entry.time_ms} />
+        </span>
+      </button>
+    </li>
+  );
+}
