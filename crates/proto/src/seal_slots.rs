@@ -89,28 +89,31 @@ pub enum SlotState {
 /// Adding `shares` takes two steps, so that a lost response cannot leave a slot whose keys no one has. A request with `shares` and
 /// `threshold` returns new unseal keys and stores nothing. The slot is added once a threshold of them is sent back to the same node.
 #[derive(Default, Deserialize, Serialize)]
-#[serde(deny_unknown_fields, default)]
+#[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct AddSlot {
     /// `file`, `shares`, or a name in the configuration of the node that receives the request.
     pub name: String,
     /// Unseal keys in hexadecimal or base64, if the cluster has any. The node collects them across requests for the same change.
+    #[serde(default)]
     pub unseal_keys: Vec<String>,
     /// How many unseal keys to create.
     pub shares: Option<u8>,
     /// How many of them open the slot.
     pub threshold: Option<u8>,
     /// One public key for each new unseal key, in base64.
+    #[serde(default)]
     pub pgp_keys: Vec<String>,
 }
 
 /// Removes a slot.
 #[derive(Default, Deserialize, Serialize)]
-#[serde(deny_unknown_fields, default)]
+#[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct RemoveSlot {
     pub name: String,
     /// As in [`AddSlot`].
+    #[serde(default)]
     pub unseal_keys: Vec<String>,
 }
 
