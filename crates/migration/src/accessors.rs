@@ -14,6 +14,11 @@ impl AccessorMap {
         }
     }
 
+    /// The destination's accessor for one of the source's.
+    pub fn get(&self, source: &str) -> Option<&str> {
+        self.0.get(source).map(String::as_str)
+    }
+
     /// The first accessor in these rules' templates that has no counterpart.
     pub fn unresolved<'a>(&self, rules: &'a [RuleOutline]) -> Option<&'a str> {
         let accessors = rules

@@ -93,6 +93,11 @@ impl Server {
         let _ = self.root.post("/v1/auth/token/revoke-self", &json!({})).await;
     }
 
+    /// Whether the token can look itself up.
+    pub async fn is_token_valid(&self) -> Result<bool, ClientError> {
+        Ok(self.get("auth/token/lookup-self").await?.status.is_success())
+    }
+
     /// A client with the same token, for a path from the root namespace.
     pub fn in_namespace(&self, namespace: &str) -> Result<Self, ClientError> {
         let root = self.root.clone();

@@ -63,6 +63,7 @@ struct SecretCopy<'d> {
     is_changed: bool,
     /// Whether the cluster has responded at least once.
     is_answered: bool,
+    is_new: bool,
     /// A value that was read but did not fit into the last request.
     held: Option<(u32, Plaintext)>,
 }
@@ -104,6 +105,7 @@ impl Destination {
             missing: Vec::new(),
             is_changed: false,
             is_answered: false,
+            is_new: self.is_missing,
             held: None,
         };
         let outcome = match copying.run(read).await {
@@ -116,6 +118,7 @@ impl Destination {
             kind: None,
             versions: copying.made,
             only_numbers: copying.only_numbers,
+            is_new: copying.is_new,
             outcome,
         })
     }
@@ -228,8 +231,10 @@ impl SecretCopy<'_> {
     }
 
     /// Records whether the secret was new to the cluster.
-    fn record_whether_new(&self, answer: &SecretImported) {
+    fn record_whether_new(&mut self, answer: &SecretImported) {
         let new = answer.made.len() + answer.missing.len();
+        let is_unversioned = self.version_numbers().is_empty();
+        self.is_new = new == self.secret.versions.len() && (!is_unversioned || answer.made == [1]);
         if new > 0 && new == self.secret.versions.len() {
             self.to.new_in_a_row.fetch_add(1, Ordering::Relaxed);
         } else {

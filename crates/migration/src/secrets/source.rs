@@ -94,7 +94,7 @@ impl Source {
             },
             has_versions: mounted["options"]["version"] == "2",
             rules: Some(KvSettings::default()),
-            can_look_up_token: is_token_valid(&server).await?,
+            can_look_up_token: server.is_token_valid().await?,
             undeletions: None,
             server,
         };
@@ -122,8 +122,8 @@ impl Source {
     }
 
     /// Fails if the token has expired. Otherwise all remaining secrets would be reported as unreadable.
-    async fn check_token(&self) -> Result<(), ClientError> {
-        if self.can_look_up_token && !is_token_valid(&self.server).await? {
+    pub async fn check_token(&self) -> Result<(), ClientError> {
+        if self.can_look_up_token && !self.server.is_token_valid().await? {
             return Err(ClientError::Denied(
                 "the source token has expired or was revoked".to_owned(),
             ));
@@ -322,11 +322,6 @@ fn effective_max_versions(own: &KvSettings, store: Option<&KvSettings>) -> Optio
         0 => DEFAULT_MAX_VERSIONS,
         said => said,
     })
-}
-
-/// Whether the token can look itself up.
-async fn is_token_valid(server: &Server) -> Result<bool, ClientError> {
-    Ok(server.get("auth/token/lookup-self").await?.status.is_success())
 }
 
 /// Parses a Go duration. Returns `None` if it is zero or invalid.

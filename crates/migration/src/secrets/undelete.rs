@@ -10,8 +10,9 @@ use conclave_client::ClientError;
 use conclave_types::plaintext::Plaintext;
 use futures::future::LocalBoxFuture;
 use serde_json::json;
+use std::rc::Rc;
 
-/// A durable record of the versions that may currently be undeleted at the source. Errors are messages.
+/// A durable record of the versions that may currently be undeleted at the source.
 pub trait UndeleteLog {
     /// Records versions before they are undeleted.
     fn before_undelete<'a>(
@@ -22,9 +23,35 @@ pub trait UndeleteLog {
 
     /// Removes the record after the versions were deleted again.
     fn after_delete(&self, secret: &str) -> Result<(), String>;
+
+    /// The secrets and versions that an interrupted import left undeleted.
+    fn undeleted(&self) -> Result<Vec<(String, Vec<u32>)>, ClientError>;
 }
 
 impl Source {
+    /// Enables copying deleted versions, after deleting what an interrupted import left undeleted. Returns a note for
+    /// each such secret.
+    pub async fn copy_deleted(
+        &mut self,
+        log: Rc<dyn UndeleteLog>,
+        is_dry_run: bool,
+    ) -> Result<Vec<String>, ClientError> {
+        let mut notes = Vec::new();
+        for (secret, versions) in log.undeleted()?.into_iter().filter(|_| !is_dry_run) {
+            match self.change("delete", &secret, &versions).await {
+                Ok(()) | Err(ClientError::NotFound(_)) => {}
+                Err(error) => return Err(error),
+            }
+            log.after_delete(&secret).map_err(ClientError::Other)?;
+            let versions = Vec::from_iter(versions.iter().map(u32::to_string)).join(",");
+            notes.push(format!(
+                "{secret}: version {versions} was left undeleted at the source, and has now been deleted again."
+            ));
+        }
+        self.undeletions = Some(log);
+        Ok(notes)
+    }
+
     /// Undeletes a version while `read` runs, unless the token may not delete it again.
     pub(super) async fn while_undeleted(
         &self,
@@ -63,7 +90,7 @@ impl Source {
     }
 
     /// Deletes or undeletes versions.
-    pub async fn change(&self, verb: &str, secret: &str, versions: &[u32]) -> Result<(), ClientError> {
+    async fn change(&self, verb: &str, secret: &str, versions: &[u32]) -> Result<(), ClientError> {
         let path = encode_path(secret).unwrap_or_default();
         let path = format!("{}/{verb}/{path}", self.path);
         let body = json!({"versions": versions});

@@ -11,6 +11,7 @@ mod read;
 pub use object::{MOUNT_FLAGS, Object, to_fields};
 pub use read::{read_namespace, role_policies};
 
+use conclave_vault_policy::TemplateOptions;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +24,8 @@ pub type Fields = Map<String, Value>;
 pub struct Namespace {
     /// Its path from the root namespace, which is `""`.
     pub path: String,
+    /// The version that the server reports. Empty if it is unknown.
+    pub server_version: String,
     /// The namespaces directly below it by name, with their `custom_metadata`.
     pub children: BTreeMap<String, Fields>,
     /// Secrets engines of every type by path, without `sys`, `identity` and `cubbyhole`.
@@ -31,6 +34,10 @@ pub struct Namespace {
     pub auth_mounts: BTreeMap<String, Mount>,
     /// The text of each ACL policy by name, including `default` but not `root`.
     pub policies: BTreeMap<String, String>,
+    /// What each policy's templates may be filled with. A policy without an entry has the defaults.
+    pub template_options: BTreeMap<String, TemplateOptions>,
+    /// When policies expire, in RFC 3339.
+    pub policy_expirations: BTreeMap<String, String>,
     /// By ID.
     pub entities: BTreeMap<String, Entity>,
     /// By ID.
@@ -119,6 +126,8 @@ pub struct Group {
 /// Something that the token may not read or list.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Gap {
+    /// The whole namespace.
+    Everything,
     /// The list of child namespaces, or at least one of them.
     Namespaces,
     /// `sys/mounts` or `sys/auth`. Only the mounts that the token has access to are known.

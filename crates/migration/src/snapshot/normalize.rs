@@ -5,10 +5,15 @@ use super::{
     object::{MOUNT_FLAGS, Object, from_fields, to_fields},
 };
 use conclave_client::ClientError;
+use conclave_vault_policy::Policy;
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 /// The default of both TTLs of a mount, in seconds.
 pub const SYSTEM_TTL_S: u64 = 768 * 60 * 60;
+
+pub(super) const ALLOWS_SLASHES: &str = "allow_slashes_in_identity_templates";
+pub(super) const ALLOWS_WILDCARDS: &str = "allow_wildcards_in_identity_templates";
 
 /// Settings that a mount table omits when they are empty.
 const OPTIONAL_MOUNT_SETTINGS: [&str; 8] = [
@@ -78,7 +83,8 @@ pub(super) fn object(object: &Object, mut fields: Fields) -> Result<Fields, Clie
         Object::Namespace(_) => {
             fields = to_fields(&json!({"custom_metadata": fields.get("custom_metadata")}))
         }
-        Object::Policy(_) | Object::PasswordPolicy(_) => fields.retain(|name, _| name == "policy"),
+        Object::Policy(_) => fields = policy(&fields),
+        Object::PasswordPolicy(_) => fields.retain(|name, _| name == "policy"),
         Object::Entity(_) => {
             let mut entity: Entity = from_fields(fields).ok_or_else(malformed)?;
             entity.aliases.sort_by(|one, other| one.id.cmp(&other.id));
@@ -96,6 +102,9 @@ pub(super) fn object(object: &Object, mut fields: Fields) -> Result<Fields, Clie
         }
         Object::Role { .. } => {
             fields.remove("name");
+            // A token role omits these when they are not set.
+            fields.entry("token_bound_cidrs").or_insert(Value::Null);
+            fields.entry("token_num_uses").or_insert(Value::Null);
             for (deprecated, current) in DEPRECATED_ROLE_FIELDS {
                 if let Some(value) = fields.remove(deprecated)
                     && fields.get(current).is_none_or(is_unset)
@@ -116,6 +125,24 @@ pub(super) fn object(object: &Object, mut fields: Fields) -> Result<Fields, Clie
         _ => {}
     }
     Ok(fields)
+}
+
+fn policy(fields: &Fields) -> Fields {
+    let text = |name: &str| fields.get(name).and_then(Value::as_str).unwrap_or_default();
+    let flag = |name: &str| fields.get(name).and_then(Value::as_bool);
+    // Vault has no such option, and always fills a template with a value that contains slashes.
+    let is_templated = || Policy::parse(text("policy")).is_ok_and(|policy| policy.is_templated());
+    let expiry_s = text("expiration").parse::<Timestamp>().map(Timestamp::as_second);
+    let expiration = expiry_s
+        .and_then(Timestamp::from_second)
+        .ok()
+        .filter(|time| time.as_second() > 0);
+    to_fields(&json!({
+        "policy": text("policy"),
+        ALLOWS_SLASHES: flag(ALLOWS_SLASHES).unwrap_or_else(is_templated),
+        ALLOWS_WILDCARDS: flag(ALLOWS_WILDCARDS).unwrap_or_default(),
+        "expiration": expiration.map(|time| time.to_string()),
+    }))
 }
 
 /// Whether a value is one of the spellings of "not set".
@@ -164,7 +191,7 @@ mod tests {
         let normalized = object(&role, to_fields(&read)).expect("a role");
         assert_eq!(
             Value::from(normalized),
-            json!({"token_policies": ["a"], "token_ttl": 90})
+            json!({"token_policies": ["a"], "token_ttl": 90, "token_bound_cidrs": null, "token_num_uses": null})
         );
     }
 }

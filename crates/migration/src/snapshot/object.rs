@@ -1,10 +1,14 @@
 //! The address of one object in a namespace, and how it is read from a server and stored in a snapshot.
 
-use super::{Entity, Fields, Group, Mount, Namespace, normalize};
+use super::{
+    Entity, Fields, Group, Mount, Namespace,
+    normalize::{self, ALLOWS_SLASHES, ALLOWS_WILDCARDS},
+};
 use crate::server::{Server, encode_path};
 use conclave_client::ClientError;
+use conclave_vault_policy::TemplateOptions;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// One object of a namespace. The paths of auth mounts are without `auth/`.
@@ -109,9 +113,8 @@ impl Object {
     ) -> Result<Option<Fields>, ClientError> {
         let mut fields = match server.read::<Fields>(path).await {
             Ok(Some(fields)) => fields,
-            // Vault reports these two with 400 instead of 404.
+            // Vault reports this with 400 instead of 404.
             Err(ClientError::Invalid(reason)) if reason.contains("no such CRL") => return Ok(None),
-            Err(ClientError::Invalid(reason)) if reason.contains("policy does not exist") => return Ok(None),
             other => return other,
         };
         if let Self::Role { mount, .. } = self
@@ -140,7 +143,15 @@ impl Object {
             Self::KvConfig(mount) => namespace.secret_mounts.get(mount)?.config.clone(),
             Self::AuthConfig(mount) => namespace.auth_mounts.get(mount)?.config.clone(),
             Self::Crl { mount, name } => namespace.auth_mounts.get(mount)?.crls.get(name).cloned(),
-            Self::Policy(name) => namespace.policies.get(name).map(text),
+            Self::Policy(name) => {
+                let options = namespace.template_options.get(name).copied().unwrap_or_default();
+                Some(to_fields(&json!({
+                    "policy": namespace.policies.get(name)?,
+                    ALLOWS_SLASHES: options.slashes,
+                    ALLOWS_WILDCARDS: options.wildcards,
+                    "expiration": namespace.policy_expirations.get(name),
+                })))
+            }
             Self::PasswordPolicy(name) => namespace.password_policies.get(name).map(text),
             Self::Group(id) => namespace.groups.get(id).map(to_fields),
             Self::Entity(id) => namespace.entities.get(id).map(to_fields),
@@ -187,7 +198,22 @@ impl Object {
                     (_, Some(mount)) => mount.config = fields,
                 }
             }
-            Self::Policy(name) => put(&mut namespace.policies, name, fields.map(text)),
+            Self::Policy(name) => {
+                let options = fields.as_ref().map(|fields| TemplateOptions {
+                    slashes: fields.get(ALLOWS_SLASHES) == Some(&Value::Bool(true)),
+                    wildcards: fields.get(ALLOWS_WILDCARDS) == Some(&Value::Bool(true)),
+                });
+                let expiration = fields
+                    .as_ref()
+                    .and_then(|fields| fields.get("expiration")?.as_str());
+                put(
+                    &mut namespace.policy_expirations,
+                    name,
+                    expiration.map(str::to_owned),
+                );
+                put(&mut namespace.template_options, name, options);
+                put(&mut namespace.policies, name, fields.map(text));
+            }
             Self::PasswordPolicy(name) => put(&mut namespace.password_policies, name, fields.map(text)),
             Self::Group(id) => put(&mut namespace.groups, id, fields.and_then(from_fields::<Group>)),
             Self::Entity(id) => put(

@@ -4,6 +4,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
+//! | `all` | `--all`, which moves a whole server |
 //! | `undelete` | the journal of `--undelete` |
 //! | `target` | creates the destination's namespace and mount |
 //! | `approle` | copies AppRole mounts and roles |
@@ -11,6 +12,7 @@
 //! | `identity` | finds permissions that come from entities and groups |
 //! | `inventory` | lists everything that is not copied |
 
+mod all;
 mod approle;
 mod identity;
 mod inventory;
@@ -36,13 +38,19 @@ use conclave_migration::{
 };
 use futures::StreamExt;
 use inventory::ImportScope;
-use std::path::PathBuf;
+use std::{path::PathBuf, rc::Rc};
 use target::{MountState, TargetCluster};
 use undelete::UndeleteJournal;
 
-/// Import a KV mount, policies and AppRole roles from Vault or OpenBao
+/// Import a whole Vault or OpenBao, or one of its KV mounts
 ///
-/// Copies every version of every secret with its number, state, custom metadata and version settings, then
+/// With --all, moves all namespaces, KV mounts, auth mounts, roles, users, entities, groups, policies and
+/// quotas, and then compares every value and permission. A role is activated only if it allows no more than at
+/// the source. With --dry-run it prints what will move, what needs a manual step and what is not supported. A
+/// later run copies what changed, names what was deleted, and keeps what was changed in Conclave. It requires
+/// an administrator.
+///
+/// Without --all, copies one KV mount: every version of every secret with its number, state, custom metadata and version settings, then
 /// the policies and AppRole roles that the token can read. The source is not modified, so deleted versions
 /// are copied without their values unless you use --undelete. The report lists everything that is not copied.
 /// A role that would grant more in Conclave is skipped (exit code 5).
@@ -53,7 +61,7 @@ use undelete::UndeleteJournal;
 /// source are reported but not copied again. Secrets that were removed at the source are kept and not
 /// reported.
 ///
-/// A full import requires an administrator. With only `put`, `create-version`, `activate` and `delete`,
+/// That also requires an administrator. With only `put`, `create-version`, `activate` and `delete`,
 /// secrets are copied to `secret/`, and policies, roles and mount settings are skipped.
 #[derive(Args, Debug)]
 pub struct Vault {
@@ -66,7 +74,9 @@ pub struct Vault {
     /// File with a token for the source. Default: the variable VAULT_TOKEN
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
-    /// The namespace, which has the same path in the source and the destination
+    #[command(flatten)]
+    whole: all::WholeServer,
+    /// The namespace, which has the same path in the source and the destination. With --all, also those below it
     #[arg(long, value_name = "PATH", default_value = "")]
     namespace: String,
     /// The path of the source's KV mount
@@ -110,6 +120,9 @@ const MOUNT_CONFIG_ADVICE: &str = "Set them in this cluster before applications 
 
 impl Vault {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
+        if self.whole.all {
+            return self.copy_whole_server(format).await;
+        }
         let Some(folder) = &self.undelete else {
             return self.copy(format, None).await;
         };
@@ -133,7 +146,9 @@ impl Vault {
         let mut report = Report::new(format, SERVER, self.dry_run);
         let mount = self.mount.trim_matches('/');
         if let Some(undeletions) = undeletions {
-            undeletions.attach(&mut source, self.dry_run, &mut report).await?;
+            for note in source.copy_deleted(Rc::new(undeletions), self.dry_run).await? {
+                report.note(note);
+            }
         }
         let to = self.to.as_deref().map_or(mount, |to| to.trim_matches('/'));
         let here = TargetCluster::open(&client, &self.namespace).await?;

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::CliError;
 use conclave_client::ClientError;
-use conclave_migration::{accessors::AccessorMap, server::encode_path};
+use conclave_migration::{accessors::AccessorMap, copy::STOCK_DEFAULT_PATHS, server::encode_path};
 use conclave_vault_policy::{Policy, RuleOutline};
 use serde::Deserialize;
 use serde_json::json;
@@ -18,15 +18,6 @@ pub(super) const BUILT_IN: [&str; 3] = [DEFAULT, "response-wrapping", "root"];
 /// Built into Vault 2.0, and copied only if a role names it.
 const DEFAULT_CEILING: &str = "default-ceiling";
 const POLICIES: &str = "sys/policies/acl";
-/// Paths of an unmodified `default` policy of Vault or OpenBao that the destination's may lack.
-const STOCK_DEFAULT_PATHS: [&str; 6] = [
-    "identity/oidc/provider/+/authorize",
-    "sys/control-group/request",
-    "sys/internal/ui/resultant-acl",
-    "sys/renew",
-    "sys/tools/hash",
-    "sys/tools/hash/*",
-];
 
 pub(super) struct PolicyCopier<'a> {
     servers: Servers<'a>,

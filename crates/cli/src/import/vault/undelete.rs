@@ -5,7 +5,7 @@
 //! after any interruption, the next import with the same directory finds the leftovers and deletes them
 //! first.
 
-use super::super::report::{Report, join_numbers};
+use super::super::report::join_numbers;
 use crate::{
     CliError,
     new_file::NewFile,
@@ -13,7 +13,7 @@ use crate::{
 };
 use conclave_client::ClientError;
 use conclave_files::text;
-use conclave_migration::secrets::{source::Source, undelete::UndeleteLog};
+use conclave_migration::secrets::undelete::UndeleteLog;
 use futures::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -23,7 +23,6 @@ use std::{
     io::{self, Write},
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
-    rc::Rc,
 };
 use tokio::task::spawn_blocking;
 
@@ -63,6 +62,17 @@ impl UndeleteLog for UndeleteJournal {
     fn after_delete(&self, secret: &str) -> Result<(), String> {
         self.end(secret).map_err(|error| error.to_string())
     }
+
+    fn undeleted(&self) -> Result<Vec<(String, Vec<u32>)>, ClientError> {
+        let entries = self.leftovers().map_err(|error| match error {
+            CliError::Invalid(reason) => ClientError::Invalid(reason),
+            error => ClientError::Other(error.to_string()),
+        })?;
+        Ok(entries
+            .into_iter()
+            .map(|entry| (entry.secret, entry.versions))
+            .collect())
+    }
 }
 
 impl UndeleteJournal {
@@ -76,29 +86,10 @@ impl UndeleteJournal {
         })
     }
 
-    /// Makes `source` copy deleted versions, after deleting what an interrupted import left undeleted.
-    pub(super) async fn attach(
-        self,
-        source: &mut Source,
-        is_dry_run: bool,
-        report: &mut Report,
-    ) -> Result<(), CliError> {
-        for left in self.leftovers()? {
-            if is_dry_run {
-                continue;
-            }
-            let (secret, versions) = (&left.secret, join_numbers(&left.versions));
-            match source.change("delete", secret, &left.versions).await {
-                Ok(()) | Err(ClientError::NotFound(_)) => {}
-                Err(error) => return Err(error.into()),
-            }
-            self.end(secret)?;
-            report.note(format!(
-                "{secret}: version {versions} was left undeleted at the source, and has now been deleted again."
-            ));
-        }
-        source.undeletions = Some(Rc::new(self));
-        Ok(())
+    /// Opens the journal for one of several mounts, in a subdirectory of `folder`.
+    pub(super) fn open_below(folder: &Path, store: String) -> Result<Self, CliError> {
+        let name = hex::encode(&Sha256::digest(&store)[..16]);
+        Self::open(&folder.join(name), store)
     }
 
     /// Reports the versions that are still undeleted. It uses standard error, because standard output may be

@@ -1,0 +1,163 @@
+//! `conclave import vault --all`: its options, progress display and report. `conclave-migration` does the work.
+
+use super::{super::source_key, Vault, undelete::UndeleteJournal};
+use crate::{CliError, output::Format, progress::Progress};
+use clap::{Args, ValueEnum};
+use conclave_client::{ClientError, KeyedClient};
+use conclave_files::text;
+use conclave_migration::{
+    copy::{self, Choices, Credentials, OpenUndeleteLog, Options},
+    progress::Progress as Steps,
+    report::{Report, ReportFormat},
+    secrets::undelete::UndeleteLog,
+    server::Server,
+};
+use std::{
+    cell::{Cell, RefCell},
+    path::{Path, PathBuf},
+    pin::pin,
+    rc::Rc,
+    sync::atomic::{AtomicBool, Ordering},
+};
+use tokio::signal::unix::{SignalKind, signal};
+use zeroize::Zeroizing;
+
+#[derive(Args, Debug)]
+pub(super) struct WholeServer {
+    /// Move everything that Conclave supports, and compare both servers afterwards
+    #[arg(long, conflicts_with_all = ["mount", "to", "only_secrets"])]
+    pub(super) all: bool,
+    /// With --all: a TOML or JSON file with passwords, secret IDs, tokens, OIDC client secrets and reviewer JWTs,
+    /// which the source does not reveal
+    #[arg(long, value_name = "FILE", requires = "all")]
+    credentials: Option<PathBuf>,
+    /// With --all: resolve the conflict at this path of the report with the source's object. `*` matches anything.
+    /// Can be repeated
+    #[arg(long, value_name = "PATH", requires = "all")]
+    overwrite: Vec<String>,
+    /// With --all: leave Conclave as it is at this path of the report. Permissions are still compared. `*` matches
+    /// anything. Can be repeated
+    #[arg(long, value_name = "PATH", requires = "all")]
+    keep: Vec<String>,
+    /// With --all: delete, recoverably, what an earlier import created and the source no longer has
+    #[arg(long, requires = "all")]
+    prune: bool,
+    /// With --all: the format of the report. Default: table, or json with --json
+    #[arg(long = "format", value_name = "FORMAT", requires = "all")]
+    report_format: Option<ReportFormatArgument>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+enum ReportFormatArgument {
+    Table,
+    Json,
+    Markdown,
+}
+
+const CREDENTIALS_BYTES_MAX: u64 = 64 << 20;
+
+impl Vault {
+    pub(super) async fn copy_whole_server(&self, format: Format) -> Result<(), CliError> {
+        let (report_format, output) = self.whole.formats(format)?;
+        let token = source_key::read(self.token_file.as_deref(), "--token-file", "VAULT_TOKEN")?;
+        let (authority, timeout) = (self.from_ca.as_deref(), self.connection.timeout());
+        let http = KeyedClient::of_server(&self.address, authority, self.allow_http, timeout)?;
+        let source = Server::new(http.following_redirects(), &token, &self.namespace)?;
+        let client = self.connection.client()?;
+
+        let journals = RefCell::new(Vec::new());
+        let open_journal = |mount: &str| -> Result<Rc<dyn UndeleteLog>, ClientError> {
+            let store = format!("{}/{mount}", self.address.trim_end_matches('/'));
+            let journal =
+                UndeleteJournal::open_below(self.undelete.as_deref().unwrap_or(Path::new("")), store);
+            let journal = journal.map_err(|error| ClientError::Other(error.to_string()))?;
+            journals.borrow_mut().push(journal.clone());
+            Ok(Rc::new(journal))
+        };
+        let open_journal: &OpenUndeleteLog<'_> = &open_journal;
+        let options = Options {
+            source_address: self.address.clone(),
+            namespace: self.namespace.clone(),
+            is_dry_run: self.dry_run,
+            prunes: self.whole.prune,
+            choices: Choices::new(&self.whole.overwrite, &self.whole.keep),
+            credentials: self.whole.read_credentials()?,
+            concurrency: self.concurrency,
+            open_undelete_log: self.undelete.is_some().then_some(open_journal),
+        };
+        let mut report = Report::new(self.dry_run);
+        let (ended, has_started) = {
+            let (bar, has_started) = (Progress::start(format, "connecting".to_owned()), Cell::new(false));
+            let show = |step: &str, done: u64, total: u64| {
+                has_started.set(true);
+                if done == 0 {
+                    // A new step has its own estimate.
+                    bar.set_position(0, 0);
+                }
+                bar.set_position(done, total);
+                if bar.is_shown() {
+                    // The source chose the names in it.
+                    let step = step.escape_debug();
+                    bar.set_message(if done == 0 {
+                        step.to_string()
+                    } else {
+                        format!("{step}: {done}")
+                    });
+                }
+            };
+            let is_stopped = AtomicBool::new(false);
+            let steps = Steps::new(&show, &is_stopped);
+            let copying = copy::copy_all(&source, &client, &options, &steps, &mut report);
+            (run_until_signal(copying, &is_stopped).await?, has_started.get())
+        };
+        if ended.is_err() {
+            report.mark_interrupted();
+        }
+        if has_started || ended.is_ok() {
+            output.write_line(&report.render(report_format))?;
+        }
+        for journal in journals.take() {
+            journal.report_leftovers(format)?;
+        }
+        Ok(ended.and_then(|()| report.result())?)
+    }
+}
+
+impl WholeServer {
+    /// The report's format, and how it is escaped.
+    fn formats(&self, format: Format) -> Result<(ReportFormat, Format), CliError> {
+        match (self.report_format, format) {
+            (Some(ReportFormatArgument::Json), _) | (None, Format::Json) => {
+                Ok((ReportFormat::Json, Format::Json))
+            }
+            (Some(_), Format::Json) => Err(CliError::Usage(
+                "--json cannot be used with another --format".to_owned(),
+            )),
+            (Some(ReportFormatArgument::Markdown), _) => Ok((ReportFormat::Markdown, format)),
+            _ => Ok((ReportFormat::Table, format)),
+        }
+    }
+
+    fn read_credentials(&self) -> Result<Credentials, CliError> {
+        let Some(path) = &self.credentials else {
+            return Ok(Credentials::default());
+        };
+        let text =
+            text::read(path, CREDENTIALS_BYTES_MAX).map_err(|fault| CliError::Invalid(fault.to_string()))?;
+        Credentials::parse(&Zeroizing::new(text))
+            .map_err(|reason| CliError::Invalid(format!("{}: {reason}", path.display())))
+    }
+}
+
+/// Sets `is_stopped` at a signal, and lets `work` end at a safe point.
+async fn run_until_signal<T>(work: impl Future<Output = T>, is_stopped: &AtomicBool) -> Result<T, CliError> {
+    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut work = pin!(work);
+    tokio::select! {
+        ended = &mut work => return Ok(ended),
+        _ = interrupt.recv() => {}
+        _ = terminate.recv() => {}
+    }
+    is_stopped.store(true, Ordering::Relaxed);
+    Ok(work.await)
+}

@@ -1,0 +1,370 @@
+//! Decides whether an object is written, writes it, reads it back and records the result.
+//!
+//! The decision compares three states: the source's, Conclave's, and the digest of what an import last left in Conclave.
+
+use super::{
+    fields::{self, differences, digest, digest_of},
+    ledger::Record,
+    namespace::NamespaceCopy,
+    options::Choice,
+};
+use crate::{
+    report::Status,
+    server::{encode_path, full_path, warnings_of},
+    snapshot::{Fields, Object},
+};
+use conclave_client::ClientError;
+use futures::{StreamExt, stream};
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// The plan for one object.
+pub(super) struct Change<'a> {
+    pub(super) object: Object,
+    /// Its fields at the source, with Conclave's accessors.
+    pub(super) wanted: Fields,
+    pub(super) decision: Decision,
+    /// More fields for the request, which a read does not return.
+    pub(super) extra: Fields,
+    /// The name and value of a credential for the request.
+    pub(super) credential: Option<(&'static str, &'a str)>,
+    /// Phrases for the report.
+    pub(super) remarks: Vec<String>,
+    /// The next [`Record::logins_digest`].
+    pub(super) logins_digest: Option<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Decision {
+    Create,
+    Update,
+    /// Disable the mount and enable it again.
+    Replace,
+    Unchanged,
+    /// It differs, and the operator chose Conclave's.
+    Kept,
+    /// It is not written, for this reason.
+    Held(Status, String),
+}
+
+/// The result for one object.
+pub(super) struct Applied {
+    pub(super) object: Object,
+    pub(super) status: Status,
+    pub(super) detail: String,
+}
+
+enum Written {
+    Skipped,
+    Rejected(String),
+    Stored {
+        fields: Option<Fields>,
+        warnings: Vec<String>,
+    },
+}
+
+/// The ledger is saved before and after this many objects.
+pub(super) const BATCH_OBJECTS: usize = 200;
+
+impl Decision {
+    pub(super) fn writes(&self) -> bool {
+        matches!(self, Self::Create | Self::Update | Self::Replace)
+    }
+}
+
+impl<'a> NamespaceCopy<'a> {
+    /// Plans an object. `is_default` says that Conclave's has values that no one chose.
+    pub(super) fn plan(&self, object: Object, wanted: Fields, is_default: bool) -> Change<'a> {
+        let present = object.get(&self.destination);
+        let record = self.record(&object).cloned().unwrap_or_default();
+        let mut decision = decide(&object, &wanted, present.as_ref(), &record, is_default);
+        let is_open = matches!(decision, Decision::Held(..) | Decision::Kept);
+        decision = match is_open.then(|| self.choice(&object)).flatten() {
+            Some(Choice::Overwrite) if present.is_none() => Decision::Create,
+            Some(Choice::Overwrite) => Decision::Update,
+            Some(Choice::Keep) => Decision::Kept,
+            None => decision,
+        };
+        let unsupported = fields::unsupported(&wanted).join(", ");
+        if decision.writes() && !unsupported.is_empty() {
+            decision = Decision::Held(
+                Status::Rejected,
+                format!("Conclave does not support its {unsupported}"),
+            );
+        }
+        Change {
+            object,
+            wanted,
+            decision,
+            extra: Fields::new(),
+            credential: None,
+            remarks: Vec::new(),
+            logins_digest: None,
+        }
+    }
+
+    /// Whether an object in Conclave is as an import left it.
+    pub(super) fn is_as_imported(&self, object: &Object) -> bool {
+        let imported = self.record(object).and_then(|record| record.digest.as_ref());
+        let present = object.get(&self.destination);
+        present.is_some_and(|present| imported == Some(&digest(object, &present)))
+    }
+
+    /// Applies the changes, and adds them to the report.
+    pub(super) async fn apply_and_report(&mut self, changes: Vec<Change<'a>>) -> Result<(), ClientError> {
+        for batch in changes.chunks(BATCH_OBJECTS) {
+            for applied in self.apply(batch).await? {
+                self.finish(applied);
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies a batch of changes. Afterwards the snapshot of the destination has what was read back, or in a dry run
+    /// what would have been written.
+    pub(super) async fn apply(&mut self, changes: &[Change<'a>]) -> Result<Vec<Applied>, ClientError> {
+        self.run.progress.check()?;
+        let mut former_records = BTreeMap::new();
+        for Change { object, decision, .. } in changes {
+            if matches!(decision, Decision::Create | Decision::Replace) {
+                former_records.insert(object, self.record(object).cloned());
+                self.forget_contents(object);
+                self.update_record(object, |record| {
+                    *record = Record {
+                        is_created: true,
+                        ..Record::default()
+                    };
+                });
+            }
+        }
+        self.ledger.save().await?;
+        // Every other kind changes the namespace's permissions, and such writes conflict with each other.
+        let is_independent =
+            |change: &Change<'_>| matches!(change.object, Object::Entity(_) | Object::Role { .. });
+        let concurrency = if changes.iter().all(is_independent) {
+            self.run.options.concurrency
+        } else {
+            1
+        };
+        let mut results = Vec::new();
+        {
+            let mut writes = stream::iter(changes)
+                .map(|change| self.write(change))
+                .buffered(concurrency);
+            while let Some(written) = writes.next().await {
+                results.push(written?);
+                self.run.progress.tick();
+            }
+        }
+        let mut applied = Vec::new();
+        for (change, written) in changes.iter().zip(results) {
+            if let (Written::Rejected(_), Some(former)) = (&written, former_records.remove(&change.object)) {
+                let key = self.key(&change.object);
+                self.ledger.set(key, former);
+            }
+            applied.push(self.conclude(change, written));
+        }
+        self.ledger.save().await?;
+        Ok(applied)
+    }
+
+    /// What a new mount or namespace held before was deleted with it, and is copied again.
+    fn forget_contents(&mut self, object: &Object) {
+        let prefix = match object {
+            Object::Namespace(path) | Object::SecretMount(path) => format!("{path}/"),
+            Object::AuthMount(path) => format!("auth/{path}/"),
+            _ => return,
+        };
+        self.ledger.forget_below(&full_path(&self.source.path, &prefix));
+    }
+
+    async fn write(&self, change: &Change<'a>) -> Result<Written, ClientError> {
+        #[derive(Serialize)]
+        struct Body<'b> {
+            #[serde(flatten)]
+            fields: Fields,
+            #[serde(flatten)]
+            credential: BTreeMap<&'static str, &'b str>,
+        }
+        let (object, server) = (&change.object, &self.destination_server);
+        if !change.decision.writes() {
+            return Ok(Written::Skipped);
+        }
+        if self.run.options.is_dry_run {
+            return Ok(Written::Stored {
+                fields: Some(change.wanted.clone()),
+                warnings: Vec::new(),
+            });
+        }
+        let present = object
+            .get(&self.destination)
+            .filter(|_| change.decision == Decision::Update);
+        let (path, mut fields) = fields::request(object, &change.wanted, present.as_ref());
+        fields.extend(change.extra.clone());
+        let body = Body {
+            fields,
+            credential: change.credential.into_iter().collect(),
+        };
+        let Some(path) = encode_path(&path) else {
+            return Ok(Written::Rejected(
+                "its name is not valid in a Vault path".to_owned(),
+            ));
+        };
+        if change.decision == Decision::Replace {
+            server.delete(&path).await?;
+        }
+        let warnings = match server.write(&path, &body).await {
+            Ok(response) => warnings_of(&response),
+            Err(ClientError::Invalid(reason) | ClientError::NotFound(reason)) => {
+                return Ok(Written::Rejected(reason));
+            }
+            Err(error) => return Err(error),
+        };
+        let fields = object.read(server, &self.destination).await?;
+        Ok(Written::Stored { fields, warnings })
+    }
+
+    fn conclude(&mut self, change: &Change<'a>, written: Written) -> Applied {
+        let (object, mut remarks) = (&change.object, change.remarks.clone());
+        let (status, reason) = match (written, &change.decision) {
+            (Written::Rejected(reason), _) => (Status::Rejected, Some(reason)),
+            (Written::Stored { fields, warnings }, decision) => {
+                // An unknown field that has a value is among the differences.
+                remarks.extend(
+                    warnings
+                        .into_iter()
+                        .filter(|warning| !warning.contains("unrecognized parameters")),
+                );
+                let lost = differences(object, &change.wanted, fields.as_ref().unwrap_or(&Fields::new()));
+                object.set(&mut self.destination, fields);
+                self.record_match(change);
+                match decision {
+                    _ if !lost.is_empty() => {
+                        let reason = format!("Conclave does not store the source's {}", lost.join(", "));
+                        (Status::Differs, Some(reason))
+                    }
+                    Decision::Update => (Status::Updated, None),
+                    _ => (Status::Created, None),
+                }
+            }
+            (Written::Skipped, Decision::Held(status, reason)) => (*status, Some(reason.clone())),
+            (Written::Skipped, Decision::Kept) => {
+                let kept = digest_of_both(object, &change.wanted, object.get(&self.destination).as_ref());
+                self.update_record(object, |record| record.kept = Some(kept));
+                (Status::Kept, None)
+            }
+            (Written::Skipped, _) => {
+                self.record_match(change);
+                (Status::Unchanged, None)
+            }
+        };
+        Applied {
+            object: object.clone(),
+            status,
+            detail: Vec::from_iter(reason.into_iter().chain(remarks)).join("; "),
+        }
+    }
+
+    /// Records Conclave's current state of an object as the one that an import left.
+    fn record_match(&mut self, change: &Change<'a>) {
+        let object = &change.object;
+        let digest = object
+            .get(&self.destination)
+            .map(|present| digest(object, &present));
+        let source_accessor = match object {
+            Object::SecretMount(path) => self
+                .source
+                .secret_mounts
+                .get(path)
+                .map(|mount| mount.accessor.clone()),
+            _ => None,
+        };
+        self.update_record(object, |record| {
+            record.logins_digest = change.logins_digest.clone().or(record.logins_digest.take());
+            (record.digest, record.source_accessor) = (digest, source_accessor);
+            (record.kept, record.pruned) = (None, None);
+        });
+    }
+}
+
+/// The decision without the operator's choices of this run.
+fn decide(
+    object: &Object,
+    wanted: &Fields,
+    present: Option<&Fields>,
+    record: &Record,
+    is_default: bool,
+) -> Decision {
+    let conflict = |reason: String| match record.kept == Some(digest_of_both(object, wanted, present)) {
+        true => Decision::Kept,
+        false => Decision::Held(
+            Status::Conflict,
+            format!("{reason}; choose with --overwrite or --keep"),
+        ),
+    };
+    let Some(present) = present else {
+        return match record.digest {
+            Some(_) => conflict("it was deleted in Conclave".to_owned()),
+            None => Decision::Create,
+        };
+    };
+    let different = match object {
+        Object::Policy(_) => differences(object, wanted, present)
+            .join(", ")
+            .replace("policy", "text"),
+        _ => differences(object, wanted, present).join(", "),
+    };
+    match &record.digest {
+        _ if different.is_empty() => Decision::Unchanged,
+        Some(imported) if *imported == digest(object, present) => Decision::Update,
+        Some(_) => conflict(format!("it was changed in Conclave, and differs in {different}")),
+        None if is_default && record.kept.is_none() => Decision::Update,
+        None => conflict(format!("Conclave has its own, which differs in {different}")),
+    }
+}
+
+/// A choice to keep Conclave's object holds until either side changes.
+fn digest_of_both(object: &Object, wanted: &Fields, present: Option<&Fields>) -> String {
+    digest_of(&(
+        digest(object, wanted),
+        present.map(|present| digest(object, present)),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::snapshot::to_fields;
+    use serde_json::json;
+
+    #[test]
+    fn only_what_an_import_left_is_overwritten() {
+        let object = Object::Quota("logins".to_owned());
+        let rate = |rate: u32| to_fields(&json!({ "rate": rate }));
+        let imported = |at: u32| Record {
+            digest: Some(digest(&object, &rate(at))),
+            ..Record::default()
+        };
+        let kept = Record {
+            kept: Some(digest_of_both(&object, &rate(2), Some(&rate(3)))),
+            ..imported(1)
+        };
+        let (unknown, conflict) = (Record::default(), None);
+        for (present, record, is_default, expected) in [
+            (None, &unknown, false, Some(Decision::Create)),
+            (Some(2), &unknown, false, Some(Decision::Unchanged)),
+            (Some(1), &unknown, false, conflict.clone()),
+            (Some(1), &unknown, true, Some(Decision::Update)),
+            (Some(1), &imported(1), false, Some(Decision::Update)),
+            (Some(3), &imported(1), true, conflict.clone()),
+            (None, &imported(1), false, conflict.clone()),
+            (Some(3), &kept, false, Some(Decision::Kept)),
+            (Some(4), &kept, false, conflict.clone()),
+        ] {
+            let decision = decide(&object, &rate(2), present.map(rate).as_ref(), record, is_default);
+            let decision =
+                Some(decision).filter(|decision| !matches!(decision, Decision::Held(Status::Conflict, _)));
+            assert_eq!(decision, expected, "{present:?} {record:?}");
+        }
+    }
+}

@@ -1,0 +1,417 @@
+//! Stores the passwords, secret IDs and tokens of the credentials file, and lists those that are still missing.
+//!
+//! A secret ID or token is looked up at the source first, and keeps its limits. It is registered only once, so a later
+//! import does not bring back one that was revoked or used up in Conclave.
+
+use super::{ledger::Record, namespace::NamespaceCopy, options::Choice};
+use crate::{
+    compare::PermissionComparison,
+    report::{Kind, MissingCredential, Status},
+    server::full_path,
+    snapshot::{Fields, Object, normalize::is_unset, to_fields},
+};
+use conclave_client::ClientError;
+use conclave_types::credential;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A request with one credential, which is not copied into a JSON value.
+#[derive(Serialize)]
+struct CredentialBody<'a> {
+    #[serde(flatten)]
+    credential: BTreeMap<&'static str, &'a str>,
+    #[serde(flatten)]
+    fields: Fields,
+}
+
+/// A secret ID as the source describes it.
+#[derive(Deserialize)]
+struct SecretId {
+    secret_id_accessor: String,
+    #[serde(default)]
+    secret_id_num_uses: u32,
+    #[serde(default)]
+    secret_id_ttl: u64,
+    expiration_time: Option<String>,
+    metadata: Option<BTreeMap<String, String>>,
+    cidr_list: Option<Vec<String>>,
+    token_bound_cidrs: Option<Vec<String>>,
+}
+
+/// A token as the source describes it. Times are in seconds.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Token {
+    accessor: String,
+    path: String,
+    display_name: String,
+    entity_id: String,
+    policies: Option<BTreeSet<String>>,
+    meta: Option<BTreeMap<String, String>>,
+    bound_cidrs: Option<Vec<String>>,
+    num_uses: u32,
+    renewable: bool,
+    creation_time: i64,
+    creation_ttl: i64,
+    ttl: i64,
+    period: i64,
+    explicit_max_ttl: i64,
+}
+
+/// A status, and its reason.
+type Verdict = (Status, String);
+
+impl NamespaceCopy<'_> {
+    pub(super) async fn copy_credentials(
+        &mut self,
+        comparison: &PermissionComparison,
+    ) -> Result<(), ClientError> {
+        let mut roles = Vec::new();
+        for (path, mount) in &self.source.auth_mounts {
+            roles.extend(
+                mount
+                    .roles
+                    .keys()
+                    .map(|name| (path.clone(), mount.engine.clone(), name.clone())),
+            );
+        }
+        self.start_step("checking", "credentials", roles.len());
+        let credentials = &self.run.options.credentials;
+        for (mount, engine, name) in roles {
+            self.run.progress.check()?;
+            self.run.progress.tick();
+            let role = self.role_object(&mount, &name);
+            let field = match engine.as_str() {
+                "userpass" => "password",
+                "approle" => "secret_ids",
+                _ => "",
+            };
+            let supplied = credentials.get(&self.key(&role), field);
+            let finding = comparison.roles.get(&(mount.clone(), name.clone()));
+            let is_ready = finding.is_some_and(|finding| finding.verdict.is_safe())
+                && !self.failed.contains_key(&role)
+                && role.get(&self.destination).is_some();
+            let missing = match engine.as_str() {
+                _ if !is_ready => None,
+                "userpass" => self
+                    .copy_password(&role, supplied.first().copied())
+                    .await?
+                    .then_some(MissingCredential::Password(&name)),
+                "approle" => self
+                    .copy_secret_ids(&role, &supplied)
+                    .await?
+                    .then_some(MissingCredential::SecretId(&name)),
+                "token" => self
+                    .created
+                    .contains(&role)
+                    .then_some(MissingCredential::Token(&name)),
+                _ => None,
+            };
+            if let Some(missing) = missing {
+                self.report.manual_step(&self.source.path, &mount, missing);
+            }
+        }
+        let path = full_path(&self.source.path, "auth/token");
+        for (position, token) in credentials.get(&path, "tokens").into_iter().enumerate() {
+            let (status, detail) = self.copy_token(credential::trim(token), comparison).await?;
+            self.report.record(
+                Kind::Credential,
+                format!("{path} (token {})", position + 1),
+                status,
+                detail,
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns whether the user still has no password.
+    async fn copy_password(&mut self, user: &Object, password: Option<&str>) -> Result<bool, ClientError> {
+        let is_missing = match self.run.options.is_dry_run && self.created.contains(user) {
+            true => true,
+            false => user
+                .get(&self.destination)
+                .is_some_and(|user| user.get("password_set") == Some(&Value::Bool(false))),
+        };
+        let Some(password) = password else {
+            return Ok(is_missing);
+        };
+        let (status, detail) = if is_missing || self.choice(user) == Some(Choice::Overwrite) {
+            let path = format!("{}/password", user.url_path()?);
+            self.store(&path, body("password", password, json!({}))).await?
+        } else {
+            (Status::Unchanged, String::new())
+        };
+        let label = format!("{}/password", self.key(user));
+        self.report.record(Kind::Credential, label, status, detail);
+        Ok(is_missing && status != Status::Created)
+    }
+
+    /// Returns whether the role needs a secret ID and has none.
+    async fn copy_secret_ids(&mut self, role: &Object, secret_ids: &[&str]) -> Result<bool, ClientError> {
+        let mut has_secret_id = false;
+        for (position, secret_id) in secret_ids.iter().enumerate() {
+            let (status, detail) = self.copy_secret_id(role, credential::trim(secret_id)).await?;
+            has_secret_id |= status == Status::Created;
+            let label = format!("{} (secret ID {})", self.key(role), position + 1);
+            self.report.record(Kind::Credential, label, status, detail);
+        }
+        let is_bound = role
+            .get(&self.destination)
+            .is_some_and(|role| role.get("bind_secret_id") == Some(&Value::Bool(true)));
+        if !is_bound || has_secret_id || self.created.contains(role) {
+            return Ok(is_bound && !has_secret_id);
+        }
+        let accessors = self
+            .destination_server
+            .list(&format!("{}/secret-id", role.url_path()?), "")
+            .await?;
+        Ok(accessors.names.is_empty())
+    }
+
+    async fn copy_secret_id(&mut self, role: &Object, secret_id: &str) -> Result<Verdict, ClientError> {
+        let path = role.url_path()?;
+        let (lookup, request) = (
+            format!("{path}/secret-id/lookup"),
+            body("secret_id", secret_id, json!({})),
+        );
+        let is_here = !self.created.contains(role)
+            && self
+                .destination_server
+                .query::<SecretId>(&lookup, &request)
+                .await?
+                .is_some();
+        let found = match self.source_server.query::<SecretId>(&lookup, &request).await {
+            Ok(Some(found)) => found,
+            Ok(None) | Err(ClientError::Invalid(_)) => return Ok(invalid_at_source(is_here)),
+            Err(ClientError::Denied(_)) => {
+                return Ok((
+                    Status::Unreadable,
+                    format!("the source token needs `update` on {lookup}"),
+                ));
+            }
+            Err(error) => return Err(error),
+        };
+        let expiry = found
+            .expiration_time
+            .and_then(|time| time.parse::<Timestamp>().ok());
+        let ttl_s = expiry
+            .filter(|_| found.secret_id_ttl > 0)
+            .map(|expiry| expiry.as_second() - Timestamp::now().as_second());
+        if ttl_s.is_some_and(|ttl_s| ttl_s <= 0) {
+            return Ok(invalid_at_source(is_here));
+        }
+        let limits = json!({
+            "metadata": found.metadata.map(|metadata| json!(metadata).to_string()),
+            "cidr_list": found.cidr_list,
+            "token_bound_cidrs": found.token_bound_cidrs,
+            "num_uses": found.secret_id_num_uses,
+            // The clocks of the two hosts may differ.
+            "ttl": ttl_s.map(|ttl_s| ttl_s.unsigned_abs().min(found.secret_id_ttl)),
+        });
+        let key = format!("#{}/secret-id/{}", self.key(role), found.secret_id_accessor);
+        let request = body("secret_id", secret_id, limits);
+        self.register_once(key, is_here, &format!("{path}/custom-secret-id"), request)
+            .await
+    }
+
+    async fn copy_token(
+        &mut self,
+        token: &str,
+        comparison: &PermissionComparison,
+    ) -> Result<Verdict, ClientError> {
+        const LOOKUP: &str = "auth/token/lookup";
+        let request = body("token", token, json!({}));
+        let is_here = match self.destination_server.query::<Token>(LOOKUP, &request).await {
+            Err(ClientError::Denied(_) | ClientError::Invalid(_)) => false,
+            found => found?.is_some(),
+        };
+        let found = match self.source_server.query::<Token>(LOOKUP, &request).await {
+            Ok(Some(found)) => found,
+            Err(ClientError::Denied(reason)) if !reason.contains("bad token") => {
+                return Ok((
+                    Status::Unreadable,
+                    format!("the source token needs `update` on {LOOKUP}"),
+                ));
+            }
+            Ok(None) | Err(ClientError::Denied(_) | ClientError::Invalid(_)) => {
+                return Ok(invalid_at_source(is_here));
+            }
+            Err(error) => return Err(error),
+        };
+        if let Some(verdict) = self.token_obstacle(&found, comparison) {
+            return Ok(verdict);
+        }
+        let mount = self.source.auth_mounts.get("token");
+        let mount_max_s = mount.and_then(|mount| mount.settings.get("max_lease_ttl")?.as_i64());
+        let settings = found.settings(mount_max_s, Timestamp::now().as_second());
+        let key = format!(
+            "#{}/{}",
+            full_path(&self.source.path, "auth/token"),
+            found.accessor
+        );
+        let request = body("token", token, json!({ "settings": settings }));
+        self.register_once(key, is_here, "sys/import/token", request)
+            .await
+    }
+
+    /// A token is not compared, so its policies and its entity must be exactly the source's.
+    fn token_obstacle(&self, token: &Token, comparison: &PermissionComparison) -> Option<Verdict> {
+        let policies = token.policies.clone().unwrap_or_default();
+        if policies.contains("root") || token.ttl <= 0 {
+            return Some((
+                Status::Rejected,
+                "a root token, or one that never expires, cannot be imported".to_owned(),
+            ));
+        }
+        if let Some(block) = self.login_blocks.of_role("token", "", &Fields::new()) {
+            return Some(block);
+        }
+        let entity = Some(&token.entity_id).filter(|id| !id.is_empty());
+        let needed = policies
+            .into_iter()
+            .map(Object::Policy)
+            .chain(entity.cloned().map(Object::Entity));
+        for object in needed {
+            let is_only_here = object.get(&self.source).is_none() && object.get(&self.destination).is_some();
+            if is_only_here || self.kept.contains(&object) || self.failed.contains_key(&object) {
+                return Some((
+                    Status::Blocked,
+                    format!("{} is not the same in Conclave", self.label(&object)),
+                ));
+            }
+        }
+        let finding = comparison.entities.get(entity?);
+        let is_same = finding.is_some_and(|finding| finding.verdict == crate::compare::Verdict::Same);
+        (!is_same).then(|| {
+            (
+                Status::Blocked,
+                "its entity has other permissions in Conclave".to_owned(),
+            )
+        })
+    }
+
+    /// `key` names the credential in the ledger, by its accessor at the source.
+    async fn register_once(
+        &mut self,
+        key: String,
+        is_here: bool,
+        path: &str,
+        request: CredentialBody<'_>,
+    ) -> Result<Verdict, ClientError> {
+        let verdict = match (is_here, self.ledger.get(&key)) {
+            (true, _) => (Status::Unchanged, String::new()),
+            (false, Some(_)) => (
+                Status::Kept,
+                "it was imported before, and has ended in Conclave since".to_owned(),
+            ),
+            (false, None) => self.store(path, request).await?,
+        };
+        // A batch token has no accessor.
+        if verdict.0 != Status::Rejected && !key.ends_with('/') {
+            let record = Record {
+                namespace: self.source.path.clone(),
+                ..Record::default()
+            };
+            self.ledger.set(key, Some(record));
+            self.ledger.save().await?;
+        }
+        Ok(verdict)
+    }
+
+    async fn store(&self, path: &str, request: CredentialBody<'_>) -> Result<Verdict, ClientError> {
+        if !self.run.options.is_dry_run {
+            match self.destination_server.write(path, &request).await {
+                Ok(_) => {}
+                Err(ClientError::Invalid(reason)) => return Ok((Status::Rejected, reason)),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok((Status::Created, String::new()))
+    }
+}
+
+impl Token {
+    /// The `settings` of `sys/import/token`, with which it lives no longer than at the source.
+    fn settings(&self, token_mount_max_s: Option<i64>, now_s: i64) -> Value {
+        let left_of = |max_s: i64| (self.creation_time + max_s - now_s).max(self.ttl);
+        let explicit_s = (self.explicit_max_ttl > 0).then(|| left_of(self.explicit_max_ttl));
+        let implicit_s = match token_mount_max_s {
+            _ if self.period > 0 => None,
+            Some(max_s) if self.path.starts_with("auth/token/") => Some(left_of(max_s)),
+            // The maximum of the role that issued it is unknown.
+            _ => Some(self.ttl),
+        };
+        let networks = self.bound_cidrs.iter().flatten().map(|network| match network {
+            network if network.contains('/') => network.clone(),
+            address if address.contains(':') => format!("{address}/128"),
+            address => format!("{address}/32"),
+        });
+        json!({
+            "policies": self.policies.clone().unwrap_or_default(),
+            "display_name": self.display_name,
+            "meta": self.meta,
+            "entity_id": self.entity_id,
+            "bound_cidrs": networks.collect::<Vec<_>>(),
+            "num_uses": self.num_uses,
+            "renewable": self.renewable,
+            "ttl": self.ttl,
+            "renewal_ttl": self.creation_ttl,
+            "period": self.period,
+            "max_ttl": explicit_s.into_iter().chain(implicit_s).min().unwrap_or(0),
+        })
+    }
+}
+
+fn body<'a>(name: &'static str, value: &'a str, fields: Value) -> CredentialBody<'a> {
+    let mut fields = to_fields(&fields);
+    fields.retain(|_, value| !is_unset(value));
+    CredentialBody {
+        credential: [(name, value)].into(),
+        fields,
+    }
+}
+
+fn invalid_at_source(is_here: bool) -> Verdict {
+    match is_here {
+        true => (
+            Status::StillActive,
+            "it is no longer valid at the source; revoke it in Conclave too".to_owned(),
+        ),
+        false => (
+            Status::Rejected,
+            "it is not valid at the source; remove it from the credentials file".to_owned(),
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_imported_token_cannot_be_renewed_for_longer_than_at_the_source() {
+        for (path, period, explicit_max_ttl, expected) in [
+            ("auth/token/create", 0, 0, 900),
+            ("auth/token/create", 0, 500, 400),
+            ("auth/approle/login", 0, 0, 50),
+            ("auth/approle/login", 60, 0, 0),
+            ("auth/approle/login", 60, 500, 400),
+        ] {
+            let token = Token {
+                path: path.to_owned(),
+                creation_time: 7_000,
+                ttl: 50,
+                period,
+                explicit_max_ttl,
+                ..Token::default()
+            };
+            assert_eq!(
+                token.settings(Some(1_000), 7_100)["max_ttl"],
+                expected,
+                "{path} {period} {explicit_max_ttl}"
+            );
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! The file of `--credentials`: what the source does not reveal, but the team still has. It is TOML or JSON, with one
+//! table per API path:
+//!
+//! ```toml
+//! ["auth/userpass/users/alice"]
+//! password = "…"
+//! ["auth/approle/role/web"]
+//! secret_ids = ["…"]
+//! ["auth/oidc/config"]
+//! oidc_client_secret = "…"
+//! ["auth/kubernetes/config"]
+//! token_reviewer_jwt = "…"
+//! ["auth/token"]
+//! tokens = ["…"]
+//! ```
+
+use serde::Deserialize;
+use std::{cell::Cell, collections::BTreeMap};
+use zeroize::{Zeroize, ZeroizeOnDrop};
+
+/// The credentials by path from the root namespace.
+#[derive(Default)]
+pub struct Credentials(BTreeMap<String, Entry>);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Entry {
+    password: Option<Credential>,
+    oidc_client_secret: Option<Credential>,
+    token_reviewer_jwt: Option<Credential>,
+    #[serde(default)]
+    secret_ids: Vec<Credential>,
+    #[serde(default)]
+    tokens: Vec<Credential>,
+    #[serde(skip)]
+    is_used: Cell<bool>,
+}
+
+#[derive(Deserialize, Zeroize, ZeroizeOnDrop)]
+#[serde(transparent)]
+struct Credential(String);
+
+const EXPECTED: &str = "expected one table per path, with one of password, oidc_client_secret, token_reviewer_jwt \
+                        (strings), secret_ids and tokens (lists of strings)";
+
+impl Credentials {
+    /// # Errors
+    /// A message that names the line or the path. The parser's own message is dropped, because it quotes the text.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let text = text.trim_start_matches('\u{feff}');
+        let entries: Result<BTreeMap<String, Entry>, usize> = if text.trim_start().starts_with('{') {
+            serde_json::from_str(text).map_err(|error| error.line())
+        } else {
+            toml::from_str(text).map_err(|error| {
+                let before = error.span().map_or(0, |span| span.start);
+                1 + text.bytes().take(before).filter(|byte| *byte == b'\n').count()
+            })
+        };
+        let mut credentials = Self::default();
+        for (path, entry) in entries.map_err(|line| format!("line {line}: {EXPECTED}"))? {
+            let filled = entry
+                .fields()
+                .into_iter()
+                .filter(|(_, values)| !values.is_empty());
+            let filled: Vec<_> = filled.collect();
+            if !matches!(filled[..], [(_, values)] if values.iter().all(|value| !value.0.is_empty())) {
+                return Err(format!(
+                    "{path}: it must have exactly one field, which is not empty"
+                ));
+            }
+            if credentials
+                .0
+                .insert(path.trim_matches('/').to_owned(), entry)
+                .is_some()
+            {
+                return Err(format!("{path}: it occurs twice"));
+            }
+        }
+        Ok(credentials)
+    }
+
+    /// The values of one field for a path.
+    pub(super) fn get(&self, path: &str, field: &str) -> Vec<&str> {
+        let Some(entry) = self.0.get(path) else {
+            return Vec::new();
+        };
+        let fields = entry.fields().into_iter().filter(|(name, _)| *name == field);
+        let values: Vec<&str> = fields
+            .flat_map(|(_, values)| values)
+            .map(|value| value.0.as_str())
+            .collect();
+        entry.is_used.set(entry.is_used.get() || !values.is_empty());
+        values
+    }
+
+    /// The paths whose credentials nothing asked for.
+    pub(super) fn unused(&self) -> impl Iterator<Item = &str> {
+        let unused = self.0.iter().filter(|(_, entry)| !entry.is_used.get());
+        unused.map(|(path, _)| path.as_str())
+    }
+}
+
+impl Entry {
+    fn fields(&self) -> [(&'static str, &[Credential]); 5] {
+        [
+            ("password", self.password.as_slice()),
+            ("oidc_client_secret", self.oidc_client_secret.as_slice()),
+            ("token_reviewer_jwt", self.token_reviewer_jwt.as_slice()),
+            ("secret_ids", self.secret_ids.as_slice()),
+            ("tokens", self.tokens.as_slice()),
+        ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn toml_and_json_are_read_as_editors_save_them() {
+        let toml = "[\"auth/approle/role/web\"]\nsecret_ids = [\"a\", \"b\"]\n[\"/auth/oidc/config\"]\npassword = \"c\"\n";
+        let json = r#" {"auth/approle/role/web": {"secret_ids": ["a", "b"]}, "auth/oidc/config": {"password": "c"}}"#;
+        for text in [toml, json, &format!("\u{feff}{}", toml.replace('\n', "\r\n"))] {
+            let credentials = Credentials::parse(text).unwrap_or_else(|error| panic!("{error}"));
+            assert_eq!(credentials.get("auth/approle/role/web", "secret_ids"), ["a", "b"]);
+            assert!(
+                credentials
+                    .get("auth/oidc/config", "oidc_client_secret")
+                    .is_empty()
+            );
+            assert_eq!(Vec::from_iter(credentials.unused()), ["auth/oidc/config"]);
+        }
+    }
+
+    #[test]
+    fn errors_name_the_place_and_quote_no_credential() {
+        for (text, start) in [
+            ("[\"a\"]\npassword = hunter2\n", "line 2: "),
+            ("[\"a\"]\n\nsecret_ids = \"hunter2\"\n", "line 3: "),
+            ("{\"a\":\n\"hunter2\"}", "line 2: "),
+            ("[\"a\"]\npassword = \"\"\n", "a: "),
+            ("[\"a\"]\npassword = \"hunter2\"\ntokens = [\"hunter2\"]\n", "a: "),
+        ] {
+            let error = Credentials::parse(text).err().unwrap_or_default();
+            assert!(error.starts_with(start) && !error.contains("hunter2"), "{error}");
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Finds the imported secrets that no longer exist at the source, and prunes them. The cluster decides which secrets an
+//! import from this source created, and whether they were changed since.
+
+use super::{namespace::NamespaceCopy, options::Choice, secrets::Listing};
+use crate::{
+    report::Status,
+    secrets::{
+        source::Source,
+        walk::{self, WalkItem},
+    },
+    server::{Server, encode_path},
+};
+use conclave_client::ClientError;
+use futures::{StreamExt, TryStreamExt, future};
+use reqwest::StatusCode;
+use serde::Deserialize;
+use serde_json::json;
+use std::pin::pin;
+
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Verdict {
+    Prunable,
+    Deleted,
+    Changed,
+    NotImported,
+}
+
+/// Asks the cluster about the secrets of one mount.
+struct Pruner<'p> {
+    server: Server,
+    mount: &'p str,
+    source_id: &'p str,
+}
+
+impl NamespaceCopy<'_> {
+    /// Reports or prunes the secrets of a mount that `at_source` does not list. It is `None` if the whole mount is gone.
+    pub(super) async fn sweep_mount(
+        &mut self,
+        mount: &str,
+        source_id: &str,
+        at_source: Option<(&Source, &Listing)>,
+    ) -> Result<(), ClientError> {
+        let (options, progress) = (self.run.options, self.run.progress);
+        let is_complete = at_source.is_none_or(|(_, listing)| listing.hidden.is_empty());
+        let may_be_at_source = |name: &str| {
+            at_source.is_some_and(|(_, listing)| {
+                listing.names.contains(name) || listing.hidden.iter().any(|folder| name.starts_with(folder))
+            })
+        };
+        let prefix = self.secret_path(mount, "");
+        let prunes = |name: &str| {
+            options.prunes
+                && is_complete
+                && options.choices.of(&format!("{prefix}{name}")) != Some(Choice::Keep)
+        };
+        let pruner = self.pruner(mount, source_id);
+        let sweep =
+            async |item: Result<WalkItem, ClientError>| -> Result<Option<(String, Verdict)>, ClientError> {
+                let name = match item? {
+                    WalkItem::Secret(name) if !may_be_at_source(&name) => name,
+                    _ => return Ok(None),
+                };
+                let verdict = pruner.ask(&name, true).await?;
+                if matches!(verdict, Verdict::Deleted | Verdict::NotImported) {
+                    return Ok(None);
+                }
+                // A policy can filter a listing, and a secret can be created during one.
+                if let Some((source, _)) = at_source
+                    && !is_absent(source, &name).await?
+                {
+                    return Ok(None);
+                }
+                if verdict == Verdict::Prunable && prunes(&name) && !options.is_dry_run {
+                    let verdict = pruner.ask(&name, false).await?;
+                    return Ok(Some((name, verdict)));
+                }
+                Ok(Some((name, verdict)))
+            };
+        self.start_step("looking for deleted secrets in", mount, 0);
+        let present = Source::open(self.destination_server.clone(), &self.source.path, mount).await?;
+        let mut swept = pin!(
+            walk::all(&present, progress.is_stopped)
+                .map(|item| sweep(item))
+                .buffer_unordered(options.concurrency)
+        );
+        while let Some(found) = swept.next().await {
+            progress.tick();
+            let Some((name, verdict)) = found? else { continue };
+            let (status, detail) = match verdict {
+                Verdict::Changed => (
+                    Status::DeletedAtSource,
+                    "it was changed in Conclave, so it is not pruned",
+                ),
+                _ if !prunes(&name) && options.prunes && !is_complete => (
+                    Status::DeletedAtSource,
+                    "it is not pruned, because the token may not list the whole mount",
+                ),
+                _ if !prunes(&name) => (
+                    Status::DeletedAtSource,
+                    "it is still readable in Conclave; --prune deletes it",
+                ),
+                _ if present.has_versions => (Status::Pruned, "`conclave undelete` restores it"),
+                _ => (Status::Pruned, "`conclave undelete` restores it within 7 days"),
+            };
+            self.report_secret(mount, &name, status, detail.to_owned());
+        }
+        progress.check()
+    }
+
+    /// Whether a mount holds no secret that was written or changed in Conclave.
+    pub(super) async fn has_only_imported_secrets(
+        &self,
+        mount: &str,
+        source_id: &str,
+    ) -> Result<bool, ClientError> {
+        let present = Source::open(self.destination_server.clone(), &self.source.path, mount).await?;
+        let pruner = &self.pruner(mount, source_id);
+        let verdicts = walk::all(&present, self.run.progress.is_stopped).map(|item| async move {
+            match item? {
+                WalkItem::Secret(name) => pruner.ask(&name, true).await,
+                WalkItem::Hidden(_) => Ok(Verdict::NotImported),
+            }
+        });
+        let verdicts = verdicts.buffer_unordered(self.run.options.concurrency);
+        let is_imported = verdicts
+            .try_all(|verdict| future::ready(matches!(verdict, Verdict::Prunable | Verdict::Deleted)))
+            .await?;
+        self.run.progress.check().map(|()| is_imported)
+    }
+
+    fn pruner<'p>(&self, mount: &'p str, source_id: &'p str) -> Pruner<'p> {
+        Pruner {
+            server: self.destination_server.clone(),
+            mount,
+            source_id,
+        }
+    }
+}
+
+impl Pruner<'_> {
+    async fn ask(&self, name: &str, is_dry_run: bool) -> Result<Verdict, ClientError> {
+        #[derive(Deserialize)]
+        struct Response {
+            verdict: Verdict,
+        }
+        let request =
+            json!({"mount": self.mount, "secret": name, "source": self.source_id, "dry_run": is_dry_run});
+        match self
+            .server
+            .query::<Response>("sys/import/prune-secret", &request)
+            .await
+        {
+            // For example, it is protected from deletion.
+            Err(ClientError::Invalid(_)) if !is_dry_run => Ok(Verdict::Changed),
+            response => Ok(response?.map_or(Verdict::NotImported, |response| response.verdict)),
+        }
+    }
+}
+
+/// Whether the source says that it does not have a secret.
+async fn is_absent(source: &Source, name: &str) -> Result<bool, ClientError> {
+    let Some(name) = encode_path(name) else {
+        return Ok(false);
+    };
+    let metadata = if source.has_versions { "metadata/" } else { "" };
+    let response = source
+        .server
+        .get(&format!("{}/{metadata}{name}", source.path))
+        .await?;
+    Ok(response.status == StatusCode::NOT_FOUND)
+}

@@ -1,0 +1,446 @@
+//! Copies groups, then entities, with their IDs and aliases.
+//!
+//! Groups come first, so that an entity never has its own policies without the denials of its groups.
+
+use super::{
+    change::{BATCH_OBJECTS, Change, Decision},
+    fields::{digest, digest_of},
+    login_blocks::{mount_of, with_member_groups},
+    namespace::NamespaceCopy,
+    options::Choice,
+};
+use crate::{
+    report::Status,
+    snapshot::{Alias, Entity, Gap, Group, Namespace, Object, to_fields},
+};
+use conclave_client::ClientError;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+/// Why objects are not written, by ID.
+type Obstacles = HashMap<String, (Status, String)>;
+
+/// For an entity's ID and a mount accessor, the names of the external groups that its last login there reported.
+struct ReportedGroups(HashMap<(String, String), BTreeSet<String>>);
+
+/// Which of Conclave's entities or groups has each name and alias.
+struct Holders {
+    by_claim: HashMap<Claim, Object>,
+    /// The holders that lose a name or alias in this run, and whether each was as an import left it.
+    robbed: BTreeMap<Object, bool>,
+}
+
+/// Something that only one entity or group can have. Names are in lower case.
+#[derive(PartialEq, Eq, Hash)]
+enum Claim {
+    Name(String),
+    Alias { mount_accessor: String, name: String },
+    AliasId(String),
+}
+
+impl<'a> NamespaceCopy<'a> {
+    pub(super) async fn copy_identities(&mut self) -> Result<(), ClientError> {
+        if self.source.gaps.contains(&Gap::Entities) || self.source.gaps.contains(&Gap::Groups) {
+            for path in self.source.auth_mounts.keys() {
+                let reason = "the source token may not read all entities and groups, which may restrict it";
+                self.login_blocks
+                    .block_mount(path, Status::Unreadable, reason.to_owned());
+            }
+            return Ok(());
+        }
+        // This depends on the aliases of Conclave's groups, so it is taken before they change.
+        let reported_here = ReportedGroups::new(&self.destination);
+        self.copy_groups().await?;
+        let has_written = self.copy_entities(&reported_here).await?;
+        if has_written {
+            self.refresh_external_groups().await?;
+        }
+        for object in self.failed.keys() {
+            let Some((status, reason)) = self.obstacle(object) else {
+                continue;
+            };
+            match object {
+                Object::Group(id) => self.login_blocks.block_group(&self.source, id, status, &reason),
+                Object::Entity(id) => {
+                    self.login_blocks
+                        .block_entity(&self.source, &self.source.entities[id], status, &reason)
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn copy_groups(&mut self) -> Result<(), ClientError> {
+        let mut obstacles = Obstacles::new();
+        for (id, group) in &self.source.groups {
+            let is_kept = || self.choice(&Object::Group(id.clone())) == Some(Choice::Keep);
+            if let Some(obstacle) = self.policy_obstacle(&group.policies) {
+                obstacles.insert(id.clone(), obstacle.clone());
+                for member in with_member_groups(&self.source, id)
+                    .into_iter()
+                    .filter(|_| !is_kept())
+                {
+                    obstacles
+                        .entry(member.id.clone())
+                        .or_insert_with(|| obstacle.clone());
+                }
+            }
+        }
+        let present = self.destination.groups.values();
+        let mut holders = Holders::new(
+            present.map(|group| (Object::Group(group.id.clone()), claims(&group.name, &group.alias))),
+        );
+        let ids: Vec<String> = self.source.groups.keys().cloned().collect();
+        self.start_step("copying", "identity/group", ids.len());
+        for ids in ids.chunks(BATCH_OBJECTS) {
+            let plan =
+                |id: &String| self.plan_group(&self.source.groups[id], obstacles.remove(id), &mut holders);
+            let changes = ids.iter().map(plan).collect();
+            self.apply_and_report(changes).await?;
+        }
+        self.refresh_robbed(holders).await
+    }
+
+    fn plan_group(
+        &self,
+        source: &Group,
+        obstacle: Option<(Status, String)>,
+        holders: &mut Holders,
+    ) -> Change<'a> {
+        let (mut wanted, mut remarks) = (source.clone(), Vec::new());
+        let present = self
+            .destination
+            .groups
+            .get(&source.id)
+            .and_then(|group| group.alias.as_ref());
+        wanted.alias = wanted
+            .alias
+            .and_then(|alias| self.translate(alias, present, &mut remarks));
+        if wanted.is_external() && wanted.alias.is_none() {
+            wanted.member_entity_ids.clear();
+        }
+        let mut change = self.plan(Object::Group(source.id.clone()), to_fields(&wanted), false);
+        let has_foreign_members = source
+            .member_entity_ids
+            .iter()
+            .any(|id| !self.source.entities.contains_key(id))
+            || source
+                .member_group_ids
+                .iter()
+                .any(|id| !self.source.groups.contains_key(id));
+        if has_foreign_members {
+            remarks.push(
+                "it lists members that are not in its namespace, and those do not get its policies"
+                    .to_owned(),
+            );
+        }
+        change.remarks = remarks;
+        match obstacle {
+            Some((status, reason)) => change.decision = Decision::Held(status, reason),
+            None => self.resolve_claims(&mut change, claims(&wanted.name, &wanted.alias), holders),
+        }
+        change
+    }
+
+    /// Returns whether any entity was written.
+    async fn copy_entities(&mut self, reported_here: &ReportedGroups) -> Result<bool, ClientError> {
+        let mut obstacles = Obstacles::new();
+        for id in self.source.groups.keys() {
+            let Some(obstacle) = self.obstacle(&Object::Group(id.clone())) else {
+                continue;
+            };
+            for member in with_member_groups(&self.source, id)
+                .into_iter()
+                .flat_map(|group| &group.member_entity_ids)
+            {
+                obstacles
+                    .entry(member.clone())
+                    .or_insert_with(|| obstacle.clone());
+            }
+        }
+        let present = self.destination.entities.values();
+        let mut holders = Holders::new(present.map(|entity| {
+            (
+                Object::Entity(entity.id.clone()),
+                claims(&entity.name, &entity.aliases),
+            )
+        }));
+        let reported = [&ReportedGroups::new(&self.source), reported_here];
+        let ids: Vec<String> = self.source.entities.keys().cloned().collect();
+        self.start_step("copying", "identity/entity", ids.len());
+        let mut has_written = false;
+        for ids in ids.chunks(BATCH_OBJECTS) {
+            let plan = |id: &String| {
+                self.plan_entity(
+                    &self.source.entities[id],
+                    obstacles.remove(id),
+                    reported,
+                    &mut holders,
+                )
+            };
+            let changes: Vec<Change<'a>> = ids.iter().map(plan).collect();
+            has_written |= changes.iter().any(|change| change.decision.writes());
+            for (mut applied, id) in self.apply(&changes).await?.into_iter().zip(ids) {
+                let is_enabled_here = self
+                    .destination
+                    .entities
+                    .get(id)
+                    .is_some_and(|entity| !entity.disabled);
+                if self.source.entities[id].disabled && is_enabled_here {
+                    applied.status = Status::StillActive;
+                    applied.detail = format!(
+                        "it is disabled at the source, but not in Conclave; {}",
+                        applied.detail
+                    );
+                }
+                self.finish(applied);
+            }
+        }
+        self.refresh_robbed(holders).await?;
+        Ok(has_written)
+    }
+
+    fn plan_entity(
+        &self,
+        source: &Entity,
+        obstacle: Option<(Status, String)>,
+        [reported_at_source, reported_here]: [&ReportedGroups; 2],
+        holders: &mut Holders,
+    ) -> Change<'a> {
+        let (object, present) = (
+            Object::Entity(source.id.clone()),
+            self.destination.entities.get(&source.id),
+        );
+        let present_alias = |id: &str| present?.aliases.iter().find(|alias| alias.id == id);
+        let (mut remarks, mut aliases, mut groups) = (Vec::new(), Vec::new(), Vec::new());
+        for alias in &source.aliases {
+            if let Some(translated) = self.translate(alias.clone(), present_alias(&alias.id), &mut remarks) {
+                aliases.push(translated);
+                groups.push(reported_at_source.of(source, alias));
+            }
+        }
+        let wanted_logins = logins_digest(aliases.iter().zip(groups.iter().cloned()));
+        let present_logins = present.map(|entity| {
+            logins_digest(
+                entity
+                    .aliases
+                    .iter()
+                    .map(|alias| (alias, reported_here.of(entity, alias))),
+            )
+        });
+        // What a login in Conclave has reported since the last import is newer than the source's.
+        let imported_logins = self
+            .record(&object)
+            .and_then(|record| record.logins_digest.clone());
+        let takes_logins = present_logins.is_none()
+            || present_logins == imported_logins
+            || present_logins.as_ref() == Some(&wanted_logins)
+            || self.choice(&object) == Some(Choice::Overwrite);
+        for alias in aliases.iter_mut().filter(|_| !takes_logins) {
+            if let Some(present) = present_alias(&alias.id) {
+                alias.metadata.clone_from(&present.metadata);
+            }
+        }
+        let wanted = Entity {
+            aliases,
+            ..source.clone()
+        };
+        let mut fields = to_fields(&wanted);
+        let sent_aliases = fields
+            .get_mut("aliases")
+            .and_then(Value::as_array_mut)
+            .into_iter()
+            .flatten();
+        for ((sent, alias), groups) in sent_aliases.zip(&wanted.aliases).zip(groups) {
+            if takes_logins || present_alias(&alias.id).is_none() {
+                sent["groups"] = Value::from_iter(groups);
+            }
+        }
+        let mut change = self.plan(object, fields, false);
+        if takes_logins
+            && change.decision == Decision::Unchanged
+            && present_logins.as_ref() != Some(&wanted_logins)
+        {
+            change.decision = Decision::Update;
+        }
+        (change.remarks, change.logins_digest) = (remarks, takes_logins.then_some(wanted_logins));
+        // A disabled entity has no permissions, so nothing keeps it from being written.
+        match obstacle
+            .or_else(|| self.policy_obstacle(&source.policies))
+            .filter(|_| !source.disabled)
+        {
+            Some((status, reason)) => change.decision = Decision::Held(status, reason),
+            None => self.resolve_claims(&mut change, claims(&wanted.name, &wanted.aliases), holders),
+        }
+        change
+    }
+
+    /// The first of these policies that failed to move.
+    pub(super) fn policy_obstacle(&self, names: &BTreeSet<String>) -> Option<(Status, String)> {
+        names
+            .iter()
+            .find_map(|name| self.obstacle(&Object::Policy(name.clone())))
+    }
+
+    /// An alias with Conclave's accessor. Returns `None`, with a remark, if its mount was not copied. An alias that
+    /// Conclave already has stays, even if this run's token cannot see its mount.
+    fn translate(
+        &self,
+        mut alias: Alias,
+        present: Option<&Alias>,
+        remarks: &mut Vec<String>,
+    ) -> Option<Alias> {
+        let present = present
+            .filter(|present| present.id == alias.id && mount_of(&self.destination, present).is_some());
+        let known = present.map(|present| present.mount_accessor.as_str());
+        let Some(accessor) = self.accessors.get(&alias.mount_accessor).or(known) else {
+            let mount = mount_of(&self.source, &alias);
+            let mount = mount.map_or(alias.mount_accessor, |(path, _)| format!("auth/{path}"));
+            remarks.push(format!("without its alias at {mount}, which was not copied"));
+            return None;
+        };
+        alias.mount_accessor = accessor.to_owned();
+        Some(alias)
+    }
+
+    /// Decides whether a change may take a name or an alias that another of Conclave's entities or groups has.
+    fn resolve_claims(&self, change: &mut Change<'a>, claims: Vec<Claim>, holders: &mut Holders) {
+        let others = claims.iter().filter_map(|claim| holders.by_claim.get(claim));
+        let others: BTreeSet<Object> = others
+            .filter(|holder| **holder != change.object)
+            .cloned()
+            .collect();
+        if others.is_empty() || !change.decision.writes() {
+            return;
+        }
+        let is_protected = |holder: &&Object| !self.is_as_imported(holder) && !self.is_blank_entity(holder);
+        if let Some(holder) = others.iter().find(is_protected)
+            && self.choice(&change.object) != Some(Choice::Overwrite)
+        {
+            let reason = format!(
+                "its name or an alias belongs to Conclave's own {}; --overwrite takes it from that one, --keep leaves it",
+                holder.path()
+            );
+            change.decision = Decision::Held(Status::Conflict, reason);
+            return;
+        }
+        change.extra.insert("take_over".to_owned(), true.into());
+        for holder in others {
+            let is_as_imported = self.is_as_imported(&holder);
+            if !is_as_imported {
+                change
+                    .remarks
+                    .push(format!("it takes a name or an alias from {}", holder.path()));
+            }
+            holders.robbed.entry(holder).or_insert(is_as_imported);
+        }
+    }
+
+    /// Whether a login in Conclave created this entity, and no one has given it anything since.
+    fn is_blank_entity(&self, object: &Object) -> bool {
+        let Object::Entity(id) = object else { return false };
+        let Some(entity) = self.destination.entities.get(id) else {
+            return false;
+        };
+        let is_member = |group: &Group| !group.is_external() && group.member_entity_ids.contains(id);
+        entity.name.starts_with("entity_")
+            && !entity.disabled
+            && entity.policies.is_empty()
+            && entity.metadata.is_empty()
+            && entity.aliases.len() == 1
+            && !self.destination.groups.values().any(is_member)
+    }
+
+    /// Reads the objects that lost a name or alias. That loss is not a change made in Conclave.
+    async fn refresh_robbed(&mut self, holders: Holders) -> Result<(), ClientError> {
+        for (object, was_as_imported) in holders.robbed {
+            let fields = match self.run.options.is_dry_run {
+                true => object
+                    .get(&self.destination)
+                    .filter(|_| object.get(&self.source).is_some()),
+                false => object.read(&self.destination_server, &self.destination).await?,
+            };
+            if was_as_imported && let Some(fields) = &fields {
+                self.update_record(&object, |record| record.digest = Some(digest(&object, fields)));
+            }
+            object.set(&mut self.destination, fields);
+        }
+        self.ledger.save().await
+    }
+
+    /// The members of an external group are stored in the aliases of its entities.
+    async fn refresh_external_groups(&mut self) -> Result<(), ClientError> {
+        let groups = self
+            .destination
+            .groups
+            .values()
+            .filter(|group| group.is_external() && group.alias.is_some());
+        let ids: Vec<String> = groups.map(|group| group.id.clone()).collect();
+        self.start_step("reading", "external groups", ids.len());
+        for id in ids {
+            self.run.progress.check()?;
+            if !self.run.options.is_dry_run {
+                let object = Object::Group(id);
+                let fields = object.read(&self.destination_server, &self.destination).await?;
+                object.set(&mut self.destination, fields);
+            } else if let (Some(source), Some(planned)) =
+                (self.source.groups.get(&id), self.destination.groups.get_mut(&id))
+            {
+                planned.member_entity_ids.clone_from(&source.member_entity_ids);
+            }
+            self.run.progress.tick();
+        }
+        Ok(())
+    }
+}
+
+impl ReportedGroups {
+    fn new(namespace: &Namespace) -> Self {
+        let mut reported: HashMap<_, BTreeSet<String>> = HashMap::new();
+        for group in namespace.groups.values().filter(|group| group.is_external()) {
+            let Some(alias) = &group.alias else { continue };
+            for id in &group.member_entity_ids {
+                reported
+                    .entry((id.clone(), alias.mount_accessor.clone()))
+                    .or_default()
+                    .insert(alias.name.clone());
+            }
+        }
+        Self(reported)
+    }
+
+    fn of(&self, entity: &Entity, alias: &Alias) -> BTreeSet<String> {
+        let key = (entity.id.clone(), alias.mount_accessor.clone());
+        self.0.get(&key).cloned().unwrap_or_default()
+    }
+}
+
+impl Holders {
+    fn new(all: impl Iterator<Item = (Object, Vec<Claim>)>) -> Self {
+        let pairs =
+            all.flat_map(|(object, claims)| claims.into_iter().map(move |claim| (claim, object.clone())));
+        Self {
+            by_claim: pairs.collect(),
+            robbed: BTreeMap::new(),
+        }
+    }
+}
+
+fn claims<'n>(name: &str, aliases: impl IntoIterator<Item = &'n Alias>) -> Vec<Claim> {
+    let mut claims = vec![Claim::Name(name.to_lowercase())];
+    for alias in aliases {
+        claims.push(Claim::AliasId(alias.id.clone()));
+        claims.push(Claim::Alias {
+            mount_accessor: alias.mount_accessor.clone(),
+            name: alias.name.to_lowercase(),
+        });
+    }
+    claims
+}
+
+/// The digest of the metadata and groups that logins reported for these aliases.
+fn logins_digest<'n>(aliases: impl Iterator<Item = (&'n Alias, BTreeSet<String>)>) -> String {
+    let logins = aliases.map(|(alias, groups)| (&alias.id, (&alias.metadata, groups)));
+    digest_of(&BTreeMap::from_iter(logins))
+}

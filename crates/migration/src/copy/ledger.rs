@@ -1,0 +1,142 @@
+//! What earlier imports from one source wrote. The cluster stores it, so any host can repeat or resume an import.
+//!
+//! Invariant: an object's record is stored before the object is created. After a crash, the record therefore still says
+//! that an import created it.
+
+use crate::{server::Server, snapshot::Object};
+use conclave_client::ClientError;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) struct Ledger {
+    server: Server,
+    /// The API path of the records.
+    pub(super) path: String,
+    is_dry_run: bool,
+    /// By the object's API path from the root namespace. Keys for secrets and credentials start with `#`.
+    records: BTreeMap<String, Record>,
+    unsaved: BTreeSet<String>,
+}
+
+/// What is known about one object. It holds no secret. The field names are stored.
+#[derive(Clone, Default, PartialEq, Debug, Deserialize, Serialize)]
+#[serde(default)]
+pub(super) struct Record {
+    pub(super) namespace: String,
+    /// `None` for a secret or a credential.
+    pub(super) object: Option<Object>,
+    /// Whether an import created it, as opposed to finding it.
+    pub(super) is_created: bool,
+    /// The digest of its fields in Conclave when they last matched the source.
+    pub(super) digest: Option<String>,
+    /// For an entity: the digest of what its logins had reported at that time.
+    pub(super) logins_digest: Option<String>,
+    /// The digest of both sides when the operator chose Conclave's.
+    pub(super) kept: Option<String>,
+    /// For a KV mount: its accessor at the source, which marks the imported versions.
+    pub(super) source_accessor: Option<String>,
+    /// For a secret that was overwritten: the version that the import wrote.
+    pub(super) version: Option<u32>,
+    /// For an object that was pruned: the body of the request that restores it.
+    pub(super) pruned: Option<Value>,
+}
+
+const WRITE_RECORDS_MAX: usize = 200;
+const WRITE_BYTES_MAX: usize = 256 << 10;
+
+impl Ledger {
+    pub(super) async fn load(
+        server: &Server,
+        source_id: String,
+        is_dry_run: bool,
+    ) -> Result<Self, ClientError> {
+        #[derive(Deserialize)]
+        struct Page {
+            records: BTreeMap<String, Record>,
+            next: Option<String>,
+        }
+        let path = format!("sys/import/records/{source_id}");
+        let (mut records, mut query) = (BTreeMap::new(), Some(String::new()));
+        while let Some(current) = query {
+            let too_old = || {
+                ClientError::Invalid("this cluster is too old for --all; upgrade all its nodes".to_owned())
+            };
+            let page: Page = server
+                .read(&format!("{path}{current}"))
+                .await?
+                .ok_or_else(too_old)?;
+            records.extend(page.records);
+            query = page
+                .next
+                .map(|key| format!("?after={}", utf8_percent_encode(&key, NON_ALPHANUMERIC)));
+        }
+        Ok(Self {
+            server: server.clone(),
+            path,
+            is_dry_run,
+            records,
+            unsaved: BTreeSet::new(),
+        })
+    }
+
+    pub(super) fn get(&self, key: &str) -> Option<&Record> {
+        self.records.get(key)
+    }
+
+    /// The objects of a namespace that have a record.
+    pub(super) fn objects(&self, namespace: &str) -> impl Iterator<Item = (&Object, &Record)> {
+        let records = self
+            .records
+            .values()
+            .filter(move |record| record.namespace == namespace);
+        records.filter_map(|record| Some((record.object.as_ref()?, record)))
+    }
+
+    /// Sets or removes a record. It is stored by the next [`Self::save`].
+    pub(super) fn set(&mut self, key: String, record: Option<Record>) {
+        if self.records.get(&key) == record.as_ref() {
+            return;
+        }
+        match record {
+            Some(record) => self.records.insert(key.clone(), record),
+            None => self.records.remove(&key),
+        };
+        self.unsaved.insert(key);
+    }
+
+    /// Removes the records of everything below a path that ends with a slash.
+    pub(super) fn forget_below(&mut self, prefix: &str) {
+        let is_below = |key: &&String| key.trim_start_matches('#').starts_with(prefix);
+        let keys: Vec<String> = self.records.keys().filter(is_below).cloned().collect();
+        for key in keys {
+            self.set(key, None);
+        }
+    }
+
+    /// Stores the changed records, except in a dry run.
+    pub(super) async fn save(&mut self) -> Result<(), ClientError> {
+        if self.is_dry_run {
+            self.unsaved.clear();
+        }
+        while !self.unsaved.is_empty() {
+            let (mut batch, mut bytes) = (Map::new(), 0);
+            while batch.len() < WRITE_RECORDS_MAX
+                && bytes < WRITE_BYTES_MAX
+                && let Some(key) = self.unsaved.pop_first()
+            {
+                let mut record = json!(self.records.get(&key));
+                if let Some(fields) = record.as_object_mut() {
+                    fields.retain(|_, value| !value.is_null());
+                }
+                bytes += key.len() + record.to_string().len();
+                batch.insert(key, record);
+            }
+            self.server
+                .write(&self.path, &json!({ "records": batch }))
+                .await?;
+        }
+        Ok(())
+    }
+}

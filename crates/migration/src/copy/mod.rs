@@ -1,0 +1,209 @@
+//! Moves a whole Vault or OpenBao: `conclave import vault --all`.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `namespace` | the steps for one namespace, in order |
+//! | `options`, `credentials_file` | what the operator chose and supplied |
+//! | `ledger` | what earlier imports from this source wrote |
+//! | `fields` | compares an object's fields, and builds its write request |
+//! | `change` | decides whether an object is written, writes it and reads it back |
+//! | `mounts`, `policies`, `identities`, `roles`, `quotas` | the rules for each kind of object |
+//! | `login_blocks` | the roles that must wait for an entity or a group |
+//! | `unsupported` | features that Conclave lacks |
+//! | `credentials` | passwords, secret IDs and tokens |
+//! | `secrets`, `deleted_secrets` | the contents of KV mounts |
+//! | `prune` | other objects that were deleted at the source |
+//!
+//! Invariants:
+//! - A role is written only after all that it depends on, and only if its permissions are no wider than at the source.
+//! - An object is overwritten only if it is as an import left it, has its default value, or the operator said so.
+//! - Every step can be repeated, so a run that was killed anywhere resumes.
+
+mod change;
+mod credentials;
+mod credentials_file;
+mod deleted_secrets;
+mod fields;
+mod identities;
+mod ledger;
+mod login_blocks;
+mod mounts;
+mod namespace;
+mod options;
+mod policies;
+mod prune;
+mod quotas;
+mod roles;
+mod secrets;
+mod unsupported;
+
+pub use credentials_file::Credentials;
+pub use options::{Choices, OpenUndeleteLog, Options};
+pub use policies::STOCK_DEFAULT_PATHS;
+
+use crate::{
+    progress::Progress,
+    report::{Kind, Report, Status},
+    server::{Server, encode_path, full_path},
+};
+use conclave_client::{Client, ClientError};
+use futures::future::LocalBoxFuture;
+use ledger::Ledger;
+use namespace::{NamespaceCopy, PendingNamespace};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use std::{convert::Infallible, time::Duration};
+
+/// Copies everything that can move from `source` to the cluster, and compares the result. What happened to each object
+/// is in `report`, also after an error.
+///
+/// # Errors
+/// A server failed, or the import was interrupted.
+pub fn copy_all<'a>(
+    source: &'a Server,
+    client: &'a Client,
+    options: &'a Options<'a>,
+    progress: &'a Progress<'a>,
+    report: &'a mut Report,
+) -> LocalBoxFuture<'a, Result<(), ClientError>> {
+    Box::pin(async move {
+        let source = source.in_namespace("")?;
+        let source_status = SealStatus::read(&source).await?;
+        if source_status.sealed {
+            return Err(ClientError::Unavailable("the source server is sealed".to_owned()));
+        }
+        let destination = match Server::with_temporary_root_token(client, TOKEN_PERIOD).await {
+            Err(ClientError::Denied(_)) => return Err(ClientError::Denied(ADMINISTRATOR_NEEDED.to_owned())),
+            destination => destination?,
+        };
+        let copying = async {
+            let run = Run {
+                source: &source,
+                destination: &destination,
+                client,
+                options,
+                progress,
+                source_status,
+                destination_status: SealStatus::read(&destination).await?,
+            };
+            run.copy(report).await
+        };
+        let result = tokio::select! {
+            result = copying => result,
+            never = keep_renewing(&destination) => match never {},
+        };
+        destination.revoke_token().await;
+        result
+    })
+}
+
+const TOKEN_PERIOD: &str = "1h";
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(10 * 60);
+const ADMINISTRATOR_NEEDED: &str = "--all requires an administrator of this cluster: `operate` and every action on all \
+                                    secrets, or a root token without limits";
+
+/// What all namespaces of one import share. Both servers are in the root namespace.
+struct Run<'a> {
+    source: &'a Server,
+    destination: &'a Server,
+    client: &'a Client,
+    options: &'a Options<'a>,
+    progress: &'a Progress<'a>,
+    source_status: SealStatus,
+    destination_status: SealStatus,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SealStatus {
+    sealed: bool,
+    version: String,
+    cluster_id: String,
+}
+
+impl Run<'_> {
+    async fn copy(&self, report: &mut Report) -> Result<(), ClientError> {
+        let mut ledger = Ledger::load(self.destination, self.source_id()?, self.options.is_dry_run).await?;
+        let path = self.options.namespace.trim_matches('/').to_owned();
+        let exists = self.ensure_namespace(&path, report).await?;
+        let first = PendingNamespace {
+            path,
+            exists,
+            is_deleted: false,
+        };
+        let (mut pending, mut quotas) = (vec![first], None);
+        while let Some(namespace) = pending.pop() {
+            let mut copy = NamespaceCopy::read(self, &namespace, &mut ledger, report).await?;
+            pending.extend(copy.copy().await?.into_iter().rev());
+            if namespace.path.is_empty() {
+                quotas = Some(copy.into_quotas());
+            }
+        }
+        // Quotas name the mounts of all namespaces, and would slow down the import itself.
+        if let Some((source, destination)) = quotas {
+            let mut copy = NamespaceCopy::new(self, source, destination, &mut ledger, report)?;
+            copy.copy_quotas().await?;
+        }
+        for path in self.options.credentials.unused() {
+            let reason = "the credentials file has this entry, but the source shows nothing at this path that takes it";
+            report.record(Kind::Credential, path, Status::Rejected, reason);
+        }
+        for option in self.options.choices.unused() {
+            report.note(format!("{option} matched nothing that needs a choice."));
+        }
+        report.note("Leases, cubbyholes, audit devices and the server's own settings are not copied, nor are tokens that the credentials file lacks.");
+        Ok(())
+    }
+
+    /// Identifies the source in the ledger, even if its address changes.
+    fn source_id(&self) -> Result<String, ClientError> {
+        let id = match self.source_status.cluster_id.as_str() {
+            "" => self.options.source_address.trim_end_matches('/'),
+            id if id == self.destination_status.cluster_id => {
+                return Err(ClientError::Invalid(
+                    "--from names this cluster itself".to_owned(),
+                ));
+            }
+            id => id,
+        };
+        Ok(hex::encode(&Sha256::digest(id)[..8]))
+    }
+
+    /// Creates the namespace of `--namespace` and those above it. Returns false if a dry run would have.
+    async fn ensure_namespace(&self, path: &str, report: &mut Report) -> Result<bool, ClientError> {
+        // A mistyped name must fail before anything is created.
+        self.source.in_namespace(path)?.mounts().await?;
+        let (mut parent, mut exists) = (String::new(), true);
+        for name in path.split('/').filter(|name| !name.is_empty()) {
+            let invalid = || ClientError::Invalid(format!("{name:?} is not a valid namespace name"));
+            let url_path = format!("sys/namespaces/{}", encode_path(name).ok_or_else(invalid)?);
+            let server = self.destination.in_namespace(&parent)?;
+            if !exists || server.read::<Value>(&url_path).await?.is_none() {
+                exists = !self.options.is_dry_run;
+                if exists {
+                    server.write(&url_path, &json!({})).await?;
+                }
+                let label = full_path(&parent, &format!("sys/namespaces/{name}"));
+                report.record(Kind::Namespace, label, Status::Created, "");
+            }
+            parent = full_path(&parent, name);
+        }
+        Ok(exists)
+    }
+}
+
+impl SealStatus {
+    /// A proxy may not forward this path, so only a server that does not respond is an error.
+    async fn read(server: &Server) -> Result<Self, ClientError> {
+        Ok(server.get("sys/seal-status").await?.expect().unwrap_or_default())
+    }
+}
+
+/// Errors are ignored, because the next renewal comes long before the token expires.
+async fn keep_renewing(destination: &Server) -> Infallible {
+    loop {
+        tokio::time::sleep(RENEWAL_INTERVAL).await;
+        let _ = destination.write("auth/token/renew-self", &json!({})).await;
+    }
+}

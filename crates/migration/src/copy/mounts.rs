@@ -1,0 +1,262 @@
+//! Copies KV mounts and auth mounts, with their configuration and CRLs, and pairs their accessors.
+
+use super::{
+    change::{Change, Decision},
+    fields,
+    namespace::NamespaceCopy,
+    options::Choice,
+};
+use crate::{
+    report::{MissingCredential, Status},
+    snapshot::{Fields, Gap, Mount, Object, normalize},
+};
+use conclave_client::ClientError;
+use conclave_types::credential::PLACEHOLDER_CLIENT_SECRET;
+use serde_json::{Value, json};
+
+const CLIENT_SECRET: &str = "oidc_client_secret";
+const REVIEWER_JWT: &str = "token_reviewer_jwt";
+/// The descriptions of the mounts that Conclave creates itself.
+const DEFAULT_DESCRIPTIONS: [&str; 3] = ["", "key/value secret storage", "token based credentials"];
+
+impl<'a> NamespaceCopy<'a> {
+    pub(super) async fn copy_mounts(&mut self) -> Result<(), ClientError> {
+        let engines = self
+            .source
+            .secret_mounts
+            .iter()
+            .filter(|(_, mount)| mount.is_kv());
+        let engines: Vec<String> = engines.map(|(path, _)| path.clone()).collect();
+        let methods = self
+            .source
+            .auth_mounts
+            .iter()
+            .filter(|(_, mount)| mount.role_directory().is_some());
+        let methods: Vec<String> = methods.map(|(path, _)| path.clone()).collect();
+        self.start_step("copying", "mounts", 0);
+        let mounts = engines.iter().cloned().map(Object::SecretMount);
+        let mounts = mounts.chain(methods.iter().cloned().map(Object::AuthMount));
+        let changes = mounts.map(|object| self.plan_mount(object)).collect();
+        self.apply_and_report(changes).await?;
+        for path in engines {
+            if self.has_kv_mount(&path) {
+                let (source, destination) = (
+                    &self.source.secret_mounts[&path],
+                    &self.destination.secret_mounts[&path],
+                );
+                self.accessors.insert(&source.accessor, &destination.accessor);
+                let change = self.plan_config(Object::KvConfig(path));
+                self.apply_and_report(change.into_iter().collect()).await?;
+            }
+        }
+        for path in methods {
+            self.copy_auth_mount_contents(&path).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether Conclave has a KV mount of the source's version at this path. Policies mean something else in the other
+    /// version.
+    pub(super) fn has_kv_mount(&self, path: &str) -> bool {
+        let version = |mount: &Mount| mount.is_kv().then(|| mount.has_versions());
+        let source = self.source.secret_mounts.get(path).and_then(version);
+        source.is_some() && source == self.destination.secret_mounts.get(path).and_then(version)
+    }
+
+    fn plan_mount(&self, object: Object) -> Change<'a> {
+        let (wanted, present) = (
+            object.get(&self.source).unwrap_or_default(),
+            object.get(&self.destination),
+        );
+        let is_default = present
+            .as_ref()
+            .is_some_and(|present| has_default_settings(&object, present, &wanted));
+        let mut change = self.plan(object, wanted, is_default);
+        let version = |fields: &Fields| fields.get("options").map(|options| options["version"].clone());
+        if let Some(present) = present {
+            let is_downgrade =
+                version(&present) == Some(json!("2")) && version(&change.wanted) == Some(json!("1"));
+            if present["type"] == change.wanted["type"] && !is_downgrade {
+                change
+                    .wanted
+                    .insert("accessor".to_owned(), present["accessor"].clone());
+            } else if self.choice(&change.object) == Some(Choice::Overwrite) {
+                change.decision = Decision::Replace;
+                let remark =
+                    "the mount that was at this path is disabled; `conclave mount restore` brings it back";
+                change.remarks.push(remark.to_owned());
+            } else {
+                let reason = "Conclave has a mount of another type or KV version at this path, so nothing in it was \
+                              copied; --overwrite disables Conclave's";
+                change.decision = Decision::Held(Status::Conflict, reason.to_owned());
+            }
+        }
+        if change
+            .wanted
+            .get("user_lockout_config")
+            .is_some_and(|config| !normalize::is_unset(config))
+        {
+            let remark = "its lockout settings are not copied: five failures lock a user out for 15 minutes";
+            change.remarks.push(remark.to_owned());
+        }
+        change
+    }
+
+    /// Plans a mount's `config`, unless neither server has a setting in it.
+    fn plan_config(&self, object: Object) -> Option<Change<'a>> {
+        let wanted = object.get(&self.source)?;
+        let is_default = self.has_no_settings(&object);
+        let is_unset_here = is_default || object.get(&self.destination).is_none();
+        let is_trivial = is_unset_here && fields::are_unset(&object, &wanted);
+        (!is_trivial).then(|| self.plan(object, wanted, is_default))
+    }
+
+    async fn copy_auth_mount_contents(&mut self, path: &str) -> Result<(), ClientError> {
+        let (mount, config) = (
+            Object::AuthMount(path.to_owned()),
+            Object::AuthConfig(path.to_owned()),
+        );
+        let engine = self.source.auth_mounts[path].engine.clone();
+        let credential_field = if engine == "kubernetes" {
+            REVIEWER_JWT
+        } else {
+            CLIENT_SECRET
+        };
+        let credentials = &self.run.options.credentials;
+        let supplied = credentials
+            .get(&self.key(&config), credential_field)
+            .first()
+            .copied();
+        if self
+            .destination
+            .auth_mounts
+            .get(path)
+            .is_none_or(|present| present.engine != engine)
+        {
+            let reason = format!("it depends on {}", self.label(&mount));
+            self.login_blocks.block_mount(path, Status::Blocked, reason);
+            return Ok(());
+        }
+        let is_imported = self.record(&mount).is_some_and(|record| record.is_created)
+            || self.record(&config).is_some_and(|record| record.digest.is_some());
+        self.copy_auth_config(path, credential_field, supplied).await?;
+        // If Conclave's own mount trusts another issuer, its logins must not get the source's entities.
+        if is_imported || !self.failed.contains_key(&config) {
+            let (source, destination) = (
+                &self.source.auth_mounts[path],
+                &self.destination.auth_mounts[path],
+            );
+            self.accessors.insert(&source.accessor, &destination.accessor);
+        }
+        let (mut needed, mut changes) = (vec![mount, config], Vec::new());
+        for (name, wanted) in &self.source.auth_mounts[path].crls {
+            let object = Object::Crl {
+                mount: path.to_owned(),
+                name: name.clone(),
+            };
+            needed.push(object.clone());
+            let mut change = self.plan(object, wanted.clone(), false);
+            if wanted.get("is_fetched") == Some(&Value::Bool(true)) {
+                let remark = "the source fetches it from a URL, and Conclave does not: upload each new CRL";
+                change.remarks.push(remark.to_owned());
+            }
+            changes.push(change);
+        }
+        self.apply_and_report(changes).await?;
+        if let Some((status, reason)) = needed.iter().find_map(|needed| self.obstacle(needed)) {
+            self.login_blocks.block_mount(path, status, reason);
+        }
+        if self.source.gaps.contains(&Gap::Crls(path.to_owned())) {
+            let reason = "the source token may not read the mount's CRLs".to_owned();
+            self.login_blocks.block_mount(path, Status::Unreadable, reason);
+        }
+        Ok(())
+    }
+
+    /// A write replaces the whole configuration, including the credential that no read returns.
+    async fn copy_auth_config(
+        &mut self,
+        path: &str,
+        field: &'static str,
+        supplied: Option<&'a str>,
+    ) -> Result<(), ClientError> {
+        let object = Object::AuthConfig(path.to_owned());
+        let Some(mut change) = self.plan_config(object.clone()) else {
+            let is_unconfigured = object.get(&self.source).is_none() && self.is_gone_at_source(&object);
+            if is_unconfigured && object.get(&self.destination).is_some() && !self.has_no_settings(&object) {
+                let reason = "it is configured in Conclave, but not at the source; accept that with --keep";
+                self.hold(object, Status::Conflict, reason.to_owned());
+            }
+            return Ok(());
+        };
+        let is_needed = has_credential(&change.wanted, field) || is_set(&change.wanted, "oidc_client_id");
+        let supplied = supplied.filter(|_| is_needed || field == REVIEWER_JWT);
+        let is_stored = object
+            .get(&self.destination)
+            .is_some_and(|present| has_credential(&present, field));
+        let overwrites = || self.choice(&object) == Some(Choice::Overwrite);
+        match (&change.decision, supplied) {
+            (Decision::Unchanged, Some(_)) if !is_stored || overwrites() => {
+                change.decision = Decision::Update
+            }
+            (Decision::Update, None) if is_stored && !overwrites() => {
+                let reason = format!(
+                    "it changed at the source, and an update would erase its {field}; supply that with --credentials"
+                );
+                change.decision = Decision::Held(Status::Conflict, reason);
+            }
+            _ => {}
+        }
+        let placeholder = (is_needed && field == CLIENT_SECRET).then_some(PLACEHOLDER_CLIENT_SECRET);
+        change.credential = supplied.or(placeholder).map(|value| (field, value));
+        if field == REVIEWER_JWT
+            && !is_needed
+            && !is_set(&change.wanted, "disable_local_ca_jwt")
+            && supplied.is_none()
+        {
+            let remark = "tokens are reviewed with Conclave's own service account if it runs in that cluster, and \
+                          otherwise with the client's";
+            change.remarks.push(remark.to_owned());
+        }
+        let is_missing = is_needed
+            && if change.decision.writes() {
+                supplied.is_none()
+            } else {
+                !is_stored
+            };
+        let (_, body) = fields::request(&object, &change.wanted, None);
+        self.apply_and_report(vec![change]).await?;
+        if is_missing && !self.failed.contains_key(&object) && !self.kept.contains(&object) {
+            let missing = match field {
+                REVIEWER_JWT => MissingCredential::ReviewerJwt(&body),
+                _ => MissingCredential::OidcClientSecret(&body),
+            };
+            self.report.manual_step(&self.source.path, path, missing);
+        }
+        Ok(())
+    }
+}
+
+/// Whether a configuration has its reviewer JWT, or its real client secret.
+fn has_credential(config: &Fields, field: &str) -> bool {
+    match field {
+        REVIEWER_JWT => is_set(config, "token_reviewer_jwt_set"),
+        _ => {
+            is_set(config, "oidc_client_id")
+                && config.get("oidc_client_secret_set") != Some(&Value::Bool(false))
+        }
+    }
+}
+
+fn is_set(fields: &Fields, name: &str) -> bool {
+    fields.get(name).is_some_and(|value| !normalize::is_unset(value))
+}
+
+/// Whether a mount of the wanted type and version has only default settings.
+fn has_default_settings(object: &Object, present: &Fields, wanted: &Fields) -> bool {
+    let description = present["description"].as_str().unwrap_or_default();
+    let version = wanted.get("options").map(|options| &options["version"]);
+    let entry = json!({"type": wanted["type"], "description": description, "options": {"version": version}});
+    let default = normalize::mount(&entry, matches!(object, Object::AuthMount(_)));
+    DEFAULT_DESCRIPTIONS.contains(&description) && fields::differences(object, &default, present).is_empty()
+}

@@ -1,0 +1,348 @@
+//! The state and the order of steps for one namespace.
+
+use super::{
+    Run,
+    change::Applied,
+    ledger::{Ledger, Record},
+    login_blocks::LoginBlocks,
+    options::Choice,
+};
+use crate::{
+    accessors::AccessorMap,
+    report::{Kind, Report, Status},
+    server::{Server, full_path},
+    snapshot::{Gap, Namespace, Object, normalize, read_namespace},
+};
+use conclave_client::ClientError;
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A namespace that is still to be copied.
+pub(super) struct PendingNamespace {
+    pub(super) path: String,
+    /// False if a dry run would have created it.
+    pub(super) exists: bool,
+    /// It was imported earlier, and no longer exists at the source.
+    pub(super) is_deleted: bool,
+}
+
+/// The copy of one namespace. The modules for each kind of object add their steps to it.
+pub(super) struct NamespaceCopy<'a> {
+    pub(super) run: &'a Run<'a>,
+    pub(super) ledger: &'a mut Ledger,
+    pub(super) report: &'a mut Report,
+    pub(super) source_server: Server,
+    pub(super) destination_server: Server,
+    pub(super) source: Namespace,
+    /// It follows each write. In a dry run it becomes what the destination would be.
+    pub(super) destination: Namespace,
+    pub(super) is_deleted: bool,
+    pub(super) accessors: AccessorMap,
+    /// The objects that failed to move. Nothing that depends on one is activated.
+    pub(super) failed: BTreeMap<Object, Status>,
+    /// The objects that differ by the operator's choice.
+    pub(super) kept: BTreeSet<Object>,
+    /// The mounts, namespaces and roles that this run created.
+    pub(super) created: BTreeSet<Object>,
+    pub(super) login_blocks: LoginBlocks,
+}
+
+impl<'a> NamespaceCopy<'a> {
+    /// Reads the namespace from both servers.
+    pub(super) async fn read(
+        run: &'a Run<'a>,
+        namespace: &PendingNamespace,
+        ledger: &'a mut Ledger,
+        report: &'a mut Report,
+    ) -> Result<Self, ClientError> {
+        let (path, concurrency) = (&namespace.path, run.options.concurrency);
+        let mut source = Namespace {
+            path: path.clone(),
+            ..Namespace::default()
+        };
+        if !namespace.is_deleted {
+            let server = run.source.in_namespace(path)?;
+            let was_valid = server.is_token_valid().await?;
+            source = match read_namespace(&server, path, "the source", concurrency, run.progress).await {
+                Err(ClientError::Denied(_)) if !path.is_empty() => Namespace {
+                    gaps: [Gap::Everything].into(),
+                    ..source
+                },
+                source => source?,
+            };
+            if was_valid && !source.gaps.is_empty() && !server.is_token_valid().await? {
+                return Err(ClientError::Denied(
+                    "the source token has expired or was revoked".to_owned(),
+                ));
+            }
+        }
+        let mut destination = match namespace.exists {
+            true => {
+                let server = run.destination.in_namespace(path)?;
+                read_namespace(&server, path, "Conclave", concurrency, run.progress).await?
+            }
+            false => new_namespace(path),
+        };
+        source.server_version.clone_from(&run.source_status.version);
+        destination
+            .server_version
+            .clone_from(&run.destination_status.version);
+        Ok(Self {
+            is_deleted: namespace.is_deleted,
+            ..Self::new(run, source, destination, ledger, report)?
+        })
+    }
+
+    pub(super) fn new(
+        run: &'a Run<'a>,
+        source: Namespace,
+        destination: Namespace,
+        ledger: &'a mut Ledger,
+        report: &'a mut Report,
+    ) -> Result<Self, ClientError> {
+        Ok(Self {
+            run,
+            ledger,
+            report,
+            source_server: run.source.in_namespace(&source.path)?,
+            destination_server: run.destination.in_namespace(&source.path)?,
+            source,
+            destination,
+            is_deleted: false,
+            accessors: AccessorMap::default(),
+            failed: BTreeMap::new(),
+            kept: BTreeSet::new(),
+            created: BTreeSet::new(),
+            login_blocks: LoginBlocks::default(),
+        })
+    }
+
+    /// Copies everything but quotas, and returns the namespaces below.
+    pub(super) async fn copy(&mut self) -> Result<Vec<PendingNamespace>, ClientError> {
+        self.report_gaps();
+        if self.source.gaps.contains(&Gap::Everything) {
+            return Ok(Vec::new());
+        }
+        self.report_unsupported().await?;
+        self.copy_mounts().await?;
+        self.copy_policies().await?;
+        self.copy_identities().await?;
+        self.copy_secrets().await?;
+        // An entity or a policy that was deleted at the source can make a role wider here, so it goes before the roles.
+        // One that a role still needs in order to deny something can go only after that role's update.
+        let left = self.prune(self.deleted_objects()).await?;
+        let planned = self.copy_roles().await?;
+        let left = self.prune(left.into_keys().collect()).await?;
+        self.report_deleted(left).await?;
+        let comparison = self.compare_permissions(planned);
+        self.copy_credentials(&comparison).await?;
+        self.report.permissions(&self.source, comparison);
+        self.copy_child_namespaces().await
+    }
+
+    async fn copy_child_namespaces(&mut self) -> Result<Vec<PendingNamespace>, ClientError> {
+        let children = self.source.children.iter();
+        let changes = children.map(|(name, fields)| {
+            let object = Object::Namespace(name.clone());
+            let is_default = self.has_no_settings(&object);
+            self.plan(object, fields.clone(), is_default)
+        });
+        let changes = changes.collect();
+        self.apply_and_report(changes).await?;
+        let mut pending = Vec::new();
+        for name in self.destination.children.keys() {
+            let object = Object::Namespace(name.clone());
+            let is_deleted = self.record(&object).is_some() && self.is_gone_at_source(&object);
+            if is_deleted || self.source.children.contains_key(name) {
+                pending.push(PendingNamespace {
+                    path: full_path(&self.source.path, name),
+                    exists: !(self.run.options.is_dry_run && self.created.contains(&object)),
+                    is_deleted,
+                });
+            }
+        }
+        Ok(pending)
+    }
+
+    /// Lists what the source token may not read.
+    fn report_gaps(&mut self) {
+        for gap in self.source.gaps.clone() {
+            let object = match &gap {
+                Gap::Policy(name) => Some(Object::Policy(name.clone())),
+                Gap::Role(mount, name) => Some(self.role_object(mount, name)),
+                Gap::Config(path) => Some(match path.strip_prefix("auth/") {
+                    Some(mount) => Object::AuthConfig(mount.to_owned()),
+                    None => Object::KvConfig(path.clone()),
+                }),
+                _ => None,
+            };
+            if let Some(object) = object {
+                self.hold(
+                    object,
+                    Status::Unreadable,
+                    "the source token may not read it".to_owned(),
+                );
+                continue;
+            }
+            let (kind, path) = match &gap {
+                Gap::Everything => (Kind::Namespace, "*".to_owned()),
+                Gap::Namespaces => (Kind::Namespace, "sys/namespaces".to_owned()),
+                Gap::MountTable => (Kind::SecretsEngine, "sys/mounts".to_owned()),
+                Gap::Entities => (Kind::Entity, "identity/entity/id".to_owned()),
+                Gap::Groups => (Kind::Group, "identity/group/id".to_owned()),
+                Gap::Roles(mount) => (Kind::Role, self.role_object(mount, "").path()),
+                Gap::Crls(mount) => (Kind::Crl, format!("auth/{mount}/crls")),
+                Gap::PasswordPolicies => (Kind::PasswordPolicy, "sys/policies/password".to_owned()),
+                Gap::Quotas => (Kind::Quota, "sys/quotas".to_owned()),
+                _ => (Kind::Policy, "sys/policies/acl".to_owned()),
+            };
+            let detail = match gap {
+                Gap::MountTable => {
+                    "the source token may not read sys/mounts or sys/auth, so mounts may be missing"
+                }
+                _ => "the source token may not list or read all of these",
+            };
+            let path = full_path(&self.source.path, path.trim_end_matches('/'));
+            self.report.record(kind, path, Status::Unreadable, detail);
+        }
+    }
+
+    /// Reports an object that is not written.
+    pub(super) fn hold(&mut self, object: Object, status: Status, detail: String) {
+        self.finish(Applied {
+            object,
+            status,
+            detail,
+        });
+    }
+
+    /// Reports an object's result. With `--keep`, the operator accepts that it did not move.
+    pub(super) fn finish(&mut self, applied: Applied) {
+        let Applied {
+            object,
+            mut status,
+            detail,
+        } = applied;
+        let is_held = matches!(
+            status,
+            Status::Conflict | Status::Blocked | Status::Rejected | Status::Unreadable | Status::Differs
+        );
+        if is_held && self.choice(&object) == Some(Choice::Keep) {
+            status = Status::Kept;
+        }
+        let (kind, label) = (self.kind(&object), self.label(&object));
+        self.report.record(kind, label, status, detail);
+        match status {
+            Status::Created if kind != Kind::Entity => drop(self.created.insert(object)),
+            Status::Created | Status::Updated | Status::Unchanged => {}
+            Status::Kept => drop(self.kept.insert(object)),
+            _ => drop(self.failed.insert(object, status)),
+        }
+    }
+
+    /// The status and reason for an object that depends on `needed`, if that failed to move.
+    pub(super) fn obstacle(&self, needed: &Object) -> Option<(Status, String)> {
+        let status = match self.failed.get(needed)? {
+            Status::Unreadable => Status::Unreadable,
+            _ => Status::Blocked,
+        };
+        Some((status, format!("it depends on {}", self.label(needed))))
+    }
+
+    /// Whether Conclave has the object, with no setting.
+    pub(super) fn has_no_settings(&self, object: &Object) -> bool {
+        let present = object.get(&self.destination);
+        present.is_some_and(|present| super::fields::are_unset(object, &present))
+    }
+
+    pub(super) fn choice(&self, object: &Object) -> Option<Choice> {
+        self.run.options.choices.of(&self.label(object))
+    }
+
+    /// The object's path in the report and in the operator's choices. It names an entity or a group, not its ID.
+    pub(super) fn label(&self, object: &Object) -> String {
+        let sides = [&self.source, &self.destination];
+        let named = match object {
+            Object::Entity(id) => sides
+                .iter()
+                .find_map(|side| Some(("entity", &side.entities.get(id)?.name))),
+            Object::Group(id) => sides
+                .iter()
+                .find_map(|side| Some(("group", &side.groups.get(id)?.name))),
+            _ => None,
+        };
+        match named {
+            Some((kind, name)) => full_path(&self.source.path, &format!("identity/{kind}/name/{name}")),
+            None => self.key(object),
+        }
+    }
+
+    pub(super) fn kind(&self, object: &Object) -> Kind {
+        match object {
+            Object::Namespace(_) => Kind::Namespace,
+            Object::SecretMount(_) => Kind::SecretsEngine,
+            Object::AuthMount(_) => Kind::AuthMount,
+            Object::KvConfig(_) | Object::AuthConfig(_) | Object::QuotaConfig => Kind::Config,
+            Object::Crl { .. } => Kind::Crl,
+            Object::Policy(_) => Kind::Policy,
+            Object::PasswordPolicy(_) => Kind::PasswordPolicy,
+            Object::Group(_) => Kind::Group,
+            Object::Entity(_) => Kind::Entity,
+            Object::Role { directory, .. } if directory == "users" => Kind::User,
+            Object::Role { .. } => Kind::Role,
+            Object::Quota(_) => Kind::Quota,
+        }
+    }
+
+    /// A role of one of the source's auth mounts.
+    pub(super) fn role_object(&self, mount: &str, name: &str) -> Object {
+        let directory = self
+            .source
+            .auth_mounts
+            .get(mount)
+            .and_then(|mount| mount.role_directory());
+        Object::Role {
+            mount: mount.to_owned(),
+            directory: directory.unwrap_or("role").to_owned(),
+            name: name.to_owned(),
+        }
+    }
+
+    /// The object's key in the ledger.
+    pub(super) fn key(&self, object: &Object) -> String {
+        full_path(&self.source.path, &object.path())
+    }
+
+    pub(super) fn record(&self, object: &Object) -> Option<&Record> {
+        self.ledger.get(&self.key(object))
+    }
+
+    pub(super) fn update_record(&mut self, object: &Object, update: impl FnOnce(&mut Record)) {
+        let mut record = self.record(object).cloned().unwrap_or_default();
+        update(&mut record);
+        record.namespace.clone_from(&self.source.path);
+        record.object = Some(object.clone());
+        let key = self.key(object);
+        self.ledger.set(key, Some(record));
+    }
+
+    /// Starts a step of the progress display.
+    pub(super) fn start_step(&self, verb: &str, what: &str, total: usize) {
+        let step = format!("{verb} {}", full_path(&self.source.path, what));
+        self.run.progress.start(step, total);
+    }
+}
+
+/// What a namespace has when it is created.
+fn new_namespace(path: &str) -> Namespace {
+    let mut namespace = Namespace {
+        path: path.to_owned(),
+        ..Namespace::default()
+    };
+    let entry =
+        json!({"type": "token", "accessor": "auth_token_new", "description": "token based credentials"});
+    Object::AuthMount("token".to_owned()).set(&mut namespace, Some(normalize::mount(&entry, true)));
+    let default = conclave_vault_policy::DEFAULT.to_owned();
+    namespace.policies.insert("default".to_owned(), default);
+    namespace
+}

@@ -1,0 +1,331 @@
+//! Finds the imported objects that no longer exist at the source, and deletes them if `--prune` is set.
+//!
+//! Invariants: only an object that an import from this source created, and that is unchanged since, is deleted. Its
+//! definition is stored in the ledger first. Nothing is deleted after an incomplete listing, or if a role, an entity or a
+//! live token would gain a permission by it.
+
+use super::{fields, namespace::NamespaceCopy, options::Choice};
+use crate::{
+    compare::{self, Verdict},
+    report::{Status, quote},
+    server::full_path,
+    snapshot::{Gap, Mount, Namespace, Object, to_fields},
+};
+use conclave_client::ClientError;
+use conclave_types::credential::PLACEHOLDER_PASSWORD_HASH;
+use futures::{StreamExt, TryStreamExt, stream};
+use serde::Deserialize;
+use serde_json::json;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The objects that stay, and why.
+pub(super) type Remaining = BTreeMap<Object, &'static str>;
+
+const WOULD_WIDEN: &str = "it is not pruned, because that could widen access";
+/// Bounds the search for the objects that can be deleted. Each try compares the whole namespace.
+const COMPARISONS_MAX: usize = 64;
+
+impl NamespaceCopy<'_> {
+    /// The imported objects that were deleted at the source, except quotas.
+    pub(super) fn deleted_objects(&self) -> Vec<Object> {
+        let is_listed = |object: &&Object| match object {
+            // A configuration is deleted with its mount, and every namespace has the other two.
+            Object::KvConfig(_) | Object::AuthConfig(_) | Object::Quota(_) | Object::QuotaConfig => false,
+            Object::AuthMount(path) => path != "token",
+            Object::Policy(name) => name != "default",
+            _ => true,
+        };
+        let recorded = self.ledger.objects(&self.source.path).map(|(object, _)| object);
+        let deleted = recorded
+            .filter(is_listed)
+            .filter(|object| self.is_gone_at_source(object));
+        deleted.cloned().collect()
+    }
+
+    /// Whether the source lacks an object, and the token would have seen it.
+    pub(super) fn is_gone_at_source(&self, object: &Object) -> bool {
+        let (mount, own_gaps) = match object.clone() {
+            Object::Namespace(_) => (None, vec![Gap::Namespaces]),
+            Object::SecretMount(_) | Object::AuthMount(_) => (None, vec![Gap::MountTable]),
+            Object::KvConfig(path) => (None, vec![Gap::Config(path)]),
+            Object::AuthConfig(path) => (Some(path.clone()), vec![Gap::Config(format!("auth/{path}"))]),
+            Object::Crl { mount, .. } => (Some(mount.clone()), vec![Gap::Crls(mount)]),
+            Object::Policy(name) => (None, vec![Gap::Policies, Gap::Policy(name)]),
+            Object::PasswordPolicy(_) => (None, vec![Gap::PasswordPolicies]),
+            Object::Group(_) => (None, vec![Gap::Groups]),
+            Object::Entity(_) => (None, vec![Gap::Entities]),
+            Object::Role { mount, name, .. } => (
+                Some(mount.clone()),
+                vec![Gap::Roles(mount.clone()), Gap::Role(mount, name)],
+            ),
+            Object::Quota(_) | Object::QuotaConfig => (None, vec![Gap::Quotas]),
+        };
+        let gaps = &self.source.gaps;
+        let is_mount_hidden = gaps.contains(&Gap::MountTable)
+            && mount.is_some_and(|path| !self.source.auth_mounts.contains_key(&path));
+        !is_mount_hidden
+            && !own_gaps.iter().any(|gap| gaps.contains(gap))
+            && object.get(&self.source).is_none()
+    }
+
+    /// Deletes what may be deleted of these objects, which are gone at the source.
+    pub(super) async fn prune(&mut self, deleted: Vec<Object>) -> Result<Remaining, ClientError> {
+        let mut remaining = Remaining::new();
+        let (mut simple, mut granting, mut mounts) = (Vec::new(), Vec::new(), Vec::new());
+        for object in deleted {
+            if object.get(&self.destination).is_none() {
+                if self.record(&object).is_some_and(|record| record.pruned.is_none()) {
+                    let key = self.key(&object);
+                    self.ledger.set(key, None);
+                }
+                continue;
+            }
+            let reason = match self.reason_to_stay(&object) {
+                None if self.is_readable_at_source(&object).await? => continue,
+                reason => reason,
+            };
+            match (reason, &object) {
+                (Some(reason), _) => drop(remaining.insert(object, reason)),
+                (None, Object::Policy(_) | Object::Group(_) | Object::Entity(_)) => granting.push(object),
+                (None, Object::SecretMount(_) | Object::AuthMount(_)) => mounts.push(object),
+                (None, _) => simple.push(object),
+            }
+        }
+        for object in &simple {
+            self.delete(object).await?;
+        }
+        let safe = self.safe_to_delete(&granting).await?;
+        // An entity goes before its groups, and a policy last, so that no step in between drops a denial.
+        granting.sort_by(|one, other| other.cmp(one));
+        for object in granting {
+            match safe.contains(&object) {
+                true => self.delete(&object).await?,
+                false => drop(remaining.insert(object, WOULD_WIDEN)),
+            }
+        }
+        for object in mounts {
+            match self.is_mount_unused(&object).await? {
+                true => self.delete(&object).await?,
+                false => drop(remaining.insert(object, "it is not pruned, because Conclave has more in it")),
+            }
+        }
+        self.ledger.save().await?;
+        Ok(remaining)
+    }
+
+    /// Reports the objects that stay, and the secrets of the KV mounts among them.
+    pub(super) async fn report_deleted(&mut self, remaining: Remaining) -> Result<(), ClientError> {
+        for (object, reason) in remaining {
+            let (status, detail) = match &object {
+                Object::Role { .. } if !self.is_staged(&object) => (
+                    Status::StillActive,
+                    format!("it was deleted at the source; {reason}"),
+                ),
+                _ => (Status::DeletedAtSource, reason.to_owned()),
+            };
+            let (kind, label) = (self.kind(&object), self.label(&object));
+            self.report.record(kind, label, status, detail);
+            let source_id = self
+                .record(&object)
+                .and_then(|record| record.source_accessor.clone());
+            if let (Object::SecretMount(path), Some(source_id)) = (&object, source_id) {
+                self.sweep_mount(path, &source_id, None).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn reason_to_stay(&self, object: &Object) -> Option<&'static str> {
+        let is_harmless = |gap: &Gap| matches!(gap, Gap::Namespaces | Gap::PasswordPolicies | Gap::Quotas);
+        let is_disabled = matches!(object, Object::Entity(id) if self.destination.entities[id].disabled);
+        let is_created = self.record(object).is_some_and(|record| record.is_created);
+        Some(match object {
+            Object::Namespace(_) => "a namespace is never pruned; delete it with `vault namespace delete`",
+            _ if !is_created => "no import created it, so delete it yourself",
+            _ if !self.is_as_imported(object) && !self.is_staged(object) => {
+                "it was changed in Conclave, so delete it yourself"
+            }
+            Object::Crl { .. } => WOULD_WIDEN,
+            _ if is_disabled => WOULD_WIDEN,
+            _ if !self.run.options.prunes => "--prune deletes it",
+            _ if self.choice(object) == Some(Choice::Keep) => "--keep protects it",
+            _ if !self.source.gaps.iter().all(is_harmless) => {
+                "it is not pruned, because the token may not read everything"
+            }
+            _ => return None,
+        })
+    }
+
+    /// A policy can filter a listing, and an object can be created again during a long import.
+    async fn is_readable_at_source(&self, object: &Object) -> Result<bool, ClientError> {
+        let has_mount = match object {
+            Object::Role { mount, .. } => self.source.auth_mounts.contains_key(mount),
+            _ => true,
+        };
+        if self.is_deleted || !has_mount {
+            return Ok(false);
+        }
+        match object.read(&self.source_server, &self.source).await {
+            Err(ClientError::Denied(_)) => Ok(true),
+            fields => Ok(fields?.is_some()),
+        }
+    }
+
+    async fn is_mount_unused(&self, object: &Object) -> Result<bool, ClientError> {
+        let source_id = self
+            .record(object)
+            .and_then(|record| record.source_accessor.as_deref());
+        match (object, source_id) {
+            (Object::AuthMount(path), _) => Ok(self.destination.auth_mounts[path].roles.is_empty()),
+            (Object::SecretMount(path), Some(source_id)) => {
+                self.has_only_imported_secrets(path, source_id).await
+            }
+            _ => Ok(false),
+        }
+    }
+
+    async fn delete(&mut self, object: &Object) -> Result<(), ClientError> {
+        self.run.progress.check()?;
+        let (kind, label) = (self.kind(object), self.label(object));
+        let present = object.get(&self.destination).unwrap_or_default();
+        let (path, mut body) = fields::request(object, &present, None);
+        if matches!(object, Object::Role { directory, .. } if directory == "users") {
+            body.insert("password_hash".to_owned(), PLACEHOLDER_PASSWORD_HASH.into());
+        }
+        let detail = match object {
+            Object::SecretMount(_) | Object::AuthMount(_) => {
+                "`conclave mount restore` restores it within 7 days".to_owned()
+            }
+            _ => format!(
+                "to restore it: vault read -format=json -field=pruned {} {} | vault write {} -",
+                self.ledger.path,
+                quote(&format!("key={}", self.key(object))),
+                quote(&full_path(&self.source.path, &path))
+            ),
+        };
+        self.update_record(object, |record| record.pruned = Some(body.into()));
+        self.ledger.save().await?;
+        if !self.run.options.is_dry_run {
+            self.destination_server.delete(&object.url_path()?).await?;
+        }
+        object.set(&mut self.destination, None);
+        // If it is restored, it counts as changed in Conclave.
+        self.update_record(object, |record| record.digest = None);
+        self.report.record(kind, label, Status::Pruned, detail);
+        Ok(())
+    }
+
+    /// The policies, groups and entities whose deletion gives no one a new permission.
+    async fn safe_to_delete(&self, candidates: &[Object]) -> Result<BTreeSet<Object>, ClientError> {
+        if candidates.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+        let mut before = self.destination.clone();
+        if candidates
+            .iter()
+            .any(|object| matches!(object, Object::Policy(_)))
+        {
+            before
+                .auth_mounts
+                .insert("(live tokens)".to_owned(), self.live_tokens_as_roles().await?);
+        }
+        Ok(find_safe(&before, candidates))
+    }
+
+    /// A token keeps its policies when its role changes, so the comparison gets one role for each set of policies in use.
+    async fn live_tokens_as_roles(&self) -> Result<Mount, ClientError> {
+        #[derive(Deserialize)]
+        struct Token {
+            policies: Option<BTreeSet<String>>,
+            identity_policies: Option<BTreeSet<String>>,
+        }
+        let server = &self.destination_server;
+        let accessors = server
+            .names_at_once("auth/token/accessors")
+            .await?
+            .unwrap_or_default();
+        let lookups = stream::iter(accessors).map(|accessor| async move {
+            match server
+                .query::<Token>("auth/token/lookup-accessor", &json!({ "accessor": accessor }))
+                .await
+            {
+                // It has expired since the listing.
+                Err(ClientError::Denied(_) | ClientError::Invalid(_)) => Ok(None),
+                token => token,
+            }
+        });
+        let mut lookups = lookups.buffer_unordered(self.run.options.concurrency);
+        let mut roles = BTreeMap::new();
+        while let Some(token) = lookups.try_next().await? {
+            let Some(token) = token else { continue };
+            let policies: BTreeSet<String> = token
+                .policies
+                .into_iter()
+                .chain(token.identity_policies)
+                .flatten()
+                .collect();
+            if !policies.contains("root") {
+                let role = json!({"token_policies": policies, "token_no_default_policy": true});
+                roles.insert(fields::digest_of(&policies), to_fields(&role));
+            }
+        }
+        Ok(Mount {
+            engine: "userpass".to_owned(),
+            roles,
+            ..Mount::default()
+        })
+    }
+}
+
+/// Tries all candidates together, and halves any batch that would widen access.
+fn find_safe(before: &Namespace, candidates: &[Object]) -> BTreeSet<Object> {
+    let (mut after, mut safe, mut batches) = (before.clone(), BTreeSet::new(), vec![candidates]);
+    for _ in 0..COMPARISONS_MAX {
+        let Some(batch) = batches.pop() else { break };
+        batch.iter().for_each(|object| object.set(&mut after, None));
+        let comparison = compare::permissions(before, &after);
+        let mut findings = comparison.roles.values().chain(comparison.entities.values());
+        if findings.all(|finding| finding.verdict != Verdict::Wider) {
+            safe.extend(batch.iter().cloned());
+            continue;
+        }
+        batch
+            .iter()
+            .for_each(|object| object.set(&mut after, object.get(before)));
+        if batch.len() > 1 {
+            let (first, second) = batch.split_at(batch.len() / 2);
+            batches.extend([second, first]);
+        }
+    }
+    safe
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_policy_stays_while_a_role_needs_its_denial() {
+        let mut namespace = Namespace::default();
+        for (name, path, capability) in [
+            ("all", "kv/*", "read"),
+            ("deny", "kv/hr/*", "deny"),
+            ("extra", "other/*", "read"),
+            ("unused", "kv/a", "deny"),
+        ] {
+            let text = format!("path {path:?} {{ capabilities = [{capability:?}] }}");
+            namespace.policies.insert(name.to_owned(), text);
+        }
+        let user =
+            to_fields(&json!({"token_policies": ["all", "deny", "extra"], "token_no_default_policy": true}));
+        let mount = Mount {
+            engine: "userpass".to_owned(),
+            roles: [("ada".to_owned(), user)].into(),
+            ..Mount::default()
+        };
+        namespace.auth_mounts.insert("userpass".to_owned(), mount);
+        let policy = |name: &str| Object::Policy(name.to_owned());
+        let safe = find_safe(&namespace, &["deny", "extra", "unused"].map(policy));
+        assert_eq!(safe, ["extra", "unused"].map(policy).into());
+    }
+}

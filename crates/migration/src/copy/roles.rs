@@ -1,0 +1,214 @@
+//! Copies roles, users, certificates and token roles, once their permissions are known to be no wider.
+//!
+//! A new role is first staged: it is written bound to an address that no client has, and read back. It is activated
+//! only if Conclave stored every field, because a field that it ignored may be a constraint.
+
+use super::{
+    change::{Applied, BATCH_OBJECTS, Change, Decision},
+    namespace::NamespaceCopy,
+};
+use crate::{
+    compare::{self, PermissionComparison, Verdict},
+    report::Status,
+    server::full_path,
+    snapshot::{Fields, Gap, Object, role_policies},
+};
+use conclave_client::ClientError;
+use conclave_types::{credential::PLACEHOLDER_PASSWORD_HASH, name::matches_glob};
+use serde_json::{Value, json};
+
+/// An address that is reserved for documentation (RFC 5737).
+const STAGING_ADDRESS: &str = "192.0.2.0";
+
+impl<'a> NamespaceCopy<'a> {
+    /// Returns the comparison on which the decisions were based.
+    pub(super) async fn copy_roles(&mut self) -> Result<PermissionComparison, ClientError> {
+        let mut changes = Vec::new();
+        for (path, mount) in &self.source.auth_mounts {
+            changes.extend(
+                mount
+                    .roles
+                    .iter()
+                    .map(|(name, role)| self.plan_role(path, name, role)),
+            );
+        }
+        let planned = self.compare_planned(&changes);
+        for change in changes.iter_mut().filter(|change| change.decision.writes()) {
+            let Object::Role { mount, name, .. } = &change.object else {
+                continue;
+            };
+            let finding = planned.roles.get(&(mount.clone(), name.clone()));
+            let is_unreadable = |gap: &Gap| matches!(gap, Gap::Policies | Gap::Policy(_));
+            change.decision = match finding.map(|finding| (finding.verdict, &finding.detail)) {
+                Some((verdict, _)) if verdict.is_safe() => continue,
+                Some((Verdict::Wider, detail)) => {
+                    Decision::Held(Status::Blocked, format!("it would allow more: {detail}"))
+                }
+                Some((_, detail)) if self.source.gaps.iter().any(is_unreadable) => {
+                    Decision::Held(Status::Unreadable, detail.clone())
+                }
+                Some((_, detail)) => Decision::Held(Status::Blocked, detail.clone()),
+                None => Decision::Held(
+                    Status::Blocked,
+                    "its permissions could not be compared".to_owned(),
+                ),
+            };
+        }
+        let staged_count = changes.iter().filter(|change| self.needs_staging(change)).count();
+        self.start_step("copying", "roles and users", changes.len() + staged_count);
+        while !changes.is_empty() {
+            let rest = changes.split_off(changes.len().min(BATCH_OBJECTS));
+            self.write_roles(std::mem::replace(&mut changes, rest)).await?;
+        }
+        Ok(planned)
+    }
+
+    fn plan_role(&self, mount: &str, name: &str, role: &Fields) -> Change<'a> {
+        let object = self.role_object(mount, name);
+        // The run that staged it was killed before it recorded that.
+        let is_unfinished =
+            self.is_staged(&object) && self.record(&object).is_some_and(|record| record.is_created);
+        let mut change = self.plan(object, role.clone(), is_unfinished);
+        let mut policies = role_policies(role);
+        let globs = role.get("allowed_policies_glob").and_then(Value::as_array);
+        for glob in globs.into_iter().flatten().filter_map(Value::as_str) {
+            policies.extend(
+                self.source
+                    .policies
+                    .keys()
+                    .filter(|name| matches_glob(glob, name))
+                    .cloned(),
+            );
+        }
+        let obstacle = self.policy_obstacle(&policies);
+        if let Some((status, reason)) = obstacle.or_else(|| self.login_blocks.of_role(mount, name, role)) {
+            if change.object.get(&self.destination).is_some() {
+                change.remarks.push("Conclave's was left as it is".to_owned());
+            }
+            change.decision = Decision::Held(status, reason);
+        }
+        change
+    }
+
+    /// Compares the permissions as they would be after these changes.
+    fn compare_planned(&mut self, changes: &[Change<'a>]) -> PermissionComparison {
+        self.start_step("comparing", "permissions", 0);
+        let mut former = Vec::new();
+        for change in changes.iter().filter(|change| change.decision.writes()) {
+            former.push((&change.object, change.object.get(&self.destination)));
+            change
+                .object
+                .set(&mut self.destination, Some(change.wanted.clone()));
+        }
+        let comparison = compare::permissions(&self.source, &self.destination);
+        for (object, fields) in former {
+            object.set(&mut self.destination, fields);
+        }
+        comparison
+    }
+
+    /// Compares the permissions that Conclave has now. Roles that were held back keep their `planned` finding.
+    pub(super) fn compare_permissions(&mut self, planned: PermissionComparison) -> PermissionComparison {
+        self.start_step("comparing", "permissions", 0);
+        let mut comparison = compare::permissions(&self.source, &self.destination);
+        for ((mount, name), finding) in planned.roles {
+            if self.failed.contains_key(&self.role_object(&mount, &name)) {
+                comparison.roles.entry((mount, name)).or_insert(finding);
+            }
+        }
+        for (path, mount) in self
+            .source
+            .auth_mounts
+            .iter()
+            .filter(|(_, mount)| mount.role_directory().is_some())
+        {
+            let present = self
+                .destination
+                .auth_mounts
+                .get(path)
+                .into_iter()
+                .flat_map(|mount| mount.roles.keys());
+            let is_own = |name: &&String| {
+                let object = self.role_object(path, name);
+                !mount.roles.contains_key(*name)
+                    && self.record(&object).is_none()
+                    && self.is_gone_at_source(&object)
+            };
+            let count = present.filter(is_own).count();
+            if count > 0 {
+                let path = full_path(&self.source.path, &format!("auth/{path}"));
+                self.report.note(format!(
+                    "{path} has roles or users that only Conclave has ({count}). They were not compared."
+                ));
+            }
+        }
+        comparison
+    }
+
+    async fn write_roles(&mut self, changes: Vec<Change<'a>>) -> Result<(), ClientError> {
+        let (new, mut ready): (Vec<_>, Vec<_>) =
+            changes.into_iter().partition(|change| self.needs_staging(change));
+        let first_new = ready.len();
+        let staged: Vec<Change<'a>> = new.iter().map(staged_copy).collect();
+        for (applied, mut change) in self.apply(&staged).await?.into_iter().zip(new) {
+            if matches!(applied.status, Status::Created | Status::Updated) {
+                change.decision = Decision::Update;
+                ready.push(change);
+            } else {
+                self.finish_role(applied);
+            }
+        }
+        for (position, mut applied) in self.apply(&ready).await?.into_iter().enumerate() {
+            match applied.status {
+                Status::Updated if position >= first_new => applied.status = Status::Created,
+                Status::Differs => drop(self.apply(&[staged_copy(&ready[position])]).await?),
+                _ => {}
+            }
+            self.finish_role(applied);
+        }
+        Ok(())
+    }
+
+    fn finish_role(&mut self, mut applied: Applied) {
+        if self.is_staged(&applied.object) {
+            applied.detail += &format!("; it is bound to {STAGING_ADDRESS}, so no one can log in");
+        }
+        self.finish(applied);
+    }
+
+    fn needs_staging(&self, change: &Change<'a>) -> bool {
+        change.decision == Decision::Create
+            || change.decision == Decision::Update && self.is_staged(&change.object)
+    }
+
+    pub(super) fn is_staged(&self, role: &Object) -> bool {
+        let present = role.get(&self.destination);
+        present.is_some_and(|present| present.get("token_bound_cidrs") == Some(&json!([STAGING_ADDRESS])))
+    }
+}
+
+/// The same change, for a role through which no one can log in.
+fn staged_copy<'a>(change: &Change<'a>) -> Change<'a> {
+    let (mut wanted, mut extra) = (change.wanted.clone(), Fields::new());
+    wanted.insert("token_bound_cidrs".to_owned(), json!([STAGING_ADDRESS]));
+    // AppRole checks only this list at a login.
+    if wanted.contains_key("role_id") {
+        wanted.insert(
+            "secret_id_bound_cidrs".to_owned(),
+            json!([format!("{STAGING_ADDRESS}/32")]),
+        );
+    }
+    let is_user = matches!(&change.object, Object::Role { directory, .. } if directory == "users");
+    if is_user && change.decision == Decision::Create {
+        extra.insert("password_hash".to_owned(), PLACEHOLDER_PASSWORD_HASH.into());
+    }
+    Change {
+        object: change.object.clone(),
+        wanted,
+        decision: change.decision.clone(),
+        extra,
+        credential: None,
+        remarks: Vec::new(),
+        logins_digest: None,
+    }
+}

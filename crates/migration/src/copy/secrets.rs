@@ -1,0 +1,339 @@
+//! Copies the secrets of each KV mount, and has their values compared.
+
+use super::{ledger::Record, namespace::NamespaceCopy, options::Choice};
+use crate::{
+    compare::{self, ValueComparison},
+    report::{Kind, Status},
+    secrets::{
+        destination::{CopyError, Destination},
+        outcome::{ImportResult, Outcome},
+        source::Source,
+        walk::{self, WalkItem},
+    },
+    server::{encode_path, full_path},
+    snapshot::Object,
+};
+use conclave_client::ClientError;
+use futures::StreamExt;
+use serde::{Deserialize, Serialize};
+use serde_json::{json, value::RawValue};
+use sha2::{Digest, Sha256};
+use std::{collections::HashSet, pin::pin, sync::atomic::Ordering};
+
+/// A set of secret names that takes 16 bytes per name.
+#[derive(Default)]
+pub(super) struct NameSet(HashSet<[u8; 16]>);
+
+/// What the walk of a source mount found.
+#[derive(Default)]
+pub(super) struct Listing {
+    pub(super) names: NameSet,
+    /// The folders that the token may not list.
+    pub(super) hidden: Vec<String>,
+    /// The secrets that did not move as they are, so that their values are not compared.
+    reported: NameSet,
+}
+
+const DELETED_VALUES_NOTE: &str = "Versions that are deleted at the source have no value in Conclave, and a later \
+    import cannot add it. To copy those values, use --undelete on the first import.";
+
+impl NamespaceCopy<'_> {
+    pub(super) async fn copy_secrets(&mut self) -> Result<(), ClientError> {
+        let paths: Vec<String> = self.source.secret_mounts.keys().cloned().collect();
+        for path in paths {
+            if !self.has_kv_mount(&path) {
+                continue;
+            }
+            let source = match Source::open(self.source_server.clone(), &self.source.path, &path).await {
+                Err(ClientError::NotFound(_) | ClientError::Denied(_)) => None,
+                source => Some(source?),
+            };
+            let count = match &source {
+                Some(source) => self.count_secrets(source, &path).await?,
+                None => None,
+            };
+            match source.zip(count) {
+                Some((source, count)) => self.copy_mount_secrets(source, &path, count).await?,
+                None => self.report_secret(
+                    &path,
+                    "",
+                    Status::Unreadable,
+                    "the source token may not list the mount".to_owned(),
+                ),
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts the secrets for the progress bar. Returns `None` if the token may not list the mount.
+    async fn count_secrets(&self, source: &Source, mount: &str) -> Result<Option<usize>, ClientError> {
+        self.start_step("listing", mount, 0);
+        let (mut count, mut items) = (0, pin!(walk::all(source, self.run.progress.is_stopped)));
+        while let Some(item) = items.next().await {
+            match item {
+                Err(ClientError::Denied(_)) => return source.check_token().await.map(|()| None),
+                item => drop(item?),
+            }
+            count += 1;
+            self.run.progress.tick();
+        }
+        self.run.progress.check().map(|()| Some(count))
+    }
+
+    async fn copy_mount_secrets(
+        &mut self,
+        mut source: Source,
+        mount: &str,
+        count: usize,
+    ) -> Result<(), ClientError> {
+        let (options, progress) = (self.run.options, self.run.progress);
+        let full_mount = full_path(&self.source.path, mount);
+        if let Some(open_log) = options.open_undelete_log.filter(|_| source.has_versions) {
+            for note in source
+                .copy_deleted(open_log(&full_mount)?, options.is_dry_run)
+                .await?
+            {
+                self.report.note(format!("{full_mount}/{note}"));
+            }
+        }
+        let is_new = self.created.contains(&Object::SecretMount(mount.to_owned()));
+        let mut destination = Destination::new(self.run.client.clone(), full_mount, options.is_dry_run);
+        destination.is_missing = is_new && options.is_dry_run;
+        self.start_step("copying", mount, count);
+        let listing = self.copy_listed(&source, &destination, mount).await?;
+        if !is_new {
+            self.sweep_mount(mount, &source.id, Some((&source, &listing)))
+                .await?;
+        }
+        if options.is_dry_run {
+            return Ok(());
+        }
+        self.start_step("comparing", mount, count);
+        let comparison = ValueComparison {
+            source: &source,
+            destination: &self.destination_server,
+            namespace: &self.source.path,
+            mount,
+            skip: &|name| listing.reported.contains(name) || !listing.names.contains(name),
+            concurrency: options.concurrency,
+            is_stopped: progress.is_stopped,
+            tick: &|| progress.tick(),
+        };
+        compare::values(comparison, self.report).await?;
+        progress.check()
+    }
+
+    async fn copy_listed(
+        &mut self,
+        source: &Source,
+        destination: &Destination,
+        mount: &str,
+    ) -> Result<Listing, ClientError> {
+        let (progress, is_stopped) = (self.run.progress, &destination.is_stopped);
+        let copies = walk::all(source, is_stopped).map(|item| async move {
+            match item? {
+                WalkItem::Secret(name) => source.copy(&name, destination).await,
+                WalkItem::Hidden(folder) => Ok(ImportResult::secret(folder, Outcome::Unreadable)),
+            }
+        });
+        let mut copies = pin!(copies.buffer_unordered(self.run.options.concurrency));
+        let (mut listing, mut to_overwrite, mut result) = (Listing::default(), Vec::new(), Ok(()));
+        // After an error, the running copies finish, because one may have a version undeleted at the source.
+        while let Some(copied) = copies.next().await {
+            match copied {
+                Ok(copied) => to_overwrite.extend(self.record_copy(mount, copied, &mut listing)),
+                Err(error) => result = result.and(Err(error)),
+            }
+            result = result.and(progress.check());
+            is_stopped.store(result.is_err(), Ordering::Relaxed);
+            progress.tick();
+        }
+        result?;
+        if !to_overwrite.is_empty() {
+            let present = Source::open(self.destination_server.clone(), &self.source.path, mount).await?;
+            for (name, conflict) in to_overwrite {
+                progress.check()?;
+                let (status, detail) = self
+                    .overwrite_secret(source, &present, mount, &name, conflict)
+                    .await?;
+                self.report_secret(mount, &name, status, detail);
+            }
+        }
+        Ok(listing)
+    }
+
+    /// Reports a secret, or returns its name and conflict if it may be overwritten.
+    fn record_copy(
+        &mut self,
+        mount: &str,
+        copied: ImportResult,
+        listing: &mut Listing,
+    ) -> Option<(String, String)> {
+        let ImportResult {
+            name,
+            outcome,
+            only_numbers,
+            is_new,
+            ..
+        } = copied;
+        listing.names.insert(&name);
+        if !matches!(outcome, Outcome::Copied | Outcome::Alike) {
+            listing.reported.insert(&name);
+        }
+        if !only_numbers.is_empty() && self.run.options.open_undelete_log.is_none() {
+            self.report.note(DELETED_VALUES_NOTE);
+        }
+        let (status, detail) = match outcome {
+            Outcome::Copied if is_new => (Status::Created, String::new()),
+            Outcome::Copied => (Status::Updated, String::new()),
+            Outcome::Alike => (Status::Unchanged, String::new()),
+            Outcome::Unfinished => (Status::Unfinished, String::new()),
+            Outcome::Refused(reason) => (Status::Rejected, reason),
+            Outcome::Unreadable if name.ends_with('/') => {
+                listing.hidden.push(name.clone());
+                (Status::Unreadable, "the source token may not list it".to_owned())
+            }
+            Outcome::Unreadable => (Status::Unreadable, "the source token may not read it".to_owned()),
+            Outcome::Differs(reason) => {
+                let path = self.secret_path(mount, &name);
+                match self.run.options.choices.of(&path) {
+                    Some(Choice::Overwrite) => return Some((name, reason)),
+                    None if self.ledger.get(&format!("#{path}")).is_some() => return Some((name, reason)),
+                    _ => (Status::Conflict, reason),
+                }
+            }
+        };
+        self.report_secret(mount, &name, status, detail);
+        None
+    }
+
+    /// Writes the source's current value as a new version. The histories cannot be merged, because a version number never
+    /// refers to two values. Later imports keep such a secret current until it is written in Conclave again.
+    async fn overwrite_secret(
+        &mut self,
+        source: &Source,
+        present: &Source,
+        mount: &str,
+        name: &str,
+        conflict: String,
+    ) -> Result<(Status, String), ClientError> {
+        #[derive(Default, Deserialize)]
+        struct Metadata {
+            current_version: u32,
+        }
+        #[derive(Serialize)]
+        struct Version<'v> {
+            data: &'v RawValue,
+            options: serde_json::Value,
+        }
+        let (label, server) = (self.secret_path(mount, name), &self.destination_server);
+        let (key, name) = (format!("#{label}"), encode_path(name).unwrap_or_default());
+        let metadata_path = format!("{}/metadata/{name}", source.path);
+        let current_version = async || -> Result<u32, ClientError> {
+            let metadata = match source.has_versions {
+                true => server.read::<Metadata>(&metadata_path).await?,
+                false => None,
+            };
+            Ok(metadata.unwrap_or_default().current_version)
+        };
+        let mut version = current_version().await?;
+        let is_ours = self
+            .ledger
+            .get(&key)
+            .is_some_and(|record| record.version == Some(version));
+        if !is_ours && self.run.options.choices.of(&label) != Some(Choice::Overwrite) {
+            return Ok((Status::Conflict, conflict));
+        }
+        let path = format!(
+            "{}/{}{name}",
+            source.path,
+            if source.has_versions { "data/" } else { "" }
+        );
+        let read = async |side: &Source| match side.value(&path).await {
+            Ok(value) => Ok(Some(value)),
+            Err(CopyError::Secret(_)) => Ok(None),
+            Err(CopyError::All(error)) => Err(error),
+        };
+        let Some(value) = read(source).await? else {
+            return Ok((
+                Status::Conflict,
+                format!("{conflict}; the source has no current value to write"),
+            ));
+        };
+        let is_same = async || {
+            Ok::<_, ClientError>(
+                read(present)
+                    .await?
+                    .is_some_and(|here| here.as_bytes() == value.as_bytes()),
+            )
+        };
+        let was_same = is_same().await?;
+        if !was_same && !self.run.options.is_dry_run {
+            let unparsable = |_| ClientError::Other(format!("{label}: the value is not JSON"));
+            let data: &RawValue = serde_json::from_slice(value.as_bytes()).map_err(unparsable)?;
+            let options = json!({ "cas": version });
+            let written = match source.has_versions {
+                true => server.write(&path, &Version { data, options }).await,
+                false => server.write(&path, &data).await,
+            };
+            match written {
+                Err(ClientError::Invalid(reason)) => return Ok((Status::Rejected, reason)),
+                written => drop(written?),
+            }
+            if !is_same().await? {
+                return Ok((
+                    Status::Differs,
+                    "it has another value after it was overwritten".to_owned(),
+                ));
+            }
+            version = current_version().await?;
+        }
+        if source.has_versions {
+            let record = Record {
+                namespace: self.source.path.clone(),
+                version: Some(version),
+                ..Record::default()
+            };
+            self.ledger.set(key, Some(record));
+            self.ledger.save().await?;
+        }
+        let status = if was_same {
+            Status::Unchanged
+        } else {
+            Status::Updated
+        };
+        Ok((
+            status,
+            "it has the source's current value, but its own history and metadata".to_owned(),
+        ))
+    }
+
+    /// With `--keep`, the operator accepts that a secret did not move.
+    pub(super) fn report_secret(&mut self, mount: &str, name: &str, mut status: Status, detail: String) {
+        let path = self.secret_path(mount, name);
+        let is_held = matches!(status, Status::Conflict | Status::Rejected | Status::Unreadable);
+        if is_held && self.run.options.choices.of(&path) == Some(Choice::Keep) {
+            status = Status::Kept;
+        }
+        self.report.record(Kind::Secret, path, status, detail);
+    }
+
+    pub(super) fn secret_path(&self, mount: &str, name: &str) -> String {
+        full_path(&self.source.path, &format!("{mount}/{name}"))
+    }
+}
+
+impl NameSet {
+    fn insert(&mut self, name: &str) {
+        self.0.insert(hash(name));
+    }
+
+    pub(super) fn contains(&self, name: &str) -> bool {
+        self.0.contains(&hash(name))
+    }
+}
+
+fn hash(name: &str) -> [u8; 16] {
+    let digest = Sha256::digest(name);
+    std::array::from_fn(|position| digest[position])
+}
