@@ -51,6 +51,7 @@ mod shared_rules;
 mod smoke;
 mod standby;
 mod store_api;
+mod store_browse;
 mod store_commands;
 mod streams;
 mod tailscale;

@@ -19,6 +19,7 @@
 //! | `secrets` | adding an inactive version; deleting a secret |
 //! | `store` | the secrets of any mount and namespace |
 //! | `views` | read-only views of the caller, mounts, namespaces, policies and grants |
+//! | `env_file` | parsing a .env file |
 //! | `import` | importing secrets from other servers |
 //! | `certificates` | listing and revoking certificates |
 //! | `mounts` | restoring disabled mounts |
@@ -43,6 +44,7 @@ mod cluster;
 mod cors;
 mod denial;
 mod devices;
+mod env_file;
 mod errors;
 mod export;
 #[cfg(test)]
@@ -147,6 +149,9 @@ pub fn router() -> Router<Arc<AppState>> {
         )
         .route("store/delete", Delete, post(store::delete::destroy))
         .route("store/metadata", Configure, post(store::metadata::edit))
+        .route("store/directory", List, post(store::browse::directory))
+        .route("store/permissions", List, post(store::browse::permissions))
+        .route("env/parse", Info, post(env_file::parse))
         .route("whoami", Info, get(views::whoami))
         .route("grants", Operate, get(views::grants))
         .route("mounts/list", List, post(views::mounts))

@@ -127,7 +127,7 @@ pub(super) async fn validate_policy(call: Call) -> Result<Json<PolicyValidation>
 const POLICY_NAME_BYTES_MAX: usize = 512;
 
 /// Checks that the credential is still valid, for a request without a command, whose preconditions would do that.
-async fn confirm_caller(call: &Call) -> Result<(), NativeError> {
+pub(super) async fn confirm_caller(call: &Call) -> Result<(), NativeError> {
     let confirming = call
         .caller
         .basis

@@ -46,6 +46,15 @@ pub trait AdmittedToken: Send + Sync {
         access: SecretAccess<'a>,
     ) -> BoxFuture<'a, Result<Caller, OperationError>>;
 
+    /// Whether the policies allow `access`, in this node's applied state. With `is_new`, a write counts as creating the
+    /// secret. It does not look at the secret, and audits nothing.
+    fn would_allow<'a>(
+        &'a self,
+        name: &'a FullName,
+        access: SecretAccess<'a>,
+        is_new: bool,
+    ) -> BoxFuture<'a, Result<bool, OperationError>>;
+
     /// The caller as whom to list a store: with the grants of [`TokenScope::Listing`], but for that store.
     fn for_listing<'a>(
         &'a self,

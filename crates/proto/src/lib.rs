@@ -8,6 +8,7 @@ pub mod audit_export;
 pub mod audit_histogram;
 pub mod audit_search;
 pub mod backups;
+pub mod browse;
 pub mod bundle;
 pub mod events;
 pub mod identity;

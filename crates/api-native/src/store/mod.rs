@@ -9,7 +9,9 @@
 //! | `delete` | deleting, undeleting and destroying |
 //! | `metadata` | editing metadata |
 //! | `recover` | bringing a version back from a backup |
+//! | `browse` | one level of a directory, and the caller's permissions on a secret |
 
+pub(super) mod browse;
 pub(super) mod delete;
 pub(super) mod metadata;
 pub(super) mod mount;

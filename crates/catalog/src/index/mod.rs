@@ -48,7 +48,7 @@ pub use prefix_scan::Depth;
 pub use selection::{Kind, Pagination, Selection};
 pub use selection_queries::{FolderPage, SelectedSecret, SelectionPage};
 pub use version_ranges::VersionRanges;
-pub use versions::VersionedPage;
+pub use versions::{DescribedSecret, DirectoryListing, VersionedPage};
 
 use conclave_cluster::node::Cluster;
 use conclave_seal::{SealedReason, Sealer};

@@ -19,6 +19,32 @@ pub struct VersionedPage {
     pub next: Option<String>,
 }
 
+/// One page of a directory's direct contents, by their full names.
+pub struct DirectoryListing {
+    /// The subdirectories, each with a trailing slash.
+    pub directories: Vec<String>,
+    /// The secrets, in byte order of their names.
+    pub secrets: Vec<DescribedSecret>,
+    /// The `after` of the next page, if there is one.
+    pub next: Option<String>,
+}
+
+/// A secret with its versions and the metadata that the index holds.
+pub struct DescribedSecret {
+    /// Its name within the store.
+    pub name: SecretName,
+    /// Its versions.
+    pub versions: VersionRanges,
+    /// The creation time in state time.
+    pub created_ms: u64,
+    /// A free-form description.
+    pub description: String,
+    /// Its tags.
+    pub tags: Vec<String>,
+    /// Whether it is protected from deletion.
+    pub is_protected: bool,
+}
+
 impl NameIndex {
     /// Like [`Self::page`], but omits secrets whose active version is deleted, disabled or expired at state
     /// time `now_ms`. It reads three rows per secret.
@@ -69,20 +95,7 @@ impl NameIndex {
             found: page,
             is_complete,
         } = self.search(store, search, filter)?;
-        let mut entries = Vec::with_capacity(page.entries.len());
-        {
-            let state = self.current()?;
-            if let Some(store) = state.names.store(store) {
-                for name in &page.entries {
-                    let entry = store.present.by_name.starting_at(name).next();
-                    entries.extend(
-                        entry
-                            .filter(|entry| entry.name.as_str() == name.as_str())
-                            .cloned(),
-                    );
-                }
-            }
-        }
+        let entries = self.entries_named(store, &page.entries)?;
         let listed = self
             .with_versions(entries, now_ms)?
             .map(|(entry, seen)| ListedSecret {
@@ -97,6 +110,59 @@ impl NameIndex {
             },
             is_complete,
         })
+    }
+
+    /// Like [`Self::page`], with each secret's metadata, and its versions as of state time `now_ms` or later.
+    pub fn directory(
+        &self,
+        store: &StorePath,
+        section: &FolderQuery,
+        filter: impl Fn(&FullName) -> bool,
+        now_ms: u64,
+    ) -> Result<QueryResult<DirectoryListing>, IndexError> {
+        let QueryResult { found, is_complete } = self.page(store, section, filter)?;
+        let next = found.entries.last().filter(|_| found.has_more).cloned();
+        let names = found.entries.iter();
+        let (directories, names): (Vec<String>, Vec<String>) = names
+            .map(|entry| format!("{}{entry}", section.folder))
+            .partition(|name| name.ends_with('/'));
+        let entries = self.entries_named(store, &names)?;
+        let secrets = self.with_versions(entries, now_ms)?.map(|(entry, seen)| {
+            let metadata = entry.metadata().cloned().unwrap_or_default();
+            DescribedSecret {
+                name: entry.name.clone(),
+                versions: seen.versions,
+                created_ms: entry.made_ms,
+                description: metadata.description.into(),
+                tags: metadata.tags.iter().map(ToString::to_string).collect(),
+                is_protected: metadata.settings.protected,
+            }
+        });
+        Ok(QueryResult {
+            found: DirectoryListing {
+                directories,
+                secrets: secrets.collect(),
+                next,
+            },
+            is_complete,
+        })
+    }
+
+    /// The entries with these names, as far as they still exist.
+    fn entries_named(&self, store: &StorePath, names: &[String]) -> Result<Vec<Arc<Entry>>, IndexError> {
+        let state = self.current()?;
+        let mut entries = Vec::with_capacity(names.len());
+        if let Some(store) = state.names.store(store) {
+            for name in names {
+                let entry = store.present.by_name.starting_at(name).next();
+                entries.extend(
+                    entry
+                        .filter(|entry| entry.name.as_str() == name.as_str())
+                        .cloned(),
+                );
+            }
+        }
+        Ok(entries)
     }
 
     /// Pairs each entry with its versions, and rereads those whose cache is stale. Secrets that were deleted,

@@ -8,8 +8,8 @@ use super::{
 };
 use conclave_audit::Subject;
 use conclave_catalog::index::{
-    FolderPage, FolderQuery, FuzzyPage, FuzzyQuery, IndexError, ListedSecret, ListingPage, NameIndex,
-    QueryResult, SearchQuery, SearchedStore, Selection, SelectionPage, VersionedPage,
+    DirectoryListing, FolderPage, FolderQuery, FuzzyPage, FuzzyQuery, IndexError, ListedSecret, ListingPage,
+    NameIndex, QueryResult, SearchQuery, SearchedStore, Selection, SelectionPage, VersionedPage,
 };
 use conclave_cluster::{command::MetadataRead, model::Action};
 use conclave_process::telemetry::in_current_span;
@@ -141,6 +141,22 @@ impl Operations {
         };
         let (VersionedPage { secrets, next }, _turn) = self.read_names(caller, store, deadline, read).await?;
         Ok((Listing { secrets, _turn }, next))
+    }
+
+    /// Like [`Self::page`], with each secret's versions and metadata.
+    pub async fn list_directory(
+        &self,
+        caller: &Caller,
+        store: &StorePath,
+        section: FolderQuery,
+        deadline: Instant,
+    ) -> Result<DirectoryListing, OperationError> {
+        let asked = store.clone();
+        let read = move |index: &NameIndex, grants: &Grants, now_ms| {
+            index.directory(&asked, &section, |name| grants.allows(Right::Info, name), now_ms)
+        };
+        let (listing, _) = self.read_names(caller, store, deadline, read).await?;
+        Ok(listing)
     }
 
     /// Finds one page of a store's secrets by their metadata. As in [`Self::list`], only secrets on which the

@@ -57,6 +57,18 @@ impl AdmittedToken for NativeToken {
         })
     }
 
+    fn would_allow<'a>(
+        &'a self,
+        name: &'a FullName,
+        access: SecretAccess<'a>,
+        is_new: bool,
+    ) -> BoxFuture<'a, Result<bool, OperationError>> {
+        Box::pin(async move {
+            let allowed = self.would_allow_kv_requests(name, access, is_new).await;
+            allowed.map_err(to_operation_error)
+        })
+    }
+
     fn for_listing<'a>(
         &'a self,
         caller: &'a Caller,

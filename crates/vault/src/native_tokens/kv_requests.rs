@@ -7,7 +7,7 @@ use super::{admitted::NativeToken, is_addressable, locate};
 use crate::{
     address::RequestTarget,
     authenticate,
-    authorize::{self, PolicyRequest, RequestParameters, RouteOperation},
+    authorize::{self, PolicyAuthorizer, PolicyRequest, RequestParameters, RouteOperation},
     backend::Backends,
     body::FieldTypes,
     errors::VaultError,
@@ -17,9 +17,9 @@ use crate::{
 use conclave_api::token_auth::SecretAccess;
 use conclave_audit::Subject;
 use conclave_cluster::model::Version;
-use conclave_identity::AuthzPreconditions;
+use conclave_identity::{AuthzPreconditions, PreconditionGranularity};
 use conclave_service::{
-    mounts::Engine,
+    mounts::{Engine, LocatedMount},
     operations::{Caller, OperationError},
 };
 use conclave_types::{
@@ -66,16 +66,11 @@ impl NativeToken {
             barrier.map_err(OperationError::from)?;
             mounted = locate(app, &store, deadline).await?;
         }
-        let is_root = self.held.as_ref().is_none_or(|held| held.token.content.is_root());
-        let Some(mounted) = mounted.filter(|_| is_root || is_addressable(name.name.as_str())) else {
+        let Some(mounted) = mounted.filter(|_| self.can_address(name)) else {
             let denied = app
                 .operations
                 .deny(caller, self.action, Subject::Secret(name), deadline);
             return Err(denied.await.into());
-        };
-        let requests = match mounted.mount.engine {
-            Engine::KvV2 => self.fields.v2_requests(access)?,
-            _ => vec![self.fields.v1_request(access)],
         };
         // The policies authorize the request, so grants must not restrict it.
         let mut caller = Caller {
@@ -83,18 +78,8 @@ impl NativeToken {
             basis: AuthzPreconditions::default(),
             ..caller.clone()
         };
-        for request in requests {
-            let path = format!("{}{}{}", mounted.path, request.route, name.name.as_str());
-            let within = mounted.namespace.path.as_str();
-            let target = RequestTarget::resolve(app, self.backends, within, &path).await?;
-            let is_same = target.mounted.as_ref().is_some_and(|found| {
-                found.store() == store
-                    && found.path == mounted.path
-                    && found.mount.engine == mounted.mount.engine
-            });
-            if !is_same {
-                return Err(OperationError::JudgedAnew.into());
-            }
+        for request in self.fields.requests(&mounted, access)? {
+            let target = self.resolve(&mounted, request.route, name).await?;
             let mut options = RouteOptions::CREATES_SECRETS;
             if !matches!(request.route, "" | DATA | METADATA) {
                 options.existence_check = None;
@@ -110,6 +95,72 @@ impl NativeToken {
             authorize::authorize_request(app, &mut caller, question, held.cloned()).await?;
         }
         Ok(caller)
+    }
+
+    /// Evaluates the same requests without executing or auditing them. `is_new` replaces the existence check.
+    pub(super) async fn would_allow_kv_requests(
+        &self,
+        name: &FullName,
+        access: SecretAccess<'_>,
+        is_new: bool,
+    ) -> Result<bool, VaultError> {
+        let (app, deadline) = (&self.app, self.app.deadline());
+        let store = StorePath {
+            namespace: name.namespace.clone(),
+            store: name.store.clone(),
+        };
+        let mounted = locate(app, &store, deadline).await?;
+        let Some(mounted) = mounted.filter(|_| self.can_address(name)) else {
+            return Ok(false);
+        };
+        for request in self.fields.requests(&mounted, access)? {
+            let target = self.resolve(&mounted, request.route, name).await?;
+            let mut options = RouteOptions::CREATES_SECRETS;
+            options.existence_check = None;
+            let asked = RouteOperation {
+                operation: if is_new {
+                    Operation::Create
+                } else {
+                    request.operation
+                },
+                action: self.action,
+                options,
+            };
+            let question = PolicyRequest::new(Arc::new(target), asked, request.parameters);
+            let policies = PolicyAuthorizer::new(app, Arc::new(question), self.held.clone());
+            let decision = policies.decide(Vec::new(), PreconditionGranularity::Namespaces, deadline);
+            if !decision.await?.is_allowed() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Whether the token can reach a secret of this name at all. Only root reaches those that have no path in Vault's API.
+    fn can_address(&self, name: &FullName) -> bool {
+        let is_root = self.held.as_ref().is_none_or(|held| held.token.content.is_root());
+        is_root || is_addressable(name.name.as_str())
+    }
+
+    /// Resolves the path of a KV request, which must still lead to `mounted`.
+    async fn resolve(
+        &self,
+        mounted: &LocatedMount,
+        route: &str,
+        name: &FullName,
+    ) -> Result<RequestTarget, VaultError> {
+        let path = format!("{}{route}{}", mounted.path, name.name.as_str());
+        let within = mounted.namespace.path.as_str();
+        let target = RequestTarget::resolve(&self.app, self.backends, within, &path).await?;
+        let is_same = target.mounted.as_ref().is_some_and(|found| {
+            found.store() == mounted.store()
+                && found.path == mounted.path
+                && found.mount.engine == mounted.mount.engine
+        });
+        if !is_same {
+            return Err(OperationError::JudgedAnew.into());
+        }
+        Ok(target)
     }
 }
 
@@ -129,6 +180,17 @@ impl KvFields {
             v1: declared("/kv1/{*path}"),
             data: declared("/kv2/data/{*path}"),
             versions: declared("/kv2/destroy/{*path}"),
+        }
+    }
+
+    fn requests(
+        &self,
+        mounted: &LocatedMount,
+        access: SecretAccess<'_>,
+    ) -> Result<Vec<KvRequest>, VaultError> {
+        match mounted.mount.engine {
+            Engine::KvV2 => self.v2_requests(access),
+            _ => Ok(vec![self.v1_request(access)]),
         }
     }
 

@@ -1,0 +1,144 @@
+//! The handlers for interactive clients: one level of a directory, and what the caller may do with a secret.
+
+use super::mount::{KvMount, MountKind, parse_name};
+use crate::{
+    audit::invalid_field,
+    call::{Call, Json},
+    errors::NativeError,
+    views::confirm_caller,
+};
+use conclave_api::token_auth::SecretAccess;
+use conclave_audit::Subject;
+use conclave_catalog::index::DescribedSecret;
+use conclave_cluster::model::{Action, Version};
+use conclave_proto::{
+    browse::{DirectoryPage, DirectorySecret, ListDirectory, SecretPermissions},
+    store::{ListSecrets, SecretRequest},
+};
+use conclave_service::operations::{Depth, FolderQuery};
+use conclave_types::{grants::Action as Right, name::SecretName, plaintext::Plaintext};
+
+pub(crate) async fn directory(call: Call) -> Result<Json<DirectoryPage>, NativeError> {
+    let request: ListDirectory = call.parse_body()?;
+    let limit = request.limit.unwrap_or(ListSecrets::LIMIT_DEFAULT);
+    if !(1..=ListSecrets::LIMIT_MAX).contains(&limit) {
+        let reason = format!("must be 1 to {}", ListSecrets::LIMIT_MAX);
+        return Err(invalid_field("limit", &reason));
+    }
+    for (field, text) in [("directory", &request.directory), ("after", &request.after)] {
+        if !text.is_empty() {
+            SecretName::new(text.as_str()).map_err(|error| invalid_field(field, &error.to_string()))?;
+        }
+    }
+    if !request.directory.is_empty() && !request.directory.ends_with('/') {
+        return Err(invalid_field("directory", "must be empty or end in a slash"));
+    }
+    let pattern = format!("{}*", request.directory);
+    let mount = KvMount::resolve(&call, &request.location, Action::List, &pattern).await?;
+    let caller = mount
+        .lister()
+        .await
+        .map_err(|error| mount.error(error, &pattern))?;
+    let query = FolderQuery {
+        folder: request.directory,
+        depth: Depth::Folder,
+        after: request.after,
+        limit,
+    };
+    let app = &call.app;
+    let listed = app
+        .operations
+        .list_directory(&caller, &mount.store, query, app.deadline())
+        .await;
+    let listing = listed.map_err(|error| mount.error(error, &pattern))?;
+    let mut page = DirectoryPage::default();
+    page.secrets = listing.secrets.into_iter().map(to_directory_secret).collect();
+    (page.directories, page.next) = (listing.directories, listing.next);
+    Ok(Json(page))
+}
+
+fn to_directory_secret(secret: DescribedSecret) -> DirectorySecret {
+    let mut shown = DirectorySecret::default();
+    shown.name = secret.name.as_str().to_owned();
+    shown.active = secret.versions.active().map(Version::get);
+    shown.latest = secret.versions.numbers().map(Version::get).max();
+    (shown.description, shown.tags) = (secret.description, secret.tags);
+    (shown.created_ms, shown.is_protected) = (secret.created_ms, secret.is_protected);
+    shown
+}
+
+/// Lists the actions that the caller's grants or policies allow. It does not look at the secret, so it is not audited.
+pub(crate) async fn permissions(call: Call) -> Result<Json<SecretPermissions>, NativeError> {
+    let request: SecretRequest = call.parse_body()?;
+    let secret = parse_name(&request.secret)?;
+    confirm_caller(&call).await?;
+    let mount = KvMount::resolve(&call, &request.location, Action::List, &request.secret).await?;
+    let on_secret = |error| mount.error(error, &request.secret);
+    let (app, name) = (&call.app, mount.store.secret(secret));
+    let caller = mount.lister().await.map_err(on_secret)?;
+    let grants = caller.current_grants();
+    if grants.is_empty() {
+        // An empty result would reveal that the mount exists.
+        let subject = Subject::Store(&mount.store);
+        let denied = app
+            .operations
+            .deny(&caller, Action::List, subject, app.deadline());
+        return Err(on_secret(denied.await));
+    }
+
+    // A policy that constrains parameters is asked about an empty object and version 1.
+    let value = Plaintext::new(b"{}".to_vec());
+    let first = [super::parse_version("version", 1)?];
+    let write = SecretAccess::WriteChecked(&value, 0);
+    let actions: [(&str, &[Right], SecretAccess<'_>); 12] = [
+        ("info", &[Right::Info], SecretAccess::ReadMetadata),
+        ("get", &[Right::Get], SecretAccess::Read(None)),
+        ("create", &[Right::Put], write),
+        ("put", &[Right::Put], write),
+        ("activate", &[Right::Activate], SecretAccess::Activate(first[0])),
+        (
+            "soft-delete-active",
+            &[Right::Delete],
+            SecretAccess::SoftDelete(&[]),
+        ),
+        ("soft-delete", &[Right::Delete], SecretAccess::SoftDelete(&first)),
+        ("undelete", &[Right::Delete], SecretAccess::Undelete(&first)),
+        (
+            "destroy-version",
+            &[Right::Delete],
+            SecretAccess::DestroyVersion(first[0]),
+        ),
+        ("delete", &[Right::Delete], SecretAccess::Destroy),
+        ("metadata", &[Right::Put], SecretAccess::EditMetadata),
+        (
+            "protect",
+            &[Right::Put, Right::Delete],
+            SecretAccess::EditProtection,
+        ),
+    ];
+    let mut permissions = SecretPermissions::default();
+    for (action, rights, access) in actions {
+        if !is_supported(mount.kind, action) {
+            continue;
+        }
+        let is_allowed = match call.credential.token() {
+            Some(token) => token
+                .would_allow(&name, access, action == "create")
+                .await
+                .map_err(on_secret)?,
+            None => rights.iter().all(|&right| grants.allows(right, &name)),
+        };
+        if is_allowed {
+            permissions.actions.push(action.to_owned());
+        }
+    }
+    Ok(Json(permissions))
+}
+
+fn is_supported(kind: MountKind, action: &str) -> bool {
+    match kind {
+        MountKind::Default | MountKind::KvV2 => true,
+        MountKind::KvV1 => matches!(action, "info" | "get" | "create" | "put" | "delete"),
+        MountKind::Yaml => !matches!(action, "create" | "put"),
+    }
+}
