@@ -58,7 +58,7 @@ const bundler = await context({
   publicPath: "/ui/assets",
   entryNames: "[name]-[hash]",
   assetNames: "[name]-[hash]",
-  loader: { ".woff2": "file", ".svg": "file" },
+  loader: { ".woff2": "file", ".svg": "file", ".md": "text" },
   target: ["chrome123", "firefox128", "safari17.5"],
   format: "esm",
   bundle: true,

@@ -54,16 +54,21 @@ export interface MetadataEdit {
   is_protected?: boolean;
 }
 
-export interface SecretSummary {
+export interface DirectorySecret {
   name: string;
   active: number | null;
-  versions: number[];
+  /** The highest version that is not deleted. */
+  latest: number | null;
+  created_ms: number;
+  description: string;
+  tags: string[];
+  is_protected: boolean;
 }
 
 export interface DirectoryPage {
   /** Full names, each with a trailing slash. */
   directories: string[];
-  secrets: SecretSummary[];
+  secrets: DirectorySecret[];
   next: string | null;
 }
 
@@ -77,8 +82,10 @@ export interface SecretMatch extends SecretRef {
 export type SecretAction =
   | "info"
   | "get"
+  | "create"
   | "put"
   | "activate"
+  | "soft-delete-active"
   | "soft-delete"
   | "undelete"
   | "destroy-version"

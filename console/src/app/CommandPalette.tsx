@@ -29,9 +29,10 @@ export function CommandPalette({ accountItems, onClose }: { accountItems: readon
   const query = typed.trim();
   const open = (url: string) => () => navigate(url);
 
-  const pages = offeredSections(useSession().caller).flatMap(({ label, segment, icon, subpages = [] }) => [
+  const { caller } = useSession();
+  const pages = offeredSections(caller).flatMap(({ label, segment, icon, subpages }) => [
     { group: "Go to", label, icon, onSelect: open(href(`/${segment}`)) },
-    ...(query ? subpages : []).map(([name, path]) => ({
+    ...(query && subpages ? subpages(caller) : []).map(([name, path]) => ({
       group: "Go to",
       label: `${label}: ${name}`,
       icon,

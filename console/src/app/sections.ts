@@ -21,7 +21,7 @@ export interface Section {
   /** Whether it is offered. Its URL works regardless, and the node decides. */
   isOffered?: (caller: Caller) => boolean;
   /** Its own pages, for the command palette. */
-  subpages?: readonly [label: string, path: string][];
+  subpages?: (caller: Caller) => (readonly [label: string, path: string])[];
 }
 
 export const SECTIONS: readonly Section[] = [
@@ -40,9 +40,28 @@ export const SECTIONS: readonly Section[] = [
     icon: ClipboardList,
     key: "r",
     page: ReportsPage,
+    subpages: () => [
+      ["Exposure", "/reports/exposure"],
+      ["Stale secrets", "/reports/stale"],
+    ],
     isOffered: (caller) => caller.can_audit,
   },
-  { segment: "access", label: "Access", icon: ShieldCheck, key: "p", page: AccessPage },
+  {
+    segment: "access",
+    label: "Access",
+    icon: ShieldCheck,
+    key: "p",
+    page: AccessPage,
+    subpages: ({ can_operate }) => [
+      ["Policies", "/access/policies"],
+      ["Check a token", "/access/check"],
+      ["Auth methods", "/access/auth"],
+      ["Tokens", "/access/tokens"],
+      ...(can_operate ? ["Keys", "Devices", "Grants"] : []).map(
+        (name) => [name, `/access/${name.toLowerCase()}`] as const,
+      ),
+    ],
+  },
   {
     segment: "cluster",
     label: "Cluster",

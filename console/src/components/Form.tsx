@@ -130,10 +130,11 @@ export function Select<T extends string>(props: ChoiceProps<T> & { label?: strin
 }
 
 /** A choice among a few options that are all visible. */
-export function Segmented<T extends string>({ label, value, onValue, options }: ChoiceProps<T> & { label: string }) {
+export function Segmented<T extends string>(props: ChoiceProps<T> & { label: string; size?: "small" }) {
+  const { label, value, onValue, options, size = "" } = props;
   const name = useId();
   return (
-    <div class="segmented" role="radiogroup" aria-label={label}>
+    <div class={`segmented ${size}`} role="radiogroup" aria-label={label}>
       {options.map((choice) => (
         <label key={choice.value}>
           <input type="radio" name={name} checked={choice.value === value} onChange={() => onValue(choice.value)} />

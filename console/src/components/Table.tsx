@@ -25,9 +25,11 @@ interface TableProps<T> {
   rows: readonly T[];
   rowKey: (row: T) => string | number;
   /** Makes the first cell a link, and the whole row clickable. */
-  rowHref?: (row: T) => string;
-  /** The same with a button. */
+  rowHref?: (row: T) => string | undefined;
+  /** The same with a button, for rows without a link. */
   onRowClick?: (row: T) => void;
+  /** For a row that `onRowClick` opens and closes. The right and left arrow keys then do that too. */
+  isExpanded?: (row: T) => boolean | undefined;
   isSelected?: (row: T) => boolean;
   /** For long lists: renders only the rows near the viewport. Columns have fixed widths, and cells one line. */
   windowed?: boolean;
@@ -54,20 +56,22 @@ function Rows<T>({ label, rows, rowKey, rowHref, onRowClick, windowed, ...props 
   function onClick(event: MouseEvent, row: T) {
     const isOnControl = event.target instanceof Element && event.target.closest("a, button, label, dialog, [popover]");
     if (isOnControl || getSelection()?.type === "Range") return;
-    if (rowHref) navigate(rowHref(row));
+    const url = rowHref?.(row);
+    if (url) navigate(url);
     else onRowClick?.(row);
   }
   function firstCell(row: T, content: ComponentChildren) {
-    if (rowHref) {
+    const url = rowHref?.(row);
+    if (url) {
       return (
-        <a class="row-target" href={rowHref(row)}>
+        <a class="row-target" href={url}>
           {content}
         </a>
       );
     }
     if (!onRowClick) return content;
     return (
-      <button class="row-target" type="button" onClick={() => onRowClick(row)}>
+      <button class="row-target" type="button" aria-expanded={props.isExpanded?.(row)} onClick={() => onRowClick(row)}>
         {content}
       </button>
     );
@@ -79,7 +83,7 @@ function Rows<T>({ label, rows, rowKey, rowHref, onRowClick, windowed, ...props 
         class={`table ${windowed ? "windowed" : ""}`}
         aria-label={label}
         aria-rowcount={windowed ? rows.length + 1 : undefined}
-        onKeyDown={moveBetweenRows}
+        onKeyDown={onRowKey}
       >
         <thead>
           <tr>
@@ -109,15 +113,18 @@ function Rows<T>({ label, rows, rowKey, rowHref, onRowClick, windowed, ...props 
   );
 }
 
-function moveBetweenRows(event: KeyboardEvent): void {
-  const step = { ArrowDown: 1, j: 1, ArrowUp: -1, k: -1 }[event.key];
-  const { target, currentTarget: table } = event;
-  if (!step || event.metaKey || event.ctrlKey || !(target instanceof HTMLElement) || !(table instanceof Element))
-    return;
-  const targets = [...table.querySelectorAll<HTMLElement>(".row-target")];
-  if (!targets.includes(target)) return;
-  event.preventDefault();
-  targets[targets.indexOf(target) + step]?.focus();
+function onRowKey(event: KeyboardEvent): void {
+  const { key, target, currentTarget: table } = event;
+  if (event.metaKey || event.ctrlKey || event.altKey) return;
+  if (!(target instanceof HTMLElement && target.matches(".row-target") && table instanceof Element)) return;
+  const step = { ArrowDown: 1, j: 1, ArrowUp: -1, k: -1 }[key];
+  if (step) {
+    event.preventDefault();
+    const targets = [...table.querySelectorAll<HTMLElement>(".row-target")];
+    targets[targets.indexOf(target) + step]?.focus();
+  } else if (key === (target.ariaExpanded === "true" ? "ArrowLeft" : "ArrowRight") && target.ariaExpanded) {
+    target.click();
+  }
 }
 
 /** The rows of `body` that are in or near the viewport. */

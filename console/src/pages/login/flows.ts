@@ -93,7 +93,7 @@ async function redeemDevelopmentLink(code: string): Promise<void> {
     if (!hasStatus(error, 400) && !hasStatus(error, 403)) throw error;
     throw new Error("this link has been used or has expired. Run `conclave dev link` for a new one");
   });
-  await startSession(data.token, { ownsToken: true });
+  await startSession(data.token, { ownsToken: false });
 }
 
 function callMount<T>({ namespace, path }: AuthMount, route: string, body?: object): Promise<T> {

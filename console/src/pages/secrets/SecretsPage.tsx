@@ -1,3 +1,41 @@
-import { Page } from "../../components";
+// Routes the URLs below /secrets: all mounts, a directory, or a secret.
 
-export const SecretsPage = () => <Page title="Secrets">{null}</Page>;
+import { SearchX } from "lucide";
+import { loadMounts, useMounts } from "../../api/mounts";
+import { Async, Button, Card, EmptyState, Page } from "../../components";
+import { useResource } from "../../lib/hooks";
+import { href, useRoute } from "../../lib/router";
+import { BrowsePage } from "./BrowsePage";
+import { resolveRoute } from "./paths";
+import { SecretPage } from "./SecretPage";
+import "./secrets.css";
+
+export function SecretsPage() {
+  const { path, segments } = useRoute();
+  const mounts = useMounts()
+    .filter((mount) => mount.kv_version)
+    .sort((left, right) => Number(right.is_default) - Number(left.is_default));
+  const location = resolveRoute(path, mounts);
+  // The mounts may have changed since the login.
+  const refreshed = useResource(loadMounts, [location ? "" : path]);
+  if (segments.length <= 1) return <BrowsePage key="all" location={undefined} mounts={mounts} />;
+  if (location?.isDirectory) return <BrowsePage key={path} location={location} mounts={mounts} />;
+  if (location) return <SecretPage key={path} location={location} />;
+  return (
+    <Page title="Secrets">
+      <Card flush>
+        <Async resource={refreshed}>
+          {() => (
+            <EmptyState
+              icon={SearchX}
+              title="There is no such mount"
+              action={<Button href={href("/secrets")}>Show all secrets</Button>}
+            >
+              No KV mount has this path, or your policies allow nothing in it.
+            </EmptyState>
+          )}
+        </Async>
+      </Card>
+    </Page>
+  );
+}

@@ -6,8 +6,8 @@ import { useDebounced, useResource } from "../../lib/hooks";
 import { splitInvisible } from "../../lib/invisible";
 import { splitName } from "./paths";
 
-/** Long enough to skip most keystrokes of a fast typist, and short enough to feel immediate. */
-const TYPING_PAUSE_MS = 30;
+/** Each search is audited. This skips a repeating key and bursts of typing, and still feels immediate. */
+const TYPING_PAUSE_MS = 50;
 
 /** Searches as the user types. The previous matches stay until the next arrive. */
 export function useSecretSearch(typed: string, limit: number) {

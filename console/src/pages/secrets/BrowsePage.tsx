@@ -1,0 +1,196 @@
+// The search field and the tree: of all mounts, or of one directory.
+
+import { FileUp, FolderOpen, KeyRound, Lock, Plus, SearchX } from "lucide";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { type Mount, mountPath } from "../../api/mounts";
+import { getPermissions } from "../../api/secrets";
+import {
+  Async,
+  Button,
+  Card,
+  EmptyState,
+  Icon,
+  Kbd,
+  Page,
+  SafeText,
+  SearchInput,
+  Spinner,
+  Table,
+} from "../../components";
+import { plural } from "../../lib/format";
+import { useDebounced, useResource, useShortcut } from "../../lib/hooks";
+import { navigate, setQuery, useRoute } from "../../lib/router";
+import { breadcrumbs } from "./breadcrumbs";
+import { EditorDialog } from "./EditorDialog";
+import { EnvImportDialog } from "./EnvImportDialog";
+import { refIn, type SecretsLocation, secretCommand, secretHref, splitName } from "./paths";
+import { MatchedPath, useSecretSearch } from "./search";
+import { ActiveVersion, TreeView } from "./TreeView";
+import type { Directory } from "./tree";
+
+const MATCHES_MAX = 200;
+/** How many mounts are checked for a permission to create secrets. */
+const PROBED_MOUNTS_MAX = 8;
+
+/** Without `location`, it shows all `mounts`. */
+export function BrowsePage({ location, mounts }: { location: SecretsLocation | undefined; mounts: readonly Mount[] }) {
+  const roots: Directory[] = location
+    ? [{ mount: location.mount, name: location.ref.name }]
+    : mounts.map((mount) => ({ mount, name: "" }));
+  const [typed, setTyped] = useQueryText("q");
+  const search = useSecretSearch(typed, MATCHES_MAX);
+  const isSearching = typed.trim() !== "";
+  const [dialog, setDialog] = useState<"create" | "import">();
+  const [importCount, setImportCount] = useState(0);
+  const writable = useResource(
+    (signal) => findWritable(roots, signal),
+    [roots.map(({ mount }) => mount.accessor)],
+  ).data;
+  const [input, results] = [useRef<HTMLInputElement>(null), useRef<HTMLDivElement>(null)];
+  useShortcut("/", () => input.current?.select());
+  useShortcut("n", writable && (() => setDialog("create")));
+
+  function onSearchKey(event: KeyboardEvent) {
+    const best = isSearching && !search.isLoading && search.data?.matches[0];
+    if (event.key === "Enter" && best) navigate(secretHref(best));
+    if (event.key !== "ArrowDown") return;
+    event.preventDefault();
+    results.current?.querySelector<HTMLElement>(".row-target")?.focus();
+  }
+  const actions = writable && (
+    <>
+      <Button icon={FileUp} onClick={() => setDialog("import")}>
+        Import .env
+      </Button>
+      <Button variant="primary" icon={Plus} onClick={() => setDialog("create")}>
+        New secret
+      </Button>
+    </>
+  );
+  const listed = roots[0] && refIn(roots[0].mount, roots[0].name);
+  const close = () => setDialog(undefined);
+  return (
+    <Page
+      title={
+        location ? (splitName(location.ref.name)[1] || mountPath(location.mount)).slice(0, -1) || "(empty)" : "Secrets"
+      }
+      breadcrumbs={location && breadcrumbs(location)}
+      description={location ? undefined : "Everything that you may list, in all mounts and namespaces."}
+      cli={listed && [{ label: "List the secrets", command: secretCommand("list", listed, { options: ["--tree"] }) }]}
+      actions={actions}
+    >
+      {mounts.length > 0 && (
+        <SearchInput
+          ref={input}
+          label="Search all secrets"
+          class="large"
+          value={typed}
+          onValue={setTyped}
+          onKeyDown={onSearchKey}
+        >
+          {isSearching && search.isLoading ? <Spinner /> : <Kbd>/</Kbd>}
+        </SearchInput>
+      )}
+      <div ref={results}>
+        {isSearching ? (
+          <Matches search={search} typed={typed.trim()} />
+        ) : (
+          <Card flush>
+            {mounts.length === 0 ? (
+              <EmptyState icon={Lock} title="You have no access to any secrets">
+                Your policies name no KV mount. An administrator can change them.
+              </EmptyState>
+            ) : (
+              <TreeView
+                key={importCount}
+                roots={roots}
+                showsRoots={!location}
+                empty={
+                  <EmptyState icon={FolderOpen} title="No secrets here">
+                    {writable
+                      ? "Create the first one, or import a .env file."
+                      : "There are none, or your policies do not let you list them."}
+                  </EmptyState>
+                }
+              />
+            )}
+          </Card>
+        )}
+      </div>
+      {writable && dialog === "create" && <EditorDialog target={writable} onClose={close} />}
+      {writable && dialog === "import" && (
+        <EnvImportDialog start={writable} onImported={() => setImportCount(importCount + 1)} onClose={close} />
+      )}
+    </Page>
+  );
+}
+
+/** Text that is kept in the URL. Browsers limit how often a page may change that, so it follows after a pause. */
+function useQueryText(name: string): [string, (text: string) => void] {
+  const inUrl = useRoute().query.get(name) ?? "";
+  const [text, setText] = useState(inUrl);
+  const settled = useDebounced(text, 150);
+  useLayoutEffect(() => {
+    if (inUrl !== settled) setText(inUrl);
+  }, [inUrl]);
+  useEffect(() => {
+    if (inUrl !== settled) setQuery({ [name]: settled });
+  }, [settled]);
+  return [text, setText];
+}
+
+/** The first of these directories in which the user may create a secret. */
+async function findWritable(directories: readonly Directory[], signal: AbortSignal): Promise<Directory | undefined> {
+  for (const directory of directories.slice(0, PROBED_MOUNTS_MAX)) {
+    const allowed = await getPermissions(refIn(directory.mount, `${directory.name}new-secret`), signal);
+    if (allowed.has("create")) return directory;
+  }
+  return undefined;
+}
+
+function Matches({ search, typed }: { search: ReturnType<typeof useSecretSearch>; typed: string }) {
+  const { matches = [], has_more } = search.data ?? {};
+  const count = has_more
+    ? `The best ${matches.length} matches. Type more to narrow them.`
+    : plural(matches.length, "match", "matches");
+  return (
+    <Card flush footer={matches.length > 0 && <span role="status">{count}</span>}>
+      <Async resource={search}>
+        {() => (
+          <Table
+            label="Matches"
+            rows={matches}
+            rowKey={(match) => match.path}
+            rowHref={(match) => secretHref(match)}
+            windowed
+            empty={
+              <EmptyState icon={SearchX} title="No secret matches">
+                No path that you may list has the characters “<SafeText text={typed} />” in this order.
+              </EmptyState>
+            }
+            columns={[
+              {
+                header: "Path",
+                cell: (match) => (
+                  <span class="row tree-secret">
+                    <Icon icon={KeyRound} size={15} />
+                    <span class="truncate">
+                      <MatchedPath match={match} />
+                    </span>
+                  </span>
+                ),
+              },
+              {
+                header: "Version",
+                width: "120px",
+                align: "right",
+                from: 640,
+                cell: ({ active }) => <ActiveVersion active={active} />,
+              },
+            ]}
+          />
+        )}
+      </Async>
+    </Card>
+  );
+}

@@ -1,0 +1,158 @@
+// Creates a secret or a new version in two steps: edit, then review the changes. The write is a check-and-set against the
+// version that was active when the editor opened.
+
+import { useEffect, useMemo, useState } from "preact/hooks";
+import { hasStatus, ignoreStatus } from "../../api/errors";
+import type { Mount } from "../../api/mounts";
+import { getInfo, type SecretRef, writeValue } from "../../api/secrets";
+import { Banner, Button, Checkbox, confirm, Dialog, SafeText, toast } from "../../components";
+import { areEqual } from "../../lib/bytes";
+import { useAction } from "../../lib/hooks";
+import { navigate } from "../../lib/router";
+import { option } from "../../lib/shell";
+import { DiffView } from "./DiffView";
+import { DraftEditor } from "./DraftEditor";
+import { type Draft, draftBytes, draftOf, rebaseDraft } from "./draft";
+import { type ChosenPath, PathFields } from "./PathFields";
+import { refIn, secretCommand, secretHref, secretPath } from "./paths";
+import { findVersion, type OpenSecret, readVersion, type VersionValue } from "./reading";
+
+export type EditorTarget =
+  | { secret?: undefined; mount: Mount; name: string }
+  /** Without `base`, the current value was not read. */
+  | { secret: OpenSecret; base: VersionValue | undefined };
+
+interface EditorDialogProps {
+  target: EditorTarget;
+  onSaved?: () => void;
+  onClose: () => void;
+}
+
+export function EditorDialog({ target, onSaved, onClose }: EditorDialogProps) {
+  const { secret } = target;
+  const [path, setPath] = useState<ChosenPath>(
+    target.secret ? { mount: target.secret.mount, name: target.secret.ref.name } : target,
+  );
+  const [base, setBase] = useState(secret ? target.base : undefined);
+  const [cas, setCas] = useState(secret ? (secret.info ? (secret.info.active ?? 0) : target.base?.version) : 0);
+  const [draft, setDraft] = useState(() => draftOf(base?.bytes));
+  const [activate, setActivate] = useState(true);
+  const [step, setStep] = useState<"edit" | "review" | "conflict" | "rebased">("edit");
+  const ref = refIn(path.mount, path.name);
+  const bytes = useMemo(() => draftBytes(draft), [draft]);
+  const isUntouched = base ? !!bytes && areEqual(base.bytes, bytes) : bytes?.length === 0;
+  const isUnchanged = isUntouched && !!base && base.version === cas;
+  const isNamed = !!secret || (path.name !== "" && !path.name.endsWith("/"));
+  const canStage = !!secret && path.mount.kv_version === 2;
+  useUnloadWarning(!isUntouched);
+
+  async function save() {
+    if (!bytes) return;
+    const written = await writeValue(ref, bytes, { activate, cas }).catch((error) => {
+      if (!hasStatus(error, 400) || !error.message.includes("another version is active")) throw error;
+      if (!secret) throw new Error("a secret with this name already exists");
+      setStep("conflict");
+    });
+    if (!written) return;
+    const state = written.is_active ? "active" : "staged";
+    if (!secret) toast(`${secretPath(ref)} is created.`);
+    else if (written.is_new) toast(`Version ${written.version} is saved and ${state}.`);
+    else toast(`Version ${written.version} already has this value, and is ${state}.`);
+    onClose();
+    onSaved?.();
+    navigate(secretHref(ref, { version: !written.is_active && written.version }), { replace: !!secret });
+  }
+
+  /** Moves the edit onto the version that is active now. */
+  async function rebase() {
+    if (!secret) return;
+    const info = secret.info && (await getInfo(ref).catch(ignoreStatus(404)));
+    const isGone = !!secret.info && findVersion(info, info?.active)?.state !== "enabled";
+    const theirs = base && !isGone ? await readVersion({ ...secret, info }, info?.active ?? undefined) : undefined;
+    if (base && !isGone && !theirs) return;
+    if (theirs) setDraft(rebaseDraft(draft, base?.bytes, theirs.bytes));
+    setBase(theirs);
+    setCas(secret.info ? (info?.active ?? 0) : theirs?.version);
+    setStep("rebased");
+    secret.reload();
+  }
+
+  const submitting = useAction(async () => {
+    if (step === "edit") setStep("review");
+    else await (step === "conflict" ? rebase() : save());
+  });
+  async function close() {
+    const question = { title: "Discard your changes?", message: "They have not been saved.", confirmLabel: "Discard" };
+    if (!submitting.isRunning && (isUntouched || (await confirm({ ...question, isDangerous: true })))) onClose();
+  }
+  function goBack() {
+    submitting.clearError();
+    setStep("edit");
+  }
+  const canSubmit = !!bytes && isNamed && !isUnchanged;
+  const labels = { edit: "Review changes", conflict: "Load their version", review: "Save", rebased: "Save" };
+  return (
+    <Dialog
+      title={step !== "edit" ? "Review the changes" : secret ? "New version" : "New secret"}
+      description={(secret || step !== "edit") && <SafeText text={secretPath(ref)} />}
+      size="large"
+      onClose={close}
+      onSubmit={() => canSubmit && submitting.run()}
+      error={submitting.error}
+      cli={step === "edit" ? undefined : putCommand(ref, draft, activate && canStage, cas)}
+      footer={
+        <>
+          {step !== "edit" && canStage && (
+            <span class="grow">
+              <Checkbox checked={activate} onValue={setActivate}>
+                Activate immediately
+              </Checkbox>
+            </span>
+          )}
+          <Button onClick={step === "edit" ? close : goBack}>{step === "edit" ? "Cancel" : "Back"}</Button>
+          <Button type="submit" variant="primary" disabled={!canSubmit} isBusy={submitting.isRunning}>
+            {labels[step]}
+          </Button>
+        </>
+      }
+    >
+      {step === "edit" && !secret && (
+        <PathFields label="Name" placeholder="app/database" path={path} onPath={setPath} />
+      )}
+      {secret && !base && <Banner>The current value was not read. The new version replaces all of it.</Banner>}
+      {step === "conflict" && (
+        <Banner tone="danger" title="Somebody else changed this secret, so nothing was saved">
+          Load their version to compare it with yours.
+        </Banner>
+      )}
+      {step === "rebased" && (
+        <Banner tone="warning" title={base ? `This compares with version ${base.version} now` : "Nothing is saved yet"}>
+          Check the changes again before you save.
+        </Banner>
+      )}
+      {step === "edit" ? (
+        <DraftEditor draft={draft} onDraft={setDraft} />
+      ) : (
+        bytes && <DiffView before={base?.bytes} after={bytes} />
+      )}
+      {step !== "edit" && bytes?.length === 0 && <Banner tone="warning">The value is empty.</Banner>}
+      {step !== "edit" && secret && path.mount.kv_version === 1 && (
+        <Banner tone="warning">A KV v1 mount has no history. Saving destroys the current value.</Banner>
+      )}
+    </Dialog>
+  );
+}
+
+function putCommand(ref: SecretRef, draft: Draft, activate: boolean, cas: number | undefined): string {
+  const file = draft.format === "file" && option("--file", draft.name);
+  return secretCommand("put", ref, { options: [file, activate && "--activate", option("--cas", cas)] });
+}
+
+function useUnloadWarning(hasChanges: boolean): void {
+  useEffect(() => {
+    if (!hasChanges) return;
+    const warn = (event: Event) => event.preventDefault();
+    addEventListener("beforeunload", warn);
+    return () => removeEventListener("beforeunload", warn);
+  }, [hasChanges]);
+}

@@ -1,0 +1,213 @@
+// Stores the variables of a .env file as secrets. The node parses the file. No value is read: the preview comes from
+// metadata, and the node reports a value that did not change.
+
+import { useState } from "preact/hooks";
+import { native } from "../../api/client";
+import { hasStatus } from "../../api/errors";
+import { getInfo, type SecretRef, writeValue } from "../../api/secrets";
+import { Badge, Banner, Button, Card, Checkbox, Dialog, FileDrop, SafeText, Table, type Tone } from "../../components";
+import { type Bytes, decodeText, fromBase64, toBase64 } from "../../lib/bytes";
+import { plural, sentence } from "../../lib/format";
+import { toError, useAction } from "../../lib/hooks";
+import { command, option } from "../../lib/shell";
+import { MASK } from "./DiffView";
+import { type ChosenPath, PathFields } from "./PathFields";
+import { mountOptions, refIn, secretPath } from "./paths";
+
+/** The limit of `env/parse`. */
+const FILE_BYTES_MAX = 256 << 10;
+/** The number of concurrent requests, well below a node's limit per caller. */
+const CONCURRENCY = 4;
+
+const OUTCOMES = {
+  new: ["New", "success"],
+  exists: ["Replaces the value", "warning"],
+  unknown: ["May replace a value", "warning"],
+  created: ["Created", "success"],
+  changed: ["Changed", "accent"],
+  unchanged: ["Unchanged", "neutral"],
+  failed: ["Failed", "danger"],
+} satisfies Record<string, [label: string, tone: Tone]>;
+
+interface Variable {
+  name: string;
+  bytes: Bytes;
+  ref: SecretRef;
+  /** The version that was active during the preview. */
+  cas: number | undefined;
+  outcome: keyof typeof OUTCOMES;
+  /** A warning of the parser, or why the write failed. */
+  note: string | null;
+  isIncluded: boolean;
+}
+
+interface EnvImportProps {
+  start: ChosenPath;
+  onImported: () => void;
+  onClose: () => void;
+}
+
+export function EnvImportDialog({ start, onImported, onClose }: EnvImportProps) {
+  const [path, setPath] = useState(start);
+  const [file, setFile] = useState<File>();
+  const [variables, setVariables] = useState<Variable[]>();
+  const [isDone, setDone] = useState(false);
+  const directory = refIn(path.mount, path.name.replace(/([^/])$/, "$1/"));
+  const included = variables?.filter((variable) => variable.isIncluded) ?? [];
+
+  const submitting = useAction(async () => {
+    if (isDone) return onClose();
+    if (!variables) return file && setVariables(await preview(file, directory));
+    setVariables(await mapConcurrently(included, write));
+    setDone(true);
+    onImported();
+  });
+  const close = () => submitting.isRunning || onClose();
+  const failures = included.filter(({ outcome }) => outcome === "failed").length;
+  return (
+    <Dialog
+      title="Import a .env file"
+      description={
+        variables ? (
+          <SafeText text={`Into ${secretPath(directory)}`} />
+        ) : (
+          "Each variable becomes one secret. Nothing is expanded."
+        )
+      }
+      size="large"
+      onClose={close}
+      onSubmit={submitting.run}
+      error={submitting.error}
+      cli={command("conclave", "import", "env", file?.name.replace(/^-/, "./-") ?? ".env", mountOptions(directory), [
+        option("--prefix", directory.name),
+      ])}
+      footer={
+        <>
+          {!isDone && (
+            <Button onClick={variables ? () => setVariables(undefined) : close}>{variables ? "Back" : "Cancel"}</Button>
+          )}
+          <Button
+            type="submit"
+            variant="primary"
+            isBusy={submitting.isRunning}
+            disabled={variables ? included.length === 0 : !file}
+          >
+            {isDone ? "Done" : variables ? `Import ${plural(included.length, "variable")}` : "Preview"}
+          </Button>
+        </>
+      }
+    >
+      {!variables && (
+        <>
+          <PathFields label="Directory" placeholder="app/production/" path={path} onPath={setPath} />
+          <FileDrop
+            label={file?.name ?? "Choose a .env file, or drop it here"}
+            hint="You see a preview before anything is stored."
+            onFile={(chosen) => {
+              setFile(chosen);
+              submitting.clearError();
+            }}
+          />
+        </>
+      )}
+      {isDone && (
+        <Banner tone={failures ? "danger" : "success"}>
+          {plural(included.length - failures, "variable")} imported{failures ? `, and ${failures} failed.` : "."}
+        </Banner>
+      )}
+      {variables && <VariableTable variables={variables} onVariables={isDone ? undefined : setVariables} />}
+    </Dialog>
+  );
+}
+
+function VariableTable({
+  variables,
+  onVariables,
+}: {
+  variables: Variable[];
+  onVariables?: (changed: Variable[]) => void;
+}) {
+  const [showsValues, setShowsValues] = useState(false);
+  const name = (variable: Variable) => (
+    <Checkbox
+      checked={variable.isIncluded}
+      disabled={!onVariables}
+      hint={variable.note && <SafeText text={sentence(variable.note)} />}
+      onValue={(isIncluded) =>
+        onVariables?.(variables.map((other) => (other === variable ? { ...other, isIncluded } : other)))
+      }
+    >
+      <code class="multiline">{variable.name}</code>
+    </Checkbox>
+  );
+  return (
+    <Card
+      flush
+      footer={
+        <Checkbox checked={showsValues} onValue={setShowsValues}>
+          Show the values
+        </Checkbox>
+      }
+    >
+      <Table
+        label="Variables"
+        rows={variables}
+        rowKey={(variable) => variable.name}
+        columns={[
+          { header: "Variable", width: "40%", cell: name },
+          {
+            header: "Value",
+            cell: ({ bytes }) => (
+              <code class="muted">{showsValues ? <SafeText text={decodeText(bytes) ?? ""} multiline /> : MASK}</code>
+            ),
+          },
+          {
+            header: "Outcome",
+            align: "right",
+            cell: ({ outcome }) => <Badge tone={OUTCOMES[outcome][1]}>{OUTCOMES[outcome][0]}</Badge>,
+          },
+        ]}
+      />
+    </Card>
+  );
+}
+
+async function preview(file: File, directory: SecretRef): Promise<Variable[]> {
+  if (file.size > FILE_BYTES_MAX) throw new Error("the file has more than 256 KiB. Import it with the CLI");
+  const body = { file: toBase64(new Uint8Array(await file.arrayBuffer())) };
+  const parsed = await native<{ variables: { name: string; value: string; warning: string | null }[] }>("env/parse", {
+    body,
+  });
+  if (parsed.variables.length === 0) throw new Error("the file has no variables");
+  return mapConcurrently(parsed.variables, async ({ name, value, warning }): Promise<Variable> => {
+    const ref = { ...directory, name: directory.name + name };
+    const variable = { name, ref, bytes: fromBase64(value), note: warning, isIncluded: true };
+    try {
+      return { ...variable, outcome: "exists", cas: (await getInfo(ref)).active ?? 0 };
+    } catch (error) {
+      if (hasStatus(error, 404)) return { ...variable, outcome: "new", cas: 0 };
+      if (hasStatus(error, 403)) return { ...variable, outcome: "unknown", cas: undefined };
+      throw error;
+    }
+  });
+}
+
+async function write(variable: Variable): Promise<Variable> {
+  const { ref, bytes, cas } = variable;
+  try {
+    const { version, is_new } = await writeValue(ref, bytes, { activate: true, cas });
+    const isUnchanged = !is_new && (cas === undefined || version === cas);
+    return { ...variable, outcome: isUnchanged ? "unchanged" : variable.outcome === "new" ? "created" : "changed" };
+  } catch (error) {
+    return { ...variable, outcome: "failed", note: toError(error).message };
+  }
+}
+
+/** Maps in order. After a failure, it starts no further calls. */
+async function mapConcurrently<T, R>(items: readonly T[], map: (item: T) => Promise<R>): Promise<R[]> {
+  const results: R[] = [];
+  for (let start = 0; start < items.length; start += CONCURRENCY) {
+    results.push(...(await Promise.all(items.slice(start, start + CONCURRENCY).map(map))));
+  }
+  return results;
+}

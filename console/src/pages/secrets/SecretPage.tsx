@@ -1,0 +1,183 @@
+// The page of one secret. Opening it reads its metadata, never its value.
+
+import { FilePlus, Link, Pencil, Plus, SearchX, ShieldCheck } from "lucide";
+import type { ComponentChildren } from "preact";
+import { useLayoutEffect, useState } from "preact/hooks";
+import { ApiError, hasStatus } from "../../api/errors";
+import { getInfo, getPermissions, type SecretRef } from "../../api/secrets";
+import { useSession } from "../../api/session";
+import { Async, Badge, Button, Card, copyText, EmptyState, Menu, Page, SafeText, toast } from "../../components";
+import { sentence } from "../../lib/format";
+import { toError, useAction, useResource, useShortcut } from "../../lib/hooks";
+import { useRoute } from "../../lib/router";
+import { AccessTab } from "../secret-tabs/AccessTab";
+import { ConsumersTab } from "../secret-tabs/ConsumersTab";
+import { HistoryTab } from "../secret-tabs/HistoryTab";
+import { breadcrumbs } from "./breadcrumbs";
+import { EditorDialog, type EditorTarget } from "./EditorDialog";
+import { MetadataCard } from "./Metadata";
+import { directoryHref, type SecretsLocation, secretCommand, secretHref, secretPath, splitName } from "./paths";
+import { findVersion, type OpenSecret, readVersion, type VersionValue } from "./reading";
+import { ValueCard } from "./ValueCard";
+import { VersionsCard } from "./VersionsCard";
+import { activateItem, destroySecretItem, softDeleteItem } from "./versions";
+
+const AUDIT_TABS = [
+  { id: "history", label: "History", Content: HistoryTab },
+  { id: "consumers", label: "Consumers", Content: ConsumersTab },
+  { id: "access", label: "Access", Content: AccessTab },
+];
+
+/** Requests the metadata only if that is allowed, so that opening the page leaves no denial in the audit log. */
+async function load(ref: SecretRef, signal: AbortSignal) {
+  const allowed = await getPermissions(ref, signal);
+  if (allowed.size === 0) throw new ApiError(403, "denied", "access denied");
+  try {
+    return { allowed, info: allowed.has("info") ? await getInfo(ref, signal) : undefined, exists: true };
+  } catch (error) {
+    if (hasStatus(error, 404)) return { allowed, info: undefined, exists: false };
+    throw error;
+  }
+}
+
+export function SecretPage({ location }: { location: SecretsLocation }) {
+  const { ref, mount } = location;
+  const { query } = useRoute();
+  const { can_audit } = useSession().caller;
+  const loaded = useResource((signal) => load(ref, signal), [ref]);
+  const secret: OpenSecret | undefined = loaded.data?.exists
+    ? { ref, mount, ...loaded.data, reload: loaded.reload }
+    : undefined;
+  const info = secret?.info;
+  const tab = can_audit ? AUDIT_TABS.find(({ id }) => id === query.get("tab")) : undefined;
+  const version = info && (Number.parseInt(query.get("version") ?? "", 10) || info.active || undefined);
+
+  const [revealed, setRevealed] = useState<{ of: number | undefined; value: VersionValue | undefined }>();
+  const value = revealed?.of === version ? revealed?.value : undefined;
+  useLayoutEffect(() => setRevealed(undefined), [version, tab]);
+
+  const [editor, setEditor] = useState<EditorTarget>();
+  const canRead = secret?.allowed.has("get") && (!info || findVersion(info, version)?.state === "enabled");
+  const opening = useAction(async () => {
+    if (!secret) return;
+    try {
+      const base = value ?? (canRead ? await readVersion(secret, version) : undefined);
+      if (base || !canRead) setEditor({ secret, base });
+    } catch (error) {
+      toast(sentence(toError(error).message), "danger");
+    }
+  });
+  const canWrite = secret?.allowed.has("put");
+  useShortcut("e", canWrite ? opening.run : undefined);
+
+  const actions = secret && (
+    <>
+      {canWrite && (
+        <Button variant="primary" icon={Pencil} isBusy={opening.isRunning} onClick={opening.run}>
+          Edit
+        </Button>
+      )}
+      <MoreActions
+        secret={secret}
+        onReplace={canWrite && canRead ? () => setEditor({ secret, base: undefined }) : undefined}
+      />
+    </>
+  );
+  let content: ComponentChildren;
+  if (tab) {
+    content = !loaded.isLoading || loaded.data ? <tab.Content {...ref} info={info} /> : null;
+  } else if (secret) {
+    content = (
+      <div class={info ? "secret-layout" : undefined}>
+        <div class="stack">
+          <ValueCard
+            secret={secret}
+            version={version}
+            revealed={value}
+            onRevealed={(read) => setRevealed({ of: version, value: read })}
+          />
+          {info && mount.kv_version === 2 && <VersionsCard secret={secret} info={info} selected={version} />}
+        </div>
+        {info && <MetadataCard secret={secret} info={info} />}
+      </div>
+    );
+  } else {
+    content = (
+      <Card flush>
+        <Async resource={loaded} denied="Your policies allow nothing on this secret.">
+          {({ allowed }) => (
+            <Missing
+              secret={ref}
+              onCreate={allowed.has("create") ? () => setEditor({ mount, name: ref.name }) : undefined}
+            />
+          )}
+        </Async>
+      </Card>
+    );
+  }
+  return (
+    <Page
+      title={splitName(ref.name)[1]}
+      breadcrumbs={breadcrumbs(location)}
+      badges={info?.is_protected && <Badge icon={ShieldCheck}>Protected</Badge>}
+      description={info?.description && <SafeText text={info.description} />}
+      cli={[
+        { label: "Show the metadata and versions", command: secretCommand("info", ref, { options: ["--long"] }) },
+        { label: "Read the value", command: secretCommand("get", ref) },
+        { label: "Write a new version", command: secretCommand("put", ref, { options: ["--activate"] }) },
+      ]}
+      actions={actions}
+      tabs={
+        can_audit
+          ? [{ id: undefined, label: "Overview" }, ...AUDIT_TABS].map(({ id, label }) => ({
+              label,
+              href: secretHref(ref, { tab: id }),
+              isCurrent: id === tab?.id,
+            }))
+          : undefined
+      }
+    >
+      {content}
+      {editor && <EditorDialog target={editor} onSaved={loaded.reload} onClose={() => setEditor(undefined)} />}
+    </Page>
+  );
+}
+
+function MoreActions({ secret, onReplace }: { secret: OpenSecret; onReplace: (() => void) | undefined }) {
+  const { ref, info } = secret;
+  const active = findVersion(info, info?.active);
+  // The same choice as `conclave rollback` makes.
+  const previous = info?.versions.findLast(({ version, state }) => state === "enabled" && version < (info.active ?? 0));
+  const copyPath = async () => (await copyText(secretPath(ref))) && toast("The path is copied.");
+  return (
+    <Menu
+      label="More actions"
+      class="button secondary square"
+      items={[
+        { label: "Copy the path", icon: Link, onSelect: copyPath },
+        onReplace && { label: "Replace without reading", icon: FilePlus, onSelect: onReplace },
+        previous && activateItem(secret, previous),
+        active && softDeleteItem(secret, active),
+        destroySecretItem(secret),
+      ]}
+    />
+  );
+}
+
+function Missing({ secret, onCreate }: { secret: SecretRef; onCreate: (() => void) | undefined }) {
+  const actions = (
+    <>
+      <Button href={directoryHref(`${secretPath(secret)}/`)}>Open it as a directory</Button>
+      {onCreate && (
+        <Button variant="primary" icon={Plus} onClick={onCreate}>
+          Create it
+        </Button>
+      )}
+    </>
+  );
+  return (
+    <EmptyState icon={SearchX} title="There is no such secret" action={actions}>
+      It was destroyed, or it never existed.
+    </EmptyState>
+  );
+}

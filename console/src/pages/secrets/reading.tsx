@@ -1,0 +1,61 @@
+// Reads values on the user's request, and warns first if that may use up a version.
+
+import type { Mount } from "../../api/mounts";
+import { readValue, type SecretAction, type SecretInfo, type SecretRef } from "../../api/secrets";
+import { confirm } from "../../components";
+import type { Bytes } from "../../lib/bytes";
+import { plural } from "../../lib/format";
+import { option } from "../../lib/shell";
+import { secretCommand } from "./paths";
+
+/** A secret with what its page knows about it. */
+export interface OpenSecret {
+  ref: SecretRef;
+  mount: Mount;
+  /** `undefined` if the user may not read its metadata. */
+  info: SecretInfo | undefined;
+  allowed: Set<SecretAction>;
+  /** Loads the metadata again. */
+  reload: () => void;
+}
+
+export interface VersionValue {
+  version: number;
+  bytes: Bytes;
+}
+
+export const findVersion = (info: SecretInfo | undefined, version: number | null | undefined) =>
+  info?.versions.find((candidate) => candidate.version === version);
+
+/** Whether the user agrees to read this version. It asks only if the read is limited, or may be. */
+export async function agreesToRead({ ref, info }: OpenSecret, version: number | undefined): Promise<boolean> {
+  const readsLeft = findVersion(info, version)?.reads_left;
+  if (readsLeft === null) return true;
+  let message = "You cannot see this secret's metadata. If its reads are limited, this read uses one of them.";
+  if (readsLeft === 1) message = `This is the last read of version ${version}. After it, nobody can read the version.`;
+  else if (readsLeft) message = `Version ${version} has ${plural(readsLeft, "read")} left, and this uses one of them.`;
+  return confirm({
+    title: readsLeft ? "Use a limited read?" : "Read the value?",
+    message,
+    confirmLabel: readsLeft === 1 ? "Use the last read" : "Read",
+    isDangerous: readsLeft === 1,
+    cli: secretCommand("get", ref, { options: [option("--version", version)] }),
+  });
+}
+
+/**
+ * One audited read. It names the version, so that it cannot use up a newer one about which the user was not warned. KV v1
+ * takes no version.
+ */
+export async function readAgreed(secret: OpenSecret, version: number | undefined): Promise<VersionValue> {
+  try {
+    return await readValue(secret.ref, secret.mount.kv_version === 1 ? undefined : version);
+  } finally {
+    if (findVersion(secret.info, version)?.reads_left) secret.reload();
+  }
+}
+
+/** Reads a version, unless the user declines. */
+export async function readVersion(secret: OpenSecret, version: number | undefined): Promise<VersionValue | undefined> {
+  return (await agreesToRead(secret, version)) ? readAgreed(secret, version) : undefined;
+}
