@@ -206,7 +206,7 @@ fn page(mut names: Vec<String>, query: &str) -> Vec<String> {
 }
 
 /// Runs a command to completion. Returns its output and its peak memory in KiB.
-async fn run_measuring_memory(mut command: tokio::process::Command, told: &Path) -> (Output, u64) {
+pub async fn run_measuring_memory(mut command: tokio::process::Command, told: &Path) -> (Output, u64) {
     let file = File::create(told).expect("a new file");
     let mut process: Child = command.stdout(file).spawn().expect("it starts");
     let status = format!("/proc/{}/status", process.id().expect("it runs"));

@@ -1,0 +1,147 @@
+//! Runs `conclave import vault --all` and reads its report.
+
+use conclave_testkit::TestCluster;
+use serde_json::Value;
+use std::{
+    io::Write,
+    path::PathBuf,
+    process::{Command, Output},
+};
+
+/// The import from one source into one cluster.
+pub struct Import<'a> {
+    cluster: &'a TestCluster,
+    address: String,
+    token: String,
+    ca_file: PathBuf,
+}
+
+/// The report of `--format json`.
+pub struct Report {
+    pub json: Value,
+}
+
+impl<'a> Import<'a> {
+    /// The source's certificate is one of the destination's CA.
+    pub fn new(cluster: &'a TestCluster, address: &str, token: &str) -> Self {
+        Self {
+            cluster,
+            address: address.to_owned(),
+            token: token.to_owned(),
+            ca_file: cluster.layout().ca_certificate(),
+        }
+    }
+
+    /// Trusts another cluster's CA for the source.
+    pub fn trusting(mut self, source: &TestCluster) -> Self {
+        self.ca_file = source.layout().ca_certificate();
+        self
+    }
+
+    /// Writes a file that only its owner can read, and returns its path.
+    pub fn file(&self, text: &str) -> String {
+        let mut file = tempfile::NamedTempFile::new_in(self.cluster.path()).expect("a new file");
+        file.write_all(text.as_bytes()).expect("the file is written");
+        file.keep().expect("the file is kept").1.display().to_string()
+    }
+
+    pub fn command(&self, options: &[&str]) -> Command {
+        let mut command = self.cluster.command();
+        command.args(["import", "vault", "--all", "--from", &self.address]);
+        command.arg("--from-ca").arg(&self.ca_file);
+        command.args(options).env("VAULT_TOKEN", &self.token);
+        command.env("NO_PROXY", "127.0.0.1").env("TERM", "xterm");
+        command
+    }
+
+    /// Runs the command, and asserts that it prints no secret.
+    pub async fn output(&self, options: &[&str]) -> Output {
+        let mut command = tokio::process::Command::from(self.command(options));
+        let output = command.kill_on_drop(true).output().await.expect("it runs");
+        let printed = printed(&output);
+        assert!(
+            !printed.contains("HIDDEN") && !printed.contains(&self.token),
+            "{printed}"
+        );
+        output
+    }
+
+    /// Asserts the exit code, and returns standard output.
+    pub async fn text(&self, options: &[&str], exit_code: i32) -> String {
+        let output = self.output(options).await;
+        assert_eq!(
+            output.status.code(),
+            Some(exit_code),
+            "{options:?}: {}",
+            printed(&output)
+        );
+        String::from_utf8(output.stdout).expect("UTF-8")
+    }
+
+    /// Asserts the exit code, and returns the report.
+    pub async fn report(&self, options: &[&str], exit_code: i32) -> Report {
+        let options = [options, &["--format", "json"]].concat();
+        Report::parse(&self.text(&options, exit_code).await)
+    }
+}
+
+impl Report {
+    #[track_caller]
+    pub fn parse(text: &str) -> Self {
+        let json = serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"));
+        Self { json }
+    }
+
+    /// The entry for a path in one of the report's lists.
+    #[track_caller]
+    pub fn entry(&self, list: &str, path: &str) -> &Value {
+        let mut entries = self.json[list].as_array().expect("a list").iter();
+        let found = entries.find(|entry| entry["path"] == path);
+        found.unwrap_or_else(|| panic!("no {path} in {list}: {}", self.json[list]))
+    }
+
+    #[track_caller]
+    pub fn status(&self, path: &str) -> &str {
+        self.entry("objects", path)["status"].as_str().expect("a status")
+    }
+
+    #[track_caller]
+    pub fn verdict(&self, path: &str) -> &str {
+        self.entry("permissions", path)["verdict"]
+            .as_str()
+            .expect("a verdict")
+    }
+
+    #[track_caller]
+    pub fn command(&self, path: &str) -> &str {
+        self.entry("manual_steps", path)["command"]
+            .as_str()
+            .expect("a command")
+    }
+
+    #[track_caller]
+    pub fn assert_statuses(&self, expected: &[(&str, &str)]) {
+        for (path, status) in expected {
+            assert_eq!(self.status(path), *status, "{}", self.entry("objects", path));
+        }
+    }
+
+    /// The number of objects of any kind that have a status.
+    pub fn count(&self, status: &str) -> u64 {
+        let kinds = self.json["counts"].as_object().expect("counts").values();
+        kinds.filter_map(|statuses| statuses[status].as_u64()).sum()
+    }
+
+    #[track_caller]
+    pub fn assert_nothing_copied(&self) {
+        let copied = self.count("created") + self.count("updated");
+        assert!(copied == 0 && self.count("unchanged") > 0, "{}", self.json);
+    }
+}
+
+/// Standard output and standard error.
+pub fn printed(output: &Output) -> String {
+    [&output.stdout, &output.stderr]
+        .map(|bytes| String::from_utf8_lossy(bytes))
+        .concat()
+}

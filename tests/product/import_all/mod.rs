@@ -1,0 +1,156 @@
+//! `conclave import vault --all`. The tests here use another Conclave cluster as the source, because it has namespaces.
+//! Those in `clients` use a real Vault.
+
+mod clients;
+mod command;
+
+use command::{Import, Report};
+use conclave_testkit::{
+    TestCluster,
+    setec::{TestResponse, send},
+    terminal::Terminal,
+    vault::Vault,
+};
+use serde_json::{Value, json};
+
+const NAMESPACE: &str = "team/inner";
+
+#[tokio::test]
+async fn nested_namespaces_move_with_their_mounts_roles_and_identities() {
+    let (old, new) = start().await;
+    let (source, destination) = (Vault::root(&old), Vault::root(&new));
+    let import = Import::new(&new, &old.api(0), source.token()).trusting(&old);
+
+    let plan = import.report(&["--dry-run"], 0).await;
+    assert_eq!(plan.status("team/inner/sys/mounts/kv"), "created");
+    destination.get("sys/namespaces/team").await.expect(404);
+
+    let report = import.report(&[], 0).await;
+    assert_eq!(
+        report.json["values"],
+        json!({"secrets": 2, "versions": 2, "different": 0})
+    );
+    assert_eq!(report.verdict("team/inner/auth/userpass/users/ada"), "same");
+    assert_eq!(
+        report.command("team/inner/auth/userpass/users/ada"),
+        "vault write -namespace=team/inner auth/userpass/users/ada/password password=@password.txt"
+    );
+    for password in ["", "HIDDEN-ada"] {
+        assert_ne!(log_in(&destination, password).await.status, 200);
+    }
+
+    let credentials = import.file("[\"team/inner/auth/userpass/users/ada\"]\npassword = \"HIDDEN-ada\"\n");
+    let report = import.report(&["--credentials", &credentials], 0).await;
+    assert_eq!(report.json["manual_steps"], json!([]));
+    let login = log_in(&destination, "HIDDEN-ada").await.expect(200).json();
+    let ada = destination.with(login["auth"]["client_token"].as_str().expect("a token"));
+    for (path, status) in [
+        ("kv/data/ada/notes", 200),
+        ("kv/data/ada/audit", 403),
+        ("kv/data/bob/notes", 403),
+    ] {
+        call(&ada, NAMESPACE, "GET", path, Value::Null)
+            .await
+            .expect(status);
+    }
+    import.report(&[], 0).await.assert_nothing_copied();
+}
+
+#[tokio::test]
+async fn a_terminal_gets_progress_and_a_table_and_a_ticket_gets_markdown() {
+    if !Terminal::is_available() {
+        return;
+    }
+    let (old, new) = start().await;
+    let import = Import::new(&new, &old.api(0), Vault::root(&old).token()).trusting(&old);
+    let command = import.command(&[]);
+    let arguments: Vec<&str> = command
+        .get_args()
+        .map(|word| word.to_str().expect("UTF-8"))
+        .collect();
+    let (shown, exit_code) = Terminal::start(&command, &arguments).await.wait_for_exit().await;
+    assert_eq!(exit_code, 0, "{shown}");
+    for text in [
+        "ETA",
+        "Inventory:",
+        "Secrets: 2 equal",
+        "The import is complete. 1 manual step remains.",
+    ] {
+        assert!(shown.contains(text), "{text}: {shown}");
+    }
+    assert!(!shown.contains("HIDDEN"), "{shown}");
+
+    let markdown = import.text(&["--format", "markdown"], 0).await;
+    for text in [
+        "# Vault import\n",
+        "| secrets | 2 unchanged |",
+        "```sh\nvault write ",
+    ] {
+        assert!(markdown.contains(text), "{text}: {markdown}");
+    }
+    let report = Report::parse(&import.text(&["--json"], 0).await);
+    assert_eq!(report.json["ok"], true);
+}
+
+/// Starts a source with a user whose templated permissions are restricted by a group, and an empty destination.
+async fn start() -> (TestCluster, TestCluster) {
+    let cluster = || TestCluster::builder().nodes(1).start();
+    let (old, new) = tokio::join!(cluster(), cluster());
+    let root = Vault::root(&old);
+    for (parent, name) in [("", "team"), ("team", "inner")] {
+        let path = format!("sys/namespaces/{name}");
+        call(&root, parent, "POST", &path, json!({})).await.expect(200);
+    }
+    let write = async |path: &str, body: Value| {
+        let response = call(&root, NAMESPACE, "POST", path, body).await;
+        assert!(response.status < 300, "{path}: {}", response.text());
+    };
+    write(
+        "sys/mounts/kv",
+        json!({"type": "kv", "options": {"version": "2"}}),
+    )
+    .await;
+    write("sys/auth/userpass", json!({"type": "userpass"})).await;
+    for name in ["notes", "audit"] {
+        write(
+            &format!("kv/data/ada/{name}"),
+            json!({"data": {"text": "HIDDEN"}}),
+        )
+        .await;
+    }
+    let mounts = call(&root, NAMESPACE, "GET", "sys/auth", Value::Null)
+        .await
+        .json();
+    let accessor = mounts["data"]["userpass/"]["accessor"]
+        .as_str()
+        .expect("an accessor");
+    let own = format!("kv/data/{{{{identity.entity.aliases.{accessor}.name}}}}");
+    for (name, path, capability) in [("own", "*", "read"), ("no-audit", "audit", "deny")] {
+        let policy = format!(r#"path "{own}/{path}" {{ capabilities = ["{capability}"] }}"#);
+        write(&format!("sys/policies/acl/{name}"), json!({"policy": policy})).await;
+    }
+    let user = json!({"password": "HIDDEN-ada", "token_policies": "own"});
+    write("auth/userpass/users/ada", user).await;
+    let entity = log_in(&root, "HIDDEN-ada").await.expect(200).json()["auth"]["entity_id"].take();
+    let group = json!({"name": "restricted", "policies": "no-audit", "member_entity_ids": [entity]});
+    write("identity/group", group).await;
+    (old, new)
+}
+
+async fn log_in(server: &Vault, password: &str) -> TestResponse {
+    let request = server.without_token("POST", "auth/userpass/login/ada");
+    let request = request.header("X-Vault-Namespace", NAMESPACE);
+    send(request.body(json!({"password": password}).to_string())).await
+}
+
+async fn call(server: &Vault, namespace: &str, method: &str, path: &str, body: Value) -> TestResponse {
+    let request = server
+        .request(method, path)
+        .header("X-Vault-Namespace", namespace);
+    send(if body.is_null() {
+        request
+    } else {
+        request.body(body.to_string())
+    })
+    .await
+}
