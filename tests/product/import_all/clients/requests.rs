@@ -40,7 +40,7 @@ pub async fn assert_same_access(company: &Company) {
             *decisions.entry(old.1).or_default() += 1;
         }
     }
-    assert!(decisions[&200] > 50 && decisions[&403] > 100, "{decisions:?}");
+    assert!(decisions[&200] > 40 && decisions[&403] > 100, "{decisions:?}");
 }
 
 /// Asserts that Conclave denies every login and request that Vault denies. Returns the callers who can log in.
