@@ -433,9 +433,6 @@ impl<'c, 'a> MountComparer<'c, 'a> {
 impl RoleGrant {
     fn new(role: &Fields) -> Self {
         let mut policies = BTreeSet::from_iter(lowercase_names(role, "token_policies"));
-        if policies.is_empty() {
-            policies.extend(lowercase_names(role, "policies"));
-        }
         if role.get("token_no_default_policy") != Some(&Value::Bool(true)) {
             policies.insert("default".to_owned());
         }

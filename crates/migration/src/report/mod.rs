@@ -17,6 +17,7 @@ mod unsupported;
 
 pub use status::{Kind, Status};
 pub use steps::MissingCredential;
+pub(crate) use steps::quote;
 
 use crate::{
     compare::{Finding, PermissionComparison, Verdict},

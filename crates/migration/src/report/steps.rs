@@ -75,7 +75,7 @@ impl ManualStep {
 }
 
 /// Quotes a word for a POSIX shell. The source chose these names, and an operator pastes the command.
-fn quote(word: &str) -> String {
+pub(crate) fn quote(word: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./=@".contains(letter);
     match word.chars().all(is_plain) {
         true => word.to_owned(),

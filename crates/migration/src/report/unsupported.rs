@@ -17,12 +17,9 @@ pub(super) struct UnsupportedMount {
     pub(super) policies: Vec<String>,
 }
 
-/// Vault 2.0 mounts this in every namespace.
-const BUILT_IN_ENGINE: &str = "agent_registry";
-
 pub(super) fn find(source: &Namespace) -> Vec<UnsupportedMount> {
     let engines = source.secret_mounts.iter();
-    let engines = engines.filter(|(_, mount)| !mount.is_kv() && !mount.engine.ends_with(BUILT_IN_ENGINE));
+    let engines = engines.filter(|(_, mount)| !mount.is_kv());
     let engines = engines.map(|(path, mount)| (Kind::SecretsEngine, path.clone(), mount));
     let methods = source
         .auth_mounts
