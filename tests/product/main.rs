@@ -23,6 +23,7 @@ mod crud;
 mod daily_work;
 mod dev_mode;
 mod env_files;
+mod import_all;
 mod import_deleted;
 mod import_many;
 mod import_permissions;
