@@ -47,11 +47,11 @@ impl LeaseContent for CertificateLease {
 }
 
 impl CertificateLease {
-    /// The lease's bearer. It need not be secret: only a caller who proved possession of the private key gets
-    /// here.
-    fn bearer(id: &str, public_key: &CsrPublicKey) -> Zeroizing<String> {
+    /// The lease's possible bearers. There are two, because an expired lease blocks its bearer until it is removed. They need
+    /// not be secret: only a caller who proved possession of the private key gets here.
+    fn bearers(id: &str, public_key: &CsrPublicKey) -> [Zeroizing<String>; 2] {
         let public_key = BASE64_STANDARD.encode(public_key.der());
-        Zeroizing::new(format!("certificate of {id} for {public_key}"))
+        ["", " (2)"].map(|suffix| Zeroizing::new(format!("certificate of {id} for {public_key}{suffix}")))
     }
 }
 
@@ -91,9 +91,6 @@ impl Devices {
                 if !device.is_authorized() {
                     return Err(OperationError::Denied);
                 }
-                if self.has_valid_lease(&CertificateLease::bearer(id, public_key))? {
-                    return Err(OperationError::Changing);
-                }
                 self.issue(draft, id, &device, public_key, now_ms)
             };
             let changed = self.operations.change_records(caller, &what, change, deadline);
@@ -115,6 +112,8 @@ impl Devices {
         public_key: &CsrPublicKey,
         now_ms: u64,
     ) -> Result<DeviceCertificate, OperationError> {
+        let bearers = CertificateLease::bearers(id, public_key);
+        let bearer = self.unused_bearer(&bearers, &[])?.clone();
         let signed = self.authority.sign(draft, public_key, id, now_ms)?;
         let got = match device.expires_ms {
             None => "got its first certificate",
@@ -138,7 +137,7 @@ impl Devices {
             },
         };
         let names = LeaseIdentifiers {
-            bearer: CertificateLease::bearer(id, public_key),
+            bearer,
             ..LeaseIdentifiers::random("")
         };
         let (_, granting) = self.plan_grant(&names, &issued, what)?;
@@ -159,13 +158,18 @@ impl Devices {
         now_ms: u64,
         deadline: Instant,
     ) -> Result<Option<DeviceCertificate>, OperationError> {
-        let (root, bearer) = (NamespacePath::root(), CertificateLease::bearer(id, public_key));
-        let by = LeaseSelector::Bearer(bearer.as_bytes());
-        let Some(issued) = self
-            .leases
-            .find::<CertificateLease>(&root, by, now_ms, deadline)
-            .await?
-        else {
+        let (root, mut found) = (NamespacePath::root(), None);
+        for bearer in CertificateLease::bearers(id, public_key) {
+            let by = LeaseSelector::Bearer(bearer.as_bytes());
+            found = self
+                .leases
+                .find::<CertificateLease>(&root, by, now_ms, deadline)
+                .await?;
+            if found.is_some() {
+                break;
+            }
+        }
+        let Some(issued) = found else {
             return Ok(None);
         };
         if !self
@@ -203,12 +207,5 @@ impl Devices {
             preconditions: Vec::new(),
         };
         Ok((lease, granting))
-    }
-
-    /// Whether a valid lease has this bearer, in this node's applied state.
-    fn has_valid_lease(&self, bearer: &Zeroizing<String>) -> Result<bool, OperationError> {
-        let (keyring, view) = (self.sealer.keyring()?, self.cluster.view());
-        let found = view.lease(LeaseId(keyring.lease_id(bearer.as_bytes())), view.time_ms())?;
-        Ok(found.is_some_and(|found| found.is_living))
     }
 }

@@ -179,8 +179,8 @@ impl Devices {
     }
 
     /// Returns the first bearer that no lease uses. Fails with `Changing` if a valid lease outside `leaving`
-    /// has one of them, which means that the device has already joined.
-    fn unused_bearer<'b>(
+    /// has one of them, which means that the device has already joined or got its certificate.
+    pub(super) fn unused_bearer<'b>(
         &self,
         bearers: &'b [Zeroizing<String>],
         leaving: &[Lease<NameLease>],

@@ -224,7 +224,8 @@ async fn a_retry_gets_the_same_certificate_for_an_hour() {
     };
     pass(59).await;
     assert_eq!(joins.enroll(&key, &machine, "a").await, first);
-    pass(61).await;
+    // The lease for retries has just expired, and is not removed yet.
+    pass(60).await;
     let next = joins.enroll(&key, &machine, "a").await;
     assert_eq!(next.device, first.device);
     let serial = |certificate: &DeviceCertificate| {
