@@ -45,6 +45,7 @@ mod reports;
 mod resource_limits;
 mod run;
 mod scaleway;
+mod scheduled_backups;
 mod seal_providers;
 mod seal_slots;
 mod setec_conformance;

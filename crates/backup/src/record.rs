@@ -4,7 +4,7 @@
 //! compare-and-swap on the lease's revision. The content is JSON, so that later versions can add fields.
 
 use conclave_cluster::{
-    apply::CHECKED_RETENTION,
+    apply::SEAL_SLOTS,
     command::{Command, Grant, Operation, Outcome, Step},
     model::LeaseId,
     node::Cluster,
@@ -109,7 +109,7 @@ impl RecordStore {
         change: &(dyn Fn(&mut BackupRecord) -> bool + Sync),
         deadline: Instant,
     ) -> Result<bool, OperationError> {
-        if self.cluster.state_machine_version() < CHECKED_RETENTION {
+        if self.cluster.state_machine_version() < SEAL_SLOTS {
             return Err(OperationError::NeedsUpgrade);
         }
         let mut error = OperationError::Changing;

@@ -47,6 +47,8 @@ pub struct ScheduledBackups {
     settings: Option<Settings>,
     started_ms: u64,
     local: Mutex<LocalState>,
+    /// See [`Transfer::unverified`].
+    unverified: Arc<Mutex<Option<Storage>>>,
 }
 
 /// The `[backup]` section.
@@ -77,6 +79,9 @@ const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5 * 60);
 const CLAIM_RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 const CLAIM_TTL_MS: u64 = 30_000;
+const STALLED_AFTER: Duration = Duration::from_secs(5 * 60);
+/// A backup from further in the future was dated by a wrong clock, and must not postpone the next.
+const CLOCK_SKEW_MAX_MS: u64 = 60_000;
 /// The timeout of one cluster operation.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a stopping node waits for its upload to be aborted.
@@ -121,6 +126,7 @@ impl ScheduledBackups {
             settings,
             started_ms: now_ms(),
             local: Mutex::default(),
+            unverified: Arc::default(),
         }))
     }
 
@@ -231,8 +237,13 @@ impl ScheduledBackups {
         });
         let is_old = record.last_success.as_ref().is_none_or(|last| {
             let address = settings.storage.address().to_path();
-            let has_moved = last.node == self.node_name && !Path::new(&last.location).starts_with(address);
-            has_moved || u128::from(now_ms.saturating_sub(last.time_ms)) >= settings.interval.as_millis()
+            // After a change of `backup.to`, the new place gets its first backup without waiting.
+            let has_moved = !Path::new(&last.location).starts_with(address)
+                && (last.node == self.node_name || self.is_leader())
+                && self.local().last_success.is_none();
+            has_moved
+                || last.time_ms > now_ms + CLOCK_SKEW_MAX_MS
+                || u128::from(now_ms.saturating_sub(last.time_ms)) >= settings.interval.as_millis()
         });
         is_old && !is_claimed
     }
@@ -252,18 +263,23 @@ impl ScheduledBackups {
         ) {
             return Ok(false);
         }
+        if self.local().last_failure.is_some() {
+            // The storage may be full, and `keep` may have been lowered to make room.
+            self.prune(settings, directory.clone()).await;
+        }
         let progress = Arc::new(TransferProgress::default());
         self.local().running = Some((now_ms(), progress.clone()));
         let transfer = Transfer {
             directory: directory.clone(),
             node_name: self.node_name.clone(),
             bytes_per_s: settings.bytes_per_s,
-            progress,
+            progress: progress.clone(),
+            unverified: self.unverified.clone(),
             stop: stop.clone(),
         };
         let result = tokio::select! {
             result = self.take(transfer) => result,
-            never = self.renew_claim() => match never {},
+            never = self.renew_claim(&progress) => match never {},
         };
         if let Ok(backup) = &result {
             let (location, bytes, duration_ms) = (backup.location.as_str(), backup.bytes, backup.duration_ms);
@@ -306,13 +322,20 @@ impl ScheduledBackups {
     }
 
     async fn take(&self, transfer: Transfer) -> Result<VerifiedBackup, String> {
+        let started_ms = now_ms();
         let begun = self.operations.scheduled_backup(Instant::now() + TIMEOUT).await;
         let (parts, key) = begun.map_err(|error| format!("cannot start a backup: {error}"))?;
         let transferred = spawn_blocking(move || transfer.run(parts, key)).await;
-        transferred.map_err(|error| format!("the backup was interrupted: {error}"))?
+        let mut backup = transferred.map_err(|error| format!("the backup was interrupted: {error}"))??;
+        // State time never goes back, so it stays ahead after a wrong clock was corrected. The alert would then be late.
+        if backup.time_ms > started_ms + CLOCK_SKEW_MAX_MS {
+            backup.time_ms = started_ms;
+        }
+        Ok(backup)
     }
 
-    async fn renew_claim(&self) -> Infallible {
+    /// Stops renewing while the transfer is stalled, for example on a hard NFS mount, so that another node takes over.
+    async fn renew_claim(&self, progress: &TransferProgress) -> Infallible {
         let renew = |record: &mut BackupRecord| {
             let is_own = record
                 .claim
@@ -321,8 +344,15 @@ impl ScheduledBackups {
             record.claim = Some(self.claim());
             is_own
         };
+        let (mut bytes, mut advanced) = (0, Instant::now());
         loop {
             sleep(CLAIM_RENEWAL_INTERVAL).await;
+            if progress.total_bytes() > bytes {
+                (bytes, advanced) = (progress.total_bytes(), Instant::now());
+            }
+            if advanced.elapsed() > STALLED_AFTER {
+                continue;
+            }
             if let Err(error) = self.records.update(&renew, Instant::now() + TIMEOUT).await {
                 tracing::debug!(target: LOG_TARGET, %error, "failed to tell the other nodes that a backup is running");
             }

@@ -7,8 +7,9 @@ use conclave_proto::backups::VerifiedBackup;
 use conclave_service::operations::Backup;
 use std::{
     io::{self, Read},
+    mem,
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
     thread,
@@ -24,6 +25,8 @@ pub(crate) struct Transfer {
     pub(crate) bytes_per_s: u64,
     pub(crate) progress: Arc<TransferProgress>,
     pub(crate) stop: CancellationToken,
+    /// This node's last file that could not be read back. The next one replaces it, so that retries do not fill the storage.
+    pub(crate) unverified: Arc<Mutex<Option<Storage>>>,
 }
 
 #[derive(Default)]
@@ -66,20 +69,29 @@ impl Transfer {
         written.map_err(|error| format!("cannot write {location}: {error}"))?;
         let bytes = match self.verify(&file, &header, key) {
             Ok(bytes) => bytes,
-            // The file may be fine. It does not count, and retention deletes it in time.
-            Err(BackupError::Io(error)) => return Err(format!("cannot read back {location}: {error}")),
+            // The file may be fine. It stays, but does not count.
+            Err(BackupError::Io(error)) => {
+                self.replace_unverified(Some(file));
+                return Err(format!("cannot read back {location}: {error}"));
+            }
             Err(BackupError::Unsound(reason)) => {
-                if let Err(error) = file.delete() {
-                    tracing::warn!(target: LOG_TARGET, location, %error, "failed to delete a corrupt backup");
-                }
+                discard(&file);
                 return Err(format!("{location} failed verification: {reason}"));
             }
         };
+        self.replace_unverified(None);
         let mut verified = VerifiedBackup::default();
         (verified.location, verified.node) = (location, self.node_name.clone());
         (verified.entry, verified.time_ms, verified.bytes) = (header.position.index, header.time_ms, bytes);
         verified.duration_ms = started.elapsed().as_millis() as u64;
         Ok(verified)
+    }
+
+    fn replace_unverified(&self, file: Option<Storage>) {
+        let mut unverified = self.unverified.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(previous) = mem::replace(&mut *unverified, file) {
+            discard(&previous);
+        }
     }
 
     /// Consumes `rest`, so that the database's snapshot is released before the file is read back.
@@ -113,6 +125,18 @@ impl Transfer {
             ));
         }
         Ok(contents.bytes)
+    }
+}
+
+impl TransferProgress {
+    pub(crate) fn total_bytes(&self) -> u64 {
+        self.written_bytes.load(Ordering::Relaxed) + self.verified_bytes.load(Ordering::Relaxed)
+    }
+}
+
+fn discard(file: &Storage) {
+    if let Err(error) = file.delete() {
+        tracing::warn!(target: LOG_TARGET, location = %file.address(), %error, "failed to delete an unverified backup");
     }
 }
 

@@ -35,7 +35,7 @@ pub struct Recover {
     /// The version to recover. Default: the one that was active
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     version: Option<u32>,
-    /// Also recover a version that has since been destroyed, has expired or is used up
+    /// Also recover a version that has since been destroyed, has expired, is used up or has a read limit
     #[arg(long)]
     force: bool,
     /// Activate the new version. A KV v1 mount requires this

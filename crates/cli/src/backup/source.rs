@@ -126,6 +126,18 @@ impl BackupSource {
                 }
             }
         }
+        // After a restore, the keys are those of both clusters. The old one is out unless it has kept running.
+        let successors: Vec<Checkpoint> = latest
+            .iter()
+            .map(|verified| verified.checkpoint.clone())
+            .collect();
+        latest.retain(|VerifiedFile { checkpoint, .. }| {
+            !successors.iter().any(|successor| {
+                let mut earlier = successor.continues.iter();
+                earlier.any(|earlier| earlier.log == checkpoint.origin)
+                    && successor.roots.time_ms > checkpoint.roots.time_ms
+            })
+        });
         if latest.len() > 1 {
             let describe = |verified: &VerifiedFile| {
                 let header = &verified.contents.header;

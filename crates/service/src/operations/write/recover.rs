@@ -5,12 +5,12 @@
 //! ID. The value does not leave the node: it is written under the same name, where reading it is audited as usual.
 
 use super::{CasCondition, PutOptions, WriteRules};
-use crate::operations::{Caller, OperationError, Operations, WriteResult, call::Call};
+use crate::operations::{Caller, OperationError, Operations, WriteResult, call::Call, target::audit_name};
 use conclave_audit::{Checkpoint, CheckpointKey, Log, Subject, format_time_ms};
 use conclave_cluster::{
     apply::FETCH,
     backup::SecretRows,
-    command::{Activation, SameValue, StepRejection},
+    command::{Activation, MetadataRead, Operation, SameValue, SecretRef, StepRejection},
     model::{Action, Ciphertext, NameKey, SecretId, SecretRecord, Version, VersionRecord, VersionState},
     state::StateView,
 };
@@ -83,7 +83,7 @@ impl Operations {
     }
 
     /// Verifies the backup's signed `statement`, and decrypts the version. Requires `get`. The API checks and audits
-    /// `operate` first. Without `force`, the version must not have been destroyed, have expired or be used up.
+    /// `operate` first. Without `force`, the version must not have been destroyed, have expired or have a read limit.
     pub async fn open_backed_up_version(
         &self,
         reader: &Caller,
@@ -113,8 +113,12 @@ impl Operations {
         let current_name = current_name.transpose();
         let current_name = current_name.map_err(|error| OperationError::Damaged(error.to_string()))?;
         if let Some(current) = current_name.filter(|current| current != name) {
-            let renamed = Call::begin(self, reader, Action::Get, Subject::Secret(&current), deadline).await?;
+            let subject = Subject::Secret(&current);
+            let mut renamed = Call::begin(self, reader, Action::Info, subject, deadline).await?;
             renamed.require(Right::Get, Some(old.version)).await?;
+            renamed.detail = Some(format!("recovery from a backup to {}", audit_name(name)));
+            let look = MetadataRead::Secret(SecretRef::Id(old.secret));
+            renamed.execute(Operation::Look(look)).await?;
         }
 
         let now_ms = view.time_ms().max(freshness.time_ms);
@@ -249,8 +253,11 @@ fn fate(secret: Option<&SecretRecord>, version: Option<&VersionRecord>, now_ms: 
         DESTROYED
     } else if version.disclosures_left == Some(0) {
         Some("is used up")
+    } else if version.has_ended(now_ms) {
+        Some("has expired")
     } else {
-        version.has_ended(now_ms).then_some("has expired")
+        // A copy would have reads of its own.
+        version.disclosures_left.map(|_| "has a read limit")
     }
 }
 
