@@ -15,7 +15,7 @@ use std::net::IpAddr;
 use tokio::time::Instant;
 
 /// The content of a session's lease.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct BrowserSession {
     /// The lease of its token.
     pub token: LeaseId,
