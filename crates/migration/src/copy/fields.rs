@@ -21,8 +21,7 @@ const READ_ONLY_FIELDS: [&str; 6] = [
 /// It can be set only when an AppRole role is created, and has no effect without replication.
 const LOCAL_SECRET_IDS: &str = "local_secret_ids";
 /// Settings that Conclave rejects. They are listed so that a dry run reports them too.
-const UNSUPPORTED_FIELDS: [&str; 10] = [
-    "absolute_rate_limit_exempt_paths",
+const UNSUPPORTED_FIELDS: [&str; 9] = [
     "metadata_cas_required",
     "ocsp_ca_certificates",
     "ocsp_enabled",
