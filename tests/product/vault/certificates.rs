@@ -253,7 +253,7 @@ async fn a_revoked_certificate_cannot_log_in() {
             params.serial_number = Some(SerialNumber::from(number));
         })
     };
-    let (listed, other, stolen) = (numbered(7), numbered(8), numbered(9));
+    let (listed, other, stolen) = (numbered(7), numbered(200), numbered(9));
     let [by_listed, by_other, by_stolen] =
         [&listed, &other, &stolen].map(|identity| Setec::new(cluster, Some(identity)));
     for http in [&by_listed, &by_other, &by_stolen] {
@@ -271,6 +271,15 @@ async fn a_revoked_certificate_cannot_log_in() {
     log_in(&by_other.at(1), None).await.expect(200);
     root.at(1).delete("auth/cert/crls/ours").await.expect(204);
     log_in(&by_listed.at(2), None).await.expect(200);
+    // An import knows only the serial numbers. 200 has a leading zero byte in DER.
+    root.post("auth/cert/crls/imported", json!({"serials": ["200"]}))
+        .await
+        .expect(204);
+    log_in(&by_other.at(1), None).await.expect(400);
+    log_in(&by_listed.at(1), None).await.expect(200);
+    root.post("auth/cert/crls/imported", json!({"serials": ["0xc8"]}))
+        .await
+        .expect(400);
     let url = json!({"url": "https://ca.example/list"});
     let refused = root.post("auth/cert/crls/ours", url).await.expect(400);
     assert!(refused.text().contains("nodes do not fetch CRLs"));

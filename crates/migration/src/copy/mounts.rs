@@ -17,7 +17,11 @@ use serde_json::{Value, json};
 const CLIENT_SECRET: &str = "oidc_client_secret";
 const REVIEWER_JWT: &str = "token_reviewer_jwt";
 /// The descriptions of the mounts that Conclave creates itself.
-const DEFAULT_DESCRIPTIONS: [&str; 3] = ["", "key/value secret storage", "token based credentials"];
+const DEFAULT_DESCRIPTIONS: [&str; 3] = [
+    "",
+    "secrets, which setec's API and `conclave get` read too",
+    "token based credentials",
+];
 
 impl<'a> NamespaceCopy<'a> {
     pub(super) async fn copy_mounts(&mut self) -> Result<(), ClientError> {

@@ -125,18 +125,22 @@ impl<'a> NamespaceCopy<'a> {
         }
         self.report_unsupported().await?;
         self.copy_mounts().await?;
+        // A deleted role goes first, because the source may have widened its policies since.
+        let is_role = |object: &Object| matches!(object, Object::Role { .. });
+        let (roles, others) = self.deleted_objects().into_iter().partition(is_role);
+        let mut left = self.prune(roles).await?;
         self.copy_policies().await?;
         self.copy_identities().await?;
-        self.copy_secrets().await?;
-        // An entity or a policy that was deleted at the source can make a role wider here, so it goes before the roles.
-        // One that a role still needs in order to deny something can go only after that role's update.
-        let left = self.prune(self.deleted_objects()).await?;
+        // An entity or a policy that was deleted at the source can make a role wider here, so it goes before the roles
+        // are compared. One that still restricts a role can go only after that role's update.
+        let others = self.prune(others).await?;
         let planned = self.copy_roles().await?;
-        let left = self.prune(left.into_keys().collect()).await?;
+        left.extend(self.prune(others.into_keys().collect()).await?);
         self.report_deleted(left).await?;
         let comparison = self.compare_permissions(planned);
         self.copy_credentials(&comparison).await?;
         self.report.permissions(&self.source, comparison);
+        self.copy_secrets().await?;
         self.copy_child_namespaces().await
     }
 

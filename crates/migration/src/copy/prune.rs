@@ -6,7 +6,7 @@
 
 use super::{fields, namespace::NamespaceCopy, options::Choice};
 use crate::{
-    compare::{self, Verdict},
+    compare,
     report::{Status, quote},
     server::full_path,
     snapshot::{Gap, Mount, Namespace, Object, to_fields},
@@ -285,7 +285,7 @@ fn find_safe(before: &Namespace, candidates: &[Object]) -> BTreeSet<Object> {
         batch.iter().for_each(|object| object.set(&mut after, None));
         let comparison = compare::permissions(before, &after);
         let mut findings = comparison.roles.values().chain(comparison.entities.values());
-        if findings.all(|finding| finding.verdict != Verdict::Wider) {
+        if findings.all(|finding| finding.verdict.is_safe()) {
             safe.extend(batch.iter().cloned());
             continue;
         }

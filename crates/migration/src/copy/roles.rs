@@ -33,11 +33,18 @@ impl<'a> NamespaceCopy<'a> {
             );
         }
         let planned = self.compare_planned(&changes);
-        for change in changes.iter_mut().filter(|change| change.decision.writes()) {
+        for change in &mut changes {
             let Object::Role { mount, name, .. } = &change.object else {
                 continue;
             };
             let finding = planned.roles.get(&(mount.clone(), name.clone()));
+            let is_wider = finding.is_some_and(|finding| finding.verdict == Verdict::Wider);
+            if is_wider && change.object.get(&self.destination).is_some() && !self.is_staged(&change.object) {
+                change.remarks.push("it stays active in Conclave".to_owned());
+            }
+            if !change.decision.writes() {
+                continue;
+            }
             let is_unreadable = |gap: &Gap| matches!(gap, Gap::Policies | Gap::Policy(_));
             change.decision = match finding.map(|finding| (finding.verdict, &finding.detail)) {
                 Some((verdict, _)) if verdict.is_safe() => continue,

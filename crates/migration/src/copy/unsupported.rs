@@ -40,6 +40,10 @@ impl NamespaceCopy<'_> {
         for (directory, feature, restricts) in FEATURES {
             let names = match self.source_server.names_at_once(directory).await {
                 Ok(Some(names)) => names,
+                Ok(None) if directory == MFA_ENFORCEMENTS => {
+                    self.report_unknown_mfa();
+                    continue;
+                }
                 Ok(None) => {
                     unlisted.push(full_path(&self.source.path, directory));
                     continue;
@@ -68,6 +72,25 @@ impl NamespaceCopy<'_> {
             ));
         }
         Ok(())
+    }
+
+    fn report_unknown_mfa(&mut self) {
+        let label = full_path(&self.source.path, MFA_ENFORCEMENTS);
+        if self.run.options.choices.of(&label) == Some(Choice::Keep) {
+            return self.report.record(
+                Kind::Other,
+                label,
+                Status::Kept,
+                "the source token may not list these",
+            );
+        }
+        for path in self.source.auth_mounts.keys() {
+            let reason = format!("{label} may require a second factor");
+            self.login_blocks.block_mount(path, Status::Unreadable, reason);
+        }
+        let detail =
+            "the source token may not list these, so roles are blocked until you accept that with --keep";
+        self.report.record(Kind::Other, label, Status::Unreadable, detail);
     }
 
     /// Blocks the roles that an MFA enforcement covers, and all roles for anything else.

@@ -3,6 +3,7 @@
 //! `tests.txt` names the test for each field. The modules here test the fields that no scenario elsewhere covers.
 
 mod identity;
+mod import;
 mod jwt;
 mod role_paths;
 mod seal;

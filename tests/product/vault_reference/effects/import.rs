@@ -1,0 +1,178 @@
+//! The routes below `sys/import`, which `conclave import vault --all` uses.
+
+use super::{PASSWORD, PASSWORD_HASH, client_with_issued_token, read, renewed_ttl_s, start, write};
+use conclave_proto::messages::{Base64Value, ImportSecret, ImportVersion};
+use conclave_testkit::{TestCluster, vault::Vault};
+use conclave_types::plaintext::Plaintext;
+use serde_json::{Value, json};
+
+const TOKEN: &str = "hvs.CAESIJ0123456789abcdefghijklmnop";
+
+async fn log_in(root: &Vault) -> Value {
+    write(root, "auth/userpass/login/ada", json!({"password": PASSWORD})).await
+}
+
+#[tokio::test]
+async fn imported_identities_keep_their_ids() {
+    let (_cluster, root) = start().await;
+    write(&root, "sys/auth/userpass", json!({"type": "userpass"})).await;
+    write(
+        &root,
+        "auth/userpass/users/ada",
+        json!({"password_hash": PASSWORD_HASH}),
+    )
+    .await;
+    let accessor = read(&root, "sys/auth/userpass").await["accessor"].clone();
+    let policy = r#"path "secret/data/{{identity.entity.id}}" { capabilities = ["read"] }"#;
+    root.write_policy("own", policy).await;
+    root.put("e-1", json!({"a": "b"})).await;
+    let earlier = client_with_issued_token(&root, &log_in(&root).await);
+    write(&root, "identity/group", json!({"name": "staff"})).await;
+
+    // A login has created an entity with this alias, and an operator a group with this name.
+    let alias = json!({"id": "a-1", "mount_accessor": accessor, "name": "ada"});
+    let entity = json!({"id": "e-1", "name": "Ada", "aliases": [alias]});
+    let group = json!({"id": "g-1", "name": "staff", "type": "internal", "policies": ["own"], "member_entity_ids": ["e-1"]});
+    for (path, mut body) in [
+        ("sys/import/group", json!({"group": group})),
+        ("sys/import/entity", json!({"entity": entity})),
+    ] {
+        root.post(path, body.clone()).await.expect(400);
+        body["take_over"] = true.into();
+        write(&root, path, body).await;
+    }
+    let login = log_in(&root).await;
+    assert_eq!(login["auth"]["entity_id"], "e-1");
+    client_with_issued_token(&root, &login)
+        .get("secret/data/e-1")
+        .await
+        .expect(200);
+    assert_eq!(read(&root, "identity/group/name/staff").await["id"], "g-1");
+    earlier.get("auth/token/lookup-self").await.expect(200);
+    earlier.get("secret/data/e-1").await.expect(403);
+
+    for entity in [
+        json!({"id": "name/x", "name": "x"}),
+        json!({"id": "*", "name": "x"}),
+        json!({"id": "e-2"}),
+        json!({"id": "e-2", "name": "x", "policies": ["root"]}),
+        json!({"id": "e-2", "name": "x", "aliases": [{"id": "a-2", "mount_accessor": "unknown", "name": "x"}]}),
+    ] {
+        root.post("sys/import/entity", json!({"entity": entity}))
+            .await
+            .expect(400);
+    }
+}
+
+#[tokio::test]
+async fn an_imported_token_keeps_its_limits() {
+    let (_cluster, root) = start().await;
+    root.write_policy("reader", r#"path "secret/data/a" { capabilities = ["read"] }"#)
+        .await;
+    root.put("a", json!({"a": "b"})).await;
+    let import = async |token: &str, settings: Value| {
+        root.post("sys/import/token", json!({"token": token, "settings": settings}))
+            .await
+    };
+    import(TOKEN, json!({"policies": ["root"], "ttl": 60}))
+        .await
+        .expect(400);
+    import(TOKEN, json!({"policies": ["reader"]})).await.expect(400);
+    import("short", json!({"policies": ["reader"], "ttl": 60}))
+        .await
+        .expect(400);
+    let settings = json!({"policies": ["reader"], "ttl": 60, "max_ttl": 600, "renewable": true});
+    import(TOKEN, settings.clone()).await.expect(200);
+    import(TOKEN, settings).await.expect(400);
+
+    root.with(TOKEN).get("secret/data/a").await.expect(200);
+    root.with(TOKEN).get("secret/data/b").await.expect(403);
+    let ttl_s = renewed_ttl_s(&root, &json!({"auth": {"client_token": TOKEN}})).await;
+    assert!((61..=600).contains(&ttl_s), "{ttl_s}");
+}
+
+#[tokio::test]
+async fn import_records_are_stored_by_source_and_need_sudo() {
+    let (_cluster, root) = start().await;
+    let path = "sys/import/records/one";
+    write(&root, path, json!({"records": {"a/b": {"n": 1}, "c": {"n": 2}}})).await;
+    write(&root, path, json!({"records": {"c": null}})).await;
+    assert_eq!(
+        read(&root, path).await,
+        json!({"records": {"a/b": {"n": 1}}, "next": null})
+    );
+    assert_eq!(read(&root, &format!("{path}?key=a/b")).await, json!({"n": 1}));
+    assert_eq!(read(&root, "sys/import/records/two").await["records"], json!({}));
+    root.post(path, json!({"records": {"a": 1}})).await.expect(400);
+
+    root.write_policy(
+        "no-sudo",
+        r#"path "*" { capabilities = ["create", "read", "update"] }"#,
+    )
+    .await;
+    let (operator, _) = root.create_token(json!({"policies": ["no-sudo"]})).await;
+    for route in ["entity", "group", "token", "records/one", "prune-secret"] {
+        operator
+            .post(&format!("sys/import/{route}"), json!({}))
+            .await
+            .expect(403);
+    }
+}
+
+/// Imports a secret with one version from the source `old`.
+async fn import_secret(cluster: &TestCluster, mount: &str, name: &str) {
+    let version = ImportVersion {
+        version: (mount == "secret").then_some(1),
+        written: "then".to_owned(),
+        state: Default::default(),
+        value: Some(Base64Value(Plaintext::new(br#"{"a":"b"}"#.to_vec()))),
+        description: String::new(),
+        expires_ms: None,
+        on_end: Default::default(),
+    };
+    let secret = ImportSecret {
+        mount: mount.to_owned(),
+        secret: name.to_owned(),
+        source: "old".to_owned(),
+        active: version.version,
+        about: Default::default(),
+        versions: vec![version],
+        dry_run: false,
+    };
+    cluster
+        .client()
+        .import_secret(&secret)
+        .await
+        .expect("it is imported");
+}
+
+#[tokio::test]
+async fn only_an_unchanged_import_is_pruned_and_it_can_be_restored() {
+    let (cluster, root) = start().await;
+    write(&root, "sys/mounts/kv1", json!({"type": "kv"})).await;
+    for (mount, name) in [("secret", "plain"), ("secret", "changed"), ("kv1", "plain")] {
+        import_secret(&cluster, mount, name).await;
+    }
+    root.put("changed", json!({"a": "c"})).await;
+    root.put("own", json!({"a": "b"})).await;
+
+    for (mount, secret, source, is_dry_run, verdict, status) in [
+        ("secret", "plain", "other", false, "not-imported", 200),
+        ("secret", "own", "old", false, "not-imported", 200),
+        ("secret", "changed", "old", false, "changed", 200),
+        ("secret", "plain", "old", true, "prunable", 200),
+        ("secret", "plain", "old", false, "prunable", 404),
+        ("secret", "plain", "old", false, "deleted", 404),
+        ("kv1", "plain", "old", false, "prunable", 404),
+    ] {
+        let body = json!({"mount": mount, "secret": secret, "source": source, "dry_run": is_dry_run});
+        let response = write(&root, "sys/import/prune-secret", body.clone()).await;
+        assert_eq!(response["data"]["verdict"], verdict, "{body}");
+        let data = if mount == "secret" { "data/" } else { "" };
+        root.get(&format!("{mount}/{data}{secret}")).await.expect(status);
+    }
+    cluster.succeed(&["undelete", "plain"]);
+    cluster.succeed(&["undelete", "--mount", "kv1", "plain"]);
+    root.get("secret/data/plain").await.expect(200);
+    root.get("kv1/plain").await.expect(200);
+}
