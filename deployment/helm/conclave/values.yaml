@@ -59,6 +59,7 @@ crossRegion:
   # Creates a Service for each pod's cluster port. Its address must have the DNS name POD.DOMAIN.
   domain: ""
   serviceType: LoadBalancer
+  # Use your cloud's annotation for an internal load balancer, or the address may be public.
   serviceAnnotations: {}
   # The nodes of an existing cluster that this release joins, each as {name: NAME, address: "HOST:8201"}.
   peers: []
