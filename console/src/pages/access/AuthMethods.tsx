@@ -1,6 +1,7 @@
 // The auth methods of a namespace, and their roles or users.
 
 import { Bot, Boxes, FileBadge, Globe, KeySquare, ListFilter, Radar, UserRound } from "lucide";
+import type { ComponentChildren } from "preact";
 import { encodePath, vault } from "../../api/client";
 import { type Mount, useMounts } from "../../api/mounts";
 import { useSession } from "../../api/session";
@@ -16,6 +17,7 @@ import {
   Icon,
   type IconNode,
   Loading,
+  None,
   Properties,
   type Property,
   SafeText,
@@ -54,6 +56,15 @@ export const rolesPath = (mount: Mount): string => mount.path + methodOf(mount).
 
 export const authMountsIn = (mounts: Mount[], namespace: string): Mount[] =>
   mounts.filter((mount) => mount.namespace === namespace && mount.path.startsWith("auth/"));
+
+/** Reading a role is audited, so a list shows their policies only if it has at most this many. */
+const SUMMARIES_MAX = 20;
+
+type Role = Record<string, unknown> & { token_policies?: string[]; allowed_policies?: string[]; token_ttl?: number };
+
+async function readRole(path: string, namespace: string, signal: AbortSignal): Promise<Role> {
+  return (await vault<{ data: Role }>(encodePath(path), { namespace, signal })).data;
+}
 
 export function AuthMethods() {
   const scope = useScope();
@@ -100,6 +111,20 @@ function Roles({ mount }: { mount: Mount }) {
   const { icon, noun } = methodOf(mount);
   const path = rolesPath(mount);
   const names = useResource(async (signal) => listKeys(encodePath(path), namespace, signal), []);
+  const summaries = useResource(
+    async (signal) => {
+      const listed = (names.data?.length ?? 0) <= SUMMARIES_MAX ? (names.data ?? []) : [];
+      const read = async (name: string) =>
+        [name, await readRole(`${path}/${name}`, namespace, signal).catch(() => undefined)] as const;
+      return new Map(await Promise.all(listed.map(read)));
+    },
+    [names.data],
+  );
+  const hasSummaries = !!names.data && names.data.length <= SUMMARIES_MAX;
+  const summary = (show: (role: Role) => ComponentChildren) => (name: string) => {
+    const role = summaries.data?.get(name);
+    return role ? show(role) : summaries.data && <None />;
+  };
   const filter = useRowFilter(`Filter ${noun}s`);
   return (
     <Card
@@ -120,6 +145,19 @@ function Roles({ mount }: { mount: Mount }) {
                   <span class="medium">
                     <SafeText text={name} />
                   </span>
+                ),
+              },
+              hasSummaries && {
+                header: "Policies",
+                width: "45%",
+                cell: summary((role) => <PolicyBadges names={role.token_policies ?? role.allowed_policies ?? []} />),
+              },
+              hasSummaries && {
+                header: "Token TTL",
+                width: "110px",
+                from: 640,
+                cell: summary(({ token_ttl }) =>
+                  token_ttl ? formatDuration(token_ttl * 1000) : <span class="muted">Default</span>,
                 ),
               },
             ]}
@@ -150,10 +188,7 @@ function RoleDrawer({ mount, name }: { mount: Mount; name: string }) {
   const { namespace, vaultCommand } = useScope();
   const { caller } = useSession();
   const path = `${rolesPath(mount)}/${name}`;
-  const role = useResource(
-    async (signal) => (await vault<{ data: Record<string, unknown> }>(encodePath(path), { namespace, signal })).data,
-    [path],
-  );
+  const role = useResource((signal) => readRole(path, namespace, signal), [path]);
   const { noun, label } = methodOf(mount);
   const identity = `${noun}:${name}`;
   return (

@@ -200,6 +200,11 @@ export function CheckAccess() {
         <Card
           flush
           title="Capabilities"
+          description={
+            asked.path.includes("sys/conclave/")
+              ? "Here only a rule that spells out the path takes effect, whatever a wildcard shows."
+              : "A rule can also restrict the parameters of a request."
+          }
           actions={
             isDenied && (
               <Badge tone="danger" dot>

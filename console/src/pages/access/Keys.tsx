@@ -49,7 +49,7 @@ const KINDS: Record<string, string> = {
 
 function capabilitiesOf(key: Key): string[] {
   const flags = (["reusable", "ephemeral", "preauthorized"] as const).filter((flag) => key[flag]);
-  return [key.tags, key.scopes, flags, key.permission, key.path].flatMap((value) => value || []);
+  return [key.tags, key.scopes, flags, key.permission, key.path !== "/" && key.path].flatMap((value) => value || []);
 }
 
 export function Keys() {

@@ -47,6 +47,8 @@ export const NEEDS_AUDIT = (
   </>
 );
 
+const days = new Intl.DateTimeFormat("en-US", { month: "short", day: "numeric" });
+
 const COLUMNS: Column<AuditEntry>[] = [
   { header: "Time", width: "var(--time-width)", cell: (entry) => <EntryTime entry={entry} /> },
   { header: "Caller", width: "21%", from: 640, cell: (entry) => <Who {...entry} /> },
@@ -251,11 +253,11 @@ function Entries({ feed, filters, showsInternal }: { feed: Feed; filters: Filter
 
 /** A narrow window has no room for the date or the outcome, so a dot marks a failure there. */
 function EntryTime({ entry }: { entry: AuditEntry }) {
-  const [date, time] = formatTime(entry.time_ms).split(" ");
+  const fullTime = formatTime(entry.time_ms);
   return (
-    <time class="numeric" dateTime={new Date(entry.time_ms).toISOString()} data-entry={entry.id}>
-      <span class="muted from-900">{date} </span>
-      {time}
+    <time class="numeric" dateTime={new Date(entry.time_ms).toISOString()} title={fullTime} data-entry={entry.id}>
+      <span class="muted from-900">{days.format(entry.time_ms)} </span>
+      {fullTime.slice(-8)}
       {(entry.outcome !== "done" || entry.error) && (
         <span
           class="dot audit-failed"

@@ -74,7 +74,7 @@ export function EntryDrawer({ entry, onClose }: { entry: AuditEntry; onClose: ()
               ],
             entry.secret === null ? text("Mount", path, true) : !path && text("Secret", entry.secret, true),
             entry.version !== null && ["Version", entry.version],
-            text("Mount accessor", entry.store, true),
+            text("Mount accessor", entry.store?.split("/").at(-1), true),
             !entry.error && text("Detail", entryDetail(entry)),
             entry.attempts > 1 && ["Requests", `${formatNumber(entry.attempts)}, aggregated`],
             text("API", entry.api),

@@ -44,9 +44,19 @@ export const shortPrincipal = (principal: string): string => principal.replace(/
 /** The identity if there is one, and otherwise the principal. */
 export function Who({ principal, identity }: { principal: string | null; identity?: Identity | null | undefined }) {
   if (principal === null) return <span class="muted">No caller</span>;
-  const label = identityLabel(identity);
-  const text = ownLabel(identity) ? label : `${shortPrincipal(principal)} ${label}`.trim();
-  return <Holder name={text} title={principal} />;
+  const own = ownLabel(identity);
+  const rest = identityLabel(identity).slice(own?.length).trim();
+  return (
+    <>
+      <Holder name={own ?? shortPrincipal(principal)} title={principal} />
+      {rest && (
+        <span class="muted">
+          {" "}
+          <SafeText text={rest} />
+        </span>
+      )}
+    </>
+  );
 }
 
 /** A name such as `user:ada`, with its kind dimmed. */

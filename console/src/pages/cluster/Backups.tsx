@@ -74,7 +74,7 @@ export function Backups({ backup }: { backup: Resource<BackupStatus> }) {
                     "Last verified",
                     last ? (
                       <>
-                        <Time ms={last.time_ms} exact /> by <SafeText text={last.node} />
+                        <Time ms={last.time_ms} /> by <SafeText text={last.node} />
                       </>
                     ) : (
                       "None yet"

@@ -60,13 +60,12 @@ export function SealSlots({ revision }: { revision: string }) {
   return (
     <Card
       title="Seal slots"
-      description="Any one of them unseals a node."
       actions={
         <Button size="small" icon={FlaskConical} isBusy={test.isRunning} onClick={() => test.run()}>
           Test
         </Button>
       }
-      footer={<Cli command={"conclave seal list\nconclave seal test"} />}
+      footer={<Cli command="conclave seal test" />}
     >
       <ErrorBanner error={test.error} />
       <Async resource={slots} rows={2}>

@@ -23,7 +23,7 @@ import {
 import { formatNumber, plural } from "../../lib/format";
 import { href, setQuery, useRoute } from "../../lib/router";
 import { command, option } from "../../lib/shell";
-import { ActionBadge } from "../audit/cells";
+import { ActionBadge, Holder, shortPrincipal } from "../audit/cells";
 import { PERIODS, withValue } from "../audit/FilterBar";
 import { ALL_TIME, CREDENTIAL_ERROR, looksLikeCredential, toSelection } from "../audit/filters";
 import { secretHref } from "../secrets/paths";
@@ -32,7 +32,7 @@ import { Meter, Path, ReportActions, ReportView, timeCell } from "./ReportView";
 
 const STATUSES: Record<string, [label: string, tone: Tone]> = {
   active: ["Still active", "danger"],
-  "same-value": ["Active version has the same value", "danger"],
+  "same-value": ["Same value is active", "danger"],
   unknown: ["May still be active", "warning"],
   inactive: ["Replaced", "success"],
   recoverable: ["Deleted, can be restored", "neutral"],
@@ -54,7 +54,7 @@ const CHECKLIST_COLUMNS: Column<ChecklistItem>[] = [
   },
   {
     header: "Exposed value",
-    width: "min(34%, 240px)",
+    width: "var(--status-width)",
     cell: ({ status }) => (
       <Badge tone={STATUSES[status]?.[1]} dot>
         {STATUSES[status]?.[0] ?? status}
@@ -92,7 +92,7 @@ const ACTIVITY_COLUMNS: Column<ExposureRow>[] = [
   { header: "Action", width: "120px", cell: ({ action }) => <ActionBadge action={action} /> },
   {
     header: "Target",
-    cell: ({ path, current_path, version, detail }) => (
+    cell: ({ path, current_path, version, detail, principal }) => (
       <span class="audit-target" title={detail ?? undefined}>
         {path && (
           <a href={secretHref(current_path ?? path)}>
@@ -100,6 +100,7 @@ const ACTIVITY_COLUMNS: Column<ExposureRow>[] = [
           </a>
         )}
         {path && version !== null && <span class="muted small">v{version}</span>}
+        {!path && !detail && <Holder name={shortPrincipal(principal)} />}
         {detail && (
           <span class={path ? "muted" : undefined}>
             <SafeText text={detail} />
@@ -229,7 +230,13 @@ function Findings({
   entriesHref: string;
 }) {
   const checklist = useMemo(() => toChecklist(rows), [rows]);
-  const others = useMemo(() => rows.filter(({ kind }) => kind !== "read"), [rows]);
+  const others = useMemo(
+    () =>
+      rows
+        .filter(({ kind }) => kind !== "read")
+        .sort((a, b) => Number(b.kind === "credential") - Number(a.kind === "credential")),
+    [rows],
+  );
   const openCount = checklist.filter((item) => item.mustRotate).length;
   const doneCount = checklist.length - openCount;
   const countOf = (kind: string) => others.reduce((sum, row) => sum + (row.kind === kind ? row.count : 0), 0);
@@ -254,7 +261,7 @@ function Findings({
       <Card
         flush
         title="Rotation checklist"
-        description="A secret is checked off once the value that was read is no longer active. Also revoke that value in the system that it protects."
+        description="Checked off once the exposed value is not active. Also revoke it where it was valid."
         actions={
           <>
             {checklist.length > 0 && (

@@ -6,6 +6,7 @@ import type { Report, RunningReport } from "../../api/reports";
 import { Button, Card, ErrorState, Loading, SafeText } from "../../components";
 import { download } from "../../lib/bytes";
 import { formatTime, sentence } from "../../lib/format";
+import { visibleText } from "../../lib/invisible";
 import { NEEDS_AUDIT } from "../audit/AuditPage";
 import { CoverageWarnings, describeCoverage } from "../audit/Coverage";
 import { type CsvCell, csvLine } from "../audit/csv";
@@ -36,7 +37,9 @@ export function ReportView<Row>({ report: { data, error, progress, reload }, chi
       <ul class="report-notes" aria-label="Notes on this report">
         {notes.map((note) => (
           <li>
-            <SafeText text={sentence(note)} />
+            {visibleText(sentence(note))
+              .split("`")
+              .map((part, index) => (index % 2 === 1 ? <code>{part}</code> : part))}
           </li>
         ))}
       </ul>

@@ -46,7 +46,7 @@ const COLUMNS: Column<StaleRow>[] = [
   { header: "Secret", cell: ({ path }) => <Path path={path} /> },
   {
     header: "Finding",
-    width: "min(40%, 180px)",
+    width: "var(--status-width)",
     cell: ({ finding }) => (
       <Badge tone={FINDINGS.get(finding)?.[1]} dot>
         {FINDINGS.get(finding)?.[0] ?? finding}
