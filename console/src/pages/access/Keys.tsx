@@ -66,12 +66,12 @@ export function Keys() {
         </span>
       ),
     },
-    { header: "ID", width: "172px", from: 900, cell: ({ id }) => <code class="muted">{id}</code> },
+    { header: "ID", width: "156px", from: 900, cell: ({ id }) => <code class="muted">{id}</code> },
     { header: "Kind", width: "112px", from: 640, cell: ({ kind }) => KINDS[kind] ?? kind },
-    { header: "Allows", width: "24%", from: 640, cell: (key) => <Badges values={capabilitiesOf(key)} /> },
+    { header: "Allows", width: "21%", from: 640, cell: (key) => <Badges values={capabilitiesOf(key)} /> },
     {
       header: "Owner",
-      width: "15%",
+      width: "130px",
       from: 900,
       cell: ({ owner }) => (owner ? <Holder name={shortPrincipal(owner)} title={owner} /> : <None />),
     },

@@ -1,7 +1,7 @@
 // Shows, edits and deletes one ACL policy. The node checks the text while the user types, and saves with check-and-set.
 
 import { CircleAlert, CircleCheck, Crown, Trash2 } from "lucide";
-import { useId, useRef } from "preact/hooks";
+import { useId, useRef, useState } from "preact/hooks";
 import { encodePath, native, vault } from "../../api/client";
 import {
   Async,
@@ -11,8 +11,8 @@ import {
   Card,
   Cli,
   confirm,
+  Dialog,
   EmptyState,
-  ErrorBanner,
   Field,
   Icon,
   Input,
@@ -20,9 +20,11 @@ import {
   Time,
   toast,
 } from "../../components";
+import { encodeText } from "../../lib/bytes";
 import { plural, sentence } from "../../lib/format";
 import { useAction, useDebounced, useResource } from "../../lib/hooks";
 import { isInvisible, visibleText } from "../../lib/invisible";
+import { DiffView } from "../secrets/DiffView";
 import { CodeEditor, moveCaret } from "./CodeEditor";
 import { useCapabilities, useScope } from "./scope";
 
@@ -85,7 +87,8 @@ export function PolicyEditor(props: PolicyEditorProps) {
       </Card>
     );
   }
-  if (stored.data) return <Editing {...props} stored={stored.data} reload={stored.reload} />;
+  if (stored.data)
+    return <Editing {...props} stored={stored.data} isReloading={stored.isLoading} reload={stored.reload} />;
   return (
     <Card flush title={<SafeText text={props.name} />}>
       <Async
@@ -111,10 +114,11 @@ function Editing({
   name,
   draft,
   stored,
+  isReloading,
   reload,
   onDraft,
   onListChanged,
-}: PolicyEditorProps & { stored: StoredPolicy; reload: () => void }) {
+}: PolicyEditorProps & { stored: StoredPolicy; isReloading: boolean; reload: () => void }) {
   const { namespace, vaultCommand } = useScope();
   const isNew = name === "";
   const path = `sys/policies/acl/${name}`;
@@ -141,12 +145,15 @@ function Editing({
       .split(/\r?\n/)
       .findIndex((line) => /[^ -~\t]/.test(line) && [...line.replaceAll("\t", "")].some(isInvisible));
 
-  const save = useAction(async (cas: number) => {
+  const [isReviewing, setReviewing] = useState(false);
+  const save = useAction(async () => {
     // The node stores policy names in lower case.
     const savedName = isNew ? current.name.trim().toLowerCase() : name;
-    if (!savedName) throw new Error("give the policy a name");
     try {
-      await vault(`sys/policies/acl/${encodePath(savedName)}`, { body: { policy: current.text, cas }, namespace });
+      await vault(`sys/policies/acl/${encodePath(savedName)}`, {
+        body: { policy: current.text, cas: stored.version },
+        namespace,
+      });
     } catch (error) {
       if (!(error instanceof Error) || !error.message.includes("check-and-set")) throw error;
       if (isNew) throw new Error("a policy with this name already exists");
@@ -154,6 +161,7 @@ function Editing({
       return reload();
     }
     toast(`Saved the policy ${savedName}.`);
+    setReviewing(false);
     onDraft(undefined);
     if (isNew) onListChanged(savedName);
     else reload();
@@ -173,6 +181,11 @@ function Editing({
     onListChanged();
   }
   const hasConflict = draft !== undefined && draft.baseVersion !== stored.version;
+  const writeCommand = vaultCommand("policy write", current.name.trim() || "NAME", "policy.hcl");
+  function stopReviewing() {
+    setReviewing(false);
+    save.clearError();
+  }
 
   return (
     <Card
@@ -197,63 +210,26 @@ function Editing({
           )}
           {can && !canEdit && <Badge>Read-only</Badge>}
           {canDelete && <Button variant="ghost" icon={Trash2} label="Delete the policy" onClick={remove} />}
-          {draft && (
-            <Button
-              onClick={() => {
-                onDraft(undefined);
-                save.clearError();
-              }}
-            >
-              Discard
-            </Button>
-          )}
+          {draft && <Button onClick={() => onDraft(undefined)}>Discard</Button>}
           {canEdit && (
             <Button
               variant="primary"
-              disabled={!draft || !!error || hasConflict}
-              isBusy={save.isRunning}
-              onClick={() => save.run(current.baseVersion)}
+              disabled={!draft || !!error || !current.name.trim()}
+              onClick={() => setReviewing(true)}
             >
-              {isNew ? "Create" : "Save"}
+              Review
             </Button>
           )}
         </>
       }
-      footer={
-        <Cli
-          command={
-            draft || isNew
-              ? vaultCommand("policy write", current.name || "NAME", "policy.hcl")
-              : vaultCommand("policy read", name)
-          }
-        />
-      }
+      footer={<Cli command={draft || isNew ? writeCommand : vaultCommand("policy read", name)} />}
     >
-      {(isNew || hasConflict || save.error || hiddenLine > 0) && (
+      {(isNew || hiddenLine > 0) && (
         <div class="editor-header stack">
           {isNew && (
             <Field label="Name">
               <Input value={current.name} onValue={(name) => edit({ name })} autofocus />
             </Field>
-          )}
-          {hasConflict && (
-            <Banner
-              tone="warning"
-              title="This policy was changed while you edited it"
-              action={
-                <Button size="small" disabled={!!error} onClick={() => save.run(stored.version)}>
-                  Overwrite version {stored.version}
-                </Button>
-              }
-            >
-              Your text is not saved. Compare it with the current version, then overwrite that or discard your edit.
-              <details>
-                <summary>Show version {stored.version}</summary>
-                <pre>
-                  <SafeText text={stored.policy.trim()} multiline />
-                </pre>
-              </details>
-            </Banner>
           )}
           {hiddenLine > 0 && (
             <Banner tone="warning" title={`Line ${hiddenLine} has invisible characters`}>
@@ -262,7 +238,6 @@ function Editing({
               </code>
             </Banner>
           )}
-          <ErrorBanner error={save.error} />
         </div>
       )}
       <CodeEditor
@@ -301,6 +276,41 @@ function Editing({
         )}
         {validation.error && <span>Not checked. {sentence(validation.error.message)}</span>}
       </div>
+      {isReviewing && (
+        <Dialog
+          title={
+            <>
+              {isNew ? "Create" : "Save"} the policy <SafeText text={current.name.trim()} />?
+            </>
+          }
+          description="It applies immediately to every token that has this policy."
+          size="large"
+          onClose={stopReviewing}
+          onSubmit={save.run}
+          error={save.error}
+          cli={writeCommand}
+          footer={
+            <>
+              <Button onClick={stopReviewing}>Back</Button>
+              <Button
+                type="submit"
+                variant={hasConflict ? "danger" : "primary"}
+                isBusy={save.isRunning || isReloading}
+                autofocus
+              >
+                {hasConflict ? `Overwrite version ${stored.version}` : isNew ? "Create" : "Save"}
+              </Button>
+            </>
+          }
+        >
+          {hasConflict && (
+            <Banner tone="warning" title="This policy was changed while you edited it">
+              Your text is not saved. Below it is compared with version {stored.version}, which it would replace.
+            </Banner>
+          )}
+          <DiffView before={isNew ? undefined : encodeText(stored.policy)} after={encodeText(current.text)} />
+        </Dialog>
+      )}
     </Card>
   );
 }

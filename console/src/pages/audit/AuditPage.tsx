@@ -33,13 +33,13 @@ import { ActionBadge, hostOf, Outcome, Target, Who } from "./cells";
 import { EntryDrawer } from "./EntryDrawer";
 import { ExportDialog } from "./ExportDialog";
 import { type AuditEntry, isRoutine } from "./entry";
-import { applyFilters, FilterBar } from "./FilterBar";
+import { applyFilters, clearFilters, FilterBar } from "./FilterBar";
 import { type Feed, LIVE_ENTRIES_MAX, type SearchPage, useAuditFeed } from "./feed";
 import { ALL_TIME, type Filters, readFilters, toCliOptions, toSelection } from "./filters";
 import { HistogramCard } from "./HistogramCard";
 import "./audit.css";
 
-const DESCRIPTION = "Every read and change, logged by a quorum before it took effect.";
+const DESCRIPTION = "Who read or changed what, and when.";
 
 export const NEEDS_AUDIT = (
   <>
@@ -103,6 +103,7 @@ function AuditLog() {
     },
     { label: "Follow new entries", command: command("conclave", "audit", "follow", toCliOptions(untimed)) },
   ];
+  const isEmpty = feed.entries?.length === 0 && !feed.next;
   const hasFailed = feed.error && !feed.entries;
   return (
     <Page
@@ -125,7 +126,7 @@ function AuditLog() {
       <FilterBar filters={filters} showsInternal={showsInternal} />
       {!hasFailed && <StreamWarnings feed={feed} />}
       <CoverageWarnings coverage={feed.coverage} />
-      {!hasFailed && <HistogramCard feed={feed} />}
+      {!hasFailed && !isEmpty && <HistogramCard feed={feed} />}
       <div ref={list} class="audit-entries">
         {!!feed.heldCount && (
           <div class="audit-held">
@@ -189,6 +190,21 @@ function Entries({ feed, filters, showsInternal }: { feed: Feed; filters: Filter
   const { entries, coverage, error, next, isLoading, stream } = feed;
   const rows = useMemo(() => entries?.filter((entry) => showsInternal || !isRoutine(entry)), [entries, showsInternal]);
   if (!entries || !rows) {
+    // An error that is not the node's comes from parsing the URL.
+    if (error && (!(error instanceof ApiError) || error.status === 400)) {
+      return (
+        <Card flush>
+          <EmptyState
+            icon={SearchX}
+            tone="warning"
+            title="A filter is not valid"
+            action={<Button onClick={clearFilters}>Clear all filters</Button>}
+          >
+            <SafeText text={sentence(error.message.replace(/^invalid request: /, ""))} />
+          </EmptyState>
+        </Card>
+      );
+    }
     const failure = error ?? (stream?.kind === "reconnecting" ? stream.error : undefined);
     return (
       <Card flush>

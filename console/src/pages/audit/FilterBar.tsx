@@ -70,8 +70,8 @@ export function FilterBar({ filters, showsInternal }: { filters: Filters; showsI
   return (
     <search class="stack tight" aria-label="Audit filters">
       <div class="filter-bar">
-        <TextFilter name="secret" filters={filters} label="Secret" placeholder="Secret, such as prod/*" />
-        <TextFilter name="identity" filters={filters} label="Identity" placeholder="Identity, such as user:ada" />
+        <TextFilter name="secret" filters={filters} label="Secret" placeholder="Secret: prod/*" />
+        <TextFilter name="identity" filters={filters} label="Identity" placeholder="Identity: user:ada" />
         {select("action", ACTION_CHOICES, "Action")}
         {select("outcome", OUTCOME_CHOICES, "Outcome")}
         <Select
@@ -94,16 +94,16 @@ export function FilterBar({ filters, showsInternal }: { filters: Filters; showsI
       {isExpanded && (
         <div class="card filter-panel">
           <Field label="Mount">
-            <TextFilter name="mount" filters={filters} placeholder="team/kv" />
+            <TextFilter name="mount" filters={filters} placeholder="Such as team/kv" />
           </Field>
           <Field label="Namespace">
-            <TextFilter name="namespace" filters={filters} placeholder="root" />
+            <TextFilter name="namespace" filters={filters} placeholder="Such as eu" />
           </Field>
           <Field label="Principal">
-            <TextFilter name="principal" filters={filters} placeholder="token:userpass-ada/*" />
+            <TextFilter name="principal" filters={filters} placeholder="Such as cn:operator" />
           </Field>
           <Field label="Auth mount">
-            <TextFilter name="auth_mount" filters={filters} placeholder="userpass" />
+            <TextFilter name="auth_mount" filters={filters} placeholder="Such as userpass" />
           </Field>
           <Field label="Since">
             <TextFilter name="since" filters={filters} placeholder="2026-01-31 12:00, or 12h" />
@@ -113,7 +113,7 @@ export function FilterBar({ filters, showsInternal }: { filters: Filters; showsI
           </Field>
           <Field label="API">{select("api", API_CHOICES)}</Field>
           <Checkbox checked={showsInternal} onValue={(internal) => setQuery({ internal })}>
-            Show internal entries
+            Internal entries
           </Checkbox>
         </div>
       )}

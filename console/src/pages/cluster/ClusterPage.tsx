@@ -25,7 +25,7 @@ import { href } from "../../lib/router";
 import { AuditStorage, type BackupStatus, Backups } from "./Backups";
 import { type ClusterState, type Monitor, type Problem, useMonitor } from "./monitor";
 import { Nodes, nodeHealth } from "./Nodes";
-import { RunbookButton, RunbookDrawer } from "./Runbook";
+import { RunbookButton, RunbookDialog } from "./Runbook";
 import { SealSlots } from "./SealSlots";
 import { formatLatency, formatRate, Traffic } from "./Traffic";
 import "../secret-tabs/secret-tabs.css";
@@ -74,13 +74,15 @@ function Overview() {
     >
       {failure && <Outage stream={stream} error={failure} receivedMs={monitor.receivedMs} />}
       {cluster ? (
-        <Details monitor={monitor} cluster={cluster} attempt={attempt} />
+        <div class={`stack ${failure ? "outdated" : ""}`}>
+          <Details monitor={monitor} cluster={cluster} attempt={attempt} />
+        </div>
       ) : (
         <Card flush>
           {failure ? <ErrorState error={failure} onRetry={refresh} denied={NEEDS_OPERATE} /> : <Loading rows={8} />}
         </Card>
       )}
-      <RunbookDrawer />
+      <RunbookDialog />
     </Page>
   );
 }
@@ -198,10 +200,10 @@ function Details({ monitor, cluster, attempt }: { monitor: Monitor; cluster: Clu
           hint={`Term ${status.term}`}
         />
         <Stat
-          label="Requests, all nodes"
+          label="Requests"
           icon={Activity}
           value={formatRate(traffic.reduce((sum, sample) => sum + sample.requests_per_s, 0))}
-          hint={latencies.length > 0 ? `Highest p99 ${formatLatency(Math.max(...latencies))}` : "Idle"}
+          hint={latencies.length > 0 ? `All nodes · p99 ≤ ${formatLatency(Math.max(...latencies))}` : "All nodes"}
         />
         <Stat
           label="Last backup"

@@ -3,7 +3,7 @@
 import { BookOpen } from "lucide";
 import type { ComponentChildren } from "preact";
 import guide from "../../../../docs/troubleshooting.md";
-import { Button, Cli, Drawer, EmptyState } from "../../components";
+import { Button, Cli, Dialog, EmptyState } from "../../components";
 import { hrefWithQuery, setQuery, useRoute } from "../../lib/router";
 import { findSection } from "./markdown";
 
@@ -18,12 +18,13 @@ export function RunbookButton({ runbook }: { runbook: string }) {
 }
 
 /** The section that the URL's `runbook` names, if it names one. */
-export function RunbookDrawer() {
+export function RunbookDialog() {
   const anchor = useRoute().query.get("runbook");
   if (!anchor) return null;
   const section = findSection(guide, anchor);
   return (
-    <Drawer
+    <Dialog
+      size="medium"
       title={section?.title ?? "Runbook"}
       description={`From docs/${GUIDE}`}
       onClose={() => setQuery({ runbook: undefined })}
@@ -45,7 +46,7 @@ export function RunbookDrawer() {
           </List>
         );
       })}
-    </Drawer>
+    </Dialog>
   );
 }
 

@@ -8,7 +8,7 @@ import { describeNode } from "../../api/session";
 import { Async, Button, Card, Cli, EmptyState, ErrorBanner, Field, Icon, Input, SafeText } from "../../components";
 import { useAction, useResource } from "../../lib/hooks";
 import { command } from "../../lib/shell";
-import { RunbookButton, RunbookDrawer } from "./Runbook";
+import { RunbookButton, RunbookDialog } from "./Runbook";
 import "./cluster.css";
 
 /** Other key holders may enter their keys elsewhere. Reading the status is not audited. */
@@ -131,7 +131,7 @@ function Unsealing({
           It is unsealed by a key file or a key service, not by unseal keys. An operator with a client certificate can
           see the reason and retry. This page continues once the node is unsealed.
         </EmptyState>
-        <RunbookDrawer />
+        <RunbookDialog />
       </Card>
     );
   }

@@ -69,9 +69,7 @@ export function ReportActions<Row>({ name, report, rows, headings, cells }: Repo
   const save = () => download(`${name}.csv`, [headings.split(" "), ...rows.map(cells)].map(csvLine).join(""));
   return (
     <>
-      <Button size="small" icon={RotateCw} isBusy={report.isLoading} onClick={report.reload}>
-        Run again
-      </Button>
+      <Button size="small" icon={RotateCw} isBusy={report.isLoading} label="Run again" onClick={report.reload} />
       <Button size="small" icon={Download} onClick={save}>
         CSV
       </Button>

@@ -118,7 +118,7 @@ export function StaleReport() {
           <Select
             value={olderThan ?? ""}
             options={withValue(
-              [{ value: "", label: "The configured period" }, ...days([7, 30, 90, 180, 365])],
+              [{ value: "", label: "Default period" }, ...days([7, 30, 90, 180, 365])],
               olderThan ?? "",
             )}
             onValue={(value) => setQuery({ "older-than": value })}

@@ -1,0 +1,117 @@
+// The logic of the pages that needs no browser.
+
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "@playwright/test";
+import { csvLine } from "../../src/pages/audit/csv";
+import { type AuditEntry, mergeNewestFirst } from "../../src/pages/audit/entry";
+import { readFilters, toSelection } from "../../src/pages/audit/filters";
+import { addEntries, addPage, type Histogram } from "../../src/pages/audit/histogram";
+import { type ProvenRecord, parseKeys, verifyEntry } from "../../src/pages/audit/proof";
+import { findSection } from "../../src/pages/cluster/markdown";
+import { REPOSITORY } from "../support/cluster";
+import { test as clusterTest } from "../support/test";
+
+const entry = (id: string, time_ms = 0, outcome = "done") => ({ id, time_ms, outcome }) as AuditEntry;
+
+test("CSV cells cannot start a formula or a new row", () => {
+  const cells = ["=1", " \u200b+1", "a;-1", "a-1", '"@a', "a\nb", "a,b", 3, null];
+  expect(csvLine(cells)).toBe(`'=1, \u200b'+1,"a;'-1",a-1,"""'@a",a\ufffdb,"a,b",3,\n`);
+});
+
+test("entries are merged by the numbers in their IDs, without duplicates", () => {
+  const merged = mergeNewestFirst([entry("9-0-0"), entry("10-2-0")], [entry("10-10-0"), entry("9-0-0")]);
+  expect(merged.map(({ id }) => id)).toEqual(["10-10-0", "10-2-0", "9-0-0"]);
+});
+
+test("the URL's filters default to a day, and to all mounts for a name", () => {
+  const select = (query: string) => toSelection(readFilters(new URLSearchParams(query)), 90_000_000);
+  expect(select("secret=a&action=get,put")).toEqual({
+    secret: "a",
+    all_mounts: true,
+    actions: ["get", "put"],
+    since_ms: 3_600_000,
+  });
+  expect(select("secret=a&mount=kv&since=all")).toEqual({ secret: "a", mount: "kv" });
+  expect(select("until=1970-01-01T00:00:01Z")).toEqual({ until_ms: 1000 });
+  expect(() => select("since=12")).toThrow("neither an age");
+});
+
+test("a histogram adds its pages and later entries, and stays bounded", () => {
+  const coverage = { since_ms: 0, until_ms: 15, pruned: [], is_archive_used: false, notices: [] };
+  const buckets = [1, 2].map((total) => ({ total, denied: 0, failed: 0 }));
+  const page: Histogram = { since_ms: 0, bucket_ms: 10, buckets, next: null, complete_since_ms: 0, coverage };
+  const live = addEntries(addPage(page, page), [entry("", 15), entry("", 16, "denied"), entry("", 31, "refused")]);
+  expect(live.buckets.map(Object.values)).toEqual([
+    [2, 0, 0],
+    [5, 1, 0],
+    [0, 0, 0],
+    [1, 0, 1],
+  ]);
+  expect(addEntries(live, [entry("", 1e9)]).buckets).toHaveLength(240);
+});
+
+test("every alert has a runbook that the console can show", () => {
+  const read = (path: string) => readFileSync(join(REPOSITORY, "docs", path), "utf8");
+  const anchors = [...read("monitoring/alerts.yml").matchAll(/runbook_url: \S+#(\S+)/g)].map(
+    ([, anchor = ""]) => anchor,
+  );
+  expect(anchors.length).toBeGreaterThan(20);
+  for (const anchor of [...anchors, "quorum-is-lost"]) {
+    expect(findSection(read("troubleshooting.md"), anchor)?.blocks.length, anchor).toBeGreaterThan(0);
+  }
+  expect(findSection("# A\nx\n\n1. b\n   c\n2. d\n\n```sh\n# e\n```\n# F\ng", "a")?.blocks).toEqual([
+    { kind: "paragraph", lines: ["x"] },
+    { kind: "steps", lines: ["b c", "d"] },
+    { kind: "code", lines: ["# e"] },
+  ]);
+});
+
+clusterTest("the proof of every real entry verifies, and none does once it is altered", async ({ cluster }) => {
+  const entries: AuditEntry[] = (await cluster.native("audit/search", { limit: 300 })).records;
+  const { key, nodes } = await cluster.native("audit/key");
+  const keys = parseKeys([key, ...nodes].join("\n"));
+  const { checkpoint, size } = await cluster.native("audit/checkpoint", {});
+  const records: ProvenRecord[] = (
+    await cluster.native("audit/export/entries", { size, ids: entries.map(({ id }) => id) })
+  ).records;
+  expect(records).toHaveLength(entries.length);
+  const failure = async (...parameters: Parameters<typeof verifyEntry>) =>
+    (await verifyEntry(...parameters)).find(({ isPassed }) => !isPassed)?.detail;
+  for (const [index, entry] of entries.entries()) {
+    expect(
+      await failure(entry, records[index] as ProvenRecord, checkpoint, keys),
+      JSON.stringify(entry),
+    ).toBeUndefined();
+  }
+
+  const index = entries.findIndex(({ secret, version }) => secret && version);
+  const [real, record, other] = [entries[index], records[index], records[index + 1]] as [
+    AuditEntry,
+    ProvenRecord,
+    ProvenRecord,
+  ];
+  const signatures = checkpoint.split("\n").filter((line: string) => line.includes("/node-"));
+  const withOneSigner = `${checkpoint.split("\n\n")[0]}\n\n${`${signatures[0]}\n`.repeat(3)}`;
+  expect(await failure(real, record, checkpoint.replace("first 0", "first 1"), keys)).toContain(
+    "does not match the key",
+  );
+  expect(await failure(real, record, withOneSigner, keys)).toContain("not a majority");
+  for (const change of [{ leaf: record.leaf + 1 }, { proof: record.proof.slice(1) }, { preimage: other.preimage }]) {
+    expect(await failure(real, { ...record, ...change }, checkpoint, keys)).toContain("root hash");
+  }
+  expect(await failure(real, { ...record, opening: other.opening }, checkpoint, keys)).toContain(
+    "differs from what was logged",
+  );
+  expect(await failure(real, { ...record, opening: undefined }, checkpoint, keys)).toContain("no caller");
+  for (const change of [
+    { id: "1-0-0" },
+    { time_ms: 1 },
+    { outcome: "denied" },
+    { version: 99 },
+    { secret: "other" },
+    { store: "other" },
+  ]) {
+    expect(await failure({ ...real, ...change }, record, checkpoint, keys)).toContain("shown here");
+  }
+});
