@@ -38,14 +38,14 @@ impl Checker<'_> {
                 self.warning("backup.to", message);
             }
         }
-        if let Some((backups, archive)) = backups.zip(archive) {
+        if let Some((backups, archive)) = backups.as_ref().zip(archive.as_ref()) {
             const REASON: &str = "the archive holds names and identities in plaintext";
-            if archive.contains(&backups) {
+            if archive.contains(backups) {
                 self.error(
                     "audit.archive",
                     format!("must have its own prefix, without the backups: {REASON}"),
                 );
-            } else if backups.contains(&archive) {
+            } else if backups.contains(archive) {
                 self.warning(
                     "audit.archive",
                     format!("is below backup.to, so whoever reads backups can read it: {REASON}"),

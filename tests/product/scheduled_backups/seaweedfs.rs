@@ -59,8 +59,6 @@ impl SeaweedFs {
         let options = "-dir=. -master.telemetry=false -master.raftHashicorp -master.volumeSizeLimitMB=1024 -volume.max=50 \
                        -volume.minFreeSpace=1MiB -filer.localSocket=filer.sock -s3 -s3.config=s3.json \
                        -s3.localSocket=s3.sock -s3.port.iceberg=0";
-        // By default it creates seven volumes for a bucket, which stalls uploads.
-        server.env("WEED_MASTER_VOLUME_GROWTH_COPY_1", "1");
         let log = File::create(directory.path().join("log")).expect("a log");
         server
             .args(options.split_whitespace())
