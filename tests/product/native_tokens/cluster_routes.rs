@@ -45,6 +45,7 @@ fn operate_routes() -> Vec<(&'static str, Value)> {
         ("cluster/transfer", json!({})),
         ("cluster/verify", json!({})),
         ("backup", Value::Null),
+        ("backup/status", Value::Null),
         ("seal", Value::Null),
         ("seal/retry", json!({})),
         ("certificates", Value::Null),
