@@ -70,7 +70,7 @@ conclave audit verify audit.bundle --key "$(cat audit-keys.txt)" ${allowances}`.
       />
       <p class="dialog-message">
         {format === "csv"
-          ? "One row per entry, oldest first, safe to open in a spreadsheet."
+          ? "One row per entry, newest first, safe to open in a spreadsheet."
           : "An auditor can verify a bundle offline, with the audit keys. Verifying shows whether any entry was altered, added or removed."}
       </p>
       {format === "bundle" && isUnprovable && (

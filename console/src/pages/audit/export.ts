@@ -55,7 +55,7 @@ export class AuditExport {
 
   async writeCsv(): Promise<void> {
     this.#write(csvLine(ENTRY_HEADINGS));
-    for await (const entries of this.#search(this.#selection)) {
+    for await (const entries of this.#search(this.#selection, true)) {
       this.#write(entries.map((entry) => csvLine(entryCells(entry))).join(""), entries.length);
     }
   }
@@ -127,7 +127,7 @@ export class AuditExport {
     const { timeMs } = readCheckpoint(signed.checkpoint);
     const until_ms = Math.min(this.#selection.until_ms ?? Number.POSITIVE_INFINITY, timeMs + 1);
     let omitted = 0;
-    for await (const entries of this.#search({ ...this.#selection, until_ms })) {
+    for await (const entries of this.#search({ ...this.#selection, until_ms }, false)) {
       const records =
         entries.length > 0
           ? await this.#prove(
@@ -153,10 +153,15 @@ export class AuditExport {
     return { conclave_audit_bundle: 1, checkpoint, since_ms, until_ms, scope: { actions, outcome } };
   }
 
-  async *#search(selection: Selection) {
+  async *#search(selection: Selection, newest_first: boolean) {
     let cursor: string | undefined;
     do {
-      const page: SearchPage = await this.#post("audit/search", { selection, limit: PAGE_ENTRIES, cursor });
+      const page: SearchPage = await this.#post("audit/search", {
+        selection,
+        newest_first,
+        limit: PAGE_ENTRIES,
+        cursor,
+      });
       this.coverage = mergeCoverage(this.coverage, page.coverage);
       yield page.records;
       cursor = page.next ?? undefined;
