@@ -5,8 +5,8 @@
 //! ever creates a second one. If the stored keyring is lost, unsealed nodes restore it
 //! ([`super::unseal_loop`]).
 //!
-//! A node that was sealed manually stays sealed across reloads and writes of the keyring. If the keyring
-//! has slots, it also stays sealed across restarts.
+//! A node that was sealed manually stays sealed across reloads and writes of the keyring. Unless a key
+//! file alone wraps the keyring, it also stays sealed across restarts.
 
 use super::{
     attempt::{AttemptResult, NextAction},
@@ -238,7 +238,7 @@ impl Sealer {
 
     /// Tries to unseal, even if the node was sealed manually, and waits for the outcome.
     pub async fn retry_and_wait(&self, deadline: Instant) -> Result<(), SealedReason> {
-        self.reopen();
+        self.reopen().await;
         let _ = timeout_at(deadline, self.unseal()).await;
         // If the attempt failed, the background loop retries it.
         self.retry();
@@ -260,11 +260,9 @@ impl Sealer {
             (Err(_), Ok(KeyringSlot::Keyring(stored))) => stored.lock(),
             (Err(_), _) => None,
         };
-        if let (Some(KeyringLock::Slots(_)), Some(state)) = (&lock, &self.slot_state) {
-            state.marker.create();
-        }
+        let reason = self.record_closed(lock.as_ref());
         if self.keyring().is_ok() || !self.source.is_held_by_people() {
-            self.set_keys(Err(closed_reason(lock.as_ref())), None);
+            self.set_keys(Err(reason), None);
         }
         // Refresh the status, because the stored keyring may need different shares by now.
         self.retry.notify_one();
@@ -275,18 +273,34 @@ impl Sealer {
         self.is_closed.load(Ordering::Acquire)
     }
 
-    /// Allows a manually sealed node to unseal.
-    fn reopen(&self) {
-        if self.is_closed.swap(false, Ordering::AcqRel)
-            && let Some(state) = &self.slot_state
+    /// Makes a manual seal outlast a restart if `lock` calls for it, and returns the reason to report. It runs again after each
+    /// write of the keyring, which may have gained slots. The caller holds [`Self::attempt`].
+    pub(super) fn record_closed(&self, lock: Option<&KeyringLock>) -> SealedReason {
+        if let Some(state) = self
+            .slot_state
+            .as_ref()
+            .filter(|state| lock.is_some() && !state.marker.exists())
         {
+            state.marker.create();
+        }
+        closed_reason(lock)
+    }
+
+    /// Allows a manually sealed node to unseal.
+    async fn reopen(&self) {
+        if !self.is_closed() {
+            return;
+        }
+        let _one_at_a_time = self.attempt.lock().await;
+        self.is_closed.store(false, Ordering::Release);
+        if let Some(state) = &self.slot_state {
             state.marker.remove();
         }
     }
 
     /// Unseals with a key that was reconstructed from shares, even if the node was sealed manually.
     pub(super) async fn unseal_with_key(&self, key: &dyn SealProvider) {
-        self.reopen();
+        self.reopen().await;
         self.operator_waits.notify_waiters();
         self.attempt_unseal(Some(key)).await;
         // If the attempt failed, the background loop goes on with the other slots.
@@ -309,11 +323,8 @@ impl Sealer {
     pub(super) async fn attempt_unseal(&self, key: Option<&dyn SealProvider>) -> NextAction {
         let _one_at_a_time = self.attempt.lock().await;
         let is_closed = self.is_closed();
-        if is_closed && matches!(self.keyring(), Err(SealedReason::Closed)) {
-            return NextAction::Settled;
-        }
-        // A manually sealed node still runs the attempt, without a key, so that its status says which shares
-        // are needed.
+        // A manually sealed node still runs the attempt, without a key, so that its status says what unseals
+        // it.
         let key = key.filter(|_| !is_closed);
         let outcome = self.try_unseal(key).await;
         let AttemptResult {

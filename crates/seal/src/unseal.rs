@@ -95,7 +95,7 @@ impl Sealer {
         let found;
         let provider = match (key, &lock) {
             (Some(key), _) => key,
-            (None, _) if self.is_closed() => return Err(closed_reason(lock.as_ref()).into()),
+            (None, _) if self.is_closed() => return Err(self.record_closed(lock.as_ref()).into()),
             // Do not send a forgery to a KMS.
             (None, Some(KeyringLock::Slots(_)))
                 if held.is_some_and(|held| !stored.verify_writer(&held.keyring)) =>

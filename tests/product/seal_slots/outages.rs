@@ -78,3 +78,19 @@ async fn a_node_that_was_sealed_on_purpose_stays_sealed() {
     cluster.stop(0).await;
     cluster.restart(0).await;
 }
+
+#[tokio::test]
+async fn a_manual_seal_lasts_if_the_cluster_gains_slots_afterwards() {
+    let mut cluster = TestCluster::builder().nodes(2).start().await;
+    ScriptKey::install(&mut cluster, "kms", 10_000).await;
+    cluster
+        .client_of(1)
+        .seal_node()
+        .await
+        .expect("the node is sealed");
+    cluster.succeed(&["seal", "add", "kms"]);
+    wait_until_sealed(&cluster, 1, "a restart does not unseal it").await;
+    cluster.kill(1).await;
+    cluster.spawn(1);
+    wait_until_sealed(&cluster, 1, "a restart does not unseal it").await;
+}

@@ -110,7 +110,16 @@ impl ConfiguredSeal {
         };
         let reason = match failure.reasons.is_empty() {
             true => "no --unseal-keys were given".to_owned(),
-            false => format!("no slot opens ({})", failure.reasons),
+            false if locked.accepts_shares() => {
+                format!(
+                    "no automatic slot opens ({}), and no --unseal-keys were given",
+                    failure.reasons
+                )
+            }
+            false => format!(
+                "no slot opens ({}), and there are no recovery keys",
+                failure.reasons
+            ),
         };
         Ok(match failure.is_any_configured || locked.accepts_shares() {
             true => KeyringAccess::Unavailable(reason),

@@ -200,8 +200,20 @@ impl Remove {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
         let name = &self.name;
         let node = first_unsealed_node(&self.connection).await?;
+        let seal = node.seal_slots().await?;
+        let remaining: Vec<_> = seal.slots.iter().filter(|slot| slot.name != *name).collect();
+        let consequence = match remaining.as_slice() {
+            _ if remaining.len() == seal.slots.len() => "",
+            [only] if only.kind == SHARES_SLOT => {
+                " Key holders must then unseal each node after every start."
+            }
+            [only] if only.kind != "file" => {
+                " One slot remains: if its key is lost, so are the cluster and its new backups."
+            }
+            _ => "",
+        };
         self.confirmation.require(&format!(
-            "Remove the seal slot {name}? Its key will no longer unseal a node or open new backups."
+            "Remove the seal slot {name}? Its key will no longer unseal a node or open new backups.{consequence}"
         ))?;
         let remove = async |keys: Vec<String>| {
             let mut request = RemoveSlot::default();
@@ -213,6 +225,9 @@ impl Remove {
             &format!("remove {name}"),
             format,
         )?;
+        if matches!(remaining.as_slice(), [only] if only.kind == SHARES_SLOT) {
+            format.print_stderr("Warning: the nodes no longer unseal automatically.");
+        }
         format.print_stderr(
             "Earlier backups still open only with the slots that they had, so take a new backup now. If the removed key may have \
              leaked, also run `conclave seal rotate --after-leak`.",

@@ -1,6 +1,6 @@
 //! Wraps and opens slots with the keys in this node's configuration.
 
-use super::{CheckOutcome, SLOTS_MAX, Slot, SlotCheck, SlotList};
+use super::{CheckOutcome, SLOTS_MAX, Slot, SlotCheck, SlotList, list::WRAPPED_BYTES_MAX};
 use crate::{
     ConfiguredSlot, Key, Keyring, ProviderError, SealError, SealProvider, SealSource, SlotKind,
     cipher::KeyringId, stored_keyring::StoredKeyring,
@@ -10,7 +10,6 @@ use std::{future::Future, sync::Arc, time::Duration};
 
 /// The limit on one use of a slot's key. The providers' own timeouts are shorter, and say more.
 pub(super) const KEY_TIMEOUT: Duration = Duration::from_secs(12);
-const WRAPPED_BYTES_MAX: usize = 8 << 10;
 const ERROR_CHARACTERS_MAX: usize = 500;
 const WRONG_KEY: &str = "it returned a different key than the one that it wrapped";
 

@@ -16,6 +16,9 @@ use std::sync::Arc;
 /// The maximum number of slots.
 pub const SLOTS_MAX: usize = 8;
 
+/// The maximum size of a slot's wrapped key.
+pub const WRAPPED_BYTES_MAX: usize = 8 << 10;
+
 /// The beginning of the seal key ID of a keyring with slots. The slots' names follow, separated by `+`.
 pub const ID_PREFIX: &str = "slots:";
 
@@ -103,7 +106,10 @@ impl SlotList {
         seal_key_id.strip_prefix(ID_PREFIX)?;
         let stored: StoredSlots = codec::decode(wrapped_key).ok()?;
         let list = Self::new(stored.slots);
-        let is_wrapped = list.iter().all(|slot| !slot.wrapped.is_empty());
+        // The bytes go to a KMS or a program before anything has verified them.
+        let is_wrapped = list
+            .iter()
+            .all(|slot| (1..=WRAPPED_BYTES_MAX).contains(&slot.wrapped.len()));
         (is_wrapped && list.has_valid_names() && list.id() == seal_key_id).then_some(list)
     }
 
