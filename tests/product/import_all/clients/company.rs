@@ -23,7 +23,8 @@ pub struct Company {
     /// A Vault token with the policy that the manual gives for an import.
     pub import_token: String,
     pub gateway: Identity,
-    pub reviewer_jwt: String,
+    pub workload_ca: providers::Ca,
+    reviewer_jwt: String,
     provider: MockProviderServer,
     /// The variables of `company.txt`.
     variables: BTreeMap<String, String>,
@@ -45,6 +46,7 @@ pub const CALLERS: [&str; 12] = [
     "sso:eve",
 ];
 pub const CLIENT_SECRET: &str = "HIDDEN-client-secret";
+pub const GATEWAY_SERIAL: u64 = 4_711;
 const KV_MOUNTS: [&str; 6] = ["secret", "apps", "payments", "teams/people", "legacy", "empty"];
 const REVIEWER: &str = "system:serviceaccount:vault:reviewer";
 
@@ -55,15 +57,18 @@ impl Company {
         let vault = VaultServer::start(&cluster).await?;
         let (provider_ca, workload_ca) = (providers::ca("provider CA"), providers::ca("workload CA"));
         let (certificate, key) = providers::issue(&provider_ca, &providers::params("provider"));
+        let mut gateway = providers::params("gateway");
+        gateway.serial_number = Some(GATEWAY_SERIAL.into());
         let respond = |request: ProviderRequest| std::future::ready(provider_reply(&request));
         let mut company = Self {
             vault,
             conclave: Api::of_cluster(&cluster),
             import_token: String::new(),
-            gateway: providers::client_identity(&cluster, &workload_ca, &providers::params("gateway")),
+            gateway: providers::client_identity(&cluster, &workload_ca, &gateway),
             reviewer_jwt: String::new(),
             provider: MockProviderServer::start_with_certificate(&certificate, &key, respond).await,
             variables: BTreeMap::new(),
+            workload_ca,
             cluster,
         };
         company.reviewer_jwt = company.service_account_jwt("vault", "reviewer");
@@ -71,7 +76,7 @@ impl Company {
         let variables = [
             ("PROVIDER", company.provider.url.clone()),
             ("PROVIDER_CA", escaped(provider_ca.pem())),
-            ("WORKLOAD_CA", escaped(workload_ca.pem())),
+            ("WORKLOAD_CA", escaped(company.workload_ca.pem())),
             ("REVIEWER", company.reviewer_jwt.clone()),
         ];
         company.variables = variables.map(|(name, value)| (name.to_owned(), value)).into();

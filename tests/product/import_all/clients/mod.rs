@@ -10,8 +10,9 @@ mod server;
 
 use super::command::printed;
 use agents::Agents;
-use company::{CALLERS, CLIENT_SECRET, Company};
-use requests::assert_same_access;
+use company::{CALLERS, CLIENT_SECRET, Company, GATEWAY_SERIAL};
+use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams, date_time_ymd};
+use requests::{assert_no_wider_access, assert_same_access};
 use serde_json::{Value, json};
 use std::{env, fs, path::Path};
 use tokio::process::Command;
@@ -214,6 +215,95 @@ async fn a_list_that_only_conclave_would_allow_blocks_the_user_although_the_poli
     vault.write_policy("blog", &rules).await;
     import.report(&options, 0).await;
     assert_same_access(&company).await;
+}
+
+#[tokio::test]
+async fn no_restriction_is_lost_on_the_way() {
+    let Some(company) = Company::start().await else {
+        return;
+    };
+    let (vault, conclave) = (&company.vault.root, &company.conclave);
+    let by_directory = company.expand("apps/data/{{identity.entity.aliases.$LDAP.name}}/*");
+    vault
+        .write_policy("pipeline", &[("apps/data/*", "read"), (&by_directory, "deny")])
+        .await;
+
+    let method = vault
+        .write("identity/mfa/method/totp", json!({"issuer": "acme"}))
+        .await;
+    let enforcement =
+        json!({"mfa_method_ids": [method["data"]["method_id"]], "auth_method_types": ["userpass"]});
+    vault
+        .write("identity/mfa/login-enforcement/people", enforcement)
+        .await;
+
+    let revoked = RevokedCertParams {
+        serial_number: GATEWAY_SERIAL.into(),
+        revocation_time: date_time_ymd(2020, 1, 1),
+        reason_code: None,
+        invalidity_date: None,
+    };
+    let crl = CertificateRevocationListParams {
+        this_update: date_time_ymd(2020, 1, 1),
+        next_update: date_time_ymd(2090, 1, 1),
+        crl_number: 1_u64.into(),
+        issuing_distribution_point: None,
+        revoked_certs: vec![revoked],
+        key_identifier_method: KeyIdMethod::Sha256,
+    };
+    let crl = crl.signed_by(&company.workload_ca).and_then(|crl| crl.pem());
+    vault
+        .write("auth/cert/crls/workloads", json!({"crl": crl.expect("a CRL")}))
+        .await;
+    assert!(company.log_in(vault, "gateway").await.is_none());
+
+    let report = company
+        .import()
+        .report(&["--credentials", &company.credentials(&[])], 5)
+        .await;
+    report.assert_statuses(&[
+        ("sys/policies/acl/pipeline", "blocked"),
+        ("auth/ci/role/deploy", "blocked"),
+        ("auth/token/roles/release", "blocked"),
+        ("identity/mfa/login-enforcement/people", "unsupported"),
+        ("auth/userpass/users/ada", "blocked"),
+        ("auth/cert/certs/gateway", "created"),
+    ]);
+    assert_eq!(
+        report.entry("unsupported", "auth/ldap")["policies"],
+        json!(["directory-admin", "pipeline"])
+    );
+    assert_eq!(conclave.status("sys/policies/acl/pipeline").await, 404);
+    assert_eq!(
+        assert_no_wider_access(&company).await,
+        [
+            "shop/web",
+            "blog/web",
+            "billing/worker",
+            "batch",
+            "reports",
+            "sso:ada",
+            "sso:eve"
+        ]
+    );
+}
+
+#[tokio::test]
+async fn a_token_from_the_credentials_file_keeps_its_access() {
+    let Some(company) = Company::start().await else {
+        return;
+    };
+    let session = company
+        .session(&company.vault.root, "batch")
+        .await
+        .expect("a login");
+    let import = company.import();
+    let credentials = import.file(&json!({"auth/token": {"tokens": [session.token]}}).to_string());
+    let report = import.text(&["--credentials", &credentials], 0).await;
+    assert!(!report.contains(&session.token));
+    let session = company.conclave.with_token(&session.token);
+    assert_eq!(session.status("secret/data/roles/batch").await, 200);
+    assert_eq!(session.status("apps/data/billing/db").await, 403);
 }
 
 /// Runs one of the report's commands against Conclave, and returns its output.

@@ -33,7 +33,7 @@ impl Api {
     pub fn of_cluster(cluster: &TestCluster) -> Self {
         Self {
             url: cluster.api(0),
-            token: cluster.layout().root_token().expect("a root token"),
+            token: cluster.layout().root_token().expect("a root token").to_string(),
             http: cluster.http(None),
         }
     }
