@@ -18,6 +18,7 @@ mod chart;
 mod cli;
 mod cli_conventions;
 mod client_failover;
+mod console_browser;
 mod console_server;
 mod crud;
 mod daily_work;

@@ -9,6 +9,8 @@ import { storedSession, storeSession } from "./storage";
 
 /** How often an open tab checks that its session is still valid. The check is not audited, and does not renew it. */
 const CHECK_INTERVAL_MS = 30_000;
+/** How often the console tries to open while the node is down or has no quorum. */
+const RETRY_DELAY_MS = 5000;
 
 export interface NodeDescription {
   node_name: string;
@@ -61,6 +63,7 @@ let refreshCount = 0;
 let isLoggingOut = false;
 /** From when user input renews the session, in this browser's clock. */
 let renewAtMs = Number.POSITIVE_INFINITY;
+let lastRenewalMs = 0;
 
 /** The logged-in user and the node. Only for components within the shell. */
 export function useSession(): Session {
@@ -79,6 +82,7 @@ export async function refreshLogin(): Promise<void> {
   if (count !== refreshCount) return;
   if (state.kind === "active") lastSession = state;
   loginState.set(state);
+  if (state.kind === "failed") setTimeout(() => count === refreshCount && refreshLogin(), RETRY_DELAY_MS);
 }
 
 async function findState(hasEnded: boolean): Promise<LoginState> {
@@ -142,8 +146,6 @@ export function watchSession(): void {
 export async function checkSession(): Promise<void> {
   scheduleRenewal(await native<SessionDescription>("session"));
 }
-
-let lastRenewalMs = 0;
 
 /** A renewal is audited, so it is due only after a sixth of the idle timeout. */
 function scheduleRenewal({ now_ms, expires_ms, idle_timeout_ms }: SessionDescription): void {

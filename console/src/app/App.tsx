@@ -6,6 +6,7 @@ import { loginState, refreshLogin } from "../api/session";
 import {
   Button,
   Card,
+  Cli,
   ConfirmationHost,
   cancelConfirmation,
   EmptyState,
@@ -52,7 +53,7 @@ function Screen() {
   if (state.kind === "failed") {
     return (
       <Gate title="Cannot open the console" node={state.node} isWide>
-        <Card flush>
+        <Card flush footer={<Cli command="conclave status" />}>
           <ErrorState error={state.error} onRetry={refreshLogin} />
         </Card>
       </Gate>

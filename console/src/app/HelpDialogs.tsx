@@ -15,6 +15,7 @@ export function ShortcutsDialog({ sections, onClose }: { sections: readonly Sect
     ["Create a secret", "N"],
     ["Reveal or hide a value", "V"],
     ["Edit a secret", "E"],
+    ["Start or stop the live tail", "L"],
     ...sections.map(({ label, key }) => [`Go to ${label}`, "G", key.toUpperCase()]),
     ["Show this list", "?"],
   ];

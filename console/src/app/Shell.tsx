@@ -63,10 +63,10 @@ export function Shell({ children }: { children: ComponentChildren }) {
           </span>
           {node.dev && <Badge tone="warning">Dev</Badge>}
         </a>
-        <button type="button" class="palette-button" aria-label="Search" onClick={() => setOverlay("palette")}>
+        <button type="button" class="palette-button" onClick={() => setOverlay("palette")}>
           <Icon icon={Search} size={14} />
-          <span class="grow from-900">Search</span>
-          <span class="from-900">
+          <span class="grow palette-label">Search</span>
+          <span class="from-900" aria-hidden="true">
             <Kbd>{PALETTE_KEY}</Kbd>
           </span>
         </button>
@@ -79,9 +79,7 @@ export function Shell({ children }: { children: ComponentChildren }) {
           ))}
         </nav>
         <Menu label={`Account: ${name}`} class="account" items={accountItems}>
-          <span class="avatar" aria-hidden="true">
-            {[...name][0]?.toUpperCase()}
-          </span>
+          <span class="avatar" data-initial={[...name][0]?.toUpperCase()} />
           <span class="grow medium truncate from-900">
             <SafeText text={name} />
           </span>

@@ -49,7 +49,11 @@ export function Button({ variant = "secondary", icon, label, href, isBusy, child
       autofocus={props.autofocus}
       aria-busy={isBusy}
       aria-pressed={props.pressed}
-      onClick={isBusy ? (event) => event.preventDefault() : props.onClick}
+      onClick={(event) => {
+        // A double click on a form with several steps would skip the review.
+        if (isBusy || (props.type === "submit" && event.detail > 1)) event.preventDefault();
+        else props.onClick?.(event);
+      }}
     >
       {content}
     </button>

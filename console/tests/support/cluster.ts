@@ -35,6 +35,7 @@ interface ClusterInfo {
   client_key: string;
   root_token: string;
   unseal_keys?: string[];
+  scaleway: { secret_key: string; project_id: string };
   console_link: string;
 }
 
@@ -44,6 +45,8 @@ interface CallOptions {
   token?: string;
   /** A node's index. By default the request goes through the balancer. */
   node?: number;
+  /** Replaces the token. */
+  headers?: Record<string, string>;
 }
 
 export class Cluster {
@@ -80,7 +83,7 @@ export class Cluster {
   async send(path: string, body?: unknown, options: CallOptions = {}): Promise<{ status: number; body: Json }> {
     const origin = options.node === undefined ? this.url : this.#node(options.node).api;
     const method = options.method ?? (body === undefined ? "GET" : "POST");
-    const headers = { "X-Vault-Token": options.token ?? this.info.root_token };
+    const headers = options.headers ?? { "X-Vault-Token": options.token ?? this.info.root_token };
     const sent = request(origin + path, { method, headers, agent: this.#agent });
     const [response] = await once(sent.end(JSON.stringify(body)), "response");
     return { status: response.statusCode, body: JSON.parse((await text(response)) || "null") };

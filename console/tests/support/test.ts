@@ -122,3 +122,13 @@ export async function choose(page: Page, menu: string | RegExp, item: string): P
   await page.getByRole("button", { name: menu }).click();
   await page.getByRole("menu").getByText(item, { exact: true }).click();
 }
+
+/** Goes to a page of the console as a link does, without loading the document again. */
+export async function visit(page: Page, path: string): Promise<void> {
+  await page.evaluate(async (url) => {
+    history.pushState(null, "", url);
+    dispatchEvent(new PopStateEvent("popstate"));
+    await new Promise(requestAnimationFrame);
+  }, `/ui${path}`);
+  await settle(page);
+}

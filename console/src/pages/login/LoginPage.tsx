@@ -41,7 +41,7 @@ export function LoginPage({ node, hasEnded }: { node: NodeDescription; hasEnded:
       <LoginForm listed={listed.data} hasEnded={hasEnded} />
       {node.dev && (
         <p class="muted small login-note">
-          This is a development cluster. <code>conclave dev link</code> prints a link that logs you in.
+          On this development cluster, <code class="nowrap">conclave dev link</code> prints a link that logs you in.
         </p>
       )}
     </Gate>
@@ -120,7 +120,8 @@ function LoginForm({ listed, hasEnded }: { listed: ListedMethods; hasEnded: bool
         )}
         {method === "token" && (
           <Field label="Token" hint="It is exchanged for a session, and not stored in this browser.">
-            <Input value={credential} onValue={setCredential} type="password" required />
+            {/* With any other value, browsers offer to save it as a password. */}
+            <Input value={credential} onValue={setCredential} type="password" autocomplete="one-time-code" required />
           </Field>
         )}
         {method !== "token" && (

@@ -126,8 +126,9 @@ function Name({ tree, row }: { tree: Tree; row: TreeRow }) {
 }
 
 function Description({ row }: { row: TreeRow }) {
-  const isMount = row.kind === "directory" && !row.directory.name;
-  const text = row.kind === "secret" ? row.secret.description : isMount ? row.directory.mount.description : "";
+  const mount = row.kind === "directory" && !row.directory.name ? row.directory.mount : undefined;
+  const text =
+    row.kind === "secret" ? row.secret.description : mount?.is_default ? "The default mount" : mount?.description;
   return (
     <span class="row muted">
       {text && (

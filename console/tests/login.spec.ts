@@ -1,0 +1,134 @@
+// Logging in, staying logged in, and the ways in which a session ends.
+
+import { spawn } from "node:child_process";
+import { join } from "node:path";
+import type { Page } from "@playwright/test";
+import { firstLine, REPOSITORY } from "./support/cluster";
+import { choose, expect, expectAccessible, logIn, settle, test } from "./support/test";
+
+const account = (page: Page, name: string) => page.getByRole("button", { name: `Account: ${name}` });
+const loginHeading = (page: Page) => page.getByRole("heading", { name: "Log in to Conclave" });
+
+test("single sign-on returns to the page that was asked for", async ({ page, cluster }) => {
+  const callback = `${cluster.url}/ui/vault/auth/oidc/oidc/callback`;
+  const provider = spawn("node", [join(REPOSITORY, "tests/interop/oidc-provider/provider.mjs"), callback]);
+  try {
+    const client = { oidc_client_id: "conclave", oidc_client_secret: "client-secret", default_role: "people" };
+    await cluster.vault("sys/auth/oidc", { type: "oidc" });
+    await cluster.vault("auth/oidc/config", { ...client, oidc_discovery_url: await firstLine(provider) });
+    const role = { user_claim: "sub", allowed_redirect_uris: callback, token_policies: "developer" };
+    await cluster.vault("auth/oidc/role/people", role);
+
+    const wanted = `${cluster.url}/ui/secrets/secret/dev/mail/smtp`;
+    await page.goto(wanted);
+    await page.getByRole("radio", { name: "SSO" }).check();
+    await page.getByRole("button", { name: "Continue with SSO" }).click();
+    await page.getByRole("link", { name: "Cancel" }).click();
+    await expect(page.getByRole("alert")).toContainText("The identity provider refused the login");
+
+    await page.getByRole("button", { name: "Continue with SSO" }).click();
+    await page.locator("[name=login]").fill("margaret");
+    await page.locator("[name=password]").fill("any");
+    await page.getByRole("button", { name: "Sign-in" }).click();
+    await page.getByRole("button", { name: "Continue" }).click();
+    await expect(account(page, "margaret")).toBeVisible();
+    await expect(page).toHaveURL(wanted);
+    expect(await page.evaluate(() => sessionStorage.length)).toBe(0);
+  } finally {
+    provider.kill();
+  }
+});
+
+test("a callback that this tab did not start logs nobody in", async ({ page, cluster }) => {
+  await page.goto(`${cluster.url}/ui/vault/auth/oidc/oidc/callback?state=a&code=b`);
+  await expect(page.getByRole("alert")).toContainText("not started in this tab");
+  expect(page.url()).not.toContain("code");
+});
+
+test("a wrong password is reported", async ({ page, cluster }) => {
+  await page.goto(`${cluster.url}/ui/`);
+  await page.getByLabel("Username").fill("nobody");
+  await page.getByRole("textbox", { name: "Password" }).fill("wrong");
+  await page.keyboard.press("Enter");
+  await expect(page.getByRole("alert")).toContainText("Invalid username or password");
+  await expectAccessible(page);
+});
+
+test("a login holds across reloads, tabs and nodes, and so does a logout", async ({ page, context, cluster }) => {
+  await logIn(page, cluster, "ada");
+  cluster.routeTo(1);
+  await page.reload();
+  await expect(account(page, "ada")).toBeVisible();
+
+  // A link on another site arrives without the cookie, which is `SameSite=Strict`.
+  const other = await context.newPage();
+  await context.route("http://localhost/wiki", (route) =>
+    route.fulfill({ contentType: "text/html", body: `<a href="${cluster.url}/ui/secrets/payments/">link</a>` }),
+  );
+  await other.goto("http://localhost/wiki");
+  await other.getByRole("link").click();
+  await expect(account(other, "ada")).toBeVisible();
+
+  const secret = await page.evaluate(() => JSON.parse(localStorage["conclave.session"]).secret);
+  const cookie = (await context.cookies(cluster.url)).map(({ name, value }) => `${name}=${value}`).join("; ");
+  const headers = { Host: new URL(cluster.url).host, Cookie: cookie, "X-Conclave-Session": secret };
+  const whoami = (node: number) => cluster.send("/conclave/v1/whoami", undefined, { headers, node });
+  const { accessor } = (await whoami(2)).body.token;
+
+  await choose(page, /^Account/, "Log out");
+  await expect(loginHeading(page)).toBeVisible();
+  await expect(loginHeading(other)).toBeVisible();
+  for (const node of [0, 1, 2]) expect((await whoami(node)).status).toBe(401);
+  expect((await cluster.send("/v1/auth/token/lookup-accessor", { accessor })).status).toBeGreaterThanOrEqual(400);
+});
+
+test("a logout leaves a pasted token valid", async ({ page, cluster }) => {
+  const { token } = await cluster.createToken();
+  await logIn(page, cluster, { token });
+  await choose(page, /^Account/, "Log out");
+  await expect(loginHeading(page)).toBeVisible();
+  await cluster.native("whoami", undefined, { token });
+});
+
+test("revoking the token ends the session, and removes a revealed value", async ({ page, cluster }) => {
+  await cluster.put("login/revoked", "plain to see");
+  const { token, accessor } = await cluster.createToken();
+  await page.clock.install();
+  await logIn(page, cluster, { token }, "/secrets/secret/login/revoked");
+  await page.getByRole("button", { name: "Reveal" }).click();
+  await expect(page.getByText("plain to see")).toBeVisible();
+
+  await cluster.vault("auth/token/revoke-accessor", { accessor }, { node: 2 });
+  await page.clock.fastForward("00:31");
+  await expect(page.getByText("Your session has ended")).toBeVisible();
+  await expect(page.getByText("plain to see")).toHaveCount(0);
+  expect(await page.evaluate(() => localStorage["conclave.session"])).toBeUndefined();
+});
+
+test("input keeps a session alive, and without it the session ends", async ({ page, startCluster }) => {
+  const cluster = await startCluster({ nodes: 1, settings: { "console.idle_timeout_ms": 4000 } });
+  await logIn(page, cluster, "root");
+  const startMs = Date.now();
+  await expect(async () => {
+    await page.keyboard.press("Shift");
+    expect(Date.now() - startMs).toBeGreaterThan(5000);
+  }).toPass({ intervals: [200] });
+  await page.reload();
+  await expect(page.getByText("No secrets here")).toBeVisible();
+
+  await expect(async () => {
+    await page.evaluate(() => dispatchEvent(new Event("focus")));
+    await expect(page.getByText("Your session has ended")).toBeVisible({ timeout: 500 });
+  }).toPass();
+});
+
+test("the development link works once", async ({ page, cluster }) => {
+  await page.goto(cluster.info.console_link);
+  await expect(page.getByRole("heading", { name: "Secrets" })).toBeVisible();
+  expect(page.url()).not.toContain("#");
+  await settle(page);
+  await choose(page, /^Account/, "Log out");
+  await expect(loginHeading(page)).toBeVisible();
+  await page.goto(cluster.info.console_link);
+  await expect(page.getByRole("alert")).toContainText("This link has been used");
+});

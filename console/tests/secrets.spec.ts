@@ -1,0 +1,323 @@
+// The Secrets page: finding, reading, editing and deleting.
+
+import { readFileSync } from "node:fs";
+import type { Page } from "@playwright/test";
+import type { Cluster } from "./support/cluster";
+import { choose, confirmDialog, expect, expectAccessible, logIn, settle, test } from "./support/test";
+
+const button = (page: Page, name: string) => page.getByRole("button", { name, exact: true });
+const versionRow = (page: Page, version: number) => page.getByRole("row").filter({ has: button(page, `v${version}`) });
+const clipboard = (page: Page) => page.evaluate(() => navigator.clipboard.readText());
+const shownCommand = (page: Page) => page.getByRole("dialog").last().locator(".cli code").innerText();
+
+async function readCount(cluster: Cluster, secret: string): Promise<number> {
+  const entries = await cluster.audit({ secret, actions: ["get"], outcome: "done" });
+  return entries.length;
+}
+
+async function save(page: Page): Promise<void> {
+  await button(page, "Review changes").click();
+  await confirmDialog(page, "Save");
+}
+
+test("the search and the tree reach all mounts, by keyboard", async ({ page, cluster }) => {
+  await logIn(page, cluster, "ada");
+  await settle(page);
+  await page.keyboard.press("/");
+  await page.keyboard.type("prod gatewy");
+  await expect(page.getByRole("table", { name: "Matches" }).getByRole("link")).toHaveCount(2);
+  await expect(page).toHaveURL(/q=prod\+gatewy/);
+  await expectAccessible(page);
+  await page.getByRole("link", { name: /eu\/shop/ }).click();
+  await expect(page).toHaveURL(/\/ui\/secrets\/eu\/shop\/prod\/gateway$/);
+  await expect(page.locator(".cli")).toHaveText("conclave get --namespace eu --mount shop prod/gateway");
+  await page.goBack();
+  await expect(page.getByRole("searchbox")).toHaveValue("prod gatewy");
+  await page.getByRole("searchbox").fill("no such thing at all");
+  await expect(page.getByText("No secret matches")).toBeVisible();
+
+  await page.getByRole("searchbox").clear();
+  await button(page, "legacy").press("ArrowRight");
+  await expect(page.getByRole("link", { name: "ftp" })).toBeVisible();
+  for (const key of ["ArrowDown", "ArrowDown", "Enter"]) await page.keyboard.press(key);
+  await expect(button(page, "Reveal")).toBeVisible();
+  await page.keyboard.press("v");
+  await expect(page.getByText("ftp.warehouse.example")).toBeVisible();
+
+  await page.keyboard.press("Control+k");
+  await page.keyboard.type("dns token");
+  await expect(page.getByRole("option").first()).toContainText("platform/dns/api-token");
+  await expectAccessible(page);
+  await page.keyboard.press("Enter");
+  await expect(page.getByRole("heading", { name: "api-token" })).toBeVisible();
+  for (const key of ["g", "c"]) await page.keyboard.press(key);
+  await expect(page).toHaveURL(/\/ui\/cluster/);
+});
+
+test("a long directory loads as it is scrolled", async ({ page, startCluster }) => {
+  const cluster = await startCluster({ nodes: 1 });
+  await cluster.shell("seq -f 'V%04g=x' 600 | conclave import env - --prefix long/");
+  await logIn(page, cluster, "root", "/secrets/secret/long/");
+  await expect(async () => {
+    await page.evaluate(() => scrollBy(0, 100_000));
+    await expect(page.getByRole("link", { name: "V0600" })).toBeInViewport({ timeout: 500 });
+  }).toPass();
+  expect(await page.getByRole("row").count()).toBeLessThan(100);
+});
+
+test("a value stays masked, and each reveal or copy is one read", async ({ page, cluster }) => {
+  await cluster.put("read/db", '{"user":"web","password":"hunter2"}');
+  await logIn(page, cluster, "ada", "/secrets/secret/read/db");
+  await expect(versionRow(page, 1)).toContainText("Active");
+  expect(await readCount(cluster, "read/db")).toBe(0);
+
+  await button(page, "Copy").click();
+  await expect.poll(() => clipboard(page)).toBe('{"user":"web","password":"hunter2"}');
+  expect(await page.content()).not.toContain("hunter2");
+  expect(await readCount(cluster, "read/db")).toBe(1);
+
+  await button(page, "Reveal").click();
+  await button(page, "Copy password").click();
+  await expect.poll(() => clipboard(page)).toBe("hunter2");
+  await expectAccessible(page);
+  await button(page, "Hide").click();
+  await expect(page.getByText("hunter2")).toHaveCount(0);
+  expect(await readCount(cluster, "read/db")).toBe(2);
+});
+
+test("a limited version is read only after a warning", async ({ page, cluster }) => {
+  const { secret_key, project_id } = cluster.info.scaleway;
+  const scaleway = (path: string, body: object) =>
+    cluster.send(`/secret-manager/v1beta1/regions/fr-par/${path}`, body, { headers: { "X-Auth-Token": secret_key } });
+  const ephemeral_policy = { expires_once_accessed: true, action: "disable" };
+  const { body } = await scaleway("secrets", { project_id, name: "read-once", ephemeral_policy });
+  await scaleway(`secrets/${body.id}/versions`, { data: btoa("only once") });
+
+  await logIn(page, cluster, "ada", "/secrets/secret/read-once");
+  for (const action of ["Copy", "Edit", "Reveal"]) {
+    await button(page, action).click();
+    await expect(page.getByRole("dialog")).toContainText("This is the last read of version 1");
+    await confirmDialog(page, "Cancel");
+  }
+  expect(await readCount(cluster, "read-once")).toBe(0);
+  await button(page, "Reveal").click();
+  await confirmDialog(page, "Use the last read");
+  await expect(versionRow(page, 1)).not.toContainText("Active");
+  await expect(page.getByText("only once")).toBeVisible();
+});
+
+test("a secret is created and edited as fields, text and a file", async ({ page, cluster }) => {
+  await logIn(page, cluster, "ada");
+  await button(page, "New secret").click();
+  await page.getByLabel("Name", { exact: true }).fill("edit/db");
+  await page.getByLabel("Name of field 1").fill("id");
+  await page.getByLabel("Value of field 1").fill("12345678901234567890123");
+  await button(page, "Store field 1 as JSON instead of a string").click();
+  await button(page, "Add a field").click();
+  await page.getByLabel("Name of field 2").fill("password");
+  await page.getByLabel("Value of field 2").fill("first");
+  await expectAccessible(page);
+  await save(page);
+  await expect(versionRow(page, 1)).toContainText("user:ada");
+
+  await button(page, "Edit").click();
+  await button(page, "Generate a random value for field 2").click();
+  await button(page, "Review changes").click();
+  await expect(page.locator(".diff .removed")).toHaveText(/password\s*first/);
+  await expect(page.locator(".diff .added")).toHaveText(/password\s*\w{32}$/);
+  expect(await shownCommand(page)).toBe("conclave put edit/db --activate --cas 1");
+  await expectAccessible(page);
+  await confirmDialog(page, "Save");
+  expect(String(await cluster.get("edit/db"))).toMatch(/^\{"id":12345678901234567890123,"password":"\w{32}"\}$/);
+
+  await expect(versionRow(page, 2)).toContainText("Active");
+  await button(page, "Edit").click();
+  await page.getByRole("radio", { name: "Text" }).check();
+  await page.getByRole("textbox", { name: "Value" }).fill("two\nlines\n");
+  await page.keyboard.press("Escape");
+  await confirmDialog(page, "Cancel");
+  await button(page, "Review changes").click();
+  await page.getByLabel("Activate immediately").uncheck();
+  await confirmDialog(page, "Save");
+  await expect(versionRow(page, 3)).toContainText("Staged");
+  await button(page, "Activate").click();
+  await confirmDialog(page, "Activate");
+  expect(String(await cluster.get("edit/db"))).toBe("two\nlines\n");
+
+  const buffer = Buffer.from([0, 255, 13, 10, 128]);
+  await expect(versionRow(page, 3)).toContainText("Active");
+  await choose(page, "More actions", "Replace without reading");
+  await page.getByRole("radio", { name: "File" }).check();
+  await page.locator("input[type=file]").setInputFiles({ name: "key.der", mimeType: "application/x", buffer });
+  await save(page);
+  await expect(versionRow(page, 4)).toContainText("Active");
+  await button(page, "Reveal").click();
+  const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Download").click()]);
+  expect(readFileSync(await download.path())).toEqual(buffer);
+});
+
+test("a conflicting edit overwrites nothing", async ({ page, cluster }) => {
+  await cluster.put("conflict/db", '{"user":"a","password":"a"}');
+  await logIn(page, cluster, "ada", "/secrets/secret/conflict/db");
+  await button(page, "Edit").click();
+  await page.getByLabel("Value of field 2").fill("mine");
+  await cluster.put("conflict/db", '{"user":"theirs","password":"a"}');
+  await button(page, "Review changes").click();
+  await button(page, "Save").click();
+  await expect(page.getByRole("alert")).toContainText("Somebody else changed this secret");
+  expect(String(await cluster.get("conflict/db"))).toBe('{"user":"theirs","password":"a"}');
+
+  await button(page, "Load their version").click();
+  await expect(page.getByText("This compares with version 2 now")).toBeVisible();
+  await confirmDialog(page, "Save");
+  expect(String(await cluster.get("conflict/db"))).toBe('{"user":"theirs","password":"mine"}');
+
+  await page.getByRole("link", { name: "conflict" }).click();
+  await button(page, "New secret").click();
+  await page.getByLabel("Name", { exact: true }).fill("conflict/db");
+  await page.getByLabel("Value of field 1").fill("again");
+  await button(page, "Review changes").click();
+  await button(page, "Save").click();
+  await expect(page.getByRole("alert")).toContainText("already exists");
+});
+
+test("versions are compared, rolled back, deleted, undeleted and destroyed", async ({ page, cluster }) => {
+  for (const value of ["one", "two", "three"]) await cluster.put("versions/key", value);
+  await logIn(page, cluster, "ada", "/secrets/secret/versions/key");
+  await choose(page, "Actions for version 1", "Compare with version 3");
+  await expect(page.locator(".diff li")).toHaveText([/one/, /three/]);
+  await confirmDialog(page, "Close");
+
+  await choose(page, "More actions", "Roll back to version 2");
+  await confirmDialog(page, "Roll back");
+  await expect(versionRow(page, 2)).toContainText("Active");
+  expect(String(await cluster.get("versions/key"))).toBe("two");
+
+  await choose(page, "More actions", "Delete version 2");
+  await expectAccessible(page);
+  await confirmDialog(page, "Delete");
+  await expect(versionRow(page, 2)).toContainText("Deleted");
+  await button(page, "Undelete").click();
+  await confirmDialog(page, "Undelete");
+  await expect(versionRow(page, 2)).toContainText("Active");
+
+  await choose(page, "Actions for version 1", "Destroy version 1");
+  await confirmDialog(page, "Destroy");
+  const read = await cluster.send("/conclave/v1/store/get", { secrets: [{ name: "versions/key", version: 1 }] });
+  expect(read.status).toBe(404);
+
+  await choose(page, "More actions", "Destroy the secret");
+  await expect(button(page, "Destroy")).toBeDisabled();
+  await page.getByLabel("Type key to confirm").fill("key");
+  await confirmDialog(page, "Destroy");
+  await expect(page.getByText("No secrets here")).toBeVisible();
+  await page.goto(`${cluster.url}/ui/secrets/secret/versions/key`);
+  await expect(page.getByText("There is no such secret")).toBeVisible();
+});
+
+test("metadata is edited, and the shown command does the same", async ({ page, cluster }) => {
+  for (const name of ["meta/page", "meta/cli"]) await cluster.put(name, "x");
+  await logIn(page, cluster, "ada", "/secrets/secret/meta/page");
+  await button(page, "Edit the metadata").click();
+  await page.getByLabel("Description").fill("The team's $KEY");
+  await page.getByLabel("Tags").fill("prod, eu");
+  await button(page, "Add an entry").click();
+  await page.getByLabel("Key 1").fill("owner");
+  await page.getByLabel("Value 1").fill("web team");
+  await page.getByLabel("Versions to retain").fill("5");
+  await page.getByLabel("TTL of new versions").fill("soon");
+  await expect(button(page, "Save")).toBeDisabled();
+  await expectAccessible(page);
+  await page.getByLabel("TTL of new versions").fill("1d 12h");
+  await page.getByLabel("Protect from deletion").check();
+  await cluster.shell((await shownCommand(page)).replace("meta/page", "meta/cli"));
+  await confirmDialog(page, "Save");
+  await expect(page.getByText("Protected", { exact: true })).toBeVisible();
+  for (const secret of ["meta/page", "meta/cli"]) {
+    expect(await cluster.native("store/info", { secret })).toMatchObject({
+      description: "The team's $KEY",
+      tags: ["prod", "eu"],
+      custom: { owner: "web team" },
+      max_versions: 5,
+      version_ttl_ms: 36 * 3_600_000,
+      is_protected: true,
+    });
+  }
+
+  await button(page, "Edit the metadata").click();
+  await page.getByLabel("Description").fill("Mine");
+  await cluster.native("store/metadata", { secret: "meta/page", edit: { description: "Theirs" } });
+  await button(page, "Save").click();
+  await expect(page.getByRole("alert")).toContainText("Somebody else changed the metadata");
+});
+
+test("a .env file is previewed and imported without reading a value", async ({ page, cluster }) => {
+  await cluster.put("env/SAME", "1");
+  await cluster.put("env/CHANGED", "old");
+  await logIn(page, cluster, "ada", "/secrets/secret/env/");
+  await button(page, "Import .env").click();
+  async function preview(text: string) {
+    await page
+      .locator("input[type=file]")
+      .setInputFiles({ name: ".env", mimeType: "text/plain", buffer: Buffer.from(text) });
+    await button(page, "Preview").click();
+  }
+  await preview("A=1\nB='open");
+  await expect(page.getByRole("alert")).toContainText("line 2");
+  await preview('SAME=1\nexport CHANGED="a\\nb"\nNEW=$HOME # comment\nSKIPPED=x\n');
+  await page.getByRole("checkbox", { name: "SKIPPED" }).uncheck();
+  await expectAccessible(page);
+  await button(page, "Import 3 variables").click();
+  await expect(page.getByRole("dialog").locator(".badge")).toHaveText(["Unchanged", "Changed", "Created"]);
+  await confirmDialog(page, "Done");
+  await expect(page.getByRole("table").getByRole("link")).toHaveText(["CHANGED", "NEW", "SAME"]);
+  expect(await readCount(cluster, "env/*")).toBe(0);
+  expect([String(await cluster.get("env/CHANGED")), String(await cluster.get("env/NEW"))]).toEqual(["a\nb", "$HOME"]);
+});
+
+test("a user with few permissions sees only what they may use", async ({ page, cluster }) => {
+  const since_ms = Date.now();
+  await logIn(page, cluster, "linus");
+  await expect(page.getByRole("navigation", { name: "Main" }).getByRole("link")).toHaveText(["Secrets", "Access"]);
+  await expect(page.locator(".row-target")).toHaveText(["secret", "dev", "staging"]);
+  await page.getByRole("searchbox").fill("checkout database");
+  await expect(page.locator(".row-target")).toHaveText([/dev/, /staging/]);
+
+  await page.getByRole("link", { name: /staging/ }).click();
+  await expect(button(page, "Reveal")).toBeVisible();
+  await expect(page.getByRole("button", { name: /^(Edit|Actions for version 2)/ })).toHaveCount(0);
+  await expect(page.getByRole("link", { name: "Consumers" })).toHaveCount(0);
+  await button(page, "More actions").click();
+  await expect(page.getByRole("menuitem")).toHaveText(["Copy the path"]);
+
+  await page.goto(`${cluster.url}/ui/secrets/secret/dev/mail/smtp`);
+  await expect(button(page, "Edit")).toBeVisible();
+  await page.goto(`${cluster.url}/ui/secrets/secret/prod/checkout/database`);
+  await expect(page.getByText("You do not have access")).toBeVisible();
+  await expectAccessible(page);
+  await page.goto(`${cluster.url}/ui/secrets/payments/prod/gateway`);
+  await expect(page.getByText("There is no such mount")).toBeVisible();
+  expect(await cluster.audit({ identity: "user:linus", outcome: "denied", since_ms })).toEqual([]);
+});
+
+test("a user who may only read a value is told that the read may be limited", async ({ page, cluster }) => {
+  const reader = await cluster.createToken('path "secret/data/prod/mail/smtp" { capabilities = ["read"] }');
+  await logIn(page, cluster, reader, "/secrets/secret/prod/mail/smtp");
+  await button(page, "Reveal").click();
+  await confirmDialog(page, "Read");
+  await expect(page.getByText("no-reply")).toBeVisible();
+});
+
+test("a page recovers when its node does", async ({ page, startCluster }) => {
+  const cluster = await startCluster({ nodes: 1 });
+  await cluster.put("outage", "x");
+  await logIn(page, cluster, "root");
+  await page.getByRole("link", { name: "outage" }).waitFor();
+  await cluster.kill(0);
+  await page.getByRole("link", { name: "outage" }).click();
+  await expect(page.getByRole("alert")).toContainText("The cluster is not available");
+  await expectAccessible(page);
+  await cluster.restart(0);
+  await button(page, "Try again").click();
+  await expect(button(page, "Reveal")).toBeVisible();
+});
