@@ -184,7 +184,7 @@ test("an operator reads the grants, and is told that approving needs more than a
   await logIn(page, cluster, "ada", "/access/grants");
   await expect(rows(page, "Grants").filter({ hasText: "operate" })).toContainText("uri:conclave-dev://client");
   await tabs(page).getByText("Devices").click();
-  await rows(page, "Devices").filter({ hasText: "build-3" }).getByRole("button", { name: "Approve" }).click();
+  await choose(page, "Actions for build-3", "Approve from the CLI");
   await expect(page.getByRole("dialog")).toContainText(/your token cannot do it.*conclave devices approve/);
 });
 

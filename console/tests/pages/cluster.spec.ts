@@ -43,12 +43,12 @@ test("a follower shows all nodes, and a killed one as a problem with its runbook
     );
     await expectAccessible(page);
     await page.keyboard.press("Escape");
+    // The page was updated, without one more audit entry.
+    expect(await cluster.audit({ identity: accessor })).toHaveLength(entryCount);
   } finally {
     await cluster.restart(victim);
   }
   await expect(nodeRow(page, victimName)).toContainText("Healthy");
-  // The page was updated several times, without one more audit entry.
-  expect(await cluster.audit({ identity: accessor })).toHaveLength(entryCount);
 });
 
 test("the page shows seal slots, backups and a standby, and says when its node is sealed", async ({
@@ -102,7 +102,7 @@ test("unseal keys unseal a node without a quorum, and never reach a second node"
   await expect(page.getByText(`1 of ${threshold} keys entered`)).toBeVisible();
   await expect(page.getByRole("textbox", { name: "Unseal key" })).toHaveValue("");
   await expectAccessible(page);
-  await page.getByRole("button", { name: "Discard my keys" }).click();
+  await page.getByRole("button", { name: "Discard keys from this address" }).click();
   for (const [index, key] of keys.slice(0, threshold).entries()) {
     await expect(page.getByText(`${index} of ${threshold} keys entered`)).toBeVisible();
     await settle(page);

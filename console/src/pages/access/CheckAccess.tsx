@@ -173,7 +173,14 @@ export function CheckAccess() {
               label={subject === "token" ? "Token" : "Accessor"}
               error={isMisplacedToken ? "This is a token. Choose By token instead." : undefined}
             >
-              <Input type={subject === "token" ? "password" : "text"} value={text} onValue={setText} mono required />
+              <Input
+                type={subject === "token" ? "password" : "text"}
+                autocomplete="one-time-code"
+                value={text}
+                onValue={setText}
+                mono
+                required
+              />
             </Field>
           )}
           <Field label="Path">

@@ -1,6 +1,6 @@
 // The enrolled devices. Those that wait for approval come first.
 
-import { Laptop, Pause, Trash2 } from "lucide";
+import { Laptop, Pause, SquareTerminal, Trash2 } from "lucide";
 import { useState } from "preact/hooks";
 import { native } from "../../api/client";
 import { useSession } from "../../api/session";
@@ -141,17 +141,20 @@ export function Devices() {
       align: "right",
       cell: (device) => (
         <span class="row">
-          {device.approval !== "given" && (
-            <Button
-              size="small"
-              onClick={() => (caller.is_administrator ? setApproval(device, true) : setUnapprovable(device))}
-            >
+          {device.approval !== "given" && caller.is_administrator && (
+            <Button size="small" onClick={() => setApproval(device, true)}>
               Approve
             </Button>
           )}
           <Menu
             label={`Actions for ${device.name}`}
             items={[
+              device.approval !== "given" &&
+                !caller.is_administrator && {
+                  label: "Approve from the CLI",
+                  icon: SquareTerminal,
+                  onSelect: () => setUnapprovable(device),
+                },
               ...auditItems(caller, `device:${device.id}`),
               device.approval === "given" && {
                 label: "Suspend",

@@ -42,6 +42,9 @@ path "secret/metadata/app/*" {
 }
 `;
 
+/** A name that starts with a hyphen would be taken for an option. */
+const operand = (name: string) => (name.startsWith("-") ? ["--", name] : name);
+
 /** An unsaved edit. */
 export interface Draft {
   name: string;
@@ -172,7 +175,7 @@ function Editing({
       message: "Every token, role and group that has this policy loses its permissions immediately.",
       confirmLabel: "Delete",
       isDangerous: true,
-      cli: vaultCommand("policy delete", name),
+      cli: vaultCommand("policy delete", operand(name)),
       action: () => vault(`sys/policies/acl/${encodePath(name)}`, { method: "DELETE", namespace }),
     });
     if (!isDeleted) return;
@@ -181,7 +184,7 @@ function Editing({
     onListChanged();
   }
   const hasConflict = draft !== undefined && draft.baseVersion !== stored.version;
-  const writeCommand = vaultCommand("policy write", current.name.trim() || "NAME", "policy.hcl");
+  const writeCommand = vaultCommand("policy write", operand(current.name.trim() || "NAME"), "policy.hcl");
   function stopReviewing() {
     setReviewing(false);
     save.clearError();
@@ -222,7 +225,7 @@ function Editing({
           )}
         </>
       }
-      footer={<Cli command={draft || isNew ? writeCommand : vaultCommand("policy read", name)} />}
+      footer={<Cli command={draft || isNew ? writeCommand : vaultCommand("policy read", operand(name))} />}
     >
       {(isNew || hiddenLine > 0) && (
         <div class="editor-header stack">

@@ -1,7 +1,7 @@
-// The cluster's health. All that changes by the second comes from one stream, so an open tab adds no audit entries.
+// The cluster's health. All that changes by the second comes from one stream, so an open tab does not fill the audit log.
 
 import { Activity, CircleAlert, Crown, DatabaseBackup, RotateCw, Server, TriangleAlert } from "lucide";
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { native } from "../../api/client";
 import { describeNode, useSession } from "../../api/session";
 import type { StreamState } from "../../api/streams";
@@ -30,6 +30,9 @@ import { SealSlots } from "./SealSlots";
 import { formatLatency, formatRate, Traffic } from "./Traffic";
 import "../secret-tabs/secret-tabs.css";
 import "./cluster.css";
+
+/** Otherwise the last backup would seem ever older in an open tab. Each refresh is audited. */
+const BACKUP_REFRESH_MS = 900_000;
 
 const DESCRIPTION = "Nodes, traffic, seal and backups.";
 
@@ -72,7 +75,7 @@ function Overview() {
       cli={CLI}
       actions={<Button icon={RotateCw} label="Refresh" onClick={refresh} />}
     >
-      {failure && <Outage stream={stream} error={failure} receivedMs={monitor.receivedMs} />}
+      {failure && <Outage error={failure} receivedMs={monitor.receivedMs} />}
       {cluster ? (
         <div class={`stack ${failure ? "outdated" : ""}`}>
           <Details monitor={monitor} cluster={cluster} attempt={attempt} />
@@ -109,8 +112,10 @@ function HealthBadge({ stream, problems }: { stream: StreamState; problems: Prob
 }
 
 /** A session works only at an unsealed node with a quorum. The node's state needs no session, and tells which it lacks. */
-function Outage({ stream, error, receivedMs }: { stream: StreamState; error: Error; receivedMs: number | undefined }) {
-  const { data: node } = useResource(describeNode, [stream.kind, error.message], { keepPrevious: true });
+function Outage({ error, receivedMs }: { error: Error; receivedMs: number | undefined }) {
+  const { data: node, reload } = useResource(describeNode, []);
+  // Each attempt to reconnect gives a new error.
+  useEffect(reload, [error]);
   const age = receivedMs !== undefined && ` The figures below are from ${formatTime(receivedMs)}.`;
   if (node?.state === "sealed") {
     return (
@@ -156,7 +161,7 @@ function Outage({ stream, error, receivedMs }: { stream: StreamState; error: Err
 
 function Details({ monitor, cluster, attempt }: { monitor: Monitor; cluster: ClusterState; attempt: number }) {
   const { status, nodes, problems } = cluster;
-  // These requests are audited, so they are repeated only when a problem with their subject starts or ends.
+  // These requests are audited, so they are repeated when a problem with their subject starts or ends.
   const revision = (subject: RegExp) =>
     [
       attempt,
@@ -168,6 +173,12 @@ function Details({ monitor, cluster, attempt }: { monitor: Monitor; cluster: Clu
     [revision(/Backup|Archive/)],
     { keepPrevious: true },
   );
+  const hasSchedule = !!backup.data?.schedule;
+  useEffect(() => {
+    if (!hasSchedule) return;
+    const timer = setInterval(backup.reload, BACKUP_REFRESH_MS);
+    return () => clearInterval(timer);
+  }, [hasSchedule]);
   const voters = nodes.filter(({ role }) => role === "leader" || role === "follower");
   const healthyCount = nodes.filter((node) => nodeHealth(node)[1] !== "danger").length;
   const spareVotes = voters.filter((node) => node.is_reachable).length - Math.floor(voters.length / 2) - 1;

@@ -165,7 +165,7 @@ function Unsealing({
         }}
       >
         <Field label="Unseal key">
-          <Input type="password" value={key} onValue={setKey} mono required autofocus data-1p-ignore />
+          <Input type="password" value={key} onValue={setKey} mono required autofocus autocomplete="one-time-code" />
         </Field>
         <ErrorBanner error={send.error} />
         <div class="row wrap">
@@ -174,7 +174,7 @@ function Unsealing({
           </Button>
           {status.progress > 0 && (
             <Button variant="ghost" onClick={() => send.run({ reset: true })}>
-              Discard my keys
+              Discard keys from this address
             </Button>
           )}
         </div>
