@@ -4,7 +4,7 @@
 
 use super::{
     change::{BATCH_OBJECTS, Change, Decision},
-    fields::{digest, digest_of},
+    fields::{differences, digest, digest_of},
     login_blocks::{mount_of, with_member_groups},
     namespace::NamespaceCopy,
     options::Choice,
@@ -268,6 +268,12 @@ impl<'a> NamespaceCopy<'a> {
         // A disabled entity has no permissions, so nothing keeps it from being written.
         match obstacle
             .or_else(|| self.policy_obstacle(&source.policies))
+            .or_else(|| {
+                source
+                    .aliases
+                    .iter()
+                    .find_map(|alias| self.namesake_obstacle(alias))
+            })
             .filter(|_| !source.disabled)
         {
             Some((status, reason)) => change.decision = Decision::Held(status, reason),
@@ -314,12 +320,21 @@ impl<'a> NamespaceCopy<'a> {
         if others.is_empty() || !change.decision.writes() {
             return;
         }
-        let is_protected = |holder: &&Object| !self.is_as_imported(holder) && !self.is_blank_entity(holder);
+        // Vault can hold names that differ only in case, and two such objects must not take turns.
+        let is_released = |holder: &Object| {
+            !self
+                .claims_at_source(holder)
+                .iter()
+                .any(|claim| claims.contains(claim))
+        };
+        let is_protected = |holder: &&Object| {
+            !(is_released(holder) && (self.is_as_imported(holder) || self.is_blank_entity(holder)))
+        };
         if let Some(holder) = others.iter().find(is_protected)
             && self.choice(&change.object) != Some(Choice::Overwrite)
         {
             let reason = format!(
-                "its name or an alias belongs to Conclave's own {}; --overwrite takes it from that one, --keep leaves it",
+                "its name or an alias belongs to {} in Conclave; --overwrite takes it from that one, --keep leaves it",
                 holder.path()
             );
             change.decision = Decision::Held(Status::Conflict, reason);
@@ -335,6 +350,42 @@ impl<'a> NamespaceCopy<'a> {
             }
             holders.robbed.entry(holder).or_insert(is_as_imported);
         }
+    }
+
+    /// What an entity or group has at the source, with Conclave's accessors.
+    fn claims_at_source(&self, object: &Object) -> Vec<Claim> {
+        let found = match object {
+            Object::Entity(id) => self
+                .source
+                .entities
+                .get(id)
+                .map(|entity| (&entity.name, entity.aliases.as_slice())),
+            Object::Group(id) => self
+                .source
+                .groups
+                .get(id)
+                .map(|group| (&group.name, group.alias.as_slice())),
+            _ => None,
+        };
+        let Some((name, aliases)) = found else {
+            return Vec::new();
+        };
+        let aliases = aliases
+            .iter()
+            .filter_map(|alias| self.translate(alias.clone(), None, &mut Vec::new()));
+        claims(name, &aliases.collect::<Vec<_>>())
+    }
+
+    /// A user of Conclave's own, who would get the entity's policies through an alias of the same name.
+    fn namesake_obstacle(&self, alias: &Alias) -> Option<(Status, String)> {
+        let (path, _) = mount_of(&self.source, alias).filter(|(_, mount)| mount.engine == "userpass")?;
+        let user = self.role_object(path, &alias.name.to_lowercase());
+        let present = user
+            .get(&self.destination)
+            .filter(|_| self.record(&user).is_none())?;
+        let is_same = differences(&user, &user.get(&self.source)?, &present).is_empty();
+        (!is_same && self.choice(&user).is_none())
+            .then(|| (Status::Blocked, format!("it depends on {}", self.label(&user))))
     }
 
     /// Whether a login in Conclave created this entity, and no one has given it anything since.

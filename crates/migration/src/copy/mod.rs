@@ -144,6 +144,8 @@ impl Run<'_> {
         if let Some((source, destination)) = quotas {
             let mut copy = NamespaceCopy::new(self, source, destination, &mut ledger, report)?;
             copy.copy_quotas().await?;
+        } else {
+            report.note("Quotas are not copied with --namespace, because the root namespace holds them.");
         }
         for path in self.options.credentials.unused() {
             let reason = "the credentials file has this entry, but the source shows nothing at this path that takes it";

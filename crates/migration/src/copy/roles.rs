@@ -87,6 +87,9 @@ impl<'a> NamespaceCopy<'a> {
                     .cloned(),
             );
         }
+        if matches!(change.decision, Decision::Held(..) | Decision::Kept) {
+            return change;
+        }
         let obstacle = self.policy_obstacle(&policies);
         if let Some((status, reason)) = obstacle.or_else(|| self.login_blocks.of_role(mount, name, role)) {
             if change.object.get(&self.destination).is_some() {

@@ -173,7 +173,11 @@ impl Reader<'_> {
     /// Lists a directory, or records `gap`.
     async fn list(&mut self, directory: &str, gap: Gap) -> Result<Vec<String>, ClientError> {
         self.progress.check()?;
-        let names = self.server.names_at_once(&encode(directory)?).await?;
+        let names = match self.server.names_at_once(&encode(directory)?).await {
+            // Older servers cannot list everything, such as CRLs.
+            Err(ClientError::Invalid(reason)) if reason.contains("unsupported operation") => None,
+            names => names?,
+        };
         if names.is_none() {
             self.namespace.gaps.insert(gap);
         }
