@@ -119,7 +119,7 @@ pub enum ArchiveError<E> {
 const BUNDLE_ENTRIES: u64 = 50_000;
 /// The same in a bucket, where a bundle is held in memory and uploaded in one request.
 const BUCKET_BUNDLE_ENTRIES: u64 = 5_000;
-const BUNDLE: &str = "bundle";
+const EXTENSION: &str = ".bundle";
 /// The number of digits in a bundle's file name. Files with other names are ignored.
 const NAME_DIGITS: usize = 16;
 /// How many bundles in a row another writer may finish first before this one gives up.
@@ -188,19 +188,12 @@ impl Archive {
     }
 
     fn bundle_names(&self) -> io::Result<Vec<String>> {
-        let is_bundle = |name: &String| {
-            name.split_once('.').is_some_and(|(number, extension)| {
-                extension == BUNDLE
-                    && number.len() == NAME_DIGITS
-                    && number.bytes().all(|byte| byte.is_ascii_digit())
-            })
-        };
-        let files = self.storage.list()?.files;
-        Ok(files
-            .into_iter()
-            .map(|file| file.name)
-            .filter(is_bundle)
-            .collect())
+        let mut names = self.storage.names_ending_in(EXTENSION)?;
+        names.retain(|name| {
+            let number = name.strip_suffix(EXTENSION).unwrap_or_default();
+            number.len() == NAME_DIGITS && number.bytes().all(|byte| byte.is_ascii_digit())
+        });
+        Ok(names)
     }
 
     /// Writes the next bundle and reports it to the cluster. Returns `None` if another writer was faster. The
@@ -267,7 +260,7 @@ impl Archive {
                     .map(|(size, proof)| ConsistencyProof { size, proof }),
                 scope: Default::default(),
             };
-            let name = format!("{present:0NAME_DIGITS$}.{BUNDLE}");
+            let name = format!("{present:0NAME_DIGITS$}{EXTENSION}");
             let draft = self.write(source, &name, &beginning, first..end, roots.size)?;
             let mut written = draft.read_back().map_err(self.file_error())?;
             let report = verify_bundle(&mut written, &all_keys, previous)?;

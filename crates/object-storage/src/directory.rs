@@ -81,14 +81,19 @@ impl Drop for NewFile {
     }
 }
 
+/// Skips names that are not UTF-8, which Conclave never writes.
+pub(super) fn names(directory: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        names.extend(entry?.file_name().into_string().ok());
+    }
+    Ok(names)
+}
+
 pub(super) fn list(directory: &Path) -> io::Result<Listing> {
     let mut listing = Listing::default();
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        let Ok(name) = entry.file_name().into_string() else {
-            continue;
-        };
-        match fs::metadata(entry.path()) {
+    for name in names(directory)? {
+        match fs::metadata(directory.join(&name)) {
             Ok(found) if found.is_dir() => listing.directories.push(name),
             Ok(found) => listing.files.push(FileEntry {
                 name,

@@ -130,6 +130,20 @@ impl Storage {
         Ok(listing)
     }
 
+    /// The sorted names that end in `suffix`. Unlike [`Self::list`], it does not look at each file of a directory.
+    pub fn names_ending_in(&self, suffix: &str) -> io::Result<Vec<String>> {
+        let mut names = match self.backend() {
+            Backend::Directory(path) => directory::names(path)?,
+            Backend::Bucket(bucket, prefix) => {
+                let files = bucket.list(prefix)?.files;
+                files.into_iter().map(|file| file.name).collect()
+            }
+        };
+        names.retain(|name| name.ends_with(suffix));
+        names.sort_unstable();
+        Ok(names)
+    }
+
     /// Opens the file that this address names.
     pub fn open(&self) -> io::Result<StoredFile> {
         Ok(StoredFile(match self.backend() {
