@@ -134,13 +134,17 @@ impl<'a> NamespaceCopy<'a> {
         // An entity or a policy that was deleted at the source can make a role wider here, so it goes before the roles
         // are compared. One that still restricts a role can go only after that role's update.
         let others = self.prune(others).await?;
-        let planned = self.copy_roles().await?;
+        let (changes, planned) = self.plan_roles();
+        // An active role follows its policies immediately. A new one waits until there are secrets to read.
+        let (new, active) = changes.into_iter().partition(|change| self.needs_staging(change));
+        self.copy_roles(active).await?;
+        self.copy_secrets().await?;
+        self.copy_roles(new).await?;
         left.extend(self.prune(others.into_keys().collect()).await?);
         self.report_deleted(left).await?;
         let comparison = self.compare_permissions(planned);
         self.copy_credentials(&comparison).await?;
         self.report.permissions(&self.source, comparison);
-        self.copy_secrets().await?;
         self.copy_child_namespaces().await
     }
 

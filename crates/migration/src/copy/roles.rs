@@ -21,8 +21,8 @@ use serde_json::{Value, json};
 const STAGING_ADDRESS: &str = "192.0.2.0";
 
 impl<'a> NamespaceCopy<'a> {
-    /// Returns the comparison on which the decisions were based.
-    pub(super) async fn copy_roles(&mut self) -> Result<PermissionComparison, ClientError> {
+    /// Returns a change for each role, and the comparison on which the decisions are based.
+    pub(super) fn plan_roles(&mut self) -> (Vec<Change<'a>>, PermissionComparison) {
         let mut changes = Vec::new();
         for (path, mount) in &self.source.auth_mounts {
             changes.extend(
@@ -61,13 +61,17 @@ impl<'a> NamespaceCopy<'a> {
                 ),
             };
         }
+        (changes, planned)
+    }
+
+    pub(super) async fn copy_roles(&mut self, mut changes: Vec<Change<'a>>) -> Result<(), ClientError> {
         let staged_count = changes.iter().filter(|change| self.needs_staging(change)).count();
         self.start_step("copying", "roles and users", changes.len() + staged_count);
         while !changes.is_empty() {
             let rest = changes.split_off(changes.len().min(BATCH_OBJECTS));
             self.write_roles(std::mem::replace(&mut changes, rest)).await?;
         }
-        Ok(planned)
+        Ok(())
     }
 
     fn plan_role(&self, mount: &str, name: &str, role: &Fields) -> Change<'a> {
@@ -186,7 +190,7 @@ impl<'a> NamespaceCopy<'a> {
         self.finish(applied);
     }
 
-    fn needs_staging(&self, change: &Change<'a>) -> bool {
+    pub(super) fn needs_staging(&self, change: &Change<'a>) -> bool {
         change.decision == Decision::Create
             || change.decision == Decision::Update && self.is_staged(&change.object)
     }
