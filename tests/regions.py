@@ -157,12 +157,11 @@ def fail_over(west: "Region", load: "Load") -> None:
 
 
 def resume_backups_and_archive(region: "Region") -> None:
-    config = ("--config", f"{region.nodes[0]}.toml")
-    region.cli("audit", "archive", "--begin", f"s3://{region.name}/audit", *config)
-    eventually(lambda: region.require_objects("audit/"))
-    keys = Path("audit-keys.txt").read_text()
-    backups = f"s3://{region.name}/backups"
-    eventually(lambda: region.cli("backup", "verify", backups, "--latest", "--cluster", "conclave", "--key", keys, *config))
+    s3 = ("--set", "aws.credentials=environment", "--set", f"s3.endpoint=http://127.0.0.1:{MOTO_PORT}")
+    region.cli("audit", "archive", "--begin", f"s3://{region.name}/audit", *s3)
+    keys = ("--key", Path("audit-keys.txt").read_text())
+    eventually(lambda: region.cli("backup", "verify", f"s3://{region.name}/backups", "--latest", *keys, *s3))
+    region.require_objects("audit/")
 
 
 def fail_back(east: "Region", west: "Region", link: "Link") -> None:
