@@ -102,8 +102,8 @@ test("HTML stays text in names, values and metadata", async ({ page, cluster }) 
 
 test("unusual names are shown, and their links and commands reach them", async ({ page, cluster }) => {
   const names = {
-    "odd/a\u200bb": "aU+200Bb",
-    "odd/\u202ex": "U+202Ex",
+    "odd/a\u3164b": "aU+3164b",
+    "odd/a\u00a0b": "aU+00A0b",
     "odd/space ": "space·",
     "odd/..": "..",
     "odd/%2F?#'$(id)": "%2F?#'$(id)",

@@ -16,7 +16,12 @@ export function Cli({ command }: { command: string }) {
     <div class="cli">
       <code>
         {command.split("\n").map((line) => (
-          <span class="cli-line">{line}</span>
+          <span class="cli-line">
+            {/* A line must not break at the hyphens of an option. */}
+            {line
+              .split(/(?<= )(--?[a-z-]{1,24})/)
+              .map((part, index) => (index % 2 ? <span class="nowrap">{part}</span> : part))}
+          </span>
         ))}
       </code>
       <CopyButton text={command} label="Copy the command" />

@@ -51,7 +51,7 @@ export function Page({ title, breadcrumbs, badges, description, cli, actions, ta
           </div>
           {description && <p class="muted">{description}</p>}
         </div>
-        <div class="row wrap">
+        <div class="row wrap page-actions">
           {cli && <CliButton examples={cli} />}
           {actions}
         </div>

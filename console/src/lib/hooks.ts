@@ -122,3 +122,13 @@ export function useScrollFocus<E extends HTMLElement>(): RefObject<E | null> {
   }, []);
   return scroller;
 }
+
+/** Makes the browser ask before it reloads or leaves a page with unsaved changes. */
+export function useUnloadWarning(hasChanges: boolean): void {
+  useEffect(() => {
+    if (!hasChanges) return;
+    const warn = (event: Event) => event.preventDefault();
+    addEventListener("beforeunload", warn);
+    return () => removeEventListener("beforeunload", warn);
+  }, [hasChanges]);
+}

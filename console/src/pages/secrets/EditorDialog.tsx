@@ -1,13 +1,13 @@
 // Creates a secret or a new version in two steps: edit, then review the changes. The write is a check-and-set against the
 // version that was active when the editor opened.
 
-import { useEffect, useMemo, useState } from "preact/hooks";
+import { useMemo, useState } from "preact/hooks";
 import { hasStatus, ignoreStatus } from "../../api/errors";
 import type { Mount } from "../../api/mounts";
 import { getInfo, type SecretRef, writeValue } from "../../api/secrets";
 import { Banner, Button, Checkbox, confirm, Dialog, SafeText, toast } from "../../components";
 import { areEqual } from "../../lib/bytes";
-import { useAction } from "../../lib/hooks";
+import { useAction, useUnloadWarning } from "../../lib/hooks";
 import { navigate } from "../../lib/router";
 import { option } from "../../lib/shell";
 import { DiffView } from "./DiffView";
@@ -146,13 +146,4 @@ export function EditorDialog({ target, onSaved, onClose }: EditorDialogProps) {
 function putCommand(ref: SecretRef, draft: Draft, activate: boolean, cas: number | undefined): string {
   const file = draft.format === "file" && option("--file", draft.name);
   return secretCommand("put", ref, { options: [file, activate && "--activate", option("--cas", cas)] });
-}
-
-function useUnloadWarning(hasChanges: boolean): void {
-  useEffect(() => {
-    if (!hasChanges) return;
-    const warn = (event: Event) => event.preventDefault();
-    addEventListener("beforeunload", warn);
-    return () => removeEventListener("beforeunload", warn);
-  }, [hasChanges]);
 }

@@ -67,6 +67,10 @@ export function SecretPage({ location }: { location: SecretsLocation }) {
       toast(sentence(toError(error).message), "danger");
     }
   });
+  function onSaved() {
+    setRevealed(undefined);
+    loaded.reload();
+  }
   const canWrite = secret?.allowed.has("put");
   useShortcut("e", canWrite ? opening.run : undefined);
 
@@ -138,7 +142,7 @@ export function SecretPage({ location }: { location: SecretsLocation }) {
       }
     >
       {content}
-      {editor && <EditorDialog target={editor} onSaved={loaded.reload} onClose={() => setEditor(undefined)} />}
+      {editor && <EditorDialog target={editor} onSaved={onSaved} onClose={() => setEditor(undefined)} />}
     </Page>
   );
 }
