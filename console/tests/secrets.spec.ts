@@ -280,6 +280,9 @@ test("a user with few permissions sees only what they may use", async ({ page, c
   await logIn(page, cluster, "linus");
   await expect(page.getByRole("navigation", { name: "Main" }).getByRole("link")).toHaveText(["Secrets", "Access"]);
   await expect(page.locator(".row-target")).toHaveText(["secret", "dev", "staging"]);
+  await button(page, "New secret").click();
+  await expect(page.getByLabel("Name", { exact: true })).toHaveValue("dev/");
+  await confirmDialog(page, "Cancel");
   await page.getByRole("searchbox").fill("checkout database");
   await expect(page.locator(".row-target")).toHaveText([/dev/, /staging/]);
 

@@ -1,6 +1,6 @@
 // Chooses what to show: the login, the unseal form, or a page within the shell.
 
-import { Compass, TriangleAlert } from "lucide";
+import { CloudOff, Compass, TriangleAlert } from "lucide";
 import { useErrorBoundary, useLayoutEffect } from "preact/hooks";
 import { loginState, refreshLogin } from "../api/session";
 import {
@@ -16,6 +16,7 @@ import {
 } from "../components";
 import { useObservable } from "../lib/observable";
 import { href, navigate, useRoute } from "../lib/router";
+import { RunbookButton, RunbookDialog } from "../pages/cluster/Runbook";
 import { UnsealPanel } from "../pages/cluster/UnsealPanel";
 import { LoginPage } from "../pages/login/LoginPage";
 import { Gate } from "./Gate";
@@ -54,8 +55,20 @@ function Screen() {
     return (
       <Gate title="Cannot open the console" node={state.node} isWide>
         <Card flush footer={<Cli command="conclave status" />}>
-          <ErrorState error={state.error} onRetry={refreshLogin} />
+          {state.node?.state === "no_quorum" ? (
+            <EmptyState
+              icon={CloudOff}
+              tone="danger"
+              title="This node has no quorum"
+              action={<RunbookButton runbook="#quorum-is-lost" />}
+            >
+              It cannot check your session. This page continues when a majority of the nodes is up.
+            </EmptyState>
+          ) : (
+            <ErrorState error={state.error} onRetry={refreshLogin} />
+          )}
         </Card>
+        <RunbookDialog />
       </Gate>
     );
   }

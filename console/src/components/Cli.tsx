@@ -17,10 +17,7 @@ export function Cli({ command }: { command: string }) {
       <code>
         {command.split("\n").map((line) => (
           <span class="cli-line">
-            {/* A line must not break at the hyphens of an option. */}
-            {line
-              .split(/(?<= )(--?[a-z-]{1,24})/)
-              .map((part, index) => (index % 2 ? <span class="nowrap">{part}</span> : part))}
+            {line.split(/( +)/).map((part, index) => (index % 2 ? part : <span class="cli-word">{part}</span>))}
           </span>
         ))}
       </code>

@@ -1,7 +1,7 @@
 // The structure of a page: its header, tabs, cards and lists of properties.
 
 import type { ComponentChildren } from "preact";
-import { useEffect } from "preact/hooks";
+import { useEffect, useRef } from "preact/hooks";
 import { visibleText } from "../lib/invisible";
 import type { Tone } from "./Badge";
 import { CliButton, type CliExample } from "./Cli";
@@ -77,8 +77,14 @@ export interface Tab {
 
 /** Tabs are links, so that each has a URL. */
 export function Tabs({ label, tabs }: { label: string; tabs: readonly Tab[] }) {
+  const bar = useRef<HTMLElement>(null);
+  useEffect(() => {
+    // `scrollIntoView` would also scroll the page.
+    const current = bar.current?.querySelector<HTMLElement>("[aria-current]");
+    if (current) bar.current?.scrollTo({ left: current.offsetLeft - bar.current.clientWidth / 2 });
+  }, [tabs.findIndex((tab) => tab.isCurrent)]);
   return (
-    <nav class="tabs" aria-label={label}>
+    <nav ref={bar} class="tabs" aria-label={label}>
       {tabs.map((tab) => (
         <a key={tab.label} href={tab.href} aria-current={tab.isCurrent ? "page" : undefined}>
           {tab.label}

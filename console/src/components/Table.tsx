@@ -15,7 +15,7 @@ export interface Column<T> {
   /** A CSS width, such as `120px` or `30%`. */
   width?: string;
   align?: "right";
-  /** Hides the column in windows narrower than this. */
+  /** Hides the column in windows narrower than this. 900 also allows for the sidebar. */
   from?: 640 | 900;
 }
 

@@ -3,7 +3,7 @@
 import { FileUp, FolderOpen, KeyRound, Lock, Plus, SearchX } from "lucide";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type Mount, mountPath } from "../../api/mounts";
-import { getPermissions } from "../../api/secrets";
+import { getPermissions, listDirectory } from "../../api/secrets";
 import {
   Async,
   Button,
@@ -20,6 +20,7 @@ import {
 import { plural } from "../../lib/format";
 import { useDebounced, useResource, useShortcut } from "../../lib/hooks";
 import { navigate, setQuery, useRoute } from "../../lib/router";
+import { looksLikeCredential } from "../audit/filters";
 import { breadcrumbs } from "./breadcrumbs";
 import { EditorDialog } from "./EditorDialog";
 import { EnvImportDialog } from "./EnvImportDialog";
@@ -29,8 +30,9 @@ import { ActiveVersion, TreeView } from "./TreeView";
 import type { Directory } from "./tree";
 
 const MATCHES_MAX = 200;
-/** How many mounts are checked for a permission to create secrets. */
-const PROBED_MOUNTS_MAX = 8;
+/** The limits of the search for a directory in which the user may create secrets. Only the listings are audited. */
+const PROBES_MAX = 24;
+const LISTINGS_MAX = 3;
 
 /** Without `location`, it shows all `mounts`. */
 export function BrowsePage({ location, mounts }: { location: SecretsLocation | undefined; mounts: readonly Mount[] }) {
@@ -134,16 +136,25 @@ function useQueryText(name: string): [string, (text: string) => void] {
     if (inUrl !== settled) setText(inUrl);
   }, [inUrl]);
   useEffect(() => {
-    if (inUrl !== settled) setQuery({ [name]: settled });
+    if (inUrl !== settled && !looksLikeCredential(settled)) setQuery({ [name]: settled });
   }, [settled]);
   return [text, setText];
 }
 
-/** The first of these directories in which the user may create a secret. */
-async function findWritable(directories: readonly Directory[], signal: AbortSignal): Promise<Directory | undefined> {
-  for (const directory of directories.slice(0, PROBED_MOUNTS_MAX)) {
+/** A directory in which the user may create a secret: one of these, or otherwise one of the first few below them. */
+async function findWritable(roots: readonly Directory[], signal: AbortSignal): Promise<Directory | undefined> {
+  const candidates = [...roots];
+  let listed = 0;
+  for (const [index, directory] of candidates.entries()) {
+    if (index === PROBES_MAX) break;
     const allowed = await getPermissions(refIn(directory.mount, `${directory.name}new-secret`), signal);
     if (allowed.has("create")) return directory;
+    while (index === candidates.length - 1 && listed < LISTINGS_MAX) {
+      const parent = candidates[listed++];
+      if (!parent) break;
+      const page = await listDirectory(refIn(parent.mount, parent.name), "", 100, signal);
+      candidates.push(...page.directories.map((name) => ({ mount: parent.mount, name })));
+    }
   }
   return undefined;
 }

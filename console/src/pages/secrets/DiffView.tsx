@@ -22,11 +22,16 @@ export function DiffView({ before, after }: { before: Uint8Array | undefined; af
     else if (typeof last === "number") rows[rows.length - 1] = last + 1;
     else rows.push(1);
   }
+  const hasUnterminatedChange = lines.some(({ kind, text }) => kind !== "same" && !text.endsWith("\n"));
   const omitted = rows.splice(LINES_SHOWN_MAX).length;
   return (
     <ul class="diff mono" aria-label="Changes">
       {rows.map((row) =>
-        typeof row === "number" ? <Gap text={plural(row, "unchanged line")} /> : <Line line={row} />,
+        typeof row === "number" ? (
+          <Gap text={plural(row, "unchanged line")} />
+        ) : (
+          <Line line={row} showsLineEnd={row.kind !== "same" && hasUnterminatedChange} />
+        ),
       )}
       {omitted > 0 && <Gap text={`${plural(omitted, "more line")} not shown`} />}
     </ul>
@@ -35,8 +40,11 @@ export function DiffView({ before, after }: { before: Uint8Array | undefined; af
 
 const Gap = ({ text }: { text: string }) => <li class="diff-gap muted">{text}</li>;
 
-function Line({ line: { kind, key, text } }: { line: DiffLine }) {
+function Line({ line: { kind, key, text }, showsLineEnd }: { line: DiffLine; showsLineEnd: boolean }) {
   const isTextLine = key === undefined;
+  // Indentation is not marked as invisible, and a line feed only if another changed line lacks one.
+  const indent = isTextLine ? (/^[ \t]*(?=\S)/.exec(text)?.[0] ?? "") : "";
+  const shown = isTextLine && !showsLineEnd ? text.replace(/\n$/, "") : text;
   return (
     <li class={kind}>
       <span class="diff-sign" aria-hidden="true">
@@ -52,7 +60,10 @@ function Line({ line: { kind, key, text } }: { line: DiffLine }) {
         {kind === "same" && !isTextLine ? (
           MASK
         ) : (
-          <SafeText text={kind === "same" ? text.replace(/\n$/, "") : text} multiline />
+          <span class="multiline">
+            {indent}
+            <SafeText text={shown.slice(indent.length)} multiline />
+          </span>
         )}
       </span>
     </li>

@@ -120,6 +120,12 @@ export function EditorDialog({ target, onSaved, onClose }: EditorDialogProps) {
         <PathFields label="Name" placeholder="app/database" path={path} onPath={setPath} />
       )}
       {secret && !base && <Banner>The current value was not read. The new version replaces all of it.</Banner>}
+      {base && !!cas && base.version !== cas && (
+        <Banner tone="warning">
+          This starts from version {base.version}. Activating it replaces version {cas}, whose changes are not shown
+          here.
+        </Banner>
+      )}
       {step === "conflict" && (
         <Banner tone="danger" title="Somebody else changed this secret, so nothing was saved">
           Load their version to compare it with yours.

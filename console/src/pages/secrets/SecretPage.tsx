@@ -62,6 +62,8 @@ export function SecretPage({ location }: { location: SecretsLocation }) {
     if (!secret) return;
     try {
       const base = value ?? (canRead ? await readVersion(secret, version) : undefined);
+      // If the user cancels, a limited read must not be lost.
+      if (base && findVersion(info, version)?.reads_left !== null) setRevealed({ of: version, value: base });
       if (base || !canRead) setEditor({ secret, base });
     } catch (error) {
       toast(sentence(toError(error).message), "danger");

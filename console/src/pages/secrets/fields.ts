@@ -56,6 +56,7 @@ export const fieldJson = ({ text, isJson }: SecretField): string => (isJson ? te
 export function fieldProblem(fields: readonly SecretField[], index: number): string | undefined {
   const field = fields[index];
   if (!field) return undefined;
+  if (field.key === "" && fields.some(({ key }) => key !== "")) return "This field needs a name.";
   if (fields.findIndex(({ key }) => key === field.key) < index) return "Another field has this name.";
   return field.isJson && !isJson(field.text) ? "This is not valid JSON." : undefined;
 }
