@@ -147,5 +147,8 @@ async fn an_env_file_is_parsed_without_quoting_values_in_errors() {
         message.contains("line 2") && !message.contains("hunter2"),
         "{message}"
     );
-    call(&http, None, "env/parse", file("A=1")).await.expect(403);
+    let unknown = root.with("hvs.unknown");
+    call(&http, Some(&unknown), "env/parse", file("A=1"))
+        .await
+        .expect(403);
 }
