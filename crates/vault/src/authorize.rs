@@ -516,6 +516,9 @@ impl PolicyAuthorizer {
         if operation == Operation::Help {
             return Ok(self.has_any_capability(acl).then_some(ordinary));
         }
+        if options.requires_root {
+            return Ok(None);
+        }
         if matches!(self.question.parameters, RequestParameters::Unknown)
             && acl.restricts_parameters(self.question.namespace(), &self.question.path)
         {

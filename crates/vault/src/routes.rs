@@ -58,6 +58,8 @@ pub struct RouteOptions {
     pub callers: AllowedCallers,
     /// Every operation requires `sudo`.
     pub requires_sudo: bool,
+    /// Only a root token is allowed, whatever another token's policies say.
+    pub requires_root: bool,
     /// Only listing requires `sudo`.
     pub list_requires_sudo: bool,
     /// Any token is allowed, and the handler filters the response by its policies.
@@ -102,6 +104,7 @@ impl RouteOptions {
     pub(crate) const DEFAULT: Self = Self {
         callers: AllowedCallers::Holders,
         requires_sudo: false,
+        requires_root: false,
         list_requires_sudo: false,
         allows_any_token: false,
         existence_check: None,
@@ -112,6 +115,10 @@ impl RouteOptions {
     pub const REQUIRES_SUDO: Self = Self {
         requires_sudo: true,
         ..Self::DEFAULT
+    };
+    pub const REQUIRES_ROOT: Self = Self {
+        requires_root: true,
+        ..Self::REQUIRES_SUDO
     };
     pub const LIST_REQUIRES_SUDO: Self = Self {
         list_requires_sudo: true,

@@ -90,7 +90,7 @@ impl NamespaceCopy<'_> {
             let (status, detail) = match verdict {
                 Verdict::Changed => (
                     Status::DeletedAtSource,
-                    "it was changed in Conclave, so it is not pruned",
+                    "it was changed or restored in Conclave, so it is not pruned",
                 ),
                 _ if !prunes(&name) && options.prunes && !is_complete => (
                     Status::DeletedAtSource,

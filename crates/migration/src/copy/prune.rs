@@ -143,7 +143,7 @@ impl NamespaceCopy<'_> {
             Object::Namespace(_) => "a namespace is never pruned; delete it with `vault namespace delete`",
             _ if !is_created => "no import created it, so delete it yourself",
             _ if !self.is_as_imported(object) && !self.is_staged(object) => {
-                "it was changed in Conclave, so delete it yourself"
+                "it was changed or restored in Conclave, so delete it yourself"
             }
             Object::Crl { .. } => WOULD_WIDEN,
             _ if is_disabled => WOULD_WIDEN,

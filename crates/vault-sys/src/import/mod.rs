@@ -1,4 +1,7 @@
-//! `sys/import`: what `conclave import vault --all` needs beyond Vault's API. Every route requires `sudo`.
+//! `sys/import`: what `conclave import vault --all` needs beyond Vault's API.
+//!
+//! Every route requires a root token. They issue tokens, write identities and delete secrets, which a policy for `sys/*`
+//! that was written for Vault does not mean to allow.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -24,6 +27,6 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
         ("/sys/import/records/{source}", records::route()),
         ("/sys/import/prune-secret", prune::route()),
     ];
-    let with_sudo = |(path, route): (_, RouteSpec)| (path, route.with_options(RouteOptions::REQUIRES_SUDO));
-    routes.into_iter().map(with_sudo).collect()
+    let for_root = |(path, route): (_, RouteSpec)| (path, route.with_options(RouteOptions::REQUIRES_ROOT));
+    routes.into_iter().map(for_root).collect()
 }

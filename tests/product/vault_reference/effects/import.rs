@@ -92,7 +92,7 @@ async fn an_imported_token_keeps_its_limits() {
 }
 
 #[tokio::test]
-async fn import_records_are_stored_by_source_and_need_sudo() {
+async fn import_records_are_stored_by_source_and_all_routes_need_root() {
     let (_cluster, root) = start().await;
     let path = "sys/import/records/one";
     write(&root, path, json!({"records": {"a/b": {"n": 1}, "c": {"n": 2}}})).await;
@@ -106,11 +106,13 @@ async fn import_records_are_stored_by_source_and_need_sudo() {
     root.post(path, json!({"records": {"a": 1}})).await.expect(400);
 
     root.write_policy(
-        "no-sudo",
-        r#"path "*" { capabilities = ["create", "read", "update"] }"#,
+        "operator",
+        r#"path "sys/*" { capabilities = ["create", "read", "update", "sudo"] }"#,
     )
     .await;
-    let (operator, _) = root.create_token(json!({"policies": ["no-sudo"]})).await;
+    let (operator, _) = root.create_token(json!({"policies": ["operator"]})).await;
+    operator.get("sys/auth").await.expect(200);
+    operator.get(path).await.expect(403);
     for route in ["entity", "group", "token", "records/one", "prune-secret"] {
         operator
             .post(&format!("sys/import/{route}"), json!({}))
@@ -175,4 +177,12 @@ async fn only_an_unchanged_import_is_pruned_and_it_can_be_restored() {
     cluster.succeed(&["undelete", "--mount", "kv1", "plain"]);
     root.get("secret/data/plain").await.expect(200);
     root.get("kv1/plain").await.expect(200);
+    for mount in ["secret", "kv1"] {
+        let body = json!({"mount": mount, "secret": "plain", "source": "old"});
+        let response = write(&root, "sys/import/prune-secret", body).await;
+        assert_eq!(
+            response["data"]["verdict"], "changed",
+            "a restored secret stays in {mount}"
+        );
+    }
 }

@@ -4,7 +4,7 @@ use super::{
     audit_comparison,
     compare::{CopiedFields, LocalSecret, LocalVersion, UNFINISHED},
     source_marker,
-    steps::{AUTHOR_OPERATION, change_step},
+    steps::{AUTHOR_OPERATION, VERSIONS_MAX, change_step},
 };
 use crate::operations::{
     Caller, OperationError, Operations,
@@ -14,8 +14,8 @@ use crate::operations::{
 use conclave_audit::Subject;
 use conclave_cluster::{
     apply::CHANGED_VERSIONS_MAX,
-    command::{Operation, Outcome, Precondition},
-    model::{Action, Version, VersionState},
+    command::{Operation, Outcome, Precondition, Step},
+    model::{Action, NameKey, Version, VersionState},
 };
 use conclave_types::{grants::Action as Right, name::FullName};
 use futures::future::BoxFuture;
@@ -76,25 +76,50 @@ impl Operations {
                 revision: present.revision,
             });
             call.detail = Some("pruned by an import".to_owned());
-            let steps = match method {
-                PruneMethod::ScheduleDeletion(period) => vec![call.step(Operation::Delete {
+            let mut steps = mark_steps(&call, place, &present)?;
+            if let PruneMethod::ScheduleDeletion(period) = method {
+                steps.push(call.step(Operation::Delete {
                     at: by_name_key(place),
                     recoverable_ms: Some(period.as_millis() as u64),
-                })],
-                _ => {
-                    let versions: Vec<Version> = undeleted(&present).map(|(number, _)| *number).collect();
-                    let step = |versions: &[Version]| {
-                        change_step(&call, place, versions.to_vec(), USER_DELETION, "pruned")
-                    };
-                    versions.chunks(CHANGED_VERSIONS_MAX).map(step).collect()
+                }));
+            } else {
+                let versions: Vec<Version> = undeleted(&present).map(|(number, _)| *number).collect();
+                for versions in versions.chunks(CHANGED_VERSIONS_MAX) {
+                    steps.push(change_step(
+                        &call,
+                        place,
+                        versions.to_vec(),
+                        USER_DELETION,
+                        "pruned",
+                    ));
                 }
-            };
+            }
             match call.propose_steps(steps).await?.outcome {
                 Outcome::Done(_) => Ok(verdict),
                 Outcome::Refused { refusal, .. } => Err(refusal.into()),
             }
         })
     }
+}
+
+/// The steps that mark the newest versions as unreadable at the source. If one is readable here later, a user has
+/// restored it, and it is not pruned again.
+fn mark_steps(call: &Call<'_>, place: NameKey, secret: &LocalSecret) -> Result<Vec<Step>, OperationError> {
+    let mut steps = Vec::new();
+    for (number, version) in undeleted(secret).rev().take(VERSIONS_MAX) {
+        let mut metadata = version.metadata.clone();
+        metadata.hidden_there = true;
+        let marking = Operation::ConfigureVersion {
+            at: by_name_key(place),
+            version: *number,
+            metadata: Some(metadata.seal(&call.keyring, secret.secret)?),
+            lifetime_ms: None,
+            disclosures_left: None,
+            on_end: None,
+        };
+        steps.push(call.step_as(Action::Configure, marking));
+    }
+    Ok(steps)
 }
 
 fn verdict(secret: &LocalSecret, marker: &str) -> PruneVerdict {
@@ -120,7 +145,7 @@ fn verdict(secret: &LocalSecret, marker: &str) -> PruneVerdict {
     }
 }
 
-fn undeleted(secret: &LocalSecret) -> impl Iterator<Item = (&Version, &LocalVersion)> {
+fn undeleted(secret: &LocalSecret) -> impl DoubleEndedIterator<Item = (&Version, &LocalVersion)> {
     let versions = secret.versions.iter();
     versions.filter(|(_, version)| matches!(version.state, VersionState::Enabled | VersionState::Disabled))
 }

@@ -34,7 +34,7 @@ pub(super) struct ImportPlan<'a> {
 
 /// The most versions that one command creates, and likewise marks and changes. Creating one takes up to two
 /// steps, and a command has at most 1,024.
-const VERSIONS_MAX: usize = 200;
+pub(super) const VERSIONS_MAX: usize = 200;
 /// The operation that the author of an imported version has.
 pub(super) const AUTHOR_OPERATION: &str = "import";
 
