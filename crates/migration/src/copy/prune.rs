@@ -21,7 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The objects that stay, and why.
 pub(super) type Remaining = BTreeMap<Object, &'static str>;
 
-const WOULD_WIDEN: &str = "it is not pruned, because that could widen access";
+const WOULD_WIDEN: &str =
+    "it is not pruned, because that could widen access; delete it yourself if you accept that";
 /// Bounds the search for the objects that can be deleted. Each try compares the whole namespace.
 const COMPARISONS_MAX: usize = 64;
 
@@ -192,12 +193,18 @@ impl NamespaceCopy<'_> {
         if matches!(object, Object::Role { directory, .. } if directory == "users") {
             body.insert("password_hash".to_owned(), PLACEHOLDER_PASSWORD_HASH.into());
         }
+        let after = match object {
+            Object::Role { mount, .. } if !self.source.auth_mounts.contains_key(mount) => {
+                " once its mount exists"
+            }
+            _ => "",
+        };
         let detail = match object {
             Object::SecretMount(_) | Object::AuthMount(_) => {
                 "`conclave mount restore` restores it within 7 days".to_owned()
             }
             _ => format!(
-                "to restore it: vault read -format=json -field=pruned {} {} | vault write {} -",
+                "to restore it{after}: vault read -format=json -field=pruned {} {} | vault write {} -",
                 self.ledger.path,
                 quote(&format!("key={}", self.key(object))),
                 quote(&full_path(&self.source.path, &path))

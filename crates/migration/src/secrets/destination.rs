@@ -233,7 +233,11 @@ impl SecretCopy<'_> {
     /// Records whether the secret was new to the cluster.
     fn record_whether_new(&mut self, answer: &SecretImported) {
         let new = answer.made.len() + answer.missing.len();
-        let is_unversioned = self.version_numbers().is_empty();
+        let is_unversioned = self
+            .secret
+            .versions
+            .iter()
+            .any(|version| version.version.is_none());
         self.is_new = new == self.secret.versions.len() && (!is_unversioned || answer.made == [1]);
         if new > 0 && new == self.secret.versions.len() {
             self.to.new_in_a_row.fetch_add(1, Ordering::Relaxed);
