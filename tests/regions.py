@@ -44,6 +44,7 @@ REPOSITORY = Path(__file__).resolve().parent.parent
 MOTO_PORT = 5000
 CLONE_NEWNET, TUNSETIFF, IFF_TUN_WITHOUT_HEADER = 0x40000000, 0x400454CA, 0x1001
 LIBC = ctypes.CDLL(None, use_errno=True)
+STARTED = time.monotonic()
 
 Result = TypeVar("Result")
 
@@ -124,7 +125,7 @@ def lose_region(east: "Region", west: "Region", link: "Link") -> "Load":
     load.stop()
     rate = len(load.acknowledged) / (load.interrupted - load.started)
     report(f"load: {rate:.0f} puts per second; reported lag: median {sorted(lags_ms)[len(lags_ms) // 2]} ms, maximum {max(lags_ms)} ms")
-    assert min(lags_ms) >= 1000 * ONE_WAY_DELAY_S, lags_ms
+    assert ONE_WAY_DELAY_S <= max(lags_ms) / 1000 < LOSS_MAX_S, lags_ms
     # A standby without a quorum serves nothing.
     assert fails(lambda: west.cli("get", "before/0/0", "--timeout", "2s", at="west-1"))
     return load
@@ -175,6 +176,13 @@ def fail_back(east: "Region", west: "Region", link: "Link") -> None:
     eventually(lambda: east.leader(sealed=True))
     assert fails(lambda: east.cli("get", "before/0/0", "--timeout", "2s"))
 
+    step("save a write that only the old cluster has")
+    eventually(lambda: east.cli("seal", "unseal", "--file", "recovery-keys"))
+    eventually(lambda: east.put("east-1", "only/east"))
+    east.cli("backup", "-o", "old.backup")
+    west.cli("backup", "recover", "old.backup", "only/east", "--force", "--activate")
+    assert west.cli("get", "only/east").strip() == "only/east"
+
     step("fail back under load")
     east.slot = "east-2nd"
     for node in east.nodes:
@@ -190,6 +198,8 @@ def fail_back(east: "Region", west: "Region", link: "Link") -> None:
     west.cli("cluster", "transfer", "east-1")
     load.stop()
     assert not load.errors, load.errors
+
+    step("turn the west into a standby again")
     for node in west.nodes:
         east.cli("cluster", "remove", node, "--yes")
         west.kill(node)
@@ -450,7 +460,7 @@ def check_errno(result: int) -> None:
 
 
 def step(what: str) -> None:
-    print(f"== {what}", flush=True)
+    print(f"== {time.monotonic() - STARTED:3.0f} s: {what}", flush=True)
 
 
 def report(figure: str) -> None:
