@@ -186,8 +186,8 @@ test("the CSV equals the CLI's, and the CLI verifies every kind of bundle", asyn
   expect(read("downloaded.csv")).toBe(read("audit.csv"));
 
   for (const [query, verdict] of [
-    ["since=1h&action=get", /all records/],
-    ["secret=prod/gateway&action=get", /all records about payments\/prod\/gateway/],
+    ["since=1h&action=get", /all records with action get from/],
+    ["secret=prod/gateway&action=get", /all records with action get about payments\/prod\/gateway/],
     ["identity=user:ada", /NOT PROVEN COMPLETE/i],
   ] as const) {
     await page.goto(`${cluster.url}/ui/audit?${query}`);
