@@ -2,7 +2,7 @@
 // version that was active when the editor opened.
 
 import { useMemo, useState } from "preact/hooks";
-import { hasStatus, ignoreStatus } from "../../api/errors";
+import { ignoreStatus } from "../../api/errors";
 import type { Mount } from "../../api/mounts";
 import { getInfo, type SecretRef, writeValue } from "../../api/secrets";
 import { Banner, Button, Checkbox, confirm, Dialog, SafeText, toast } from "../../components";
@@ -48,8 +48,8 @@ export function EditorDialog({ target, onSaved, onClose }: EditorDialogProps) {
 
   async function save() {
     if (!bytes) return;
-    const written = await writeValue(ref, bytes, { activate, cas }).catch((error) => {
-      if (!hasStatus(error, 400) || !error.message.includes("another version is active")) throw error;
+    const written = await writeValue(ref, bytes, { activate, cas }).catch((error: Error) => {
+      if (!error.message.includes("another version is active")) throw error;
       if (!secret) throw new Error("a secret with this name already exists");
       setStep("conflict");
     });
