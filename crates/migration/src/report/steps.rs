@@ -1,6 +1,9 @@
 //! The commands that supply the credentials which the source does not reveal.
 
-use crate::{server::full_path, snapshot::Fields};
+use crate::{
+    server::full_path,
+    snapshot::{Fields, normalize::is_unset},
+};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -43,7 +46,8 @@ impl ManualStep {
         let configure = |config: &Fields, field: &'static str| {
             let path = format!("auth/{mount}/config");
             let mut others = config.clone();
-            others.retain(|name, value| name != field && !value.is_null());
+            // Some flags are on by default, so `false` is a setting.
+            others.retain(|name, value| name != field && (value.is_boolean() || !is_unset(value)));
             let others = quote(&Value::Object(others).to_string());
             let command = write("", &path, &format!(" - {field}=@{field}.txt"));
             (path, field, format!("printf %s {others} | {command}"))
@@ -100,8 +104,7 @@ mod tests {
 
     #[test]
     fn a_configuration_is_written_with_its_other_fields() {
-        let config =
-            json!({"oidc_client_id": "vault", "oidc_client_secret": "placeholder", "jwks_url": null});
+        let config = json!({"oidc_client_id": "vault", "oidc_client_secret": "placeholder", "jwks_url": ""});
         let missing = MissingCredential::OidcClientSecret(config.as_object().unwrap());
         assert_eq!(
             ManualStep::new("", "sso", missing).command,

@@ -159,18 +159,11 @@ async fn a_second_run_follows_the_source_and_prunes_only_what_it_created() {
         conclave.read("apps/data/blog/public").await["data"]["password"],
         "HIDDEN-public"
     );
-}
 
-#[tokio::test]
-async fn a_policy_is_not_pruned_while_it_restricts_a_role_of_conclave() {
-    let Some(company) = Company::start().await else {
-        return;
-    };
-    let (import, conclave) = (company.import(), &company.conclave);
-    import.report(&[], 0).await;
+    // A policy is not pruned while it restricts one of Conclave's own users.
     let user = json!({"password": "local", "token_policies": "apps,no-billing"});
     conclave.write("auth/userpass/users/local", user).await;
-    company.vault.root.delete("sys/policies/acl/no-billing").await;
+    vault.delete("sys/policies/acl/no-billing").await;
 
     import.output(&["--prune"]).await;
     let login = conclave

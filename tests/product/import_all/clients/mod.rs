@@ -114,6 +114,22 @@ async fn a_company_moves_while_its_agents_keep_running() {
     let steps = repeated.json["manual_steps"].to_string();
     assert!(lost.iter().all(|path| !steps.contains(path)), "{steps}");
 
+    // A token that the team supplies stays valid.
+    let session = company
+        .session(&company.vault.root, "batch")
+        .await
+        .expect("a login");
+    let tokens = import.file(&json!({"auth/token": {"tokens": [session.token]}}).to_string());
+    assert!(
+        !import
+            .text(&["--credentials", &tokens], 0)
+            .await
+            .contains(&session.token)
+    );
+    let session = conclave.with_token(&session.token);
+    assert_eq!(session.status("secret/data/roles/batch").await, 200);
+    assert_eq!(session.status("apps/data/billing/db").await, 403);
+
     agents.move_address(&conclave.url);
     conclave
         .write("apps/data/shop/db", json!({"data": {"password": "rotated"}}))
@@ -286,24 +302,6 @@ async fn no_restriction_is_lost_on_the_way() {
             "sso:eve"
         ]
     );
-}
-
-#[tokio::test]
-async fn a_token_from_the_credentials_file_keeps_its_access() {
-    let Some(company) = Company::start().await else {
-        return;
-    };
-    let session = company
-        .session(&company.vault.root, "batch")
-        .await
-        .expect("a login");
-    let import = company.import();
-    let credentials = import.file(&json!({"auth/token": {"tokens": [session.token]}}).to_string());
-    let report = import.text(&["--credentials", &credentials], 0).await;
-    assert!(!report.contains(&session.token));
-    let session = company.conclave.with_token(&session.token);
-    assert_eq!(session.status("secret/data/roles/batch").await, 200);
-    assert_eq!(session.status("apps/data/billing/db").await, 403);
 }
 
 /// Runs one of the report's commands against Conclave, and returns its output.
