@@ -169,7 +169,11 @@ impl<'a> NewRecord<'a> {
             ..
         }) = &operation
         {
-            self.detail = Some(NOT_ACTIVATED.into());
+            // Streams need the exact text only for other actions: a `put` is never assumed to be active.
+            self.detail = Some(match self.detail.as_deref().filter(|_| action == Action::Put) {
+                Some(detail) => format!("{detail}; {NOT_ACTIVATED}").into(),
+                None => NOT_ACTIVATED.into(),
+            });
         }
         let principal = keyring.principal(&caller.principal);
         let claim = node.and_then(|node| CommandBinding::of(&operation, node, principal));

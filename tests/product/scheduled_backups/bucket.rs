@@ -8,10 +8,12 @@ use super::{
 };
 use conclave_proto::backups::BackupStatus;
 use conclave_testkit::{
-    Builder, TestCluster,
+    BINARY, Builder, TestCluster,
     requests::{log, metric},
+    stand_in::{MockProviderServer, ProviderRequest, Reply},
 };
-use std::{collections::BTreeSet, path::PathBuf};
+use serde_json::json;
+use std::{collections::BTreeSet, fs, path::PathBuf, process::Command};
 use tempfile::TempDir;
 
 /// The mock, and a credentials file that it accepts.
@@ -183,6 +185,45 @@ async fn the_metadata_service_is_used_only_if_it_is_the_configured_source() {
         .expect("it runs");
     assert_contains(&String::from_utf8_lossy(&listed.stdout), "-node-1.backup");
     assert_eq!(s3.state().metadata_requests, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_web_identity_or_container_token_is_exchanged_for_keys() {
+    let (s3, directory) = (MockS3::start().await, tempfile::tempdir().expect("a directory"));
+    let issuer = MockProviderServer::start_with_tls(|request: ProviderRequest| {
+        const EXPIRY: &str = "2100-01-01T00:00:00Z";
+        std::future::ready(match (request.method.as_str(), request.authorization.as_str()) {
+            ("POST", _) => Reply::of(format!(
+                "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>\
+                 <AccessKeyId>{ACCESS_KEY}</AccessKeyId><SecretAccessKey>s</SecretAccessKey>\
+                 <SessionToken>t</SessionToken><Expiration>{EXPIRY}</Expiration>\
+                 </Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>"
+            )),
+            ("GET", "the-token") => Reply::of(
+                json!({"AccessKeyId": ACCESS_KEY, "SecretAccessKey": "s", "Token": "t", "Expiration": EXPIRY}),
+            ),
+            _ => Reply::with(403, ""),
+        })
+    })
+    .await;
+    let (token, authority) = (directory.path().join("token"), directory.path().join("ca.pem"));
+    fs::write(&token, "the-token").expect("a file");
+    fs::write(&authority, &issuer.authority).expect("a file");
+    for (source, sts_endpoint) in [("web-identity", Some(&issuer.url)), ("container", None)] {
+        let mut list = Command::new(*BINARY);
+        list.env_clear()
+            .env("CONCLAVE_AWS__CREDENTIALS", source)
+            .env("CONCLAVE_AWS__AUTHORITY", &authority)
+            .envs(sts_endpoint.map(|url| ("CONCLAVE_AWS__STS_ENDPOINT", url)))
+            .env("AWS_ENDPOINT_URL_S3", &s3.endpoint)
+            .env("AWS_ROLE_ARN", "arn:aws:iam::123456789012:role/conclave")
+            .env("AWS_WEB_IDENTITY_TOKEN_FILE", &token)
+            .env("AWS_CONTAINER_CREDENTIALS_FULL_URI", &issuer.url)
+            .env("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &token);
+        let listed = list.args(["backup", "list", "s3://bucket"]).output().expect("it runs");
+        assert!(listed.status.success(), "{source}: {listed:?}");
+    }
+    assert_eq!((issuer.request_count(), s3.state().requests), (2, 2));
 }
 
 #[tokio::test(flavor = "multi_thread")]
