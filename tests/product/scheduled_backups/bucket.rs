@@ -220,7 +220,10 @@ async fn a_web_identity_or_container_token_is_exchanged_for_keys() {
             .env("AWS_WEB_IDENTITY_TOKEN_FILE", &token)
             .env("AWS_CONTAINER_CREDENTIALS_FULL_URI", &issuer.url)
             .env("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &token);
-        let listed = list.args(["backup", "list", "s3://bucket"]).output().expect("it runs");
+        let listed = list
+            .args(["backup", "list", "s3://bucket"])
+            .output()
+            .expect("it runs");
         assert!(listed.status.success(), "{source}: {listed:?}");
     }
     assert_eq!((issuer.request_count(), s3.state().requests), (2, 2));

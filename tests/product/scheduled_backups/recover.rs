@@ -132,9 +132,15 @@ async fn recovery_needs_three_permissions_and_a_signed_backup() {
     let scaleway = Scaleway::full(&cluster).await;
     let secrets = scaleway.get("secrets?name=db").await.expect(200).json();
     let path = format!("secrets/{}", id(&secrets["secrets"][0]));
-    scaleway.patch(&path, json!({"name": "renamed"})).await.expect(200);
+    scaleway
+        .patch(&path, json!({"name": "renamed"}))
+        .await
+        .expect(200);
     let mut command = cluster.command_as(Some(&cluster.identity("uri:all")));
-    let output = command.args(["backup", "recover", &backup, "db"]).output().expect("it runs");
+    let output = command
+        .args(["backup", "recover", &backup, "db"])
+        .output()
+        .expect("it runs");
     assert_eq!(output.status.code(), Some(4), "{output:?}");
     scaleway.patch(&path, json!({"name": "db"})).await.expect(200);
 
