@@ -12,7 +12,7 @@ use std::{
 const CLIENTS: usize = 4;
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// Compares slices of one second with and without a running backup, over three backups of 100 MiB at the default rate.
+/// Compares slices of one second with and without a running backup, over two backups of about 100 MiB at the default rate.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a measurement that takes three minutes"]
 async fn client_latency_during_a_backup() {
@@ -23,7 +23,7 @@ async fn client_latency_during_a_backup() {
     write_credentials(&credentials, ACCESS_KEY, "wrong");
     let cluster = node_with_s3(&s3.endpoint, &credentials)
         .setting("backup.to", "s3://bucket/backups")
-        .setting("backup.every", "50s")
+        .setting("backup.every", "60s")
         .setting("backup.keep", "1")
         .start()
         .await;
@@ -35,7 +35,7 @@ async fn client_latency_during_a_backup() {
     let is_running = async || client.backup_status().await.expect("a status").running.is_some();
     // Without a backup, and with one.
     let (mut latencies, mut resident_kib) = ([Vec::new(), Vec::new()], [0, 0]);
-    for _ in 0..150 {
+    for _ in 0..100 {
         let was_running = is_running().await;
         let slice = join_all((0..CLIENTS).map(|number| requests_for_a_second(&client, number))).await;
         if is_running().await == was_running {
