@@ -3,6 +3,7 @@
 use super::{
     Client, ClientError, Repetition,
     setec::end_with_value,
+    store_client::explain_unknown_route,
     transport::{Accept, Request},
 };
 use bytes::Bytes;
@@ -200,11 +201,14 @@ impl Client {
     pub async fn add_standby(&self, request: &AddMember) -> Result<MemberChanged, ClientError> {
         self.post_json("cluster/add-standby", request, Repetition::Harmful)
             .await
+            .map_err(explain_unknown_route)
     }
 
     /// Returns the standbys and their lag. Requires `operate`.
     pub async fn standbys(&self) -> Result<Standbys, ClientError> {
-        self.get_json("cluster/standbys").await
+        self.get_json("cluster/standbys")
+            .await
+            .map_err(explain_unknown_route)
     }
 
     /// Makes a learner a voter once it has caught up. Requires `operate`. **Not idempotent.**

@@ -330,6 +330,9 @@ impl MembershipView {
     fn successor(&self, core: &Core, to: &Successor) -> Result<RaftId, MembershipError> {
         if let &Successor::This(to) = to {
             let wanted = self.member(to)?;
+            if wanted.record.is_standby() {
+                return Err(MembershipError::Standby(to));
+            }
             if !wanted.voter {
                 return Err(MembershipError::Unfinished(format!(
                     "member {to} is a learner, not a voter"
