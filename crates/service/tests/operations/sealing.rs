@@ -9,7 +9,9 @@ use conclave_cluster::{
     },
     model::{Action, NameKey, OutcomeKind, SecretSettings, Version},
 };
-use conclave_seal::{KeyFile, SYSTEM_NAMESPACE, SealProvider, SealedReason};
+use conclave_seal::{
+    Delivery, KeyFile, SYSTEM_NAMESPACE, SealProvider, SealedReason, ShamirParameters, SplitRequest,
+};
 use conclave_service::operations::{AuditMode, OperationError};
 use serde_json::json;
 use std::{fs, os::unix::fs::PermissionsExt, sync::Arc, time::Duration};
@@ -466,6 +468,34 @@ async fn a_deleted_keyring_is_restored_by_an_unsealed_node() {
     assert_eq!(status.keyring_id, keyring);
     edge.wait(|status| status.warning.is_none()).await;
     edge.sealer.rotate(deadline()).await.expect("it is as it was");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_keyring_is_restored_with_its_slots() {
+    let node = OneNode::start().await;
+    let edge = node.unsealed().await;
+    edge.put(&root(), "app", "v").await.unwrap();
+    let dealing = SplitRequest::in_clear(ShamirParameters::new(1, 1).unwrap());
+    let (mut dealt, _) = edge.sealer.deal_slot_shares(&dealing, deadline()).await.unwrap();
+    let Some(Delivery::InClear(share)) = dealt.pop() else {
+        panic!("no unseal key");
+    };
+    let entered = (vec![share], std::net::Ipv4Addr::LOCALHOST.into());
+    assert_eq!(
+        edge.sealer.add_shares_slot(entered, deadline()).await.unwrap(),
+        None
+    );
+    let slots = edge.sealer.slot_overview().unwrap().slots;
+    assert_eq!(slots.len(), 2);
+
+    delete_keyring(&node).await;
+    let fresh = node.service_layer(&node.folder.path().join("seal.key"));
+    fresh.wait(|status| status.sealed.is_none()).await;
+    assert_eq!(fresh.sealer.slot_overview().unwrap().slots, slots);
+    assert_eq!(
+        fresh.get(&root(), "app", VersionRef::Active).await.unwrap().1,
+        "v"
+    );
 }
 
 /// An envelope that a node cannot decrypt may be forged, so it must not make the node drop its keys.
