@@ -136,7 +136,7 @@ function options(
       ...series.map(({ color: name }, index): uPlot.Series => {
         const stroke = color(`plot-${name}`);
         if (barMs) {
-          const paths = uPlot.paths.bars?.({ size: [0.8, 48], radius: 0.15 });
+          const paths = uPlot.paths.bars?.({ size: [0.8, 24], radius: 0.15 });
           return { fill: stroke, width: 0, paths, points: { show: false } };
         }
         const fill = index === 0 ? stroke.replace("rgb(", "rgba(").replace(")", ", 0.1)") : undefined;
@@ -167,8 +167,11 @@ function options(
 
 const compact = new Intl.NumberFormat("en-US", { notation: "compact", maximumSignificantDigits: 3 });
 
-function formatTicks(_: uPlot, ticks: number[], __: number, ___: number, stepS: number): string[] {
+function formatTicks(plot: uPlot, ticks: number[], __: number, ___: number, stepS: number): string[] {
   return ticks.map((tick) => {
+    // A label this close to the right edge would be cut off.
+    if (plot.valToPos(tick, "x") > plot.bbox.width / devicePixelRatio - 16) return "";
+    if (!Number.isInteger(tick)) return "";
     const time = clockTime.format(tick * 1000);
     if (stepS >= DAY_S || time === "00:00:00") return day.format(tick * 1000);
     return stepS < 60 ? time : time.slice(0, 5);

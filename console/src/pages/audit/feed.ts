@@ -14,6 +14,7 @@ const PAGE_ENTRIES = 200;
 /** A page can be empty and still have a successor. Each is audited, so only this many are requested unasked. */
 const PAGES_PER_LOAD_MAX = 8;
 const HISTOGRAM_BUCKETS = 96;
+const HISTOGRAM_PERIOD_MIN_MS = 90_000;
 /** A live tail drops the oldest entries beyond this number. */
 export const LIVE_ENTRIES_MAX = 5000;
 const FLUSH_INTERVAL_MS = 200;
@@ -56,6 +57,8 @@ export class AuditFeed {
   readonly #options: FeedOptions;
   readonly #controller = new AbortController();
   #selection: Selection = {};
+  /** The selection of the histogram. */
+  #counted: Selection = {};
   /** Entries of the live tail that are not listed yet, and those that are not in the histogram yet. */
   #unlisted: AuditEntry[] = [];
   #uncounted: AuditEntry[] = [];
@@ -96,8 +99,8 @@ export class AuditFeed {
   }
 
   #search(): void {
+    this.#update({ isCounting: this.#options.hasHistogram });
     void this.#loadPages();
-    if (this.#options.hasHistogram) void this.#countPages();
   }
 
   async #loadPages(): Promise<void> {
@@ -115,13 +118,25 @@ export class AuditFeed {
           next: page.next,
           coverage: mergeCoverage(coverage, page.coverage),
         });
+        if (!coverage && this.#options.hasHistogram) this.#startCounting(page.coverage);
         found += page.records.length;
         if (!page.next) break;
       }
       this.#update({ isLoading: false });
     } catch (error) {
-      this.#update({ isLoading: false, error: toError(error) });
+      this.#update({
+        isLoading: false,
+        error: toError(error),
+        ...(!this.state.value.entries && { isCounting: false }),
+      });
     }
+  }
+
+  /** The histogram leaves out the time before the log begins, so that a new cluster's entries are not all in one bar. */
+  #startCounting({ since_ms, until_ms }: Coverage): void {
+    const startMs = Math.max(this.#selection.since_ms ?? 0, Math.min(since_ms, until_ms - HISTOGRAM_PERIOD_MIN_MS));
+    this.#counted = { ...this.#selection, since_ms: startMs };
+    void this.#countPages();
   }
 
   async #countPages(): Promise<void> {
@@ -129,7 +144,7 @@ export class AuditFeed {
     try {
       for (let pages = 0; pages < PAGES_PER_LOAD_MAX; pages++) {
         const cursor = this.state.value.histogram?.next ?? undefined;
-        const body = { selection: this.#selection, buckets: HISTOGRAM_BUCKETS, cursor };
+        const body = { selection: this.#counted, buckets: HISTOGRAM_BUCKETS, cursor };
         const page = await native<Histogram>("audit/histogram", { body, signal: this.#controller.signal });
         this.#update({ histogram: addPage(this.state.value.histogram, page) });
         if (!page.next) break;

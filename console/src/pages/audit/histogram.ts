@@ -2,8 +2,8 @@
 
 import type { AuditEntry, Coverage } from "./entry";
 
-/** A live tail drops the oldest buckets beyond this number. */
-const BUCKETS_MAX = 240;
+/** Beyond this number, a live tail merges neighboring buckets. */
+const BUCKETS_MAX = 160;
 
 export interface Bucket {
   total: number;
@@ -23,8 +23,7 @@ export interface Histogram {
 
 export function addPage(histogram: Histogram | undefined, page: Histogram): Histogram {
   if (!histogram) return page;
-  const counts = page.buckets.map((bucket, index) => [page.since_ms + index * page.bucket_ms, bucket] as const);
-  return { ...add(histogram, counts), next: page.next, complete_since_ms: page.complete_since_ms };
+  return { ...add(histogram, timed(page)), next: page.next, complete_since_ms: page.complete_since_ms };
 }
 
 /** Counts the entries that were logged after the first page. */
@@ -39,16 +38,24 @@ export function addEntries(histogram: Histogram, entries: AuditEntry[]): Histogr
 }
 
 function add(histogram: Histogram, counts: (readonly [timeMs: number, count: Bucket])[]): Histogram {
-  const { since_ms, bucket_ms } = histogram;
-  const indexOf = (timeMs: number) => Math.floor((timeMs - since_ms) / bucket_ms);
-  const end = counts.reduce((end, [timeMs]) => Math.max(end, indexOf(timeMs) + 1), histogram.buckets.length);
-  const start = Math.max(0, end - BUCKETS_MAX);
-  const buckets = Array.from({ length: end - start }, (_, index) => ({
-    ...(histogram.buckets[start + index] ?? { total: 0, denied: 0, failed: 0 }),
+  const { since_ms } = histogram;
+  const all = [...timed(histogram), ...counts];
+  const spanMs = all.reduce((spanMs, [timeMs]) => Math.max(spanMs, timeMs - since_ms), 0);
+  let { bucket_ms } = histogram;
+  while (spanMs >= BUCKETS_MAX * bucket_ms) bucket_ms *= 2;
+  const buckets = Array.from({ length: Math.floor(spanMs / bucket_ms) + 1 }, () => ({
+    total: 0,
+    denied: 0,
+    failed: 0,
   }));
-  for (const [timeMs, count] of counts) {
-    const bucket = buckets[indexOf(timeMs) - start];
+  for (const [timeMs, count] of all) {
+    const bucket = buckets[Math.floor((timeMs - since_ms) / bucket_ms)];
     if (bucket) for (const field of ["total", "denied", "failed"] as const) bucket[field] += count[field];
   }
-  return { ...histogram, since_ms: since_ms + start * bucket_ms, buckets };
+  return { ...histogram, bucket_ms, buckets };
+}
+
+/** Each bucket with its start. */
+function timed({ since_ms, bucket_ms, buckets }: Histogram) {
+  return buckets.map((bucket, index) => [since_ms + index * bucket_ms, bucket] as const);
 }

@@ -12,6 +12,9 @@ import { CoverageWarnings, describeCoverage } from "../audit/Coverage";
 import { type CsvCell, csvLine } from "../audit/csv";
 import "./reports.css";
 
+/** The node writes the times of its notes in UTC. The console shows local times throughout. */
+const UTC_TIME = /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z/g;
+
 interface ReportViewProps<Row> {
   report: RunningReport<Row>;
   children: (report: Report<Row>) => ComponentChildren;
@@ -38,6 +41,7 @@ export function ReportView<Row>({ report: { data, error, progress, reload }, chi
         {notes.map((note) => (
           <li>
             {visibleText(sentence(note))
+              .replace(UTC_TIME, (time) => formatTime(Date.parse(time)))
               .split("`")
               .map((part, index) => (index % 2 === 1 ? <code>{part}</code> : part))}
           </li>
