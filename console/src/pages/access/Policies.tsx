@@ -1,10 +1,11 @@
 // The list of ACL policies, next to the editor of the selected one.
 
 import { FileText, Plus } from "lucide";
-import { useEffect, useState } from "preact/hooks";
+import { storedSession } from "../../api/storage";
 import { Button, Card, Cli, EmptyState, ErrorState, Icon, Loading, SafeText } from "../../components";
 import { formatNumber } from "../../lib/format";
-import { useResource } from "../../lib/hooks";
+import { useResource, useUnloadWarning } from "../../lib/hooks";
+import { Observable, useObservable } from "../../lib/observable";
 import { navigate, useRoute } from "../../lib/router";
 import { type Draft, PolicyEditor } from "./PolicyEditor";
 import { SideLink, useRowFilter } from "./parts";
@@ -14,37 +15,34 @@ const LISTED_MAX = 300;
 /** A name that stands for any policy, when asking whether the user may create one. */
 const ANY_POLICY = "sys/policies/acl/*";
 
+/** Unsaved edits by namespace and name, which is empty for a new policy. They survive a look at another page. */
+const unsaved = new Observable<ReadonlyMap<string, Draft>>(new Map());
+storedSession.subscribe(() => unsaved.set(new Map()));
+
 export function Policies() {
   const scope = useScope();
   const { query } = useRoute();
   const names = useResource((signal) => listKeys("sys/policies/acl", scope.namespace, signal), []);
   const can = useCapabilities([ANY_POLICY]);
   const filter = useRowFilter("Filter policies");
-  // Unsaved edits survive a look at another policy. The new policy's is under the empty name.
-  const [drafts, setDrafts] = useState<ReadonlyMap<string, Draft>>(new Map());
-  useEffect(() => {
-    if (drafts.size === 0) return;
-    const warn = (event: Event) => event.preventDefault();
-    addEventListener("beforeunload", warn);
-    return () => removeEventListener("beforeunload", warn);
-  }, [drafts.size > 0]);
+  const drafts = useObservable(unsaved);
+  useUnloadWarning(drafts.size > 0);
+  const keyOf = (name: string) => JSON.stringify([scope.namespace, name]);
 
   const firstName =
     names.data?.find((name) => !["default", "response-wrapping", "root"].includes(name)) ?? names.data?.[0];
   const selected = query.has("new") ? "" : query.get("name") || firstName;
   function setDraft(draft: Draft | undefined) {
-    setDrafts((current) => {
-      const changed = new Map(current);
-      if (draft) changed.set(selected ?? "", draft);
-      else changed.delete(selected ?? "");
-      return changed;
-    });
+    const changed = new Map(unsaved.value);
+    if (draft) changed.set(keyOf(selected ?? ""), draft);
+    else changed.delete(keyOf(selected ?? ""));
+    unsaved.set(changed);
   }
   const editor = selected !== undefined && (
     <PolicyEditor
       key={selected}
       name={selected}
-      draft={drafts.get(selected)}
+      draft={drafts.get(keyOf(selected))}
       onDraft={setDraft}
       onListChanged={(name) => {
         names.reload();
@@ -87,7 +85,9 @@ export function Policies() {
               <span class="grow truncate">
                 <SafeText text={name} />
               </span>
-              {drafts.has(name) && <span class="dot" data-tone="warning" role="img" aria-label="Unsaved changes" />}
+              {drafts.has(keyOf(name)) && (
+                <span class="dot" data-tone="warning" role="img" aria-label="Unsaved changes" />
+              )}
             </SideLink>
           ))}
           {matching?.length === 0 && <li class="muted">No policy matches.</li>}

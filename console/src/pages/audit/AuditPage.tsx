@@ -28,6 +28,7 @@ import { formatNumber, formatTime, plural, sentence } from "../../lib/format";
 import { useResource, useShortcut } from "../../lib/hooks";
 import { setQuery, useRoute } from "../../lib/router";
 import { command } from "../../lib/shell";
+import { NEEDS_AUDIT } from "../access/permissions";
 import { CoverageWarnings, describeCoverage } from "./Coverage";
 import { ActionBadge, hostOf, Outcome, Target, Who } from "./cells";
 import { EntryDrawer } from "./EntryDrawer";
@@ -40,12 +41,6 @@ import { HistogramCard } from "./HistogramCard";
 import "./audit.css";
 
 const DESCRIPTION = "Who read or changed what, and when.";
-
-export const NEEDS_AUDIT = (
-  <>
-    This needs the <code>audit</code> permission: a policy with <code>read</code> on <code>sys/conclave/audit</code>.
-  </>
-);
 
 const days = new Intl.DateTimeFormat("en-US", { month: "short", day: "numeric" });
 
@@ -143,7 +138,7 @@ function AuditLog() {
   );
 }
 
-export function StreamBadge({ stream }: { stream: StreamState }) {
+function StreamBadge({ stream }: { stream: StreamState }) {
   const [tone, label] = (
     {
       connecting: ["neutral", "Connecting"],

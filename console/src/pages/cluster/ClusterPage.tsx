@@ -22,6 +22,7 @@ import {
 import { formatBytes, formatTime, plural, sentence } from "../../lib/format";
 import { useResource } from "../../lib/hooks";
 import { href } from "../../lib/router";
+import { NEEDS_OPERATE } from "../access/permissions";
 import { AuditStorage, type BackupStatus, Backups } from "./Backups";
 import { type ClusterState, type Monitor, type Problem, useMonitor } from "./monitor";
 import { Nodes, nodeHealth } from "./Nodes";
@@ -35,13 +36,6 @@ import "./cluster.css";
 const BACKUP_REFRESH_MS = 900_000;
 
 const DESCRIPTION = "Nodes, traffic, seal and backups.";
-
-export const NEEDS_OPERATE = (
-  <>
-    This needs the <code>operate</code> permission: a policy with <code>update</code> on{" "}
-    <code>sys/conclave/operate</code>.
-  </>
-);
 
 const CLI = [
   { label: "Show each node's status", command: "conclave status" },

@@ -7,7 +7,7 @@ import { Button, Card, ErrorState, Loading, SafeText } from "../../components";
 import { download } from "../../lib/bytes";
 import { formatTime, sentence } from "../../lib/format";
 import { visibleText } from "../../lib/invisible";
-import { NEEDS_AUDIT } from "../audit/AuditPage";
+import { NEEDS_AUDIT } from "../access/permissions";
 import { CoverageWarnings, describeCoverage } from "../audit/Coverage";
 import { type CsvCell, csvLine } from "../audit/csv";
 import "./reports.css";

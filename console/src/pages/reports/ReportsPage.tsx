@@ -4,7 +4,7 @@ import type { ComponentChildren } from "preact";
 import { useSession } from "../../api/session";
 import { Card, Denied, Page } from "../../components";
 import { href, useRoute } from "../../lib/router";
-import { NEEDS_AUDIT } from "../audit/AuditPage";
+import { NEEDS_AUDIT } from "../access/permissions";
 import { ExposureReport, exposureCommand } from "./ExposureReport";
 import { StaleReport, staleCommand } from "./StaleReport";
 

@@ -21,7 +21,7 @@ import {
 } from "../../components";
 import { href, setQuery, useRoute } from "../../lib/router";
 import { command } from "../../lib/shell";
-import { NEEDS_AUDIT } from "../audit/AuditPage";
+import { NEEDS_AUDIT } from "../access/permissions";
 import { CoverageWarnings } from "../audit/Coverage";
 import { hostOf, Outcome, Who } from "../audit/cells";
 import { EntryDrawer } from "../audit/EntryDrawer";
