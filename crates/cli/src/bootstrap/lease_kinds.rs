@@ -220,10 +220,16 @@ mod tests {
                 // Implementations in test modules are indented.
                 let source = fs::read_to_string(&path).unwrap_or_default();
                 for implementation in source.split("\nimpl LeaseContent for ").skip(1) {
-                    let (_, rest) = implementation.split_once("str = \"").unwrap();
-                    let (kind, _) = rest.split_once('"').unwrap();
-                    let is_known = [CUBBYHOLE_ENTRY, "secret-id"].contains(&kind)
-                        || KINDS.iter().any(|(name, _)| *name == kind);
+                    let (_, rest) = implementation.split_once("str = ").unwrap();
+                    let (kind, _) = rest.split_once(';').unwrap();
+                    let is_known = if kind.starts_with('"') {
+                        let kind = kind.trim_matches('"');
+                        [CUBBYHOLE_ENTRY, "secret-id"].contains(&kind)
+                            || KINDS.iter().any(|(name, _)| *name == kind)
+                    } else {
+                        // The table names the same constant.
+                        include_str!("lease_kinds.rs").contains(&format!("({kind}, LeaseKind::"))
+                    };
                     assert!(is_known, "{}: {kind}", path.display());
                     found += 1;
                 }
