@@ -130,7 +130,8 @@ async fn recovery_needs_three_permissions_and_a_signed_backup() {
 
     // The old name gives no access to a secret that has a new one.
     let scaleway = Scaleway::full(&cluster).await;
-    let secrets = scaleway.get("secrets?name=db").await.expect(200).json();
+    let list = format!("secrets?project_id={}&name=db", scaleway.project_id);
+    let secrets = scaleway.get(&list).await.expect(200).json();
     let path = format!("secrets/{}", id(&secrets["secrets"][0]));
     scaleway
         .patch(&path, json!({"name": "renamed"}))
