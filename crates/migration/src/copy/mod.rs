@@ -131,6 +131,7 @@ impl Run<'_> {
             path,
             exists,
             is_deleted: false,
+            restrictions: Vec::new(),
         };
         let (mut pending, mut quotas) = (vec![first], None);
         while let Some(namespace) = pending.pop() {

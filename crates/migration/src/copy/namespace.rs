@@ -6,6 +6,7 @@ use super::{
     ledger::{Ledger, Record},
     login_blocks::LoginBlocks,
     options::Choice,
+    unsupported::Restriction,
 };
 use crate::{
     accessors::AccessorMap,
@@ -24,6 +25,8 @@ pub(super) struct PendingNamespace {
     pub(super) exists: bool,
     /// It was imported earlier, and no longer exists at the source.
     pub(super) is_deleted: bool,
+    /// Those of the namespaces above it.
+    pub(super) restrictions: Vec<Restriction>,
 }
 
 /// The copy of one namespace. The modules for each kind of object add their steps to it.
@@ -45,6 +48,7 @@ pub(super) struct NamespaceCopy<'a> {
     /// The mounts, namespaces and roles that this run created.
     pub(super) created: BTreeSet<Object>,
     pub(super) login_blocks: LoginBlocks,
+    pub(super) restrictions: Vec<Restriction>,
 }
 
 impl<'a> NamespaceCopy<'a> {
@@ -89,6 +93,7 @@ impl<'a> NamespaceCopy<'a> {
             .clone_from(&run.destination_status.version);
         Ok(Self {
             is_deleted: namespace.is_deleted,
+            restrictions: namespace.restrictions.clone(),
             ..Self::new(run, source, destination, ledger, report)?
         })
     }
@@ -114,6 +119,7 @@ impl<'a> NamespaceCopy<'a> {
             kept: BTreeSet::new(),
             created: BTreeSet::new(),
             login_blocks: LoginBlocks::default(),
+            restrictions: Vec::new(),
         })
     }
 
@@ -166,6 +172,7 @@ impl<'a> NamespaceCopy<'a> {
                     path: full_path(&self.source.path, name),
                     exists: !(self.run.options.is_dry_run && self.created.contains(&object)),
                     is_deleted,
+                    restrictions: self.restrictions.clone(),
                 });
             }
         }

@@ -1,10 +1,11 @@
 //! Reports what the source uses and Conclave lacks. If such a feature restricts logins, the roles that it covers are
 //! blocked until the operator accepts its loss with `--keep`.
 
-use super::{namespace::NamespaceCopy, options::Choice};
+use super::{login_blocks::LoginBlocks, namespace::NamespaceCopy, options::Choice};
 use crate::{
     report::{Kind, Status},
     server::{encode_path, full_path},
+    snapshot::{Gap, Namespace},
 };
 use conclave_client::ClientError;
 use serde::Deserialize;
@@ -21,8 +22,16 @@ const FEATURES: [(&str, &str, bool); 7] = [
     ("sys/quotas/lease-count", "lease count quotas", false),
 ];
 
+/// Something that restricts logins at the source. It also applies in the namespaces below its own.
+#[derive(Clone)]
+pub(super) struct Restriction {
+    label: String,
+    /// `None` if it may cover any login.
+    enforcement: Option<MfaEnforcement>,
+}
+
 /// The logins that need a second factor.
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 struct MfaEnforcement {
     auth_method_accessors: Option<Vec<String>>,
     auth_method_types: Option<Vec<String>>,
@@ -58,13 +67,17 @@ impl NamespaceCopy<'_> {
                 let mut detail = format!("Conclave does not have {feature}");
                 if restricts && self.run.options.choices.of(&label) != Some(Choice::Keep) {
                     detail += "; the roles that this restricts are blocked until you accept that with --keep";
-                    self.block_restricted(&path, &format!("{label} restricts it at the source"))
-                        .await?;
+                    let (label, enforcement) = (label.clone(), self.read_enforcement(&path).await?);
+                    self.restrictions.push(Restriction { label, enforcement });
                 }
                 self.report
                     .record(Kind::Other, label, Status::Unsupported, detail);
             }
         }
+        for restriction in &self.restrictions {
+            restriction.block_roles(&self.source, &mut self.login_blocks);
+        }
+        self.report_foreign_members();
         if !unlisted.is_empty() {
             self.report.note(format!(
                 "The source token may not list {}. Conclave lacks these features, and enforces nothing that they restrict.",
@@ -93,47 +106,74 @@ impl NamespaceCopy<'_> {
         self.report.record(Kind::Other, label, Status::Unreadable, detail);
     }
 
-    /// Blocks the roles that an MFA enforcement covers, and all roles for anything else.
-    async fn block_restricted(&mut self, path: &str, reason: &str) -> Result<(), ClientError> {
-        let enforcement = match encode_path(path).filter(|_| path.starts_with(MFA_ENFORCEMENTS)) {
-            None => None,
-            Some(path) => match self.source_server.read::<MfaEnforcement>(&path).await {
-                Err(ClientError::Denied(_)) => None,
-                enforcement => enforcement?,
-            },
+    /// `None` for anything but an MFA enforcement that the token may read.
+    async fn read_enforcement(&self, path: &str) -> Result<Option<MfaEnforcement>, ClientError> {
+        let Some(path) = encode_path(path).filter(|_| path.starts_with(MFA_ENFORCEMENTS)) else {
+            return Ok(None);
         };
-        let (source, blocks) = (&self.source, &mut self.login_blocks);
-        for (path, mount) in &source.auth_mounts {
-            let is_covered = enforcement.as_ref().is_none_or(|enforcement| {
-                enforcement
-                    .auth_method_accessors
+        match self.source_server.read(&path).await {
+            Err(ClientError::Denied(_)) => Ok(None),
+            enforcement => enforcement,
+        }
+    }
+
+    /// In Conclave a group applies only to members in its own namespace. The comparison cannot see the others, and they
+    /// may lose a denial.
+    fn report_foreign_members(&mut self) {
+        let source = &self.source;
+        let is_only_namespace = source.path.is_empty() && source.children.is_empty();
+        if is_only_namespace || source.gaps.contains(&Gap::Entities) || source.gaps.contains(&Gap::Groups) {
+            return;
+        }
+        for group in source.groups.values() {
+            if group
+                .member_entity_ids
+                .iter()
+                .all(|id| source.entities.contains_key(id))
+                && group
+                    .member_group_ids
                     .iter()
-                    .flatten()
-                    .any(|accessor| *accessor == mount.accessor)
-                    || enforcement
-                        .auth_method_types
-                        .iter()
-                        .flatten()
-                        .any(|engine| *engine == mount.engine)
+                    .all(|id| source.groups.contains_key(id))
+            {
+                continue;
+            }
+            let label = full_path(
+                &source.path,
+                &format!("identity/group/name/{}/members", group.name),
+            );
+            let status = match self.run.options.choices.of(&label) {
+                Some(Choice::Keep) => Status::Kept,
+                _ => Status::Rejected,
+            };
+            let detail = "members from other namespaces get neither the group's permissions nor its denials; accept that with --keep";
+            self.report.record(Kind::Other, label, status, detail);
+        }
+    }
+}
+
+impl Restriction {
+    fn block_roles(&self, source: &Namespace, blocks: &mut LoginBlocks) {
+        let reason = format!("{} restricts it at the source", self.label);
+        let lists =
+            |list: &Option<Vec<String>>, item: &String| list.iter().flatten().any(|listed| listed == item);
+        for (path, mount) in &source.auth_mounts {
+            let is_covered = self.enforcement.as_ref().is_none_or(|enforcement| {
+                lists(&enforcement.auth_method_accessors, &mount.accessor)
+                    || lists(&enforcement.auth_method_types, &mount.engine)
             });
             if is_covered {
-                blocks.block_mount(path, Status::Blocked, reason.to_owned());
+                blocks.block_mount(path, Status::Blocked, reason.clone());
             }
         }
-        let Some(enforcement) = enforcement else {
-            return Ok(());
+        let Some(enforcement) = &self.enforcement else {
+            return;
         };
-        for entity in enforcement
-            .identity_entity_ids
-            .iter()
-            .flatten()
-            .filter_map(|id| source.entities.get(id))
-        {
-            blocks.block_entity(source, entity, Status::Blocked, reason);
+        let entity_ids = enforcement.identity_entity_ids.iter().flatten();
+        for entity in entity_ids.filter_map(|id| source.entities.get(id)) {
+            blocks.block_entity(source, entity, Status::Blocked, &reason);
         }
         for id in enforcement.identity_group_ids.iter().flatten() {
-            blocks.block_group(source, id, Status::Blocked, reason);
+            blocks.block_group(source, id, Status::Blocked, &reason);
         }
-        Ok(())
     }
 }
