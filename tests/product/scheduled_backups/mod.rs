@@ -23,7 +23,7 @@ use conclave_proto::{
     backups::{BackupStatus, VerifiedBackup},
     messages::AuditCheckpointRequest,
 };
-use conclave_testkit::{Builder, TIMEOUT, TestCluster, eventually, programs::json_lines};
+use conclave_testkit::{Builder, TIMEOUT, TestCluster, eventually, programs::json_lines, requests::metric};
 use serde_json::Value;
 use std::{
     fs::{self, OpenOptions},
@@ -121,22 +121,14 @@ async fn checkpoint(cluster: &TestCluster) -> u64 {
         .size
 }
 
-/// Waits until the node has archived all entries so far.
+/// Waits until the node has archived all entries so far. It polls a metric, because each status request would add an entry.
 async fn archive_all(cluster: &TestCluster) {
     let size = checkpoint(cluster).await;
-    let client = cluster.client();
     eventually("the node archives the checkpoint", TIMEOUT, async || {
-        let archived = client
-            .status()
-            .await
-            .map_err(|error| error.to_string())?
-            .audit_archived_records;
-        match archived >= size {
+        let archived = metric(cluster, 0, "conclave_audit_archived_records").await;
+        match archived >= size as f64 {
             true => Ok(()),
-            false => Err(format!(
-                "{archived} of {size}: {:?}",
-                client.backup_status().await
-            )),
+            false => Err(format!("{archived} of {size}")),
         }
     })
     .await;
