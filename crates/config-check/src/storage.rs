@@ -48,7 +48,7 @@ impl Checker<'_> {
             } else if backups.contains(archive) {
                 self.warning(
                     "audit.archive",
-                    format!("is below backup.to, so whoever reads backups can read it: {REASON}"),
+                    format!("is below backup.to, so anyone with access to the backups can read it: {REASON}"),
                 );
             }
         }

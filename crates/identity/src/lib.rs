@@ -348,7 +348,7 @@ impl ConnectionIdentity {
     }
 
     /// The same addresses without any identity: no certificate, no tailnet user, and not `dev`. A browser attaches those
-    /// to every request of a page, whoever is logged in.
+    /// to every request of a page, regardless of the logged-in user.
     #[must_use]
     pub fn to_anonymous(&self) -> Self {
         Self {
