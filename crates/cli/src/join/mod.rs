@@ -17,7 +17,7 @@ mod trust;
 pub use directory::{DeviceDirectory, Enrollment};
 pub use renewal::{run_and_renew, use_device_certificate};
 
-use super::{CliError, output::Format};
+use super::{CliError, connection::TimeoutOption, output::Format};
 use certificate::{Certificate, format_time};
 use clap::Args;
 use conclave_client::{Client, ClientError, Settings};
@@ -67,10 +67,8 @@ pub struct Join {
     /// ~/.local/state/conclave/device, or conclave/device in XDG_STATE_HOME
     #[arg(long, env = "CONCLAVE_DEVICE_DIR", value_name = "DIR")]
     device_dir: Option<PathBuf>,
-    /// Timeout for a request, including retries on other nodes
-    #[arg(long = "timeout", alias = "timeout-s", env = "CONCLAVE_TIMEOUT_S", value_name = "DURATION",
-          default_value = "15s", value_parser = crate::units::seconds(1..=86_400))]
-    timeout_s: u64,
+    #[command(flatten)]
+    timeout: TimeoutOption,
 }
 
 /// The interval between attempts while the device waits for approval or for the cluster.
@@ -271,7 +269,7 @@ impl Join {
     }
 
     fn timeout(&self) -> Duration {
-        Duration::from_secs(self.timeout_s)
+        self.timeout.duration()
     }
 }
 
