@@ -6,7 +6,7 @@ use super::{
     input::Confirmation,
     new_file::NewFile,
     output::{Format, print_stderr, table},
-    units::parse_duration,
+    units::{parse_duration, to_ms},
 };
 use clap::{Args, Subcommand, ValueEnum};
 use conclave_audit::format_time_ms;
@@ -265,10 +265,6 @@ fn output_key(made: &CreatedKey, file: Option<NewFile>, format: Format) -> Resul
         print_stderr(&format!("Key {}{}.", made.id, until.unwrap_or_default()));
     }
     Ok(())
-}
-
-fn to_ms(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn row(key: &ApiKeyEntry) -> [String; 7] {

@@ -13,7 +13,7 @@ use crate::{
     connection::Connection,
     output::Format,
     progress::Progress,
-    units::parse_duration,
+    units::{parse_duration, to_ms},
 };
 use clap::{Args, Subcommand};
 use conclave_client::ClientError;
@@ -214,8 +214,4 @@ fn explain_not_found(error: ClientError) -> ClientError {
         )),
         other => other,
     }
-}
-
-fn to_ms(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

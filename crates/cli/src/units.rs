@@ -44,6 +44,11 @@ pub fn bytes(
     }
 }
 
+/// Converts a duration to milliseconds, saturating.
+pub fn to_ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Converts a duration to a number of units of `unit_s` seconds. A remainder is an error, not rounded away.
 fn count_units(text: &str, unit_s: u64) -> Option<u64> {
     if let Ok(count) = text.trim().parse() {

@@ -85,13 +85,12 @@ impl Metadata {
                 return Err(CliError::Usage(format!("the key {key:?} is given twice")));
             }
         }
-        let to_ms = |ttl: Duration| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
         let mut edit = MetadataEdit::default();
         edit.custom = custom;
         edit.description.clone_from(&self.description);
         edit.tags = (self.no_tags || !self.tags.is_empty()).then(|| self.tags.clone());
         edit.max_versions = self.max_versions;
-        edit.version_ttl_ms = self.version_ttl.map(to_ms);
+        edit.version_ttl_ms = self.version_ttl.map(units::to_ms);
         edit.cas_required = self.cas_required;
         edit.is_protected = self.protected;
         Ok(edit)
