@@ -1,6 +1,10 @@
 //! The handlers for interactive clients: one level of a directory, and what the caller may do with a secret.
 
-use super::mount::{KvMount, MountKind, parse_name};
+use super::{
+    check_name_part,
+    mount::{KvMount, MountKind, parse_name},
+    parse_page_limit,
+};
 use crate::{
     audit::invalid_field,
     call::{Call, Json},
@@ -13,23 +17,16 @@ use conclave_catalog::index::DescribedSecret;
 use conclave_cluster::model::{Action, Version};
 use conclave_proto::{
     browse::{DirectoryPage, DirectorySecret, ListDirectory, SecretPermissions},
-    store::{ListSecrets, SecretRequest},
+    store::SecretRequest,
 };
 use conclave_service::operations::{Depth, FolderQuery};
-use conclave_types::{grants::Action as Right, name::SecretName, plaintext::Plaintext};
+use conclave_types::{grants::Action as Right, plaintext::Plaintext};
 
 pub(crate) async fn directory(call: Call) -> Result<Json<DirectoryPage>, NativeError> {
     let request: ListDirectory = call.parse_body()?;
-    let limit = request.limit.unwrap_or(ListSecrets::LIMIT_DEFAULT);
-    if !(1..=ListSecrets::LIMIT_MAX).contains(&limit) {
-        let reason = format!("must be 1 to {}", ListSecrets::LIMIT_MAX);
-        return Err(invalid_field("limit", &reason));
-    }
-    for (field, text) in [("directory", &request.directory), ("after", &request.after)] {
-        if !text.is_empty() {
-            SecretName::new(text.as_str()).map_err(|error| invalid_field(field, &error.to_string()))?;
-        }
-    }
+    let limit = parse_page_limit(request.limit)?;
+    check_name_part("directory", &request.directory)?;
+    check_name_part("after", &request.after)?;
     if !request.directory.is_empty() && !request.directory.ends_with('/') {
         return Err(invalid_field("directory", "must be empty or end in a slash"));
     }

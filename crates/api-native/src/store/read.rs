@@ -1,8 +1,9 @@
 //! The handlers that list secrets, and read their metadata and values.
 
 use super::{
+    check_name_part,
     mount::{AuthorizedSecret, KvMount, parse_name},
-    parse_version,
+    parse_page_limit, parse_version,
 };
 use crate::{
     audit::invalid_field,
@@ -28,22 +29,10 @@ use hyper::StatusCode;
 
 pub(crate) async fn list(call: Call) -> Result<Json<SecretPage>, NativeError> {
     let request: ListSecrets = call.parse_body()?;
-    let limit = request.limit.unwrap_or(ListSecrets::LIMIT_DEFAULT);
-    if !(1..=ListSecrets::LIMIT_MAX).contains(&limit) {
-        return Err(invalid_field(
-            "limit",
-            &format!("must be 1 to {}", ListSecrets::LIMIT_MAX),
-        ));
-    }
-    for (field, text) in [
-        ("prefix", &request.prefix),
-        ("contains", &request.contains),
-        ("after", &request.after),
-    ] {
-        if !text.is_empty() {
-            SecretName::new(text.as_str()).map_err(|error| invalid_field(field, &error.to_string()))?;
-        }
-    }
+    let limit = parse_page_limit(request.limit)?;
+    check_name_part("prefix", &request.prefix)?;
+    check_name_part("contains", &request.contains)?;
+    check_name_part("after", &request.after)?;
     let pattern = format!("{}*", request.prefix);
     let mount = KvMount::resolve(&call, &request.location, Action::List, &pattern).await?;
     let caller = mount
