@@ -154,12 +154,7 @@ impl NameIndex {
         let mut entries = Vec::with_capacity(names.len());
         if let Some(store) = state.names.store(store) {
             for name in names {
-                let entry = store.present.by_name.starting_at(name).next();
-                entries.extend(
-                    entry
-                        .filter(|entry| entry.name.as_str() == name.as_str())
-                        .cloned(),
-                );
+                entries.extend(store.present.by_name.equal_to(name).next().cloned());
             }
         }
         Ok(entries)
