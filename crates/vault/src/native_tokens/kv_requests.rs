@@ -22,11 +22,7 @@ use conclave_service::{
     mounts::{Engine, LocatedMount},
     operations::{Caller, OperationError},
 };
-use conclave_types::{
-    grants::Grants,
-    name::{FullName, StorePath},
-    object::Object,
-};
+use conclave_types::{grants::Grants, name::FullName, object::Object};
 use conclave_vault_policy::Operation;
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -55,10 +51,7 @@ impl NativeToken {
         access: SecretAccess<'_>,
     ) -> Result<Caller, VaultError> {
         let (app, deadline) = (&self.app, self.app.deadline());
-        let store = StorePath {
-            namespace: name.namespace.clone(),
-            store: name.store.clone(),
-        };
+        let store = name.store_path();
         let mut mounted = locate(app, &store, deadline).await?;
         if mounted.is_none() {
             // Another node may just have restored the mount.
@@ -105,10 +98,7 @@ impl NativeToken {
         is_new: bool,
     ) -> Result<bool, VaultError> {
         let (app, deadline) = (&self.app, self.app.deadline());
-        let store = StorePath {
-            namespace: name.namespace.clone(),
-            store: name.store.clone(),
-        };
+        let store = name.store_path();
         let mounted = locate(app, &store, deadline).await?;
         let Some(mounted) = mounted.filter(|_| self.can_address(name)) else {
             return Ok(false);
