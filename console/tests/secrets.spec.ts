@@ -164,7 +164,7 @@ test("a conflicting edit overwrites nothing", async ({ page, cluster }) => {
   await cluster.put("conflict/db", '{"user":"theirs","password":"a"}');
   await button(page, "Review changes").click();
   await button(page, "Save").click();
-  await expect(page.getByRole("alert")).toContainText("Somebody else changed this secret");
+  await expect(page.getByRole("alert")).toContainText("Another user changed this secret");
   expect(String(await cluster.get("conflict/db"))).toBe('{"user":"theirs","password":"a"}');
 
   await button(page, "Load their version").click();
@@ -248,7 +248,7 @@ test("metadata is edited, and the shown command does the same", async ({ page, c
   await page.getByLabel("Description").fill("Mine");
   await cluster.native("store/metadata", { secret: "meta/page", edit: { description: "Theirs" } });
   await button(page, "Save").click();
-  await expect(page.getByRole("alert")).toContainText("Somebody else changed the metadata");
+  await expect(page.getByRole("alert")).toContainText("Another user changed the metadata");
 });
 
 test("a .env file is previewed and imported without reading a value", async ({ page, cluster }) => {

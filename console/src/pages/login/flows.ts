@@ -86,7 +86,7 @@ async function finishOidcLogin(): Promise<void> {
 
 async function redeemDevelopmentLink(code: string): Promise<void> {
   navigate(location.pathname + location.search, { replace: true });
-  // Elsewhere, such a link could log its reader in as somebody else, who would then see what they store.
+  // Elsewhere, such a link could log its reader in as another user, who would then see what they store.
   if (!(await describeNode()).dev) throw new Error("login links work only on a development cluster");
   const options = { method: "POST", headers: { "X-Vault-Token": code }, isAnonymous: true } as const;
   const { data } = await vault<{ data: { token: string } }>("sys/wrapping/unwrap", options).catch((error) => {

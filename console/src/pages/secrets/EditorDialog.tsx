@@ -127,7 +127,7 @@ export function EditorDialog({ target, onSaved, onClose }: EditorDialogProps) {
         </Banner>
       )}
       {step === "conflict" && (
-        <Banner tone="danger" title="Somebody else changed this secret, so nothing was saved">
+        <Banner tone="danger" title="Another user changed this secret, so nothing was saved">
           Load their version to compare it with yours.
         </Banner>
       )}

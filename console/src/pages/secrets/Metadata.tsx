@@ -137,9 +137,7 @@ function MetadataDialog({ secret, info, onClose }: MetadataProps & { onClose: ()
     await editMetadata(secret.ref, edit, opened.cas).catch((error: Error) => {
       if (!error.message.includes("check-and-set")) throw error;
       secret.reload();
-      throw new Error(
-        "somebody else changed the metadata, so nothing was saved. Close this dialog to see their change",
-      );
+      throw new Error("another user changed the metadata, so nothing was saved. Close this dialog to see their change");
     });
     toast("The metadata is saved.");
     secret.reload();

@@ -39,7 +39,7 @@ export function convertDraft(draft: Draft, format: Draft["format"]): Draft {
   return format === "fields" ? fieldsDraft(text) : { format, text };
 }
 
-/** Moves a draft onto somebody else's version. If all three values have fields, their changes to other fields are kept. */
+/** Moves a draft onto another user's version. If all three values have fields, their changes to other fields are kept. */
 export function rebaseDraft(draft: Draft, base: Bytes | undefined, theirs: Bytes): Draft {
   const [before, mine, current] = [base, draftBytes(draft), theirs].map(
     (bytes) => bytes && parseFields(decodeText(bytes) ?? ""),
