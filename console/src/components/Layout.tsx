@@ -72,7 +72,6 @@ export interface Tab {
   label: string;
   href: string;
   isCurrent: boolean;
-  count?: number;
 }
 
 /** Tabs are links, so that each has a URL. */
@@ -88,7 +87,6 @@ export function Tabs({ label, tabs }: { label: string; tabs: readonly Tab[] }) {
       {tabs.map((tab) => (
         <a key={tab.label} href={tab.href} aria-current={tab.isCurrent ? "page" : undefined}>
           {tab.label}
-          {tab.count !== undefined && <span class="tab-count">{tab.count}</span>}
         </a>
       ))}
     </nav>
