@@ -2,6 +2,7 @@
 
 use super::moto::{Moto, write_private};
 use crate::{
+    seal_slots::{file, wait_until_sealed},
     standby::{wait_for_metric, wait_until_ready},
     vault_reference::server::RealServer,
 };
@@ -95,7 +96,7 @@ async fn a_cluster_migrates_from_a_file_to_transit_to_kms_and_shares_outlive_the
     .await;
     cluster.kill(2).await;
     cluster.spawn(2);
-    wait_until_sealed_because(&cluster, 2, "NotFoundException").await;
+    wait_until_sealed(&cluster, 2, "NotFoundException").await;
     cluster
         .client_of(0)
         .put("app/key", b"value")
@@ -111,7 +112,7 @@ async fn a_cluster_migrates_from_a_file_to_transit_to_kms_and_shares_outlive_the
     let config = cluster.node(0).config.display().to_string();
     cluster.succeed(&["restore", &backup, "--config", &config, "--unseal-keys", &shares]);
     cluster.spawn(0);
-    wait_until_sealed_because(&cluster, 0, "NotFoundException").await;
+    wait_until_sealed(&cluster, 0, "NotFoundException").await;
     cluster.succeed(&[
         "seal",
         "unseal",
@@ -188,7 +189,7 @@ async fn an_expired_transit_token_is_reported_and_every_auth_method_unseals() {
         .expect("the running node keeps serving");
     cluster.kill(0).await;
     cluster.spawn(0);
-    wait_until_sealed_because(&cluster, 0, "has expired").await;
+    wait_until_sealed(&cluster, 0, "has expired").await;
     // The node retries without a reload.
     create_token(&vault, &token_file, json!({"period": "1h"})).await;
     wait_until_ready(&cluster, 0).await;
@@ -278,10 +279,6 @@ fn install(script: &str) -> Option<String> {
     Some(String::from_utf8_lossy(&output.stdout).trim_end().to_owned())
 }
 
-fn file(cluster: &TestCluster, name: &str) -> String {
-    cluster.path().join(name).display().to_string()
-}
-
 /// Creates the key `seal`, and the policy `seal` that docs/seal-providers.md shows.
 async fn enable_transit(vault: &RealServer) {
     let policy = r#"path "transit/encrypt/seal" { capabilities = ["update"] }
@@ -354,17 +351,6 @@ async fn wait_for_slot(cluster: &TestCluster, name: &str, state: SlotState) -> S
         }
     })
     .await
-}
-
-async fn wait_until_sealed_because(cluster: &TestCluster, node: usize, cause: &str) {
-    eventually(&format!("the node reports {cause}"), TIMEOUT, async || {
-        let reason = cluster.status(node).await.and_then(|status| status.sealed_reason);
-        match reason {
-            Some(reason) if reason.contains(cause) => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
-    })
-    .await;
 }
 
 fn assert_fails(cluster: &TestCluster, arguments: &[&str], message: &str) {
