@@ -17,7 +17,6 @@ pub enum Kind {
     PasswordPolicy,
     Quota,
     Entity,
-    Alias,
     Group,
     /// A role of any auth method except userpass, including token roles and certificates.
     Role,
@@ -89,7 +88,6 @@ impl Kind {
             Self::PasswordPolicy => ("password policy", "password policies"),
             Self::Quota => ("quota", "quotas"),
             Self::Entity => ("entity", "entities"),
-            Self::Alias => ("alias", "aliases"),
             Self::Group => ("group", "groups"),
             Self::Role => ("role", "roles"),
             Self::User => ("user", "users"),
