@@ -121,15 +121,7 @@ impl<'a> NamespaceCopy<'a> {
             wanted.member_entity_ids.clear();
         }
         let mut change = self.plan(Object::Group(source.id.clone()), to_fields(&wanted), false);
-        let has_foreign_members = source
-            .member_entity_ids
-            .iter()
-            .any(|id| !self.source.entities.contains_key(id))
-            || source
-                .member_group_ids
-                .iter()
-                .any(|id| !self.source.groups.contains_key(id));
-        if has_foreign_members {
+        if source.has_members_outside(&self.source) {
             remarks.push(
                 "it lists members that are not in its namespace, and those do not get its policies"
                     .to_owned(),

@@ -126,15 +126,7 @@ impl NamespaceCopy<'_> {
             return;
         }
         for group in source.groups.values() {
-            if group
-                .member_entity_ids
-                .iter()
-                .all(|id| source.entities.contains_key(id))
-                && group
-                    .member_group_ids
-                    .iter()
-                    .all(|id| source.groups.contains_key(id))
-            {
+            if !group.has_members_outside(source) {
                 continue;
             }
             let label = full_path(

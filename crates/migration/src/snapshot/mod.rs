@@ -190,6 +190,13 @@ impl Group {
     pub fn is_external(&self) -> bool {
         self.kind == "external"
     }
+
+    /// Whether it lists an entity or a group that `namespace` does not have.
+    pub fn has_members_outside(&self, namespace: &Namespace) -> bool {
+        let (entities, groups) = (&namespace.entities, &namespace.groups);
+        self.member_entity_ids.iter().any(|id| !entities.contains_key(id))
+            || self.member_group_ids.iter().any(|id| !groups.contains_key(id))
+    }
 }
 
 /// Vault returns `null` for an empty list or map.
