@@ -25,6 +25,6 @@ mod transfer;
 
 pub use catalog::{FoundBackup, find_backups};
 pub use schedule::ScheduledBackups;
-pub use signature::{NO_KEY_OF_LOG, check_signature};
+pub use signature::check_signature;
 
 const LOG_TARGET: &str = "conclave::backup";

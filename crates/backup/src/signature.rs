@@ -3,9 +3,6 @@
 use conclave_audit::Checkpoint;
 use conclave_cluster::backup::Contents;
 
-/// How the error starts if the backup is of a cluster for which no key was given.
-pub const NO_KEY_OF_LOG: &str = "none of the given keys (--key) belongs to the log";
-
 /// Checks that the checkpoint at the end of a backup covers this backup and, unless `keys` is empty, that they signed it.
 pub fn check_signature(contents: &Contents, keys: &[String]) -> Result<Checkpoint, String> {
     let wrong = |error| format!("the backup's checkpoint: {error}");
@@ -19,7 +16,10 @@ pub fn check_signature(contents: &Contents, keys: &[String]) -> Result<Checkpoin
             .cloned()
             .collect();
         if keys.is_empty() {
-            return Err(format!("{NO_KEY_OF_LOG} {}", checkpoint.origin));
+            return Err(format!(
+                "none of the given keys (--key) belongs to the log {}",
+                checkpoint.origin
+            ));
         }
         Checkpoint::open(&contents.statement, &keys).map_err(wrong)?;
     }

@@ -102,9 +102,10 @@ async fn backups_are_pruned_and_the_latest_valid_one_is_restored() {
         &restore(&[&latest[..], &["--cluster", "other"]].concat(), 3),
         "no backup of the cluster",
     );
+    // A file names its signer itself, so one with an unknown signer says nothing about the others.
     assert_contains(
         &restore(&["--latest", "--key", "conclave/other+0+A"], 5),
-        "none of the given keys",
+        &format!("skipped {}: none of the given keys", location(valid)),
     );
     let printed = restore(&latest, 0);
     assert_contains(&printed, &format!("The latest backup is {}", location(valid)));

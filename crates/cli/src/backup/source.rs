@@ -7,7 +7,7 @@ use super::{
 use crate::{CliError, output::Format};
 use clap::Args;
 use conclave_audit::{Checkpoint, format_time_ms};
-use conclave_backup::{FoundBackup, NO_KEY_OF_LOG, find_backups};
+use conclave_backup::{FoundBackup, find_backups};
 use conclave_client::ClientError;
 use conclave_cluster::backup::{BackupError, Contents};
 use conclave_object_storage::Storage;
@@ -110,13 +110,6 @@ impl BackupSource {
                 match self.verify_found(candidate, format) {
                     Ok(verified) => {
                         latest.push(verified);
-                        break;
-                    }
-                    // All files of this cluster ID have the same signer, and there may be thousands.
-                    Err(BackupError::Unsound(reason)) if reason.starts_with(NO_KEY_OF_LOG) => {
-                        let id = &candidate.cluster_id;
-                        format
-                            .print_stderr(&format!("Warning: skipped the backups of cluster {id}: {reason}"));
                         break;
                     }
                     Err(BackupError::Unsound(reason)) => {
