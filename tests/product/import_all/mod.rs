@@ -57,6 +57,38 @@ async fn nested_namespaces_move_with_their_mounts_roles_and_identities() {
 }
 
 #[tokio::test]
+async fn a_group_is_not_pruned_while_its_denial_restricts_a_live_token() {
+    let (old, new) = start().await;
+    let (source, destination) = (Vault::root(&old), Vault::root(&new));
+    let import = Import::new(&new, &old.api(0), source.token()).trusting(&old);
+    let credentials = import.file("[\"team/inner/auth/userpass/users/ada\"]\npassword = \"HIDDEN-ada\"\n");
+    import.report(&["--credentials", &credentials], 0).await;
+    let login = log_in(&destination, "HIDDEN-ada").await.expect(200).json();
+    let ada = destination.with(login["auth"]["client_token"].as_str().expect("a token"));
+    let group = "identity/group/name/restricted";
+    for path in ["auth/userpass/users/ada", group] {
+        call(&source, NAMESPACE, "DELETE", path, Value::Null)
+            .await
+            .expect(204);
+    }
+
+    import.report(&["--prune"], 0).await;
+    for (path, status) in [("kv/data/ada/notes", 200), ("kv/data/ada/audit", 403)] {
+        call(&ada, NAMESPACE, "GET", path, Value::Null)
+            .await
+            .expect(status);
+    }
+
+    call(&ada, NAMESPACE, "POST", "auth/token/revoke-self", json!({}))
+        .await
+        .expect(204);
+    import.report(&["--prune"], 0).await;
+    call(&destination, NAMESPACE, "GET", group, Value::Null)
+        .await
+        .expect(404);
+}
+
+#[tokio::test]
 async fn a_terminal_gets_progress_and_a_table_and_a_ticket_gets_markdown() {
     if !Terminal::is_available() {
         return;

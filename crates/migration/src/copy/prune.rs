@@ -9,7 +9,7 @@ use crate::{
     compare,
     report::{Status, quote},
     server::full_path,
-    snapshot::{Gap, Mount, Namespace, Object, to_fields},
+    snapshot::{Alias, Fields, Gap, Mount, Namespace, Object, to_fields},
 };
 use conclave_client::ClientError;
 use conclave_types::credential::PLACEHOLDER_PASSWORD_HASH;
@@ -23,6 +23,8 @@ pub(super) type Remaining = BTreeMap<Object, &'static str>;
 
 const WOULD_WIDEN: &str =
     "it is not pruned, because that could widen access; delete it yourself if you accept that";
+/// The path and accessor of the mount that stands for live tokens in a comparison.
+const LIVE_TOKENS: &str = "(live tokens)";
 /// Bounds the search for the objects that can be deleted. Each try compares the whole namespace.
 const COMPARISONS_MAX: usize = 64;
 
@@ -228,23 +230,18 @@ impl NamespaceCopy<'_> {
             return Ok(BTreeSet::new());
         }
         let mut before = self.destination.clone();
-        if candidates
-            .iter()
-            .any(|object| matches!(object, Object::Policy(_)))
-        {
-            before
-                .auth_mounts
-                .insert("(live tokens)".to_owned(), self.live_tokens_as_roles().await?);
-        }
+        self.add_live_tokens(&mut before).await?;
         Ok(find_safe(&before, candidates))
     }
 
-    /// A token keeps its policies when its role changes, so the comparison gets one role for each set of policies in use.
-    async fn live_tokens_as_roles(&self) -> Result<Mount, ClientError> {
+    /// A token keeps its policies and its entity when its role changes. So the comparison gets a mount with one user for each
+    /// set of policies in use, and one for each entity with the policies of its tokens.
+    async fn add_live_tokens(&self, namespace: &mut Namespace) -> Result<(), ClientError> {
         #[derive(Deserialize)]
         struct Token {
             policies: Option<BTreeSet<String>>,
             identity_policies: Option<BTreeSet<String>>,
+            entity_id: Option<String>,
         }
         let server = &self.destination_server;
         let accessors = server
@@ -265,23 +262,36 @@ impl NamespaceCopy<'_> {
         let mut roles = BTreeMap::new();
         while let Some(token) = lookups.try_next().await? {
             let Some(token) = token else { continue };
-            let policies: BTreeSet<String> = token
-                .policies
-                .into_iter()
-                .chain(token.identity_policies)
-                .flatten()
-                .collect();
-            if !policies.contains("root") {
-                let role = json!({"token_policies": policies, "token_no_default_policy": true});
-                roles.insert(fields::digest_of(&policies), to_fields(&role));
+            let mut policies = token.policies.unwrap_or_default();
+            if policies.contains("root") {
+                continue;
             }
+            if let Some(entity) = token.entity_id.and_then(|id| namespace.entities.get_mut(&id)) {
+                let name = format!("{}/{}", entity.id, fields::digest_of(&policies));
+                if roles.insert(name.clone(), user_with(&policies)).is_none() {
+                    entity.aliases.push(Alias {
+                        mount_accessor: LIVE_TOKENS.to_owned(),
+                        name,
+                        ..Alias::default()
+                    });
+                }
+            }
+            policies.extend(token.identity_policies.unwrap_or_default());
+            roles.insert(fields::digest_of(&policies), user_with(&policies));
         }
-        Ok(Mount {
+        let mount = Mount {
             engine: "userpass".to_owned(),
+            accessor: LIVE_TOKENS.to_owned(),
             roles,
             ..Mount::default()
-        })
+        };
+        namespace.auth_mounts.insert(LIVE_TOKENS.to_owned(), mount);
+        Ok(())
     }
+}
+
+fn user_with(policies: &BTreeSet<String>) -> Fields {
+    to_fields(&json!({"token_policies": policies, "token_no_default_policy": true}))
 }
 
 /// Tries all candidates together, and halves any batch that would widen access.
