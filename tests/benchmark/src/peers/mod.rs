@@ -8,7 +8,7 @@
 //! | `cluster_files` | the certificates, ports and directories of a program's nodes |
 //! | `process` | a child process other than `conclave server` |
 //! | `conclave` | a Conclave cluster in production mode |
-//! | `openbao` | an OpenBao cluster |
+//! | `vault_server` | an OpenBao cluster |
 //! | `vault` | clients of Vault's API, which both of those serve |
 //! | `scaleway` | clients of Scaleway's API |
 //! | `tailnet` | clients of Tailscale's API, and device enrollment |
@@ -22,20 +22,20 @@ mod cluster_files;
 mod conclave;
 mod etcd;
 mod grpc;
-mod openbao;
 mod process;
 mod protobuf;
 mod scaleway;
 mod tailnet;
 mod vault;
+mod vault_server;
 
 pub use self::conclave::Conclave;
 pub use bare::{BareHandler, BareServer};
 pub use etcd::Etcd;
-pub use openbao::OpenBao;
 pub use scaleway::{ScalewayCredentials, ScalewayLister};
 pub use tailnet::{EnrolledDevice, Joiner, TAG as MACHINES_TAG, Tailnet};
 pub use vault::{Application, VaultClient, VaultCluster, VaultWorkload};
+pub use vault_server::OpenBao;
 
 use crate::BenchmarkError;
 use conclave_load::{Driver, Secrets, Workload};
