@@ -3,8 +3,9 @@
 
 .DEFAULT_GOAL := help
 BUILT = $(or $(CARGO_TARGET_DIR),target)/release
+PROFILING = $(or $(CARGO_TARGET_DIR),target)/profiling
 DISTRIBUTION = $(or $(CARGO_TARGET_DIR),target)/distribution
-.PHONY: help dev test test-all clients references openbao lint bench bench-hour bench-siem jepsen soak planted simulate fuzz properties regions helm-rollout distribution package install needs
+.PHONY: help dev test test-all clients references openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions helm-rollout distribution package install needs
 
 # Options for `conclave dev`, as in: make dev DEV="--fresh --nodes 5"
 DEV ?=
@@ -13,8 +14,16 @@ TEST ?=
 # Options for `conclave-jepsen run` and `soak`, as in: make jepsen JEPSEN="--seed 7 --nodes 5 --mixed"
 JEPSEN ?=
 HOURS ?= 1
-# Options for `conclave-benchmark run`, as in: make bench BENCH="--only put,get --rounds 3 --seconds 10"
+# Options for `conclave-benchmark run`, as in: make bench BENCH="--only put,get --rounds 1"
 BENCH ?=
+# The other binaries that `make bench` compares with. By default they are built or installed; an empty one is left out,
+# as in: make bench BASELINE=/tmp/conclave VAULT=
+BASELINE ?= $$(scripts/build-baseline)
+NEWER_ETCD ?= $$(scripts/install-etcd)
+VAULT ?= $$(scripts/install-vault-server)
+# The two `conclave` binaries of `make bench-compare`.
+BEFORE ?=
+AFTER ?=
 MINUTES ?= 60
 # The OpenBao binary, as in: make openbao OPENBAO=/usr/bin/bao
 OPENBAO ?=
@@ -52,7 +61,8 @@ help:
 	@echo '  make fuzz SECONDS=60        fuzz the parsers of network, disk and user input, for SECONDS each'
 	@echo '  make properties             run make test with a random seed for the property tests; SEED=7 replays one'
 	@echo 'Measure:'
-	@echo '  make bench                  compare with etcd and a minimal handler; writes docs/dev/benchmark-report.md (needs root)'
+	@echo '  make bench                  compare with the last release, etcd and Vault; writes docs/dev/benchmark-report.md (needs root)'
+	@echo '  make bench-compare          compare two conclave binaries in about two minutes: BEFORE=PATH AFTER=PATH'
 	@echo '  make bench-hour MINUTES=60  run a mixed load and report memory, files and latency over time'
 	@echo '  make bench-siem             measure the delivery of audit entries to a slow receiver'
 	@echo 'Release:'
@@ -95,7 +105,15 @@ openbao: needs
 bench: needs
 	@scripts/install-bench-needs
 	scripts/build-distribution
-	@scripts/with-many-files $(DISTRIBUTION)/conclave-benchmark run $(BENCH)
+	@baseline="$(BASELINE)" && etcd="$(NEWER_ETCD)" && vault="$(VAULT)" && \
+	  scripts/with-many-files $(DISTRIBUTION)/conclave-benchmark run \
+	  $${baseline:+--baseline "$$baseline"} $${etcd:+--newer-etcd "$$etcd"} $${vault:+--vault "$$vault"} $(BENCH)
+
+# The load generator shares the CPUs with the nodes, so it is optimized too.
+bench-compare: needs
+	@test -x "$(BEFORE)" && test -x "$(AFTER)" || { echo 'Name two conclave binaries: make bench-compare BEFORE=PATH AFTER=PATH' >&2; exit 2; }
+	cargo build --profile profiling --workspace --bin conclave-benchmark
+	@scripts/with-many-files $(PROFILING)/conclave-benchmark compare "$(BEFORE)" "$(AFTER)" $(BENCH)
 
 bench-hour: needs
 	@scripts/install-bench-needs

@@ -17,10 +17,37 @@ pub fn facts(setup: &Setup) -> Result<Vec<(&'static str, String)>, BenchmarkErro
             first_output_line(&setup.etcd, &["--version"]).unwrap_or_else(|failure| failure.to_string()),
         ),
     ];
-    if let Some(openbao) = &setup.openbao {
-        facts.push(("openbao", first_output_line(openbao, &["version"])?));
+    if let Some(baseline) = &setup.baseline {
+        // Builds of different commits report the same version, so the file name identifies this one.
+        let file = baseline.file_name().unwrap_or_default().to_string_lossy();
+        facts.push(("baseline", format!("{file}, version {}", version(baseline)?)));
+    }
+    let optional = [
+        ("newer etcd", &setup.newer_etcd),
+        ("vault", &setup.vault),
+        ("openbao", &setup.openbao),
+    ];
+    for (name, program) in optional {
+        if let Some(program) = program {
+            facts.push((name, version(program)?));
+        }
     }
     Ok(facts)
+}
+
+/// Returns a program's version number, as in `3.4.23`.
+///
+/// # Errors
+/// Fails if `--version` does, or prints no number.
+pub fn version(program: &Path) -> Result<String, BenchmarkError> {
+    let line = first_output_line(program, &["--version"])?;
+    let number = version_number(&line).ok_or_else(|| format!("no version number in {line:?}"))?;
+    Ok(number.to_owned())
+}
+
+fn version_number(line: &str) -> Option<&str> {
+    let mut words = line.split_whitespace().map(|word| word.trim_start_matches('v'));
+    words.find(|word| word.starts_with(|first: char| first.is_ascii_digit()))
 }
 
 /// The time, commit and command of a run.
@@ -110,4 +137,16 @@ fn disk(folder: &Path) -> String {
         }
     }
     found.1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_version_is_the_first_number() {
+        assert_eq!(version_number("etcd Version: 3.4.23"), Some("3.4.23"));
+        assert_eq!(version_number("Vault v2.0.1 (1a2b), built 2026"), Some("2.0.1"));
+        assert_eq!(version_number("vault"), None);
+    }
 }

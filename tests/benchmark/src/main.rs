@@ -1,5 +1,5 @@
-//! The benchmark behind `make bench`. It compares Conclave with etcd and a bare HTTP handler on one host, and
-//! writes the results to `docs/dev/benchmark-report.md`.
+//! The benchmark behind `make bench`. It compares Conclave with an earlier build, etcd, Vault and a bare HTTP
+//! handler on one host, and writes the results to `docs/dev/benchmark-report.md`.
 //!
 //! The load generator of `conclave bench` (`conclave_load`) drives all of them, with one driver per program.
 //! Invariant: compared measurements have the same number of clients and connections, value sizes,
@@ -13,8 +13,11 @@
 //! | `options` | the command line |
 //! | `host` | describes the host |
 //! | `report` | writes the tables between the report's markers |
-//! | `summary` | the summary at the top of the report |
+//! | `summary` | the table of targets at the top of the report |
 //! | `progress` | progress messages |
+
+// The nested futures of the benchmarks are deep.
+#![recursion_limit = "256"]
 
 mod host;
 mod measure;

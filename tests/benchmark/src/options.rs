@@ -4,7 +4,13 @@ use crate::peers::BareHandler;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use std::path::PathBuf;
 
-/// Compares Conclave with etcd and a bare HTTP handler, and writes docs/dev/benchmark-report.md.
+/// The conditions under which the targets apply.
+const TARGET_CLIENTS: u32 = 64;
+const TARGET_SECRETS: u32 = 20_000;
+const TARGET_SECONDS: u32 = 60;
+pub const TARGET_MANY_SECRETS: u32 = 1_000_000;
+
+/// Compares Conclave with etcd, Vault and a bare HTTP handler, and writes docs/dev/benchmark-report.md.
 #[derive(Parser, Debug)]
 #[command(name = "conclave-benchmark")]
 pub struct Command {
@@ -18,6 +24,8 @@ pub enum Task {
     Run(Options),
     /// Run a long mixed load and track memory, files and latency over time.
     Hour(Hour),
+    /// Compare two `conclave` binaries in about two minutes. Writes no report.
+    Compare(Compare),
     /// Run the bare HTTP handler that polls are compared with.
     #[command(hide = true)]
     BareHandler(BareHandler),
@@ -26,12 +34,10 @@ pub enum Task {
 /// The benchmarks. Each has its own tables in the report.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Part {
-    /// Durable puts, compared with etcd's.
+    /// Durable puts in the steady state, compared with etcd's and Vault's.
     Put,
-    /// Audited gets, compared with etcd's linearizable reads.
+    /// Audited gets in the steady state, compared with etcd's linearizable reads and Vault's reads.
     Get,
-    /// Vault's API with a token, compared with setec's API with a certificate.
-    Kv,
     /// The latency of a get while unauthenticated clients flood each route that needs no credential.
     Flood,
     /// Reads through Scaleway's API with an API key, compared with setec's API with a certificate.
@@ -41,7 +47,7 @@ pub enum Part {
     OpenBao,
     /// Unchanged polls on a follower, compared with a bare HTTP handler.
     Poll,
-    /// Latency at half of the maximum throughput.
+    /// Latency in the steady state at half of the maximum throughput.
     Half,
     /// The number of disk syncs by all processes.
     Syncs,
@@ -71,14 +77,25 @@ pub struct Options {
     /// The number of rounds of each measurement.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub rounds: u32,
-    /// The measured duration of a round, after two seconds of warm-up.
+    /// The measured duration of a round, after up to two seconds of warm-up.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=3_600))]
     pub seconds: u32,
+    /// The same for puts and gets in the "put", "get", "half" and "many" benchmarks. Below 60, Conclave
+    /// deletes no old values during a round, and no target is judged.
+    #[arg(long, default_value_t = TARGET_SECONDS, value_parser = clap::value_parser!(u32).range(1..=3_600))]
+    pub steady_seconds: u32,
+    /// Further numbers of clients, with which "put" and "get" run one round at the leader.
+    #[arg(long, num_args = 0.., value_delimiter = ',', default_value = "1,256", value_parser = clap::value_parser!(u32).range(1..=500))]
+    pub other_clients: Vec<u32>,
+    /// The audit log's size limit in those benchmarks, in MiB. The log is filled to it first. A node's
+    /// default is 4096.
+    #[arg(long, default_value_t = 512, value_parser = clap::value_parser!(u32).range(1..=65_536))]
+    pub audit_mib: u32,
     /// How often the leader is killed.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub kills: u32,
     /// The number of secrets in the "many" benchmark.
-    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1_000..=10_000_000))]
+    #[arg(long, default_value_t = TARGET_MANY_SECRETS, value_parser = clap::value_parser!(u32).range(1_000..=10_000_000))]
     pub secrets: u32,
     /// The number of secrets in the "disk" and "list" benchmarks.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1_000..=10_000_000))]
@@ -104,15 +121,64 @@ pub struct Hour {
     pub setup: Setup,
 }
 
-/// The options that all benchmarks share.
+#[derive(Args, Clone, Debug)]
+pub struct Compare {
+    /// The `conclave` binary before a change.
+    pub before: PathBuf,
+    /// The `conclave` binary after it.
+    pub after: PathBuf,
+    /// The workloads. Each takes about 25 seconds.
+    #[arg(long, value_delimiter = ',', default_value = "get,token-get,put,token-put")]
+    pub only: Vec<ComparedWorkload>,
+    /// The number of rounds of each workload.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub rounds: u32,
+    /// The measured duration of a round. From 60, rounds of puts include the deletion of old values.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=3_600))]
+    pub seconds: u32,
+    /// The number of clients, each with one connection and one request at a time.
+    #[arg(long, default_value_t = TARGET_CLIENTS, value_parser = clap::value_parser!(u32).range(1..=500))]
+    pub clients: u32,
+    /// The number of secrets. Each operation picks one at random.
+    #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u32).range(1_000..=1_000_000))]
+    pub in_use: u32,
+    /// The number of versions that each secret starts with. At 10, each put destroys the oldest.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=10))]
+    pub versions: u32,
+    /// The audit log's size limit in MiB. The log is filled to it first.
+    #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=65_536))]
+    pub audit_mib: u32,
+    /// The parent of all data directories, on one disk. Data from earlier runs is deleted.
+    #[arg(long, default_value = "target/benchmark")]
+    pub folder: PathBuf,
+}
+
+/// The workloads on which two binaries can be compared.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum ComparedWorkload {
+    /// Gets with a certificate at the leader.
+    Get,
+    /// Gets with a certificate at all nodes.
+    GetAll,
+    /// Gets through Vault's API at the leader.
+    TokenGet,
+    /// Puts with a certificate at the leader.
+    Put,
+    /// Puts with a certificate at all nodes.
+    PutAll,
+    /// Puts through Vault's API at the leader.
+    TokenPut,
+}
+
+/// The options that all benchmarks in the report share.
 #[derive(Args, Clone, Debug)]
 pub struct Setup {
     /// The number of clients, each with one connection and one request at a time.
-    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(2..=500))]
+    #[arg(long, default_value_t = TARGET_CLIENTS, value_parser = clap::value_parser!(u32).range(2..=500))]
     pub clients: u32,
     /// The number of secrets in benchmarks that have no option of their own. Each operation picks one at
     /// random.
-    #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(1_000..=1_000_000))]
+    #[arg(long, default_value_t = TARGET_SECRETS, value_parser = clap::value_parser!(u32).range(1_000..=1_000_000))]
     pub in_use: u32,
     /// The parent of all data directories, on one disk. Data from earlier runs is deleted.
     #[arg(long, default_value = "target/benchmark")]
@@ -123,9 +189,18 @@ pub struct Setup {
     /// The `conclave` binary. Default: the one next to this binary.
     #[arg(long)]
     pub conclave: Option<PathBuf>,
-    /// The `etcd` binary.
+    /// An earlier `conclave` binary to compare with in "put", "get", "half" and "many".
+    #[arg(long)]
+    pub baseline: Option<PathBuf>,
+    /// The `etcd` binary. The targets refer to version 3.4.
     #[arg(long, default_value = "etcd")]
     pub etcd: PathBuf,
+    /// A second `etcd` binary to compare with in "put" and "get".
+    #[arg(long)]
+    pub newer_etcd: Option<PathBuf>,
+    /// The `vault` binary (Vault 2.0) to compare with in "put" and "get".
+    #[arg(long)]
+    pub vault: Option<PathBuf>,
     /// The `bao` binary (OpenBao 2.6). Without it, the "openbao" benchmark is skipped.
     #[arg(long)]
     pub openbao: Option<PathBuf>,
@@ -136,6 +211,17 @@ impl Options {
     pub fn is_selected(&self, part: Part) -> bool {
         self.only.is_empty() || self.only.contains(&part)
     }
+
+    /// Returns why the targets do not apply to a run with these options, if they do not.
+    pub fn caveat(&self) -> Option<&'static str> {
+        if self.steady_seconds < TARGET_SECONDS {
+            Some("short rounds")
+        } else if (self.setup.clients, self.setup.in_use) != (TARGET_CLIENTS, TARGET_SECRETS) {
+            Some("a different number of clients or secrets")
+        } else {
+            None
+        }
+    }
 }
 
 impl Setup {
@@ -145,5 +231,30 @@ impl Setup {
             Some(path) => Ok(path.clone()),
             None => Ok(std::env::current_exe()?.with_file_name("conclave")),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn run_options(arguments: &[&str]) -> Options {
+        match Command::parse_from(["conclave-benchmark", "run"].iter().chain(arguments)).task {
+            Task::Run(options) => options,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn the_targets_apply_only_under_their_conditions() {
+        assert_eq!(run_options(&[]).caveat(), None);
+        assert!(run_options(&["--steady-seconds", "59"]).caveat().is_some());
+        assert!(run_options(&["--in-use", "1000"]).caveat().is_some());
+    }
+
+    #[test]
+    fn the_other_client_counts_can_be_omitted() {
+        assert_eq!(run_options(&[]).other_clients, [1, 256]);
+        assert!(run_options(&["--other-clients"]).other_clients.is_empty());
     }
 }

@@ -137,6 +137,17 @@ impl<'s> Report<'s> {
             .map_err(|error| format!("{}: {error}", path.display()))?;
         Ok(())
     }
+
+    /// Prints the summary, including the lines of earlier runs.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be read, or has no summary.
+    pub fn show_summary(&self) -> Result<(), BenchmarkError> {
+        let document = fs::read_to_string(self.path)?;
+        let range = section_range(&document, SUMMARY).ok_or("the report has no summary")?;
+        println!("\n## {SUMMARY}\n{}", &document[range]);
+        Ok(())
+    }
 }
 
 /// Returns the document with this section replaced, or the name of the missing markers.

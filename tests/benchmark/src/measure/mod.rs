@@ -22,7 +22,7 @@ mod usage;
 
 pub use disk::{measure_usage, mebibytes, state_tables};
 pub use listeners::Listeners;
-pub use round::{FILLERS, Round, Rounds, fill, plan, round};
+pub use round::{FILLERS, Round, Rounds, fill, perform_all, plan, round};
 pub use spread::{Spread, thousands};
 pub use tables::{TablesWritten, tables_written};
 pub use timeline::{RecordingDriver, Timeline};

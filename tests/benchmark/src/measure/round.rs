@@ -9,7 +9,7 @@ use crate::{
 use conclave_load::{Driver, Measurement, Pace, Plan, Progress, RandomSampler, Secrets, run};
 use std::time::Duration;
 
-/// The unmeasured time at the start of a round.
+/// The unmeasured time at the start of a round. A short round warms up for a third of its duration.
 const WARM_UP: Duration = Duration::from_secs(2);
 /// The number of clients that load the data set. It is high, because loading only needs to be fast.
 pub const FILLERS: usize = 256;
@@ -27,16 +27,24 @@ pub struct Round {
     pub written_bytes: Option<f64>,
 }
 
+impl Round {
+    /// Returns the CPU time per operation of all servers together, in microseconds.
+    pub fn total_server_us(&self) -> f64 {
+        self.server_us.iter().sum()
+    }
+}
+
 /// Repeated rounds of one measurement.
 #[derive(Default)]
 pub struct Rounds(Vec<Round>);
 
 /// Builds a plan with a fixed rate, or a closed loop if `per_second` is `None`.
 pub fn plan(per_second: Option<f64>, seconds: u32) -> Plan {
+    let duration = Duration::from_secs(seconds.into());
     Plan {
         pace: per_second.map_or(Pace::Closed, |per_second| Pace::Open { per_second }),
-        warm_up: WARM_UP,
-        duration: Duration::from_secs(seconds.into()),
+        warm_up: WARM_UP.min(duration / 3),
+        duration,
         operations: None,
     }
 }
@@ -95,17 +103,25 @@ pub async fn fill<C: Cluster>(cluster: &C, secrets: &Secrets) -> Result<Duration
     let count = secrets.count() as u64;
     log_progress(format!("{}: loading {count} secrets", cluster.name()));
     let callers = (0..FILLERS).map(|client| cluster.filling(client % cluster.len(), secrets));
+    perform_all(cluster.name(), count, callers.collect()).await
+}
+
+/// Performs `count` operations as fast as possible. Returns the elapsed time.
+///
+/// # Errors
+/// Fails if any operation does.
+pub async fn perform_all<D: Driver>(
+    label: &str,
+    count: u64,
+    drivers: Vec<D>,
+) -> Result<Duration, BenchmarkError> {
     let started = tokio::time::Instant::now();
     let progress = Progress::default();
-    let filling = run(Plan::of_operations(count), callers.collect(), progress.clone());
+    let filling = run(Plan::of_operations(count), drivers, progress.clone());
     let saying = async {
         loop {
             tokio::time::sleep(Duration::from_secs(15)).await;
-            log_progress(format!(
-                "{}: {} of {count}",
-                cluster.name(),
-                progress.operations()
-            ));
+            log_progress(format!("{label}: {} of {count}", progress.operations()));
         }
     };
     let filled = tokio::select! {
@@ -114,7 +130,7 @@ pub async fn fill<C: Cluster>(cluster: &C, secrets: &Secrets) -> Result<Duration
         () = saying => unreachable!("the progress loop never ends"),
     };
     match filled.reasons().iter().next() {
-        Some((reason, _)) => Err(format!("{} secrets were not created: {reason}", filled.errors()).into()),
+        Some((reason, _)) => Err(format!("{label}: {} operations failed: {reason}", filled.errors()).into()),
         None => Ok(started.elapsed()),
     }
 }
@@ -140,11 +156,11 @@ impl Rounds {
         self.spread(|round| round.measured.latency_ms(share))
     }
 
-    /// Formats the median rate and latency.
+    /// Formats the median rate and server CPU time, as in `5,841/s at 237 µs`.
     pub fn format_summary(&self) -> String {
-        let (rate, latency_ms) = (self.per_second().median(), self.latency_ms(0.5).median());
-        let (rate, latency_ms) = (super::thousands(rate), super::thousands(latency_ms));
-        format!("{rate} a second, {latency_ms} ms")
+        let rate = super::thousands(self.per_second().median());
+        let cpu_us = super::thousands(self.spread(Round::total_server_us).median());
+        format!("{rate}/s at {cpu_us} µs")
     }
 
     /// Formats each server's CPU time per operation in microseconds, as in `186 + 104 + 104`.
@@ -154,13 +170,10 @@ impl Rounds {
         each.map(super::thousands).collect::<Vec<_>>().join(" + ")
     }
 
-    /// Formats the median bytes written to disk per operation.
-    pub fn written_bytes(&self) -> String {
+    /// Returns the bytes written to disk per operation, if the host exposes its disks.
+    pub fn written_bytes(&self) -> Option<Spread> {
         let each: Option<Vec<f64>> = self.0.iter().map(|round| round.written_bytes).collect();
-        each.map_or_else(
-            || "unknown".to_owned(),
-            |each| super::thousands(Spread::of(each).median()),
-        )
+        each.map(Spread::of)
     }
 
     /// Returns the number of failed operations in all rounds.

@@ -1,47 +1,80 @@
-//! Measures a cluster with a million secrets: throughput compared with a thousand secrets, memory, restart
-//! time, and recovery of a wiped node.
+//! Measures a cluster with a million secrets and a full audit log: throughput compared with a thousand
+//! secrets, memory, restart time, and recovery of a wiped node. The builds are measured one after the other,
+//! so that only one large cluster runs at a time.
 
 use super::{
-    FEW_SECRETS, conclave, secrets,
-    workload::{Load, Scenario},
+    FEW_SECRETS,
+    rates::{HEADINGS, load, row},
+    secrets,
+    steady::{fill_audit_log, start_with_audit_limit},
+    workload::{Load, Scenario, row_label},
 };
 use crate::{
     BenchmarkError,
     measure::{RecordingDriver, Rounds, Spread, Timeline, Usage, fill, mebibytes, thousands},
-    options::Options,
+    options::{Options, TARGET_MANY_SECRETS},
     peers::{Cluster, Conclave, READY_TIMEOUT, spread_over},
     progress::log_progress,
     report::{Section, Table},
-    summary::{SummaryLine, SummarySubject},
+    summary::{Figure, SummaryLine, SummarySubject},
 };
 use conclave_load::{Plan, Progress, Secrets, Workload, run as drive};
-use std::{fs, time::Duration};
+use std::{fs, path::Path, time::Duration};
 use tokio::time::{Instant, sleep};
 
 /// Time for a node's background work after the load ends.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
-/// The target for an operation's time, as a multiple of its time with few secrets.
-const TARGET_RATIO: f64 = 1.3;
-/// The target for a node's memory with a million secrets.
-const MEMORY_MIB: f64 = 512.0;
+
+/// The results of one build. Every build has the same subjects in the same order.
+#[derive(Default)]
+struct BuildResults {
+    tables: Vec<Table>,
+    figures: Vec<(SummarySubject, Figure)>,
+}
 
 pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
-    let setup = &options.setup;
+    let current = measure_build(options, "conclave", &options.setup.conclave()?).await?;
+    let baseline = match &options.setup.baseline {
+        Some(program) => measure_build(options, "baseline", program).await?,
+        None => BuildResults::default(),
+    };
+    let caveat = (options.secrets != TARGET_MANY_SECRETS).then_some("a different number of secrets");
+    let mut baseline_figures = baseline.figures.into_iter();
+    let lines = current.figures.into_iter().map(|(about, figure)| {
+        let earlier = baseline_figures.next().map(|(_, earlier)| earlier);
+        SummaryLine::new(about, figure, earlier, caveat.or(options.caveat()))
+    });
+    let tables = current.tables.into_iter().chain(baseline.tables);
+    Ok(Section {
+        lines: lines.collect(),
+        ..Section::new("many", tables.collect())
+    })
+}
+
+async fn measure_build(
+    options: &Options,
+    label: &'static str,
+    program: &Path,
+) -> Result<BuildResults, BenchmarkError> {
+    let (folder, audit_mib) = (&options.setup.folder, options.audit_mib);
     let (few, many) = (secrets(FEW_SECRETS), secrets(options.secrets as usize));
-    let mut large = conclave(setup, "conclave-many").await?;
+    let mut large = start_with_audit_limit(label, program, &folder.join("conclave-many"), audit_mib).await?;
     let empty = Memory::of(&large).await?;
     let filled = fill(&large, &many).await?;
+    fill_audit_log(&large, &many).await?;
     sleep(SETTLE_TIME).await;
     let full = Memory::of(&large).await?;
 
-    let small = conclave(setup, "conclave").await?;
+    let small = start_with_audit_limit(label, program, &folder.join("conclave"), audit_mib).await?;
     fill(&small, &few).await?;
-    let (rates, rates_line) = rates(options, (&small, &few), (&large, &many)).await?;
+    fill_audit_log(&small, &few).await?;
+    let mut results = rates(options, (&small, &few), (&large, &many)).await?;
     drop(small);
     sleep(SETTLE_TIME).await;
     let worked = Memory::of(&large).await?;
-    let (mut memory, memory_line) = memory(
+    let (mut memory, most_mib) = memory(
         options,
+        label,
         [
             ("empty", empty),
             ("filled", full),
@@ -49,70 +82,67 @@ pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
         ],
     );
     memory.remark(format!(
-        "{} secrets were loaded in {:.0} s, by 256 clients of all three nodes.",
+        "{} secrets were loaded in {:.0} s, by 256 clients of all three nodes. The audit log is at its limit of \
+         {audit_mib} MiB.",
         options.secrets,
         filled.as_secs_f64()
     ));
     let restart = restart(options, &mut large, &many).await?;
-    let wiped = measure_wiped_rejoin(options, &mut large, &many).await?;
-    Ok(Section {
-        lines: vec![rates_line, memory_line],
-        ..Section::new("many", vec![rates, memory, restart, wiped])
-    })
+    let (wiped, serves_after_s) = measure_wiped_rejoin(options, &mut large, &many).await?;
+    results.tables.extend([memory, restart, wiped]);
+    results.figures.extend([
+        (SummarySubject::Memory, most_mib),
+        (SummarySubject::WipedNode, serves_after_s),
+    ]);
+    Ok(results)
 }
 
 async fn rates(
     options: &Options,
     small: (&Conclave, &Secrets),
     large: (&Conclave, &Secrets),
-) -> Result<(Table, SummaryLine), BenchmarkError> {
-    let (mut found, mut compared) = (Vec::new(), Vec::new());
-    let mut table = Table::new(&["work", "secrets", "per second", "median ms", "p99 ms", "errors"]);
-    let load = Load {
-        clients: options.setup.clients,
-        per_second: None,
-        seconds: options.seconds,
+) -> Result<BuildResults, BenchmarkError> {
+    let (mut table, mut figures) = (Table::new(&HEADINGS), Vec::new());
+    let short = load(options);
+    let long = Load {
+        seconds: options.steady_seconds,
+        ..short
     };
-    for work in [
-        Scenario::at_leader(Workload::Put),
-        Scenario::at_leader(Workload::Get),
-        Scenario::at_follower(Workload::Poll),
+    for (work, load, about) in [
+        (
+            Scenario::at_leader(Workload::Put),
+            long,
+            Some(SummarySubject::ManyPuts),
+        ),
+        (
+            Scenario::at_leader(Workload::Get),
+            long,
+            Some(SummarySubject::ManyGets),
+        ),
+        (Scenario::at_follower(Workload::Poll), short, None),
     ] {
         let (mut of_few, mut of_many) = (Rounds::default(), Rounds::default());
         for _ in 0..options.rounds {
             of_few.push(work.round(small.0, small.1, load).await?);
             of_many.push(work.round(large.0, large.1, load).await?);
         }
-        for (count, rounds) in [(small.1.count(), &of_few), (large.1.count(), &of_many)] {
-            table.row([
-                format!("{} at {}", work.name(), work.at.name()),
-                thousands(count as f64),
-                rounds.per_second().to_string(),
-                rounds.latency_ms(0.5).to_string(),
-                rounds.latency_ms(0.99).to_string(),
-                rounds.errors().to_string(),
-            ]);
+        for ((cluster, secrets), rounds) in [(small, &of_few), (large, &of_many)] {
+            let what = row_label(work.name(), load.clients, work.at, secrets);
+            table.row(row(&what, cluster.name(), rounds));
         }
-        // In a closed loop, latency is inversely proportional to throughput.
-        let ratio = of_few.rate_ratio(&of_many);
-        let target = format!("{}: at most {TARGET_RATIO} × the time", work.name());
-        table.verdict(&target, format!("{ratio} ×"), ratio.median() <= TARGET_RATIO);
-        let per_second = thousands(of_many.per_second().median());
-        found.push(format!("{per_second} {}s", work.name()));
-        compared.push(thousands(ratio.median()));
-    }
-    let line = SummaryLine {
-        about: SummarySubject::Many,
-        secrets: large.1.count(),
-        found: format!("{} a second", found.join(", ")),
-        compared: format!(
-            "{} × the time with {}",
-            compared.join(", "),
+        let figure = Figure::time_ratio(&of_many, &of_few);
+        table.remark(format!(
+            "A {} takes {} × the time of one with {} secrets.",
+            work.name(),
+            figure.value,
             thousands(small.1.count() as f64)
-        ),
-        target: format!("at most {TARGET_RATIO} ×"),
-    };
-    Ok((table, line))
+        ));
+        figures.extend(about.map(|about| (about, figure)));
+    }
+    Ok(BuildResults {
+        tables: vec![table],
+        figures,
+    })
 }
 
 /// The memory of all nodes, with the leader first.
@@ -152,7 +182,7 @@ fn format_mib(mib: &[f64]) -> String {
     each.join(", ")
 }
 
-fn memory(options: &Options, looks: [(&str, Memory); 3]) -> (Table, SummaryLine) {
+fn memory(options: &Options, label: &str, looks: [(&str, Memory); 3]) -> (Table, Figure) {
     let mut table = Table::new(&[
         "memory of a node, leader first",
         "resident MiB",
@@ -163,26 +193,17 @@ fn memory(options: &Options, looks: [(&str, Memory); 3]) -> (Table, SummaryLine)
     for (when, memory) in &looks {
         let bytes = (memory.max_mib() - empty_mib) * f64::from(1 << 20);
         table.row([
-            (*when).to_owned(),
+            format!("{label}, {when}"),
             memory.resident(),
             memory.anonymous(),
             thousands(bytes / f64::from(options.secrets)),
         ]);
     }
     let most = looks[1].1.max_mib().max(looks[2].1.max_mib());
-    table.verdict(
-        &format!("at most {MEMORY_MIB} MiB at 1,000,000 secrets of 256 bytes"),
-        format!("{} MiB at {} secrets", thousands(most), options.secrets),
-        most <= MEMORY_MIB,
-    );
-    let line = SummaryLine {
-        about: SummarySubject::Memory,
-        secrets: options.secrets as usize,
-        found: format!("{} MiB", thousands(most)),
-        compared: format!("{} MiB empty", thousands(empty_mib)),
-        target: format!("at most {MEMORY_MIB} MiB"),
-    };
-    (table, line)
+    (
+        table,
+        Figure::single(most, format!("{} MiB empty", thousands(empty_mib))),
+    )
 }
 
 async fn restart(
@@ -205,7 +226,8 @@ async fn restart(
             cluster.wait_until_node_serves(node, &name).await?;
             times.push(started.elapsed().as_secs_f64());
             log_progress(format!(
-                "conclave: a node served again after {:.1} s",
+                "{}: a node served again after {:.1} s",
+                cluster.name(),
                 started.elapsed().as_secs_f64()
             ));
         }
@@ -223,10 +245,14 @@ async fn restart(
     }
     let mut table = Table::new(&["restart, from process start to the first successful get", "s"]);
     let (one, killed, all) = (Spread::of(one), Spread::of(killed), Spread::of(all));
-    table.row(["a follower, stopped with SIGTERM".to_owned(), one.to_string()]);
-    table.row(["a follower, killed".to_owned(), killed.to_string()]);
+    let label = cluster.name();
     table.row([
-        "all three together, until each is ready".to_owned(),
+        format!("{label}, a follower, stopped with SIGTERM"),
+        one.to_string(),
+    ]);
+    table.row([format!("{label}, a follower, killed"), killed.to_string()]);
+    table.row([
+        format!("{label}, all three together, until each is ready"),
         all.to_string(),
     ]);
     table.verdict(
@@ -241,7 +267,7 @@ async fn measure_wiped_rejoin(
     options: &Options,
     cluster: &mut Conclave,
     secrets: &Secrets,
-) -> Result<Table, BenchmarkError> {
+) -> Result<(Table, Figure), BenchmarkError> {
     cluster.wait_until_serving().await?;
     let leader = cluster.leader().await?;
     let wiped = (leader + 1) % cluster.len();
@@ -271,7 +297,8 @@ async fn measure_wiped_rejoin(
     cluster.wait_until_node_serves(wiped, &secrets.name(0)).await?;
     let serves = Instant::now();
     log_progress(format!(
-        "conclave: a wiped node votes after {:.1} s",
+        "{}: a wiped node votes after {:.1} s",
+        cluster.name(),
         (voter - back).as_secs_f64()
     ));
     sleep(before_s).await;
@@ -283,30 +310,31 @@ async fn measure_wiped_rejoin(
         "s",
         "operations per second of the others",
     ]);
-    let row = |what: &str, from: Instant, until: Instant| {
+    let phase = |what: &str, from: Instant, until: Instant| {
         let seconds = (until - from).as_secs_f64();
         [
-            what.to_owned(),
+            format!("{}, {what}", cluster.name()),
             thousands(seconds),
             thousands(moments.per_second(from, until)),
         ]
     };
-    table.row(row("before", before, away));
-    table.row(row("while the node is down", away, back));
-    table.row(row(
+    table.row(phase("before", before, away));
+    table.row(phase("while the node is down", away, back));
+    table.row(phase(
         "from its start, with an empty disk, until it votes",
         back,
         voter,
     ));
-    table.row(row("until it answers a get", voter, serves));
-    table.row(row("after that", serves, end));
+    table.row(phase("until it answers a get", voter, serves));
+    table.row(phase("after that", serves, end));
     let slower = 100.0 * (1.0 - moments.per_second(back, voter) / moments.per_second(before, away));
     table.verdict(
         "the other nodes at most 20 % slower during the recovery",
         format!("{slower:.0} % at {} secrets", options.secrets),
         slower <= 20.0,
     );
-    Ok(table)
+    let detail = format!("votes after {} s", thousands((voter - back).as_secs_f64()));
+    Ok((table, Figure::single((serves - back).as_secs_f64(), detail)))
 }
 
 /// Waits until the node is a voter again, under its new Raft ID.

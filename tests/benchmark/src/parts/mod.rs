@@ -4,9 +4,9 @@
 //! |---|---|
 //! | `workload` | one round of one workload on some nodes of a cluster |
 //! | `write_breakdown` | disk writes by column family |
-//! | `rates` | put, get and poll throughput, compared with etcd and the bare handler |
-//! | `half_load` | latency at half of the maximum throughput |
-//! | `kv` | Vault tokens compared with client certificates |
+//! | `rates` | the table of rates, latencies and costs that most benchmarks use |
+//! | `steady` | puts and gets in the steady state, compared with an earlier build, etcd and Vault |
+//! | `poll` | poll throughput, compared with the bare handler |
 //! | `flood` | get latency while unauthenticated clients flood a route |
 //! | `scaleway` | Scaleway API keys compared with client certificates |
 //! | `openbao` | Vault's API, compared with OpenBao |
@@ -25,16 +25,16 @@ mod audit_year;
 mod devices;
 mod disk;
 mod flood;
-mod half_load;
 mod hour;
-mod kv;
 mod leader_killed;
 mod list;
 mod million_secrets;
 mod openbao;
+mod poll;
 mod rates;
 mod rolling_restart;
 mod scaleway;
+mod steady;
 mod streams;
 mod syncs;
 mod workload;
@@ -50,12 +50,11 @@ use conclave_load::Secrets;
 
 /// The names of all report sections.
 #[cfg(test)]
-pub const SECTIONS: [&str; 20] = [
+pub const SECTIONS: [&str; 19] = [
     crate::report::SUMMARY,
     "machine",
     "put",
     "get",
-    "kv",
     "flood",
     "scaleway",
     "openbao",
@@ -86,25 +85,27 @@ const PREFIX: &str = "bench/";
 pub async fn run(command: Command) -> Result<(), BenchmarkError> {
     match command.task {
         Task::BareHandler(handler) => handler.serve().await,
+        Task::Compare(options) => steady::compare_builds(&options).await,
         Task::Hour(options) => {
             let report = Report::begin(&options.setup)?;
             report.write(&hour::run(&options).await?)
         }
         Task::Run(options) => {
             let report = Report::begin(&options.setup)?;
-            run_parts(&options, &report).await
+            run_parts(&options, &report).await?;
+            report.show_summary()
         }
     }
 }
 
 async fn run_parts(options: &Options, report: &Report<'_>) -> Result<(), BenchmarkError> {
     let setup = &options.setup;
-    let rates = [Part::Put, Part::Get, Part::Poll, Part::Half];
-    if rates.iter().any(|part| options.is_selected(*part)) {
-        rates::run(options, report).await?;
+    let steady_parts = [Part::Put, Part::Get, Part::Half];
+    if steady_parts.iter().any(|part| options.is_selected(*part)) {
+        steady::run(options, report).await?;
     }
-    if options.is_selected(Part::Kv) {
-        report.write(&kv::run(options).await?)?;
+    if options.is_selected(Part::Poll) {
+        report.write(&poll::run(options).await?)?;
     }
     if options.is_selected(Part::Flood) {
         report.write(&flood::run(options).await?)?;

@@ -1,9 +1,9 @@
-//! Runs one round of one workload on some nodes of a cluster.
+//! Runs one round of one workload on some nodes of a cluster, and loads secrets through Vault's API.
 
 use crate::{
     BenchmarkError,
-    measure::{Round, plan, round, thousands},
-    peers::{Cluster, spread_over},
+    measure::{FILLERS, Round, perform_all, plan, round, thousands},
+    peers::{Application, Cluster, VaultClient, VaultCluster, VaultWorkload, spread_over},
     progress::log_progress,
 };
 use conclave_load::{Secrets, Workload};
@@ -17,7 +17,7 @@ pub enum TargetNodes {
 }
 
 /// A workload: a kind of request and the nodes that receive it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Scenario {
     pub kind: Workload,
     pub at: TargetNodes,
@@ -87,6 +87,45 @@ impl Scenario {
         ));
         Ok(done)
     }
+}
+
+/// Runs one round through Vault's API on the leader.
+///
+/// # Errors
+/// Fails if no operation succeeded or there is no leader.
+pub async fn vault_round<C: VaultCluster>(
+    cluster: &C,
+    application: &Application,
+    secrets: &Secrets,
+    work: VaultWorkload,
+    load: Load,
+) -> Result<Round, BenchmarkError> {
+    let (leader, servers) = cluster.leading().await?;
+    let callers = (0..load.clients).map(|_| application.caller(&leader, secrets, work));
+    let done = round(plan(load.per_second, load.seconds), callers.collect(), &servers).await?;
+    let (label, per_second) = (cluster.label(), done.measured.per_second());
+    log_progress(format!("{label}: {work:?} by Vault's API: {per_second:.0}/s"));
+    Ok(done)
+}
+
+/// Sets up an application, and creates `versions` versions of each secret with its token.
+///
+/// # Errors
+/// Fails if any request does.
+pub async fn fill_through_vault_api<C: VaultCluster>(
+    cluster: &C,
+    secrets: &Secrets,
+    versions: u32,
+) -> Result<Application, BenchmarkError> {
+    let (label, puts) = (cluster.label(), secrets.count() as u64 * u64::from(versions));
+    log_progress(format!("{label}: loading {puts} versions through Vault's API"));
+    let (leader, _) = cluster.leading().await?;
+    let mut root = VaultClient::new(leader.clone(), cluster.root_token().await?);
+    let application = Application::create_with_role(&mut root).await?;
+    // Use only the leader, because Vault's standbys would just forward the requests.
+    let callers = (0..FILLERS).map(|_| application.caller(&leader, secrets, VaultWorkload::Fill));
+    perform_all(label, puts, callers.collect()).await?;
+    Ok(application)
 }
 
 /// Formats a row's label, as in `put, 64 clients at the leader, 20,000 secrets`.

@@ -1,13 +1,11 @@
 //! Breaks down the bytes that Conclave's nodes wrote to disk by column family.
 
-use super::workload::{Load, Scenario};
 use crate::{
     BenchmarkError,
     measure::{Round, TablesWritten, tables_written, thousands},
     peers::{Cluster, Conclave},
     report::Table,
 };
-use conclave_load::Secrets;
 
 /// Write totals over the rounds of one workload.
 #[derive(Default)]
@@ -25,13 +23,11 @@ impl WriteBreakdown {
     /// Fails if the round does, or a node's RocksDB info log cannot be read.
     pub(super) async fn round(
         &mut self,
-        work: Scenario,
         cluster: &Conclave,
-        secrets: &Secrets,
-        load: Load,
+        round: impl Future<Output = Result<Round, BenchmarkError>>,
     ) -> Result<Round, BenchmarkError> {
         let before = tables(cluster)?;
-        let round = work.round(cluster, secrets, load).await?;
+        let round = round.await?;
         for (table, bytes) in tables(cluster)? {
             let written = bytes.saturating_sub(before.get(&table).copied().unwrap_or(0));
             *self.tables.entry(table).or_default() += written;

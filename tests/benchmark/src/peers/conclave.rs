@@ -3,7 +3,8 @@
 //! all the load.
 
 use super::{
-    Cluster, NODES, READY_TIMEOUT, VaultCluster, cluster_files::ClusterFiles, eventually, run_number,
+    AuditGauges, Cluster, NODES, READY_TIMEOUT, VaultCluster, cluster_files::ClusterFiles, eventually,
+    run_number,
 };
 use crate::BenchmarkError;
 use conclave_client::{Client, Settings};
@@ -16,6 +17,7 @@ use tokio::process::Command;
 
 /// A running cluster.
 pub struct Conclave {
+    label: &'static str,
     program: PathBuf,
     processes: Vec<Option<NodeProcess>>,
     targets: Vec<Target>,
@@ -42,6 +44,7 @@ impl Conclave {
     ) -> Result<Self, BenchmarkError> {
         let site = ClusterFiles::generate(folder, NODES, &[&SETTINGS, settings].concat())?;
         let mut cluster = Self {
+            label: "conclave",
             program: program.to_owned(),
             processes: (0..NODES).map(|_| None).collect(),
             targets: site.targets(Target::HTTP_1)?,
@@ -53,6 +56,19 @@ impl Conclave {
         }
         cluster.wait_until_serving().await?;
         Ok(cluster)
+    }
+
+    /// Sets the label in tables, which distinguishes two builds.
+    pub fn with_label(self, label: &'static str) -> Self {
+        Self { label, ..self }
+    }
+
+    /// Reads the audit log's gauges from the first node.
+    ///
+    /// # Errors
+    /// Fails if the node does not report them.
+    pub async fn audit_gauges(&self) -> Result<AuditGauges, BenchmarkError> {
+        AuditGauges::scrape(self.site.node(0).ports.metrics).await
     }
 
     /// Returns the real client, with full permissions. It fails over between all nodes.
@@ -169,7 +185,9 @@ impl Conclave {
 const REQUEST_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
 impl VaultCluster for Conclave {
-    const PROGRAM: &'static str = "conclave";
+    fn label(&self) -> &str {
+        self.label
+    }
 
     async fn leading(&self) -> Result<(Target, Vec<u32>), BenchmarkError> {
         let leader = self.leader().await?;
@@ -177,7 +195,11 @@ impl VaultCluster for Conclave {
     }
 
     async fn root_token(&self) -> Result<String, BenchmarkError> {
-        let printed = self.command(&["vault", "root-token"]).await?;
+        // A new cluster serves Vault's API only once it has raised its state machine version.
+        let printed = eventually("a root token", async || {
+            self.command(&["vault", "root-token"]).await
+        })
+        .await?;
         Ok(printed.trim_end().to_owned())
     }
 }
@@ -185,8 +207,8 @@ impl VaultCluster for Conclave {
 impl Cluster for Conclave {
     type Caller = WorkloadClient;
 
-    fn name(&self) -> &'static str {
-        Self::PROGRAM
+    fn name(&self) -> &str {
+        self.label
     }
 
     fn pid(&self, node: usize) -> u32 {

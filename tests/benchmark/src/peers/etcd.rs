@@ -1,5 +1,5 @@
-//! A three-node etcd 3.4 cluster with mutual TLS for clients and peers. Everything else is the default,
-//! including fsync and linearizable reads.
+//! A three-node etcd cluster with mutual TLS for clients and peers, and a raised storage quota. Everything
+//! else is the default, including fsync, linearizable reads and keeping all revisions.
 //!
 //! The field numbers come from etcd's `rpc.proto` and `kv.proto`.
 
@@ -7,7 +7,7 @@ use super::{
     Cluster, NODES, cluster_files::ClusterFiles, eventually, grpc::GrpcConnection, process::Process,
     protobuf, run_number,
 };
-use crate::BenchmarkError;
+use crate::{BenchmarkError, host::version};
 use conclave_load::{Driver, Secrets, Target, Workload};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair};
 use std::{
@@ -20,9 +20,13 @@ use std::{
 /// The file name of each node's certificate, next to its configuration.
 const CERTIFICATE: &str = "etcd.pem";
 const KEY: &str = "etcd.key";
+/// The revisions of a long run can exceed the default of 2 GiB, at which etcd rejects puts.
+const QUOTA_BYTES: u64 = 8 << 30;
 
 /// A running cluster.
 pub struct Etcd {
+    /// The program and its version, as in `etcd 3.4.23`.
+    label: String,
     program: PathBuf,
     processes: Vec<Option<Process>>,
     targets: Vec<Target>,
@@ -52,6 +56,7 @@ impl Etcd {
         let site = ClusterFiles::generate(folder, NODES, &[])?;
         issue_certificates(&site)?;
         let mut cluster = Self {
+            label: format!("etcd {}", version(program)?),
             program: program.to_owned(),
             processes: (0..NODES).map(|_| None).collect(),
             targets: site.targets(GrpcConnection::HTTP_2)?,
@@ -80,6 +85,7 @@ impl Etcd {
             ("--initial-advertise-peer-urls", peer(node)),
             ("--initial-cluster", members.join(",")),
             ("--initial-cluster-state", "new".to_owned()),
+            ("--quota-backend-bytes", QUOTA_BYTES.to_string()),
             ("--logger", "zap".to_owned()),
             ("--log-outputs", "stderr".to_owned()),
         ];
@@ -139,8 +145,8 @@ fn issue_certificates(site: &ClusterFiles) -> Result<(), BenchmarkError> {
 impl Cluster for Etcd {
     type Caller = EtcdCaller;
 
-    fn name(&self) -> &'static str {
-        "etcd"
+    fn name(&self) -> &str {
+        &self.label
     }
 
     fn pid(&self, node: usize) -> u32 {

@@ -1,4 +1,4 @@
-//! The measured programs: three-node clusters of Conclave, etcd and OpenBao, and one bare HTTP handler.
+//! The measured programs: three-node clusters of Conclave, etcd, Vault and OpenBao, and a bare HTTP handler.
 //!
 //! The same code (`cluster_files`) generates the certificates, keys and ports for all of them, so they use the same
 //! key types, TLS 1.3 and client certificates. Each client has one connection.
@@ -8,8 +8,9 @@
 //! | `cluster_files` | the certificates, ports and directories of a program's nodes |
 //! | `process` | a child process other than `conclave server` |
 //! | `conclave` | a Conclave cluster in production mode |
-//! | `vault_server` | an OpenBao cluster |
-//! | `vault` | clients of Vault's API, which both of those serve |
+//! | `audit_gauges` | the metrics of a Conclave node's audit log |
+//! | `vault_server` | a Vault or OpenBao cluster |
+//! | `vault` | clients of Vault's API, which Conclave, Vault and OpenBao serve |
 //! | `scaleway` | clients of Scaleway's API |
 //! | `tailnet` | clients of Tailscale's API, and device enrollment |
 //! | `etcd` | an etcd cluster |
@@ -17,6 +18,7 @@
 //! | `protobuf` | the subset of Protocol Buffers that etcd's messages need |
 //! | `bare` | an axum handler that parses setec's get and returns 304 |
 
+mod audit_gauges;
 mod bare;
 mod cluster_files;
 mod conclave;
@@ -30,12 +32,13 @@ mod vault;
 mod vault_server;
 
 pub use self::conclave::Conclave;
+pub use audit_gauges::AuditGauges;
 pub use bare::{BareHandler, BareServer};
 pub use etcd::Etcd;
 pub use scaleway::{ScalewayCredentials, ScalewayLister};
 pub use tailnet::{EnrolledDevice, Joiner, TAG as MACHINES_TAG, Tailnet};
 pub use vault::{Application, VaultClient, VaultCluster, VaultWorkload};
-pub use vault_server::OpenBao;
+pub use vault_server::{VaultFlavor, VaultServer};
 
 use crate::BenchmarkError;
 use conclave_load::{Driver, Secrets, Workload};
@@ -50,7 +53,7 @@ pub trait Cluster {
     type Caller: Driver;
 
     /// Returns the program's label in tables.
-    fn name(&self) -> &'static str;
+    fn name(&self) -> &str;
 
     /// Returns a node's PID.
     fn pid(&self, node: usize) -> u32;

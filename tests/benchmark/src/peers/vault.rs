@@ -1,4 +1,4 @@
-//! Clients of Vault's API, which both Conclave and OpenBao serve.
+//! Clients of Vault's API, which Conclave, Vault and OpenBao serve.
 
 use super::run_number;
 use crate::BenchmarkError;
@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 /// A cluster that serves Vault's API.
 pub trait VaultCluster {
-    /// The program's label in tables.
-    const PROGRAM: &'static str;
+    /// Returns the program's label in tables.
+    fn label(&self) -> &str;
 
     /// Returns the leader as a target, and all PIDs with the leader's first.
     ///
@@ -42,7 +42,7 @@ pub struct Application {
 /// The request that an application repeats.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VaultWorkload {
-    /// Creates each secret once, in order.
+    /// Puts each secret in order. Each further pass over the secrets adds a version.
     Fill,
     Put,
     Get,
@@ -169,7 +169,8 @@ impl Driver for VaultCaller {
         match self.work {
             VaultWorkload::Fill => {
                 let count = self.secrets.count() as u64;
-                self.put((number % count) as usize, None).await
+                self.put((number % count) as usize, (number >= count).then_some(number))
+                    .await
             }
             VaultWorkload::Put => self.put(index, Some(number)).await,
             VaultWorkload::Get => {

@@ -1,5 +1,5 @@
-//! A three-node OpenBao 2.6 cluster with TLS, integrated Raft storage and one file audit device. Everything
-//! else is the default.
+//! A three-node Vault 2.0 or OpenBao 2.6 cluster with TLS, integrated Raft storage and one file audit device.
+//! Everything else is the default.
 
 use super::{
     NODES,
@@ -8,9 +8,10 @@ use super::{
     process::Process,
     vault::{VaultClient, VaultCluster},
 };
-use crate::BenchmarkError;
+use crate::{BenchmarkError, host::version};
 use conclave_load::Target;
 use serde::Deserialize;
+use serde_json::json;
 use std::{
     ffi::OsString,
     fmt::Write,
@@ -19,41 +20,65 @@ use std::{
 };
 
 /// A running cluster, unsealed.
-pub struct OpenBao {
+pub struct VaultServer {
+    /// The program and its version, as in `vault 2.0.1`.
+    label: String,
     processes: Vec<Process>,
     targets: Vec<Target>,
     root_token: String,
     site: ClusterFiles,
 }
 
-/// The static key with which each node unseals itself. The cluster holds only benchmark data.
+/// The two programs differ in how they are unsealed and how an audit device is enabled.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum VaultFlavor {
+    /// One Shamir unseal key. The audit device is enabled through the API.
+    Vault,
+    /// A static seal. The audit device is in the configuration file.
+    OpenBao,
+}
+
+/// The static key with which each OpenBao node unseals itself. The cluster holds only benchmark data.
 const SEAL_KEY: &str = "00000000000000000000000000000000000000000000000000000000000000be";
 
-impl OpenBao {
+impl VaultServer {
     /// Starts three empty nodes and waits until all are voters and ready.
     ///
     /// # Errors
     /// Fails if they do not become ready.
-    pub async fn start(program: &Path, folder: &Path) -> Result<Self, BenchmarkError> {
+    pub async fn start(flavor: VaultFlavor, program: &Path, folder: &Path) -> Result<Self, BenchmarkError> {
         let program = fs::canonicalize(program).map_err(|error| format!("{}: {error}", program.display()))?;
         let site = ClusterFiles::generate(folder, NODES, &[])?;
+        let (name, init_request) = match flavor {
+            VaultFlavor::Vault => ("vault", r#"{"secret_shares":1,"secret_threshold":1}"#),
+            VaultFlavor::OpenBao => ("openbao", r#"{"recovery_shares":1,"recovery_threshold":1}"#),
+        };
         let mut cluster = Self {
+            label: format!("{name} {}", version(&program)?),
             processes: Vec::new(),
             targets: site.targets(Target::HTTP_1)?,
             root_token: String::new(),
             site,
         };
         for node in 0..NODES {
-            cluster.processes.push(start_node(&program, &cluster.site, node)?);
+            cluster
+                .processes
+                .push(start_node(flavor, &program, &cluster.site, node)?);
         }
         // Initialize the first node. The others join it.
-        let initialized = eventually("OpenBao's first node", async || {
-            let wanted = r#"{"recovery_shares":1,"recovery_threshold":1}"#;
-            Ok(cluster.client(0).post("sys/init", wanted).await?)
+        let initialized = eventually(&format!("{name}'s first node"), async || {
+            Ok(cluster.client(0).post("sys/init", init_request).await?)
         })
         .await?;
-        cluster.root_token = serde_json::from_slice::<InitResponse>(&initialized)?.root_token;
-        eventually("OpenBao's cluster", async || {
+        let initialized: InitResponse = serde_json::from_slice(&initialized)?;
+        cluster.root_token = initialized.root_token;
+        if flavor == VaultFlavor::Vault {
+            let keys = initialized.keys.unwrap_or_default();
+            cluster
+                .unseal(keys.first().ok_or("Vault returned no unseal key")?)
+                .await?;
+        }
+        eventually(&format!("{name}'s cluster"), async || {
             let voters = cluster
                 .members()
                 .await?
@@ -67,14 +92,30 @@ impl OpenBao {
             }
         })
         .await?;
-        // Conclave has this mount by default.
         let mut root = cluster.client(0);
+        if flavor == VaultFlavor::Vault {
+            let device = r#"{"type":"file","options":{"file_path":"audit.log"}}"#;
+            root.post("sys/audit/file", device).await?;
+        }
+        // Conclave has this mount by default.
         root.post("sys/mounts/secret", r#"{"type":"kv-v2"}"#).await?;
-        eventually("OpenBao's secret/", async || {
+        eventually(&format!("{name}'s secret/"), async || {
             Ok(cluster.client(0).get("secret/config").await?)
         })
         .await?;
         Ok(cluster)
+    }
+
+    /// Unseals the nodes in order. A joining node rejects the key until it has reached the leader.
+    async fn unseal(&self, key: &str) -> Result<(), BenchmarkError> {
+        let request = json!({ "key": key }).to_string();
+        for node in 0..NODES {
+            eventually("unsealing Vault", async || {
+                Ok(self.client(node).post("sys/unseal", request.clone()).await?)
+            })
+            .await?;
+        }
+        Ok(())
     }
 
     fn client(&self, node: usize) -> VaultClient {
@@ -88,11 +129,19 @@ impl OpenBao {
     }
 }
 
-fn start_node(program: &Path, site: &ClusterFiles, node: usize) -> Result<Process, BenchmarkError> {
+fn start_node(
+    flavor: VaultFlavor,
+    program: &Path,
+    site: &ClusterFiles,
+    node: usize,
+) -> Result<Process, BenchmarkError> {
     let own = site.node(node);
     fs::create_dir_all(&own.data_dir)?;
-    let config = site.file(node, "openbao.hcl");
-    fs::write(&config, configuration(site, node)?)?;
+    let config = site.file(node, "server.hcl");
+    fs::write(
+        &config,
+        configuration(site, node)? + &flavor_configuration(flavor),
+    )?;
     // The audit file must have the same path on all nodes, so each gets its own working directory.
     let arguments: [OsString; 6] = [
         "--chdir".into(),
@@ -131,7 +180,17 @@ listener "tcp" {{
 }}
 api_addr = "https://127.0.0.1:{api}"
 cluster_addr = "https://127.0.0.1:{cluster}"
-seal "static" {{
+"#,
+        own.data_dir, own.name
+    ))
+}
+
+fn flavor_configuration(flavor: VaultFlavor) -> String {
+    match flavor {
+        // Vault requires this setting with Raft storage, and recommends this value.
+        VaultFlavor::Vault => "disable_mlock = true\n".to_owned(),
+        VaultFlavor::OpenBao => format!(
+            r#"seal "static" {{
   current_key_id = "benchmark"
   current_key = "{SEAL_KEY}"
 }}
@@ -140,13 +199,15 @@ audit "file" "file" {{
     file_path = "audit.log"
   }}
 }}
-"#,
-        own.data_dir, own.name
-    ))
+"#
+        ),
+    }
 }
 
-impl VaultCluster for OpenBao {
-    const PROGRAM: &'static str = "openbao";
+impl VaultCluster for VaultServer {
+    fn label(&self) -> &str {
+        &self.label
+    }
 
     async fn leading(&self) -> Result<(Target, Vec<u32>), BenchmarkError> {
         let members = self.members().await?;
@@ -169,6 +230,8 @@ impl VaultCluster for OpenBao {
 
 #[derive(Deserialize)]
 struct InitResponse {
+    /// The unseal keys, if the seal is Shamir's.
+    keys: Option<Vec<String>>,
     root_token: String,
 }
 

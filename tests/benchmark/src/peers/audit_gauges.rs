@@ -1,0 +1,85 @@
+//! Reads the gauges of a Conclave node's audit log, to show that it is being pruned and checkpointed.
+
+use crate::BenchmarkError;
+use std::{net::Ipv4Addr, time::Duration};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+    time::timeout,
+};
+
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_LIMIT_BYTES: u64 = 16 << 20;
+
+/// The state of an audit log at one time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct AuditGauges {
+    pub bytes: u64,
+    pub limit_bytes: u64,
+    /// The number of entries that were ever pruned.
+    pub pruned: u64,
+    /// The Unix time of the last checkpoint, if there is one.
+    pub checkpoint_s: Option<u64>,
+}
+
+impl AuditGauges {
+    /// Reads the metrics that a node serves on this loopback port.
+    ///
+    /// # Errors
+    /// Fails if the node does not respond, or a gauge is missing.
+    pub(super) async fn scrape(port: u16) -> Result<Self, BenchmarkError> {
+        Self::parse(&timeout(SCRAPE_TIMEOUT, get_metrics(port)).await??)
+    }
+
+    fn parse(metrics: &str) -> Result<Self, BenchmarkError> {
+        let gauge = |name: &str| {
+            let is_named = |line: &&str| line.split([' ', '{']).next() == Some(name);
+            let value = metrics.lines().find(is_named)?.rsplit(' ').next()?;
+            Some(value.parse::<f64>().ok()? as u64)
+        };
+        let required = |name: &str| gauge(name).ok_or_else(|| format!("the metrics have no {name}"));
+        let (written, stored) = (
+            required("conclave_audit_sequence")?,
+            required("conclave_audit_records")?,
+        );
+        Ok(Self {
+            bytes: required("conclave_audit_bytes")?,
+            limit_bytes: required("conclave_audit_limit_bytes")?,
+            pruned: written.saturating_sub(stored),
+            checkpoint_s: gauge("conclave_audit_checkpoint_timestamp_seconds"),
+        })
+    }
+}
+
+/// Returns the whole response. With HTTP/1.0 it is not chunked, and ends with the connection.
+async fn get_metrics(port: u16) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
+    let request = format!("GET /metrics HTTP/1.0\r\nHost: 127.0.0.1:{port}\r\n\r\n");
+    stream.write_all(request.as_bytes()).await?;
+    let mut response = String::new();
+    stream
+        .take(RESPONSE_LIMIT_BYTES)
+        .read_to_string(&mut response)
+        .await?;
+    Ok(response)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pruned_entries_were_written_but_are_not_stored() {
+        let metrics = "# TYPE conclave_audit_bytes gauge\nconclave_audit_bytes_other 1\n\
+            conclave_audit_bytes 900\nconclave_audit_limit_bytes{node=\"a b\"} 1e3\n\
+            conclave_audit_sequence 50\nconclave_audit_records 20\n";
+        let expected = AuditGauges {
+            bytes: 900,
+            limit_bytes: 1_000,
+            pruned: 30,
+            checkpoint_s: None,
+        };
+        assert_eq!(AuditGauges::parse(metrics).unwrap(), expected);
+        assert!(AuditGauges::parse("conclave_audit_bytes 900\n").is_err());
+    }
+}
