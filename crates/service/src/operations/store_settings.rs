@@ -15,7 +15,7 @@ use conclave_cluster::{
     model::{Action, Ciphertext, NameHmac, NameKey, SecretId, SecretRecord, SecretSettings},
     state::StateView,
 };
-use conclave_seal::{Keyring, SYSTEM_NAMESPACE};
+use conclave_seal::SYSTEM_NAMESPACE;
 use conclave_types::{
     grants::{Action as Right, Grants, SecretCoverage},
     name::StorePath,
@@ -53,7 +53,8 @@ impl Operations {
         let call = Call::begin(self, caller, Action::Info, Subject::Store(store), deadline).await?;
         call.require_any_grant().await?;
         call.read_barrier().await?;
-        Ok(StoredSettings::read(&self.cluster.view(), &settings_name_key(&call.keyring, store))?.settings())
+        let (settings, _) = self.local_store_settings(call.keyring.store_name_key(store))?;
+        Ok(settings)
     }
 
     /// Updates a store's settings. `change` gets the current ones, and is called again after a conflict.
@@ -74,7 +75,7 @@ impl Operations {
                 return call.deny(None).await;
             }
         }
-        let place = settings_name_key(&call.keyring, store);
+        let place = settings_name_key(call.keyring.store_name_key(store));
         let mut tries = Backoff::default();
         loop {
             self.cluster.read_barrier(deadline).await?;
@@ -134,28 +135,37 @@ impl Operations {
         store: &StorePath,
     ) -> Result<StoreSettings, OperationError> {
         self.cluster.read_barrier(call.deadline).await?;
-        Ok(StoredSettings::read(&self.cluster.view(), &settings_name_key(&call.keyring, store))?.settings())
+        let (settings, _) = self.local_store_settings(call.keyring.store_name_key(store))?;
+        Ok(settings)
     }
 
-    /// The settings that a setec write obeys, if the store opted in.
+    /// Reads a store's settings from local state, with the precondition that they are unchanged.
+    /// `place` is the name key of any secret in the store.
+    pub(super) fn local_store_settings(&self, place: NameKey) -> io::Result<(StoreSettings, Precondition)> {
+        let place = settings_name_key(place);
+        let stored = StoredSettings::read(&self.cluster.view(), &place)?;
+        let unchanged = match stored {
+            StoredSettings::Nothing => Precondition::StillThere { place, secret: None },
+            StoredSettings::Settings { secret, revision, .. } => Precondition::Unchanged { secret, revision },
+        };
+        Ok((stored.settings(), unchanged))
+    }
+
+    /// The settings that a setec write to the name key `place` obeys, if the store opted in.
     ///
     /// Without the opt-in this reads only local state, so that a put takes one quorum round trip. The returned
     /// precondition fails the put if that state was stale.
     pub(super) async fn opted_in_settings(
         &self,
         call: &Call<'_>,
-        store: &StorePath,
+        place: NameKey,
     ) -> Result<(Option<StoreSettings>, Option<Precondition>), OperationError> {
-        let place = settings_name_key(&call.keyring, store);
-        let stored = StoredSettings::read(&self.cluster.view(), &place)?;
-        if stored.settings().applies_to_setec {
-            let settings = self.current_store_settings(call, store).await?;
+        let (settings, unchanged) = self.local_store_settings(place)?;
+        if settings.applies_to_setec {
+            self.cluster.read_barrier(call.deadline).await?;
+            let (settings, _) = self.local_store_settings(place)?;
             return Ok((settings.applies_to_setec.then_some(settings), None));
         }
-        let unchanged = match stored {
-            StoredSettings::Nothing => Precondition::StillThere { place, secret: None },
-            StoredSettings::Settings { secret, revision, .. } => Precondition::Unchanged { secret, revision },
-        };
         Ok((
             None,
             (self.cluster.state_machine_version() >= FETCH).then_some(unchanged),
@@ -200,11 +210,12 @@ impl StoredSettings {
     }
 }
 
-fn settings_name_key(keyring: &Keyring, store: &StorePath) -> NameKey {
+/// The name key of a store's settings, from that of the store or of any secret in it.
+fn settings_name_key(in_store: NameKey) -> NameKey {
     NameKey {
         namespace: SYSTEM_NAMESPACE,
         store: NameHmac(*b"store settings.."),
-        name: keyring.store_name_key(store).store,
+        name: in_store.store,
     }
 }
 

@@ -149,7 +149,7 @@ impl Operations {
                     &made
                 }
             };
-            match self.try_put(&call, name, value, rules, &terms).await? {
+            match self.try_put(&call, name, place, value, rules, &terms).await? {
                 Ok(stored) => return self.read_after_write(&call, name, stored).await,
                 Err(StepRejection::Precondition { number: 0 }) if follows.is_some() => {
                     return Err(OperationError::CheckAndSet);
@@ -251,7 +251,8 @@ impl Operations {
             // Boxed to keep the future of setec's put small.
             terms.store = Box::pin(self.current_store_settings(call, &name.store_path())).await?;
         }
-        match self.try_put(call, name, value, rules, &terms).await? {
+        let place = call.keyring.name_key(name);
+        match self.try_put(call, name, place, value, rules, &terms).await? {
             Ok(stored) => Ok(stored.put),
             Err(StepRejection::Changed) => Err(OperationError::Overloaded),
             Err(refusal) => Err(refusal.into()),

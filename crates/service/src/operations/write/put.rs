@@ -13,7 +13,7 @@ use conclave_cluster::{
     command::{
         Create, Operation, Outcome, Precondition, Put, Step, StepRejection, StepResult, VersionChange,
     },
-    model::{Action, Ciphertext, EndAction, SecretId, SecretSettings, Version},
+    model::{Action, Ciphertext, EndAction, NameKey, SecretId, SecretSettings, Version},
 };
 use conclave_types::{name::FullName, plaintext::Plaintext, random::random_bytes};
 
@@ -57,16 +57,16 @@ pub(super) struct PutResult {
 impl Operations {
     /// Encrypts a value for the secret under this name, or for a new one, and proposes the put. Local state
     /// may be stale, so it retries if the state machine finds another secret. Returns [`StepRejection::Changed`]
-    /// after repeated conflicts.
+    /// after repeated conflicts. `place` is the name key of `name`.
     pub(super) async fn try_put(
         &self,
         call: &Call<'_>,
         name: &FullName,
+        place: NameKey,
         value: &Plaintext,
         rules: &WriteRules,
         terms: &PutOptions<'_>,
     ) -> Result<Result<PutResult, StepRejection>, OperationError> {
-        let place = call.keyring.name_key(name);
         let lies_there = || -> Result<_, OperationError> {
             Ok(self
                 .cluster
@@ -89,7 +89,7 @@ impl Operations {
             }
             let (store, store_unchanged) = match rules.obeys_store {
                 true => (Some(terms.store), None),
-                false => self.opted_in_settings(call, &name.store_path()).await?,
+                false => self.opted_in_settings(call, place).await?,
             };
             if store.is_some_and(|store| store.check_and_set_required)
                 && rules.follows == CasCondition::Anything

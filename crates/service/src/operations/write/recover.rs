@@ -190,7 +190,7 @@ impl Operations {
             options.store = self.current_store_settings(&call, &name.store_path()).await?;
         }
         match self
-            .try_put(&call, name, &recovered.value, &rules, &options)
+            .try_put(&call, name, place, &recovered.value, &rules, &options)
             .await?
         {
             Ok(stored) => self.read_after_write(&call, name, stored).await,

@@ -162,7 +162,10 @@ impl Operations {
             ..PutOptions::default()
         };
         let rules = WriteRules::activating(Some(WriteRules::KEEP_VERSIONS)).following(CasCondition::Anything);
-        match self.try_put(&writing, to, &present.value, &rules, &terms).await? {
+        match self
+            .try_put(&writing, to, place, &present.value, &rules, &terms)
+            .await?
+        {
             Ok(stored) => {
                 let written = self.read_after_write(&writing, to, stored).await;
                 let time_ms = self.cluster.view().time_ms();
