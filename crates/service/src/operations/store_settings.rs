@@ -250,6 +250,8 @@ pub(super) struct EffectiveSettings {
     pub(super) lifetime_ms: Option<u64>,
     /// New settings for the secret, if they must change, and the revision that they are based on.
     pub(super) settings: Option<(SecretSettings, u64)>,
+    /// The revision of the secret that was read, if any.
+    pub(super) secret_revision: Option<u64>,
 }
 
 impl EffectiveSettings {
@@ -275,6 +277,7 @@ impl EffectiveSettings {
         Self {
             lifetime_ms: store.lifetime_ms.filter(is_shorter),
             settings: (settings != *own).then_some((settings, present.revision)),
+            secret_revision: Some(present.revision),
         }
     }
 
@@ -290,6 +293,7 @@ impl EffectiveSettings {
         Self {
             lifetime_ms: None,
             settings: is_raised.then_some((settings, present.revision)),
+            secret_revision: Some(present.revision),
         }
     }
 }

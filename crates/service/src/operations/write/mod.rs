@@ -113,11 +113,12 @@ impl Operations {
                 on_creation: new.on_creation,
                 ..PutOptions::default()
             };
-            if rules.obeys_store {
-                terms.store = self.current_store_settings(&call, &name.store_path()).await?;
-            }
             let is_made_of_it = matches!(new.value, NewValue::Of(_));
             let takes_turns = is_made_of_it || rules.disable_previous || new.about.is_some();
+            // Other writes are optimistic. These inspect the secret first, or start over after any conflict.
+            if rules.obeys_store && (takes_turns || aim.found.is_some()) {
+                terms.store = Some(self.current_store_settings(&call, &name.store_path()).await?);
+            }
             let _turn = match takes_turns {
                 true => Some(self.changes.lock_name_key(&place, deadline).await?),
                 false => None,
@@ -126,7 +127,7 @@ impl Operations {
             let value = match &new.value {
                 NewValue::Value(value) => value,
                 NewValue::Of(make) => {
-                    let by_store = terms.store.check_and_set_required;
+                    let by_store = terms.store.is_some_and(|store| store.check_and_set_required);
                     let check = |active, by_secret| rules.follows.check(active, by_store || by_secret);
                     let present = self.read_active_value(&call, name, place, check).await?;
                     // Only a read limit is checked. An old expiry can remain after the secret's settings
@@ -249,7 +250,7 @@ impl Operations {
         let mut terms = PutOptions::default();
         if rules.obeys_store {
             // Boxed to keep the future of setec's put small.
-            terms.store = Box::pin(self.current_store_settings(call, &name.store_path())).await?;
+            terms.store = Some(Box::pin(self.current_store_settings(call, &name.store_path())).await?);
         }
         let place = call.keyring.name_key(name);
         match self.try_put(call, name, place, value, rules, &terms).await? {

@@ -1,5 +1,10 @@
 //! Builds and proposes the command that stores one value. The ciphertext is bound to the secret's ID, so it
 //! is encrypted again if the name turns out to belong to another secret.
+//!
+//! A put that obeys its store's settings can be *optimistic*, which saves the read barrier. It then reads the
+//! settings of the store and of the secret from local state, and has preconditions on both. If either was
+//! stale, the command is rejected without an audit entry. Once this node has applied that rejection, its
+//! state is as current as after a read barrier, so the next attempt needs neither precondition.
 
 use super::author::{with_author, write_operation};
 use crate::operations::{
@@ -26,8 +31,8 @@ const MAX_ATTEMPTS: usize = 8;
 #[derive(Default)]
 pub(super) struct PutOptions<'a> {
     pub(super) preconditions: Vec<Precondition>,
-    /// The store's settings.
-    pub(super) store: StoreSettings,
+    /// The store's settings, read after a read barrier. Without them, a put that obeys them is optimistic.
+    pub(super) store: Option<StoreSettings>,
     /// The new version's metadata.
     pub(super) metadata: Option<&'a VersionMetadata>,
     /// Inspects the secret's metadata and may change it.
@@ -75,6 +80,7 @@ impl Operations {
                 .and_then(|place| place.secret))
         };
         let mut present = lies_there()?;
+        let mut is_optimistic = rules.obeys_store && terms.store.is_none();
         for _ in 0..MAX_ATTEMPTS {
             if present.is_none()
                 && let Err(error) = name.check_new()
@@ -87,13 +93,23 @@ impl Operations {
                     return Err(OperationError::Invalid(error.to_string()));
                 }
             }
-            let (store, store_unchanged) = match rules.obeys_store {
-                true => (Some(terms.store), None),
-                false => self.opted_in_settings(call, place).await?,
+            let (store, store_unchanged) = match (rules.obeys_store, terms.store) {
+                (true, Some(store)) => (Some(store), None),
+                (true, None) => {
+                    let (store, unchanged) = self.local_store_settings(place)?;
+                    (Some(store), is_optimistic.then_some(unchanged))
+                }
+                (false, _) => self.opted_in_settings(call, place).await?,
             };
-            if store.is_some_and(|store| store.check_and_set_required)
-                && rules.follows == CasCondition::Anything
-            {
+            let lacks_check_and_set = store.is_some_and(|store| store.check_and_set_required)
+                && rules.follows == CasCondition::Anything;
+            if lacks_check_and_set && is_optimistic {
+                // No command would verify this rejection, and the requirement may have been lifted.
+                self.cluster.read_barrier(call.deadline).await?;
+                (is_optimistic, present) = (false, lies_there()?);
+                continue;
+            }
+            if lacks_check_and_set {
                 return Err(call
                     .audit_failure(place, OperationError::CheckAndSetRequired)
                     .await);
@@ -114,6 +130,12 @@ impl Operations {
             let secret = present.unwrap_or_else(|| SecretId(random_bytes()));
             let looked_at = match self.prepare_write(call, present, secret, rules, terms).await {
                 Ok(looked_at) => looked_at,
+                Err(_) if is_optimistic => {
+                    // The hook for a new secret failed, but the secret may exist by now.
+                    self.cluster.read_barrier(call.deadline).await?;
+                    (is_optimistic, present) = (false, lies_there()?);
+                    continue;
+                }
                 Err(error) => return Err(call.audit_failure(place, error).await),
             };
             let create = present.is_none().then(|| Create {
@@ -131,7 +153,14 @@ impl Operations {
                 // The two reads saw different revisions.
                 continue;
             }
-            let (settings, mut revision) = obeyed.settings.unzip();
+            let (settings, settings_revision) = obeyed.settings.unzip();
+            // The revision that the secret must still have when the command applies.
+            let revision = looked_at
+                .as_ref()
+                .map(|looked_at| looked_at.revision)
+                .or(settings_revision)
+                .or(obeyed.secret_revision.filter(|_| is_optimistic));
+            let secret_unchanged = revision.map(|revision| Precondition::Unchanged { secret, revision });
             let told = looked_at
                 .as_ref()
                 .and_then(|looked_at| looked_at.metadata.clone());
@@ -163,15 +192,9 @@ impl Operations {
             // Usually there is only the put, and a step is large.
             let mut steps = Vec::with_capacity(terms.before.len() + 1);
             steps.extend_from_slice(&terms.before);
-            if let Some(looked_at) = &looked_at {
-                revision = Some(looked_at.revision);
-                if settings.is_none() && told.is_none() {
-                    let revision = looked_at.revision;
-                    put.preconditions
-                        .push(Precondition::Unchanged { secret, revision });
-                }
-            }
-            if let Some(revision) = revision.filter(|_| settings.is_some() || told.is_some()) {
+            if settings.is_none() && told.is_none() {
+                put.preconditions.extend(secret_unchanged);
+            } else {
                 // Configure first, because the put destroys the versions over the limit.
                 let mut configuring = call.step_as(
                     Action::Configure,
@@ -181,7 +204,7 @@ impl Operations {
                         settings,
                     },
                 );
-                configuring.preconditions = vec![Precondition::Unchanged { secret, revision }];
+                configuring.preconditions.extend(secret_unchanged);
                 steps.push(configuring);
             }
             let position = steps.len();
@@ -224,6 +247,12 @@ impl Operations {
                 Outcome::Refused { refusal, .. } => refusal,
             };
             match refusal {
+                StepRejection::Changed | StepRejection::OtherSecret { .. } if is_optimistic => {
+                    // Nothing was audited, and the next attempt is counted again.
+                    self.refund_audit_entry(call.caller);
+                    call.wait_applied(applied.index).await?;
+                    (is_optimistic, present) = (false, lies_there()?);
+                }
                 StepRejection::OtherSecret { secret } => present = Some(secret),
                 StepRejection::NotFound if present.is_some() => present = None,
                 StepRejection::Changed => {

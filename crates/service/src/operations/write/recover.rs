@@ -187,7 +187,7 @@ impl Operations {
             ..PutOptions::default()
         };
         if rules.obeys_store {
-            options.store = self.current_store_settings(&call, &name.store_path()).await?;
+            options.store = Some(self.current_store_settings(&call, &name.store_path()).await?);
         }
         match self
             .try_put(&call, name, place, &recovered.value, &rules, &options)

@@ -155,7 +155,7 @@ impl Operations {
             revision: present.revision,
         });
         let terms = PutOptions {
-            store,
+            store: Some(store),
             about: hooks.about,
             on_creation: hooks.on_creation,
             before: source_steps(&reading, deleting.as_ref(), from, present.version),
