@@ -8,6 +8,7 @@ use super::{
     api_key,
     authorize::{self, PresentedToken, RouteOperation},
     errors::VaultError,
+    token_cache::CachedToken,
     token_namespace,
 };
 use conclave_api::{self as api, AppState, admission, failed_auth_limiter, session_auth};
@@ -20,10 +21,7 @@ use conclave_service::{
     mounts::Namespace,
     operations::{ApiKind, Caller},
 };
-use conclave_types::{
-    grants::{Grants, Principal, PrincipalKind},
-    name::NamespacePath,
-};
+use conclave_types::name::NamespacePath;
 use conclave_vault_policy::Operation;
 use hyper::{HeaderMap, http::request::Parts};
 use std::{net::IpAddr, sync::Arc};
@@ -76,9 +74,9 @@ pub(super) async fn admit_token(
             return Err(refusal);
         }
     };
-    let account = held.as_ref().map(|held| token_principal(held.token.account()));
+    let account = held.as_ref().map(|held| held.cached.account.clone());
     let mut caller = admission::admit_with_shared_limits(app, parts, Ok(identified), account, api, action)?;
-    caller.identity = held.as_ref().map(|held| held.token.audit_identity());
+    caller.identity = held.as_ref().map(|held| held.cached.audit_identity.clone());
     Ok((caller, held))
 }
 
@@ -112,11 +110,11 @@ pub(super) async fn admit_share_holder(
     let Some(TokenLookup::As(identity, held)) = identified else {
         return admit_anonymous(app, parts, asked).await;
     };
-    let account = held.as_ref().map(|held| token_principal(held.token.account()));
+    let account = held.as_ref().map(|held| held.cached.account.clone());
     let caller =
         admission::admit_with_shared_limits(app, parts, Ok(identity), account, ApiKind::Vault, asked.action);
     let mut caller = caller?;
-    caller.identity = held.as_ref().map(|held| held.token.audit_identity());
+    caller.identity = held.as_ref().map(|held| held.cached.audit_identity.clone());
     caller.asked = Some(describe_for_audit(held.as_ref(), &target, asked.operation));
     authorize::authorize(app, &mut caller, parts, target, None, asked).await?;
     parts.extensions.insert(AuthorizedCaller(caller));
@@ -185,6 +183,7 @@ async fn look_up_token(
         ));
     };
     let held = PresentedToken {
+        cached: CachedToken::of(app, &token),
         token,
         namespace: namespaces[at].clone(),
         session: None,
@@ -225,6 +224,7 @@ async fn look_up_session(
         return Ok(ended());
     };
     let held = PresentedToken {
+        cached: CachedToken::of(app, &token),
         token,
         namespace,
         session: Some(session),
@@ -242,21 +242,15 @@ fn accept_if_usable(held: PresentedToken, is_on_the_way: bool, from: IpAddr) -> 
         return TokenLookup::Not(CallerAuthError::TokenUnknown, unidentified_error());
     }
     let identity = Identity {
-        principal: token_principal(token.holder()),
+        principal: held.cached.principal.clone(),
         device: None,
-        // The token's policies authorize each request, so grants must not restrict it.
-        grants: Arc::new(Grants::all()),
+        grants: held.cached.grants.clone(),
     };
     TokenLookup::As(identity, Some(held))
 }
 
 fn unidentified_error() -> VaultError {
     admission::CallerAdmissionError::Unidentified.into()
-}
-
-fn token_principal(name: String) -> Principal {
-    let principal = Principal::new(PrincipalKind::Token, name);
-    principal.expect("token names are valid principal names")
 }
 
 /// Whether this is the root token of a development cluster, which has no lease.

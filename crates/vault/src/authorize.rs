@@ -10,6 +10,7 @@ use super::{
     fields::FieldSource,
     paths, policies, query,
     routes::RouteOptions,
+    token_cache::CachedToken,
     wrapping,
 };
 use conclave_api::AppState;
@@ -57,6 +58,7 @@ pub(super) struct PresentedToken {
     pub(super) namespace: Namespace,
     /// The session through which the token was presented. The request needs it to stay valid too.
     pub(super) session: Option<Lease<BrowserSession>>,
+    pub(super) cached: Arc<CachedToken>,
 }
 
 /// A request's token and its permissions.
@@ -417,8 +419,9 @@ impl PolicyAuthorizer {
             by: by_what,
         };
         let is_restricted = |held: &&PresentedToken| !held.token.content.is_root();
-        if let Some(PresentedToken { token, namespace, .. }) = self.held.as_ref().filter(is_restricted) {
-            let rights = policies::acl_for_token(&self.app, namespace, &token.content, by, deadline);
+        if let Some(held) = self.held.as_ref().filter(is_restricted) {
+            let (token, cache) = (&held.token.content, Some(&held.cached.acl));
+            let rights = policies::acl_with_cache(&self.app, &held.namespace, token, cache, by, deadline);
             let (acl, unchanged) = rights.await?;
             decision.permission = self.evaluate(&acl, deadline).await?;
             decision.acl = Some(acl);
@@ -439,6 +442,7 @@ impl PolicyAuthorizer {
                 token,
                 namespace,
                 session,
+                ..
             }) => {
                 let id = leases::LeaseSelector::Id(token.id);
                 let found = app

@@ -9,6 +9,7 @@
 //! | `routes` | the route table and the request pipeline |
 //! | `help`, `openapi` | path help and the OpenAPI document |
 //! | `authenticate`, `api_key` | authentication by token or by Tailscale API key |
+//! | `token_cache` | what a node derives from a token once for all its requests |
 //! | `authorize` | authorization by policies |
 //! | `native_tokens` | tokens on the native and setec APIs |
 //! | `access_report` | whom policies give access to a secret |
@@ -57,6 +58,7 @@ pub mod policies;
 pub mod query;
 pub mod routes;
 pub mod times;
+mod token_cache;
 pub mod token_namespace;
 pub mod tokens;
 pub mod version;

@@ -21,6 +21,7 @@ mod policies;
 mod requests;
 mod retention;
 mod seal;
+mod token_cache;
 mod token_roles;
 mod tokens;
 mod tools;

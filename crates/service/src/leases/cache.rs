@@ -1,13 +1,17 @@
 //! A cache of decrypted leases. A holder presents the same lease with every request, and its content rarely
 //! changes.
+//!
+//! An API can attach a value that it derives from the content. The value is dropped with the entry: when the
+//! content changes, when another lease takes the slot, and when the node is sealed.
 
-use super::{LeaseContent, content::UnencryptedFields};
+use super::{Lease, LeaseContent, content::UnencryptedFields};
 use conclave_cluster::{
     command::LeaseView,
     model::{Ciphertext, LeaseId, NameHmac},
 };
 use std::{
     any::Any,
+    ptr,
     sync::{Arc, Mutex, PoisonError},
 };
 
@@ -22,6 +26,7 @@ struct CacheEntry {
     clear: UnencryptedFields,
     handle: Arc<str>,
     content: Arc<dyn Any + Send + Sync>,
+    derived: Option<Arc<dyn Any + Send + Sync>>,
 }
 
 /// A lease's handle and content.
@@ -60,12 +65,31 @@ impl LeaseCache {
             clear,
             handle: handle.clone(),
             content: content.clone(),
+            derived: None,
         };
         let mut place = self
             .slot(view.lease)
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         *place = Some(lately);
+    }
+
+    /// The value that is attached to this lease's content. If there is none, attaches the result of `derive`,
+    /// provided that the content is still cached.
+    pub fn derived<T, D: Any + Send + Sync>(&self, lease: &Lease<T>, derive: impl FnOnce() -> D) -> Arc<D> {
+        let mut slot = self.slot(lease.id).lock().unwrap_or_else(PoisonError::into_inner);
+        // Each decryption allocates the content, so its address identifies it.
+        let has_same_content =
+            |entry: &&mut CacheEntry| ptr::addr_eq(Arc::as_ptr(&entry.content), Arc::as_ptr(&lease.content));
+        let Some(entry) = slot.as_mut().filter(has_same_content) else {
+            return Arc::new(derive());
+        };
+        if let Some(derived) = entry.derived.clone().and_then(|any| any.downcast::<D>().ok()) {
+            return derived;
+        }
+        let derived = Arc::new(derive());
+        entry.derived = Some(derived.clone());
+        derived
     }
 
     /// Clears the cache.
@@ -82,7 +106,7 @@ impl LeaseCache {
     }
 }
 
-/// The number of slots: enough for the concurrent clients of one node, at about 1 KB per token.
+/// The number of slots: enough for the concurrent clients of one node, at about 2 KB per token.
 const SLOTS: usize = 4_096;
 /// Larger content is not cached, to bound memory use.
 const CONTENT_BYTES_MAX: usize = 8 * 1024;
@@ -190,6 +214,40 @@ mod tests {
             assert!(opened.find::<Note>(&other).is_none());
         }
         assert!(opened.find::<Value>(&view(1, 1)).is_none());
+    }
+
+    /// Caches a newly decrypted lease, and returns it.
+    fn decrypted(cache: &LeaseCache, view: &LeaseView) -> Lease<Note> {
+        let (handle, content) = (Arc::<str>::from("h"), Arc::new(Note(5)));
+        cache.insert(view, UNENCRYPTED, &(handle.clone(), content.clone()));
+        Lease {
+            id: view.lease,
+            handle,
+            parent: None,
+            depth: 0,
+            made_ms: view.made_ms,
+            ends_ms: view.ends_ms,
+            last_ms: None,
+            uses_left: view.uses_left,
+            seen_ms: view.made_ms,
+            content,
+        }
+    }
+
+    #[test]
+    fn a_derived_value_is_dropped_with_the_content_that_it_came_from() {
+        let cache = LeaseCache::default();
+        let derived = |lease: &Lease<Note>, new: u8| *cache.derived(lease, || new);
+        let old = decrypted(&cache, &view(1, 1));
+        assert_eq!((derived(&old, 1), derived(&old, 2)), (1, 1));
+
+        // A request that still has the old content neither sets nor gets the value of the new one.
+        let new = decrypted(&cache, &view(1, 2));
+        assert_eq!((derived(&old, 3), derived(&new, 4)), (3, 4));
+        assert_eq!((derived(&old, 5), derived(&new, 6)), (5, 4));
+
+        cache.clear();
+        assert_eq!((derived(&new, 7), derived(&new, 8)), (7, 8));
     }
 
     #[test]

@@ -85,7 +85,7 @@ use capacity::{CapacityLimiter, ClientShares};
 use conclave_cluster::{model::LeaseId, node::Cluster};
 use conclave_seal::{PlaintextCache, Sealer};
 use quota::Allowances;
-use std::sync::Arc;
+use std::{any::Any, sync::Arc};
 
 /// The lease operations of a node.
 pub struct Leases {
@@ -144,6 +144,13 @@ impl Leases {
             allowances: Allowances::default(),
             opened: LeaseCache::default(),
         }
+    }
+
+    /// Returns a value that is cached with a lease's decrypted content, or calls `derive`. The value must be
+    /// small, and may depend only on the lease's ID, handle and content. It does not show that the lease is
+    /// valid. `derive` runs under a lock, so it must be quick and must not look up a lease.
+    pub fn derived<T, D: Any + Send + Sync>(&self, lease: &Lease<T>, derive: impl FnOnce() -> D) -> Arc<D> {
+        self.opened.derived(lease, derive)
     }
 }
 

@@ -1,12 +1,15 @@
 //! The routes for ACL policies, at `sys/policies/acl` and at the legacy path `sys/policy`. A policy's text
 //! reads back exactly as it was written.
 
+mod acl_cache;
 pub(crate) mod separate;
 mod stored;
 mod token_acl;
 mod validation;
 mod write_request;
 
+pub(crate) use acl_cache::AclCache;
+pub(crate) use token_acl::acl_with_cache;
 pub(crate) use validation::validate;
 
 pub use stored::{ROOT, expiry_clock_ms, missing};

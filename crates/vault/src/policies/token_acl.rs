@@ -2,6 +2,7 @@
 
 use super::{
     super::identity::TokenEntity,
+    acl_cache::{AclCache, AclInputs},
     stored::{StoredPolicy, effective, expiry_clock_ms, find},
 };
 use conclave_api::AppState;
@@ -30,8 +31,20 @@ pub async fn acl_for_token(
     by: PreconditionGranularity,
     deadline: Instant,
 ) -> Result<(Arc<Acl>, Vec<Precondition>), OperationError> {
+    acl_with_cache(app, namespace, token, None, by, deadline).await
+}
+
+/// Like [`acl_for_token`], and uses this token's `cache` unless preconditions on single records are needed.
+pub(crate) async fn acl_with_cache(
+    app: &AppState,
+    namespace: &Namespace,
+    token: &Token,
+    cache: Option<&AclCache>,
+    by: PreconditionGranularity,
+    deadline: Instant,
+) -> Result<(Arc<Acl>, Vec<Precondition>), OperationError> {
     let (registry, home, now_ms) = (app.operations.registry(), &namespace.home, expiry_clock_ms(app));
-    let (mut holder, mut unchanged) = (None, Vec::new());
+    let (mut holder, mut unchanged) = (None::<TokenEntity>, Vec::new());
     if let Some(id) = &token.entity {
         let known = TokenEntity::find(app, home, id, deadline).await?;
         unchanged.push(known.unchanged);
@@ -45,6 +58,15 @@ pub async fn acl_for_token(
         holder = Some(known);
     }
     let records = registry.records(home, deadline).await?;
+    let cache = cache.filter(|_| by == PreconditionGranularity::Namespaces);
+    let inputs = AclInputs {
+        records: records.unchanged(),
+        entity: holder.as_ref().map(|holder| holder.unchanged),
+    };
+    if let Some(acl) = cache.and_then(|cache| cache.get(inputs, now_ms)) {
+        unchanged.push(inputs.records);
+        return Ok((acl, unchanged));
+    }
     let holder_version = match &holder {
         Some(holder) => Some(IdentityVersion {
             entity: holder.unchanged,
@@ -69,10 +91,15 @@ pub async fn acl_for_token(
         }
         return Ok((compiler.acl(&found)?, unchanged));
     }
-    unchanged.push(records.unchanged());
+    unchanged.push(inputs.records);
     let found = names.iter().map(|name| find(&records, name, now_ms));
-    let found: Vec<_> = found.filter_map(Result::transpose).collect::<Result<_, _>>()?;
-    Ok((compiler.acl(&found)?, unchanged))
+    let found: Vec<Arc<StoredPolicy>> = found.filter_map(Result::transpose).collect::<Result<_, _>>()?;
+    let acl = compiler.acl(&found)?;
+    if let Some(cache) = cache {
+        let expires_ms = found.iter().filter_map(|policy| policy.fields().expires_ms).min();
+        cache.set(inputs, &acl, expires_ms);
+    }
+    Ok((acl, unchanged))
 }
 
 /// Compiles a token's policies into an ACL, or finds the result in the node's cache.
