@@ -82,7 +82,7 @@ pub(crate) use restore_leases::{remove_unselected, survives};
 pub use retry_window::{WINDOW_BYTES, WINDOW_MS, WINDOW_OUTCOMES};
 pub(crate) use state_machine_versions::LAST_PRUNED;
 pub use state_machine_versions::{
-    CHECKED_RETENTION, FETCH, IDENTITY_INDEX, NEWEST_STATE_MACHINE_VERSION, SEAL_SLOTS,
+    AUDIT_SEGMENTS, CHECKED_RETENTION, FETCH, IDENTITY_INDEX, NEWEST_STATE_MACHINE_VERSION, SEAL_SLOTS,
 };
 pub use version_count::VERSIONS_MAX;
 pub use versions::CHANGED_VERSIONS_MAX;
