@@ -8,6 +8,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `plain_record` | an entry's details, with their commitment and encryption |
+//! | `compact_details` | the shorter form in which the details are encrypted |
 //! | `command_binding` | the digest that binds the details to their command |
 //! | `forged_records` | detection of entries that are attributed to the wrong caller |
 //! | `aggregated_entries` | aggregation of repeated denials |
@@ -47,11 +48,14 @@ mod bundle_file;
 mod capacity;
 mod checkpoint;
 mod command_binding;
+mod compact_details;
 mod entry;
 pub mod entry_id;
 mod export;
 mod exported_selection;
 mod forged_records;
+#[cfg(test)]
+mod fuzz;
 mod incremental_tree;
 mod internal_entries;
 mod log;

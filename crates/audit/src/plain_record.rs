@@ -1,10 +1,12 @@
 //! The details of an audit entry that only the API layer can read, with their commitment, encryption and
 //! decryption.
 
-use super::{ForgeryEvidence, action_names::action_name, command_binding::CommandBinding};
+use super::{ForgeryEvidence, action_names::action_name, command_binding::CommandBinding, compact_details};
 use conclave_cluster::{
+    apply::AUDIT_SEGMENTS,
     command::{Activation, Operation, Put, Step},
     model::{Action, AuditRecord, AuditStub, Ciphertext, NameHmac, SecretId},
+    node::Cluster,
 };
 use conclave_identity::{Caller, Decision};
 use conclave_proto::{audit_entry::AuditedVaultRequest, identity::AuditIdentity};
@@ -100,7 +102,26 @@ pub enum OwnedSubject {
     Several,
 }
 
-/// The length of the salt, which precedes the JSON in the plaintext.
+/// The form in which details are encrypted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum DetailsEncoding {
+    Json,
+    /// See [`compact_details`].
+    Compact,
+}
+
+impl DetailsEncoding {
+    /// The shortest encoding that every node of a cluster at this state machine version can read.
+    fn for_version(state_machine_version: u32) -> Self {
+        if state_machine_version >= AUDIT_SEGMENTS {
+            Self::Compact
+        } else {
+            Self::Json
+        }
+    }
+}
+
+/// The length of the salt, which precedes the details in the plaintext.
 const SALT_BYTES: usize = 32;
 /// A capacity that fits the salt and most entries, so that the buffer is rarely reallocated.
 const SALTED_BYTES: usize = 1536;
@@ -154,10 +175,35 @@ impl<'a> NewRecord<'a> {
     }
 
     /// Builds the step that runs `operation` and audits it for the caller. The encrypted details include a
-    /// digest of the operation, so that they cannot be reused for another one without keys. `node` is the
-    /// Raft ID of the proposing node.
+    /// digest of the operation, so that they cannot be reused for another one without keys. The step is for
+    /// this node of `cluster` to propose.
+    pub fn step_for(
+        self,
+        cluster: &Cluster,
+        keyring: &Keyring,
+        caller: &Caller,
+        action: Action,
+        operation: Operation,
+    ) -> Step {
+        let encoding = DetailsEncoding::for_version(cluster.state_machine_version());
+        self.encoded_step(encoding, keyring, caller, action, operation, cluster.raft_id())
+    }
+
+    /// Like [`Self::step_for`], for the node with this Raft ID in a cluster of any version. The step is larger.
     pub fn step(
+        self,
+        keyring: &Keyring,
+        caller: &Caller,
+        action: Action,
+        operation: Operation,
+        node: Option<RaftId>,
+    ) -> Step {
+        self.encoded_step(DetailsEncoding::Json, keyring, caller, action, operation, node)
+    }
+
+    fn encoded_step(
         mut self,
+        encoding: DetailsEncoding,
         keyring: &Keyring,
         caller: &Caller,
         action: Action,
@@ -182,18 +228,29 @@ impl<'a> NewRecord<'a> {
         Step {
             preconditions: Vec::new(),
             operation,
-            audit: Some(self.encrypt(keyring, action, principal)),
+            audit: Some(self.encrypt(encoding, keyring, action, principal)),
         }
     }
 
     /// Commits to the details under a fresh salt, and encrypts the salt and the details.
-    fn encrypt(&self, keyring: &Keyring, action: Action, principal: NameHmac) -> AuditStub {
+    fn encrypt(
+        &self,
+        encoding: DetailsEncoding,
+        keyring: &Keyring,
+        action: Action,
+        principal: NameHmac,
+    ) -> AuditStub {
         let mut committed = [0; 32];
         let sealed = keyring.encrypt_salted(&BINDING, |salt| {
             let mut salted = Zeroizing::new(Vec::with_capacity(SALTED_BYTES));
             salted.extend_from_slice(salt);
             serde_json::to_writer(&mut *salted, self).expect("strings and a number always have a JSON form");
             committed = commitment(*salt, &salted[SALT_BYTES..]);
+            if encoding == DetailsEncoding::Compact {
+                let details_bytes = compact_details::encode(&mut salted[SALT_BYTES..]);
+                // `Zeroizing` also wipes the spare capacity, which has the rest of the JSON.
+                salted.truncate(SALT_BYTES + details_bytes);
+            }
             salted
         });
         let index_keys = self.identity.as_deref().map(AuditIdentity::index_keys);
@@ -228,15 +285,16 @@ impl PlainRecord {
         committed: &[u8; 32],
     ) -> Result<([u8; SALT_BYTES], String), DecryptError> {
         let plaintext = keyring.decrypt(&BINDING, sealed)?;
-        let (salt, json) = plaintext
+        let (salt, details) = plaintext
             .split_first_chunk::<SALT_BYTES>()
             .ok_or(DecryptError::Malformed)?;
-        let equal: bool = commitment(*salt, json).ct_eq(committed).into();
+        let json = compact_details::decode(details).ok_or(DecryptError::Malformed)?;
+        let equal: bool = commitment(*salt, &json).ct_eq(committed).into();
         if !equal {
             return Err(DecryptError::WrongDigest);
         }
-        let json = str::from_utf8(json).map_err(|_| DecryptError::Malformed)?;
-        Ok((*salt, json.to_owned()))
+        let json = String::from_utf8(json).map_err(|_| DecryptError::Malformed)?;
+        Ok((*salt, json))
     }
 
     /// Returns evidence that these details do not belong to `record`. It needs no keys, and finds nothing in
@@ -422,8 +480,8 @@ mod tests {
     fn decrypts_only_with_its_own_commitment() {
         let (keyring, caller) = (Keyring::generate(), caller());
         let record = PlainRecord::new(&caller, "n1", Subject::Other("status"));
-        let stub = record.encrypt(&keyring, Action::Operate, NameHmac::NONE);
-        let again = record.encrypt(&keyring, Action::Operate, NameHmac::NONE);
+        let stub = record.encrypt(DetailsEncoding::Json, &keyring, Action::Operate, NameHmac::NONE);
+        let again = record.encrypt(DetailsEncoding::Json, &keyring, Action::Operate, NameHmac::NONE);
         assert_ne!(stub.commitment, again.commitment, "each has a salt of its own");
         let opened = PlainRecord::open(&keyring, &stub.sealed, &stub.commitment).unwrap();
         let written = serde_json::to_string(&record).unwrap();
@@ -431,6 +489,24 @@ mod tests {
         let other = PlainRecord::open(&keyring, &stub.sealed, &again.commitment);
         assert_eq!(other.err(), Some(DecryptError::WrongDigest));
         assert!(PlainRecord::open(&Keyring::generate(), &stub.sealed, &stub.commitment).is_err());
+    }
+
+    #[test]
+    fn details_are_compact_only_once_every_node_can_read_them() {
+        let (keyring, caller) = (Keyring::generate(), caller());
+        let name = FullName::setec("prod/db").unwrap();
+        let record = PlainRecord::new(&caller, "n1", Subject::Secret(&name));
+        let json = serde_json::to_string(&record).unwrap();
+        let [before, after] = [AUDIT_SEGMENTS - 1, AUDIT_SEGMENTS].map(|version| {
+            let encoding = DetailsEncoding::for_version(version);
+            let stub = record.encrypt(encoding, &keyring, Action::Get, NameHmac::NONE);
+            let (salt, opened) = PlainRecord::open_text(&keyring, &stub.sealed, &stub.commitment).unwrap();
+            assert_eq!(opened, json);
+            assert_eq!(stub.commitment, commitment(salt, json.as_bytes()));
+            keyring.decrypt(&BINDING, &stub.sealed).unwrap()[SALT_BYTES..].to_vec()
+        });
+        assert_eq!(before, json.as_bytes());
+        assert!(after.len() < before.len() / 2);
     }
 
     /// The expected value comes from another program: HMAC-SHA-256 of the canonical JSON, keyed with the
@@ -449,6 +525,7 @@ mod tests {
     fn the_ciphertext_contains_no_plaintext() {
         let keyring = Keyring::generate();
         let stub = PlainRecord::new(&caller(), "n1", Subject::Several).encrypt(
+            DetailsEncoding::Compact,
             &keyring,
             Action::Get,
             NameHmac::NONE,

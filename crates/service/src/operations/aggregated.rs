@@ -288,7 +288,7 @@ impl Operations {
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let keyring = self.sealer.keyring()?;
-        let step = record.step(&keyring, &shared.caller, shared.action, operation, self.raft_id());
+        let step = record.step_for(&self.cluster, &keyring, &shared.caller, shared.action, operation);
         let command = Command {
             guards: Vec::new(),
             steps: vec![step],

@@ -294,19 +294,24 @@ impl<'a> Call<'a> {
         if let Some(detail) = detail {
             record.detail = Some(detail.into());
         }
-        let node = self.operations.raft_id();
-        record.step(&self.keyring, self.caller, action, operation, node)
+        record.step_for(
+            &self.operations.cluster,
+            &self.keyring,
+            self.caller,
+            action,
+            operation,
+        )
     }
 
     /// Like [`Self::step_as`], with another subject than the call's.
     pub fn step_about(&self, subject: Subject<'_>, action: Action, operation: Operation) -> Step {
         let record = PlainRecord::new(self.caller, &self.operations.node_name, subject);
-        record.step(
+        record.step_for(
+            &self.operations.cluster,
             &self.keyring,
             self.caller,
             action,
             operation,
-            self.operations.raft_id(),
         )
     }
 

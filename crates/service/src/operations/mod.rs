@@ -76,7 +76,6 @@ use cas_retry::StripedLocks;
 use conclave_audit::{CommitmentCache, EntryAggregator, ReadAggregator};
 use conclave_catalog::{index::NameIndex, registry::Registry};
 use conclave_cluster::{model::Action, node::Cluster};
-use conclave_raft::identity::RaftId;
 use conclave_seal::{PlaintextCache, Sealer};
 use conclave_usage::Usage;
 use daily_limit::DailyEntryLimiter;
@@ -186,11 +185,6 @@ impl Operations {
     /// The usage tracking of [`Self::track_usage`], which every node has.
     pub fn usage(&self) -> Option<&Arc<Usage>> {
         self.usage.get()
-    }
-
-    /// This node's Raft ID.
-    fn raft_id(&self) -> Option<RaftId> {
-        self.cluster.raft_id()
     }
 
     /// Counts an audit entry against the caller's daily limit. Rejected requests are aggregated, as for the

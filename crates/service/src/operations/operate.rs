@@ -210,7 +210,7 @@ impl Operations {
         operation: Operation,
     ) -> Step {
         let record = PlainRecord::new(caller, &self.node_name, subject);
-        record.step(keyring, caller, action, operation, self.raft_id())
+        record.step_for(&self.cluster, keyring, caller, action, operation)
     }
 
     /// Audits, in the background, an action that this node took on its own. `caller` is the node itself.

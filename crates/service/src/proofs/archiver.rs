@@ -297,8 +297,8 @@ impl ArchiveSource for LocalAuditLog {
         } = &*self.archiver;
         let what = format!("{ARCHIVED_DETAIL_PREFIX}, {records} records");
         let record = PlainRecord::new(itself, node_name, Subject::Other(&what));
-        let (note, node) = (Operation::NoteArchived { records }, cluster.raft_id());
-        let step = record.step(&self.keyring, itself, Action::AuditRead, note, node);
+        let note = Operation::NoteArchived { records };
+        let step = record.step_for(cluster, &self.keyring, itself, Action::AuditRead, note);
         let command = Command {
             guards: Vec::new(),
             steps: vec![step],

@@ -163,8 +163,8 @@ impl Cosigner {
     fn announce_key_step(&self, key: &NodeKey, keyring: &Keyring) -> Step {
         let what = format!("new audit key {}", key.verifier_key());
         let record = PlainRecord::new(&self.itself, &self.node_name, Subject::Other(&what));
-        let (look, node) = (Operation::Look(MetadataRead::Other), self.cluster.raft_id());
-        record.step(keyring, &self.itself, Action::Operate, look, node)
+        let look = Operation::Look(MetadataRead::Other);
+        record.step_for(&self.cluster, keyring, &self.itself, Action::Operate, look)
     }
 
     /// Logs an error if another node signed a different history at the newest checkpoint.
