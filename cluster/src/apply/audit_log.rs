@@ -1,31 +1,27 @@
-//! Writes, indexes and prunes audit entries (rule 13).
+//! Writes audit entries, and checks the audit log's size limit (rule 13).
 //!
 //! The action and outcome are in plaintext; the caller and its address are encrypted. The entries of one name
-//! key form a hash chain. The log is limited in size, and optionally in age.
+//! key form a hash chain. Before state machine version 12 each entry is a row with index rows, which this
+//! module writes; later entries go to `audit_blocks`.
 
 use super::{
+    audit_blocks, audit_pruning,
     audit_target::AuditTarget,
     machine::Machine,
-    maintenance_limits::MaintenanceLimits,
-    state_machine_versions::{AUDIT_TREE, CHECKED_RETENTION, IDENTITY_INDEX, INLINE_SECRETS, LAST_PRUNED},
+    state_machine_versions::{AUDIT_TREE, IDENTITY_INDEX, INLINE_SECRETS},
     tree,
 };
 use crate::{
-    audit::{IdentityList, PrunedPreimage, leaf_hash, preimage},
+    audit::{leaf_hash, preimage},
     command::AuditLimitAction,
     model::{Action, AuditKey, AuditRecord, AuditStub, Ciphertext, LeaseId, NameHmac, NameKey, OutcomeKind},
-    state::{AUDIT_RETENTION_STATE_KEY, AuditRetentionState, Direction, Meta, Rows, Table, keys},
+    state::{AUDIT_RETENTION_STATE_KEY, AuditRetentionState, Direction, Rows, Table, keys},
 };
 use conclave_raft::{codec, identity::RaftId};
-use std::{collections::BTreeMap, io, ops::ControlFlow};
+use std::{io, ops::ControlFlow};
 
 /// The lowest allowed size limit of the audit log.
 pub const AUDIT_LIMIT_BYTES_MIN: u64 = 16 * 1024;
-
-/// At the limit, pruning frees 1/`PRUNE_DIVISOR` of it, so that gaps are few and large.
-const PRUNE_DIVISOR: u64 = 16;
-/// How often entries are pruned by age. The long interval keeps gaps few and large.
-const AGE_CHECK_INTERVAL_MS: u64 = 60 * 60 * 1000;
 
 /// Headroom above the limit while secret reads are rejected. Each is a divisor of the limit: rejections,
 /// changes and reads for archiving are audited up to that much more.
@@ -76,17 +72,20 @@ fn exceeds_limit(machine: &Machine<'_, '_>, part: Option<u64>) -> io::Result<boo
 /// Whether the oldest remaining audit entry is archived.
 fn is_oldest_archived(machine: &Machine<'_, '_>) -> io::Result<bool> {
     let archived_before = retention_state(machine)?.archived_before;
-    let mut is_archived = false;
+    let mut oldest = None;
     machine.rows.scan(
         Table::Audit,
         &machine.meta.audit.remaining_range(),
         Direction::Ascending,
         |key, _| {
-            is_archived = AuditKey::from_key(key).is_some_and(|key| key.index < archived_before);
+            oldest = AuditKey::from_key(key).map(|key| key.index);
             Ok(ControlFlow::Break(()))
         },
     )?;
-    Ok(is_archived)
+    if oldest.is_none() {
+        oldest = audit_pruning::oldest_block_index(machine.rows.audit_segments(), &machine.meta.audit)?;
+    }
+    Ok(oldest.is_some_and(|index| index < archived_before))
 }
 
 /// Writes the audit entry of one step.
@@ -125,10 +124,7 @@ pub(super) fn write_entry(
         commitment: stub.commitment,
         sealed: stub.sealed.clone(),
     };
-    if machine.meta.rules_version >= IDENTITY_INDEX {
-        machine.identities.add(key, stub.identities.as_deref());
-    }
-    append(machine, key, record)
+    append(machine, key, record, stub.identities.as_deref())
 }
 
 /// Indexes the current Raft entry's audit entries by identity.
@@ -143,130 +139,8 @@ pub(super) fn retention_state(machine: &Machine<'_, '_>) -> io::Result<AuditRete
     Ok(keeping.unwrap_or_default())
 }
 
-/// Prunes the oldest audit entries if the log is at its size limit or they are too old, and writes a gap
-/// entry. `recorded_bytes` is what the current Raft entry added to the audit log.
-pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::Result<()> {
-    let (now_ms, entry_index) = (machine.now_ms(), machine.position.index);
-    let keeping = retention_state(machine)?;
-    let kept_from_ms = keeping.keep_ms.filter(|_| keeping.look_ms <= now_ms);
-    let kept_from_ms = kept_from_ms.map(|keep_ms| now_ms.saturating_sub(keep_ms));
-    let mut excess_bytes = excess_bytes(machine.meta);
-    let excess_at_first = excess_bytes;
-    machine.meta.audit.pruning = excess_bytes > 0;
-    if excess_bytes == 0 && kept_from_ms.is_none() {
-        return Ok(());
-    }
-    // A Raft entry never prunes its own audit entries.
-    let first_kept = match machine.meta.retention.at_limit {
-        AuditLimitAction::PruneArchived => entry_index.min(keeping.archived_before),
-        AuditLimitAction::PruneOldest | AuditLimitAction::RefuseDisclosures => entry_index,
-    };
-    let rules = machine.meta.rules_version;
-    let portion = MaintenanceLimits::for_version(rules).pruned + 2 * machine.recorded;
-    // New audit entries may be far larger than old ones, so a small portion must also keep up in bytes.
-    let portion_bytes = if rules >= CHECKED_RETENTION {
-        2 * recorded_bytes
-    } else {
-        0
-    };
-    let is_portion_done = |records: usize, bytes: u64| records as u64 >= portion && bytes >= portion_bytes;
-    let mut pruned_bytes = 0;
-    let mut pruned: Vec<(AuditKey, AuditRecord, u64)> = Vec::new();
-    let mut identity_lists = BTreeMap::new();
-    machine.rows.scan(
-        Table::Audit,
-        &machine.meta.audit.remaining_range(),
-        Direction::Ascending,
-        |key, row| {
-            let mut size_bytes = (key.len() + row.len()) as u64;
-            let key = AuditKey::from_key(key)
-                .ok_or_else(|| machine.rows.corruption_error(Table::Audit, "a key is malformed"))?;
-            let record: AuditRecord = machine.rows.decode(Table::Audit, row)?;
-            // The audit entries of one Raft entry are pruned together, because the indexes refer to Raft
-            // entries.
-            let begins_entry = pruned.last().is_none_or(|(last, ..)| last.index != key.index);
-            let is_young = kept_from_ms.is_none_or(|from_ms| record.time_ms >= from_ms);
-            let is_enough = (excess_bytes == 0 && is_young) || is_portion_done(pruned.len(), pruned_bytes);
-            if begins_entry && (is_enough || key.index >= first_kept) {
-                return Ok(ControlFlow::Break(()));
-            }
-            if begins_entry
-                && rules >= IDENTITY_INDEX
-                && let Some(list) = IdentityList::load(&*machine.rows, key.index)?
-            {
-                size_bytes += list.bytes;
-                identity_lists.insert(key.index, list);
-            }
-            excess_bytes = excess_bytes.saturating_sub(size_bytes);
-            pruned_bytes += size_bytes;
-            pruned.push((key, record, size_bytes));
-            Ok(ControlFlow::Continue(()))
-        },
-    )?;
-    let is_all = !is_portion_done(pruned.len(), pruned_bytes);
-    // Gap entries alone are not pruned by age: each would be replaced by a new one, endlessly.
-    if is_all && excess_at_first == 0 && pruned.iter().all(|(_, record, _)| record.action == Action::Prune) {
-        pruned.clear();
-    }
-    if is_all && kept_from_ms.is_some() {
-        let look_ms = now_ms.saturating_add(AGE_CHECK_INTERVAL_MS);
-        let keeping = AuditRetentionState { look_ms, ..keeping };
-        machine.rows.put(Table::Meta, AUDIT_RETENTION_STATE_KEY, &keeping);
-    }
-    machine.meta.audit.pruning = excess_bytes > 0;
-    machine.growth.pruned_until_ms = pruned.last().map(|(_, record, _)| record.time_ms);
-    // A pruned gap entry's count carries over to the new one.
-    let mut gap: u32 = 0;
-    let mut last_pruned = BTreeMap::new();
-    for (key, record, size_bytes) in &pruned {
-        gap = gap.saturating_add(if record.action == Action::Prune {
-            record.attempts
-        } else {
-            1
-        });
-        machine.rows.delete(Table::Audit, &key.to_key());
-        for (table, index_key) in index_keys(*key, record) {
-            machine.rows.delete(table, &index_key);
-        }
-        if let Some(list) = identity_lists.remove(&key.index) {
-            list.delete(machine.rows, key.index);
-        }
-        machine.meta.audit.bytes -= size_bytes;
-        machine.meta.audit.records -= 1;
-        machine.meta.audit.pruned_through = Some(*key);
-        last_pruned.extend(record.place.map(|place| (place, (key, record))));
-    }
-    if machine.meta.rules_version >= LAST_PRUNED {
-        for (place, (key, record)) in last_pruned {
-            let pruned = PrunedPreimage(preimage(*key, record));
-            machine.rows.put(Table::LastPruned, &place.to_key(), &pruned);
-        }
-    }
-    if gap == 0 {
-        Ok(())
-    } else {
-        append_gap(machine, gap)
-    }
-}
-
-/// How many bytes to prune: none below the limit, then enough to free 1/`PRUNE_DIVISOR` of it.
-fn excess_bytes(meta: &Meta) -> u64 {
-    let (audit, limit_bytes) = (meta.audit, meta.retention.limit_bytes);
-    let part_bytes = limit_bytes / PRUNE_DIVISOR;
-    let full_bytes = match meta.retention.at_limit {
-        AuditLimitAction::RefuseDisclosures => return 0,
-        AuditLimitAction::PruneOldest => limit_bytes,
-        // Start pruning early, because secret reads are rejected at the limit itself.
-        AuditLimitAction::PruneArchived => limit_bytes - part_bytes,
-    };
-    if audit.pruning || audit.bytes > full_bytes {
-        audit.bytes.saturating_sub(full_bytes - part_bytes)
-    } else {
-        0
-    }
-}
-
-fn append_gap(machine: &mut Machine<'_, '_>, records: u32) -> io::Result<()> {
+/// Writes the gap entry for this many pruned audit entries.
+pub(super) fn append_gap(machine: &mut Machine<'_, '_>, records: u32) -> io::Result<()> {
     let key = AuditKey {
         index: machine.position.index,
         position: u32::MAX,
@@ -287,10 +161,26 @@ fn append_gap(machine: &mut Machine<'_, '_>, records: u32) -> io::Result<()> {
         commitment: [0; 32],
         sealed: Ciphertext::nothing(),
     };
-    append(machine, key, record)
+    // No query by identity returns a gap entry.
+    append(machine, key, record, Some(&[]))
 }
 
-fn append(machine: &mut Machine<'_, '_>, key: AuditKey, mut record: AuditRecord) -> io::Result<()> {
+fn append(
+    machine: &mut Machine<'_, '_>,
+    key: AuditKey,
+    record: AuditRecord,
+    identities: Option<&[NameHmac]>,
+) -> io::Result<()> {
+    if machine.block.is_some() {
+        return audit_blocks::append(machine, key, record, identities);
+    }
+    if machine.meta.rules_version >= IDENTITY_INDEX {
+        machine.identities.add(key, identities);
+    }
+    append_row(machine, key, record)
+}
+
+fn append_row(machine: &mut Machine<'_, '_>, key: AuditKey, mut record: AuditRecord) -> io::Result<()> {
     let mut at = record
         .place
         .map(|place| machine.take_name_key_row(place))
@@ -341,8 +231,8 @@ fn append(machine: &mut Machine<'_, '_>, key: AuditKey, mut record: AuditRecord)
     Ok(())
 }
 
-/// All index keys that an audit entry may have.
-fn index_keys(key: AuditKey, record: &AuditRecord) -> impl Iterator<Item = (Table, Vec<u8>)> {
+/// All index keys that an audit entry's row may have.
+pub(super) fn index_keys(key: AuditKey, record: &AuditRecord) -> impl Iterator<Item = (Table, Vec<u8>)> {
     let by_place = record.place.map(|place| name_key_index_key(key, place));
     let by_lease = record.lease().map(|lease| lease_index_key(key, lease));
     let of_entry = entry_index_keys(key, record);

@@ -15,8 +15,8 @@ use crate::{
     },
     model::{Action, EndAction, SecretSettings},
     state::{
-        AUDIT_RETENTION_STATE_KEY, AUDIT_TREE_KEY, AuditRetentionState, AuditTreeMeta, IDENTITIES_SINCE_KEY,
-        JOIN_TIMES_KEY, JoinTimes, Meta, Rows, Table, Transaction,
+        AUDIT_RETENTION_STATE_KEY, AuditRetentionState, IDENTITIES_SINCE_KEY, JOIN_TIMES_KEY, JoinTimes,
+        Meta, Rows, Table, Transaction,
     },
 };
 use conclave_raft::types::decode_membership;
@@ -225,7 +225,7 @@ pub(super) fn set_archived_count(
     machine: &mut Machine<'_, '_>,
     records: u64,
 ) -> Result<StepResult, StepError> {
-    let tree: AuditTreeMeta = machine.rows.get(Table::Meta, AUDIT_TREE_KEY)?.unwrap_or_default();
+    let tree = tree::stored_meta(machine)?;
     if records > tree.size {
         return Err(StepRejection::Malformed("the audit has fewer records".to_owned()).into());
     }
@@ -234,9 +234,14 @@ pub(super) fn set_archived_count(
         return Ok(StepResult::Done);
     }
     keeping.archived = records;
-    let next = AuditTree::new(&*machine.rows, &tree).record_of(records)?;
-    keeping.archived_before = match next {
-        Some(next) => next.index,
+    let stored = AuditTree::new(&*machine.rows, &tree);
+    let next_index = if machine.block.is_some() {
+        stored.entry_of(records)?
+    } else {
+        stored.record_of(records)?.map(|next| next.index)
+    };
+    keeping.archived_before = match next_index {
+        Some(index) => index,
         None if records == tree.size => machine.position.index,
         // The next audit entry was pruned unarchived, under an earlier retention setting, so its position is
         // unknown.

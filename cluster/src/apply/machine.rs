@@ -1,7 +1,7 @@
 //! `Machine`, the context of every operation: typed access to the records, and rollback when a step is
 //! rejected.
 
-use super::inline_secret::LastReadCache;
+use super::{audit_blocks::PendingBlock, inline_secret::LastReadCache};
 use crate::{
     audit::{HASH_BYTES, PendingIdentities},
     command::StepRejection,
@@ -23,9 +23,11 @@ pub(super) struct Machine<'m, 'd> {
     pub(super) is_answered: bool,
     /// Number of audit entries that this Raft entry wrote.
     pub(super) recorded: u64,
-    /// The indexed fields of the last of those audit entries.
+    /// Their block, from state machine version 12.
+    pub(super) block: Option<PendingBlock>,
+    /// The indexed fields of the last of those audit entries, before that version.
     pub(super) last_indexed: Option<(NameHmac, Action, OutcomeKind)>,
-    /// The identities of those audit entries.
+    /// The identities of those audit entries, before that version.
     pub(super) identities: PendingIdentities,
     /// The retry window has no outcome from before this log index.
     pub(super) remembered_from: u64,
@@ -37,6 +39,8 @@ pub(super) struct Machine<'m, 'd> {
     /// Values whose deletion this entry scheduled.
     pub(super) lingering: Vec<DeferredDelete>,
     pub(super) growth: PendingTreeUpdates,
+    /// Number of calls of [`Self::attempt`] in progress.
+    pub(super) open_attempts: u32,
 }
 
 /// Outcomes to be written as one row of the retry window.
@@ -56,7 +60,7 @@ pub(super) struct PendingTreeUpdates {
     pub(super) changed_places: u64,
     /// Whether to save both roots after this entry.
     pub(super) keep_roots: bool,
-    /// Number of batches of name keys to update in the Merkle map.
+    /// Number of portions of the Merkle map to update.
     pub(super) map_places: u64,
     /// State time of the last audit entry that was pruned, if any.
     pub(super) pruned_until_ms: Option<u64>,
@@ -96,6 +100,7 @@ impl<'m, 'd> Machine<'m, 'd> {
             position,
             is_answered,
             recorded: 0,
+            block: None,
             last_indexed: None,
             identities: PendingIdentities::default(),
             remembered_from: position.index,
@@ -104,6 +109,7 @@ impl<'m, 'd> Machine<'m, 'd> {
             outcomes: NewOutcomes::default(),
             lingering: Vec::new(),
             growth: PendingTreeUpdates::default(),
+            open_attempts: 0,
         }
     }
 
@@ -120,7 +126,9 @@ impl<'m, 'd> Machine<'m, 'd> {
         let (meta, growth) = (*self.meta, (self.growth.keep_roots, self.growth.map_places));
         let lingering = self.lingering.len();
         self.rows.begin_attempt();
+        self.open_attempts += 1;
         let result = operation(self);
+        self.open_attempts -= 1;
         match result {
             Ok(_) => self.rows.commit_attempt(),
             Err(_) => {

@@ -4,17 +4,24 @@
 
 use super::state_machine_versions::CHECKED_RETENTION;
 
-/// The most name keys that one entry updates in the audit log's map on request.
+/// The most name keys, or from version 12 buckets, that one entry updates in the audit log's map on request.
 pub(crate) const MAPPED_PER_ENTRY_MAX: u64 = 1024;
+
+/// The most audit segments that one entry prunes, and the most that it drops. It closes at most one. Lower in
+/// tests.
+pub(super) const SEGMENTS_PER_ENTRY_MAX: usize = if cfg!(test) { 8 } else { 64 };
+
+/// Rows of the stored Merkle map that one entry deletes after the raise to version 12.
+pub(super) const LEGACY_MAP_ROWS_PER_ENTRY: usize = 64;
 
 /// The portions of one state machine version.
 #[derive(Clone, Copy)]
 pub(crate) struct MaintenanceLimits {
-    /// Audit entries pruned, in addition to twice as many as the Raft entry wrote.
+    /// Rows of audit entries pruned, in addition to twice as many as the Raft entry wrote.
     pub(crate) pruned: u64,
     /// Leases ended, and leases removed, in addition to twice as many as the Raft entry granted.
     pub(crate) leases: usize,
-    /// Name keys updated in the map for each `MapPlaces` step.
+    /// Name keys or buckets updated in the map for each `MapPlaces` step.
     pub(crate) mapped: u64,
 }
 

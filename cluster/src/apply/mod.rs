@@ -30,16 +30,23 @@
 //! | `cluster` | Raft IDs, the state machine version and audit retention |
 //! | `state_machine_versions` | the state machine versions |
 //! | `maintenance_limits` | how much maintenance one entry does |
-//! | `audit_log` | writes, indexes and prunes audit entries |
+//! | `audit_log` | writes audit entries, and checks the audit log's size limit |
+//! | `audit_blocks` | appends audit entries to blocks |
+//! | `audit_segments` | closes, adopts and drops segments, and starts the jobs that write audit files |
+//! | `audit_pruning` | prunes audit entries by size and age |
 //! | `audit_target` | the target of a step, for its audit entry |
 //! | `tree` | updates the audit log's Merkle tree and map |
+//! | `legacy_map` | deletes the stored Merkle map of versions before 12 |
 //! | `unaudited` | which steps need no audit entry |
 //! | `action` | checks that an operation matches its audited action |
 //! | `inline_secret` | reads and writes the rows of name keys, secrets and versions |
 //! | `machine` | the context that all operations share |
 
 mod action;
+mod audit_blocks;
 mod audit_log;
+mod audit_pruning;
+mod audit_segments;
 mod audit_target;
 mod cluster;
 mod command;
@@ -48,6 +55,7 @@ mod ended_leases;
 mod fetch;
 mod inline_secret;
 mod leases;
+mod legacy_map;
 mod machine;
 mod maintenance_limits;
 mod metadata_read;
@@ -73,8 +81,11 @@ mod versions;
 pub(crate) mod tests;
 
 pub use audit_log::AUDIT_LIMIT_BYTES_MIN;
+pub(crate) use audit_pruning::{oldest_block_index, oldest_expiring_block};
+pub(crate) use audit_segments::{is_importing_heads, segments_due_ms};
 pub use cluster::{min_version_of_command, min_version_of_operation};
 pub use command::{DESCRIPTION_BYTES_MAX, IDENTITIES_MAX, PRECONDITIONS_MAX, STEPS_MAX};
+pub(crate) use legacy_map::LegacyMapCursor;
 pub(crate) use maintenance_limits::{MAPPED_PER_ENTRY_MAX, MaintenanceLimits};
 pub use response_limits::COMMAND_RESPONSE_BYTES_MAX;
 pub(crate) use response_limits::RunBudget;
@@ -84,6 +95,7 @@ pub(crate) use state_machine_versions::LAST_PRUNED;
 pub use state_machine_versions::{
     AUDIT_SEGMENTS, CHECKED_RETENTION, FETCH, IDENTITY_INDEX, NEWEST_STATE_MACHINE_VERSION, SEAL_SLOTS,
 };
+pub(crate) use tree::has_leaves_to_delete;
 pub use version_count::VERSIONS_MAX;
 pub use versions::CHANGED_VERSIONS_MAX;
 
@@ -213,6 +225,7 @@ fn apply_proposals(
         machine.meta.time_ms = machine.meta.time_ms.max(entry.stamp.time_ms);
     }
     retry_window::expire(machine)?;
+    machine.block = audit_blocks::begin(machine)?;
     let audit_bytes_before = machine.meta.audit.bytes;
     let mut outcomes = vec![None; entry.proposals.len()];
     for position in order.positions(entry.proposals.len()) {
@@ -225,8 +238,16 @@ fn apply_proposals(
     ended_leases::expire(machine)?;
     audit_log::write_identity_index(machine);
     let recorded_bytes = machine.meta.audit.bytes.saturating_sub(audit_bytes_before);
-    audit_log::prune(machine, recorded_bytes)?;
-    tree::apply_pending(machine)?;
+    audit_pruning::prune(machine, recorded_bytes)?;
+    if machine.block.is_some() {
+        audit_segments::end_entry(machine)?;
+        tree::apply_pending(machine)?;
+    } else {
+        tree::apply_pending_with_stored_map(machine)?;
+        if machine.meta.rules_version >= AUDIT_SEGMENTS {
+            audit_segments::begin(machine)?;
+        }
+    }
     Ok(outcomes)
 }
 

@@ -1,8 +1,9 @@
 //! Updates the audit log's Merkle tree and the Merkle map of name keys, and saves both roots on request.
 //!
-//! The map is updated lazily, because most audit entries concern the same few name keys. The set of outdated
-//! name keys is stored and bounded, and the map is fully updated only when its root is saved. To keep that
-//! from stalling every node, the requester first spreads the updates over several Raft entries (`MapPlaces`).
+//! The map is updated lazily, because most audit entries concern the same few name keys. It is fully updated
+//! only when its root is saved. To keep that from stalling every node, the requester first spreads the updates
+//! over several Raft entries (`MapPlaces`). From state machine version 12 the map's hashes are only in memory.
+//! Before it, the map and a bounded set of outdated name keys are stored.
 
 use super::{
     machine::Machine,
@@ -15,7 +16,7 @@ use crate::{
         name_key_map, preimage,
     },
     model::{AuditKey, AuditRecord, NameKey, NameKeyRecord},
-    state::{AUDIT_TREE_KEY, AuditTreeMeta, Direction, KeyRange, Rows, Table, keys},
+    state::{AUDIT_TREE_KEY, AuditMeta, AuditTreeMeta, Direction, KeyRange, Rows, Table, keys},
 };
 use std::{collections::BTreeMap, io, ops::ControlFlow};
 use tlog_tiles::Tile;
@@ -89,7 +90,7 @@ pub(super) fn begin(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     Ok(())
 }
 
-/// Queues the leaf of a new audit entry.
+/// Queues the leaf of a new audit entry, before state machine version 12.
 pub(super) fn add(
     machine: &mut Machine<'_, '_>,
     leaf: [u8; HASH_BYTES],
@@ -99,14 +100,70 @@ pub(super) fn add(
     place.map_or(Ok(()), |place| mark_outdated(machine, place))
 }
 
+/// The tree's counters, without the current Raft entry's pending leaves.
+pub(super) fn stored_meta(machine: &Machine<'_, '_>) -> io::Result<AuditTreeMeta> {
+    Ok(machine.rows.get(Table::Meta, AUDIT_TREE_KEY)?.unwrap_or_default())
+}
+
 /// Applies the pending changes to the tree and the map at the end of a Raft entry.
 pub(super) fn apply_pending(machine: &mut Machine<'_, '_>) -> io::Result<()> {
+    let growth = std::mem::take(&mut machine.growth);
+    let before = stored_meta(machine)?;
+    let mut tree = before;
+    add_leaves(machine, &mut tree, machine.position.index, &growth.leaves)?;
+    tree.gone_until_ms = growth.pruned_until_ms.unwrap_or(tree.gone_until_ms);
+    if has_leaves_to_delete(&tree, &machine.meta.audit) {
+        // One tile, plus twice the leaves that this entry added.
+        let portion = (1 + 2 * machine.recorded / TILE_HASHES) * TILE_HASHES;
+        let end = first_needed_leaf(&tree, &machine.meta.audit) - (PRUNED_LEAVES - TILE_HASHES);
+        let end = end.min(tree.first_leaf + portion);
+        delete_leaves(machine, &mut tree, end)?;
+    }
+    if growth.keep_roots {
+        let map_root = machine.rows.chain_heads().root()?;
+        save_roots(machine, &mut tree, map_root)?;
+    } else if growth.map_places > 0 {
+        let buckets = requested_map_updates(machine, growth.map_places);
+        machine.rows.chain_heads().rehash(buckets as usize)?;
+    } else {
+        machine.rows.chain_heads().rehash_after_load()?;
+    }
+    if tree != before {
+        machine.rows.put(Table::Meta, AUDIT_TREE_KEY, &tree);
+    }
+    Ok(())
+}
+
+/// Whether a Raft entry would delete leaves of pruned audit entries, from state machine version 12. One Raft
+/// entry can prune far more audit entries than it may delete leaves.
+pub(crate) fn has_leaves_to_delete(tree: &AuditTreeMeta, audit: &AuditMeta) -> bool {
+    first_needed_leaf(tree, audit) >= tree.first_leaf + PRUNED_LEAVES
+}
+
+/// The start of the tile of the first remaining audit entry. The remaining entries have the last leaves, unless
+/// they predate the tree.
+fn first_needed_leaf(tree: &AuditTreeMeta, audit: &AuditMeta) -> u64 {
+    tree.size.saturating_sub(audit.records) / TILE_HASHES * TILE_HASHES
+}
+
+/// Ends the updates of the stored map, and returns the number of leaves.
+pub(super) fn freeze_map(machine: &mut Machine<'_, '_>) -> io::Result<u64> {
+    let tree = AuditTreeMeta {
+        changed_places: 0,
+        ..stored_meta(machine)?
+    };
+    machine.rows.put(Table::Meta, AUDIT_TREE_KEY, &tree);
+    Ok(tree.size)
+}
+
+/// Like [`apply_pending`], up to and including the Raft entry that raises the version to 12.
+pub(super) fn apply_pending_with_stored_map(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     let growth = std::mem::take(&mut machine.growth);
     let is_asked = growth.keep_roots || growth.map_places > 0;
     if growth.leaves.is_empty() && growth.changed_places == 0 && !is_asked {
         return Ok(());
     }
-    let mut tree: AuditTreeMeta = machine.rows.get(Table::Meta, AUDIT_TREE_KEY)?.unwrap_or_default();
+    let mut tree = stored_meta(machine)?;
     let entry = machine.position.index;
     add_leaves(machine, &mut tree, entry, &growth.leaves)?;
     tree.changed_places += growth.changed_places;
@@ -119,8 +176,7 @@ pub(super) fn apply_pending(machine: &mut Machine<'_, '_>) -> io::Result<()> {
         tree.changed_places
     } else {
         let excess = tree.changed_places.saturating_sub(most);
-        let portion = MaintenanceLimits::for_version(machine.meta.rules_version).mapped;
-        let asked = (growth.map_places * portion).min(MAPPED_PER_ENTRY_MAX);
+        let asked = requested_map_updates(machine, growth.map_places);
         excess.max(asked).min(tree.changed_places)
     };
     // Start at a pseudorandom path, so that hot name keys are not always the ones updated.
@@ -131,10 +187,17 @@ pub(super) fn apply_pending(machine: &mut Machine<'_, '_>) -> io::Result<()> {
         prune(machine, &mut tree)?;
     }
     if growth.keep_roots {
-        save_roots(machine, &mut tree)?;
+        let map_root = name_key_map::root(&*machine.rows)?;
+        save_roots(machine, &mut tree, map_root)?;
     }
     machine.rows.put(Table::Meta, AUDIT_TREE_KEY, &tree);
     Ok(())
+}
+
+/// How many name keys or buckets to update for this many `MapPlaces` steps.
+fn requested_map_updates(machine: &Machine<'_, '_>, steps: u64) -> u64 {
+    let portion = MaintenanceLimits::for_version(machine.meta.rules_version).mapped;
+    (steps * portion).min(MAPPED_PER_ENTRY_MAX)
 }
 
 fn mark_outdated(machine: &mut Machine<'_, '_>, place: NameKey) -> io::Result<()> {
@@ -219,7 +282,11 @@ fn update_name_keys(
     name_key_map::write(machine.rows, &leaves)
 }
 
-fn save_roots(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<()> {
+fn save_roots(
+    machine: &mut Machine<'_, '_>,
+    tree: &mut AuditTreeMeta,
+    map_root: [u8; HASH_BYTES],
+) -> io::Result<()> {
     let rows = &machine.rows;
     let stored = AuditTree::new(&**rows, tree);
     let root = stored.root(tree.size)?;
@@ -233,7 +300,7 @@ fn save_roots(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Re
         first,
         gone_until_ms: tree.gone_until_ms,
         tree: root.ok_or_else(|| rows.corruption_error(Table::AuditTree, "a tile is missing"))?,
-        places: name_key_map::root(&**rows)?,
+        places: map_root,
     };
     let key = machine.position.index.to_be_bytes();
     machine.rows.put_new(Table::AuditRoots, &key, &kept);
@@ -247,7 +314,7 @@ fn save_roots(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Re
 /// Deletes one saved pair of roots, and the tile that only it needed. The last pair of each day stays
 /// longest, so that a flood of requests cannot evict the checkpoints that auditors hold.
 fn evict_roots(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<()> {
-    let kept = saved_roots(machine)?;
+    let kept = saved_roots(machine, 0, u64::MAX)?;
     let day = |position: usize| kept[position].1.time_ms / DAY_MS;
     let tile = |position: usize| kept[position].1.size / TILE_HASHES;
     let last = kept.len() - 1;
@@ -263,8 +330,7 @@ fn evict_roots(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::R
     Ok(())
 }
 
-/// Deletes the leaves before the tile of the first remaining audit entry, which no proof needs. A tile in
-/// which a saved tree ends stays, for consistency proofs.
+/// Deletes the leaves before the tile of the first remaining audit entry, which no proof needs.
 fn prune(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<()> {
     let Some(pruned_through) = machine.meta.audit.pruned_through else {
         return Ok(());
@@ -280,9 +346,16 @@ fn prune(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<
     } else {
         first_left
     };
+    delete_leaves(machine, tree, first_left)
+}
+
+/// Deletes the leaves before `first_left`, which starts a tile. A tile in which a saved tree ends stays, for
+/// consistency proofs.
+fn delete_leaves(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta, first_left: u64) -> io::Result<()> {
+    let stored = AuditTree::new(&*machine.rows, tree);
     let gone = stored.entries_before(first_left)?;
     let mut kept = BTreeMap::new();
-    for (_, roots) in saved_roots(machine)? {
+    for (_, roots) in saved_roots(machine, tree.first_entry, first_left)? {
         let ends_within_a_tile = !roots.size.is_multiple_of(TILE_HASHES);
         if ends_within_a_tile && (tree.first_leaf..first_left).contains(&roots.size) {
             let number = roots.size / TILE_HASHES;
@@ -301,15 +374,24 @@ fn prune(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<
     Ok(())
 }
 
-/// The saved roots with their keys, oldest first.
-fn saved_roots(machine: &Machine<'_, '_>) -> io::Result<Vec<(Vec<u8>, SavedRoots)>> {
+/// The roots with fewer than `end_size` leaves that were saved from the Raft entry `first_entry` on, with their
+/// keys, oldest first.
+fn saved_roots(
+    machine: &Machine<'_, '_>,
+    first_entry: u64,
+    end_size: u64,
+) -> io::Result<Vec<(Vec<u8>, SavedRoots)>> {
     let (rows, mut kept) = (&machine.rows, Vec::new());
     rows.scan(
         Table::AuditRoots,
-        &KeyRange::default(),
+        &KeyRange::from(first_entry.to_be_bytes().to_vec()),
         Direction::Ascending,
         |key, row| {
-            kept.push((key.to_vec(), rows.decode(Table::AuditRoots, row)?));
+            let roots: SavedRoots = rows.decode(Table::AuditRoots, row)?;
+            if roots.size >= end_size {
+                return Ok(ControlFlow::Break(()));
+            }
+            kept.push((key.to_vec(), roots));
             Ok(ControlFlow::Continue(()))
         },
     )?;

@@ -8,9 +8,11 @@
 use super::{Inner, Leadership, RejoinPolicy, joins};
 use crate::{
     agreement::{Fault, retry_on_corruption},
-    apply::{AUDIT_LIMIT_BYTES_MIN, CHECKED_RETENTION, LAST_PRUNED, min_version_of_operation},
+    apply::{
+        AUDIT_LIMIT_BYTES_MIN, CHECKED_RETENTION, LAST_PRUNED, is_importing_heads, min_version_of_operation,
+    },
     command::Operation,
-    state::{Meta, StateView},
+    state::{Meta, Rows, StateView},
 };
 use conclave_raft::{
     identity::RaftId,
@@ -186,8 +188,12 @@ impl Inner {
         Ok(due)
     }
 
-    /// A checkpoint is never due without new audit entries, so an idle cluster's log does not grow.
+    /// A checkpoint is never due without new audit entries, so an idle cluster's log does not grow. Nor is it
+    /// due while the chain heads are imported after an upgrade, because all requests would wait for that.
     fn is_checkpoint_due(&self, view: &StateView, now_ms: u64) -> io::Result<bool> {
+        if is_importing_heads(view.audit_segments()) {
+            return Ok(false);
+        }
         let last = view.newest_roots(1)?.pop();
         let (size, time_ms) = last.map_or((0, 0), |(_, roots)| (roots.size, roots.time_ms));
         let new_records = view.audit_tree()?.size().saturating_sub(size);

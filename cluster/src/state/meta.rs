@@ -117,9 +117,10 @@ pub struct WindowMeta {
 /// The counters of the audit log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct AuditMeta {
-    /// Size of the stored audit entries, their keys and their rows in the index by identity.
+    /// Size of the remaining audit entries: in a block, or as rows with their keys and their rows in the index by
+    /// identity.
     pub bytes: u64,
-    /// Number of stored audit entries.
+    /// Number of remaining audit entries.
     pub records: u64,
     /// The last audit entry that was pruned.
     pub pruned_through: Option<AuditKey>,
@@ -128,6 +129,11 @@ pub struct AuditMeta {
 }
 
 impl AuditMeta {
+    /// Whether the audit entries of the Raft entry at `index` are pruned.
+    pub(crate) fn is_pruned(&self, index: u64) -> bool {
+        self.pruned_through.is_some_and(|last| index <= last.index)
+    }
+
     /// The key range of the remaining audit entries. Scanning it skips the tombstones of pruned ones.
     pub(crate) fn remaining_range(&self) -> KeyRange {
         let start = self
@@ -168,7 +174,7 @@ pub struct AuditTreeMeta {
     pub first_entry: u64,
     /// State time of the last audit entry that was pruned or predates the tree; 0 if there is none.
     pub gone_until_ms: u64,
-    /// Number of name keys that are out of date in the map.
+    /// Number of name keys that are out of date in the stored map; 0 from state machine version 12.
     pub changed_places: u64,
     /// Number of saved pairs of roots.
     pub roots: u64,

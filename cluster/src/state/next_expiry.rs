@@ -3,13 +3,13 @@
 
 use super::{
     key_range::{Direction, KeyRange},
-    meta::{LEASES_KEY, LeaseMeta},
+    meta::{AUDIT_TREE_KEY, AuditRetentionState, AuditTreeMeta, LEASES_KEY, LeaseMeta},
     rows::{self, Rows, WindowRow},
     table::Table,
     view::StateView,
 };
 use crate::{
-    apply::{MaintenanceLimits, WINDOW_MS},
+    apply::{self, MaintenanceLimits, WINDOW_MS},
     command::AuditLimitAction,
     model::{Action, AuditKey, AuditRecord},
 };
@@ -17,7 +17,13 @@ use std::io;
 
 /// See [`StateView::upkeep_due_ms`].
 pub(super) fn due_ms(view: &StateView) -> io::Result<Option<u64>> {
-    let due = [audit_due_ms(view)?, window_due_ms(view)?, leases_due_ms(view)?];
+    let due = [
+        audit_due_ms(view)?,
+        apply::segments_due_ms(view.audit_segments()),
+        leaves_due_ms(view)?,
+        window_due_ms(view)?,
+        leases_due_ms(view)?,
+    ];
     Ok(due.into_iter().flatten().min())
 }
 
@@ -28,9 +34,8 @@ fn audit_due_ms(view: &StateView) -> io::Result<Option<u64>> {
     let mut records = view.cursor(Table::Audit, &meta.audit.remaining_range(), Direction::Ascending);
     let mut gaps = 0;
     while let Some((key, row)) = records.next()? {
-        let may_go = meta.retention.at_limit != AuditLimitAction::PruneArchived
-            || AuditKey::from_key(key).is_some_and(|key| key.index < keeping.archived_before);
-        if !may_go {
+        let index = AuditKey::from_key(key).map_or(u64::MAX, |key| key.index);
+        if !may_be_pruned(view, &keeping, index) {
             return Ok(None);
         }
         if meta.audit.pruning {
@@ -48,7 +53,38 @@ fn audit_due_ms(view: &StateView) -> io::Result<Option<u64>> {
             return Ok(Some(too_old_ms.max(keeping.look_ms)));
         }
     }
-    Ok(None)
+    blocks_due_ms(view, &keeping)
+}
+
+/// Like [`audit_due_ms`], for the audit entries in blocks, which follow those in rows.
+fn blocks_due_ms(view: &StateView, keeping: &AuditRetentionState) -> io::Result<Option<u64>> {
+    let (segments, audit) = (view.audit_segments(), &view.meta().audit);
+    if audit.pruning {
+        let oldest = apply::oldest_block_index(segments, audit)?;
+        return Ok(oldest
+            .is_some_and(|index| may_be_pruned(view, keeping, index))
+            .then_some(0));
+    }
+    let Some(keep_ms) = keeping.keep_ms else {
+        return Ok(None);
+    };
+    let oldest = apply::oldest_expiring_block(segments, audit)?;
+    let oldest = oldest.filter(|(index, _)| may_be_pruned(view, keeping, *index));
+    Ok(oldest.map(|(_, time_ms)| time_ms.saturating_add(keep_ms).max(keeping.look_ms)))
+}
+
+/// Whether the retention setting allows pruning the audit entries of the Raft entry at `index`.
+fn may_be_pruned(view: &StateView, keeping: &AuditRetentionState, index: u64) -> bool {
+    view.meta().retention.at_limit != AuditLimitAction::PruneArchived || index < keeping.archived_before
+}
+
+/// Immediately if leaves of pruned audit entries wait to be deleted.
+fn leaves_due_ms(view: &StateView) -> io::Result<Option<u64>> {
+    if view.audit_segments().meta().is_none() {
+        return Ok(None);
+    }
+    let tree: AuditTreeMeta = view.get(Table::Meta, AUDIT_TREE_KEY)?.unwrap_or_default();
+    Ok(apply::has_leaves_to_delete(&tree, &view.meta().audit).then_some(0))
 }
 
 /// When the next lease expires, or immediately if ended leases can be deleted.
