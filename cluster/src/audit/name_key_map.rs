@@ -7,7 +7,8 @@
 //! left half has the paths whose next bit is 0. So each name key has exactly one position, and the siblings
 //! along its path prove what is there.
 //!
-//! The map is stored as branches of sixteen subtrees, selected by four bits of the path.
+//! Before state machine version 12, the map is stored as branches of sixteen subtrees, selected by four bits
+//! of the path. From then on, the same map is hashed in memory from the chain heads (`segments::ChainHeads`).
 
 use super::tree::HASH_BYTES;
 use crate::{
@@ -23,7 +24,7 @@ use tlog_tiles::Hash;
 const BRANCH_BITS: usize = 4;
 const BRANCHES: usize = 1 << BRANCH_BITS;
 /// The hash of an empty subtree.
-const EMPTY_HASH: [u8; HASH_BYTES] = [0; HASH_BYTES];
+pub(super) const EMPTY_HASH: [u8; HASH_BYTES] = [0; HASH_BYTES];
 
 /// A name key's path in the Merkle map.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -79,7 +80,7 @@ impl NameKeyPath {
         })
     }
 
-    fn bit(self, number: usize) -> bool {
+    pub(super) fn bit(self, number: usize) -> bool {
         self.0[number / 8] >> (7 - number % 8) & 1 == 1
     }
 
@@ -153,12 +154,49 @@ impl Subtree {
     }
 }
 
-/// The root of the map.
+/// The hash of the subtree at `depth` bits that has these leaves, which must be sorted by path and distinct.
+pub(super) fn subtree_hash(leaves: &[NameKeyLeaf], depth: usize) -> [u8; HASH_BYTES] {
+    match leaves {
+        [] => EMPTY_HASH,
+        [leaf] => leaf.hash,
+        _ => {
+            let (left, right) = halves(leaves, depth);
+            hash_children(&subtree_hash(left, depth + 1), &subtree_hash(right, depth + 1))
+        }
+    }
+}
+
+/// Completes the proof for a path from its first `siblings` and the sorted leaves of the subtree below them.
+pub(super) fn extend_proof(
+    mut siblings: Vec<[u8; HASH_BYTES]>,
+    mut leaves: &[NameKeyLeaf],
+    path: NameKeyPath,
+) -> NameKeyProof {
+    while leaves.len() > 1 {
+        let depth = siblings.len();
+        let (left, right) = halves(leaves, depth);
+        let (this, other) = if path.bit(depth) {
+            (right, left)
+        } else {
+            (left, right)
+        };
+        siblings.push(subtree_hash(other, depth + 1));
+        leaves = this;
+    }
+    let found = leaves.first().copied();
+    NameKeyProof { siblings, found }
+}
+
+fn halves(leaves: &[NameKeyLeaf], depth: usize) -> (&[NameKeyLeaf], &[NameKeyLeaf]) {
+    leaves.split_at(leaves.partition_point(|leaf| !leaf.path.bit(depth)))
+}
+
+/// The root of the stored map.
 pub(crate) fn root<R: Rows>(rows: &R) -> io::Result<[u8; HASH_BYTES]> {
     Ok(Subtree::join(&subtrees(rows, NameKeyPath(EMPTY_HASH), 0)?).hash())
 }
 
-/// Builds the proof for a path.
+/// Builds the proof for a path from the stored map.
 pub(crate) fn prove<R: Rows>(rows: &R, path: NameKeyPath) -> io::Result<NameKeyProof> {
     let mut siblings = Vec::new();
     let mut here = subtrees(rows, path, 0)?;
@@ -226,6 +264,6 @@ fn subtrees<R: Rows>(rows: &R, path: NameKeyPath, depth: usize) -> io::Result<Ve
     Ok(branch.map_or_else(|| vec![Subtree::Nothing; BRANCHES], |branch| branch.0))
 }
 
-fn hash_children(left: &[u8; HASH_BYTES], right: &[u8; HASH_BYTES]) -> [u8; HASH_BYTES] {
+pub(super) fn hash_children(left: &[u8; HASH_BYTES], right: &[u8; HASH_BYTES]) -> [u8; HASH_BYTES] {
     tlog_tiles::node_hash(Hash(*left), Hash(*right)).0
 }

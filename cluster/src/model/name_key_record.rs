@@ -19,7 +19,8 @@ pub struct NameKeyRecord {
     pub secret: Option<SecretId>,
     /// Numbers that earlier secrets used here.
     pub tombstones: Vec<Tombstone>,
-    /// Number of audit entries about this name key.
+    /// Number of audit entries about this name key. From state machine version 12, this field and the next
+    /// no longer change in the stored row.
     pub audit_count: u64,
     /// RFC 9162 leaf hash of the last of them; all zeros before the first.
     #[serde(with = "serde_bytes")]

@@ -1,25 +1,36 @@
 //! Updates the audit log's map of name keys in many small entries before a checkpoint. The checkpoint's own entry updates
 //! whatever is left, and every request on every node waits for that.
+//!
+//! Before state machine version 12 the unit of work is a name key. From then on it is a bucket of the map in memory, and
+//! this node's count of outdated buckets stands in for that of the others.
 
 use super::{Inner, joins};
 use crate::{
     apply::{FETCH, MAPPED_PER_ENTRY_MAX, MaintenanceLimits},
     command::Operation,
+    state::Rows,
 };
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// The most entries before one checkpoint.
-const ENTRIES_MAX: usize = 1024;
+const ENTRIES_MAX: u32 = 1024;
+/// With up to this many audit entries from before version 12, a checkpoint's own entry can import and hash the chain heads.
+const QUICK_IMPORT_ENTRIES_MAX: u64 = 65_536;
+const IMPORT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Inner {
     /// Uses at most half of the time until `deadline`. Errors are ignored: the checkpoint is correct in any case.
     pub(super) async fn update_name_key_map(&self, deadline: Instant) {
+        let now = Instant::now();
+        let until = now + deadline.saturating_duration_since(now) / 2;
+        while self.is_importing_many_heads() && Instant::now() + IMPORT_POLL_INTERVAL < until {
+            tokio::time::sleep(IMPORT_POLL_INTERVAL).await;
+        }
         let began = Instant::now();
-        let until = began + deadline.saturating_duration_since(began) / 2;
         let (mut expected, mut round_trip) = (u64::MAX, Duration::ZERO);
-        for entries in (1..).take(ENTRIES_MAX) {
-            let Some((waiting, portion)) = self.outdated_name_keys() else {
+        for entries in 1..=ENTRIES_MAX {
+            let Some((waiting, portion)) = self.outdated_items() else {
                 return;
             };
             let arrived = waiting.saturating_sub(expected);
@@ -27,8 +38,8 @@ impl Inner {
             if waiting <= portion + arrived || time_left.is_zero() {
                 return;
             }
-            let places = name_keys_per_entry(waiting, arrived, time_left, round_trip);
-            let portions = places.div_ceil(portion);
+            let items = items_per_entry(waiting, arrived, time_left, round_trip, ENTRIES_MAX + 1 - entries);
+            let portions = items.div_ceil(portion);
             let mut command = joins::internal_command(Operation::MapPlaces);
             command.steps = (0..portions).map(|_| command.steps[0].clone()).collect();
             let Ok(answer) = self.proposer.propose(&command, deadline).await else {
@@ -42,20 +53,36 @@ impl Inner {
         }
     }
 
-    /// How many name keys wait for the map, and how many one step updates.
-    fn outdated_name_keys(&self) -> Option<(u64, u64)> {
+    /// Nothing can be hashed ahead of the checkpoint until the import is adopted.
+    fn is_importing_many_heads(&self) -> bool {
+        let view = self.store.view();
+        let segments = view.audit_segments().meta();
+        segments.is_some_and(|meta| meta.heads.is_none() && meta.first_leaf > QUICK_IMPORT_ENTRIES_MAX)
+    }
+
+    /// How many name keys or buckets are outdated, and how many one step updates.
+    fn outdated_items(&self) -> Option<(u64, u64)> {
         let view = self.store.view();
         let rules = view.meta().rules_version;
-        let waiting = view.outdated_name_keys().ok().filter(|_| rules >= FETCH)?;
+        let waiting = match view.audit_segments().meta() {
+            Some(_) => self.store.outdated_map_buckets(),
+            None => view.outdated_name_keys().ok().filter(|_| rules >= FETCH)?,
+        };
         Some((waiting, MaintenanceLimits::for_version(rules).mapped))
     }
 }
 
-/// The fewest name keys per entry that finish in time, although `arrived` more came during the last entry. Entries grow
-/// only where nodes are far apart or busy, so they stay short compared with a round trip.
-fn name_keys_per_entry(waiting: u64, arrived: u64, time_left: Duration, round_trip: Duration) -> u64 {
+/// The fewest items per entry that finish in time and within `entries_max`, although `arrived` more came during the last
+/// entry. Entries grow only where nodes are far apart or busy, so they stay short compared with a round trip.
+fn items_per_entry(
+    waiting: u64,
+    arrived: u64,
+    time_left: Duration,
+    round_trip: Duration,
+    entries_max: u32,
+) -> u64 {
     let entries_left = time_left.as_micros() / round_trip.as_micros().max(1);
-    let entries_left = u64::try_from(entries_left).unwrap_or(u64::MAX).max(1);
+    let entries_left = entries_left.min(entries_max.into()).max(1) as u64;
     (waiting.div_ceil(entries_left) + arrived).min(MAPPED_PER_ENTRY_MAX)
 }
 
@@ -67,9 +94,9 @@ mod tests {
     fn entries_grow_only_to_finish_in_time() {
         let places = |arrived, round_trip_ms| {
             let round_trip = Duration::from_millis(round_trip_ms);
-            name_keys_per_entry(24_000, arrived, Duration::from_secs(2), round_trip)
+            items_per_entry(24_000, arrived, Duration::from_secs(2), round_trip, 2_000)
         };
-        assert_eq!(places(0, 0), 1);
+        assert_eq!(places(0, 0), 12);
         assert_eq!(places(0, 2), 24);
         assert_eq!(places(100, 2), 124);
         assert_eq!(places(0, 50), 600);

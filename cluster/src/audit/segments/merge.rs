@@ -1,0 +1,244 @@
+//! The bodies of the jobs that write the heads file and the pruned file.
+//!
+//! Each job merges the previous file with the newest row of each name key in its input. If those rows exceed
+//! [`PASS_BYTES_MAX`], it reads the input several times, each time for the next range of paths. The output does
+//! not depend on the number of passes. Each returns the number of rows written.
+
+use super::{ChainHead, HeadsFile, Segment, heads::HEAD_ROW_BYTES};
+use crate::{
+    audit::{HASH_BYTES, NameKeyPath, PREIMAGE_BYTES, PrunedPreimage, preimage},
+    model::{AuditKey, AuditRecord, NameKey, NameKeyRecord},
+};
+use conclave_audit_files::{SortedTable, SortedTableWriter};
+use std::{
+    collections::BTreeMap,
+    io::{self, Write},
+    iter,
+};
+
+/// A row of the pruned file: the path and the preimage.
+const PRUNED_ROW_BYTES: usize = HASH_BYTES + PREIMAGE_BYTES;
+
+/// The preimage of each name key's last pruned entry as of a leaf, sorted by path.
+pub(crate) type PrunedFile = SortedTable<PRUNED_ROW_BYTES>;
+
+/// The most bytes of new rows that a job holds in memory.
+const PASS_BYTES_MAX: usize = if cfg!(test) { 64 * 1024 } else { 48 * 1024 * 1024 };
+/// A job checks whether it must stop after writing this many rows.
+const STOP_CHECK_ROWS: u64 = 4096;
+
+/// Calls its argument for each `place` row. Every call must visit the same rows.
+type PlaceScan<'a> = dyn Fn(&mut dyn FnMut(NameKey, &NameKeyRecord)) -> io::Result<()> + 'a;
+
+/// Writes the first heads file, from the counts and leaves that legacy entries left in the `place` rows.
+pub(crate) fn import_heads(
+    places: &PlaceScan<'_>,
+    out: &mut dyn Write,
+    go_on: &dyn Fn() -> bool,
+) -> io::Result<u64> {
+    let collect = |pass: &mut Pass<ChainHead>| {
+        places(&mut |place, record| {
+            if let Some(head) = ChainHead::of_legacy_record(record) {
+                pass.insert(NameKeyPath::of(place), || head);
+            }
+        })
+    };
+    merge(iter::empty(), collect, head_row, out, go_on)
+}
+
+/// Writes the heads as of the end of `segments`, which must directly follow `old`.
+pub(crate) fn merge_heads(
+    old: &HeadsFile,
+    segments: &[Segment],
+    out: &mut dyn Write,
+    go_on: &dyn Fn() -> bool,
+) -> io::Result<u64> {
+    let collect = |pass: &mut Pass<ChainHead>| pass.insert_entries(segments, ChainHead::of_entry, go_on);
+    merge(old.iter(), collect, head_row, out, go_on)
+}
+
+/// Writes each name key's last entry as of the end of `segments`, which must be wholly pruned and directly
+/// follow `old`. Pruned legacy entries stay in the `last_pruned` table.
+pub(crate) fn merge_pruned(
+    old: Option<&PrunedFile>,
+    segments: &[Segment],
+    out: &mut dyn Write,
+    go_on: &dyn Fn() -> bool,
+) -> io::Result<u64> {
+    let collect = |pass: &mut Pass<[u8; PREIMAGE_BYTES]>| pass.insert_entries(segments, preimage, go_on);
+    let old = old.into_iter().flat_map(|old| old.iter());
+    merge(old, collect, pruned_row, out, go_on)
+}
+
+/// Looks a path up in the pruned file.
+pub(super) fn read_pruned(file: &PrunedFile, path: NameKeyPath) -> io::Result<Option<PrunedPreimage>> {
+    Ok(file.get(&path.0)?.map(|row| {
+        let mut preimage = [0; PREIMAGE_BYTES];
+        preimage.copy_from_slice(&row[HASH_BYTES..]);
+        PrunedPreimage(preimage)
+    }))
+}
+
+fn head_row(path: NameKeyPath, head: &ChainHead) -> [u8; HEAD_ROW_BYTES] {
+    head.to_row(path)
+}
+
+fn pruned_row(path: NameKeyPath, preimage: &[u8; PREIMAGE_BYTES]) -> [u8; PRUNED_ROW_BYTES] {
+    let mut row = [0; PRUNED_ROW_BYTES];
+    row[..HASH_BYTES].copy_from_slice(&path.0);
+    row[HASH_BYTES..].copy_from_slice(preimage);
+    row
+}
+
+/// Writes the `old` rows and those that `collect` finds. A new row replaces an old one with the same path.
+fn merge<V, const ROW: usize>(
+    mut old: impl Iterator<Item = io::Result<[u8; ROW]>>,
+    collect: impl Fn(&mut Pass<V>) -> io::Result<()>,
+    to_row: fn(NameKeyPath, &V) -> [u8; ROW],
+    out: &mut dyn Write,
+    go_on: &dyn Fn() -> bool,
+) -> io::Result<u64> {
+    let (mut writer, mut written) = (SortedTableWriter::<ROW>::new(out)?, 0_u64);
+    let mut write = |row: &[u8; ROW]| -> io::Result<()> {
+        written += 1;
+        if written.is_multiple_of(STOP_CHECK_ROWS) {
+            check_running(go_on)?;
+        }
+        writer.add(row)
+    };
+    let mut next_old = old.next().transpose()?;
+    let mut next_start = Some(NameKeyPath([0; HASH_BYTES]));
+    while let Some(start) = next_start {
+        check_running(go_on)?;
+        let mut pass = Pass {
+            start,
+            end: None,
+            rows: BTreeMap::new(),
+            rows_max: PASS_BYTES_MAX / ROW,
+        };
+        collect(&mut pass)?;
+        for (path, value) in &pass.rows {
+            while let Some(row) = next_old.take_if(|row| row[..HASH_BYTES] <= path.0[..]) {
+                if row[..HASH_BYTES] != path.0[..] {
+                    write(&row)?;
+                }
+                next_old = old.next().transpose()?;
+            }
+            write(&to_row(*path, value))?;
+        }
+        next_start = pass.end;
+    }
+    for row in next_old.map(Ok).into_iter().chain(old) {
+        write(&row?)?;
+    }
+    writer.finish()
+}
+
+fn check_running(go_on: &dyn Fn() -> bool) -> io::Result<()> {
+    if go_on() {
+        Ok(())
+    } else {
+        Err(io::Error::new(
+            io::ErrorKind::Interrupted,
+            "the merge of audit files was stopped",
+        ))
+    }
+}
+
+/// The new rows in one range of paths. The range shrinks as needed to keep them within `rows_max`.
+struct Pass<V> {
+    start: NameKeyPath,
+    /// The first path that is left to the next pass.
+    end: Option<NameKeyPath>,
+    rows: BTreeMap<NameKeyPath, V>,
+    rows_max: usize,
+}
+
+impl<V> Pass<V> {
+    /// Adds or replaces a row, if its path is in the range.
+    fn insert(&mut self, path: NameKeyPath, value: impl FnOnce() -> V) {
+        if path < self.start || self.end.is_some_and(|end| path >= end) {
+            return;
+        }
+        self.rows.insert(path, value());
+        if self.rows.len() > self.rows_max {
+            self.end = self.rows.pop_last().map(|(path, _)| path);
+        }
+    }
+
+    /// Adds a row for the last entry of each name key in the segments.
+    fn insert_entries(
+        &mut self,
+        segments: &[Segment],
+        value: fn(AuditKey, &AuditRecord) -> V,
+        go_on: &dyn Fn() -> bool,
+    ) -> io::Result<()> {
+        for segment in segments {
+            segment.visit_blocks(&mut |block| {
+                check_running(go_on)?;
+                for entry in block.entries() {
+                    let entry = entry?;
+                    if let Some(place) = entry.record.place {
+                        self.insert(NameKeyPath::of(place), || value(block.key(&entry), &entry.record));
+                    }
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::audit::leaf_hash;
+    use std::cell::Cell;
+
+    fn path(number: u64) -> NameKeyPath {
+        NameKeyPath(leaf_hash(&number.to_be_bytes()))
+    }
+
+    fn head(count: u64) -> ChainHead {
+        ChainHead {
+            count,
+            last_leaf: [3; 32],
+        }
+    }
+
+    #[test]
+    fn several_passes_write_the_newest_row_of_each_path() {
+        let old: BTreeMap<_, _> = (0..3_000).map(|number| (path(number), head(1))).collect();
+        let new = (2..4).flat_map(|count| (2_000..5_000).map(move |number| (path(number), head(count))));
+        let passes = Cell::new(0);
+        let collect = |pass: &mut Pass<ChainHead>| {
+            passes.set(passes.get() + 1);
+            for (path, head) in new.clone() {
+                pass.insert(path, || head);
+                assert!(pass.rows.len() * HEAD_ROW_BYTES <= PASS_BYTES_MAX);
+            }
+            Ok(())
+        };
+        let (old_rows, mut merged) = (old.iter().map(|(path, head)| Ok(head.to_row(*path))), Vec::new());
+        assert_eq!(
+            merge(old_rows, collect, head_row, &mut merged, &|| true).unwrap(),
+            5_000
+        );
+        assert_eq!(passes.get(), 4);
+
+        let (mut all, mut expected) = (old, Vec::new());
+        all.extend(new);
+        let mut writer = SortedTableWriter::<HEAD_ROW_BYTES>::new(&mut expected).unwrap();
+        for (path, head) in all {
+            writer.add(&head.to_row(path)).unwrap();
+        }
+        writer.finish().unwrap();
+        assert!(merged == expected);
+    }
+
+    #[test]
+    fn a_stopped_job_is_interrupted() {
+        let error = import_heads(&|_| Ok(()), &mut io::sink(), &|| false).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::Interrupted);
+    }
+}
