@@ -1,17 +1,28 @@
-//! Tests of the audit log's Merkle tree and map against their definitions, and of their proofs.
+//! Tests of the audit log's Merkle tree and map against their definitions, and of their proofs. The map in
+//! memory of version 12 is also compared with the stored map of version 11.
 
 use super::fixtures::*;
 use crate::{
-    apply::{FETCH, min_version_of_operation, state_machine_versions::AUDIT_TREE},
-    audit::{AuditFilter, AuditTree, NameKeyLeaf, NameKeyPath, SavedRoots, TILE_HASHES, leaf_hash, preimage},
-    command::{
-        AuditLimitAction, AuditRetention, MetadataRead, Operation, Outcome, StepRejection, VersionRef,
+    apply::{
+        FETCH, min_version_of_operation,
+        state_machine_versions::{AUDIT_SEGMENTS, AUDIT_TREE},
     },
-    model::{AuditKey, AuditRecord, NameKey, NameKeyRecord},
-    state::{StateView, Table},
+    audit::{
+        AuditFilter, AuditTree, NameKeyLeaf, NameKeyPath, NameKeyProof, PrunedPreimage, SavedRoots,
+        TILE_HASHES, leaf_hash, preimage, segments::chain_head,
+    },
+    command::{
+        AuditLimitAction, AuditRetention, Command, MetadataRead, Operation, Outcome, StepRejection,
+        VersionRef,
+    },
+    model::{AuditKey, AuditRecord, NameKey},
+    state::{Rows, StateView, Table},
 };
 use proptest::prelude::*;
-use std::collections::BTreeSet;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, LazyLock},
+};
 use tlog_tiles::Hash;
 
 pub(super) fn audit_entries(bench: &TestStateMachine) -> Vec<(AuditKey, AuditRecord)> {
@@ -126,7 +137,7 @@ proptest! {
 
     #[test]
     fn the_map_proves_each_name_keys_last_audit_entry(
-        rules in prop::sample::select(vec![FETCH - 1, FETCH]),
+        rules in prop::sample::select(vec![FETCH - 1, FETCH, AUDIT_SEGMENTS]),
         entries in prop::collection::vec(prop::collection::vec(0_u16..3_000, 0..300), 1..20),
         asked in prop::collection::vec(0_u16..6_000, 8),
     ) {
@@ -137,13 +148,14 @@ proptest! {
             known.extend(names.iter().copied());
             let proposals = names.iter().map(|&name| bench.proposal(&metadata_read(name))).collect();
             bench.apply(proposals);
+            bench.time_ms += 4_000;
             prop_assert!(rules >= FETCH || outdated_name_keys(&bench) <= 1024);
         }
         let roots = save_roots(&mut bench);
         let view = bench.store.view();
         let leaf = |name: u16| {
-            let record: NameKeyRecord = view.name_key_record(&numbered_name_key(name)).unwrap().unwrap();
-            NameKeyLeaf::new(NameKeyPath::of(numbered_name_key(name)), record.audit_count, &record.last_leaf)
+            let head = chain_head(&view, numbered_name_key(name)).unwrap().unwrap();
+            NameKeyLeaf::new(NameKeyPath::of(numbered_name_key(name)), head.count, &head.last_leaf)
         };
         let all: Vec<NameKeyLeaf> = known.iter().map(|&name| leaf(name)).collect();
         prop_assert_eq!(roots.places, map_hash(&all, 0));
@@ -167,7 +179,8 @@ fn outdated_name_keys(bench: &TestStateMachine) -> usize {
 /// Hot name keys are not updated in the map for each of their audit entries.
 #[test]
 fn outdated_name_keys_are_mapped_in_portions() {
-    let mut bench = TestStateMachine::with_newest_version();
+    let mut bench = TestStateMachine::new();
+    bench.raise_version_to(AUDIT_SEGMENTS - 1);
     for first in (0..36_000).step_by(2_000) {
         let proposals = (first..first + 2_000).map(|name| bench.proposal(&metadata_read(name)));
         let proposals = proposals.collect();
@@ -183,13 +196,213 @@ fn outdated_name_keys_are_mapped_in_portions() {
     bench.scanned_digest();
 }
 
+#[test]
+fn outdated_buckets_are_hashed_in_portions() {
+    let mut bench = TestStateMachine::with_newest_version();
+    save_roots(&mut bench);
+    let proposals = (0..300)
+        .map(|name| bench.proposal(&metadata_read(name)))
+        .collect();
+    bench.apply(proposals);
+    let buckets: BTreeSet<_> = (0..300).map(|name| bucket(numbered_name_key(name))).collect();
+    let waiting = buckets.len() as u64;
+    assert_eq!(bench.store.outdated_map_buckets(), waiting);
+    bench.run(Operation::MapPlaces);
+    assert_eq!(bench.store.outdated_map_buckets(), waiting - 64);
+    save_roots(&mut bench);
+    assert_eq!(bench.store.outdated_map_buckets(), 0);
+}
+
+/// The first 16 bits of a name key's path.
+fn bucket(place: NameKey) -> u16 {
+    let path = NameKeyPath::of(place).0;
+    u16::from_be_bytes([path[0], path[1]])
+}
+
+/// Name keys of which 32 crowd into the first 8 buckets, and 32 are spread over the map.
+static NAME_KEYS: LazyLock<Vec<NameKey>> = LazyLock::new(|| {
+    let candidates = (0_u32..).map(|number| {
+        let mut place = name_key(0xff);
+        place.name.0[..4].copy_from_slice(&number.to_be_bytes());
+        place
+    });
+    let crowded = candidates.filter(|place| bucket(*place) < 8).take(32);
+    crowded
+        .zip((0..32).map(numbered_name_key))
+        .flat_map(<[NameKey; 2]>::from)
+        .collect()
+});
+
+/// Two state machines that apply the same entries. One stays at version 11, and the other is raised to 12.
+struct VersionPair {
+    legacy: TestStateMachine,
+    raised: TestStateMachine,
+    /// Every audit entry about a name key, in log order, including pruned ones.
+    history: Vec<(AuditKey, AuditRecord)>,
+    /// The raised machine's view at the last checkpoint, and the proofs that it gave then.
+    checkpoint: Option<(Arc<StateView>, Vec<NameKeyProof>)>,
+}
+
+impl VersionPair {
+    fn new() -> Self {
+        let machine = || {
+            let mut bench = TestStateMachine::new();
+            bench.raise_version_to(AUDIT_SEGMENTS - 1);
+            bench.run(Operation::SetAuditRetention(AuditRetention {
+                limit_bytes: 64 * 1024,
+                at_limit: AuditLimitAction::PruneOldest,
+            }));
+            bench
+        };
+        Self {
+            legacy: machine(),
+            raised: machine(),
+            history: Vec::new(),
+            checkpoint: None,
+        }
+    }
+
+    /// Applies one entry with these operations, and a read of each of the [`NAME_KEYS`] at `names`.
+    fn apply(&mut self, operations: &[Operation], names: &[usize]) {
+        let reads = names
+            .iter()
+            .map(|&name| Operation::Look(MetadataRead::Store(NAME_KEYS[name])));
+        let operations: Vec<_> = operations.iter().cloned().chain(reads).collect();
+        let apply_to = |bench: &mut TestStateMachine, is_raised: bool| {
+            let command = |operation: &Operation| match operation {
+                Operation::RaiseRules { .. } if !is_raised => tick(),
+                _ => steps(vec![operation.clone()]),
+            };
+            let proposals = operations
+                .iter()
+                .map(|operation| bench.proposal(&command(operation)));
+            let (proposals, index) = (proposals.collect(), bench.index);
+            let outcomes = bench.apply(proposals);
+            assert!(outcomes.iter().all(|outcome| matches!(outcome, Outcome::Done(_))));
+            bench.time_ms += 3_000;
+            let mut entries = audit_entries(bench);
+            entries.retain(|(key, record)| key.index == index && record.place.is_some());
+            entries
+        };
+        let entries = apply_to(&mut self.raised, true);
+        assert_eq!(entries, apply_to(&mut self.legacy, false));
+        assert_eq!(entries.len(), names.len());
+        self.history.extend(entries);
+        if operations.contains(&Operation::KeepRoots) {
+            self.check_checkpoint();
+        }
+    }
+
+    fn check_checkpoint(&mut self) {
+        // Merges and pruning since then must not have changed the previous checkpoint's view.
+        if let Some((view, proofs)) = self.checkpoint.take() {
+            assert_eq!(view.prove_name_keys(&NAME_KEYS).unwrap(), proofs);
+        }
+        let (legacy, view) = (self.legacy.store.view(), self.raised.store.view());
+        let map_root = |view: &StateView| view.kept_roots(self.raised.index - 1).unwrap().unwrap().places;
+        let root = map_root(&view);
+        assert_eq!(root, map_root(&legacy));
+        let proofs = view.prove_name_keys(&NAME_KEYS).unwrap();
+        for (place, proof) in NAME_KEYS.iter().zip(&proofs) {
+            assert_eq!(proof.root(NameKeyPath::of(*place)), Some(root));
+            assert_eq!(*proof, legacy.prove_name_key(place).unwrap());
+            assert_eq!(*proof, view.prove_name_key(place).unwrap());
+        }
+        self.checkpoint = Some((view, proofs));
+        self.check_lookups();
+    }
+
+    #[allow(deprecated)]
+    fn check_lookups(&self) {
+        let (legacy, view) = (self.legacy.store.view(), self.raised.store.view());
+        let (namespace, store) = (NAME_KEYS[0].namespace, NAME_KEYS[0].store);
+        assert_eq!(
+            view.name_keys(namespace, store).unwrap(),
+            legacy.name_keys(namespace, store).unwrap()
+        );
+        let pruned_through = view.meta().audit.pruned_through;
+        for place in NAME_KEYS.iter() {
+            let mut entries = self
+                .history
+                .iter()
+                .filter(|(_, record)| record.place == Some(*place));
+            let count = entries.clone().count() as u64;
+            let record = view.name_key_record(place).unwrap().unwrap_or_default();
+            assert_eq!(
+                (record.audit_count, view.has_audit_entries(place).unwrap()),
+                (count, count > 0)
+            );
+            let pruned = entries.rfind(|(key, _)| Some(key.index) <= pruned_through.map(|last| last.index));
+            let pruned = pruned.map(|(key, record)| PrunedPreimage(preimage(*key, record)));
+            assert_eq!(view.last_pruned(place).unwrap(), pruned);
+        }
+    }
+
+    /// Restarts the raised machine at a checkpoint. Its view then has no hashes, but must give the same proofs.
+    fn reopen_at_checkpoint(&mut self) {
+        self.apply(&[Operation::KeepRoots], &[]);
+        let proofs = self.checkpoint.take().unwrap().1;
+        self.raised.reopen();
+        assert_eq!(
+            self.raised.store.view().prove_name_keys(&NAME_KEYS).unwrap(),
+            proofs
+        );
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 4, max_shrink_iters: 16, ..ProptestConfig::default() })]
+
+    /// Most reads go to a few name keys, so that the heads of the others end up in files or stay in legacy rows.
+    /// The last 8 are never read.
+    #[test]
+    fn chains_and_proofs_are_the_same_across_the_raise_to_segments(
+        before in prop::collection::vec(prop::collection::vec(0_usize..40, 0..30), 0..30),
+        raise_saves_roots: bool,
+        after in prop::collection::vec(
+            (prop::collection::vec(prop_oneof![30 => 0_usize..6, 1 => 6_usize..56], 4..24), 0..40),
+            200,
+        ),
+    ) {
+        let mut pair = VersionPair::new();
+        for names in before {
+            pair.apply(&[], &names);
+        }
+        let raise = [Operation::RaiseRules { version: AUDIT_SEGMENTS }, Operation::KeepRoots];
+        pair.apply(&raise[..=usize::from(raise_saves_roots)], &[0, 1, 0]);
+        pair.apply(&[], &[0, 39, 40]);
+        // The import is still pending.
+        pair.check_lookups();
+        for (names, choice) in after {
+            match choice {
+                0..3 => pair.apply(&[Operation::KeepRoots], &names),
+                3..6 => pair.apply(&[Operation::MapPlaces], &names),
+                6..9 => pair.check_lookups(),
+                9 => pair.reopen_at_checkpoint(),
+                10 => {
+                    pair.checkpoint = None;
+                    pair.raised.reopen();
+                }
+                _ => pair.apply(&[], &names),
+            }
+        }
+        pair.reopen_at_checkpoint();
+        check_chains(&pair.history);
+        let view = pair.raised.store.view();
+        let meta = *view.audit_segments().meta().unwrap();
+        prop_assert!(meta.heads.unwrap().file.id.end_leaf > meta.first_leaf, "heads were merged");
+        prop_assert!(meta.pruned.is_some(), "pruned entries were merged");
+        pair.raised.scanned_digest();
+    }
+}
+
 fn numbered_name_key(name: u16) -> NameKey {
     let mut place = name_key(0);
     place.name.0[..2].copy_from_slice(&name.to_be_bytes());
     place
 }
 
-fn metadata_read(name: u16) -> crate::command::Command {
+fn metadata_read(name: u16) -> Command {
     steps(vec![Operation::Look(MetadataRead::Store(numbered_name_key(
         name,
     )))])
@@ -231,7 +444,7 @@ fn a_small_audit_log_is_added_to_the_new_tree() {
 /// Checks that each audit entry refers to the previous leaf of the same name key.
 #[track_caller]
 fn check_chains(records: &[(AuditKey, AuditRecord)]) {
-    let mut chains = std::collections::BTreeMap::new();
+    let mut chains = BTreeMap::new();
     for (key, record) in records {
         let (count, leaf) = chains.entry(record.place).or_insert((0, [0; 32]));
         assert_eq!((record.place_count, record.previous_leaf), (*count + 1, *leaf));
