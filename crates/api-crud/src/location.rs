@@ -149,7 +149,7 @@ impl Authorizer for SecretsUnchanged {
             let view = self.app.cluster.view();
             for condition in &self.decided {
                 if let Precondition::StillThere { place, secret } = condition
-                    && view.name_key_record(place)?.and_then(|place| place.secret) != *secret
+                    && view.secret_at(place)? != *secret
                 {
                     return Err(AuthzError::Changed);
                 }

@@ -209,8 +209,7 @@ fn with_history(
     let mut known = BTreeSet::new();
     for name in stores.into_iter().map(|store| store.secret(name.clone())) {
         let place = snapshot.keyring().name_key(&name);
-        let record = snapshot.view().name_key_record(&place)?;
-        if record.is_some_and(|record| record.audit_count > 0) {
+        if snapshot.view().has_audit_entries(&place)? {
             known.insert(name);
         }
     }

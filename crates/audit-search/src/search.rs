@@ -109,7 +109,7 @@ impl AuditSearch {
             let names = self
                 .cluster
                 .view()
-                .name_keys_after(key.namespace, key.store, &[], None, 1);
+                .list_name_keys_after(key.namespace, key.store, &[], None, 1);
             names.is_ok_and(|names| !names.is_empty())
         };
         selector.location = LocationFilter::resolve(selection, &mounts, &was_used, &mut selector.notices)?;
@@ -237,7 +237,7 @@ impl AuditSearch {
         let names = selector.exact_secrets().unwrap_or_default();
         let row = names
             .first()
-            .map(|name| log.view.name_key_record(&log.keyring.name_key(name)));
+            .map(|name| log.view.name_key_secrets(&log.keyring.name_key(name)));
         match (row.transpose()?.flatten(), mistaken_mount(&log, &selector)?) {
             (None, Some((mount, rest))) => Err(invalid(
                 "secret",

@@ -20,7 +20,7 @@ pub(crate) fn notices(log: &LogSnapshot, selector: &Selector) -> io::Result<Vec<
     let names = selector.exact_secrets().unwrap_or_default();
     let (mut notices, mut used) = (Vec::new(), 0);
     for name in &names {
-        let row = log.view.name_key_record(&log.keyring.name_key(name))?;
+        let row = log.view.name_key_secrets(&log.keyring.name_key(name))?;
         let Some(row) = row.filter(|_| used < NAMES_MAX) else {
             continue;
         };
@@ -56,7 +56,7 @@ pub(crate) fn mistaken_mount(log: &LogSnapshot, selector: &Selector) -> io::Resu
     let [name] = &names[..] else {
         return Ok(None);
     };
-    let row = log.view.name_key_record(&log.keyring.name_key(name))?;
+    let row = log.view.name_key_secrets(&log.keyring.name_key(name))?;
     if !StorePath::setec().contains(name) || row.is_some_and(|row| row.secret.is_some()) {
         return Ok(None);
     }

@@ -77,10 +77,7 @@ impl NodeSignatures {
     /// Reads the named node's signatures. Returns `None` if there are none, or they were not written with the
     /// keyring.
     pub fn read(view: &StateView, keyring: &Keyring, node: &str) -> io::Result<Option<Self>> {
-        let Some(secret) = view
-            .name_key_record(&name_key(node))?
-            .and_then(|place| place.secret)
-        else {
+        let Some(secret) = view.secret_at(&name_key(node))? else {
             return Ok(None);
         };
         let Some(number) = view.secret(&secret)?.and_then(|record| record.active) else {
@@ -107,7 +104,7 @@ impl NodeSignatures {
     /// Builds the operation that replaces the node's stored signatures with these.
     pub fn put(&self, view: &StateView, keyring: &Keyring, node: &str) -> io::Result<Operation> {
         let place = name_key(node);
-        let present = view.name_key_record(&place)?.and_then(|place| place.secret);
+        let present = view.secret_at(&place)?;
         let secret = present.unwrap_or_else(|| SecretId(random_bytes()));
         let (value, digest) = keyring.encrypt_value(secret, &Plaintext::new(codec::encode(self)));
         let create = Create {

@@ -192,7 +192,7 @@ impl Revocations {
     pub fn all(&self) -> io::Result<Vec<RevokedCertificate>> {
         let view = self.cluster.view();
         let mut all = Vec::new();
-        for (name, place) in view.name_keys(SYSTEM, STORE)? {
+        for (name, place) in view.list_name_keys(SYSTEM, STORE)? {
             // An audit entry about a name key also creates a row. Only one that has or had a value is a
             // revocation.
             if place.secret.is_none() && place.tombstones.is_empty() {
@@ -241,7 +241,7 @@ impl Revocations {
     /// Loads all revocations from this node's state.
     fn reload(&self) -> io::Result<()> {
         let before = self.certificates.revoked_count();
-        let places = self.cluster.view().name_keys(SYSTEM, STORE)?;
+        let places = self.cluster.view().list_name_keys(SYSTEM, STORE)?;
         let revoked = places
             .into_iter()
             .filter(|(_, place)| place.secret.is_some() || !place.tombstones.is_empty());

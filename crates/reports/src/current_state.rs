@@ -39,10 +39,8 @@ impl CurrentSecret {
 
     /// The secret that has this name.
     pub fn by_name(snapshot: &LogSnapshot, name: &FullName) -> Result<Option<Self>, ReportError> {
-        let record = snapshot
-            .view()
-            .name_key_record(&snapshot.keyring().name_key(name))?;
-        match record.and_then(|record| record.secret) {
+        let secret = snapshot.view().secret_at(&snapshot.keyring().name_key(name))?;
+        match secret {
             Some(id) => Self::by_id(snapshot, id),
             None => Ok(None),
         }

@@ -119,7 +119,7 @@ pub fn seal_slots_of(value: &Ciphertext) -> Vec<String> {
 impl KeyringLookup {
     /// Reads the local state. An error means local corruption.
     pub fn read(view: &StateView) -> io::Result<Self> {
-        let place = view.name_key_record(&KEYRING_NAME_KEY)?.unwrap_or_default();
+        let place = view.name_key_secrets(&KEYRING_NAME_KEY)?.unwrap_or_default();
         let buried = place.tombstones.iter().filter_map(|buried| buried.used.highest());
         let Some(secret) = place.secret else {
             return Ok(Self {

@@ -134,8 +134,7 @@ impl Usage {
             is_poll: true,
             time_ms,
         };
-        self.collector
-            .record(&access, &|| view.name_key_record(name_key).ok()??.secret);
+        self.collector.record(&access, &|| view.secret_at(name_key).ok()?);
     }
 
     /// The table after a read barrier, together with what this node has not stored yet. It writes nothing.

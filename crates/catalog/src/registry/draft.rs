@@ -150,7 +150,7 @@ impl<'a> Draft<'a> {
         let store = layout.store(folder.unwrap_or_default());
         let places = self
             .view
-            .name_keys_after(SYSTEM_NAMESPACE, store, &[], after, SWEEP_BATCH)?;
+            .list_name_keys_after(SYSTEM_NAMESPACE, store, &[], after, SWEEP_BATCH)?;
         let after = places.last().map(|(name, _)| *name);
         for (name, _) in places.into_iter().filter(|(_, place)| place.secret.is_some()) {
             let place = NameKey {
@@ -289,7 +289,7 @@ pub fn audit_description<R: Record>(namespace: &NamespacePath, name: &str) -> St
 /// Builds the step that increments a namespace's change counter. Every change to an in-memory record needs
 /// one.
 fn increment_step(view: &StateView, counter: NameKey) -> io::Result<DraftStep> {
-    let operation = match stored::secret_at(view, &counter)? {
+    let operation = match view.secret_at(&counter)? {
         Some(counter) => Operation::Configure {
             at: SecretRef::Id(counter),
             metadata: None,

@@ -6,8 +6,8 @@ use super::{
 };
 use conclave_cluster::{
     command::Precondition,
-    model::{NameHmac, NameKey, NameKeyRecord, SecretId},
-    state::StateView,
+    model::{NameHmac, NameKey, SecretId},
+    state::{NameKeySecrets, StateView},
 };
 use conclave_seal::{Keyring, SYSTEM_NAMESPACE};
 use conclave_types::{cache::BoundedCache, name::NamespacePath};
@@ -154,7 +154,7 @@ impl Registry {
         let place = layout.name_key(R::KIND, name);
         // Every write of an in-memory record creates the counter. Without a counter, any row here is
         // illegitimate.
-        if !R::ARE_MANY && stored::secret_at(view, &stored::counter(place.store))?.is_none() {
+        if !R::ARE_MANY && view.secret_at(&stored::counter(place.store))?.is_none() {
             return Ok((place, None));
         }
         let mut cached_revision = None;
@@ -205,8 +205,8 @@ fn read_batch(
     at_once: usize,
 ) -> io::Result<Vec<(NameHmac, Option<StoredRecord>)>> {
     let (store, beginning) = (layout.store(folder), layout.kind_prefix(kind));
-    let places = view.name_keys_after(SYSTEM_NAMESPACE, store, &beginning, after, at_once)?;
-    let open = |(name, at): (NameHmac, NameKeyRecord)| {
+    let places = view.list_name_keys_after(SYSTEM_NAMESPACE, store, &beginning, after, at_once)?;
+    let open = |(name, at): (NameHmac, NameKeySecrets)| {
         let place = NameKey {
             namespace: SYSTEM_NAMESPACE,
             store,

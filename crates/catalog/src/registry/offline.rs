@@ -19,7 +19,7 @@ pub fn stored_records<R: Record>(
     let layout = Layout::of::<R>(keyring, namespace);
     let store = layout.store("");
     let mut records = Vec::new();
-    for (name, row) in view.name_keys(SYSTEM_NAMESPACE, store)? {
+    for (name, row) in view.list_name_keys(SYSTEM_NAMESPACE, store)? {
         let place = NameKey {
             namespace: SYSTEM_NAMESPACE,
             store,

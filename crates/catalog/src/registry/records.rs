@@ -165,7 +165,7 @@ impl Records {
             }
         }
         all.retain(|_, stored| !gone.contains(&stored.secret));
-        let counter = match stored::secret_at(view, &self.counter_place)? {
+        let counter = match view.secret_at(&self.counter_place)? {
             Some(counter) => Counter::read(view, counter)?,
             None => None,
         };
@@ -229,7 +229,7 @@ impl Records {
         };
         let counter_place = stored::counter(keyring.record_store(namespace));
         let (mut counter, mut all) = (None, BTreeMap::new());
-        for (name, at) in view.name_keys(SYSTEM_NAMESPACE, counter_place.store)? {
+        for (name, at) in view.list_name_keys(SYSTEM_NAMESPACE, counter_place.store)? {
             let Some(secret) = at.secret else { continue };
             let place = NameKey {
                 name,
@@ -261,10 +261,7 @@ impl Records {
                 let counter = view.secret(&secret)?;
                 counter.is_some_and(|counter| counter.revision == revision)
             }
-            None => {
-                let place = view.name_key_record(&self.counter_place)?;
-                place.is_none_or(|place| place.secret.is_none())
-            }
+            None => view.secret_at(&self.counter_place)?.is_none(),
         };
         if is_same {
             self.same_after.store(index, Ordering::Relaxed);

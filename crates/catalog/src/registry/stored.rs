@@ -34,7 +34,7 @@ impl StoredRecord {
         place: NameKey,
         held: impl FnOnce(SecretId) -> Option<Self>,
     ) -> io::Result<Option<Self>> {
-        match secret_at(view, &place)? {
+        match view.secret_at(&place)? {
             Some(secret) => Self::decrypt(view, layout, (place, secret), held(secret).as_ref()),
             None => Ok(None),
         }
@@ -215,8 +215,4 @@ pub(super) fn counter(store: NameHmac) -> NameKey {
         store,
         name: COUNTER,
     }
-}
-
-pub(super) fn secret_at(view: &StateView, place: &NameKey) -> io::Result<Option<SecretId>> {
-    Ok(view.name_key_record(place)?.and_then(|place| place.secret))
 }

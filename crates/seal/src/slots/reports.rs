@@ -46,9 +46,7 @@ fn name_key(node: &str) -> NameKey {
 }
 
 fn secret_of(view: &StateView, node: &str) -> io::Result<Option<SecretId>> {
-    Ok(view
-        .name_key_record(&name_key(node))?
-        .and_then(|record| record.secret))
+    view.secret_at(&name_key(node))
 }
 
 fn active_version(view: &StateView, node: &str) -> io::Result<Option<(SecretId, Version)>> {

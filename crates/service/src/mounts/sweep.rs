@@ -232,10 +232,10 @@ impl Mounts {
         let NameKey { namespace, store, .. } = self.sealer.keyring()?.store_name_key(store);
         let mut after = None;
         loop {
-            let places = self
-                .cluster
-                .view()
-                .name_keys_after(namespace, store, &[], after, BATCH_SIZE)?;
+            let places =
+                self.cluster
+                    .view()
+                    .list_name_keys_after(namespace, store, &[], after, BATCH_SIZE)?;
             let Some((last, _)) = places.last() else {
                 return Ok(());
             };
@@ -256,7 +256,7 @@ impl Mounts {
                         name: *name,
                     };
                     // Another node may be destroying the same secret.
-                    let Some(secret) = view.name_key_record(&place)?.and_then(|at| at.secret) else {
+                    let Some(secret) = view.secret_at(&place)? else {
                         continue;
                     };
                     let at = SecretRef::At(place);

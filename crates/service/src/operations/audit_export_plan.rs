@@ -61,10 +61,7 @@ impl Operations {
         // Only the view at the checkpoint has its map of name keys.
         let at_checkpoint = view.clone();
         let proofs = self.read_audit(caller, deadline, move |_, keyring| {
-            let proofs = secrets.into_iter();
-            proofs
-                .map(|secret| prove_secret(&at_checkpoint, keyring, secret, start_index))
-                .collect::<io::Result<Option<Vec<_>>>>()
+            prove_secrets(&at_checkpoint, keyring, secrets, start_index)
         });
         let (signed, proofs) = futures::future::try_join(signed, proofs).await?;
         // An entry is missing if the log rejected it, or is so small that it was already pruned.
@@ -132,21 +129,29 @@ impl Operations {
 }
 
 /// Returns `None` if a receipt is not in the log after `start_index`.
-fn prove_secret(
+fn prove_secrets(
     view: &StateView,
     keyring: &Keyring,
-    secret: ExportedSecret,
+    secrets: Vec<ExportedSecret>,
     start_index: u64,
-) -> io::Result<Option<SecretProofs>> {
-    let place = keyring.name_key(&secret.name);
-    let Some(receipts) = find_receipts(view, keyring, place, secret.receipts, start_index)? else {
-        return Ok(None);
-    };
-    Ok(Some(SecretProofs {
-        name: secret.name,
-        place_proof: view.prove_name_key(&place)?,
-        receipts,
-    }))
+) -> io::Result<Option<Vec<SecretProofs>>> {
+    let places: Vec<_> = secrets
+        .iter()
+        .map(|secret| keyring.name_key(&secret.name))
+        .collect();
+    let place_proofs = view.prove_name_keys(&places)?;
+    let mut proofs = Vec::with_capacity(secrets.len());
+    for ((secret, place), place_proof) in secrets.into_iter().zip(places).zip(place_proofs) {
+        let Some(receipts) = find_receipts(view, keyring, place, secret.receipts, start_index)? else {
+            return Ok(None);
+        };
+        proofs.push(SecretProofs {
+            name: secret.name,
+            place_proof,
+            receipts,
+        });
+    }
+    Ok(Some(proofs))
 }
 
 fn find_receipts(

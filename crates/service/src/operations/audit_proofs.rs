@@ -50,12 +50,17 @@ impl Operations {
             self.audit_history_read(&call, name).await?;
         }
         let (checkpoint, view) = self.save_roots(&call).await?;
-        let place_proof = about.map(|name| view.prove_name_key(&call.keyring.name_key(name)));
-        let place_proof = place_proof.transpose()?;
         let signed = self.sign_checkpoint(&call, &checkpoint, &view, previous_size);
+        let Some(place) = about.map(|name| call.keyring.name_key(name)) else {
+            return signed.await;
+        };
+        // Only the view at the checkpoint has its map of name keys.
+        let at_checkpoint = view.clone();
+        let proof = self.read_audit(caller, deadline, move |_, _| at_checkpoint.prove_name_key(&place));
+        let (signed, proof) = futures::future::try_join(signed, proof).await?;
         Ok(NewCheckpoint {
-            place_proof,
-            ..signed.await?
+            place_proof: Some(proof),
+            ..signed
         })
     }
 
@@ -96,8 +101,8 @@ impl Operations {
     async fn audit_history_read(&self, call: &Call<'_>, name: &FullName) -> Result<(), OperationError> {
         let place = call.keyring.name_key(name);
         self.cluster.read_barrier(call.deadline).await?;
-        let known = self.cluster.view().name_key_record(&place)?;
-        if known.is_none_or(|known| known.audit_count == 0) {
+        let has_entries = move |view: &StateView, _: &Keyring| view.has_audit_entries(&place);
+        if !self.read_audit(call.caller, call.deadline, has_entries).await? {
             call.audit_read(MetadataRead::Other).await?;
             return Err(OperationError::NotFound);
         }

@@ -98,7 +98,7 @@ impl Operations {
     ) -> Result<(NameKey, Arc<StateView>, Option<SecretId>), OperationError> {
         let place = self.sealer.keyring_by(deadline).await?.name_key(name);
         let view = self.cluster.view();
-        let secret = view.name_key_record(&place)?.and_then(|place| place.secret);
+        let secret = view.secret_at(&place)?;
         Ok((place, view, secret))
     }
 

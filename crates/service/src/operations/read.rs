@@ -269,7 +269,7 @@ impl Operations {
         let secret = match &call.found {
             Some(found) if found.is_unchanged(&view)? => Some(found.secret()),
             Some(_) => return Err(OperationError::Changing),
-            None => view.name_key_record(&place)?.and_then(|place| place.secret),
+            None => view.secret_at(&place)?,
         };
         let secret = secret.ok_or(OperationError::NotFound)?;
         let seen = view.secret_view_at(&secret, now_ms)?;
@@ -296,10 +296,9 @@ impl Operations {
     ) -> Result<(SecretRead, u64), OperationError> {
         let view = self.cluster.view();
         let missing = || OperationError::NotFound;
-        let place = view
-            .name_key_record(&call.keyring.name_key(name))?
+        let secret = view
+            .secret_at(&call.keyring.name_key(name))?
             .ok_or_else(missing)?;
-        let secret = place.secret.ok_or_else(missing)?;
         let record = view.secret(&secret)?.ok_or_else(missing)?;
         let number = version_number(which).or(record.active).ok_or_else(missing)?;
         let version = view.version(&secret, number)?.ok_or_else(missing)?;
@@ -342,10 +341,8 @@ impl Operations {
     #[cfg(feature = "planted-faults")]
     fn read_info_unaudited(&self, call: &Call<'_>, name: &FullName) -> Result<SecretInfo, OperationError> {
         let view = self.cluster.view();
-        let place = view.name_key_record(&call.keyring.name_key(name))?;
-        let secret = place
-            .and_then(|place| place.secret)
-            .ok_or(OperationError::NotFound)?;
+        let secret = view.secret_at(&call.keyring.name_key(name))?;
+        let secret = secret.ok_or(OperationError::NotFound)?;
         let seen = view.secret_view(&secret)?.ok_or(OperationError::NotFound)?;
         Ok(SecretInfo::new(name.clone(), seen))
     }

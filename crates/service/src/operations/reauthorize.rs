@@ -84,9 +84,7 @@ fn preconditions_hold(caller: &Caller, view: &StateView, now_ms: u64) -> io::Res
             Precondition::Unchanged { secret, revision } => view
                 .secret(&secret)?
                 .is_some_and(|record| record.revision == revision),
-            Precondition::StillThere { place, secret } => {
-                view.name_key_record(&place)?.and_then(|place| place.secret) == secret
-            }
+            Precondition::StillThere { place, secret } => view.secret_at(&place)? == secret,
             // Authorization uses no other kinds of precondition.
             _ => false,
         };

@@ -191,7 +191,7 @@ enum StoredSettings {
 
 impl StoredSettings {
     fn read(view: &StateView, place: &NameKey) -> io::Result<Self> {
-        let Some(secret) = view.name_key_record(place)?.and_then(|place| place.secret) else {
+        let Some(secret) = view.secret_at(place)? else {
             return Ok(Self::Nothing);
         };
         let record = view.secret(&secret)?;

@@ -556,7 +556,7 @@ async fn a_lost_keyring_is_not_replaced_by_a_new_one() {
     assert_eq!(
         node.cluster
             .view()
-            .name_key_record(&place)
+            .name_key_secrets(&place)
             .unwrap()
             .unwrap()
             .secret,
@@ -586,7 +586,7 @@ fn keyring_name_key(node: &OneNode) -> NameKey {
 /// A put of the value that is already stored, for the test to modify.
 fn repeat_put(node: &OneNode, place: NameKey) -> Put {
     let view = node.cluster.view();
-    let secret = view.name_key_record(&place).unwrap().unwrap().secret.unwrap();
+    let secret = view.name_key_secrets(&place).unwrap().unwrap().secret.unwrap();
     let number = view.secret(&secret).unwrap().unwrap().active.unwrap();
     let version = view.version(&secret, number).unwrap().unwrap();
     Put {

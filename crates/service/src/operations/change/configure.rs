@@ -173,7 +173,7 @@ impl ChangeAttempt<'_> {
         {
             return Err(OperationError::Changing);
         }
-        let Some(secret) = view.name_key_record(&place)?.and_then(|place| place.secret) else {
+        let Some(secret) = view.secret_at(&place)? else {
             return Ok(None);
         };
         let Some(record) = view.secret(&secret)? else {

@@ -192,9 +192,7 @@ impl Operations {
         let view = self.cluster.view();
         let secret = match changed.secret {
             Some(secret) => Some(secret),
-            None => view
-                .name_key_record(&call.keyring.name_key(name))?
-                .and_then(|place| place.secret),
+            None => view.secret_at(&call.keyring.name_key(name))?,
         };
         let seen = secret.map(|secret| view.secret_view_at(&secret, applied.time_ms));
         match seen.transpose()?.flatten() {

@@ -252,7 +252,7 @@ impl ChangeAttempt<'_> {
         let secret = match &call.found {
             Some(found) if !found.is_unchanged(&view)? => return Err(OperationError::Changing),
             Some(found) => Some(found.secret()),
-            None => view.name_key_record(&place)?.and_then(|place| place.secret),
+            None => view.secret_at(&place)?,
         };
         let now_ms = view.time_ms().max(freshness.time_ms);
         let seen = secret.map(|secret| view.secret_view_at(&secret, now_ms));

@@ -25,7 +25,7 @@ impl SecretsAtName {
         let cluster = &call.operations.cluster;
         cluster.read_barrier(call.deadline).await?;
         let view = cluster.view();
-        let record = view.name_key_record(&place)?.unwrap_or_default();
+        let record = view.name_key_secrets(&place)?.unwrap_or_default();
         let mut scheduled = Vec::new();
         for secret in record.tombstones.iter().filter_map(|tombstone| tombstone.secret) {
             // A renamed secret leaves a tombstone too.

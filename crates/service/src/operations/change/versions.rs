@@ -129,7 +129,7 @@ impl ChangeAttempt<'_> {
             .current_store_settings(call, &self.name().store_path())
             .await?;
         let view = self.operations.cluster.view();
-        let secret = view.name_key_record(place)?.and_then(|place| place.secret);
+        let secret = view.secret_at(place)?;
         let record = secret.map(|secret| view.secret(&secret)).transpose()?.flatten();
         Ok(store.lifetime_ms(record.and_then(|record| record.settings.default_lifetime_ms)))
     }
@@ -145,7 +145,7 @@ impl ChangeAttempt<'_> {
         let place = call.keyring.name_key(self.name());
         self.operations.cluster.read_barrier(self.deadline).await?;
         let view = self.operations.cluster.view();
-        let secret = view.name_key_record(&place)?.and_then(|place| place.secret);
+        let secret = view.secret_at(&place)?;
         let record = secret.map(|secret| view.secret(&secret)).transpose()?.flatten();
         let record = secret.zip(record);
         let active = record.as_ref().and_then(|(_, record)| record.active);

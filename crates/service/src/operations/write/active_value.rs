@@ -93,7 +93,7 @@ impl EncryptedVersion {
         now_ms: u64,
         check: impl Fn(Option<Version>, bool) -> Result<(), OperationError>,
     ) -> io::Result<Result<Self, OperationError>> {
-        let Some(secret) = view.name_key_record(place)?.and_then(|place| place.secret) else {
+        let Some(secret) = view.secret_at(place)? else {
             return Ok(Err(OperationError::NotFound));
         };
         let Some(record) = view.secret(&secret)? else {

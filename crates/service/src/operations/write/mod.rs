@@ -168,7 +168,7 @@ impl Operations {
     #[cfg(feature = "planted-faults")]
     fn check_cas_local(&self, place: &NameKey, follows: CasCondition) -> Result<(), OperationError> {
         let view = self.cluster.view();
-        let secret = view.name_key_record(place)?.and_then(|place| place.secret);
+        let secret = view.secret_at(place)?;
         let record = secret.map(|secret| view.secret(&secret)).transpose()?.flatten();
         follows.check(record.and_then(|record| record.active), false)
     }

@@ -72,13 +72,7 @@ impl Operations {
         rules: &WriteRules,
         terms: &PutOptions<'_>,
     ) -> Result<Result<PutResult, StepRejection>, OperationError> {
-        let lies_there = || -> Result<_, OperationError> {
-            Ok(self
-                .cluster
-                .view()
-                .name_key_record(&place)?
-                .and_then(|place| place.secret))
-        };
+        let lies_there = || -> Result<_, OperationError> { Ok(self.cluster.view().secret_at(&place)?) };
         let mut present = lies_there()?;
         let mut is_optimistic = rules.obeys_store && terms.store.is_none();
         for _ in 0..MAX_ATTEMPTS {

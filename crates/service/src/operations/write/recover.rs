@@ -173,7 +173,7 @@ impl Operations {
         let place = call.keyring.name_key(name);
         // Naming the active version satisfies a secret or mount that requires check-and-set.
         let view = self.cluster.view();
-        let secret = view.name_key_record(&place)?.and_then(|record| record.secret);
+        let secret = view.secret_at(&place)?;
         let secret = secret.map(|secret| view.secret(&secret)).transpose()?.flatten();
         drop(view);
         let active = secret.and_then(|secret| secret.active);

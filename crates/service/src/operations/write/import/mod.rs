@@ -242,7 +242,7 @@ impl Operations {
             index: freshness.index,
             time_ms: view.time_ms().max(freshness.time_ms),
         };
-        let place = view.name_key_record(&place)?.unwrap_or_default();
+        let place = view.name_key_secrets(&place)?.unwrap_or_default();
         let mut buried = NumberRanges::default();
         for tombstone in &place.tombstones {
             buried.extend(&tombstone.used);
