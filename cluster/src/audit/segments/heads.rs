@@ -52,7 +52,12 @@ impl ChainHeads {
     pub(crate) fn load(set: &SegmentSet) -> io::Result<Self> {
         let mut heads = Self::default();
         for number in first_segment_after_heads(set)..set.len() {
-            set.get(number).visit_blocks(&mut |block| {
+            let segment = set.get(number);
+            #[cfg(feature = "planted-faults")]
+            if conclave_raft::planted::is_planted("lost-chain-heads") && !segment.is_adopted() {
+                continue;
+            }
+            segment.visit_blocks(&mut |block| {
                 for (leaf, entry) in (block.summary().first_leaf..).zip(block.entries()) {
                     let entry = entry?;
                     if let Some(place) = entry.record.place {
