@@ -18,9 +18,10 @@
 
 mod identity_index;
 mod leaf;
+mod legacy_query;
 mod name_key_cursor;
 pub(crate) mod name_key_map;
-mod query;
+
 mod roots;
 mod tree;
 
