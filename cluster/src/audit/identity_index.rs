@@ -1,4 +1,4 @@
-//! The index of audit entries by the HMACs of their callers' identities.
+//! The index of legacy audit entries by the HMACs of their callers' identities.
 //!
 //! For each Raft entry, it has one row per identity with the positions of that identity's audit entries, and
 //! one row that lists those identities, so that pruning finds their rows. An audit entry whose stub has no
@@ -12,7 +12,8 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, io};
 
-const UNKNOWN_IDENTITY: NameHmac = NameHmac(*b"unknown-identity");
+/// Stands for the identities of an audit entry whose stub has no list of them.
+pub(crate) const UNKNOWN_IDENTITY: NameHmac = NameHmac(*b"unknown-identity");
 
 /// The first byte of a key, for each kind of row.
 const POSITIONS_ROW: u8 = 0;

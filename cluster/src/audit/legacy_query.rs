@@ -1,101 +1,89 @@
-//! Audit log queries: runs a filter against the indexes and returns one page.
+//! The part of an audit log query that reads legacy entries, which are RocksDB rows.
+//!
+//! Three indexes list the audit entries of a name key, of a lease and of an identity. Two more list the Raft
+//! entries that have audit entries of a principal, and of an action and outcome. A query intersects them with a
+//! leapfrog join.
 
-use super::{AuditFilter, AuditPage, identity_index, name_key_cursor::NameKeyCursor};
+use super::{
+    AuditFilter, identity_index,
+    name_key_cursor::NameKeyCursor,
+    query::{PageBuilder, first_key_of_entry},
+};
 use crate::{
-    model::{Action, AuditKey, AuditRecord, LeaseId, OutcomeKind},
+    model::{AuditKey, AuditRecord, LeaseId},
     state::{Cursor, Direction, KeyRange, Rows, StateView, Table, keys},
 };
 use std::io;
 
-/// Maximum number of index seeks and audit entries examined per page. A page that is cut short says where to
-/// resume.
-const READS_PER_PAGE: usize = 200_000;
-
-impl StateView {
-    /// Up to `limit` matching audit entries, starting at `from`. Newest first if `descending`.
-    pub fn audit(
-        &self,
-        filter: &AuditFilter,
-        from: Option<AuditKey>,
-        limit: usize,
-        descending: bool,
-    ) -> io::Result<AuditPage> {
-        let direction = if descending {
-            Direction::Descending
-        } else {
-            Direction::Ascending
-        };
-        let mut records = Vec::new();
-        let Some((first, last)) = bounds(self, filter)? else {
-            return Ok(AuditPage { records, next: None });
-        };
-        let mut orders = index_cursors(self, filter, direction)?;
-        let start = if descending { last } else { first };
-        let mut target = match from {
-            Some(from) if descending => start.min(from),
-            Some(from) => start.max(from),
-            None => start,
-        };
-        let mut about_place = filter
-            .place
-            .map(|place| NameKeyCursor::of(self, place))
-            .transpose()?;
-        let mut looks = 0;
-        while let Some(index) = next_entry(&mut orders, target.index, &mut looks)? {
-            if index != target.index {
-                target = first_key_of_entry(index, direction);
+/// Adds the matching legacy entries to the page, starting at `from`. Returns where the next page starts, or
+/// `None` if no legacy entry is left.
+pub(super) fn fill_page(
+    view: &StateView,
+    filter: &AuditFilter,
+    from: Option<AuditKey>,
+    direction: Direction,
+    page: &mut PageBuilder,
+) -> io::Result<Option<AuditKey>> {
+    let Some((first, last)) = bounds(view, filter)? else {
+        return Ok(None);
+    };
+    let mut orders = index_cursors(view, filter, direction)?;
+    let mut target = match direction {
+        Direction::Ascending => from.map_or(first, |from| from.max(first)),
+        Direction::Descending => from.map_or(last, |from| from.min(last)),
+    };
+    let mut about_place = filter
+        .place
+        .map(|place| NameKeyCursor::of(view, place))
+        .transpose()?;
+    while let Some(index) = next_entry(&mut orders, target.index, page)? {
+        if index != target.index {
+            target = first_key_of_entry(index, direction);
+        }
+        if page.is_over_budget() {
+            return Ok(Some(target));
+        }
+        // Scan this Raft entry's audit entries: those of the identities, the name key or the lease, or all.
+        let mut of_entry = match &mut about_place {
+            _ if !filter.identities.is_empty() => {
+                let keys = identity_index::audit_keys(view, &orders[0].prefixes_at(index), index)?;
+                EntryCursor::listed(keys, target, direction)
             }
-            if looks > READS_PER_PAGE {
-                let next = Some(target);
-                return Ok(AuditPage { records, next });
+            Some(about_place) => EntryCursor::Named {
+                records: about_place,
+                next: Some(target),
+                direction,
+            },
+            None => EntryCursor::rows(view, filter.lease, target, direction),
+        };
+        while let Some((key, record)) = of_entry.next(view)? {
+            if key < first || key > last {
+                return Ok(None);
             }
-            // Scan this Raft entry's audit entries: those of the identities, the name key or the lease, or all.
-            let mut of_entry = match &mut about_place {
-                _ if !filter.identities.is_empty() => {
-                    let keys = identity_index::audit_keys(self, &orders[0].prefixes_at(index), index)?;
-                    EntryCursor::listed(keys, target, direction)
-                }
-                Some(about_place) => EntryCursor::Named {
-                    records: about_place,
-                    next: Some(target),
-                    direction,
-                },
-                None => EntryCursor::rows(self, filter.lease, target, direction),
+            page.count_reads(1);
+            if page.is_over_budget() {
+                return Ok(Some(key));
+            }
+            let record = match record {
+                Some(record) => record,
+                None => view.get(Table::Audit, &key.to_key())?.ok_or_else(|| {
+                    view.corruption_error(Table::Audit, "an index refers to a missing audit entry")
+                })?,
             };
-            while let Some((key, record)) = of_entry.next(self)? {
-                if key < first || key > last {
-                    return Ok(AuditPage { records, next: None });
-                }
-                looks += 1;
-                if looks > READS_PER_PAGE {
-                    let next = Some(key);
-                    return Ok(AuditPage { records, next });
-                }
-                let record = match record {
-                    Some(record) => record,
-                    None => self.audit_record(key)?.ok_or_else(|| {
-                        self.corruption_error(Table::Audit, "an index refers to a missing audit entry")
-                    })?,
-                };
-                if filter.matches(&record) {
-                    if records.len() >= limit {
-                        let next = Some(key);
-                        return Ok(AuditPage { records, next });
-                    }
-                    records.push((key, record));
-                }
-            }
-            let beyond = match direction {
-                Direction::Ascending => index.checked_add(1),
-                Direction::Descending => index.checked_sub(1),
-            };
-            match beyond {
-                Some(beyond) => target = first_key_of_entry(beyond, direction),
-                None => break,
+            if filter.matches(&record) && !page.try_push(key, record) {
+                return Ok(Some(key));
             }
         }
-        Ok(AuditPage { records, next: None })
+        let beyond = match direction {
+            Direction::Ascending => index.checked_add(1),
+            Direction::Descending => index.checked_sub(1),
+        };
+        match beyond {
+            Some(beyond) => target = first_key_of_entry(beyond, direction),
+            None => break,
+        }
     }
+    Ok(None)
 }
 
 /// A cursor over the audit entries of one Raft entry.
@@ -189,39 +177,27 @@ impl<'v> EntryCursor<'_, 'v> {
     }
 }
 
-/// Leapfrog join: the first Raft entry at or beyond `target` that all indexes list. If `looks` exceeds the
-/// page's budget, returns the position reached so far.
-fn next_entry(orders: &mut [IndexCursor<'_>], mut target: u64, looks: &mut usize) -> io::Result<Option<u64>> {
+/// Leapfrog join: the first Raft entry at or beyond `target` that all indexes list. If the page's
+/// budget runs out, returns the position reached so far.
+fn next_entry(
+    orders: &mut [IndexCursor<'_>],
+    mut target: u64,
+    page: &mut PageBuilder,
+) -> io::Result<Option<u64>> {
     let all = orders.len();
     let mut agreed = 0;
     loop {
         for order in &mut *orders {
-            *looks += 1;
+            page.count_reads(1);
             let Some(found) = order.seek(target)? else {
                 return Ok(None);
             };
             agreed = if found == target { agreed + 1 } else { 1 };
             target = found;
-            if agreed >= all || *looks > READS_PER_PAGE {
+            if agreed >= all || page.is_over_budget() {
                 return Ok(Some(target));
             }
         }
-    }
-}
-
-/// The first possible audit key of a Raft entry in the scan direction.
-fn first_key_of_entry(index: u64, direction: Direction) -> AuditKey {
-    match direction {
-        Direction::Ascending => AuditKey {
-            index,
-            position: 0,
-            step: 0,
-        },
-        Direction::Descending => AuditKey {
-            index,
-            position: u32::MAX,
-            step: u16::MAX,
-        },
     }
 }
 
@@ -393,22 +369,10 @@ fn index_cursors<'v>(
         let prefix = keys::audit_principal_prefix(principal);
         orders.push(of_rows(Table::AuditByPrincipal, vec![prefix]));
     }
-    if !filter.actions.is_empty() || filter.outcome.is_some() {
-        let actions = if filter.actions.is_empty() {
-            &Action::ALL[..]
-        } else {
-            &filter.actions
-        };
-        let outcomes = filter
-            .outcome
-            .map_or_else(|| OutcomeKind::ALL.to_vec(), |outcome| vec![outcome]);
-        let prefixes = actions
-            .iter()
-            .flat_map(|&action| {
-                outcomes
-                    .iter()
-                    .map(move |&outcome| keys::audit_kind_prefix(action, outcome))
-            })
+    if filter.restricts_kind() {
+        let prefixes = filter
+            .kinds()
+            .map(|(action, outcome)| keys::audit_kind_prefix(action, outcome))
             .collect();
         orders.push(of_rows(Table::AuditByKind, prefixes));
     }

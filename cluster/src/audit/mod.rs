@@ -1,16 +1,18 @@
-//! Reads of the audit log: filtered, paginated queries and Merkle proofs. Audit entries are still encrypted
-//! here.
+//! The audit log: its storage in segments, filtered and paginated queries, and Merkle proofs. Audit entries
+//! are still encrypted here.
 //!
-//! Audit entries are stored in log order. Three indexes list the audit entries of a name key, of a lease and
-//! of an identity. Two more list the Raft entries that have audit entries of a principal, and of an action
-//! and outcome. A query intersects the indexes with a leapfrog join, so a page costs about as much as its
-//! result, however long the log is. State time never decreases, so a time is found by binary search.
+//! Audit entries are stored in log order. From state machine version 12 they are in segments, each with its
+//! own index. Older ones, the *legacy entries*, stay in RocksDB rows until they are pruned. A query reads both
+//! and intersects their indexes, so it reads few entries that it does not return. State time never decreases,
+//! so a time is found by binary search.
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `query` | runs a filter against the indexes |
-//! | `name_key_cursor` | the index of audit entries by name key |
-//! | `identity_index` | the index of audit entries by identity |
+//! | `segments` | blocks, segments and chain heads, and the jobs that write their files |
+//! | `query` | runs a filter against the legacy entries and the segments |
+//! | `legacy_query` | the part of a query that reads legacy entries |
+//! | `name_key_cursor` | the index of legacy entries by name key |
+//! | `identity_index` | the index of legacy entries by identity |
 //! | `leaf` | the published layout of a Merkle leaf |
 //! | `tree` | the Merkle tree over all audit entries, with roots and proofs |
 //! | `name_key_map` | the Merkle map from each name key to its last audit entry, with proofs |
@@ -21,8 +23,9 @@ mod leaf;
 mod legacy_query;
 mod name_key_cursor;
 pub(crate) mod name_key_map;
-
+mod query;
 mod roots;
+pub(crate) mod segments;
 mod tree;
 
 pub use leaf::{PREIMAGE_BYTES, PrunedPreimage, leaf_hash, parse_preimage, preimage};
@@ -30,7 +33,7 @@ pub use name_key_map::{NameKeyLeaf, NameKeyPath, NameKeyProof};
 pub use roots::SavedRoots;
 pub use tree::{AuditTree, HASH_BYTES, TILE_HASHES, TILE_HEIGHT};
 
-pub(crate) use identity_index::{IdentityList, PendingIdentities};
+pub(crate) use identity_index::{IdentityList, PendingIdentities, UNKNOWN_IDENTITY};
 pub(crate) use tree::RETAINED_TILE;
 
 use crate::model::{Action, AuditKey, AuditRecord, LeaseId, NameHmac, NameKey, OutcomeKind};
@@ -68,6 +71,20 @@ impl AuditFilter {
                 .is_none_or(|principal| record.principal == principal)
             && (self.actions.is_empty() || self.actions.contains(&record.action))
             && self.outcome.is_none_or(|outcome| record.outcome == outcome)
+    }
+
+    /// Whether it has a condition on the action or the outcome.
+    fn restricts_kind(&self) -> bool {
+        !self.actions.is_empty() || self.outcome.is_some()
+    }
+
+    /// The pairs of action and outcome that match.
+    fn kinds(&self) -> impl Iterator<Item = (Action, OutcomeKind)> {
+        let actions = Action::ALL.into_iter();
+        let actions = actions.filter(move |action| self.actions.is_empty() || self.actions.contains(action));
+        actions
+            .flat_map(|action| OutcomeKind::ALL.map(|outcome| (action, outcome)))
+            .filter(move |(_, outcome)| self.outcome.is_none_or(|wanted| wanted == *outcome))
     }
 }
 

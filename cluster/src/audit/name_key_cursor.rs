@@ -1,4 +1,4 @@
-//! Reads the index of audit entries by name key.
+//! Reads the index of legacy audit entries by name key.
 //!
 //! Before state machine version 8, each audit entry has an index row. From version 8, the latest entries are
 //! listed in the name key's row, which each entry rewrites anyway. Once there are eight, they move to one

@@ -5,12 +5,16 @@
 //! leaves. These are the tiles of C2SP's tlog-tiles; the levels in between are computed. Pruning deletes the
 //! leaves before the tile of the first remaining audit entry, which no proof needs.
 
+use super::{
+    query::first_unpruned_index,
+    segments::{Block, query::position_from},
+};
 use crate::{
     model::AuditKey,
-    state::{AuditTreeMeta, Direction, KeyRange, Rows, Table, keys},
+    state::{AuditTreeMeta, Direction, KeyRange, META_KEY, Meta, Rows, Table, keys},
 };
 use lru::LruCache;
-use std::{cell::RefCell, io, num::NonZeroUsize, ops::ControlFlow, rc::Rc};
+use std::{cell::RefCell, io, num::NonZeroUsize, ops::ControlFlow, rc::Rc, sync::Arc};
 use tlog_tiles::{Hash, HashReader, Tile};
 
 /// Bytes of a hash.
@@ -35,6 +39,8 @@ pub struct AuditTree<'r, R: Rows> {
     /// Searches for leaves start at this Raft entry, because skipping deleted rows is slow.
     first_entry: u64,
     tiles: RefCell<Tiles>,
+    /// The block that was used last. An export looks up each of its audit entries in turn.
+    last_block: RefCell<Option<Arc<Block>>>,
     /// A read error during a proof, which `tlog_tiles` cannot pass through.
     damage: RefCell<Option<io::Error>>,
 }
@@ -58,6 +64,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
             size: meta.size,
             first_entry: meta.first_entry,
             tiles: RefCell::new(LruCache::new(TILE_CACHE_SIZE)),
+            last_block: RefCell::default(),
             damage: RefCell::default(),
         }
     }
@@ -116,8 +123,15 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         Ok(tile)
     }
 
-    /// The index of an audit entry's leaf, or `None` if it predates the tree.
+    /// The index of an audit entry's leaf, or `None` if it is pruned or predates the tree.
     pub fn leaf_of(&self, record: AuditKey) -> io::Result<Option<u64>> {
+        if self.uses_block(record.index) {
+            let Some(block) = self.block_of(record.index)? else {
+                return Ok(None);
+            };
+            let (summary, position) = (block.summary(), position_from(&block, record)?);
+            return Ok((position < summary.entries as usize).then_some(summary.first_leaf + position as u64));
+        }
         let row = self.row_from(record.index)?;
         let Some(leaves) = row.filter(|row| row.entry == record.index) else {
             return Ok(None);
@@ -133,12 +147,50 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         let Some(leaves) = self.row_of(leaf)? else {
             return Ok(None);
         };
+        if self.uses_block(leaves.entry) {
+            let block = self.block_of(leaves.entry)?;
+            let position = (leaf - leaves.first) as usize;
+            return block.map(|block| block.key_at(position)).transpose();
+        }
         let records = self.audit_keys_of(leaves.entry)?;
         let position = (records.len() as u64).checked_sub(leaves.end - leaf);
         Ok(position.and_then(|position| records.get(position as usize).copied()))
     }
 
-    /// The audit entries of a Raft entry, in order. If the tree started within that entry, only the last of
+    /// The Raft entry of [`Self::record_of`]. It reads no audit entry, and so no file.
+    pub(crate) fn entry_of(&self, leaf: u64) -> io::Result<Option<u64>> {
+        match self.row_of(leaf)? {
+            Some(leaves) if !self.is_pruned(leaves.entry)? => Ok(Some(leaves.entry)),
+            _ => Ok(None),
+        }
+    }
+
+    /// Whether a Raft entry's audit entries are pruned. Their leaves and their block are deleted only later.
+    fn is_pruned(&self, entry: u64) -> io::Result<bool> {
+        let meta: Option<Meta> = self.rows.get(Table::Meta, META_KEY)?;
+        Ok(entry < first_unpruned_index(meta.and_then(|meta| meta.audit.pruned_through)))
+    }
+
+    /// Whether a Raft entry stores its audit entries in a block.
+    fn uses_block(&self, entry: u64) -> bool {
+        let meta = self.rows.audit_segments().meta();
+        meta.is_some_and(|meta| entry >= meta.first_index)
+    }
+
+    /// A Raft entry's block, unless it is pruned.
+    fn block_of(&self, entry: u64) -> io::Result<Option<Arc<Block>>> {
+        let mut last = self.last_block.borrow_mut();
+        if last.as_ref().is_none_or(|block| block.summary().index != entry) {
+            *last = if self.is_pruned(entry)? {
+                None
+            } else {
+                self.rows.audit_segments().block_at(entry)?
+            };
+        }
+        Ok(last.clone())
+    }
+
+    /// The legacy entries of a Raft entry, in order. If the tree started within that entry, only the last of
     /// them have leaves.
     fn audit_keys_of(&self, entry: u64) -> io::Result<Vec<AuditKey>> {
         let range = KeyRange::prefix(&entry.to_be_bytes());
@@ -360,8 +412,7 @@ fn to_byte_arrays(hashes: Vec<Hash>) -> Vec<[u8; HASH_BYTES]> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::audit::leaf_hash;
-    use std::sync::Arc;
+    use crate::audit::{leaf_hash, segments::SegmentSet};
 
     /// Certificate Transparency's test vectors for RFC 6962, whose tree is that of RFC 9162: leaf inputs, and
     /// the root of each prefix of them.
@@ -387,7 +438,7 @@ mod tests {
     ];
 
     /// The leaves of one entry.
-    struct Leaves(Vec<u8>);
+    struct Leaves(Vec<u8>, SegmentSet);
 
     impl Rows for Leaves {
         fn row(&self, _: Table, _: &[u8]) -> io::Result<Option<Arc<[u8]>>> {
@@ -411,12 +462,19 @@ mod tests {
         fn corruption_error(&self, _: Table, what: &str) -> io::Error {
             io::Error::other(what.to_owned())
         }
+
+        fn audit_segments(&self) -> &SegmentSet {
+            &self.1
+        }
     }
 
     #[test]
     fn roots_and_proofs_match_the_published_vectors() {
         let leaves = RECORDS.map(leaf_hash);
-        let rows = Leaves([&[0; 8][..], leaves.as_flattened()].concat());
+        let rows = Leaves(
+            [&[0; 8][..], leaves.as_flattened()].concat(),
+            SegmentSet::default(),
+        );
         let meta = AuditTreeMeta {
             size: 8,
             ..AuditTreeMeta::default()

@@ -2,7 +2,7 @@
 
 use super::fixtures::*;
 use crate::{
-    apply::{IDENTITIES_MAX, IDENTITY_INDEX},
+    apply::{IDENTITIES_MAX, IDENTITY_INDEX, NEWEST_STATE_MACHINE_VERSION},
     audit::AuditFilter,
     command::{AuditLimitAction, AuditRetention, Command, MetadataRead, Operation, Outcome},
     model::{AuditKey, NameHmac, OutcomeKind},
@@ -27,6 +27,13 @@ pub(super) fn with_identities(mut command: Command, identities: Option<&[u8]>) -
 
 fn read_by(identities: Option<&[u8]>) -> Command {
     with_identities(steps(vec![Operation::Look(MetadataRead::Other)]), identities)
+}
+
+/// A state machine at this version. Only versions 10 and 11 store the index in rows.
+fn at_version(version: u32) -> TestStateMachine {
+    let mut bench = TestStateMachine::new();
+    bench.raise_version_to(version);
+    bench
 }
 
 /// All matches, read in pages of two.
@@ -63,7 +70,7 @@ fn the_list_is_a_tag_and_a_suffix_of_the_stub() {
 
 #[test]
 fn the_stored_rows_are_fixed() {
-    let mut bench = TestStateMachine::with_newest_version();
+    let mut bench = at_version(IDENTITY_INDEX);
     let index = bench.index.to_be_bytes();
     bench.command(&read_by(Some(&[5, 5])));
     let table = Table::AuditByIdentity;
@@ -100,7 +107,7 @@ fn older_versions_treat_the_list_as_undecodable() {
 
 #[test]
 fn index_rows_count_towards_the_limit_and_are_pruned() {
-    let mut bench = TestStateMachine::with_newest_version();
+    let mut bench = at_version(IDENTITY_INDEX);
     let limit_bytes = 16 * 1024;
     bench.run(Operation::SetAuditRetention(AuditRetention {
         limit_bytes,
@@ -140,8 +147,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_query_finds_its_identities_and_the_unknown(entries in entries(), wanted in prop::collection::vec(0_u8..6, 1..3)) {
-        let mut bench = TestStateMachine::with_newest_version();
+    fn a_query_finds_its_identities_and_the_unknown(
+        entries in entries(),
+        wanted in prop::collection::vec(0_u8..6, 1..3),
+        version in IDENTITY_INDEX..=NEWEST_STATE_MACHINE_VERSION,
+    ) {
+        let mut bench = at_version(version);
         let mut expected = Vec::new();
         for commands in &entries {
             let mut proposals = Vec::new();
