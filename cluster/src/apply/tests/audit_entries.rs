@@ -3,7 +3,7 @@
 use super::fixtures::*;
 use crate::{
     apply::{NEWEST_STATE_MACHINE_VERSION, state_machine_versions::DESTROYED_IS_NOT_FOUND},
-    audit::{AuditFilter, leaf_hash},
+    audit::{AuditFilter, leaf_hash, segments::chain_head},
     command::{
         AuditLimitAction, AuditRetention, AuditedDenial, MetadataRead, Operation, Outcome, Precondition,
         StepRejection, VersionChange, VersionRef,
@@ -174,8 +174,8 @@ fn audit_entries_of_a_name_key_form_a_hash_chain() {
         *chain = (record.place_count, leaf_hash(&codec::encode(&record)));
     }
     for (place, chain) in chains {
-        let record = bench.store.view().name_key_record(&place).unwrap().unwrap();
-        assert_eq!((record.audit_count, record.last_leaf), chain);
+        let head = chain_head(&bench.store.view(), place).unwrap().unwrap();
+        assert_eq!((head.count, head.last_leaf), chain);
     }
 }
 
@@ -244,7 +244,11 @@ fn the_oldest_are_pruned_and_the_gap_is_recorded() {
 
 #[test]
 fn a_full_audit_log_can_reject_secret_reads() {
-    let mut bench = TestStateMachine::new();
+    reject_reads_when_full(TestStateMachine::new());
+    reject_reads_when_full(TestStateMachine::with_newest_version());
+}
+
+fn reject_reads_when_full(mut bench: TestStateMachine) {
     bench.put(put(1, 10));
     let retention = |limit_bytes| AuditRetention {
         limit_bytes,
@@ -393,7 +397,7 @@ fn a_filtered_page_reads_a_small_part_of_the_audit_log() {
     const ENTRIES: u64 = 200;
     const COMMANDS_PER_ENTRY: u64 = 250;
     const RECORDS: u64 = ENTRIES * COMMANDS_PER_ENTRY;
-    let mut bench = TestStateMachine::with_newest_version();
+    let mut bench = TestStateMachine::at_version(AUDIT_ROWS);
     let mut rare = steps(vec![Operation::Look(MetadataRead::Other)]);
     rare.steps[0].audit.as_mut().unwrap().principal = NameHmac([77; 16]);
     for index in 0..ENTRIES {

@@ -2,10 +2,14 @@
 //! an upgrade, and must reach the same state as the others.
 
 use super::{
-    fixtures::{TestStateMachine, encrypted_at, steps},
+    fixtures::{TestStateMachine, encrypted_at, name_key, steps},
+    identities::with_identities,
     model::commands,
 };
-use crate::{apply::NEWEST_STATE_MACHINE_VERSION, command::Operation};
+use crate::{
+    apply::NEWEST_STATE_MACHINE_VERSION,
+    command::{AuditLimitAction, AuditRetention, MetadataRead, Operation},
+};
 use conclave_raft::{codec, state_machine::CommittedPayload};
 use proptest::{prelude::*, strategy::ValueTree, test_runner::TestRunner};
 use std::{env, fs, iter};
@@ -61,4 +65,62 @@ fn write_log_fixture_on_request() {
         }
     }
     fs::write(path, codec::encode(&log)).unwrap();
+}
+
+/// Prints the digests that [`audit_maintenance_digest`] gives. Run it before adding a version.
+#[test]
+#[ignore = "prints a fixture"]
+fn print_audit_maintenance_digests_on_request() {
+    for version in [8, NEWEST_STATE_MACHINE_VERSION] {
+        println!("({version}, \"{}\"),", audit_maintenance_digest(version));
+    }
+}
+
+/// A hash of the state digests along a fixed history that the logs lack: it prunes by size, by age and after
+/// archiving, deletes leaves, updates the Merkle map and saves roots.
+fn audit_maintenance_digest(version: u32) -> String {
+    const HOUR_MS: u64 = 60 * 60 * 1000;
+    let retention = |kibibytes: u64, at_limit| {
+        Operation::SetAuditRetention(AuditRetention {
+            limit_bytes: kibibytes * 1024,
+            at_limit,
+        })
+    };
+    let mut bench = TestStateMachine::new();
+    bench.raise_version_to(version);
+    let mut digests = blake3::Hasher::new();
+    for entry in 0..700_u64 {
+        bench.time_ms += if entry < 500 { 100 } else { HOUR_MS };
+        let leaves = bench.store.view().audit_tree().unwrap().size();
+        let maintenance = match entry {
+            100 => Some(retention(256, AuditLimitAction::PruneOldest)),
+            250 => Some(retention(16, AuditLimitAction::PruneOldest)),
+            350 => Some(retention(128, AuditLimitAction::PruneArchived)),
+            500 => Some(retention(4096, AuditLimitAction::PruneOldest)),
+            501 => Some(Operation::SetAuditAge {
+                keep_ms: Some(24 * HOUR_MS),
+            }),
+            _ if entry.is_multiple_of(37) => Some(Operation::NoteArchived {
+                records: leaves * 99 / 100,
+            }),
+            _ if entry.is_multiple_of(13) => Some(Operation::KeepRoots),
+            _ if entry.is_multiple_of(11) => Some(Operation::MapPlaces),
+            _ => None,
+        };
+        let reads = if entry < 600 { entry * 7 % 41 } else { 0 };
+        let reads = (0..reads).map(|number| {
+            let place = name_key((entry * 3 + number * 5) as u8);
+            let identities: [Option<&[u8]>; 3] = [None, Some(&[1, 2]), Some(&[])];
+            let read = steps(vec![Operation::Look(MetadataRead::Store(place))]);
+            with_identities(read, identities[number as usize % 3].filter(|_| version >= 10))
+        });
+        let commands = reads.chain(maintenance.map(|operation| steps(vec![operation])));
+        let proposals = commands.map(|command| bench.proposal(&command)).collect();
+        bench.apply(proposals);
+        digests.update(&bench.store.view().running_digest().unwrap());
+    }
+    let view = bench.store.view();
+    assert_eq!(view.audit_tree().unwrap().record_of(0).unwrap(), None);
+    assert!(view.audit_tree().unwrap().size() > 8_000 && view.meta().audit.records < 64);
+    digests.finalize().to_hex().to_string()
 }

@@ -1,7 +1,7 @@
 //! Test fixtures: a state machine in a temporary directory, and builders for its commands.
 
 use crate::{
-    apply::{NEWEST_STATE_MACHINE_VERSION, action},
+    apply::{AUDIT_SEGMENTS, NEWEST_STATE_MACHINE_VERSION, action},
     command::{
         Activation, Command, Create, Entry, EntryResponse, Grant, NumberChoice, Operation, Outcome, Proposal,
         Put, SameValue, SecretRead, SecretRef, SecretView, Stamp, Step, StepRejection, StepResult,
@@ -23,6 +23,11 @@ use serde::{Serialize, de::DeserializeOwned};
 use tempfile::TempDir;
 
 pub(crate) const TERM: u64 = 3;
+
+/// The last state machine version that stores audit entries as rows.
+pub(crate) const AUDIT_ROWS: u32 = AUDIT_SEGMENTS - 1;
+/// One state machine version for each way of storing audit entries.
+pub(crate) const AUDIT_STORAGE_VERSIONS: [u32; 2] = [AUDIT_ROWS, NEWEST_STATE_MACHINE_VERSION];
 
 /// One node's state machine, which the test feeds directly.
 pub(crate) struct TestStateMachine {
@@ -53,9 +58,42 @@ impl TestStateMachine {
 
     /// A state machine at the newest version.
     pub(crate) fn with_newest_version() -> Self {
+        Self::at_version(NEWEST_STATE_MACHINE_VERSION)
+    }
+
+    /// A state machine at the version `rules`.
+    pub(crate) fn at_version(rules: u32) -> Self {
         let mut bench = Self::new();
-        bench.raise_to_newest_version();
+        bench.raise_version_to(rules);
         bench
+    }
+
+    /// Restarts the node after a flush.
+    pub(crate) fn reopen(&mut self) {
+        self.store.flush().unwrap();
+        self.crash();
+    }
+
+    /// Restarts the node without a flush, so that it loses the entries since the last one.
+    pub(crate) fn crash(&mut self) {
+        drop(std::mem::replace(&mut self.store, Self::new().store));
+        self.store = Store::open(&self.directory.path().join("state")).unwrap();
+    }
+
+    /// Ticks like an idle leader, advancing the time, until nothing is due within two hours of the start.
+    /// Returns the number of ticks.
+    pub(crate) fn settle(&mut self) -> usize {
+        let until_ms = self.time_ms + 2 * 60 * 60 * 1000;
+        let mut ticks = 0;
+        while let Some(due_ms) = self.store.view().upkeep_due_ms().unwrap()
+            && due_ms <= until_ms
+        {
+            self.time_ms = self.time_ms.max(due_ms);
+            self.command(&tick());
+            ticks += 1;
+            assert!(ticks < 10_000, "maintenance never finishes");
+        }
+        ticks
     }
 
     /// Raises the state machine version to the newest.
@@ -130,10 +168,7 @@ impl TestStateMachine {
     fn check_active_versions(&self) {
         let view = self.store.view();
         for place in (0..10).map(name_key) {
-            let secret = view
-                .name_key_record(&place)
-                .unwrap()
-                .and_then(|place| place.secret);
+            let secret = view.secret_at(&place).unwrap();
             let active = secret.and_then(|secret| {
                 let number = view.secret(&secret).unwrap()?.active?;
                 let version = view.version(&secret, number).unwrap()?;

@@ -3,19 +3,13 @@
 
 use super::fixtures::*;
 use crate::{
-    apply::{AUDIT_LIMIT_BYTES_MIN, CHECKED_RETENTION},
+    apply::{AUDIT_LIMIT_BYTES_MIN, AUDIT_SEGMENTS, CHECKED_RETENTION},
     command::{AuditLimitAction, AuditRetention, Command, Grant, MetadataRead, Operation, Outcome},
     model::{LeaseId, NameHmac},
     state::Table,
 };
 
 const PREVIOUS_VERSION: u32 = CHECKED_RETENTION - 1;
-
-fn bench_at(rules: u32) -> TestStateMachine {
-    let mut bench = TestStateMachine::new();
-    bench.raise_version_to(rules);
-    bench
-}
 
 fn numbered(number: u32) -> [u8; 16] {
     let mut bytes = [1; 16];
@@ -24,13 +18,13 @@ fn numbered(number: u32) -> [u8; 16] {
 }
 
 /// Writes one audit entry, about a name key of its own.
-fn metadata_read(number: u32) -> Command {
+pub(super) fn metadata_read(number: u32) -> Command {
     let mut place = name_key(0);
     place.name = NameHmac(numbered(number));
     steps(vec![Operation::Look(MetadataRead::Store(place))])
 }
 
-fn apply_all(bench: &mut TestStateMachine, commands: impl Iterator<Item = Command>) {
+pub(super) fn apply_all(bench: &mut TestStateMachine, commands: impl Iterator<Item = Command>) {
     let proposals = commands.map(|command| bench.proposal(&command)).collect();
     let outcomes = bench.apply(proposals);
     assert!(outcomes.iter().all(|outcome| matches!(outcome, Outcome::Done(_))));
@@ -43,20 +37,20 @@ fn fill(bench: &mut TestStateMachine, records: u32) {
     }
 }
 
-fn limit(bench: &mut TestStateMachine, limit_bytes: u64) {
+pub(super) fn limit(bench: &mut TestStateMachine, limit_bytes: u64) {
     bench.run(Operation::SetAuditRetention(AuditRetention {
         limit_bytes,
         at_limit: AuditLimitAction::PruneOldest,
     }));
 }
 
-fn rows(bench: &TestStateMachine, table: Table) -> usize {
+pub(super) fn rows(bench: &TestStateMachine, table: Table) -> usize {
     pairs_of(&bench.store, &[table]).len()
 }
 
 #[test]
 fn an_entry_prunes_a_small_portion_and_ticks_prune_the_rest() {
-    let mut bench = bench_at(CHECKED_RETENTION);
+    let mut bench = TestStateMachine::at_version(CHECKED_RETENTION);
     fill(&mut bench, 6_000);
     limit(&mut bench, AUDIT_LIMIT_BYTES_MIN);
     let records = |bench: &TestStateMachine| bench.store.view().meta().audit.records;
@@ -78,7 +72,7 @@ fn an_entry_prunes_a_small_portion_and_ticks_prune_the_rest() {
 
 #[test]
 fn the_previous_version_still_prunes_2048_audit_entries_per_raft_entry() {
-    let mut bench = bench_at(PREVIOUS_VERSION);
+    let mut bench = TestStateMachine::at_version(PREVIOUS_VERSION);
     fill(&mut bench, 2_400);
     limit(&mut bench, AUDIT_LIMIT_BYTES_MIN);
     assert_eq!(rows(&bench, Table::Audit), 2_400 - 2_052 + 2);
@@ -87,8 +81,13 @@ fn the_previous_version_still_prunes_2048_audit_entries_per_raft_entry() {
 #[test]
 fn pruning_keeps_up_with_large_batches_and_large_audit_entries() {
     const LIMIT_BYTES: u64 = 512 * 1024;
-    for (per_entry, sealed_bytes) in [(300, 8), (1, 60 * 1024)] {
-        let mut bench = bench_at(CHECKED_RETENTION);
+    for (rules, per_entry, sealed_bytes) in [
+        (CHECKED_RETENTION, 300, 8),
+        (CHECKED_RETENTION, 1, 60 * 1024),
+        (AUDIT_SEGMENTS, 150, 8),
+        (AUDIT_SEGMENTS, 1, 30 * 1024),
+    ] {
+        let mut bench = TestStateMachine::at_version(rules);
         limit(&mut bench, LIMIT_BYTES);
         while bench.store.view().meta().audit.pruned_through.is_none() {
             fill(&mut bench, 100);
@@ -100,7 +99,7 @@ fn pruning_keeps_up_with_large_batches_and_large_audit_entries() {
             let bytes = bench.store.view().meta().audit.bytes;
             assert!(
                 bytes <= LIMIT_BYTES,
-                "{per_entry} records per entry: {bytes} bytes"
+                "version {rules}, {per_entry} records per entry: {bytes} bytes"
             );
         }
     }
@@ -112,7 +111,7 @@ fn each_step_maps_one_portion_up_to_a_limit_per_entry() {
         (PREVIOUS_VERSION, [1024, 1024, 1024]),
         (CHECKED_RETENTION, [64, 192, 1024]),
     ] {
-        let mut bench = bench_at(rules);
+        let mut bench = TestStateMachine::at_version(rules);
         apply_all(&mut bench, (0..3_200).map(metadata_read));
         let mapped = [1, 3, 100].map(|count| {
             let before = rows(&bench, Table::ChangedPlace);
@@ -126,7 +125,7 @@ fn each_step_maps_one_portion_up_to_a_limit_per_entry() {
 #[test]
 fn an_entry_ends_one_portion_of_expired_leases() {
     for (rules, expected) in [(PREVIOUS_VERSION, 1024), (CHECKED_RETENTION, 64)] {
-        let mut bench = bench_at(rules);
+        let mut bench = TestStateMachine::at_version(rules);
         let sealed_at_index = bench.index - 1;
         let granting = |number| {
             steps(vec![Operation::Grant(Grant {

@@ -16,6 +16,7 @@
 //! | `idempotency` | each proposal applies once, and retries get the same response |
 //! | `maintenance_limits` | one entry does little maintenance, and maintenance keeps up |
 //! | `audit_entries` | writing, chaining, pruning and querying audit entries |
+//! | `audit_segments` | blocks, segments and audit files, and the raise to the version that has them |
 //! | `identities` | the index of audit entries by identity |
 //! | `inline_secrets` | inline fields in name key rows |
 //! | `retention` | pruning by age, and only after archiving |
@@ -26,6 +27,7 @@
 
 mod active;
 mod audit_entries;
+mod audit_segments;
 mod bounds;
 mod determinism;
 mod earlier_rules;

@@ -1008,10 +1008,7 @@ fn to_model_result(done: StepResult) -> ModelResult {
 fn compare(bench: &TestStateMachine, model: &Model) -> Result<(), TestCaseError> {
     let view = bench.store.view();
     for byte in 1..=NAME_KEYS {
-        let there = view
-            .name_key_record(&name_key(byte))
-            .unwrap()
-            .and_then(|place| place.secret);
+        let there = view.secret_at(&name_key(byte)).unwrap();
         prop_assert_eq!(there, model.secret_at(name_key(byte)));
     }
     for byte in 1..=SECRETS {

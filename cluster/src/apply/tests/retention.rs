@@ -18,14 +18,15 @@ const HOUR_MS: u64 = 60 * 60 * 1000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 32, ..ProptestConfig::default() })]
 
     #[test]
     fn audit_entries_are_pruned_at_their_age_limit_and_not_before(
         entries in prop::collection::vec((prop_oneof![3 => 0..HOUR_MS, 1 => 0..3 * DAY_MS], 0_usize..20), 1..60),
         keep_days in 1_u64..4,
+        rules in prop::sample::select(AUDIT_STORAGE_VERSIONS.to_vec()),
     ) {
-        let mut bench = TestStateMachine::with_newest_version();
+        let mut bench = TestStateMachine::at_version(rules);
         bench.put(put(1, 1));
         let keep_ms = keep_days * DAY_MS;
         bench.run(Operation::SetAuditAge { keep_ms: Some(keep_ms) });
@@ -78,7 +79,13 @@ proptest! {
 
 #[test]
 fn an_idle_cluster_prunes_by_age() {
-    let mut bench = TestStateMachine::with_newest_version();
+    AUDIT_STORAGE_VERSIONS
+        .into_iter()
+        .for_each(prune_by_age_while_idle);
+}
+
+fn prune_by_age_while_idle(rules: u32) {
+    let mut bench = TestStateMachine::at_version(rules);
     bench.put(put(1, 1));
     let keep_ms = Some(DAY_MS);
     bench.run(Operation::SetAuditAge { keep_ms });
@@ -92,6 +99,7 @@ fn an_idle_cluster_prunes_by_age() {
         .collect();
     assert_eq!(left, [(Action::Prune, 2)]);
     // A lone gap entry never expires, so the cluster becomes idle.
+    bench.settle();
     assert_eq!(due_ms(&bench), None);
     let gap = audit_entries(&bench);
     bench.time_ms += 9 * DAY_MS;
@@ -107,12 +115,19 @@ fn an_idle_cluster_prunes_by_age() {
     bench.time_ms += 9 * DAY_MS;
     bench.command(&tick());
     assert_eq!(audit_entries(&bench).len(), 3);
+    bench.settle();
     assert_eq!(due_ms(&bench), None);
 }
 
 #[test]
 fn prune_archived_prunes_only_archived_entries() {
-    let mut bench = TestStateMachine::with_newest_version();
+    AUDIT_STORAGE_VERSIONS
+        .into_iter()
+        .for_each(prune_only_archived_entries);
+}
+
+fn prune_only_archived_entries(rules: u32) {
+    let mut bench = TestStateMachine::at_version(rules);
     bench.put(put(1, 1));
     let limit_bytes = 64 * 1024;
     bench.run(Operation::SetAuditRetention(AuditRetention {
@@ -177,7 +192,13 @@ fn prune_archived_prunes_only_archived_entries() {
 /// One entry prunes only a portion. Reads succeed while a backlog remains, and an idle cluster keeps pruning.
 #[test]
 fn a_lower_limit_rejects_nothing_while_archived_entries_are_pruned() {
-    let mut bench = TestStateMachine::with_newest_version();
+    AUDIT_STORAGE_VERSIONS
+        .into_iter()
+        .for_each(lower_the_limit_of_an_archived_log);
+}
+
+fn lower_the_limit_of_an_archived_log(rules: u32) {
+    let mut bench = TestStateMachine::at_version(rules);
     bench.put(put(1, 1));
     let keep = |limit_bytes| {
         Operation::SetAuditRetention(AuditRetention {
