@@ -29,6 +29,9 @@ pub const AUDIT_CHECKPOINT_SECONDS: &str = "conclave_audit_checkpoint_timestamp_
 pub const AUDIT_RECORDS: &str = "conclave_audit_records";
 pub const AUDIT_BYTES: &str = "conclave_audit_bytes";
 pub const AUDIT_LIMIT_BYTES: &str = "conclave_audit_limit_bytes";
+pub const AUDIT_FILES: &str = "conclave_audit_files";
+pub const AUDIT_FILE_BYTES: &str = "conclave_audit_file_bytes";
+pub const AUDIT_FILE_WAITS: &str = "conclave_audit_file_waits_total";
 pub const MEMBERS_JOINED: &str = "conclave_members_joined_total";
 
 /// Cached handles of the metrics on the hot path, because a registry lookup costs more than an update. They
@@ -133,6 +136,17 @@ pub fn describe() {
     describe_gauge!(AUDIT_RECORDS, Unit::Count, "Audit entries currently stored");
     describe_gauge!(AUDIT_BYTES, Unit::Bytes, "Size of the stored audit entries");
     describe_gauge!(AUDIT_LIMIT_BYTES, Unit::Bytes, "Size limit of the audit log");
+    describe_gauge!(AUDIT_FILES, Unit::Count, "Files that hold the audit log");
+    describe_gauge!(
+        AUDIT_FILE_BYTES,
+        Unit::Bytes,
+        "Size of the audit log's files, by kind. The next snapshot frees those of kind retired"
+    );
+    describe_counter!(
+        AUDIT_FILE_WAITS,
+        Unit::Count,
+        "Times that apply had to wait for an audit file to be written"
+    );
     describe_counter!(
         MEMBERS_JOINED,
         Unit::Count,
@@ -148,6 +162,7 @@ pub fn describe() {
         DIGESTS_COMPARED,
         DIGESTS_DIFFERING,
         SCRUBS,
+        AUDIT_FILE_WAITS,
         MEMBERS_JOINED,
     ] {
         counter!(name).increment(0);

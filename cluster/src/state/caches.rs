@@ -5,6 +5,7 @@ use super::{
     database::Database, deferred_delete_index::DeferredDeleteIndex, row_cache::RowCache,
     window_index::WindowIndex,
 };
+use crate::audit::segments::{ChainHeads, SegmentSet};
 use std::{io, sync::Arc};
 
 /// The caches. They match the database, plus the writes of the run in progress.
@@ -12,15 +13,17 @@ pub struct ApplyCaches {
     pub rows: Arc<RowCache>,
     pub window: WindowIndex,
     pub lingering: DeferredDeleteIndex,
+    pub chain_heads: ChainHeads,
 }
 
 impl ApplyCaches {
-    /// Loads the caches from the database. `rows` is shared with readers.
-    pub fn load(database: &Database, rows: Arc<RowCache>) -> io::Result<Self> {
+    /// Loads the caches from the database and its audit segments. `rows` is shared with readers.
+    pub fn load(database: &Database, segments: &SegmentSet, rows: Arc<RowCache>) -> io::Result<Self> {
         Ok(Self {
             rows,
             window: WindowIndex::load(database)?,
             lingering: DeferredDeleteIndex::load(database)?,
+            chain_heads: ChainHeads::load(segments)?,
         })
     }
 }

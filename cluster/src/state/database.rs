@@ -52,9 +52,9 @@ const WRITE_BUFFERS_BYTES: usize = 48 * 1024 * 1024;
 /// Size of one column family's memtable: half of the total, so that a busy one gets large files.
 const WRITE_BUFFER_BYTES: usize = 24 * 1024 * 1024;
 /// Maximum number of memtables per column family before writes stall. Each flush starts a new one in every
-/// column family, and a snapshot flushes twice; with only two, apply would stall for a second each time.
+/// column family; with only two, apply would stall for a second whenever two flushes overlap.
 const WRITE_BUFFERS: i32 = 5;
-/// Number of level 0 files that triggers a compaction. All column families flush together, and twice more per
+/// Number of level 0 files that triggers a compaction. All column families flush together, and once more per
 /// snapshot, so a low number would rewrite every table several times a minute, on all nodes at once. Each six
 /// files add about 2 µs to a row's read.
 const LEVEL_0_FILES: i32 = 12;
@@ -75,6 +75,10 @@ const FILTERED_TABLES: [Table; 7] = [
 ];
 /// Size of such a filter: ten bits for each of 100,000 rows.
 const MEMTABLE_FILTER_BYTES: u32 = 125_000;
+/// Block size of [`Table::AuditBlock`], whose rows are large and are only scanned.
+const AUDIT_BLOCK_TABLE_BLOCK_BYTES: usize = 64 * 1024;
+/// Size at which RocksDB starts a new manifest. Every snapshot copies and reads the manifest.
+const MANIFEST_BYTES: usize = 1024 * 1024;
 /// File descriptors for table files.
 const OPEN_FILES: i32 = 512;
 /// Size limit of RocksDB's info log, which names files and timings but never keys.
@@ -107,7 +111,18 @@ impl Database {
     /// Opens an existing database without changing its files. One that an older version wrote may lack tables
     /// ([`Self::has`]).
     pub fn open_read_only(directory: &Path) -> io::Result<Self> {
-        let families = descriptors(stored_families(directory));
+        Self::open_families_read_only(directory, stored_families(directory))
+    }
+
+    /// Like [`Self::open_read_only`], but cheaper, because it opens only these tables. They must exist.
+    pub fn open_tables_read_only(directory: &Path, tables: &[Table]) -> io::Result<Self> {
+        let names = tables.iter().map(|table| table.name());
+        let names = names.chain([rocksdb::DEFAULT_COLUMN_FAMILY_NAME]);
+        Self::open_families_read_only(directory, names.map(str::to_owned).collect())
+    }
+
+    fn open_families_read_only(directory: &Path, families: BTreeSet<String>) -> io::Result<Self> {
+        let families = descriptors(families);
         let mut options = database_options();
         options.create_if_missing(false);
         options.create_missing_column_families(false);
@@ -161,6 +176,15 @@ impl Database {
         }
     }
 
+    /// Visits the latest keys of a table in order, without filling the block cache or counting the rows.
+    pub fn scan_uncached(&self, table: Table, range: &KeyRange) -> Cursor<'_> {
+        let mut options = ReadOptions::default();
+        options.fill_cache(false);
+        let mut cursor = self.cursor(table, range, Direction::Ascending, options);
+        cursor.is_counted = false;
+        cursor
+    }
+
     /// Writes a batch atomically, to memory only: the Raft log is the durable copy.
     pub fn write(&self, batch: WriteBatch) -> io::Result<()> {
         let mut options = WriteOptions::default();
@@ -178,10 +202,13 @@ impl Database {
             .map_err(|error| rocks_error(self.directory(), None, &error))
     }
 
-    /// Creates a RocksDB checkpoint (hard links) in `directory`, which must not exist.
-    pub fn checkpoint(&self, directory: &Path) -> io::Result<()> {
+    /// Creates a RocksDB checkpoint (hard links) in `directory`, which must not exist, while other writes
+    /// continue. It holds the state as of the last flush, like the directory after a crash.
+    pub fn checkpoint_flushed(&self, directory: &Path) -> io::Result<()> {
+        /// RocksDB flushes first if its write-ahead log has this size.
+        const NEVER_FLUSH: u64 = u64::MAX;
         Checkpoint::new(&self.rocks)
-            .and_then(|checkpoint| checkpoint.create_checkpoint(directory))
+            .and_then(|checkpoint| checkpoint.create_checkpoint_with_log_size(directory, NEVER_FLUSH))
             .map_err(|error| rocks_error(self.directory(), None, &error))
     }
 
@@ -344,6 +371,7 @@ fn database_options() -> Options {
     options.set_db_write_buffer_size(WRITE_BUFFERS_BYTES);
     configure_background_writes(&mut options);
     options.set_max_open_files(OPEN_FILES);
+    options.set_max_manifest_file_size(MANIFEST_BYTES);
     options.set_keep_log_file_num(2);
     options.set_max_log_file_size(MESSAGE_LOG_BYTES);
     options
@@ -391,8 +419,12 @@ fn descriptors(families: BTreeSet<String>) -> Vec<ColumnFamilyDescriptor> {
 fn table_options(table: Option<Table>, cache: &Cache) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
-    // Each write reads the row that it replaces, for the digest. The filter makes that cheap for new keys.
-    blocks.set_bloom_filter(10.0, false);
+    if table == Some(Table::AuditBlock) {
+        blocks.set_block_size(AUDIT_BLOCK_TABLE_BLOCK_BYTES);
+    } else {
+        // Each write reads the row that it replaces, for the digest. The filter makes that cheap for new keys.
+        blocks.set_bloom_filter(10.0, false);
+    }
     // Readers' snapshots are short-lived. Without the delay, RocksDB would rewrite every new file, on all
     // nodes at once, as soon as the snapshots older than it were released.
     let mut options = Options::default()

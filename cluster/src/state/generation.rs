@@ -5,6 +5,7 @@
 //! by a rename. A crash leaves the old state or the new one, and the next start removes the other. The
 //! checkpoint stays intact, because other nodes may need it as a snapshot.
 
+use conclave_audit_files::is_audit_file_name;
 use conclave_raft::storage::durable_directory::{create_directory_durably, replace_file, sync_directory};
 use std::{
     fs::{self, File},
@@ -69,13 +70,14 @@ pub fn copy(root: &Path, to: &Path) -> io::Result<()> {
     write_pointer(to, &name)
 }
 
-/// Hard-links the immutable table files and copies the few others.
+/// Hard-links the immutable table files and audit files, and copies the few others.
 fn link_or_copy_files(directory: &Path, next: &Path) -> io::Result<()> {
     fs::create_dir(next)?;
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let (from, to) = (entry.path(), next.join(entry.file_name()));
-        if from.extension().is_some_and(|ending| ending == "sst") {
+        let is_audit_file = entry.file_name().to_str().is_some_and(is_audit_file_name);
+        if is_audit_file || from.extension().is_some_and(|ending| ending == "sst") {
             fs::hard_link(from, to)?;
         } else {
             fs::copy(from, to)?;

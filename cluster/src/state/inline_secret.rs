@@ -195,13 +195,6 @@ impl NameKeyRow {
     }
 }
 
-/// Decodes only the [`NameKeyRecord`] of a name key's row.
-pub fn decode_name_key_record<R: Rows>(rows: &R, row: &[u8]) -> io::Result<NameKeyRecord> {
-    let beginning = codec::decode_prefix(row);
-    let (record, _) = beginning.map_err(|error| rows.corruption_error(Table::Place, &error.to_string()))?;
-    Ok(record)
-}
-
 /// The name key whose row may hold a secret's inline fields. `None` in the system namespace, where every put
 /// must write the secret's own row to trigger a change notification.
 pub fn inline_location(secret: &SecretRecord) -> Option<NameKey> {

@@ -1,4 +1,5 @@
-//! Storage of the state: one RocksDB database, whose key-value pairs are covered by the state digest.
+//! Storage of the state: one RocksDB database, whose key-value pairs are covered by the state digest, and
+//! the audit files that it names.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -11,17 +12,20 @@
 //! | `meta` | the applied position, counters and settings |
 //! | `digest` | the multiset hash by which replicas are compared |
 //! | `inline_secret` | the fields of a secret that are stored inline in its name key's row |
-//! | `caches` | the caches of apply: rows, the retry window and deferred deletions |
+//! | `caches` | the caches of apply: rows, the retry window, deferred deletions and chain heads |
 //! | `active_versions` | the cache for polls |
 //! | `moment` | the version of the state that a cached row is valid from |
 //! | `version_summaries` | bulk reads of version summaries, for listings |
 //! | `leases` | lease lookups and validity |
 //! | `next_expiry` | when the next time-driven maintenance is due |
+//! | `name_keys` | reads of name keys: their secrets, audit chains and proofs |
+//! | `audit_files` | loads the audit log's files, and links them into snapshots |
 //! | `generation` | switches the database directory atomically |
 //! | `builder` | builds a database from a backup |
 //! | `database` | RocksDB, its options and errors |
 
 mod active_versions;
+mod audit_files;
 mod builder;
 mod caches;
 mod database;
@@ -33,6 +37,7 @@ mod key_range;
 mod leases;
 mod meta;
 mod moment;
+mod name_keys;
 mod next_expiry;
 mod row_cache;
 mod rows;
@@ -48,6 +53,7 @@ pub use digest::{DIGEST_INTERVAL, SAVED_DIGESTS_MAX};
 pub use meta::{
     AuditMeta, AuditRetentionState, DEFAULT_AUDIT_LIMIT_BYTES, LogRename, Meta, RestorePoint, WindowMeta,
 };
+pub use name_keys::NameKeySecrets;
 pub use store::Store;
 pub use version_summaries::VersionSummary;
 pub use view::StateView;
@@ -56,9 +62,7 @@ pub(crate) use builder::StateBuilder;
 pub(crate) use database::Cursor;
 #[cfg(test)]
 pub(crate) use database::ROWS_READ_BY_THREAD;
-pub(crate) use digest::Digest;
-#[cfg(test)]
-pub(crate) use digest::DigestTerm;
+pub(crate) use digest::{Digest, DigestTerm};
 pub(crate) use generation::copy;
 #[cfg(test)]
 pub(crate) use inline_secret::{AUDIT_KEYS_PER_ROW, INLINE_SECRET_BYTES_MAX};
@@ -69,7 +73,7 @@ pub(crate) use meta::{
     AUDIT_RETENTION_STATE_KEY, AUDIT_TREE_KEY, AuditTreeMeta, IDENTITIES_SINCE_KEY, JOIN_TIMES_KEY,
     JoinTimes, LEASES_KEY, LeaseMeta, MEMBERSHIP_KEY, META_KEY, RESTORE_POINTS_KEY,
 };
-pub(crate) use rows::{DeferredDelete, Rows, StoredValue, VersionCount, WindowOutcome, WindowRow};
+pub(crate) use rows::{DeferredDelete, Row, Rows, StoredValue, VersionCount, WindowOutcome, WindowRow};
 pub(crate) use table::Table;
 pub(crate) use transaction::Transaction;
 pub(crate) use view::applied;

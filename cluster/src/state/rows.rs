@@ -7,7 +7,10 @@ use super::{
     key_range::{Direction, KeyRange},
     table::Table,
 };
-use crate::model::{Ciphertext, LeaseId, NameHmac, NameKey, ProposalId, SecretId, Version};
+use crate::{
+    audit::segments::SegmentSet,
+    model::{Ciphertext, LeaseId, NameHmac, NameKey, ProposalId, SecretId, Version},
+};
 use bytes::Bytes;
 use conclave_raft::codec;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -40,6 +43,9 @@ pub trait Rows {
         direction: Direction,
         visit: impl FnMut(&[u8], &[u8]) -> io::Result<ControlFlow<()>>,
     ) -> io::Result<()>;
+
+    /// The audit segments. A transaction's include its own changes.
+    fn audit_segments(&self) -> &SegmentSet;
 
     /// Builds the error for corruption in a table.
     fn corruption_error(&self, table: Table, what: &str) -> io::Error;

@@ -3,15 +3,17 @@
 //! A run of consecutive entries is one write, atomic with the applied position and the digest. It stays in
 //! memory until the next flush; after a crash, the Raft log replays it. A write may stall on the disk, but
 //! readers never wait for it. Otherwise the whole node would stall, and a leader would lose its leadership.
+//! Flushes and snapshots do not take the writer's lock, so apply does not wait for them either.
 
 use super::{
+    audit_files::{AuditFiles, link_named_files},
     caches::ApplyCaches,
     database::Database,
     digest::Digest,
     generation,
     meta::{
-        AUDIT_TREE_KEY, AuditTreeMeta, LEASES_KEY, LeaseMeta, LogRename, Meta, RENAMED_LOGS_KEY,
-        RESTORE_POINTS_KEY, RestorePoint,
+        AUDIT_TREE_KEY, AuditTreeMeta, LEASES_KEY, LeaseMeta, LogRename, MEMBERSHIP_KEY, Meta,
+        RENAMED_LOGS_KEY, RESTORE_POINTS_KEY, RestorePoint,
     },
     moment::Moment,
     row_cache::RowCache,
@@ -20,7 +22,13 @@ use super::{
     transaction::{RUNNING_DIGEST_KEY, Transaction},
     view::{StateView, stored_meta},
 };
-use crate::{agreement::retry_on_corruption, apply, model::LeaseRecord, node::Change};
+use crate::{
+    agreement::retry_on_corruption,
+    apply,
+    audit::segments::{MapHashes, Scheduling, SegmentSet},
+    model::LeaseRecord,
+    node::Change,
+};
 use bytes::Bytes;
 use conclave_raft::{
     identity::ClusterId,
@@ -30,7 +38,10 @@ use std::{
     collections::VecDeque,
     fs, io, mem,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
+        atomic::{AtomicU64, Ordering},
+    },
     thread,
     time::Duration,
 };
@@ -48,9 +59,12 @@ const READERS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The stored state of one node.
 pub struct Store {
     root: PathBuf,
+    scheduling: Scheduling,
     current: RwLock<CurrentState>,
     /// The writer's lock, which guards the caches of apply; `None` if they must be reloaded.
     writing: Mutex<Option<ApplyCaches>>,
+    /// See [`Self::outdated_map_buckets`].
+    outdated_map_buckets: AtomicU64,
     changes: broadcast::Sender<Change>,
     /// Snapshots taken after the last entries that saved the audit log's roots.
     views_of_roots: Mutex<VecDeque<Arc<StateView>>>,
@@ -59,7 +73,9 @@ pub struct Store {
 }
 
 /// The database in use, and the view that readers get.
+#[derive(Clone)]
 struct CurrentState {
+    files: Arc<AuditFiles>,
     database: Arc<Database>,
     digest: Digest,
     /// The row cache, shared by apply and views.
@@ -74,11 +90,26 @@ impl Store {
     /// # Errors
     /// The state is corrupt. The error names the directory, column family or file.
     pub fn open(root: &Path) -> io::Result<Self> {
-        let current = CurrentState::of(Database::open(&generation::current(root)?)?)?;
-        let recent = ApplyCaches::load(&current.database, current.recent_rows.clone())?;
+        Self::open_with(root, Scheduling::Threads)
+    }
+
+    /// Like [`Self::open`], but apply writes each audit file itself when it needs it, instead of a thread. For
+    /// the simulation.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn open_with_inline_jobs(root: &Path) -> io::Result<Self> {
+        Self::open_with(root, Scheduling::Inline)
+    }
+
+    fn open_with(root: &Path, scheduling: Scheduling) -> io::Result<Self> {
+        let current = CurrentState::open(&generation::current(root)?, scheduling)?;
+        let recent = current.load_caches()?;
         Ok(Self {
             root: root.to_owned(),
+            scheduling,
             current: RwLock::new(current),
+            outdated_map_buckets: AtomicU64::new(recent.chain_heads.outdated_buckets()),
             writing: Mutex::new(Some(recent)),
             changes: broadcast::Sender::new(CHANGE_CHANNEL_CAPACITY),
             views_of_roots: Mutex::default(),
@@ -96,14 +127,26 @@ impl Store {
         self.changes.subscribe()
     }
 
-    /// Exports the metrics of the database in use.
+    /// Exports the metrics of the database and the audit files in use.
     pub fn show_metrics(&self) {
-        self.database().show_metrics();
+        let current = self.current();
+        current.database.show_metrics();
+        current.files.show_metrics(current.view.audit_segments());
+    }
+
+    /// Number of buckets of the Merkle map that this node must rehash before it can save the roots. It is
+    /// updated before each view is published.
+    pub(crate) fn outdated_map_buckets(&self) -> u64 {
+        self.outdated_map_buckets.load(Ordering::Acquire)
     }
 
     /// Notifies whenever the audit log's roots are saved, once they are visible in a [`Self::view`].
     pub fn roots_kept(&self) -> watch::Receiver<()> {
         self.roots_kept.subscribe()
+    }
+
+    fn current(&self) -> CurrentState {
+        self.read().clone()
     }
 
     fn read(&self) -> RwLockReadGuard<'_, CurrentState> {
@@ -129,38 +172,45 @@ impl Store {
     }
 
     /// Applies entries in one write. Stops after an entry that saves the audit log's roots, so that a view of
-    /// that state can be taken.
+    /// that state can be taken, and after one that affects the audit files.
     fn apply_run(&self, entries: &[CommittedEntry], order: apply::Order) -> io::Result<Vec<Bytes>> {
         let mut writing = self.begin_writing();
-        let (database, rows, mut meta, digest) = {
-            let current = self.read();
-            let (database, rows) = (current.database.clone(), current.recent_rows.clone());
-            (database, rows, *current.view.meta(), current.digest)
-        };
+        let current = self.current();
+        let mut meta = *current.view.meta();
         let mut recent = match writing.take() {
             Some(recent) => recent,
             None => {
                 // A failed run may have cached rows that it did not write.
-                rows.clear();
-                ApplyCaches::load(&database, rows)?
+                current.recent_rows.clear();
+                current.load_caches()?
             }
         };
-        let before = Moment::after(meta.applied);
-        let mut transaction = Transaction::new(&database, before, digest, &mut recent);
+        let mut transaction = current.begin(&mut recent);
         let mut answers = apply::RunBudget::new();
         let mut responses = Vec::with_capacity(entries.len());
         for entry in entries {
             let response = apply::apply_entry(&mut transaction, &mut meta, &mut answers, entry, order)?;
             responses.push(response);
-            if transaction.has_saved_roots() {
+            if transaction.has_saved_roots() || transaction.affects_files() {
                 break;
             }
         }
         let (has_kept_roots, is_view_wanted) =
             (transaction.has_saved_roots(), transaction.is_view_requested());
         let finished = transaction.finish(Moment::after(meta.applied));
-        database.write(finished.batch)?;
-        self.publish_view(meta, finished.digest);
+        current.database.write(finished.batch)?;
+        let segments = finished.segments;
+        if segments.affects_files {
+            let index = meta.applied.map_or(0, |applied| applied.index);
+            current.files.retired.add(index, segments.retired);
+            current.files.jobs.update(&segments.set);
+        }
+        let outdated_buckets = recent.chain_heads.outdated_buckets();
+        self.outdated_map_buckets
+            .store(outdated_buckets, Ordering::Release);
+        let has_current_map = has_kept_roots && outdated_buckets == 0 && segments.set.heads_file().is_some();
+        let map_hashes = has_current_map.then(|| recent.chain_heads.hashes());
+        self.publish_view(meta, finished.digest, segments.set, map_hashes);
         self.retain_view(has_kept_roots && is_view_wanted);
         if has_kept_roots {
             self.roots_kept.send_replace(());
@@ -238,24 +288,22 @@ impl Store {
         change: impl FnOnce(&mut Transaction<'_>) -> io::Result<T>,
     ) -> io::Result<T> {
         let mut writing = self.begin_writing();
-        let (database, meta, digest) = {
-            let current = self.read();
-            (current.database.clone(), *current.view.meta(), current.digest)
-        };
+        let current = self.current();
+        let meta = *current.view.meta();
         let (now, index) = (
             Moment::after(meta.applied),
             meta.applied.map_or(0, |applied| applied.index),
         );
         let mut recent = match writing.take() {
             Some(recent) => recent,
-            None => ApplyCaches::load(&database, self.read().recent_rows.clone())?,
+            None => current.load_caches()?,
         };
-        let mut transaction = Transaction::new(&database, now, digest, &mut recent);
+        let mut transaction = current.begin(&mut recent);
         let result = change(&mut transaction)?;
         transaction.end_entry(index)?;
         let finished = transaction.finish(now);
-        database.write(finished.batch)?;
-        self.publish_view(meta, finished.digest);
+        current.database.write(finished.batch)?;
+        self.publish_view(meta, finished.digest, finished.segments.set, None);
         *writing = Some(recent);
         Ok(result)
     }
@@ -291,11 +339,17 @@ impl Store {
     }
 
     /// Publishes a view of the database at `meta`. The caller must hold the writer's lock.
-    fn publish_view(&self, meta: Meta, digest: Digest) {
+    fn publish_view(
+        &self,
+        meta: Meta,
+        digest: Digest,
+        segments: SegmentSet,
+        map_hashes: Option<Arc<MapHashes>>,
+    ) {
         let view = {
             let current = self.read();
             let (database, recent_rows) = (current.database.clone(), current.recent_rows.clone());
-            Arc::new(StateView::new(database, meta, recent_rows))
+            Arc::new(StateView::new(database, meta, segments, map_hashes, recent_rows))
         };
         let mut current = self.write();
         let before = mem::replace(&mut current.view, view);
@@ -311,14 +365,20 @@ impl Store {
     pub(crate) fn apply_without_writing(
         &self,
     ) -> io::Result<impl FnOnce(&CommittedEntry) -> io::Result<(Bytes, [u8; 32])> + use<>> {
-        let (database, mut meta, digest) = {
-            let current = self.read();
-            (current.database.clone(), *current.view.meta(), current.digest)
-        };
+        let CurrentState {
+            files,
+            database,
+            digest,
+            view,
+            ..
+        } = self.current();
+        let mut meta = *view.meta();
         let before = Moment::after(meta.applied);
-        let mut recent = ApplyCaches::load(&database, Arc::new(RowCache::new(before)))?;
+        // The run gets its own list of open blocks, because it appends to it.
+        let segments = super::audit_files::load_segments(&database, &files.directory)?;
+        let mut recent = ApplyCaches::load(&database, &segments, Arc::new(RowCache::new(before)))?;
         Ok(move |entry: &CommittedEntry| {
-            let mut transaction = Transaction::new(&database, before, digest, &mut recent);
+            let mut transaction = Transaction::new(&database, &files, segments, before, digest, &mut recent);
             let mut answers = apply::RunBudget::new();
             let order = apply::Order::AsProposed;
             let response = apply::apply_entry(&mut transaction, &mut meta, &mut answers, entry, order)?;
@@ -336,12 +396,10 @@ impl Store {
         let mut batch = rocksdb::WriteBatch::default();
         batch.put_cf(database.family(table), key, value);
         database.write(batch).expect("a test's database can be written");
-        let (meta, digest) = {
-            let current = self.read();
-            current.recent_rows.clear();
-            (*current.view.meta(), current.digest)
-        };
-        self.publish_view(meta, digest);
+        let current = self.current();
+        current.recent_rows.clear();
+        let segments = current.view.audit_segments().clone();
+        self.publish_view(*current.view.meta(), current.digest, segments, None);
     }
 
     /// Stalls writes, as RocksDB does when the disk is too slow.
@@ -383,8 +441,15 @@ impl Store {
         Table::ALL.into_iter().map(in_memory).sum()
     }
 
+    #[cfg(test)]
     fn database(&self) -> Arc<Database> {
         self.read().database.clone()
+    }
+
+    /// The database and its audit files, without a view, which would keep retired files on disk.
+    fn database_and_files(&self) -> (Arc<Database>, Arc<AuditFiles>) {
+        let current = self.read();
+        (current.database.clone(), current.files.clone())
     }
 }
 
@@ -402,10 +467,15 @@ impl StateMachine for Store {
     }
 
     fn flush(&self) -> io::Result<Option<LogPosition>> {
-        let (database, applied) = {
-            let current = self.read();
-            (current.database.clone(), current.view.meta().applied)
-        };
+        let CurrentState {
+            files,
+            database,
+            view,
+            ..
+        } = self.current();
+        let applied = view.meta().applied;
+        // The view would keep retired files on disk.
+        drop(view);
         database.flush().map_err(|error| {
             if !matches!(database.directory().try_exists(), Ok(false)) {
                 return error;
@@ -415,27 +485,16 @@ impl StateMachine for Store {
                 format!("the state directory no longer exists: {error}"),
             )
         })?;
+        if let Some(applied) = applied {
+            files.retired.release_flushed(applied.index);
+        }
         Ok(applied)
     }
 
     fn checkpoint(&self, directory: PathBuf) -> io::Result<Checkpoint> {
-        let _writing = self.begin_writing();
-        let view = self.view();
-        let position = view.meta().applied.ok_or_else(|| {
-            io::Error::new(
-                io::ErrorKind::InvalidInput,
-                "cannot take a snapshot of an empty state",
-            )
-        })?;
-        let membership = view.membership()?;
-        self.database().checkpoint(&directory)?;
-        let size_bytes = size_of_files(&directory)?;
-        Ok(Checkpoint {
-            directory,
-            position,
-            membership,
-            size_bytes,
-        })
+        self.flush()?;
+        let (database, files) = self.database_and_files();
+        checkpoint_flushed(&database, &files, directory)
     }
 
     fn verify(&self, checkpoint: &Checkpoint, go_on: &dyn Fn() -> bool) -> io::Result<()> {
@@ -445,9 +504,15 @@ impl StateMachine for Store {
     fn install(&self, checkpoint: Checkpoint) -> io::Result<()> {
         let mut writing = self.begin_writing();
         *writing = None;
-        let old = self.database();
+        let (old, old_files) = self.database_and_files();
+        old_files.jobs.stop();
+        drop(old_files);
         let directory = generation::replace(&self.root, old.directory(), &checkpoint.directory)?;
-        let next = CurrentState::of(Database::open(&directory)?)?;
+        let next = CurrentState::open(&directory, self.scheduling)?;
+        let recent = next.load_caches()?;
+        self.outdated_map_buckets
+            .store(recent.chain_heads.outdated_buckets(), Ordering::Release);
+        *writing = Some(recent);
         let before = mem::replace(&mut *self.write(), next);
         // Freeing the row cache takes time, so do it outside the lock.
         drop(before);
@@ -465,7 +530,8 @@ impl StateMachine for Store {
 }
 
 impl CurrentState {
-    fn of(database: Database) -> io::Result<Self> {
+    fn open(directory: &Path, scheduling: Scheduling) -> io::Result<Self> {
+        let database = Database::open(directory)?;
         let meta = stored_meta(&database)?;
         let digest = match database.get(Table::Digest, RUNNING_DIGEST_KEY)? {
             Some(row) => database.decode(Table::Digest, &row)?,
@@ -475,12 +541,37 @@ impl CurrentState {
         apply::check_version_supported(&meta)?;
         let database = Arc::new(database);
         let recent_rows = Arc::new(RowCache::new(Moment::after(meta.applied)));
+        let (files, segments) = AuditFiles::open(&database, scheduling)?;
         Ok(Self {
-            view: Arc::new(StateView::new(database.clone(), meta, recent_rows.clone())),
+            view: Arc::new(StateView::new(
+                database.clone(),
+                meta,
+                segments,
+                None,
+                recent_rows.clone(),
+            )),
+            files: Arc::new(files),
             database,
             digest,
             recent_rows,
         })
+    }
+
+    fn load_caches(&self) -> io::Result<ApplyCaches> {
+        ApplyCaches::load(
+            &self.database,
+            self.view.audit_segments(),
+            self.recent_rows.clone(),
+        )
+    }
+
+    /// Begins a run on this state.
+    fn begin<'t>(&'t self, recent: &'t mut ApplyCaches) -> Transaction<'t> {
+        let (segments, before) = (
+            self.view.audit_segments().clone(),
+            Moment::after(self.view.meta().applied),
+        );
+        Transaction::new(&self.database, &self.files, segments, before, self.digest, recent)
     }
 }
 
@@ -501,7 +592,8 @@ fn close_when_unused(database: Arc<Database>) {
     }
 }
 
-/// Checks that a received snapshot is intact: its pairs must match the digest that it carries.
+/// Checks that a received snapshot is intact: its pairs must match the digest that it carries, and its audit
+/// files the hashes in those pairs.
 fn verify(checkpoint: &Checkpoint, go_on: &dyn Fn() -> bool) -> io::Result<()> {
     let refuse = |what: &str| {
         let what = format!("checkpoint {}: {what}", checkpoint.directory.display());
@@ -519,6 +611,32 @@ fn verify(checkpoint: &Checkpoint, go_on: &dyn Fn() -> bool) -> io::Result<()> {
         Some(_) => refuse("its data does not match its digest"),
         None => Err(io::Error::other("the scan of the snapshot was cancelled")),
     }
+}
+
+/// Writes a checkpoint of the last flushed state. Apply continues, and RocksDB may flush again at any time, so
+/// only the checkpoint itself says which position it has and which audit files it needs.
+fn checkpoint_flushed(database: &Database, files: &AuditFiles, directory: PathBuf) -> io::Result<Checkpoint> {
+    let pause = files.retired.pause_deletion();
+    database.checkpoint_flushed(&directory)?;
+    let copy = Database::open_tables_read_only(&directory, &[Table::Meta, Table::AuditSegment])?;
+    let position = stored_meta(&copy)?.applied.ok_or_else(|| {
+        io::Error::new(
+            io::ErrorKind::InvalidInput,
+            "cannot take a snapshot of an empty state",
+        )
+    })?;
+    let membership = copy.get(Table::Meta, MEMBERSHIP_KEY)?;
+    let membership = membership.map(|row| copy.decode(Table::Meta, &row)).transpose()?;
+    link_named_files(database.directory(), &copy)?;
+    drop((copy, pause));
+    files.retired.release_flushed(position.index);
+    files.retired.record_snapshot(position.index);
+    Ok(Checkpoint {
+        size_bytes: size_of_files(&directory)?,
+        directory,
+        position,
+        membership,
+    })
 }
 
 fn size_of_files(directory: &Path) -> io::Result<u64> {

@@ -72,11 +72,15 @@ pub enum Table {
     /// 0 (1), identity's HMAC (16), index (8) → the positions of its audit entries in that Raft entry;
     /// 1 (1), index (8) → the identities that have such a row. From state machine version 10.
     AuditByIdentity = 28,
+    /// Index (8) → that entry's audit block, until its segment is adopted. From state machine version 12.
+    AuditBlock = 29,
+    /// End leaf (8) → `SegmentRecord` of an adopted audit segment. From state machine version 12.
+    AuditSegment = 30,
 }
 
 impl Table {
     /// Every table.
-    pub const ALL: [Self; 29] = [
+    pub const ALL: [Self; 31] = [
         Self::Meta,
         Self::Place,
         Self::Secret,
@@ -106,6 +110,8 @@ impl Table {
         Self::Trimmed,
         Self::LingeringValues,
         Self::AuditByIdentity,
+        Self::AuditBlock,
+        Self::AuditSegment,
     ];
 
     /// The column family's name.
@@ -140,6 +146,8 @@ impl Table {
             Self::Trimmed => "trimmed",
             Self::LingeringValues => "lingering_values",
             Self::AuditByIdentity => "audit_by_identity",
+            Self::AuditBlock => "audit_block",
+            Self::AuditSegment => "audit_segment",
         }
     }
 

@@ -5,7 +5,10 @@
 //! is updated at the end of each entry, so its value at an index does not depend on how entries were grouped
 //! into runs.
 
+mod segments;
+
 use super::{
+    audit_files::AuditFiles,
     caches::ApplyCaches,
     database::Database,
     deferred_delete_index::DeferredDeleteIndex,
@@ -16,9 +19,13 @@ use super::{
     table::Table,
     window_index::WindowRowSummary,
 };
-use crate::model::{Ciphertext, NameHmac, NameKey, ProposalId, SecretId, SecretSettings};
+use crate::{
+    audit::segments::SegmentSet,
+    model::{Ciphertext, NameHmac, NameKey, ProposalId, SecretId, SecretSettings},
+};
 use conclave_raft::codec;
 use rocksdb::{ReadOptions, WriteBatch};
+use segments::SegmentChanges;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
     cmp::Ordering,
@@ -36,6 +43,8 @@ const WRITE_OVERHEAD_BYTES: usize = 16;
 /// A run of entries that is being applied.
 pub struct Transaction<'d> {
     database: &'d Database,
+    files: &'d AuditFiles,
+    segments: SegmentChanges,
     recent: &'d mut ApplyCaches,
     /// The state's moment before the run.
     before: Moment,
@@ -80,14 +89,25 @@ pub struct FinishedRun {
     pub digest: Digest,
     /// The secrets to send a [`crate::node::Change::Secret`] for, with the entry's index.
     pub changed: BTreeSet<(u64, SecretId)>,
+    /// The audit segments after the run.
+    pub segments: SegmentChanges,
 }
 
 impl<'d> Transaction<'d> {
-    /// Begins a run on a state with this moment and digest. `recent` must match that state, and runs ahead of
-    /// it from here on: if the batch is not written, the caller must discard `recent`.
-    pub fn new(database: &'d Database, before: Moment, digest: Digest, recent: &'d mut ApplyCaches) -> Self {
+    /// Begins a run on a state with these segments, moment and digest. `recent` must match that state, and runs
+    /// ahead of it from here on: if the batch is not written, the caller must discard `recent`.
+    pub fn new(
+        database: &'d Database,
+        files: &'d AuditFiles,
+        segments: SegmentSet,
+        before: Moment,
+        digest: Digest,
+        recent: &'d mut ApplyCaches,
+    ) -> Self {
         Self {
             database,
+            files,
+            segments: SegmentChanges::starting_from(segments),
             recent,
             before,
             run: Writes::default(),
@@ -322,6 +342,7 @@ impl<'d> Transaction<'d> {
             batch,
             digest: self.digest,
             changed: self.changed,
+            segments: self.segments,
         }
     }
 
@@ -478,6 +499,10 @@ impl Rows for Transaction<'_> {
         }
     }
 
+    fn audit_segments(&self) -> &SegmentSet {
+        &self.segments.set
+    }
+
     fn corruption_error(&self, table: Table, what: &str) -> io::Error {
         self.database.corruption_error(table, what)
     }
@@ -530,17 +555,18 @@ impl Write {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::row_cache::RowCache;
+    use crate::{audit::segments::Scheduling, state::row_cache::RowCache};
     use std::sync::Arc;
 
     /// A command may write the same large row thousands of times.
     #[test]
     fn an_attempt_logs_each_old_value_once() {
         let folder = tempfile::tempdir().unwrap();
-        let database = Database::open(folder.path()).unwrap();
+        let database = Arc::new(Database::open(folder.path()).unwrap());
+        let (files, segments) = AuditFiles::open(&database, Scheduling::Inline).unwrap();
         let now = Moment::after(None);
-        let mut recent = ApplyCaches::load(&database, Arc::new(RowCache::new(now))).unwrap();
-        let mut rows = Transaction::new(&database, now, Digest::default(), &mut recent);
+        let mut recent = ApplyCaches::load(&database, &segments, Arc::new(RowCache::new(now))).unwrap();
+        let mut rows = Transaction::new(&database, &files, segments, now, Digest::default(), &mut recent);
         rows.put(Table::Place, b"old", &0_u64);
         rows.begin_attempt();
         for value in 1..=100_u64 {

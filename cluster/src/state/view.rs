@@ -1,6 +1,7 @@
 //! [`StateView`], a read-only snapshot of the state at one applied index.
 
 use super::{
+    audit_files::load_segments,
     database::{Cursor, Database, count_row_read},
     digest::Digest,
     generation,
@@ -19,15 +20,16 @@ use super::{
     transaction::RUNNING_DIGEST_KEY,
 };
 use crate::{
-    audit::{AuditTree, NameKeyPath, NameKeyProof, PrunedPreimage, SavedRoots, name_key_map},
-    command::{SecretView, VersionView},
-    model::{
-        AuditKey, AuditRecord, Ciphertext, NameHmac, NameKey, NameKeyRecord, SecretDescription, SecretId,
-        SecretRecord, Version, VersionRecord,
+    audit::{
+        AuditTree, SavedRoots,
+        segments::{AuditDirectory, MapHashes, SegmentSet},
     },
+    command::{SecretView, VersionView},
+    model::{Ciphertext, NameKey, SecretDescription, SecretId, SecretRecord, Version, VersionRecord},
     node::ScannedDigest,
 };
 use bytes::Bytes;
+use conclave_audit_files::{FileRecord, verify_file};
 use conclave_raft::state_machine::LogPosition;
 use rocksdb::{ReadOptions, Snapshot};
 use self_cell::self_cell;
@@ -42,21 +44,32 @@ self_cell!(
     }
 );
 
-/// The state at one applied index. Readers at that index share it, and it holds a RocksDB snapshot until it
-/// is dropped.
+/// The state at one applied index. Readers at that index share it, and it holds a RocksDB snapshot and its
+/// audit files until it is dropped.
 ///
 /// Every `Err` is a local read failure or corruption: the caller reports it and the node halts.
 pub struct StateView {
+    // Dropped before `pinned`, so that retired files are deleted while this process has the state open.
+    segments: SegmentSet,
+    map_hashes: Option<Arc<MapHashes>>,
     pinned: PinnedSnapshot,
     meta: Meta,
     recent_rows: Arc<RowCache>,
 }
 
 impl StateView {
-    /// Takes a snapshot. `meta` must be the stored one, and `row_cache` the cache that the database's
-    /// writer updates.
-    pub(super) fn new(database: Arc<Database>, meta: Meta, recent_rows: Arc<RowCache>) -> Self {
+    /// Takes a snapshot. `meta` and `segments` must be the stored ones, and `recent_rows` the cache that the
+    /// database's writer updates.
+    pub(super) fn new(
+        database: Arc<Database>,
+        meta: Meta,
+        segments: SegmentSet,
+        map_hashes: Option<Arc<MapHashes>>,
+        recent_rows: Arc<RowCache>,
+    ) -> Self {
         Self {
+            segments,
+            map_hashes,
             pinned: PinnedSnapshot::new(database, |database| database.rocks().snapshot()),
             meta,
             recent_rows,
@@ -67,7 +80,8 @@ impl StateView {
     pub(super) fn of(database: Arc<Database>) -> io::Result<Self> {
         let meta = stored_meta(&database)?;
         let recent_rows = Arc::new(RowCache::new(Moment::after(meta.applied)));
-        Ok(Self::new(database, meta, recent_rows))
+        let segments = load_segments(&database, &AuditDirectory::new(database.directory()))?;
+        Ok(Self::new(database, meta, segments, None, recent_rows))
     }
 
     /// The index that was applied last; `None` for an empty state.
@@ -99,52 +113,6 @@ impl StateView {
     /// expire.
     pub fn upkeep_due_ms(&self) -> io::Result<Option<u64>> {
         next_expiry::due_ms(self)
-    }
-
-    /// A name key's record.
-    pub fn name_key_record(&self, place: &NameKey) -> io::Result<Option<NameKeyRecord>> {
-        let row = self.row(Table::Place, &place.to_key())?;
-        row.map(|row| inline_secret::decode_name_key_record(self, &row))
-            .transpose()
-    }
-
-    /// The records of all name keys in a store, by the HMAC of the name.
-    pub fn name_keys(
-        &self,
-        namespace: NameHmac,
-        store: NameHmac,
-    ) -> io::Result<Vec<(NameHmac, NameKeyRecord)>> {
-        self.name_keys_after(namespace, store, &[], None, usize::MAX)
-    }
-
-    /// Like [`Self::name_keys`], but only up to `limit` names whose HMAC starts with `beginning` and follows
-    /// `after`.
-    pub fn name_keys_after(
-        &self,
-        namespace: NameHmac,
-        store: NameHmac,
-        beginning: &[u8],
-        after: Option<NameHmac>,
-        limit: usize,
-    ) -> io::Result<Vec<(NameHmac, NameKeyRecord)>> {
-        let mut range = KeyRange::prefix(&[&namespace.0[..], &store.0, beginning].concat());
-        if let Some(after) = after {
-            range.start = [&namespace.0[..], &store.0, &after.0, &[0]].concat();
-        }
-        let mut cursor = self.cursor(Table::Place, &range, Direction::Ascending);
-        let mut places = Vec::new();
-        while places.len() < limit
-            && let Some((key, row)) = cursor.next()?
-        {
-            let key = key
-                .try_into()
-                .map_err(|_| self.corruption_error(Table::Place, "a key is malformed"))?;
-            places.push((
-                NameKey::from_key(key).name,
-                inline_secret::decode_name_key_record(self, row)?,
-            ));
-        }
-        Ok(places)
     }
 
     /// Visits the name keys in the store of `store`, or in all stores, until `visit` breaks. They include those
@@ -283,11 +251,6 @@ impl StateView {
         Ok(secrets)
     }
 
-    /// An audit entry, if it exists and is not pruned.
-    pub fn audit_record(&self, key: AuditKey) -> io::Result<Option<AuditRecord>> {
-        self.get(Table::Audit, &key.to_key())
-    }
-
     /// The audit log's Merkle tree; empty before it starts.
     pub fn audit_tree(&self) -> io::Result<AuditTree<'_, Self>> {
         let tree: Option<AuditTreeMeta> = self.get(Table::Meta, AUDIT_TREE_KEY)?;
@@ -298,6 +261,16 @@ impl StateView {
     pub(crate) fn outdated_name_keys(&self) -> io::Result<u64> {
         let tree: Option<AuditTreeMeta> = self.get(Table::Meta, AUDIT_TREE_KEY)?;
         Ok(tree.unwrap_or_default().changed_places)
+    }
+
+    /// The audit files that this state names: the segments in order, the heads file and the pruned file.
+    pub fn audit_files(&self) -> Vec<FileRecord> {
+        self.segments.files().iter().map(|file| file.record()).collect()
+    }
+
+    /// The subtree hashes of the Merkle map, in the view after an entry that saved the roots.
+    pub(crate) fn map_hashes(&self) -> Option<&Arc<MapHashes>> {
+        self.map_hashes.as_ref()
     }
 
     /// The audit log's age limit and archive progress; `None` if neither was set.
@@ -324,12 +297,6 @@ impl StateView {
         Ok(newest)
     }
 
-    /// The Merkle map's proof for a name key. The map is up to date only in a view at an entry that saved the
-    /// roots.
-    pub fn prove_name_key(&self, place: &NameKey) -> io::Result<NameKeyProof> {
-        name_key_map::prove(self, NameKeyPath::of(*place))
-    }
-
     /// The restores and recoveries of this state, oldest first.
     pub fn restore_points(&self) -> io::Result<Vec<RestorePoint>> {
         Ok(self.get(Table::Meta, RESTORE_POINTS_KEY)?.unwrap_or_default())
@@ -338,11 +305,6 @@ impl StateView {
     /// The changes of the audit log's name, oldest first.
     pub fn renamed_logs(&self) -> io::Result<Vec<LogRename>> {
         Ok(self.get(Table::Meta, RENAMED_LOGS_KEY)?.unwrap_or_default())
-    }
-
-    /// The leaf preimage of a name key's last pruned audit entry.
-    pub fn last_pruned(&self, place: &NameKey) -> io::Result<Option<PrunedPreimage>> {
-        self.get(Table::LastPruned, &place.to_key())
     }
 
     /// The digest that apply maintains.
@@ -371,7 +333,7 @@ impl StateView {
         Ok(digest.map(Digest::to_bytes))
     }
 
-    /// Scans every stored pair at full speed and compares with the running digest. Blocks until done.
+    /// Scans every stored pair and audit file at full speed and compares with the running digest. Blocks until done.
     ///
     /// # Errors
     /// The stored state is corrupt or cannot be read.
@@ -385,8 +347,11 @@ impl StateView {
         }
     }
 
-    /// Scans every stored pair, at most `bytes_per_s` (`None`: unlimited). Blocks until done. Calls `go_on`
-    /// periodically, and returns `None` if that returns false.
+    /// Scans every stored pair and audit file, at most `bytes_per_s` (`None`: unlimited). Blocks until done.
+    /// Calls `go_on` periodically, and returns `None` if that returns false.
+    ///
+    /// # Errors
+    /// `InvalidData` if an audit file does not match the hash in its row.
     pub fn scan_digest(
         &self,
         bytes_per_s: Option<u64>,
@@ -412,6 +377,12 @@ impl StateView {
                 }
             }
         }
+        for file in self.audit_files() {
+            let mut go_on = |bytes| !pace.read(bytes) || go_on(pace.bytes);
+            if !verify_file(self.database().directory(), &file, &mut go_on)? {
+                return Ok(None);
+            }
+        }
         Ok(Some(ScannedDigest {
             index: self.applied_index().unwrap_or_default(),
             scanned: digest.to_bytes(),
@@ -419,11 +390,13 @@ impl StateView {
         }))
     }
 
-    /// RocksDB's estimate of how many bytes a scan reads.
+    /// An estimate of how many bytes a scan reads.
     pub fn approximate_bytes(&self) -> u64 {
-        self.digested_tables()
-            .map(|table| self.database().approximate_bytes(table))
-            .sum()
+        let tables = self
+            .digested_tables()
+            .map(|table| self.database().approximate_bytes(table));
+        let files = self.audit_files().into_iter();
+        tables.chain(files.map(|file| file.size_bytes)).sum()
     }
 
     pub(crate) fn cursor(&self, table: Table, range: &KeyRange, direction: Direction) -> Cursor<'_> {
@@ -468,31 +441,6 @@ impl StateView {
     }
 
     #[doc(hidden)]
-    #[deprecated(note = "renamed to `name_key_record`")]
-    pub fn place(&self, place: &NameKey) -> io::Result<Option<NameKeyRecord>> {
-        self.name_key_record(place)
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `name_keys`")]
-    pub fn places(&self, namespace: NameHmac, store: NameHmac) -> io::Result<Vec<(NameHmac, NameKeyRecord)>> {
-        self.name_keys(namespace, store)
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `name_keys_after`")]
-    pub fn places_after(
-        &self,
-        namespace: NameHmac,
-        store: NameHmac,
-        beginning: &[u8],
-        after: Option<NameHmac>,
-        limit: usize,
-    ) -> io::Result<Vec<(NameHmac, NameKeyRecord)>> {
-        self.name_keys_after(namespace, store, beginning, after, limit)
-    }
-
-    #[doc(hidden)]
     #[deprecated(note = "renamed to `encrypted_value`")]
     pub fn sealed_value(&self, secret: &SecretId, version: Version) -> io::Result<Option<Ciphertext>> {
         self.encrypted_value(secret, version)
@@ -502,12 +450,6 @@ impl StateView {
     #[deprecated(note = "renamed to `audit_retention_state`")]
     pub fn audit_keeping(&self) -> io::Result<Option<AuditRetentionState>> {
         self.audit_retention_state()
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `prove_name_key`")]
-    pub fn prove_place(&self, place: &NameKey) -> io::Result<NameKeyProof> {
-        self.prove_name_key(place)
     }
 
     #[doc(hidden)]
@@ -558,6 +500,10 @@ impl Rows for StateView {
             }
         }
         Ok(())
+    }
+
+    fn audit_segments(&self) -> &SegmentSet {
+        &self.segments
     }
 
     fn corruption_error(&self, table: Table, what: &str) -> io::Error {

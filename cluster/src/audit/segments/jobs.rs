@@ -1,0 +1,256 @@
+//! The jobs that write audit files off the apply thread.
+//!
+//! The state lists the pending jobs: at most one segment, one heads file and one pruned file. So a restart
+//! only has to start them again. Apply cannot observe a job's progress. It can only wait for the result.
+
+use super::{
+    HeadsFile, PrunedFile, Segment, SegmentSet, TableRecord, import_heads, merge_heads, merge_pruned,
+};
+use crate::{
+    metric_definitions::AUDIT_FILE_WAITS,
+    model::{NameKey, NameKeyRecord},
+};
+use conclave_audit_files::{FileId, FileKind, SegmentWriter, write_file};
+use std::{
+    collections::BTreeMap,
+    io::{self, Write},
+    mem,
+    path::{Path, PathBuf},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread::{self, JoinHandle},
+};
+
+/// Where jobs run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Scheduling {
+    /// Each on its own thread, as soon as it is pending.
+    Threads,
+    /// In [`Jobs::wait`].
+    Inline,
+}
+
+/// The stored rows of all name keys, from which the first heads file is imported.
+pub(crate) trait NameKeyRows: Send + Sync {
+    /// Visits the rows in order, and stops at the first error of `visit`. Rows may be added or changed
+    /// concurrently, but their audit fields are frozen, and are empty in new rows.
+    fn visit(&self, visit: &mut dyn FnMut(NameKey, &NameKeyRecord) -> io::Result<()>) -> io::Result<()>;
+}
+
+/// The jobs of one state. Only the state's writer uses them, and dropping this stops them.
+pub(crate) struct Jobs {
+    scheduling: Scheduling,
+    context: Arc<Context>,
+    started: Mutex<BTreeMap<FileId, Progress>>,
+}
+
+/// What all jobs of a state share.
+struct Context {
+    directory: PathBuf,
+    name_keys: Arc<dyn NameKeyRows>,
+    is_stopped: AtomicBool,
+}
+
+enum Progress {
+    Running(JoinHandle<io::Result<TableRecord>>),
+    /// The result stays until its adoption is written, because a run of entries can be repeated.
+    Done(TableRecord),
+}
+
+impl Jobs {
+    /// The jobs will write to `directory`.
+    pub(crate) fn new(directory: &Path, name_keys: Arc<dyn NameKeyRows>, scheduling: Scheduling) -> Self {
+        Self {
+            scheduling,
+            context: Arc::new(Context {
+                directory: directory.to_owned(),
+                name_keys,
+                is_stopped: AtomicBool::new(false),
+            }),
+            started: Mutex::default(),
+        }
+    }
+
+    /// Starts the jobs that became pending in `set`, and forgets those that were adopted. The set's rows must
+    /// have been written. A job that cannot start is left to [`Self::wait`].
+    pub(crate) fn update(&self, set: &SegmentSet) {
+        let pending = [FileKind::Segment, FileKind::Heads, FileKind::Pruned];
+        let pending = pending.map(|kind| pending_file(set, kind));
+        let mut started = self.lock();
+        started.retain(|id, _| pending.contains(&Some(*id)));
+        if self.scheduling == Scheduling::Inline {
+            return;
+        }
+        for id in pending.into_iter().flatten() {
+            if started.contains_key(&id) {
+                continue;
+            }
+            match Job::of(set, id).and_then(|job| job.spawn(self.context.clone())) {
+                Ok(thread) => drop(started.insert(id, Progress::Running(thread))),
+                Err(error) => tracing::warn!(
+                    file = %id.name(),
+                    %error,
+                    "cannot start writing an audit file in the background; apply will write it"
+                ),
+            }
+        }
+    }
+
+    /// The durable result of the pending job of this kind. Waits for the job, or runs it if it was not
+    /// started. For a segment, `rows` counts its blocks.
+    ///
+    /// # Errors
+    /// The job failed, and the node must halt. Only corruption may be retried, which runs the job again.
+    pub(crate) fn wait(&self, set: &SegmentSet, kind: FileKind) -> io::Result<TableRecord> {
+        let id = pending_file(set, kind)
+            .ok_or_else(|| io::Error::other(format!("no audit file of kind {kind:?} is pending")))?;
+        let mut started = self.lock();
+        let written = match started.remove(&id) {
+            Some(Progress::Done(written)) => written,
+            Some(Progress::Running(thread)) => {
+                if !thread.is_finished() {
+                    metrics::counter!(AUDIT_FILE_WAITS).increment(1);
+                }
+                let panicked = |_| io::Error::other(format!("the job that writes {} panicked", id.name()));
+                thread.join().map_err(panicked)??
+            }
+            None => Job::of(set, id)?.run(&self.context)?,
+        };
+        started.insert(id, Progress::Done(written));
+        Ok(written)
+    }
+
+    /// Cancels all jobs permanently, and waits until their threads have ended.
+    pub(crate) fn stop(&self) {
+        self.context.is_stopped.store(true, Ordering::Relaxed);
+        let started = mem::take(&mut *self.lock());
+        for progress in started.into_values() {
+            if let Progress::Running(thread) = progress {
+                // The next start deletes whatever the job left.
+                let _ = thread.join();
+            }
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<FileId, Progress>> {
+        self.started.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Jobs {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+/// The file that the pending job of this kind writes.
+fn pending_file(set: &SegmentSet, kind: FileKind) -> Option<FileId> {
+    let meta = set.meta()?;
+    let end_leaf = match kind {
+        FileKind::Segment => meta.closed?.0.end_leaf,
+        FileKind::Heads => meta.heads_job?.end_leaf,
+        FileKind::Pruned => meta.pruned_job?.end_leaf,
+    };
+    Some(FileId { kind, end_leaf })
+}
+
+/// A file to write, and its inputs.
+struct Job {
+    id: FileId,
+    input: Input,
+}
+
+enum Input {
+    Segment(Segment),
+    ImportedHeads,
+    MergedHeads(Arc<HeadsFile>, Vec<Segment>),
+    MergedPruned(Option<Arc<PrunedFile>>, Vec<Segment>),
+}
+
+impl Job {
+    fn of(set: &SegmentSet, id: FileId) -> io::Result<Self> {
+        let input = Input::of(set, id).ok_or_else(|| {
+            let what = format!("the state lacks segments that the audit file {} needs", id.name());
+            io::Error::new(io::ErrorKind::InvalidData, what)
+        })?;
+        Ok(Self { id, input })
+    }
+
+    fn spawn(self, context: Arc<Context>) -> io::Result<JoinHandle<io::Result<TableRecord>>> {
+        let thread = thread::Builder::new().name("audit-files".to_owned());
+        thread.spawn(move || {
+            self.run(&context).inspect_err(|error| {
+                if context.may_continue() {
+                    tracing::error!(file = %self.id.name(), %error, "cannot write an audit file");
+                }
+            })
+        })
+    }
+
+    fn run(&self, context: &Context) -> io::Result<TableRecord> {
+        let go_on = || context.may_continue();
+        let mut rows = 0;
+        let file = write_file(&context.directory, self.id, |out| {
+            rows = match &self.input {
+                Input::Segment(segment) => write_segment(segment, out, context)?,
+                Input::ImportedHeads => import_heads(&|visit| context.visit_name_keys(visit), out, &go_on)?,
+                Input::MergedHeads(old, segments) => merge_heads(old, segments, out, &go_on)?,
+                Input::MergedPruned(old, segments) => merge_pruned(old.as_deref(), segments, out, &go_on)?,
+            };
+            Ok(())
+        })?;
+        Ok(TableRecord { file, rows })
+    }
+}
+
+impl Input {
+    fn of(set: &SegmentSet, id: FileId) -> Option<Self> {
+        let meta = set.meta()?;
+        let segments_after = |table: Option<TableRecord>| {
+            let first_leaf = table.map_or(meta.first_leaf, |table| table.file.id.end_leaf);
+            set.adopted_between(first_leaf, id.end_leaf)
+        };
+        Some(match (id.kind, set.heads_file()) {
+            (FileKind::Segment, _) => Self::Segment(set.closed()?.clone()),
+            (FileKind::Heads, None) => Self::ImportedHeads,
+            (FileKind::Heads, Some(old)) => Self::MergedHeads(old.clone(), segments_after(meta.heads)?),
+            (FileKind::Pruned, _) => {
+                Self::MergedPruned(set.pruned_file().cloned(), segments_after(meta.pruned)?)
+            }
+        })
+    }
+}
+
+impl Context {
+    fn may_continue(&self) -> bool {
+        !self.is_stopped.load(Ordering::Relaxed)
+    }
+
+    fn check_not_stopped(&self) -> io::Result<()> {
+        if self.may_continue() {
+            Ok(())
+        } else {
+            Err(io::ErrorKind::Interrupted.into())
+        }
+    }
+
+    fn visit_name_keys(&self, visit: &mut dyn FnMut(NameKey, &NameKeyRecord)) -> io::Result<()> {
+        self.name_keys.visit(&mut |place, record| {
+            visit(place, record);
+            self.check_not_stopped()
+        })
+    }
+}
+
+/// Writes a segment's file and returns the number of blocks.
+fn write_segment(segment: &Segment, out: &mut dyn Write, context: &Context) -> io::Result<u64> {
+    let mut writer = SegmentWriter::new(out)?;
+    segment.visit_blocks(&mut |block| {
+        context.check_not_stopped()?;
+        writer.add(block.summary(), block.bytes(), block.index_keys()?)
+    })?;
+    writer.finish()?;
+    Ok(segment.extent().blocks.into())
+}

@@ -1,0 +1,238 @@
+//! [`SegmentSet`]: the segments and files of one state, as its rows describe them.
+//!
+//! Each view has a set, and a transaction changes a clone of it together with the rows.
+
+use super::{
+    AuditDirectory, Block, Extent, HeadsFile, PendingJob, PrunedFile, Segment, SegmentRecord, SegmentsMeta,
+    TableRecord,
+};
+use crate::state::DigestTerm;
+use conclave_audit_files::{AuditFile, SortedTable};
+use std::{collections::VecDeque, io, sync::Arc};
+
+/// The audit segments of a state, oldest first: the adopted ones, the closed one and the open one. It is
+/// empty before state machine version 12. Cloning takes constant time.
+///
+/// Pruned segments stay in the set until they are dropped, so readers must hide pruned blocks.
+#[derive(Clone, Default)]
+pub struct SegmentSet {
+    meta: Option<SegmentsMeta>,
+    adopted: Arc<VecDeque<Segment>>,
+    closed: Option<Segment>,
+    open: Option<Segment>,
+    heads: Option<(Arc<AuditFile>, Arc<HeadsFile>)>,
+    pruned: Option<(Arc<AuditFile>, Arc<PrunedFile>)>,
+}
+
+impl SegmentSet {
+    /// Builds the set of a stored state, and checks that its files exist and have the right sizes. The caller
+    /// has checked that the segments match `meta`.
+    pub(crate) fn load(
+        directory: &Arc<AuditDirectory>,
+        meta: SegmentsMeta,
+        adopted: &[SegmentRecord],
+        closed: Option<Segment>,
+        open: Option<Segment>,
+    ) -> io::Result<Self> {
+        let adopted = adopted.iter().map(|record| Segment::adopted(directory, record));
+        let adopted: VecDeque<Segment> = adopted.collect();
+        for file in adopted.iter().filter_map(Segment::file) {
+            file.check_size()?;
+        }
+        Ok(Self {
+            meta: Some(meta),
+            adopted: Arc::new(adopted),
+            closed,
+            open,
+            heads: meta.heads.map(|table| open_table(directory, table)).transpose()?,
+            pruned: meta
+                .pruned
+                .map(|table| open_table(directory, table))
+                .transpose()?,
+        })
+    }
+
+    /// The stored description; `None` before state machine version 12.
+    pub(crate) fn meta(&self) -> Option<&SegmentsMeta> {
+        self.meta.as_ref()
+    }
+
+    /// Number of segments.
+    pub(crate) fn len(&self) -> usize {
+        self.adopted.len() + self.in_memory().count()
+    }
+
+    /// The segment at a position below [`Self::len`].
+    pub(crate) fn get(&self, position: usize) -> Segment {
+        let segment = self.at(position);
+        segment.expect("the position is below the length").clone()
+    }
+
+    /// The number of leading segments for which `is_before` holds, by binary search.
+    pub(crate) fn partition_point(&self, is_before: impl Fn(&Extent) -> bool) -> usize {
+        let adopted = self
+            .adopted
+            .partition_point(|segment| is_before(segment.extent()));
+        if adopted < self.adopted.len() {
+            return adopted;
+        }
+        let in_memory = self.in_memory();
+        adopted
+            + in_memory
+                .take_while(|segment| is_before(segment.extent()))
+                .count()
+    }
+
+    /// The block of the Raft entry at `index`, if it has one.
+    pub(crate) fn block_at(&self, index: u64) -> io::Result<Option<Arc<Block>>> {
+        let segment = self.at(self.partition_point(|extent| extent.last_index < index));
+        let Some(segment) = segment.filter(|segment| segment.extent().first_index <= index) else {
+            return Ok(None);
+        };
+        let number = segment.partition_point(|summary| summary.index < index)?;
+        if segment.summary(number)?.index != index {
+            return Ok(None);
+        }
+        segment.block(number).map(Some)
+    }
+
+    /// The heads file; `None` until the first one is adopted.
+    pub(crate) fn heads_file(&self) -> Option<&Arc<HeadsFile>> {
+        self.heads.as_ref().map(|(_, table)| table)
+    }
+
+    /// The pruned file; `None` until the first one is adopted.
+    pub(crate) fn pruned_file(&self) -> Option<&Arc<PrunedFile>> {
+        self.pruned.as_ref().map(|(_, table)| table)
+    }
+
+    /// The files that the state names: the segments in order, then the heads file, then the pruned file.
+    pub(crate) fn files(&self) -> Vec<Arc<AuditFile>> {
+        let segments = self.adopted.iter().filter_map(Segment::file);
+        let heads = self.heads.iter().map(|(file, _)| file);
+        let pruned = self.pruned.iter().map(|(file, _)| file);
+        segments.chain(heads).chain(pruned).cloned().collect()
+    }
+
+    /// The segment whose file is being written.
+    pub(crate) fn closed(&self) -> Option<&Segment> {
+        self.closed.as_ref()
+    }
+
+    /// The adopted segments from `first_leaf` to `end_leaf`; `None` unless they cover exactly that range.
+    pub(super) fn adopted_between(&self, first_leaf: u64, end_leaf: u64) -> Option<Vec<Segment>> {
+        let adopted = self.adopted.iter();
+        let segments: Vec<Segment> = adopted
+            .skip_while(|segment| segment.extent().first_leaf < first_leaf)
+            .take_while(|segment| segment.extent().end_leaf <= end_leaf)
+            .cloned()
+            .collect();
+        let covered = segments.first()?.extent().first_leaf..segments.last()?.extent().end_leaf;
+        (covered == (first_leaf..end_leaf)).then_some(segments)
+    }
+
+    fn at(&self, position: usize) -> Option<&Segment> {
+        match position.checked_sub(self.adopted.len()) {
+            None => self.adopted.get(position),
+            Some(rest) => self.in_memory().nth(rest),
+        }
+    }
+
+    fn in_memory(&self) -> impl Iterator<Item = &Segment> {
+        self.closed.iter().chain(&self.open)
+    }
+}
+
+/// Changes, which a transaction mirrors in the rows. All but the first require that segments have begun.
+impl SegmentSet {
+    /// Begins the segments, with a pending import of the chain heads.
+    pub(crate) fn begin(&mut self, first_leaf: u64, first_index: u64, due_ms: u64) {
+        assert!(self.meta.is_none(), "segments begin only once");
+        self.meta = Some(SegmentsMeta {
+            first_leaf,
+            first_index,
+            open: None,
+            closed: None,
+            heads: None,
+            heads_job: Some(PendingJob {
+                end_leaf: first_leaf,
+                due_ms,
+            }),
+            pruned: None,
+            pruned_job: None,
+            pruned_waiting_since_ms: None,
+            legacy_map_cursor: Default::default(),
+        });
+    }
+
+    /// The description, for changes to the fields that describe no segment or file.
+    pub(crate) fn meta_mut(&mut self) -> &mut SegmentsMeta {
+        self.meta.as_mut().expect("segments have begun")
+    }
+
+    /// Appends a block to the open segment, or opens one.
+    pub(crate) fn push_block(&mut self, block: Block, term: DigestTerm) {
+        match &mut self.open {
+            Some(open) => open.push(block, term),
+            None => self.open = Some(Segment::starting_with(block, term)),
+        }
+        self.meta_mut().open = self.open.as_ref().map(|open| *open.extent());
+    }
+
+    /// Closes the open segment. Does nothing if there is none, or if the previous one is not adopted yet.
+    pub(crate) fn close_open(&mut self, due_ms: u64) {
+        if self.closed.is_none()
+            && let Some(open) = self.open.take()
+        {
+            let meta = self.meta_mut();
+            (meta.open, meta.closed) = (None, Some((*open.extent(), due_ms)));
+            self.closed = Some(open);
+        }
+    }
+
+    /// Replaces the closed segment with its file.
+    pub(crate) fn adopt_closed(&mut self, directory: &Arc<AuditDirectory>, record: &SegmentRecord) {
+        self.closed = None;
+        self.meta_mut().closed = None;
+        Arc::make_mut(&mut self.adopted).push_back(Segment::adopted(directory, record));
+    }
+
+    /// Ends the heads job with its result, and returns the file that this replaces.
+    pub(crate) fn adopt_heads(
+        &mut self,
+        directory: &AuditDirectory,
+        table: TableRecord,
+    ) -> io::Result<Option<Arc<AuditFile>>> {
+        let replaced = self.heads.replace(open_table(directory, table)?);
+        let meta = self.meta_mut();
+        (meta.heads, meta.heads_job) = (Some(table), None);
+        Ok(replaced.map(|(file, _)| file))
+    }
+
+    /// Like [`Self::adopt_heads`], for the pruned file.
+    pub(crate) fn adopt_pruned(
+        &mut self,
+        directory: &AuditDirectory,
+        table: TableRecord,
+    ) -> io::Result<Option<Arc<AuditFile>>> {
+        let replaced = self.pruned.replace(open_table(directory, table)?);
+        let meta = self.meta_mut();
+        (meta.pruned, meta.pruned_job) = (Some(table), None);
+        Ok(replaced.map(|(file, _)| file))
+    }
+
+    /// Removes the oldest adopted segment and returns its file.
+    pub(crate) fn drop_oldest(&mut self) -> Option<Arc<AuditFile>> {
+        Arc::make_mut(&mut self.adopted).pop_front()?.file().cloned()
+    }
+}
+
+fn open_table<const ROW: usize>(
+    directory: &AuditDirectory,
+    table: TableRecord,
+) -> io::Result<(Arc<AuditFile>, Arc<SortedTable<ROW>>)> {
+    let file = directory.file(table.file);
+    file.check_size()?;
+    let table = SortedTable::open(file.clone())?;
+    Ok((file, Arc::new(table)))
+}

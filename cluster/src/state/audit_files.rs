@@ -1,0 +1,176 @@
+//! The audit files in a state's directory: loads them at startup, links them into snapshots and reports their
+//! sizes. [`crate::audit::segments`] has the invariants.
+
+use super::{database::Database, digest::DigestTerm, key_range::KeyRange, table::Table};
+use crate::{
+    audit::segments::{
+        AuditDirectory, Block, Extent, Jobs, NameKeyRows, RetiredFiles, SEGMENTS_KEY, Scheduling, Segment,
+        SegmentRecord, SegmentSet, SegmentsMeta,
+    },
+    metric_definitions::{AUDIT_FILE_BYTES, AUDIT_FILES},
+    model::{NameKey, NameKeyRecord},
+};
+use conclave_audit_files::{FileKind, is_audit_file_name};
+use conclave_raft::{codec, storage::database_metrics::report_file_storage};
+use metrics::gauge;
+use std::{collections::BTreeSet, fs, io, path::Path, sync::Arc};
+
+/// The audit files of a writable state.
+pub struct AuditFiles {
+    pub directory: Arc<AuditDirectory>,
+    pub jobs: Jobs,
+    pub retired: RetiredFiles,
+}
+
+impl AuditFiles {
+    /// Loads the segments of a database that was just opened, deletes the files that it does not name, and
+    /// starts its pending jobs. Nothing is repaired, and nothing is deleted if a named file is missing.
+    pub fn open(database: &Arc<Database>, scheduling: Scheduling) -> io::Result<(Self, SegmentSet)> {
+        let directory = AuditDirectory::new(database.directory());
+        let set = load_segments(database, &directory)?;
+        delete_unnamed_files(directory.path(), &set)?;
+        let jobs = Jobs::new(directory.path(), database.clone(), scheduling);
+        jobs.update(&set);
+        let files = Self {
+            directory,
+            jobs,
+            retired: RetiredFiles::default(),
+        };
+        Ok((files, set))
+    }
+
+    /// Exports the number and sizes of the files.
+    pub fn show_metrics(&self, set: &SegmentSet) {
+        let files = set.files();
+        let mut total_bytes = 0;
+        for (kind, label) in [
+            (FileKind::Segment, "segment"),
+            (FileKind::Heads, "heads"),
+            (FileKind::Pruned, "pruned"),
+        ] {
+            let of_kind = files.iter().filter(|file| file.record().id.kind == kind);
+            let size_bytes: u64 = of_kind.map(|file| file.record().size_bytes).sum();
+            gauge!(AUDIT_FILE_BYTES, "kind" => label).set(size_bytes as f64);
+            total_bytes += size_bytes;
+        }
+        let retired_bytes = self.retired.size_bytes();
+        gauge!(AUDIT_FILE_BYTES, "kind" => "retired").set(retired_bytes as f64);
+        gauge!(AUDIT_FILES).set(files.len() as f64);
+        report_file_storage("audit", total_bytes + retired_bytes);
+    }
+}
+
+/// Loads the segments of a database that is not being written, and checks the sizes of their files.
+pub fn load_segments(database: &Database, directory: &Arc<AuditDirectory>) -> io::Result<SegmentSet> {
+    let Some((meta, adopted)) = stored_records(database)? else {
+        return Ok(SegmentSet::default());
+    };
+    let in_memory = [meta.closed.map(|(extent, _)| extent), meta.open];
+    let extents = adopted.iter().map(|record| record.extent);
+    let extents: Vec<Extent> = extents.chain(in_memory.into_iter().flatten()).collect();
+    if extents
+        .windows(2)
+        .any(|pair| pair[0].end_leaf != pair[1].first_leaf)
+    {
+        return Err(database.corruption_error(Table::AuditSegment, "a segment is missing"));
+    }
+    let [closed, open] = in_memory.map(|extent| extent.map(|extent| load_blocks(database, extent)));
+    SegmentSet::load(directory, meta, &adopted, closed.transpose()?, open.transpose()?)
+}
+
+/// Hard-links the files that a RocksDB checkpoint names into its directory. The caller syncs the directory.
+pub fn link_named_files(from: &Path, checkpoint: &Database) -> io::Result<()> {
+    let Some((meta, adopted)) = stored_records(checkpoint)? else {
+        return Ok(());
+    };
+    let tables = meta.heads.iter().chain(&meta.pruned).map(|table| table.file);
+    for file in adopted.iter().map(|record| record.file).chain(tables) {
+        let name = file.id.name();
+        let path = from.join(&name);
+        fs::hard_link(&path, checkpoint.directory().join(&name)).map_err(|error| {
+            // A file that the state names must exist, unless the whole state was removed.
+            let kind = match error.kind() {
+                io::ErrorKind::NotFound if from.exists() && !path.exists() => io::ErrorKind::InvalidData,
+                kind => kind,
+            };
+            io::Error::new(
+                kind,
+                format!("cannot link {} into a snapshot: {error}", path.display()),
+            )
+        })?;
+    }
+    Ok(())
+}
+
+/// The description of the segments and the records of the adopted ones; `None` before they have begun.
+fn stored_records(database: &Database) -> io::Result<Option<(SegmentsMeta, Vec<SegmentRecord>)>> {
+    let Some(row) = database.get(Table::Meta, SEGMENTS_KEY)? else {
+        return Ok(None);
+    };
+    let meta = database.decode(Table::Meta, &row)?;
+    if !database.has(Table::AuditSegment) {
+        return Err(database.corruption_error(Table::AuditSegment, "it is missing"));
+    }
+    let mut cursor = database.scan_uncached(Table::AuditSegment, &KeyRange::default());
+    let mut adopted = Vec::new();
+    while let Some((_, row)) = cursor.next()? {
+        adopted.push(database.decode(Table::AuditSegment, row)?);
+    }
+    Ok(Some((meta, adopted)))
+}
+
+/// Loads a segment that is not adopted from its block rows.
+fn load_blocks(database: &Database, extent: Extent) -> io::Result<Segment> {
+    let corrupt = |what: &str| database.corruption_error(Table::AuditBlock, what);
+    if !database.has(Table::AuditBlock) {
+        return Err(corrupt("it is missing"));
+    }
+    let range = KeyRange {
+        start: extent.first_index.to_be_bytes().to_vec(),
+        end: Some(extent.last_index.saturating_add(1).to_be_bytes().to_vec()),
+    };
+    let mut cursor = database.scan_uncached(Table::AuditBlock, &range);
+    let mut segment: Option<Segment> = None;
+    while let Some((key, row)) = cursor.next()? {
+        let block = Block::parse(row.into()).map_err(|error| corrupt(&error.to_string()))?;
+        let term = DigestTerm::of(Table::AuditBlock, key, row);
+        match &mut segment {
+            Some(segment) => segment.push(block, term),
+            None => segment = Some(Segment::starting_with(block, term)),
+        }
+    }
+    let segment = segment.filter(|segment| *segment.extent() == extent);
+    segment.ok_or_else(|| corrupt("the blocks do not match their segment"))
+}
+
+/// Deletes retired files, and the output of jobs whose adoption was not flushed.
+fn delete_unnamed_files(directory: &Path, set: &SegmentSet) -> io::Result<()> {
+    let named: BTreeSet<String> = set.files().iter().map(|file| file.record().id.name()).collect();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        if let Some(name) = entry.file_name().to_str()
+            && is_audit_file_name(name)
+            && !named.contains(name)
+        {
+            let path = entry.path();
+            fs::remove_file(&path).map_err(|error| {
+                io::Error::new(error.kind(), format!("cannot delete {}: {error}", path.display()))
+            })?;
+        }
+    }
+    Ok(())
+}
+
+impl NameKeyRows for Database {
+    fn visit(&self, visit: &mut dyn FnMut(NameKey, &NameKeyRecord) -> io::Result<()>) -> io::Result<()> {
+        let corrupt = |what: &str| self.corruption_error(Table::Place, what);
+        let mut cursor = self.scan_uncached(Table::Place, &KeyRange::default());
+        while let Some((key, row)) = cursor.next()? {
+            let key = key.try_into().map_err(|_| corrupt("a key is malformed"))?;
+            let (record, _) =
+                codec::decode_prefix::<NameKeyRecord>(row).map_err(|error| corrupt(&error.to_string()))?;
+            visit(NameKey::from_key(key), &record)?;
+        }
+        Ok(())
+    }
+}
