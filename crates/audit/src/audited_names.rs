@@ -1,6 +1,7 @@
 //! Finds the names of secrets that have audit entries, including deleted secrets.
 //!
-//! It visits name keys instead of entries, so its cost grows with the number of secrets and not with the log.
+//! It visits name keys instead of entries. A search of the log probes each segment, so it searches only for the
+//! wanted names and for those that have no secret.
 
 use super::PlainRecord;
 use conclave_cluster::{
@@ -34,8 +35,11 @@ impl AuditedNames<'_> {
     ) -> io::Result<()> {
         let store = store.map(|store| self.keyring.store_name_key(store));
         self.view.visit_name_keys(store, &mut |place| {
-            // The name first, because the search for the time range costs more.
-            let name = match self.name_of(place)?.filter(wanted) {
+            let name = match self.name_of_secret(place)? {
+                Some(name) => Some(name),
+                None => self.name_in_entries(place)?,
+            };
+            let name = match name.filter(wanted) {
                 Some(name) if self.has_entry_in_period(place)? => Some(name),
                 _ => None,
             };
@@ -43,8 +47,18 @@ impl AuditedNames<'_> {
         })
     }
 
+    /// Reads a name from the secret that currently has it.
+    fn name_of_secret(&self, place: NameKey) -> io::Result<Option<FullName>> {
+        let Some(secret) = self.view.secret_at(&place)? else {
+            return Ok(None);
+        };
+        let description = self.view.secret_description(&secret)?;
+        let name = description.and_then(|found| self.keyring.decrypt_name(secret, &found.name).ok());
+        Ok(name.filter(|name| self.keyring.name_key(name) == place))
+    }
+
     /// Reads a name from the newest entry that has it. An entry that an attacker wrote may have none, or another.
-    fn name_of(&self, place: NameKey) -> io::Result<Option<FullName>> {
+    fn name_in_entries(&self, place: NameKey) -> io::Result<Option<FullName>> {
         if place.name == NameHmac::NONE {
             return Ok(None);
         }
@@ -70,9 +84,6 @@ impl AuditedNames<'_> {
     }
 
     fn has_entry_in_period(&self, place: NameKey) -> io::Result<bool> {
-        if self.since_ms.is_none() && self.until_ms.is_none() {
-            return Ok(true);
-        }
         let filter = AuditFilter {
             place: Some(place),
             since_ms: self.since_ms,
