@@ -39,7 +39,7 @@ impl StateView {
         if set.meta().is_none_or(|meta| key.index < meta.first_index) {
             return self.get(Table::Audit, &key.to_key());
         }
-        if key.index < first_unpruned_index(self.meta().audit.pruned_through) {
+        if self.meta().audit.is_pruned(key.index) {
             return Ok(None);
         }
         match set.block_at(key.index)? {
@@ -100,7 +100,7 @@ fn fill_page(
     let Some(first_index) = view.audit_segments().meta().map(|meta| meta.first_index) else {
         return legacy_query::fill_page(view, filter, from, direction, page);
     };
-    let has_legacy_entries = first_unpruned_index(view.meta().audit.pruned_through) < first_index;
+    let has_legacy_entries = !view.meta().audit.is_pruned(first_index.saturating_sub(1));
     match direction {
         Direction::Ascending => {
             if has_legacy_entries
@@ -116,11 +116,6 @@ fn fill_page(
             next => Ok(next),
         },
     }
-}
-
-/// The first Raft entry whose audit entries are not pruned. Those of one Raft entry are pruned together.
-pub(super) fn first_unpruned_index(pruned_through: Option<AuditKey>) -> u64 {
-    pruned_through.map_or(0, |key| key.index + 1)
 }
 
 /// The first possible audit key of a Raft entry in the scan direction.

@@ -5,10 +5,7 @@
 //! leaves. These are the tiles of C2SP's tlog-tiles; the levels in between are computed. Pruning deletes the
 //! leaves before the tile of the first remaining audit entry, which no proof needs.
 
-use super::{
-    query::first_unpruned_index,
-    segments::{Block, query::position_from},
-};
+use super::segments::{Block, query::position_from};
 use crate::{
     model::AuditKey,
     state::{AuditTreeMeta, Direction, KeyRange, META_KEY, Meta, Rows, Table, keys},
@@ -168,7 +165,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
     /// Whether a Raft entry's audit entries are pruned. Their leaves and their block are deleted only later.
     fn is_pruned(&self, entry: u64) -> io::Result<bool> {
         let meta: Option<Meta> = self.rows.get(Table::Meta, META_KEY)?;
-        Ok(entry < first_unpruned_index(meta.and_then(|meta| meta.audit.pruned_through)))
+        Ok(meta.is_some_and(|meta| meta.audit.is_pruned(entry)))
     }
 
     /// Whether a Raft entry stores its audit entries in a block.

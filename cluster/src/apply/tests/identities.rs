@@ -1,4 +1,4 @@
-//! Tests of the index of audit entries by identity.
+//! Tests of the index of audit entries by identity. Only versions 10 and 11 store it in rows.
 
 use super::fixtures::*;
 use crate::{
@@ -27,13 +27,6 @@ pub(super) fn with_identities(mut command: Command, identities: Option<&[u8]>) -
 
 fn read_by(identities: Option<&[u8]>) -> Command {
     with_identities(steps(vec![Operation::Look(MetadataRead::Other)]), identities)
-}
-
-/// A state machine at this version. Only versions 10 and 11 store the index in rows.
-fn at_version(version: u32) -> TestStateMachine {
-    let mut bench = TestStateMachine::new();
-    bench.raise_version_to(version);
-    bench
 }
 
 /// All matches, read in pages of two.
@@ -70,7 +63,7 @@ fn the_list_is_a_tag_and_a_suffix_of_the_stub() {
 
 #[test]
 fn the_stored_rows_are_fixed() {
-    let mut bench = at_version(IDENTITY_INDEX);
+    let mut bench = TestStateMachine::at_version(IDENTITY_INDEX);
     let index = bench.index.to_be_bytes();
     bench.command(&read_by(Some(&[5, 5])));
     let table = Table::AuditByIdentity;
@@ -107,7 +100,7 @@ fn older_versions_treat_the_list_as_undecodable() {
 
 #[test]
 fn index_rows_count_towards_the_limit_and_are_pruned() {
-    let mut bench = at_version(IDENTITY_INDEX);
+    let mut bench = TestStateMachine::at_version(IDENTITY_INDEX);
     let limit_bytes = 16 * 1024;
     bench.run(Operation::SetAuditRetention(AuditRetention {
         limit_bytes,
@@ -152,7 +145,7 @@ proptest! {
         wanted in prop::collection::vec(0_u8..6, 1..3),
         version in IDENTITY_INDEX..=NEWEST_STATE_MACHINE_VERSION,
     ) {
-        let mut bench = at_version(version);
+        let mut bench = TestStateMachine::at_version(version);
         let mut expected = Vec::new();
         for commands in &entries {
             let mut proposals = Vec::new();

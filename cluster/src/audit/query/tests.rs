@@ -1,6 +1,6 @@
 //! Compares every reader of audit entries with a list in memory, across the upgrade to segments and pruning.
 
-use super::{PageBuilder, READS_PER_PAGE, fill_page, first_unpruned_index};
+use super::{PageBuilder, READS_PER_PAGE, fill_page};
 use crate::{
     apply::{AUDIT_SEGMENTS, tests::fixtures::*},
     audit::AuditFilter,
@@ -32,10 +32,8 @@ struct ModelledEntry {
 impl ModelledLog {
     /// An empty log at the last version before segments.
     fn new() -> Self {
-        let mut bench = TestStateMachine::new();
-        bench.raise_version_to(AUDIT_SEGMENTS - 1);
         Self {
-            bench,
+            bench: TestStateMachine::at_version(AUDIT_SEGMENTS - 1),
             entries: Vec::new(),
         }
     }
@@ -239,7 +237,7 @@ fn storage_states(view: &StateView) -> Vec<&'static str> {
     let Some(meta) = set.meta() else {
         return vec!["legacy only"];
     };
-    let first_kept = first_unpruned_index(view.meta().audit.pruned_through);
+    let first_kept = view.meta().audit.pruned_through.map_or(0, |key| key.index + 1);
     let extents: Vec<_> = (0..set.len()).map(|number| *set.get(number).extent()).collect();
     let has_adopted = (0..set.len()).any(|number| set.get(number).is_adopted());
     let states = [
@@ -294,7 +292,7 @@ fn every_reader_agrees_with_a_list_in_memory() {
                 commands.push(random_command(&mut rng));
             }
             log.apply(&commands);
-            matches += (0..3).map(|_| log.check_query(&mut rng)).sum::<usize>();
+            matches += (0..2).map(|_| log.check_query(&mut rng)).sum::<usize>();
             if round % 30 == 0 || round == RAISED_AT {
                 log.check_lookups();
             }

@@ -14,10 +14,10 @@ use super::{
 use crate::{
     audit::{
         AuditFilter, NameKeyPath, UNKNOWN_IDENTITY,
-        query::{PageBuilder, first_key_of_entry, first_unpruned_index},
+        query::{PageBuilder, first_key_of_entry},
     },
     model::{AuditKey, AuditRecord, NameHmac},
-    state::{Direction, Rows, StateView},
+    state::{AuditMeta, Direction, Rows, StateView},
 };
 use conclave_audit_files::IndexKey;
 use std::{io, ops::Range};
@@ -34,17 +34,10 @@ pub(crate) fn fill_page(
     direction: Direction,
     page: &mut PageBuilder,
 ) -> io::Result<Option<AuditKey>> {
-    let first_kept = first_unpruned_index(view.meta().audit.pruned_through);
-    let (first_index, last_index) = match (from, direction) {
-        (None, _) => (first_kept, u64::MAX),
-        (Some(from), Direction::Ascending) => (first_kept.max(from.index), u64::MAX),
-        (Some(from), Direction::Descending) => (first_kept, from.index),
-    };
     let query = Query {
         filter,
         conditions: conditions(filter),
-        first_index,
-        last_index,
+        audit: view.meta().audit,
         from,
         direction,
     };
@@ -78,9 +71,8 @@ struct Query<'f> {
     filter: &'f AuditFilter,
     /// A block can match only if it has a key of each list.
     conditions: Vec<Vec<IndexKey>>,
-    /// The range of Raft entries, inclusive.
-    first_index: u64,
-    last_index: u64,
+    /// Says which blocks are pruned. They stay in their segments for a while.
+    audit: AuditMeta,
     from: Option<AuditKey>,
     direction: Direction,
 }
@@ -88,12 +80,15 @@ struct Query<'f> {
 impl Query<'_> {
     /// Whether a block is before the query's range.
     fn is_before(&self, index: u64, time_ms: u64) -> bool {
-        index < self.first_index || self.filter.since_ms.is_some_and(|since_ms| time_ms < since_ms)
+        self.audit.is_pruned(index)
+            || (self.direction == Direction::Ascending && self.from.is_some_and(|from| index < from.index))
+            || self.filter.since_ms.is_some_and(|since_ms| time_ms < since_ms)
     }
 
     /// Whether a block is after the query's range.
     fn is_after(&self, index: u64, time_ms: u64) -> bool {
-        index > self.last_index || self.filter.until_ms.is_some_and(|until_ms| time_ms >= until_ms)
+        (self.direction == Direction::Descending && self.from.is_some_and(|from| index > from.index))
+            || self.filter.until_ms.is_some_and(|until_ms| time_ms >= until_ms)
     }
 
     /// Adds a segment's matches to the page. Returns where the next page starts, if this one ends here.
