@@ -47,12 +47,8 @@ fn print_the_memory_per_secret_and_the_time_per_page() {
             said,
         )
     });
-    let names = Names::of(&entries.map(Arc::new).collect::<Vec<_>>());
-    let paths = names
-        .store(&store)
-        .expect("the store has secrets")
-        .present
-        .paths();
+    let names = Names::of(entries.collect());
+    let paths = names.present(&store).expect("the store has secrets").paths();
     let each = (resident_bytes() - before_bytes) / SECRETS;
     println!("{each} bytes for each secret with a tag, its name included");
 

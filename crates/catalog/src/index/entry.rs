@@ -1,12 +1,13 @@
-//! One secret's entry in the name index. It is compact, because there can be millions.
+//! One secret's entry in the name index, as it is added and as queries return it. The index stores it in a
+//! [packed form](super::table).
 
 use super::VersionRanges;
 use crate::metadata::SoftDelete;
 use conclave_cluster::model::{SecretId, SecretSettings};
 use conclave_types::name::{SecretName, StorePath};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
-/// An indexed secret. It is immutable except for the cache of its versions.
+/// An indexed secret.
 pub struct Entry {
     /// The secret's ID.
     pub secret: SecretId,
@@ -16,10 +17,8 @@ pub struct Entry {
     pub name: SecretName,
     /// The creation time in state time, in milliseconds.
     pub made_ms: u64,
-    /// Boxed, because most secrets have no metadata.
-    said: Option<Box<ListingMetadata>>,
-    /// Boxed, because most secrets are never listed.
-    seen: Mutex<Option<Box<CachedVersions>>>,
+    /// `None` if the metadata is empty.
+    pub metadata: Option<Arc<ListingMetadata>>,
 }
 
 /// The metadata that listings show or filter by.
@@ -54,45 +53,27 @@ pub struct CachedVersions {
     pub entries: u64,
 }
 
-#[cfg(test)]
-thread_local! {
-    /// Counts accesses to entries, so that tests can measure the cost of a listing.
-    pub static ACCESSES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
-}
-
 impl Entry {
-    /// Creates an entry with no cached versions.
+    /// Creates an entry.
     pub fn new(
         secret: SecretId,
         store: Arc<StorePath>,
         name: SecretName,
         made_ms: u64,
-        said: ListingMetadata,
+        metadata: ListingMetadata,
     ) -> Self {
         Self {
             secret,
             store,
             name,
             made_ms,
-            said: (said != ListingMetadata::default()).then(|| said.into()),
-            seen: Mutex::default(),
+            metadata: (metadata != ListingMetadata::default()).then(|| Arc::new(metadata)),
         }
-    }
-
-    /// Whether two entries are equal, apart from their cached versions.
-    pub fn is_same_as(&self, other: &Self) -> bool {
-        self.secret == other.secret
-            && self.name == other.name
-            && self.store == other.store
-            && self.made_ms == other.made_ms
-            && self.said == other.said
     }
 
     /// Returns the metadata, or `None` if it is empty.
     pub fn metadata(&self) -> Option<&ListingMetadata> {
-        #[cfg(test)]
-        ACCESSES.set(ACCESSES.get() + 1);
-        self.said.as_deref()
+        self.metadata.as_deref()
     }
 
     /// Returns the soft delete, if the secret is soft-deleted.
@@ -102,54 +83,15 @@ impl Entry {
 
     /// When a caller last changed anything but the versions, in state time milliseconds.
     pub fn updated_ms(&self) -> u64 {
-        let said = self.metadata();
-        let deleted_ms = said.and_then(|said| Some(said.deletion?.since_ms));
-        deleted_ms.unwrap_or_else(|| said.map_or(0, |said| said.changed_ms).max(self.made_ms))
+        updated_ms(self.made_ms, self.metadata())
     }
+}
 
-    /// Splits the name into its folder, which is empty or ends in `/`, and its last segment.
-    pub fn path(&self) -> (&str, &str) {
-        #[cfg(test)]
-        ACCESSES.set(ACCESSES.get() + 1);
-        let name = self.name.as_str();
-        let slash = name.bytes().rposition(|byte| byte == b'/');
-        name.split_at(slash.map_or(0, |slash| slash + 1))
-    }
-
-    /// Returns the cached summary of the versions, if any.
-    pub fn cached_versions(&self) -> Option<CachedVersions> {
-        self.lock().as_deref().cloned()
-    }
-
-    /// Caches a summary of the versions, unless a newer one is cached.
-    pub fn cache_versions(&self, seen: &CachedVersions) {
-        let mut noted = self.lock();
-        if noted.as_ref().is_none_or(|noted| noted.entries <= seen.entries) {
-            *noted = Some(seen.clone().into());
-        }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Box<CachedVersions>>> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `metadata`")]
-    pub fn said(&self) -> Option<&ListingMetadata> {
-        self.metadata()
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `cached_versions`")]
-    pub fn seen(&self) -> Option<CachedVersions> {
-        self.cached_versions()
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `cache_versions`")]
-    pub fn note(&self, seen: &CachedVersions) {
-        self.cache_versions(seen)
-    }
+/// The time of a secret's soft delete, otherwise of the last change of its metadata or name, otherwise of its
+/// creation.
+pub fn updated_ms(made_ms: u64, metadata: Option<&ListingMetadata>) -> u64 {
+    let deleted_ms = metadata.and_then(|metadata| Some(metadata.deletion?.since_ms));
+    deleted_ms.unwrap_or_else(|| metadata.map_or(0, |metadata| metadata.changed_ms).max(made_ms))
 }
 
 impl ListingMetadata {

@@ -1,20 +1,20 @@
 //! Lists the folders and the tags of a store.
 
-use super::{entry::Entry, paths::PathIndexes, selection::Visibility, sorted::successor};
+use super::{paths::PathView, selection::Visibility, sorted::successor, table::EntryRef};
 
 /// After this many secrets in one subfolder, the scan seeks to the next subfolder.
 const STEPS_BEFORE_SEEK: usize = 16;
 
-impl PathIndexes {
+impl PathView<'_> {
     /// Returns, in byte order, the direct subfolders of `folder` that contain a matching secret at any depth.
     /// `folder` is empty or ends in `/`.
-    pub fn folders(&self, folder: &str, mut is_wanted: impl FnMut(&Entry) -> bool) -> Vec<String> {
+    pub fn folders(self, folder: &str, mut is_wanted: impl FnMut(EntryRef<'_>) -> bool) -> Vec<String> {
         let mut folders: Vec<String> = Vec::new();
         let mut from = successor(folder);
         'all: loop {
             let mut steps = STEPS_BEFORE_SEEK;
             let mut passed = None;
-            for entry in self.by_folder.starting_at(&from) {
+            for entry in self.by_folder().starting_at(&from) {
                 let Some(rest) = entry.path().0.strip_prefix(folder) else {
                     break 'all;
                 };
@@ -41,7 +41,7 @@ impl PathIndexes {
     }
 
     /// Returns the tags of the secrets that the caller may see, in byte order.
-    pub fn visible_tags(&self, sight: &mut Visibility<'_>) -> Vec<String> {
+    pub fn visible_tags(self, sight: &mut Visibility<'_>) -> Vec<String> {
         let tags = self.tags();
         let seen = tags.filter(|(_, entries)| entries.entries().any(|entry| sight.is_visible(entry)));
         seen.map(|(tag, _)| tag.to_owned()).collect()
@@ -51,11 +51,15 @@ impl PathIndexes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::index::entry::ListingMetadata;
+    use crate::index::{
+        entry::{Entry, ListingMetadata},
+        paths::PathIndexes,
+        table::EntryTable,
+    };
     use conclave_cluster::model::SecretId;
     use conclave_types::name::{SecretName, StorePath};
     use proptest::prelude::*;
-    use std::{collections::BTreeSet, sync::Arc};
+    use std::collections::BTreeSet;
 
     proptest! {
         #[test]
@@ -67,16 +71,17 @@ mod tests {
             let entries = (0_u8..).zip(&names).map(|(number, name)| {
                 let name = SecretName::new(name.as_str()).unwrap();
                 let store = StorePath::setec().into();
-                Arc::new(Entry::new(SecretId([number; 16]), store, name, 0, ListingMetadata::default()))
+                Entry::new(SecretId([number; 16]), store, name, 0, ListingMetadata::default())
             });
-            let paths = PathIndexes::of(&entries.collect::<Vec<_>>());
+            let table: EntryTable = entries.collect();
+            let paths = PathIndexes::of(table.entries());
             let is_wanted = |name: &str| !name.ends_with(&unwanted);
             let expected: BTreeSet<&str> = names
                 .iter()
                 .filter(|name| is_wanted(name))
                 .filter_map(|name| Some(name.strip_prefix(folder)?.split_once('/')?.0))
                 .collect();
-            let found = paths.folders(folder, |entry| is_wanted(entry.name.as_str()));
+            let found = paths.view(&table).folders(folder, |entry| is_wanted(entry.name()));
             prop_assert_eq!(found, expected.into_iter().collect::<Vec<_>>());
         }
     }
@@ -87,17 +92,18 @@ mod tests {
         let entries = (0_u32..5_000).map(|number| {
             let name = SecretName::new(format!("{}/secret-{number}", number % 2)).unwrap();
             let secret = SecretId(u128::from(number).to_be_bytes());
-            Arc::new(Entry::new(
+            Entry::new(
                 secret,
                 StorePath::setec().into(),
                 name,
                 0,
                 ListingMetadata::default(),
-            ))
+            )
         });
-        let paths = PathIndexes::of(&entries.collect::<Vec<_>>());
+        let table: EntryTable = entries.collect();
+        let paths = PathIndexes::of(table.entries());
         let mut looked = 0;
-        let folders = paths.folders("", |_| {
+        let folders = paths.view(&table).folders("", |_| {
             looked += 1;
             true
         });

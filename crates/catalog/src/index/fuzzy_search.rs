@@ -1,11 +1,11 @@
 //! Finds the best matches of a [`FuzzyQuery`] in several stores, in one pass over their names.
 
 use super::{
-    FuzzyQuery, IndexError, ListedSecret, NameIndex, QueryResult, entry::Entry, fuzzy_query::push_folded,
-    in_store, sorted::successor,
+    FuzzyQuery, IndexError, ListedSecret, NameIndex, QueryResult, fuzzy_query::push_folded, in_store,
+    sorted::successor, table::FoundEntry,
 };
 use conclave_types::name::{FullName, StorePath};
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 /// A store to search.
 #[derive(Clone)]
@@ -35,7 +35,7 @@ impl NameIndex {
         now_ms: u64,
     ) -> Result<QueryResult<FuzzyPage>, IndexError> {
         // Keyed by rank and scan order. One extra result shows whether more match.
-        let mut best = BTreeMap::<((usize, usize), usize), Arc<Entry>>::new();
+        let mut best = BTreeMap::<((usize, usize), usize), FoundEntry>::new();
         let (mut scanned, mut is_complete) = (0, true);
         for SearchedStore { store, prefix } in stores {
             let (mut is_shown, mut path) = (in_store(store, &filter), String::new());
@@ -46,28 +46,28 @@ impl NameIndex {
             while let Some(from) = resume_at.take() {
                 let state = self.current()?;
                 is_complete = state.is_complete();
-                let Some(indexed) = state.names.store(store) else {
+                let Some(indexed) = state.names.present(store) else {
                     break;
                 };
                 let mut last = None;
-                for entry in indexed.present.by_name.starting_at(&from).take(Self::SCAN_BATCH) {
+                for entry in indexed.by_name().starting_at(&from).take(Self::SCAN_BATCH) {
                     (last, scanned) = (Some(entry), scanned + 1);
                     path.truncate(prefix_bytes);
-                    push_folded(&mut path, entry.name.as_str());
+                    push_folded(&mut path, entry.name());
                     let Some(key) = query.rank(&path).map(|rank| (rank, scanned)) else {
                         continue;
                     };
                     // The filter evaluates policies, so it runs only for names that would be kept.
                     let would_stay =
                         best.len() <= limit || best.last_key_value().is_some_and(|(worst, _)| key < *worst);
-                    if would_stay && is_shown(&entry.name) {
-                        best.insert(key, entry.clone());
+                    if would_stay && let Some(found) = entry.to_found_if(&mut is_shown) {
+                        best.insert(key, found);
                         if best.len() > limit + 1 {
                             best.pop_last();
                         }
                     }
                 }
-                resume_at = last.map(|entry| successor(entry.name.as_str()));
+                resume_at = last.map(|entry| successor(entry.name()));
             }
         }
         let has_more = best.len() > limit;

@@ -5,6 +5,7 @@
 //! | `state` | the index's contents, and how they follow the local state |
 //! | `names` | all named secrets, by store and by ID |
 //! | `entry` | one secret and its listing metadata |
+//! | `table` | the packed storage of all entries |
 //! | `version_ranges` | a secret's version numbers |
 //! | `store_index` | the secrets of one store, by name |
 //! | `paths` | secondary indexes: other sort orders, tags and types |
@@ -38,6 +39,7 @@ mod selection_queries;
 mod sorted;
 mod state;
 mod store_index;
+mod table;
 mod version_ranges;
 mod versions;
 
@@ -59,6 +61,7 @@ use std::{
     io,
     sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
+use table::EntryRef;
 
 /// A node's index of secret names.
 pub struct NameIndex {
@@ -155,15 +158,17 @@ impl NameIndex {
         let mut is_shown = in_store(store, filter);
         let (found, is_complete) = {
             let state = self.current()?;
-            let shelf = state.names.store(store).map(|store| &store.present);
-            let entries = shelf.into_iter().flat_map(|shelf| shelf.by_name.entries());
-            let shown = entries.filter(|entry| is_shown(&entry.name));
-            (shown.cloned().collect(), state.is_complete())
+            let shelf = state.names.present(store);
+            let entries = shelf.into_iter().flat_map(|shelf| shelf.by_name().entries());
+            let shown: Vec<_> = entries
+                .filter_map(|entry| entry.to_found_if(&mut is_shown))
+                .collect();
+            (shown, state.is_complete())
         };
         let listed = self
             .with_versions(found, now_ms)?
             .map(|(entry, seen)| ListedSecret {
-                name: entry.name.clone(),
+                name: entry.name,
                 versions: seen.versions,
             });
         Ok(QueryResult {
@@ -181,7 +186,10 @@ impl NameIndex {
         filter: impl Fn(&FullName) -> bool,
     ) -> Result<QueryResult<ListingPage>, IndexError> {
         let below = PrefixScan::new(&section.folder, section.depth, &section.after);
-        self.scan(store, below, section.limit, in_store(store, filter))
+        let mut is_shown = in_store(store, filter);
+        self.scan(store, below, section.limit, |entry| {
+            is_shown(&entry.to_secret_name())
+        })
     }
 
     /// Like [`Self::page`], for a search by prefix and substring.
@@ -218,8 +226,9 @@ impl NameIndex {
         filter: impl Fn(&FullName) -> bool,
     ) -> Result<QueryResult<ListingPage>, IndexError> {
         let mut is_shown = in_store(store, filter);
-        let is_found = |name: &SecretName| name.as_str().contains(&search.piece) && is_shown(name);
-        self.scan(store, below, search.limit, is_found)
+        self.scan(store, below, search.limit, |entry| {
+            entry.name().contains(&search.piece) && is_shown(&entry.to_secret_name())
+        })
     }
 
     fn scan(
@@ -227,18 +236,17 @@ impl NameIndex {
         store: &StorePath,
         mut below: PrefixScan<'_>,
         limit: usize,
-        mut is_shown: impl FnMut(&SecretName) -> bool,
+        mut is_shown: impl FnMut(EntryRef<'_>) -> bool,
     ) -> Result<QueryResult<ListingPage>, IndexError> {
         // One extra result shows whether another page follows.
         let entries_max = limit.saturating_add(1);
         let is_complete = loop {
             let state = self.current()?;
-            let store = state.names.store(store);
+            let store = state.names.present(store);
             // Release the lock between batches, because the caller may be allowed to see none of a long run
             // of names.
-            let has_more = store.is_some_and(|store| {
-                below.advance(&store.present, entries_max, Self::SCAN_BATCH, &mut is_shown)
-            });
+            let has_more =
+                store.is_some_and(|store| below.advance(store, entries_max, Self::SCAN_BATCH, &mut is_shown));
             if !has_more || below.entries.len() >= entries_max {
                 break state.is_complete();
             }

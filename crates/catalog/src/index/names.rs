@@ -3,96 +3,117 @@
 use super::{
     entry::Entry,
     sorted::{Key, Order, SortedSet},
-    store_index::StoreIndex,
+    store_index::{StoreIndex, StoreView},
+    table::{EntryRef, EntryTable, FoundEntry},
 };
 use conclave_cluster::model::SecretId;
 use conclave_types::name::StorePath;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// All indexed secrets. There can be millions, so this uses trees: they grow in small steps, while a hash
-/// table would be copied into one twice as large.
+/// All indexed secrets. There can be millions, so this uses sorted sets: they grow in small steps, while a
+/// hash table would be copied into one twice as large.
 #[derive(Default)]
 pub struct Names {
+    table: EntryTable,
     stores: BTreeMap<Arc<StorePath>, Store>,
     by_secret: SortedSet<BySecret>,
 }
 
 /// The secrets of a store.
 #[derive(Default)]
-pub struct Store {
+struct Store {
     /// The secrets that are not deleted. Their names are unique.
-    pub present: StoreIndex,
+    present: StoreIndex,
     /// The soft-deleted secrets.
-    pub deleted: StoreIndex,
+    deleted: StoreIndex,
 }
 
 struct BySecret;
 
 impl Order for BySecret {
-    fn key(entry: &Entry) -> Key<'_> {
-        Key::of_secret(entry.secret)
+    fn key(entry: EntryRef<'_>) -> Key<'_> {
+        Key::of_secret(entry.secret())
     }
 }
 
 impl Names {
-    /// Builds the index from these entries.
-    pub fn of(entries: &[Arc<Entry>]) -> Self {
-        let mut stores: BTreeMap<Arc<StorePath>, [Vec<&Arc<Entry>>; 2]> = BTreeMap::new();
-        for entry in entries {
-            let shelves = stores.entry(entry.store.clone()).or_default();
-            shelves[usize::from(entry.deletion().is_some())].push(entry);
+    /// Builds the index of the secrets in a table.
+    pub fn of(table: EntryTable) -> Self {
+        let mut by_store: BTreeMap<Arc<StorePath>, [Vec<EntryRef<'_>>; 2]> = BTreeMap::new();
+        for entry in table.entries() {
+            let lists = by_store.entry(entry.store().clone()).or_default();
+            lists[usize::from(entry.deletion().is_some())].push(entry);
         }
-        let stores = stores.into_iter().map(|(path, [present, deleted])| {
-            let store = Store {
-                present: StoreIndex::of(present),
-                deleted: StoreIndex::of(deleted),
-            };
-            (path, store)
-        });
+        let mut stores = BTreeMap::new();
+        for (path, [present, deleted]) in by_store {
+            let (present, deleted) = (StoreIndex::of(present), StoreIndex::of(deleted));
+            stores.insert(path, Store { present, deleted });
+        }
+        let by_secret = SortedSet::of(table.entries());
         Self {
-            stores: stores.collect(),
-            by_secret: SortedSet::of(entries),
+            table,
+            stores,
+            by_secret,
         }
     }
 
     /// Inserts or replaces a secret's entry. Another secret that had the same name is removed.
     pub fn insert(&mut self, entry: Entry) {
-        let former = self.by_secret.get(&Key::of_secret(entry.secret));
-        if former.is_some_and(|former| former.is_same_as(&entry)) {
+        if self
+            .get(entry.secret)
+            .is_some_and(|former| former.is_same_as(&entry))
+        {
             return;
         }
         self.remove(entry.secret);
-        let store = self
-            .stores
-            .get(&entry.store)
-            .filter(|_| entry.deletion().is_none());
-        let holder = store.and_then(|store| store.present.by_name.equal_to(entry.name.as_str()).next());
-        if let Some(holder) = holder.map(|holder| holder.secret) {
+        let store = self.present(&entry.store).filter(|_| entry.deletion().is_none());
+        let holder = store.and_then(|store| store.by_name().equal_to(entry.name.as_str()).next());
+        if let Some(holder) = holder.map(EntryRef::secret) {
             self.remove(holder);
         }
-        let entry = Arc::new(entry);
-        let store = self.stores.entry(entry.store.clone()).or_default();
-        store.index_for(&entry).insert(&entry);
-        self.by_secret.insert(&entry);
+        let slot = self.table.insert(entry);
+        let entry = self.table.get(slot);
+        let store = self.stores.entry(entry.store().clone()).or_default();
+        store.index_for(entry).insert(entry);
+        self.by_secret.insert(entry);
     }
 
     /// Removes a secret, if it is indexed.
     pub fn remove(&mut self, secret: SecretId) {
-        let Some(entry) = self.by_secret.get(&Key::of_secret(secret)).cloned() else {
+        let Some(slot) = self.get(secret).map(EntryRef::slot) else {
             return;
         };
-        self.by_secret.remove(&entry);
-        if let Some(store) = self.stores.get_mut(&entry.store) {
-            store.index_for(&entry).remove(&entry);
+        // The sets need the secret's keys, so it leaves the table last.
+        let entry = self.table.get(slot);
+        self.by_secret.remove(entry);
+        if let Some(store) = self.stores.get_mut(entry.store()) {
+            store.index_for(entry).remove(entry);
             if store.present.is_empty() && store.deleted.is_empty() {
-                self.stores.remove(&entry.store);
+                self.stores.remove(entry.store());
             }
         }
+        self.table.remove(slot);
     }
 
-    /// The secrets of a store, if it has any.
-    pub fn store(&self, path: &StorePath) -> Option<&Store> {
-        self.stores.get(path)
+    /// The undeleted secrets of a store. `None` if the store has no secrets at all.
+    pub fn present(&self, path: &StorePath) -> Option<StoreView<'_>> {
+        self.store(path, false)
+    }
+
+    /// Either the undeleted or the soft-deleted secrets of a store. `None` if it has no secrets at all.
+    pub fn store(&self, path: &StorePath, is_deleted: bool) -> Option<StoreView<'_>> {
+        let store = self.stores.get(path)?;
+        let index = if is_deleted {
+            &store.deleted
+        } else {
+            &store.present
+        };
+        Some(index.view(&self.table))
+    }
+
+    /// Caches the versions that a query has read for a secret.
+    pub fn cache_versions(&self, found: &FoundEntry) {
+        self.table.cache_versions(found);
     }
 
     /// Interns a store path, so that entries share one allocation.
@@ -107,10 +128,14 @@ impl Names {
     pub fn len(&self) -> usize {
         self.by_secret.len()
     }
+
+    fn get(&self, secret: SecretId) -> Option<EntryRef<'_>> {
+        self.by_secret.view(&self.table).get(Key::of_secret(secret))
+    }
 }
 
 impl Store {
-    fn index_for(&mut self, entry: &Entry) -> &mut StoreIndex {
+    fn index_for(&mut self, entry: EntryRef<'_>) -> &mut StoreIndex {
         if entry.deletion().is_some() {
             &mut self.deleted
         } else {
@@ -142,9 +167,9 @@ mod tests {
                     }
                     None => names.remove(secret),
                 }
-                let store = names.store(&StorePath::setec());
-                let entries = store.into_iter().flat_map(|store| store.present.by_name.entries());
-                let listed: Vec<_> = entries.map(|entry| (entry.name.as_str().to_owned(), entry.secret)).collect();
+                let store = names.present(&StorePath::setec());
+                let entries = store.into_iter().flat_map(|store| store.by_name().entries());
+                let listed: Vec<_> = entries.map(|entry| (entry.name().to_owned(), entry.secret())).collect();
                 prop_assert_eq!(&listed, &model.clone().into_iter().collect::<Vec<_>>());
                 prop_assert_eq!(names.len(), model.len());
             }

@@ -2,11 +2,11 @@
 //! only secrets whose names are valid paths.
 
 use super::{
-    entry::Entry,
-    sorted::{ByBaseName, ByCreation, ByFolder, ByUpdated, Order, SortedSet},
+    sorted::{ByBaseName, ByCreation, ByFolder, ByUpdated, Order, SortedSet, SortedView},
+    table::{EntryRef, EntryTable},
 };
 use conclave_types::name::Folder;
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 /// The sort order of a listing. Ties are broken by name, then by folder.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -22,13 +22,18 @@ pub enum OrderBy {
 
 /// The secondary indexes of one [store index](super::store_index).
 pub struct PathIndexes {
-    /// Sorted by the last segment of the name.
-    pub by_last: SortedSet<ByBaseName>,
-    /// Sorted by folder.
-    pub by_folder: SortedSet<ByFolder>,
+    by_last: SortedSet<ByBaseName>,
+    by_folder: SortedSet<ByFolder>,
     by_made: SortedSet<ByCreation>,
     by_updated: SortedSet<ByUpdated>,
     marked: BTreeMap<Attribute, SortedSet<ByBaseName>>,
+}
+
+/// [`PathIndexes`] with their table, for queries.
+#[derive(Clone, Copy)]
+pub struct PathView<'t> {
+    indexes: &'t PathIndexes,
+    table: &'t EntryTable,
 }
 
 /// An indexed attribute of a secret.
@@ -43,11 +48,11 @@ pub enum Attribute {
 }
 
 /// An iterator over secrets in a sort order.
-pub type Entries<'s> = Box<dyn DoubleEndedIterator<Item = &'s Arc<Entry>> + 's>;
+pub type Entries<'t> = Box<dyn DoubleEndedIterator<Item = EntryRef<'t>> + 't>;
 
 impl Attribute {
     /// Whether the secret has this attribute.
-    pub fn applies_to(&self, entry: &Entry) -> bool {
+    pub fn applies_to(&self, entry: EntryRef<'_>) -> bool {
         entry.metadata().is_some_and(|said| match self {
             Self::Ephemeral => said.is_ephemeral(),
             Self::Kind(kind) => said.kind == *kind,
@@ -56,7 +61,7 @@ impl Attribute {
     }
 
     /// Returns all indexed attributes of a secret.
-    fn of(entry: &Entry) -> impl Iterator<Item = Self> {
+    fn of(entry: EntryRef<'_>) -> impl Iterator<Item = Self> {
         entry.metadata().into_iter().flat_map(|said| {
             let ephemeral = said.is_ephemeral().then_some(Self::Ephemeral);
             let kind = (!said.kind.is_empty()).then(|| Self::Kind(said.kind.clone()));
@@ -68,10 +73,10 @@ impl Attribute {
 
 impl PathIndexes {
     /// Indexes the entries whose names are paths.
-    pub fn of<'e>(entries: impl IntoIterator<Item = &'e Arc<Entry>>) -> Self {
-        let paths: Vec<&Arc<Entry>> = entries.into_iter().filter(|entry| is_path(entry)).collect();
-        let mut marked: BTreeMap<Attribute, Vec<&Arc<Entry>>> = BTreeMap::new();
-        for entry in &paths {
+    pub fn of<'t>(entries: impl IntoIterator<Item = EntryRef<'t>>) -> Self {
+        let paths: Vec<EntryRef<'t>> = entries.into_iter().filter(|entry| is_path(*entry)).collect();
+        let mut marked: BTreeMap<Attribute, Vec<EntryRef<'t>>> = BTreeMap::new();
+        for &entry in &paths {
             Attribute::of(entry).for_each(|mark| marked.entry(mark).or_default().push(entry));
         }
         Self {
@@ -87,7 +92,7 @@ impl PathIndexes {
     }
 
     /// Adds a secret, if its name is a path.
-    pub fn insert(&mut self, entry: &Arc<Entry>) {
+    pub fn insert(&mut self, entry: EntryRef<'_>) {
         if !is_path(entry) {
             return;
         }
@@ -101,7 +106,7 @@ impl PathIndexes {
     }
 
     /// Removes a secret.
-    pub fn remove(&mut self, entry: &Entry) {
+    pub fn remove(&mut self, entry: EntryRef<'_>) {
         self.by_last.remove(entry);
         self.by_folder.remove(entry);
         self.by_made.remove(entry);
@@ -116,34 +121,53 @@ impl PathIndexes {
         }
     }
 
+    /// Pairs the indexes with the table that their secrets are in.
+    pub fn view<'t>(&'t self, table: &'t EntryTable) -> PathView<'t> {
+        PathView { indexes: self, table }
+    }
+}
+
+impl<'t> PathView<'t> {
+    /// All secrets, sorted by the last segment of the name.
+    pub fn by_last(self) -> SortedView<'t, ByBaseName> {
+        self.indexes.by_last.view(self.table)
+    }
+
+    /// All secrets, sorted by folder.
+    pub fn by_folder(self) -> SortedView<'t, ByFolder> {
+        self.indexes.by_folder.view(self.table)
+    }
+
     /// Returns the secrets that have an attribute.
-    pub fn with_attribute(&self, mark: &Attribute) -> Option<&SortedSet<ByBaseName>> {
-        self.marked.get(mark)
+    pub fn with_attribute(self, mark: &Attribute) -> Option<SortedView<'t, ByBaseName>> {
+        Some(self.indexes.marked.get(mark)?.view(self.table))
     }
 
     /// All tags, in byte order, each with its secrets.
-    pub fn tags(&self) -> impl Iterator<Item = (&str, &SortedSet<ByBaseName>)> {
+    pub fn tags(self) -> impl Iterator<Item = (&'t str, SortedView<'t, ByBaseName>)> {
+        let Self { indexes, table } = self;
         let first = Attribute::Tag(Box::default());
-        self.marked
+        indexes
+            .marked
             .range(first..)
-            .filter_map(|(mark, entries)| match mark {
-                Attribute::Tag(tag) => Some((&**tag, entries)),
+            .filter_map(move |(mark, entries)| match mark {
+                Attribute::Tag(tag) => Some((&**tag, entries.view(table))),
                 Attribute::Ephemeral | Attribute::Kind(_) => None,
             })
     }
 
     /// Iterates over all secrets in the given order.
-    pub fn ordered(&self, by: OrderBy) -> Entries<'_> {
+    pub fn ordered(self, by: OrderBy) -> Entries<'t> {
         match by {
-            OrderBy::Name => Box::new(self.by_last.entries()),
-            OrderBy::Made => Box::new(self.by_made.entries()),
-            OrderBy::Updated => Box::new(self.by_updated.entries()),
+            OrderBy::Name => Box::new(self.by_last().entries()),
+            OrderBy::Made => Box::new(self.indexes.by_made.view(self.table).entries()),
+            OrderBy::Updated => Box::new(self.indexes.by_updated.view(self.table).entries()),
         }
     }
 }
 
 /// Compares two secrets in the given order.
-pub fn compare(by: OrderBy, a: &Entry, b: &Entry) -> std::cmp::Ordering {
+pub fn compare(by: OrderBy, a: EntryRef<'_>, b: EntryRef<'_>) -> std::cmp::Ordering {
     match by {
         OrderBy::Name => ByBaseName::key(a).cmp(&ByBaseName::key(b)),
         OrderBy::Made => ByCreation::key(a).cmp(&ByCreation::key(b)),
@@ -151,6 +175,6 @@ pub fn compare(by: OrderBy, a: &Entry, b: &Entry) -> std::cmp::Ordering {
     }
 }
 
-fn is_path(entry: &Entry) -> bool {
-    Folder::of(&entry.name).is_some()
+fn is_path(entry: EntryRef<'_>) -> bool {
+    Folder::of(&entry.to_secret_name()).is_some()
 }

@@ -2,9 +2,9 @@
 
 use super::{
     sorted::{folder_upper_bound, successor},
-    store_index::StoreIndex,
+    store_index::StoreView,
+    table::EntryRef,
 };
-use conclave_types::name::SecretName;
 
 /// Whether a listing is recursive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -76,15 +76,15 @@ impl<'f> PrefixScan<'f> {
     /// more may remain.
     pub fn advance(
         &mut self,
-        shelf: &StoreIndex,
+        shelf: StoreView<'_>,
         entries_max: usize,
         mut names_max: usize,
-        mut is_shown: impl FnMut(&SecretName) -> bool,
+        mut is_shown: impl FnMut(EntryRef<'_>) -> bool,
     ) -> bool {
         while self.entries.len() < entries_max {
             let mut entered = None;
-            for found in shelf.by_name.starting_at(&self.from) {
-                let name = found.name.as_str();
+            for found in shelf.by_name().starting_at(&self.from) {
+                let name = found.name();
                 if !name.starts_with(self.prefix) {
                     return false;
                 }
@@ -105,7 +105,7 @@ impl<'f> PrefixScan<'f> {
                     Depth::Folder => rest.split_inclusive('/').next().unwrap_or_default(),
                     Depth::All => rest,
                 };
-                if entry.is_empty() || !is_shown(&found.name) {
+                if entry.is_empty() || !is_shown(found) {
                     continue;
                 }
                 self.entries.push(entry.to_owned());
@@ -134,11 +134,15 @@ fn after_folder(folder: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::index::entry::{Entry, ListingMetadata};
+    use crate::index::{
+        entry::{Entry, ListingMetadata},
+        store_index::StoreIndex,
+        table::EntryTable,
+    };
     use conclave_cluster::model::SecretId;
-    use conclave_types::name::StorePath;
+    use conclave_types::name::{SecretName, StorePath};
     use proptest::prelude::*;
-    use std::{collections::BTreeSet, sync::Arc};
+    use std::collections::BTreeSet;
 
     #[test]
     fn a_folder_lists_its_direct_children() {
@@ -169,7 +173,7 @@ mod tests {
         let names = index_of(&["a", "a/b", "ab", "b", "é/a"]);
         let beginning = |prefix, after| {
             let mut below = PrefixScan::with_prefix(prefix, after);
-            while below.advance(&names, 1 + below.entries.len(), 2, |_| true) {}
+            while below.advance(names.view(), 1 + below.entries.len(), 2, |_| true) {}
             below.entries
         };
         assert_eq!(beginning("", ""), ["a", "a/b", "ab", "b", "é/a"]);
@@ -184,7 +188,7 @@ mod tests {
         let names = index_of(&["a", "a/b", "a/b/c", "a/b/d", "a/b0", "a/c/d", "a/e", "b"]);
         let direct = |prefix, after| {
             let mut below = PrefixScan::with_prefix(prefix, after).without_subfolders();
-            while below.advance(&names, usize::MAX, 2, |_| true) {}
+            while below.advance(names.view(), usize::MAX, 2, |_| true) {}
             below.entries
         };
         assert_eq!(direct("", ""), ["a", "b"]);
@@ -192,24 +196,34 @@ mod tests {
         assert_eq!(direct("a/", "a/b/c"), ["a/b0", "a/e"]);
     }
 
-    fn index_of(names: &[&str]) -> StoreIndex {
+    struct IndexedNames(StoreIndex, EntryTable);
+
+    impl IndexedNames {
+        fn view(&self) -> StoreView<'_> {
+            self.0.view(&self.1)
+        }
+    }
+
+    fn index_of(names: &[&str]) -> IndexedNames {
         let entries = (0_u8..).zip(names).map(|(number, name)| {
             let name = SecretName::new(*name).expect("the name is valid");
             let secret = SecretId([number; 16]);
-            Arc::new(Entry::new(
+            Entry::new(
                 secret,
                 StorePath::setec().into(),
                 name,
                 0,
                 ListingMetadata::default(),
-            ))
+            )
         });
-        StoreIndex::of(&entries.collect::<Vec<_>>())
+        let table: EntryTable = entries.collect();
+        let index = StoreIndex::of(table.entries());
+        IndexedNames(index, table)
     }
 
     /// Scans to the end in steps of a limited number of names.
     fn all_below(
-        names: &StoreIndex,
+        names: &IndexedNames,
         folder: &str,
         depth: Depth,
         after: &str,
@@ -217,8 +231,8 @@ mod tests {
     ) -> Vec<String> {
         let mut found = (1..4).map(|at_once| {
             let mut below = PrefixScan::new(folder, depth, after);
-            let is_shown = |name: &SecretName| is_shown(name.as_str());
-            while below.advance(names, usize::MAX, at_once, is_shown) {}
+            let is_shown = |entry: EntryRef<'_>| is_shown(entry.name());
+            while below.advance(names.view(), usize::MAX, at_once, is_shown) {}
             below.entries
         });
         let entries = found.next().unwrap();

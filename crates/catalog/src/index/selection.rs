@@ -5,15 +5,13 @@
 //! grants, examine each secret of the smallest candidate set.
 
 use super::{
-    entry::Entry,
-    paths::{Attribute, Entries, OrderBy, PathIndexes, compare},
-    sorted::SortedSet,
+    paths::{Attribute, Entries, OrderBy, PathView, compare},
+    table::EntryRef,
 };
 use conclave_types::{
     grants::SecretCoverage,
     name::{Folder, SecretName},
 };
-use std::sync::Arc;
 
 /// A filter on a store's secrets. The default matches all undeleted secrets. Names that are not paths never
 /// match.
@@ -75,9 +73,9 @@ enum IndexedCondition {
     Marked(Attribute),
 }
 
-impl PathIndexes {
+impl<'t> PathView<'t> {
     /// Returns a page of the matching secrets and the total number of matches.
-    pub fn select(&self, selection: &Selection, sight: &mut Visibility<'_>) -> (Vec<Arc<Entry>>, usize) {
+    pub fn select(self, selection: &Selection, sight: &mut Visibility<'_>) -> (Vec<EntryRef<'t>>, usize) {
         let part = &selection.part;
         let mut sets = selection.indexed_conditions();
         sets.extend(sight.indexed_condition());
@@ -85,7 +83,7 @@ impl PathIndexes {
         let smallest = counted.min_by_key(|(count, _)| *count);
         let is_covered = !selection.has_unindexed_conditions() && !sight.is_partial();
         match smallest {
-            None if is_covered => (part.take_sorted(self.in_order(part)), self.by_last.len()),
+            None if is_covered => (part.take_sorted(self.in_order(part)), self.by_last().count()),
             Some((0, _)) => (Vec::new(), 0),
             Some((total, set)) if is_covered && sets.len() == 1 => {
                 // With many matches, scanning in sort order fills the page quickly. With few, sorting them is
@@ -93,33 +91,33 @@ impl PathIndexes {
                 let passed = part
                     .skip
                     .saturating_add(part.limit)
-                    .saturating_mul(self.by_last.len())
+                    .saturating_mul(self.by_last().count())
                     / total;
                 let entries = if passed < total {
-                    part.take_sorted(self.in_order(part).filter(|entry| set.contains(entry)))
+                    part.take_sorted(self.in_order(part).filter(|entry| set.contains(*entry)))
                 } else {
                     part.take_unsorted(set.entries(self).collect())
                 };
                 (entries, total)
             }
             smallest => {
-                let mut is_wanted = |entry: &&Arc<Entry>| {
-                    sets.iter().all(|set| set.contains(entry))
-                        && selection.matches_unindexed(entry)
-                        && (!sight.is_partial() || (sight.is_shown)(&entry.name))
+                let mut is_wanted = |entry: &EntryRef<'t>| {
+                    sets.iter().all(|set| set.contains(*entry))
+                        && selection.matches_unindexed(*entry)
+                        && (!sight.is_partial() || (sight.is_shown)(&entry.to_secret_name()))
                 };
                 let Some((_, set)) = smallest else {
-                    let found: Vec<&Arc<Entry>> = self.in_order(part).filter(&mut is_wanted).collect();
+                    let found: Vec<EntryRef<'t>> = self.in_order(part).filter(&mut is_wanted).collect();
                     return (part.take_sorted(found.iter().copied()), found.len());
                 };
-                let found: Vec<&Arc<Entry>> = set.entries(self).filter(&mut is_wanted).collect();
+                let found: Vec<EntryRef<'t>> = set.entries(self).filter(&mut is_wanted).collect();
                 let total = found.len();
                 (part.take_unsorted(found), total)
             }
         }
     }
 
-    fn in_order(&self, part: &Pagination) -> Entries<'_> {
+    fn in_order(self, part: &Pagination) -> Entries<'t> {
         let entries = self.ordered(part.order);
         if part.is_descending {
             Box::new(entries.rev())
@@ -149,7 +147,7 @@ impl Selection {
     }
 
     /// Returns a predicate for the filter, ignoring pagination.
-    pub fn filter(&self) -> impl Fn(&Entry) -> bool {
+    pub fn filter(&self) -> impl Fn(EntryRef<'_>) -> bool {
         let sets = self.indexed_conditions();
         move |entry| sets.iter().all(|set| set.contains(entry)) && self.matches_unindexed(entry)
     }
@@ -159,7 +157,7 @@ impl Selection {
         matches!(self.kind, Some(Kind::IsNoneOf(_))) || self.is_ephemeral == Some(false)
     }
 
-    fn matches_unindexed(&self, entry: &Entry) -> bool {
+    fn matches_unindexed(&self, entry: EntryRef<'_>) -> bool {
         let Some(said) = entry.metadata() else { return true };
         let is_kind = match &self.kind {
             Some(Kind::IsNoneOf(kinds)) => !kinds.iter().any(|kind| **kind == *said.kind),
@@ -183,29 +181,29 @@ impl Visibility<'_> {
     }
 
     /// Whether the caller may see a secret.
-    pub fn is_visible(&mut self, entry: &Entry) -> bool {
+    pub fn is_visible(&mut self, entry: EntryRef<'_>) -> bool {
         match &self.reach {
             SecretCoverage::All => true,
-            SecretCoverage::Below(folder) => entry.name.as_str().starts_with(folder),
-            SecretCoverage::Some => (self.is_shown)(&entry.name),
+            SecretCoverage::Below(folder) => entry.name().starts_with(folder),
+            SecretCoverage::Some => (self.is_shown)(&entry.to_secret_name()),
         }
     }
 }
 
 impl IndexedCondition {
-    fn count(&self, paths: &PathIndexes) -> usize {
+    fn count(&self, paths: PathView<'_>) -> usize {
         match self {
-            Self::Marked(mark) => paths.with_attribute(mark).map_or(0, SortedSet::len),
+            Self::Marked(mark) => paths.with_attribute(mark).map_or(0, |marked| marked.count()),
             // Counting a range does not dereference the entries in it.
             Self::Named(_) | Self::In(_) | Self::Below(_) => self.entries(paths).count(),
         }
     }
 
-    fn entries<'s>(&self, paths: &'s PathIndexes) -> Entries<'s> {
+    fn entries<'t>(&self, paths: PathView<'t>) -> Entries<'t> {
         match self {
-            Self::Named(name) => Box::new(paths.by_last.equal_to(name)),
-            Self::In(folder) => Box::new(paths.by_folder.equal_to(folder)),
-            Self::Below(folder) => Box::new(paths.by_folder.below(folder)),
+            Self::Named(name) => Box::new(paths.by_last().equal_to(name)),
+            Self::In(folder) => Box::new(paths.by_folder().equal_to(folder)),
+            Self::Below(folder) => Box::new(paths.by_folder().below(folder)),
             Self::Marked(mark) => match paths.with_attribute(mark) {
                 Some(entries) => Box::new(entries.entries()),
                 None => Box::new(std::iter::empty()),
@@ -213,11 +211,11 @@ impl IndexedCondition {
         }
     }
 
-    fn contains(&self, entry: &Entry) -> bool {
+    fn contains(&self, entry: EntryRef<'_>) -> bool {
         match self {
             Self::Named(name) => entry.path().1 == name,
             Self::In(folder) => entry.path().0 == folder,
-            Self::Below(folder) => entry.name.as_str().starts_with(folder),
+            Self::Below(folder) => entry.name().starts_with(folder),
             Self::Marked(mark) => mark.applies_to(entry),
         }
     }
@@ -225,14 +223,14 @@ impl IndexedCondition {
 
 impl Pagination {
     /// Takes this page from entries that are already sorted.
-    fn take_sorted<'e>(&self, entries: impl Iterator<Item = &'e Arc<Entry>>) -> Vec<Arc<Entry>> {
-        entries.skip(self.skip).take(self.limit).cloned().collect()
+    fn take_sorted<'t>(&self, entries: impl Iterator<Item = EntryRef<'t>>) -> Vec<EntryRef<'t>> {
+        entries.skip(self.skip).take(self.limit).collect()
     }
 
     /// Takes this page from unsorted entries.
-    fn take_unsorted(&self, mut entries: Vec<&Arc<Entry>>) -> Vec<Arc<Entry>> {
-        let compare = |a: &&Arc<Entry>, b: &&Arc<Entry>| {
-            let order = compare(self.order, a, b);
+    fn take_unsorted<'t>(&self, mut entries: Vec<EntryRef<'t>>) -> Vec<EntryRef<'t>> {
+        let compare = |a: &EntryRef<'t>, b: &EntryRef<'t>| {
+            let order = compare(self.order, *a, *b);
             if self.is_descending {
                 order.reverse()
             } else {
@@ -250,7 +248,7 @@ impl Pagination {
             from_here.truncate(self.limit);
         }
         from_here.sort_unstable_by(compare);
-        from_here.into_iter().cloned().collect()
+        from_here
     }
 }
 
@@ -259,8 +257,9 @@ mod tests {
     use super::*;
     use crate::{
         index::{
-            entry::{ACCESSES, ListingMetadata},
+            entry::{Entry, ListingMetadata},
             names::Names,
+            table::ACCESSES,
         },
         metadata::SoftDelete,
     };
@@ -415,16 +414,11 @@ mod tests {
             reach: grants.reach(Action::Info, &store),
             is_shown: &mut is_shown,
         };
-        let Some(found) = names.store(&store) else {
+        let Some(shelf) = names.store(&store, selection.is_deleted) else {
             return (Vec::new(), 0);
         };
-        let shelf = if selection.is_deleted {
-            &found.deleted
-        } else {
-            &found.present
-        };
         let (entries, total) = shelf.paths().select(selection, &mut sight);
-        (entries.iter().map(|entry| entry.secret).collect(), total)
+        (entries.iter().map(|entry| entry.secret()).collect(), total)
     }
 
     proptest! {
@@ -456,7 +450,7 @@ mod tests {
             }
             let entries = secrets.iter().enumerate();
             let entries = entries.filter_map(|(number, known)| Some(known.as_ref()?.entry(id(number))));
-            let mut names = Names::of(&entries.map(Arc::new).collect::<Vec<_>>());
+            let mut names = Names::of(entries.collect());
             // This builds the secondary indexes, which are updated incrementally from here on.
             selected(&names, &Selection::default(), &grants_for(&["*"]));
             for (number, known) in later {
@@ -522,7 +516,7 @@ mod tests {
             };
             known.entry(id(number))
         });
-        let names = Names::of(&entries.map(Arc::new).collect::<Vec<_>>());
+        let names = Names::of(entries.collect());
         let looks = |selection: &Selection, grants: &Grants| {
             let before = ACCESSES.get();
             let (found, total) = selected(&names, selection, grants);
@@ -597,7 +591,7 @@ mod tests {
         let entries = (0..)
             .zip(names)
             .map(|(number, name)| known(name).entry(id(number)));
-        let names = Names::of(&entries.map(Arc::new).collect::<Vec<_>>());
+        let names = Names::of(entries.collect());
         let mut selection = Selection {
             part: Pagination {
                 order: OrderBy::Made,

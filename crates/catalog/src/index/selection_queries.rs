@@ -1,8 +1,10 @@
 //! Queries of the name index that return secrets with their metadata, filtered by the caller's grants.
 
 use super::{
-    IndexError, NameIndex, OrderBy, Pagination, QueryResult, Selection, entry::Entry, in_store,
-    selection::Visibility, store_index::StoreIndex,
+    IndexError, NameIndex, OrderBy, Pagination, QueryResult, Selection, in_store,
+    selection::Visibility,
+    store_index::StoreView,
+    table::{EntryRef, FoundEntry},
 };
 use crate::metadata::SoftDelete;
 use conclave_cluster::model::{SecretId, SecretSettings};
@@ -10,7 +12,6 @@ use conclave_types::{
     grants::{Action as Right, Grants},
     name::{Folder, SecretName, StorePath},
 };
-use std::sync::Arc;
 
 /// A page of selected secrets.
 pub struct SelectionPage {
@@ -72,7 +73,7 @@ impl NameIndex {
                 left_out = shelf.non_path_count();
                 let (found, all) = shelf.paths().select(selection, sight);
                 total = all;
-                found
+                found.into_iter().map(EntryRef::to_found).collect::<Vec<_>>()
             })?;
         Ok(QueryResult {
             found: SelectionPage {
@@ -122,7 +123,7 @@ impl NameIndex {
                 };
                 let (found, secrets) = shelf.paths().select(&in_folder, sight);
                 total += secrets;
-                found
+                found.into_iter().map(EntryRef::to_found).collect::<Vec<_>>()
             })?;
         Ok(QueryResult {
             found: FolderPage {
@@ -153,7 +154,7 @@ impl NameIndex {
         store: &StorePath,
         is_deleted: bool,
         grants: &Grants,
-        look: impl FnOnce(&StoreIndex, &mut Visibility<'_>) -> T,
+        look: impl FnOnce(StoreView<'_>, &mut Visibility<'_>) -> T,
     ) -> Result<(T, bool), IndexError> {
         let reach = grants.reach(Right::Info, store);
         let mut is_shown = in_store(store, |name| grants.allows(Right::Info, name));
@@ -162,21 +163,15 @@ impl NameIndex {
             is_shown: &mut is_shown,
         };
         let state = self.current()?;
-        let found = state.names.store(store).map(|store| {
-            let shelf = if is_deleted {
-                &store.deleted
-            } else {
-                &store.present
-            };
-            look(shelf, &mut sight)
-        });
+        let shelf = state.names.store(store, is_deleted);
+        let found = shelf.map(|shelf| look(shelf, &mut sight));
         Ok((found.unwrap_or_default(), state.is_complete()))
     }
 
     /// Converts entries to their listing form.
     fn to_selected_secrets(
         &self,
-        found: Vec<Arc<Entry>>,
+        found: Vec<FoundEntry>,
         now_ms: u64,
     ) -> Result<Vec<SelectedSecret>, IndexError> {
         let shown = self.with_versions(found, now_ms)?.map(|(entry, seen)| {

@@ -4,6 +4,7 @@ use super::{
     IndexError, NameIndex,
     entry::{Entry, ListingMetadata},
     names::Names,
+    table::EntryTable,
 };
 use crate::metadata::{SecretMetadata, SoftDelete};
 use conclave_cluster::{
@@ -112,7 +113,7 @@ impl State {
     fn rebuild(&mut self, view: &StateView, keyring: &Keyring) -> io::Result<()> {
         self.names = Names::default();
         self.unopened.clear();
-        let (mut entries, mut stores) = (Vec::new(), BTreeSet::<Arc<StorePath>>::new());
+        let (mut table, mut stores) = (EntryTable::default(), BTreeSet::<Arc<StorePath>>::new());
         let mut after = None;
         loop {
             let page = view.secrets(after, Self::REBUILD_BATCH)?;
@@ -125,11 +126,13 @@ impl State {
                     shared
                 };
                 let read = decrypt_secret(keyring, secret, &record, shared);
-                entries.extend(read.entry.map(Arc::new));
+                if let Some(entry) = read.entry {
+                    table.insert(entry);
+                }
                 self.unopened.extend(read.is_unopened.then_some(secret));
             }
         }
-        self.names = Names::of(&entries);
+        self.names = Names::of(table);
         Ok(())
     }
 

@@ -1,25 +1,30 @@
 //! The index of one store's secrets.
 
 use super::{
-    entry::Entry,
-    paths::PathIndexes,
-    sorted::{ByName, SortedSet},
+    paths::{PathIndexes, PathView},
+    sorted::{ByName, SortedSet, SortedView},
+    table::{EntryRef, EntryTable},
 };
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
 /// Either the undeleted or the soft-deleted secrets of a store.
 #[derive(Default)]
 pub struct StoreIndex {
-    /// All secrets, sorted by name.
-    pub by_name: SortedSet<ByName>,
-    /// Built on first use. Most stores never need these indexes, which take a quarter of the name index's
-    /// memory and most of its time.
+    by_name: SortedSet<ByName>,
+    /// Built on first use. Most stores never need these indexes, which take most of the name index's time.
     paths: OnceLock<PathIndexes>,
+}
+
+/// A [`StoreIndex`] with its table, for queries.
+#[derive(Clone, Copy)]
+pub struct StoreView<'t> {
+    index: &'t StoreIndex,
+    table: &'t EntryTable,
 }
 
 impl StoreIndex {
     /// Builds the index from these entries.
-    pub fn of<'e>(entries: impl IntoIterator<Item = &'e Arc<Entry>>) -> Self {
+    pub fn of<'t>(entries: impl IntoIterator<Item = EntryRef<'t>>) -> Self {
         Self {
             by_name: SortedSet::of(entries),
             paths: OnceLock::new(),
@@ -27,7 +32,7 @@ impl StoreIndex {
     }
 
     /// Adds a secret.
-    pub fn insert(&mut self, entry: &Arc<Entry>) {
+    pub fn insert(&mut self, entry: EntryRef<'_>) {
         self.by_name.insert(entry);
         if let Some(paths) = self.paths.get_mut() {
             paths.insert(entry);
@@ -35,7 +40,7 @@ impl StoreIndex {
     }
 
     /// Removes a secret.
-    pub fn remove(&mut self, entry: &Entry) {
+    pub fn remove(&mut self, entry: EntryRef<'_>) {
         self.by_name.remove(entry);
         if let Some(paths) = self.paths.get_mut() {
             paths.remove(entry);
@@ -47,14 +52,30 @@ impl StoreIndex {
         self.by_name.is_empty()
     }
 
+    /// Pairs the index with the table that its secrets are in.
+    pub fn view<'t>(&'t self, table: &'t EntryTable) -> StoreView<'t> {
+        StoreView { index: self, table }
+    }
+}
+
+impl<'t> StoreView<'t> {
+    /// All secrets, sorted by name.
+    pub fn by_name(self) -> SortedView<'t, ByName> {
+        self.index.by_name.view(self.table)
+    }
+
     /// Returns the secondary indexes. The first call blocks while they are built.
-    pub fn paths(&self) -> &PathIndexes {
-        self.paths.get_or_init(|| PathIndexes::of(self.by_name.entries()))
+    pub fn paths(self) -> PathView<'t> {
+        let paths = self
+            .index
+            .paths
+            .get_or_init(|| PathIndexes::of(self.by_name().entries()));
+        paths.view(self.table)
     }
 
     /// Returns the number of names that are not paths.
-    pub fn non_path_count(&self) -> usize {
-        self.by_name.len() - self.paths().by_last.len()
+    pub fn non_path_count(self) -> usize {
+        self.by_name().count() - self.paths().by_last().count()
     }
 }
 
@@ -63,13 +84,14 @@ mod tests {
     use super::*;
     use crate::index::{
         OrderBy,
-        entry::{ACCESSES, ListingMetadata},
+        entry::{Entry, ListingMetadata},
+        table::ACCESSES,
     };
     use conclave_cluster::model::SecretId;
     use conclave_types::name::{SecretName, StorePath};
     use proptest::prelude::*;
 
-    fn entry(number: u16, name: &str) -> Arc<Entry> {
+    fn entry(number: u16, name: &str) -> Entry {
         let secret = SecretId(u128::from(number).to_be_bytes());
         let said = ListingMetadata {
             tags: vec![Box::from(["even", "odd"][usize::from(number % 2)])].into(),
@@ -77,15 +99,15 @@ mod tests {
             ..ListingMetadata::default()
         };
         let (store, name) = (StorePath::setec().into(), SecretName::new(name).unwrap());
-        Arc::new(Entry::new(secret, store, name, u64::from(number % 3), said))
+        Entry::new(secret, store, name, u64::from(number % 3), said)
     }
 
-    fn all_orders(shelf: &StoreIndex) -> Vec<Vec<SecretId>> {
+    fn all_orders(shelf: StoreView<'_>) -> Vec<Vec<SecretId>> {
         let paths = shelf.paths();
-        let id = |entry: &Arc<Entry>| entry.secret;
+        let id = |entry: EntryRef<'_>| entry.secret();
         let orders = [OrderBy::Name, OrderBy::Made, OrderBy::Updated];
         let mut all: Vec<Vec<SecretId>> = orders.map(|by| paths.ordered(by).map(id).collect()).into();
-        all.push(paths.by_folder.entries().map(id).collect());
+        all.push(paths.by_folder().entries().map(id).collect());
         all.extend(paths.tags().map(|(_, tagged)| tagged.entries().map(id).collect()));
         all
     }
@@ -97,20 +119,24 @@ mod tests {
             asked_at in any::<prop::sample::Index>(),
         ) {
             let (mut early, mut late) = (StoreIndex::default(), StoreIndex::default());
-            let mut there = Vec::new();
+            let (mut table, mut there) = (EntryTable::default(), Vec::new());
             for (number, (name, takes_one_out)) in (0_u16..).zip(&steps) {
                 if usize::from(number) == asked_at.index(steps.len()) {
-                    early.paths();
+                    early.view(&table).paths();
                 }
-                let gone = (*takes_one_out && !there.is_empty()).then(|| there.swap_remove(0));
-                let new = entry(number, name);
-                for shelf in [&mut early, &mut late] {
-                    gone.iter().for_each(|gone: &Arc<Entry>| shelf.remove(gone));
-                    shelf.insert(&new);
+                if *takes_one_out && !there.is_empty() {
+                    let gone = there.swap_remove(0);
+                    early.remove(table.get(gone));
+                    late.remove(table.get(gone));
+                    table.remove(gone);
                 }
+                let new = table.insert(entry(number, name));
+                early.insert(table.get(new));
+                late.insert(table.get(new));
                 there.push(new);
             }
-            prop_assert_eq!(all_orders(&early), all_orders(&late));
+            let (early, late) = (early.view(&table), late.view(&table));
+            prop_assert_eq!(all_orders(early), all_orders(late));
             prop_assert_eq!(early.non_path_count(), late.non_path_count());
         }
     }
@@ -126,13 +152,13 @@ mod tests {
                 u32::from(number) * 7_919 % u32::from(SECRETS)
             )
         };
-        let entries: Vec<_> = (0..SECRETS)
+        let table: EntryTable = (0..SECRETS)
             .map(|number| entry(number, &scattered(number)))
             .collect();
         let before = ACCESSES.get();
-        let shelf = StoreIndex::of(&entries);
+        let shelf = StoreIndex::of(table.entries());
         assert_eq!(ACCESSES.get(), before);
-        shelf.paths();
+        shelf.view(&table).paths();
         let each = (ACCESSES.get() - before) / usize::from(SECRETS);
         assert!(each <= 32, "{each} accesses per entry");
     }

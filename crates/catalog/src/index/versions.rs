@@ -3,13 +3,14 @@
 use super::{
     FolderQuery, IndexError, ListedSecret, ListingPage, NameIndex, QueryResult, SearchQuery, VersionRanges,
     entry::{CachedVersions, Entry},
+    table::{EntryRef, FoundEntry},
 };
 use conclave_cluster::{
     model::{NameKey, SecretId, VersionState},
     state::StateView,
 };
 use conclave_types::name::{FullName, SecretName, StorePath};
-use std::{io, sync::Arc};
+use std::io;
 
 /// One page of secrets with their versions.
 pub struct VersionedPage {
@@ -99,7 +100,7 @@ impl NameIndex {
         let listed = self
             .with_versions(entries, now_ms)?
             .map(|(entry, seen)| ListedSecret {
-                name: entry.name.clone(),
+                name: entry.name,
                 versions: seen.versions,
             });
         let next = page.entries.last().filter(|_| page.has_more).cloned();
@@ -149,61 +150,62 @@ impl NameIndex {
     }
 
     /// The entries with these names, as far as they still exist.
-    fn entries_named(&self, store: &StorePath, names: &[String]) -> Result<Vec<Arc<Entry>>, IndexError> {
+    fn entries_named(&self, store: &StorePath, names: &[String]) -> Result<Vec<FoundEntry>, IndexError> {
         let state = self.current()?;
         let mut entries = Vec::with_capacity(names.len());
-        if let Some(store) = state.names.store(store) {
+        if let Some(store) = state.names.present(store) {
             for name in names {
-                entries.extend(store.present.by_name.equal_to(name).next().cloned());
+                entries.extend(store.by_name().equal_to(name).next().map(EntryRef::to_found));
             }
         }
         Ok(entries)
     }
 
     /// Pairs each entry with its versions, and rereads those whose cache is stale. Secrets that were deleted,
-    /// restored or destroyed in the meantime are omitted.
+    /// restored or destroyed in the meantime are omitted. The caller must not hold the index's lock.
     pub(super) fn with_versions(
         &self,
-        found: Vec<Arc<Entry>>,
+        mut found: Vec<FoundEntry>,
         now_ms: u64,
-    ) -> Result<impl Iterator<Item = (Arc<Entry>, CachedVersions)> + use<>, IndexError> {
+    ) -> Result<impl Iterator<Item = (Entry, CachedVersions)> + use<>, IndexError> {
         let view = self.cluster.view();
         let now_ms = now_ms.max(view.time_ms());
-        let mut seen: Vec<Option<CachedVersions>> =
-            found.iter().map(|entry| entry.cached_versions()).collect();
-        let mut outdated: Vec<(&Arc<Entry>, &mut Option<CachedVersions>)> =
-            found.iter().zip(&mut seen).collect();
-        outdated.retain(|(entry, seen)| {
-            seen.as_ref().is_none_or(|seen| {
-                now_ms >= seen.until_ms || !view.is_unwritten_since(&entry.secret, seen.entries)
+        let mut outdated: Vec<&mut FoundEntry> = found.iter_mut().collect();
+        outdated.retain(|found| {
+            found.versions.as_ref().is_none_or(|cached| {
+                now_ms >= cached.until_ms || !view.is_unwritten_since(&found.entry.secret, cached.entries)
             })
         });
         // Read in disk order.
-        outdated.sort_unstable_by_key(|(entry, _)| entry.secret);
-        let ids: Vec<SecretId> = outdated.iter().map(|(entry, _)| entry.secret).collect();
-        for ((entry, seen), outline) in outdated.into_iter().zip(view.version_summaries(&ids, now_ms)?) {
-            let is_deleted = entry.deletion().is_some();
+        outdated.sort_unstable_by_key(|found| found.entry.secret);
+        let ids: Vec<SecretId> = outdated.iter().map(|found| found.entry.secret).collect();
+        for (found, outline) in outdated.iter_mut().zip(view.version_summaries(&ids, now_ms)?) {
+            let is_deleted = found.entry.deletion().is_some();
             let outline = outline.filter(|outline| outline.is_deleted == is_deleted);
-            *seen = outline.map(|outline| CachedVersions {
+            found.versions = outline.map(|outline| CachedVersions {
                 versions: VersionRanges::from(&outline),
                 count: outline.count,
                 until_ms: outline.until_ms.unwrap_or(u64::MAX),
                 entries: view.entries(),
             });
-            if let Some(seen) = seen {
-                entry.cache_versions(seen);
+        }
+        // The lock is released between batches, so that the index can follow writes.
+        for batch in outdated.chunks(Self::SCAN_BATCH) {
+            // A poisoned index is rebuilt, with an empty cache.
+            let Ok(state) = self.state.read() else { break };
+            for found in batch {
+                state.names.cache_versions(found);
             }
         }
         Ok(found
             .into_iter()
-            .zip(seen)
-            .filter_map(|(entry, seen)| Some((entry, seen?))))
+            .filter_map(|found| Some((found.entry, found.versions?))))
     }
 }
 
 /// Whether the secret's active version still has a value but is not readable.
 fn is_active_hidden(view: &StateView, place: &NameKey, now_ms: u64) -> io::Result<bool> {
-    let Some(secret) = view.name_key_record(place)?.and_then(|place| place.secret) else {
+    let Some(secret) = view.secret_at(place)? else {
         return Ok(false);
     };
     let Some(active) = view.secret(&secret)?.and_then(|record| record.active) else {

@@ -2,7 +2,7 @@
 
 use super::format_character::needless_format_character;
 use serde::{Deserialize, Serialize};
-use std::{borrow::Borrow, fmt, sync::Arc};
+use std::{borrow::Borrow, fmt, ops::Deref, sync::Arc};
 
 /// Why a name is invalid. The message never quotes the name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -31,7 +31,7 @@ const LIMIT_BYTES: usize = 1024;
 /// name also has no format characters, except joiners within words ([`FullName::check_new`]). `/` is an
 /// ordinary character.
 ///
-/// Clones share their bytes, because the index holds each name twice.
+/// Clones share their bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SecretName(Arc<str>);
 
@@ -69,6 +69,11 @@ impl SecretName {
     /// Validates a name.
     pub fn new(name: impl Into<String>) -> Result<Self, NameError> {
         validate_name("secret name", name.into()).map(|name| Self(name.into()))
+    }
+
+    /// Like [`Self::new`], with one allocation instead of two. Listings call it for every name.
+    pub fn copy_of(name: &str) -> Result<Self, NameError> {
+        validate_name("secret name", name).map(|name| Self(name.into()))
     }
 
     /// The name.
@@ -214,7 +219,7 @@ impl FullName {
     }
 }
 
-fn validate_name(what: &'static str, name: String) -> Result<String, NameError> {
+fn validate_name<T: Deref<Target = str>>(what: &'static str, name: T) -> Result<T, NameError> {
     if name.is_empty() {
         return Err(NameError::Empty { what });
     }
