@@ -73,19 +73,25 @@ fn exceeds_limit(machine: &Machine<'_, '_>, part: Option<u64>) -> io::Result<boo
 fn is_oldest_archived(machine: &Machine<'_, '_>) -> io::Result<bool> {
     let archived_before = retention_state(machine)?.archived_before;
     let mut oldest = None;
-    machine.rows.scan(
-        Table::Audit,
-        &machine.meta.audit.remaining_range(),
-        Direction::Ascending,
-        |key, _| {
-            oldest = AuditKey::from_key(key).map(|key| key.index);
-            Ok(ControlFlow::Break(()))
-        },
-    )?;
+    if may_have_rows(machine) {
+        let range = machine.meta.audit.remaining_range();
+        machine
+            .rows
+            .scan(Table::Audit, &range, Direction::Ascending, |key, _| {
+                oldest = AuditKey::from_key(key).map(|key| key.index);
+                Ok(ControlFlow::Break(()))
+            })?;
+    }
     if oldest.is_none() {
         oldest = audit_pruning::oldest_block_index(machine.rows.audit_segments(), &machine.meta.audit)?;
     }
     Ok(oldest.is_some_and(|index| index < archived_before))
+}
+
+/// False once a block is pruned, because all audit entries in rows are older.
+pub(super) fn may_have_rows(machine: &Machine<'_, '_>) -> bool {
+    let segments = machine.rows.audit_segments().meta();
+    segments.is_none_or(|segments| !machine.meta.audit.is_pruned(segments.first_index))
 }
 
 /// Writes the audit entry of one step.

@@ -145,6 +145,9 @@ fn select_rows(
     target: &mut PruneTarget,
     recorded_bytes: u64,
 ) -> io::Result<SelectedRows> {
+    if !audit_log::may_have_rows(machine) {
+        return Ok(SelectedRows::default());
+    }
     let rules = machine.meta.rules_version;
     let portion = MaintenanceLimits::for_version(rules).pruned + 2 * machine.recorded;
     // New audit entries may be far larger than old ones, so a small portion must also keep up in bytes.

@@ -24,7 +24,8 @@ const SEGMENT_BYTES_MAX: u64 = 4 * 1024 * 1024;
 const LIMIT_DIVISOR: u64 = 16;
 /// A segment spans less time than this, because its pruned audit entries stay on disk until all are pruned.
 pub(super) const SEGMENT_SPAN_MS: u64 = 24 * 60 * 60 * 1000;
-/// How long the job that writes a segment file has, unless the next segment fills up sooner.
+/// How long the job that writes a segment file has at most. Under load it has only until the next segment is
+/// full.
 pub(super) const SEGMENT_JOB_MS: u64 = 10_000;
 
 /// The heads file is rewritten once the later segments have this many audit entries, and at least one for
