@@ -97,13 +97,16 @@ fn fill_page(
     direction: Direction,
     page: &mut PageBuilder,
 ) -> io::Result<Option<AuditKey>> {
-    let Some(first_index) = view.audit_segments().meta().map(|meta| meta.first_index) else {
+    let set = view.audit_segments();
+    let Some(first_index) = set.meta().map(|meta| meta.first_index) else {
         return legacy_query::fill_page(view, filter, from, direction, page);
     };
-    let has_legacy_entries = !view.meta().audit.is_pruned(first_index.saturating_sub(1));
+    let starts_after_a_block = |since_ms: u64| set.partition_point(|extent| extent.first_ms < since_ms) > 0;
+    let may_match_legacy = !view.meta().audit.is_pruned(first_index.saturating_sub(1))
+        && !filter.since_ms.is_some_and(starts_after_a_block);
     match direction {
         Direction::Ascending => {
-            if has_legacy_entries
+            if may_match_legacy
                 && from.is_none_or(|from| from.index < first_index)
                 && let Some(next) = legacy_query::fill_page(view, filter, from, direction, page)?
             {
@@ -112,7 +115,7 @@ fn fill_page(
             segments::query::fill_page(view, filter, from, direction, page)
         }
         Direction::Descending => match segments::query::fill_page(view, filter, from, direction, page)? {
-            None if has_legacy_entries => legacy_query::fill_page(view, filter, from, direction, page),
+            None if may_match_legacy => legacy_query::fill_page(view, filter, from, direction, page),
             next => Ok(next),
         },
     }
