@@ -52,7 +52,8 @@ const FORBIDDEN_WORDS: [&str; 8] = [
     "../crates/",
 ];
 /// The crates that handle only ciphertext, and their directories.
-const CIPHERTEXT_ONLY: [(&str, &str); 5] = [
+const CIPHERTEXT_ONLY: [(&str, &str); 6] = [
+    ("conclave-audit-files", "crates/audit-files"),
     ("conclave-audit-retention", "crates/audit-retention"),
     ("conclave-backoff", "crates/backoff"),
     ("conclave-cluster", "cluster"),
@@ -94,6 +95,8 @@ fn a_forbidden_dependency_is_found() {
         ("conclave-cluster", "conclave-types"),
         ("conclave-cluster", "chacha20poly1305"),
         ("conclave-files", "ring"),
+        ("conclave-audit-files", "conclave-backoff"),
+        ("conclave-audit-files", "tokio"),
         ("crc32c", "aes-gcm"),
         ("conclave-proto", "axum"),
         ("conclave-api-crud", "conclave-api-setec"),
@@ -302,6 +305,11 @@ fn dependency_violations(metadata: &Value) -> Vec<String> {
             ONLY_FOR_TLS.contains(&other)
         });
     }
+    forbid(
+        "conclave-audit-files",
+        dependencies.all("conclave-audit-files"),
+        &|other| other.starts_with("conclave") || ["rocksdb", "tokio"].contains(&other),
+    );
     forbid("conclave-client", dependencies.all("conclave-client"), &|other| {
         ["rocksdb", "openraft", "axum"].contains(&other)
     });
