@@ -22,6 +22,10 @@ pub(super) const SEGMENT_BLOCKS: u32 = if cfg!(test) { 16 } else { 4096 };
 const SEGMENT_BYTES_MIN: u64 = 16 * 1024;
 const SEGMENT_BYTES_MAX: u64 = 4 * 1024 * 1024;
 const LIMIT_DIVISOR: u64 = 16;
+/// A snapshot has a limited number of files, so those three maximums are multiplied by the number of times that
+/// this fits into the limit, up to `SCALE_MAX`.
+pub(super) const SCALE_STEP_BYTES: u64 = 8 * 1024 * 1024 * 1024;
+const SCALE_MAX: u64 = 16;
 /// A segment spans less time than this, because its pruned audit entries stay on disk until all are pruned.
 pub(super) const SEGMENT_SPAN_MS: u64 = 24 * 60 * 60 * 1000;
 /// How long the job that writes a segment file has at most. Under load it has only until the next segment is
@@ -119,9 +123,11 @@ pub(crate) fn is_importing_heads(segments: &SegmentSet) -> bool {
 /// Whether the open segment takes no further block. One with a pruned block is complete too, so that its
 /// file can be deleted soon.
 fn is_complete(open: &Extent, meta: &Meta) -> bool {
-    let full_bytes = (meta.retention.limit_bytes / LIMIT_DIVISOR).clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX);
-    open.entries() >= SEGMENT_ENTRIES
-        || open.blocks >= SEGMENT_BLOCKS
+    let limit_bytes = meta.retention.limit_bytes;
+    let scale = (limit_bytes / SCALE_STEP_BYTES).clamp(1, SCALE_MAX);
+    let full_bytes = (limit_bytes / LIMIT_DIVISOR).clamp(SEGMENT_BYTES_MIN, scale * SEGMENT_BYTES_MAX);
+    open.entries() >= scale * SEGMENT_ENTRIES
+        || u64::from(open.blocks) >= scale * u64::from(SEGMENT_BLOCKS)
         || open.entry_bytes >= full_bytes
         || meta.time_ms >= open.first_ms.saturating_add(SEGMENT_SPAN_MS)
         || meta.audit.is_pruned(open.first_index)

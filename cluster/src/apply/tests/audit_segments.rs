@@ -10,8 +10,8 @@ use crate::{
     apply::{
         AUDIT_LIMIT_BYTES_MIN, AUDIT_SEGMENTS,
         audit_segments::{
-            HEADS_ENTRIES_MIN, PRUNED_WAIT_MS, SEGMENT_BLOCKS, SEGMENT_ENTRIES, SEGMENT_JOB_MS,
-            SEGMENT_SPAN_MS, TABLE_JOB_MS,
+            HEADS_ENTRIES_MIN, PRUNED_WAIT_MS, SCALE_STEP_BYTES, SEGMENT_BLOCKS, SEGMENT_ENTRIES,
+            SEGMENT_JOB_MS, SEGMENT_SPAN_MS, TABLE_JOB_MS,
         },
         is_importing_heads,
         maintenance_limits::{LEGACY_MAP_ROWS_PER_ENTRY, SEGMENTS_PER_ENTRY_MAX},
@@ -246,6 +246,18 @@ fn a_segment_is_closed_by_entries_blocks_bytes_and_age() {
         assert_eq!(next.closed, Some((full.open.unwrap(), due_ms)), "{number}");
         assert_eq!(next.open.unwrap().entries(), 2, "{number}");
     }
+}
+
+#[test]
+fn a_very_high_limit_gives_larger_segments() {
+    let mut bench = settled();
+    limit(&mut bench, 2 * SCALE_STEP_BYTES);
+    (0..3).for_each(|_| write_block(&mut bench, SEGMENT_ENTRIES));
+    let (closed, _) = segments_meta(&bench).closed.unwrap();
+    assert_eq!(
+        (closed.first_leaf, closed.entries()),
+        (0, 1 + 2 * SEGMENT_ENTRIES)
+    );
 }
 
 #[test]
