@@ -306,6 +306,8 @@ impl RecentHeads {
     }
 
     fn remove_before(&mut self, end_leaf: u64) {
+        // Frees memory only if fewer name keys are in use than earlier.
+        self.slots.shrink_to(2 * self.slots.len());
         self.slots.retain(|slot| slot.leaf >= end_leaf);
         self.first.fill(NO_SLOT);
         for (position, slot) in self.slots.iter_mut().enumerate() {

@@ -22,12 +22,12 @@ const PRUNED_ROW_BYTES: usize = HASH_BYTES + PREIMAGE_BYTES;
 /// The preimage of each name key's last pruned entry as of a leaf, sorted by path.
 pub(crate) type PrunedFile = SortedTable<PRUNED_ROW_BYTES>;
 
-/// The most bytes of new rows that a job holds in memory.
-const PASS_BYTES_MAX: usize = if cfg!(test) { 64 * 1024 } else { 48 * 1024 * 1024 };
+/// The most bytes of new rows that a job holds in memory. Their B-tree takes about half as much again.
+const PASS_BYTES_MAX: usize = if cfg!(test) { 64 * 1024 } else { 32 * 1024 * 1024 };
 /// A job checks whether it must stop after writing this many rows.
 const STOP_CHECK_ROWS: u64 = 4096;
 
-/// Calls its argument for each `place` row. Every call must visit the same rows.
+/// Calls its argument for each `place` row. Every call must visit the same rows with legacy entries.
 type PlaceScan<'a> = dyn Fn(&mut dyn FnMut(NameKey, &NameKeyRecord)) -> io::Result<()> + 'a;
 
 /// Writes the first heads file, from the counts and leaves that legacy entries left in the `place` rows.

@@ -54,14 +54,14 @@ impl Operations {
         let subject = Subject::Other("audit checkpoint");
         let call = Call::begin(self, caller, Action::AuditRead, subject, deadline).await?;
         call.require(Right::Audit, None).await?;
-        let start_index = self.cluster.view().applied_index().unwrap_or_default();
+        let start_ms = self.cluster.view().time_ms();
         self.audit_export_of_each(&call, &secrets).await?;
         let (checkpoint, view) = self.save_roots(&call).await?;
         let signed = self.sign_checkpoint(&call, &checkpoint, &view, previous_size);
         // Only the view at the checkpoint has its map of name keys.
         let at_checkpoint = view.clone();
         let proofs = self.read_audit(caller, deadline, move |_, keyring| {
-            prove_secrets(&at_checkpoint, keyring, secrets, start_index)
+            prove_secrets(&at_checkpoint, keyring, secrets, start_ms)
         });
         let (signed, proofs) = futures::future::try_join(signed, proofs).await?;
         // An entry is missing if the log rejected it, or is so small that it was already pruned.
@@ -128,12 +128,12 @@ impl Operations {
     }
 }
 
-/// Returns `None` if a receipt is not in the log after `start_index`.
+/// Returns `None` if a receipt is not in the log since the state time `start_ms`.
 fn prove_secrets(
     view: &StateView,
     keyring: &Keyring,
     secrets: Vec<ExportedSecret>,
-    start_index: u64,
+    start_ms: u64,
 ) -> io::Result<Option<Vec<SecretProofs>>> {
     let places: Vec<_> = secrets
         .iter()
@@ -142,7 +142,7 @@ fn prove_secrets(
     let place_proofs = view.prove_name_keys(&places)?;
     let mut proofs = Vec::with_capacity(secrets.len());
     for ((secret, place), place_proof) in secrets.into_iter().zip(places).zip(place_proofs) {
-        let Some(receipts) = find_receipts(view, keyring, place, secret.receipts, start_index)? else {
+        let Some(receipts) = find_receipts(view, keyring, place, secret.receipts, start_ms)? else {
             return Ok(None);
         };
         proofs.push(SecretProofs {
@@ -159,10 +159,12 @@ fn find_receipts(
     keyring: &Keyring,
     place: NameKey,
     mut missing: Vec<String>,
-    start_index: u64,
+    start_ms: u64,
 ) -> io::Result<Option<Vec<AuditKey>>> {
     let filter = AuditFilter {
         place: Some(place),
+        // Without this bound, the query would probe every segment for a secret with few entries.
+        since_ms: Some(start_ms),
         ..AuditFilter::default()
     };
     let (mut found, mut cursor) = (Vec::new(), None);
@@ -179,7 +181,7 @@ fn find_receipts(
                 found.push(*key);
             }
         }
-        cursor = page.next.filter(|next| next.index > start_index);
+        cursor = page.next;
         if cursor.is_none() {
             break;
         }
