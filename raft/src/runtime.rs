@@ -62,6 +62,11 @@ impl Runtime {
         SCOPE.scope(scope, future).await
     }
 
+    /// Whether the caller runs inside a [`Self::seeded`] scope, in which no thread may be started.
+    pub fn is_seeded() -> bool {
+        is_seeded()
+    }
+
     /// Runs `future` so that openraft reads this clock, in it and in every task that it spawns through the
     /// runtime.
     pub async fn paced<F: Future>(pace: ScaledClock, future: F) -> F::Output {
