@@ -22,7 +22,7 @@ use crate::{
         engine::LogDisk,
         identity_store::{Formation, Identity},
         log_store::{BeforePurge, LogStore, LogStoreOptions},
-        snapshot_policy,
+        purged_entries, snapshot_policy,
         snapshot_store::SnapshotStore,
         space::SpaceGate,
         state_machine_adapter::{StateMachineAdapter, StateMachineThread},
@@ -313,6 +313,8 @@ async fn form_and_run(core: &Arc<Core>, transport: &Arc<Transport>) -> io::Resul
     let leaving = membership::transfer_when_disk_is_full(Arc::clone(core));
     spawn("transfers leadership when the disk is full", leaving.boxed());
     let opened = core.resources()?;
+    let erasing = purged_entries::keep_erasing(opened.engine, core.space.clone());
+    spawn("erases purged entries", erasing.boxed());
     let policy = snapshot_policy::run(
         raft,
         opened.log,

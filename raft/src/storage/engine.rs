@@ -5,7 +5,7 @@
 //! calls block, so callers keep them off the async threads.
 
 use bytes::Bytes;
-use std::{io, ops::Range, path::Path, sync::Arc};
+use std::{io, ops::Range, path::Path, sync::Arc, time::Duration};
 
 /// The location of a node's log, whether or not it is open. Calls block.
 pub trait LogDisk: Send + Sync + 'static {
@@ -119,6 +119,9 @@ pub trait LogEngine: Send + Sync + 'static {
     /// # Errors
     /// As [`Self::write`].
     fn reclaim(&self, keys: Range<Bytes>) -> io::Result<()>;
+
+    /// Frees what [`Self::reclaim`] kept for reuse at least `age` ago. It runs concurrently with other calls.
+    fn erase_purged(&self, _age: Duration) {}
 
     /// Updates the engine's metrics, if it has any.
     fn show_metrics(&self) {}

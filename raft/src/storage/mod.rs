@@ -15,6 +15,7 @@ mod fuzz;
 pub mod identity_store;
 pub mod log_store;
 pub mod offline_log;
+pub(crate) mod purged_entries;
 pub mod record;
 pub mod segments;
 pub mod simulated_engine;

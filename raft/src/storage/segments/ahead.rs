@@ -1,7 +1,9 @@
-//! Preallocates the next segment in the background and fills it with zeros.
+//! Preallocates the next segment in the background: renames a *spare*, or fills a new file with zeros.
 //!
-//! A sync of data written over zeros has no new blocks or file length to record. It takes a third less time,
-//! which also lowers the tail latency of puts.
+//! A sync of data written over existing blocks has no new blocks or file length to record. It takes a third less
+//! time, which also lowers the tail latency of puts. But the zeros double what the log writes, so a busy log
+//! keeps a few obsolete segments as spares. A spare keeps its name until it is reused, so after a crash every
+//! version deletes it like any other obsolete segment.
 //!
 //! Invariant: preallocation is optional, and nothing waits for it. It is skipped when disk space is short.
 //! Without it, the next segment grows as it is written.
@@ -11,7 +13,7 @@ use super::{
     segment::{Segment, path_of, remove, with_path},
 };
 use std::{
-    fs::{self, OpenOptions},
+    fs::{self, File, OpenOptions},
     io,
     os::unix::fs::{FileExt, OpenOptionsExt},
     path::{Path, PathBuf},
@@ -20,7 +22,7 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     thread::{self, JoinHandle},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 /// The file's name while it is being filled.
@@ -28,12 +30,40 @@ pub(super) const TEMPORARY_FILE: &str = "segment.unfinished";
 
 /// Preallocation needs this much free space, so that it never takes what a node needs to recover from a full
 /// disk.
-const SPARE_BYTES: u64 = 256 * 1024 * 1024;
+const FREE_BYTES_MIN: u64 = 256 * 1024 * 1024;
 /// Bytes per write, each followed by a pause, so that the log's own syncs wait for no more than this.
 const CHUNK_BYTES: usize = 512 * 1024;
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Preallocates one segment at a time. Dropping it cancels the work and removes an unused segment.
+/// More than a purge frees while no follower lags.
+const SPARES_MAX: usize = 12;
+
+/// What a segment's file has after its frames.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Filler {
+    /// The file grows as it is written.
+    Nothing,
+    Zeros,
+    /// The frames of a segment that became obsolete at this time.
+    Purged(Instant),
+}
+
+impl Filler {
+    /// Truncates `segment` at `end` if it is filled with entries that were purged at least `age` ago. That needs
+    /// no sync, because recovery truncates it too.
+    pub(super) fn erase_purged(&mut self, segment: &Segment, end: u32, age: Duration) {
+        if matches!(*self, Self::Purged(since) if since.elapsed() >= age) {
+            match segment.truncate(end) {
+                Ok(()) => *self = Self::Nothing,
+                Err(error) => {
+                    tracing::warn!(%error, "failed to erase purged entries from a log segment; retrying")
+                }
+            }
+        }
+    }
+}
+
+/// Preallocates one segment at a time. Dropping it cancels the work and removes the unused segments.
 pub(super) struct Preallocator {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
@@ -43,6 +73,8 @@ struct Shared {
     directory: PathBuf,
     segment_bytes: u32,
     state: Mutex<State>,
+    /// The spares' numbers, and when they became obsolete. The newest is last.
+    spares: Mutex<Vec<(u32, Instant)>>,
     ends: AtomicBool,
 }
 
@@ -56,7 +88,7 @@ enum Phase {
     /// No segment has been requested yet.
     Idle,
     Making,
-    Ready(Segment),
+    Ready(Segment, Filler),
     /// Preallocation failed or was skipped for this segment.
     GivenUp,
     /// The directory could not be synced.
@@ -74,6 +106,7 @@ impl Preallocator {
             directory: directory.to_owned(),
             segment_bytes,
             state: Mutex::new(state),
+            spares: Mutex::default(),
             ends: AtomicBool::new(false),
         };
         Self {
@@ -92,7 +125,7 @@ impl Preallocator {
         match &state.phase {
             Phase::Idle => {}
             Phase::Making | Phase::GivenUp => return Ok(false),
-            Phase::Ready(_) => return Ok(true),
+            Phase::Ready(..) => return Ok(true),
             Phase::Failed(error) => return Err(with_path(&self.shared.directory, error)),
         }
         let shared = self.shared.clone();
@@ -109,29 +142,57 @@ impl Preallocator {
         Ok(false)
     }
 
-    /// Returns segment `number`, creating it if none is ready, and whether it was preallocated. Preparation
+    /// Returns segment `number`, creating it if none is ready, and what it is filled with. Preparation
     /// then moves on to the following segment.
-    pub(super) fn take(&mut self, number: u32) -> io::Result<(Segment, bool)> {
+    pub(super) fn take(&mut self, number: u32) -> io::Result<(Segment, Filler)> {
         let mut state = self.shared.lock();
         let made = if matches!(state.phase, Phase::Making) {
             None
         } else {
             match std::mem::replace(&mut state.phase, Phase::Idle) {
-                Phase::Ready(segment) => Some(segment),
+                Phase::Ready(segment, filler) => Some((segment, filler)),
                 // A failed sync is never retried.
                 Phase::Failed(error) => return Err(error),
                 Phase::Idle | Phase::Making | Phase::GivenUp => None,
             }
         };
-        let is_filled = made.is_some();
         // Create it under the lock, before the following segment can be named, so that the numbers have no
         // gap.
-        let segment = match made {
-            Some(segment) => segment,
-            None => Segment::create(&self.shared.directory, number)?,
+        let taken = match made {
+            Some(made) => made,
+            None => (Segment::create(&self.shared.directory, number)?, Filler::Nothing),
         };
         state.next = number.saturating_add(1);
-        Ok((segment, is_filled))
+        Ok(taken)
+    }
+
+    /// Keeps an obsolete segment as a spare, unless there are enough or its size is unusual. Returns whether it did.
+    pub(super) fn keep_spare(&self, number: u32) -> bool {
+        let segment_bytes = u64::from(self.shared.segment_bytes);
+        // The frame that closes a segment may make it slightly longer.
+        let usual_bytes = segment_bytes..=segment_bytes + segment_bytes / 16;
+        let metadata = fs::metadata(path_of(&self.shared.directory, number));
+        let mut spares = self.shared.lock_spares();
+        let is_kept =
+            spares.len() < SPARES_MAX && metadata.is_ok_and(|file| usual_bytes.contains(&file.len()));
+        if is_kept {
+            spares.push((number, Instant::now()));
+        }
+        is_kept
+    }
+
+    /// Erases entries that were purged at least `age` ago from the prepared segment. Gives up the spares of that
+    /// age, and returns their numbers for deletion.
+    pub(super) fn erase_purged(&self, age: Duration) -> Vec<u32> {
+        // If the lock is held, the background thread is syncing, and the next call does this.
+        if let Ok(mut state) = self.shared.state.try_lock()
+            && let Phase::Ready(segment, filler) = &mut state.phase
+        {
+            filler.erase_purged(segment, 0, age);
+        }
+        let mut spares = self.shared.lock_spares();
+        let expired = spares.partition_point(|(_, since)| since.elapsed() >= age);
+        spares.drain(..expired).map(|(number, _)| number).collect()
     }
 }
 
@@ -142,8 +203,11 @@ impl Drop for Preallocator {
             // The thread reports its own errors.
             let _ = thread.join();
         }
-        if let Phase::Ready(segment) = &self.shared.lock().phase {
+        if let Phase::Ready(segment, _) = &self.shared.lock().phase {
             remove(&self.shared.directory, segment.number);
+        }
+        for (number, _) in self.shared.lock_spares().iter() {
+            remove(&self.shared.directory, *number);
         }
     }
 }
@@ -153,9 +217,21 @@ impl Shared {
         self.state.lock().expect("no holder of the lock panics")
     }
 
+    fn lock_spares(&self) -> MutexGuard<'_, Vec<(u32, Instant)>> {
+        self.spares.lock().expect("no holder of the lock panics")
+    }
+
     fn preallocate(&self) {
-        let unfinished = self.directory.join(TEMPORARY_FILE);
-        let filled = self.fill(&unfinished);
+        // The newest spare is the least likely to expire while it is being overwritten.
+        let spare = self.lock_spares().pop();
+        let (unfinished, filler) = match spare {
+            Some((number, since)) => (path_of(&self.directory, number), Filler::Purged(since)),
+            None => (self.directory.join(TEMPORARY_FILE), Filler::Zeros),
+        };
+        let filled = match spare {
+            Some(_) => load_into_page_cache(&unfinished),
+            None => self.fill(&unfinished),
+        };
         let mut state = self.lock();
         let named = filled.and_then(|()| {
             let path = path_of(&self.directory, state.next);
@@ -165,7 +241,7 @@ impl Shared {
             Ok(()) => {
                 let synced = sync_directory(&self.directory);
                 match synced.and_then(|()| Segment::open(&self.directory, state.next)) {
-                    Ok(segment) => Phase::Ready(segment),
+                    Ok(segment) => Phase::Ready(segment, filler),
                     Err(error) => Phase::Failed(error),
                 }
             }
@@ -209,9 +285,14 @@ impl Shared {
             return Err(io::ErrorKind::Interrupted.into());
         }
         let figures = rustix::fs::statvfs(&self.directory)?;
-        if figures.f_bavail.saturating_mul(figures.f_frsize) < SPARE_BYTES {
+        if figures.f_bavail.saturating_mul(figures.f_frsize) < FREE_BYTES_MIN {
             return Err(io::ErrorKind::StorageFull.into());
         }
         Ok(())
     }
+}
+
+/// Reads a file, so that overwriting part of a page does not wait for the disk to supply the rest.
+fn load_into_page_cache(path: &Path) -> io::Result<()> {
+    io::copy(&mut File::open(path)?, &mut io::sink()).map(drop)
 }

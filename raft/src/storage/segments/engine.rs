@@ -21,9 +21,10 @@ use std::{
     ops::Range,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard,
+        Arc, Mutex, MutexGuard, RwLock,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 /// The [`LogDisk`] of a data directory.
@@ -80,6 +81,8 @@ pub struct SegmentEngine {
     directory: PathBuf,
     content: Arc<Mutex<SegmentIndex>>,
     writer: Mutex<Writer>,
+    /// Shared by the running scans. They may still read a purged segment, which must then not be overwritten.
+    scanning: RwLock<()>,
     is_stopping: AtomicBool,
     // Released last.
     _lock: DirectoryLock,
@@ -118,6 +121,7 @@ impl SegmentEngine {
             directory: directory.to_owned(),
             content,
             writer: Mutex::new(writer),
+            scanning: RwLock::new(()),
             is_stopping: AtomicBool::new(false),
             _lock: lock,
         })
@@ -148,6 +152,7 @@ impl LogEngine for SegmentEngine {
     }
 
     fn scan(&self, keys: Range<Bytes>, visit: &mut ScanVisitor<'_>) -> io::Result<()> {
+        let _scanning = self.scanning.read().expect("no holder of the lock panics");
         let found = self.content().within(&keys);
         for (key, value) in &found.before {
             if !visit(key, value)? {
@@ -183,13 +188,31 @@ impl LogEngine for SegmentEngine {
         self.writer().write(&batch, durability)
     }
 
-    /// Deletes all segments that are no longer needed, whatever the range. It is called after a purge.
+    /// Deletes all segments that are no longer needed, whatever the range, or keeps them for reuse. It is called
+    /// after a purge.
     fn reclaim(&self, _keys: Range<Bytes>) -> io::Result<()> {
         if !self.is_stopping.load(Ordering::Acquire) {
-            let old = self.writer().retire_old_segments()?;
-            old.for_each(|number| remove(&self.directory, number));
+            let mut writer = self.writer();
+            let mut old: Vec<u32> = writer.retire_old_segments()?.collect();
+            // A scan that begins later does not find their entries.
+            if self.scanning.try_write().is_ok() {
+                old.retain(|number| !writer.keep_spare(*number));
+            }
+            drop(writer);
+            for number in old {
+                remove(&self.directory, number);
+            }
         }
         Ok(())
+    }
+
+    fn erase_purged(&self, age: Duration) {
+        if !self.is_stopping.load(Ordering::Acquire) {
+            let expired = self.writer().erase_purged(age);
+            for number in expired {
+                remove(&self.directory, number);
+            }
+        }
     }
 
     fn show_metrics(&self) {

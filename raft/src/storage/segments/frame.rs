@@ -12,6 +12,10 @@
 //! record   kind: u8, key_bytes: u16, value_bytes: u32, key, value
 //! ```
 //!
+//! In a reused segment, each write ends with a *tail marker*, which the next write overwrites: four bytes `0xff`
+//! and their checksum, computed like `header_check`. It shows that what follows is old, and not a torn frame.
+//! It decides only whether recovery logs a warning, so versions that do not know it recover the same frames.
+//!
 //! A change to this format must also change the text of `CURRENT`, because an unknown header is treated as no
 //! frame.
 
@@ -20,6 +24,7 @@ use std::io;
 pub(super) const HEADER_BYTES: usize = 24;
 const CHECKED_BYTES: usize = HEADER_BYTES - 4;
 const FORMAT: [u8; 4] = [1, 0, 0, 0];
+const TAIL_MARKER_FORMAT: [u8; 4] = [0xff; 4];
 const RECORD_HEADER_BYTES: usize = 7;
 
 const PUT: u8 = 1;
@@ -129,6 +134,21 @@ impl Frame {
         &self.bytes
     }
 
+    /// Calls `write` with the frame and a tail marker. `end` is the offset of the frame's end.
+    pub(super) fn with_tail_marker<T>(
+        &mut self,
+        segment: u32,
+        end: u32,
+        write: impl FnOnce(&[u8]) -> T,
+    ) -> T {
+        let frame_bytes = self.bytes.len();
+        self.bytes
+            .extend_from_slice(tail_marker(segment, end).as_flattened());
+        let written = write(&self.bytes);
+        self.bytes.truncate(frame_bytes);
+        written
+    }
+
     pub(super) fn records(&self) -> Records<'_> {
         Records::of(&self.bytes[HEADER_BYTES..])
     }
@@ -173,6 +193,16 @@ pub(super) fn synced_by_later_frames(log: u32, segment: u32, bytes: &[u8], at: u
         .filter_map(|at| header_at(log, segment, bytes, at))
         .map(|header| header.synced_bytes)
         .max()
+}
+
+/// Whether a segment has a tail marker at offset `at`.
+pub(super) fn has_tail_marker(segment: u32, bytes: &[u8], at: usize) -> bool {
+    u32::try_from(at).is_ok_and(|offset| bytes[at..].starts_with(tail_marker(segment, offset).as_flattened()))
+}
+
+fn tail_marker(segment: u32, at: u32) -> [[u8; 4]; 2] {
+    let check = header_checksum(segment, at, &TAIL_MARKER_FORMAT);
+    [TAIL_MARKER_FORMAT, check.to_le_bytes()]
 }
 
 fn header_at(log: u32, segment: u32, bytes: &[u8], at: usize) -> Option<Header> {

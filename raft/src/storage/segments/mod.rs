@@ -1,4 +1,4 @@
-//! The log's storage engine: append-only segment files, each of which is deleted as a whole.
+//! The log's storage engine: append-only segment files, each of which is deleted or reused as a whole.
 //!
 //! These invariants make it safe against power cuts:
 //! - A batch is one [frame](frame), appended to the newest segment. Its checksums make it atomic. They cover
@@ -18,8 +18,8 @@
 //! - Each segment begins with a copy of all non-entry values. So an old segment can be deleted once its
 //!   entries are purged and a synced frame marks it as obsolete. One that survives a power cut is deleted at
 //!   the next start.
-//! - A background thread preallocates segments while there is plenty of space. Otherwise a segment grows as
-//!   it is written.
+//! - A background thread [prepares](ahead) the next segment, from zeros or from an obsolete segment, whose frames
+//!   are invalid under the new number. Otherwise a segment grows as it is written.
 //! - The file `CURRENT` marks the log as segmented. It is written once the first segment is durable. Until
 //!   then a legacy RocksDB log is unchanged, and afterwards RocksDB rejects the directory.
 

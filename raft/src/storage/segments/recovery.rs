@@ -3,7 +3,7 @@
 use super::{
     super::durable_directory::sync_directory,
     content::SegmentIndex,
-    frame::{HEADER_BYTES, IntactFrame, Record, synced_by_later_frames},
+    frame::{HEADER_BYTES, IntactFrame, Record, has_tail_marker, synced_by_later_frames},
     layout::Layout,
     segment::{Segment, numbers_in, path_of, remove, with_path},
     started, takeover,
@@ -124,7 +124,7 @@ fn read(directory: &Path, number: u32) -> io::Result<Vec<u8>> {
     fs::read(&path).map_err(|error| with_path(&path, &error))
 }
 
-fn has_frames(log: u32, number: u32, bytes: &[u8]) -> bool {
+pub(super) fn has_frames(log: u32, number: u32, bytes: &[u8]) -> bool {
     IntactFrame::at(log, number, bytes, 0).is_some()
         || synced_by_later_frames(log, number, bytes, 0).is_some()
 }
@@ -143,7 +143,7 @@ pub(super) struct Frames {
     /// How much was synced when the last frame was written.
     pub(super) synced_bytes: u32,
     pub(super) is_closed: bool,
-    /// Whether non-zero bytes that are not a frame follow.
+    /// Whether anything follows other than zeros or the old content of a reused segment.
     pub(super) is_torn: bool,
 }
 
@@ -167,11 +167,13 @@ impl Frames {
             }
             (end, synced_bytes) = (frame.end, frame.synced_bytes);
         }
-        let is_torn = !is_closed && bytes[end..].iter().any(|byte| *byte != 0);
-        if is_torn
-            && synced_by_later_frames(log, number, bytes, end).is_some_and(|synced| synced as usize > end)
-        {
-            return Err(end);
+        let mut is_torn = false;
+        if !is_closed && bytes[end..].iter().any(|byte| *byte != 0) {
+            let synced_later = synced_by_later_frames(log, number, bytes, end);
+            if synced_later.is_some_and(|synced| synced as usize > end) {
+                return Err(end);
+            }
+            is_torn = synced_later.is_some() || !has_tail_marker(number, bytes, end);
         }
         Ok(Self {
             end: u32::try_from(end).map_err(|_| end)?,

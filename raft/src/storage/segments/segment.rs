@@ -78,6 +78,12 @@ impl Segment {
         Ok(())
     }
 
+    /// Overwrites the file with zeros from `from` to its end.
+    pub(super) fn zero_from(&self, from: u32) -> io::Result<()> {
+        let zero_bytes = self.bytes()?.saturating_sub(from.into());
+        self.write_at(&vec![0; zero_bytes as usize], from)
+    }
+
     fn bytes(&self) -> io::Result<u64> {
         let metadata = self
             .file

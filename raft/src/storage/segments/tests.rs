@@ -7,12 +7,20 @@ use super::{
         log_store::{entries_end_key, entry_key},
     },
     SegmentEngine,
+    content::SegmentIndex,
+    layout::Layout,
+    recovery::{Frames, has_frames},
     writer::Sizes,
 };
 use bytes::Bytes;
 use proptest::prelude::*;
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
-use std::{collections::BTreeMap, fs, io, path::Path};
+use std::{
+    collections::{BTreeMap, HashSet},
+    fs, io,
+    path::Path,
+    time::Duration,
+};
 
 type Pairs = BTreeMap<Bytes, Bytes>;
 /// Files by their names.
@@ -25,6 +33,8 @@ const SMALL: Sizes = Sizes {
 };
 /// The unit that the simulated disk writes atomically.
 const BLOCK_BYTES: usize = 64;
+/// Entries of this size fill their segments almost completely, so those can be reused.
+const ENTRY_BYTES: usize = 100;
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -46,6 +56,7 @@ enum Step {
         synced: bool,
     },
     Reclaim,
+    ErasePurged,
     /// The process exits, and the next one opens the log.
     Restart,
 }
@@ -58,6 +69,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         1 => (0.0..1.0).prop_map(|share| Step::Truncate { share }),
         1 => (0.0..1.2, any::<bool>()).prop_map(|(share, synced)| Step::Purge { share, synced }),
         1 => Just(Step::Reclaim),
+        1 => Just(Step::ErasePurged),
         1 => Just(Step::Restart),
     ];
     prop::collection::vec(step, 1..40)
@@ -152,6 +164,10 @@ impl TestLog {
                 self.removed.extend(before);
                 return;
             }
+            Step::ErasePurged => {
+                self.engine.as_ref().unwrap().erase_purged(Duration::ZERO);
+                return;
+            }
             Step::Restart => {
                 self.engine = None;
                 self.open();
@@ -188,6 +204,62 @@ impl TestLog {
     fn open(&mut self) {
         self.engine = Some(SegmentEngine::open_with(self.directory.path(), SMALL).unwrap());
         self.mark_durable();
+    }
+
+    fn log_id(&self) -> u32 {
+        let Ok(Layout::Segments { log }) = Layout::of(self.directory.path()) else {
+            panic!("the log is stored in segments");
+        };
+        log
+    }
+
+    /// The name and number of the newest segment with frames.
+    fn newest(&self, files: &Image) -> (String, u32) {
+        let log = self.log_id();
+        let newest = files.iter().rev().find_map(|(name, bytes)| {
+            let number = number_of(name).filter(|number| has_frames(log, *number, bytes))?;
+            Some((name.clone(), number))
+        });
+        newest.unwrap()
+    }
+
+    /// Appends one synced entry of [`ENTRY_BYTES`].
+    fn append(&mut self) {
+        self.step(&Step::Append {
+            count: 1,
+            bytes: ENTRY_BYTES,
+            synced: true,
+        });
+    }
+
+    /// Appends and purges entries until at least two new ones are at the start of a reused segment. Returns the
+    /// values of the purged entries whose segments are obsolete.
+    fn write_into_a_reused_segment(&mut self) -> Vec<Bytes> {
+        let (log, mut purged) = (self.log_id(), Vec::new());
+        // Segments are preallocated in the background, so it is not known which round succeeds.
+        loop {
+            assert!(self.next < 10_000, "no segment was reused");
+            self.append();
+            if self.entries().len() == 200 {
+                // The newest entries may share a segment with the next one.
+                purged.extend(self.pairs().into_values().take(150));
+                self.step(&Step::Purge {
+                    share: 1.0,
+                    synced: true,
+                });
+                self.step(&Step::Reclaim);
+            }
+            let (name, number) = self.newest(&self.durable);
+            let bytes = &self.durable[&name];
+            let frames = Frames::read(log, number, bytes, &mut SegmentIndex::default()).unwrap();
+            let (used, unused) = bytes.split_at(frames.end as usize);
+            if (5 * ENTRY_BYTES..10 * ENTRY_BYTES).contains(&used.len())
+                && self.entries().len() >= 2
+                && contains_any(unused, &purged)
+            {
+                return purged;
+            }
+        }
     }
 
     fn actual_pairs(&self) -> Pairs {
@@ -235,8 +307,9 @@ impl TestLog {
     /// A possible disk image after a power cut: all synced data, plus any of the later blocks of one segment.
     /// Earlier segments were synced when the log moved on to the next.
     fn crash_image(&mut self, present: &Image) -> Image {
+        let log = self.log_id();
         let is_used = |name: &&String, image: &Image| {
-            name.ends_with(".segment") && image[*name].iter().any(|byte| *byte != 0)
+            number_of(name).is_some_and(|number| has_frames(log, number, &image[*name]))
         };
         let newest = |image: &Image| image.keys().rfind(|name| is_used(name, image)).cloned();
         let (Some(last), first) = (newest(present), newest(&self.durable)) else {
@@ -258,6 +331,9 @@ impl TestLog {
                 bytes.clone()
             } else if *name == torn {
                 self.mix(&was, bytes)
+            } else if !was.is_empty() && self.random.random() {
+                // It was preallocated, perhaps from a spare.
+                was
             } else if Some(name) == next || self.random.random() {
                 // A segment's directory entry is durable before anything refers to it.
                 vec![0; self.random.random_range(0..=bytes.len())]
@@ -288,6 +364,15 @@ impl TestLog {
         }
         mixed
     }
+}
+
+fn number_of(name: &str) -> Option<u32> {
+    name.strip_suffix(".segment")?.parse().ok()
+}
+
+fn contains_any(bytes: &[u8], values: &[Bytes]) -> bool {
+    let values: HashSet<&[u8]> = values.iter().map(|value| &value[..]).collect();
+    bytes.windows(ENTRY_BYTES).any(|window| values.contains(window))
 }
 
 fn pairs_of(engine: &SegmentEngine) -> Pairs {
@@ -390,6 +475,89 @@ fn an_empty_segment_that_was_never_marked_is_a_crash_between_segments() {
     }
 }
 
+#[test]
+fn a_reused_segment_tells_a_clean_end_a_torn_tail_and_corruption_apart() {
+    let mut machine = TestLog::new(1);
+    machine.write_into_a_reused_segment();
+    let (log, files) = (machine.log_id(), machine.durable.clone());
+    let (name, number) = machine.newest(&files);
+    let read = |bytes: &[u8]| Frames::read(log, number, bytes, &mut SegmentIndex::default());
+    let clean = read(&files[&name]).unwrap();
+    assert!(!clean.is_torn);
+    // The last write began where the segment was synced.
+    let last_write = clean.synced_bytes as usize;
+    for at in 0..clean.end as usize {
+        let mut damaged = files[&name].clone();
+        damaged[at] ^= 1;
+        match read(&damaged) {
+            Ok(frames) => assert!(at >= last_write && frames.is_torn, "byte {at}"),
+            Err(_) => assert!(at < last_write, "byte {at}"),
+        }
+    }
+}
+
+#[test]
+fn purged_entries_leave_spares_and_reused_segments() {
+    type Cleanup = fn(&mut TestLog);
+    let cleanups: [Cleanup; 3] = [
+        |machine| machine.step(&Step::ErasePurged),
+        |machine| machine.engine = None,
+        TestLog::crash,
+    ];
+    for clean_up in cleanups {
+        let mut machine = TestLog::new(1);
+        let purged = machine.write_into_a_reused_segment();
+        let engine = machine.engine.as_ref().unwrap();
+        engine.erase_purged(Duration::from_secs(3600));
+        let has_purged = |machine: &TestLog| {
+            let files = image(machine.directory.path());
+            files.values().any(|bytes| contains_any(bytes, &purged))
+        };
+        assert!(has_purged(&machine));
+        clean_up(&mut machine);
+        assert!(!has_purged(&machine));
+        machine.engine = None;
+        machine.open();
+        assert_eq!(machine.actual_pairs(), machine.pairs());
+    }
+}
+
+#[test]
+fn a_segment_is_not_reused_while_a_scan_may_read_it() {
+    let mut machine = TestLog::new(1);
+    machine.write_into_a_reused_segment();
+    machine.step(&Step::ErasePurged);
+    (0..200).for_each(|_| machine.append());
+    let engine = machine.engine.as_ref().unwrap();
+    let mut purge = |_: &[u8], _: &[u8]| -> io::Result<bool> {
+        let mut batch = Batch::default();
+        batch.delete_range(entry_key(0)..entries_end_key());
+        engine.write(batch, Durability::Synced)?;
+        engine.reclaim(Bytes::new()..Bytes::new())?;
+        Ok(false)
+    };
+    engine.scan(entry_key(0)..entries_end_key(), &mut purge).unwrap();
+    let files = image(machine.directory.path());
+    // The newest segment, perhaps the one before it, and the next one.
+    assert!(files.keys().filter_map(|name| number_of(name)).count() <= 3);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(8))]
+
+    #[test]
+    fn a_power_cut_in_a_reused_segment_keeps_synced_batches(
+        unsynced in prop::collection::vec(0_usize..600, 1..12), seed: u64,
+    ) {
+        let mut machine = TestLog::new(seed);
+        machine.write_into_a_reused_segment();
+        for bytes in unsynced {
+            machine.step(&Step::Append { count: 1, bytes, synced: false });
+        }
+        machine.crash();
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
@@ -416,7 +584,7 @@ proptest! {
                 Step::Purge { share, .. } => Step::Purge { share, synced: true },
                 other => other,
             });
-            if machine.pairs() != was || !matches!(step, Step::Restart | Step::Reclaim | Step::Truncate { .. }) {
+            if machine.pairs() != was || !matches!(step, Step::Restart | Step::Reclaim | Step::ErasePurged | Step::Truncate { .. }) {
                 before = was;
             }
         }

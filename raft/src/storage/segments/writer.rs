@@ -2,7 +2,7 @@
 
 use super::{
     super::engine::{Batch, Change, Durability},
-    ahead::Preallocator,
+    ahead::{Filler, Preallocator},
     content::SegmentIndex,
     frame::{Frame, HEADER_BYTES, Record},
     segment::Segment,
@@ -13,6 +13,7 @@ use std::{
     ops::Range,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard},
+    time::{Duration, Instant},
 };
 
 /// Segment size settings.
@@ -46,8 +47,9 @@ pub(super) struct Writer {
     at: u32,
     /// How much of the segment is synced.
     synced_bytes: u32,
-    /// Whether the segment was preallocated with zeros.
-    is_prepared: bool,
+    filler: Filler,
+    /// When this process last moved on to a new segment.
+    rolled_over: Option<Instant>,
     /// Whether this process has marked the segment as started.
     is_marked: bool,
     ahead: Preallocator,
@@ -59,6 +61,8 @@ pub(super) struct Writer {
 impl Writer {
     /// A closed segment is truncated if more than 1/16 of it is unused.
     const UNUSED_DIVISOR: u32 = 16;
+    /// A log that takes longer to fill a segment keeps no spares, because they would expire unused.
+    const BUSY_SEGMENT_TIME: Duration = Duration::from_secs(30);
 
     /// Continues a segment that is synced up to its end, `at`.
     pub(super) fn new(
@@ -76,7 +80,8 @@ impl Writer {
             log,
             at,
             synced_bytes: at,
-            is_prepared: false,
+            filler: Filler::Nothing,
+            rolled_over: None,
             is_marked: false,
             ahead: Preallocator::new(directory, sizes.segment_bytes, segment.number.saturating_add(1)),
             segment,
@@ -119,6 +124,23 @@ impl Writer {
         Ok(oldest..needed)
     }
 
+    /// Keeps an obsolete segment for reuse if that is worthwhile, and returns whether it did.
+    pub(super) fn keep_spare(&self, number: u32) -> bool {
+        let is_busy = self
+            .rolled_over
+            .is_some_and(|at| at.elapsed() < Self::BUSY_SEGMENT_TIME);
+        is_busy && self.ahead.keep_spare(number)
+    }
+
+    /// Erases entries that were purged at least `age` ago from reused segments, and returns the numbers of the
+    /// spares of that age for deletion.
+    pub(super) fn erase_purged(&mut self, age: Duration) -> Vec<u32> {
+        if !self.has_failed {
+            self.filler.erase_purged(&self.segment, self.at, age);
+        }
+        self.ahead.erase_purged(age)
+    }
+
     fn write_frame(&mut self, frame: &mut Frame, durability: Durability) -> io::Result<()> {
         if self.has_failed {
             let error = format!("{}: an earlier write failed", self.directory.display());
@@ -150,7 +172,7 @@ impl Writer {
     fn is_full_for(&mut self, frame: &Frame) -> io::Result<bool> {
         let is_next_ready = self.at >= self.sizes.prepare_after_bytes && self.ahead.prepare()?;
         let end = self.at as usize + frame.bytes().len();
-        Ok(end > self.sizes.segment_bytes as usize || !self.is_prepared && is_next_ready)
+        Ok(end > self.sizes.segment_bytes as usize || self.filler == Filler::Nothing && is_next_ready)
     }
 
     /// Rolls over to the next segment. That must exist durably before this one is closed, and this one must
@@ -158,16 +180,20 @@ impl Writer {
     fn roll_over(&mut self) -> io::Result<()> {
         let number = self.segment.number.checked_add(1);
         let number = number.ok_or_else(|| io::Error::other("the log has run out of segment numbers"))?;
-        let (next, is_prepared) = self.ahead.take(number)?;
+        let (next, filler) = self.ahead.take(number)?;
         self.append(&mut Frame::of(&[Record::End])?)?;
         if self.sizes.segment_bytes.saturating_sub(self.at) > self.sizes.segment_bytes / Self::UNUSED_DIVISOR
         {
             self.segment.truncate(self.at)?;
+        } else if matches!(self.filler, Filler::Purged(_)) {
+            // Otherwise the end of the file could keep its purged entries through any number of reuses.
+            self.segment.zero_from(self.at)?;
         }
         self.sync()?;
         self.segment = next;
         self.is_marked = false;
-        (self.at, self.synced_bytes, self.is_prepared) = (0, 0, is_prepared);
+        (self.at, self.synced_bytes, self.filler) = (0, 0, filler);
+        self.rolled_over = Some(Instant::now());
         Ok(())
     }
 
@@ -191,7 +217,11 @@ impl Writer {
         let end = end
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "a batch is too long for the log"))?;
         frame.write_header(self.log, self.segment.number, at, self.synced_bytes)?;
-        self.segment.write_at(frame.bytes(), at)?;
+        let write = |bytes: &[u8]| self.segment.write_at(bytes, at);
+        match self.filler {
+            Filler::Purged(_) => frame.with_tail_marker(self.segment.number, end, write)?,
+            Filler::Nothing | Filler::Zeros => write(frame.bytes())?,
+        }
         self.at = end;
         Ok(at)
     }
