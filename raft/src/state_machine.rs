@@ -67,7 +67,7 @@ pub struct Checkpoint {
     pub size_bytes: u64,
 }
 
-/// A deterministic state machine fed by the log. Calls are serial, except `flush` and `verify`. All may
+/// A deterministic state machine fed by the log. Calls are serial unless a method says otherwise. All may
 /// block; the caller runs them off the async threads.
 ///
 /// Any `Err` halts the node. It means a local fault, never a rejected command. `InvalidData` from `apply` or
@@ -90,6 +90,23 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Writes a checkpoint of the current state to `directory`, which does not exist yet. It is called
     /// between two applies, soon after a `flush`, so it is cheap: hard links, plus the data written since.
     fn checkpoint(&self, directory: PathBuf) -> io::Result<Checkpoint>;
+
+    /// Whether snapshots use [`Self::checkpoint_flushed`] instead of [`Self::checkpoint`], which blocks apply.
+    fn has_concurrent_checkpoints(&self) -> bool {
+        false
+    }
+
+    /// Like [`Self::checkpoint`], of the state as of the last `flush` or of a later one. May run concurrently
+    /// with any other call.
+    fn checkpoint_flushed(&self, _directory: PathBuf) -> io::Result<Checkpoint> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// How many bytes of disk space the next snapshot would free, because only the current one still needs
+    /// them. May run concurrently with any other call, and must not block.
+    fn obsolete_bytes(&self) -> u64 {
+        0
+    }
 
     /// Verifies a received checkpoint: its position, its membership and its digest. Changes nothing, and may
     /// run concurrently with any other call. It must call `check_may_continue` periodically, and stop if that returns

@@ -10,7 +10,7 @@ use crate::{
     metric_definitions::{AUDIT_FILE_BYTES, AUDIT_FILES},
     model::{NameKey, NameKeyRecord},
 };
-use conclave_audit_files::{FileKind, is_audit_file_name};
+use conclave_audit_files::{FileId, FileKind, is_audit_file_name};
 use conclave_raft::{codec, storage::database_metrics::report_file_storage};
 use metrics::gauge;
 use std::{collections::BTreeSet, fs, io, path::Path, sync::Arc};
@@ -78,16 +78,25 @@ pub fn load_segments(database: &Database, directory: &Arc<AuditDirectory>) -> io
     SegmentSet::load(directory, meta, &adopted, closed.transpose()?, open.transpose()?)
 }
 
-/// Hard-links the files that a RocksDB checkpoint names into its directory. The caller syncs the directory.
-pub fn link_named_files(from: &Path, checkpoint: &Database) -> io::Result<()> {
-    let Some((meta, adopted)) = stored_records(checkpoint)? else {
-        return Ok(());
+/// The files that a database names. It must not be written meanwhile.
+pub fn named_files(database: &Database) -> io::Result<Vec<FileId>> {
+    let Some((meta, adopted)) = stored_records(database)? else {
+        return Ok(Vec::new());
     };
-    let tables = meta.heads.iter().chain(&meta.pruned).map(|table| table.file);
-    for file in adopted.iter().map(|record| record.file).chain(tables) {
-        let name = file.id.name();
+    let tables = meta.heads.iter().chain(&meta.pruned).map(|table| table.file.id);
+    Ok(adopted
+        .iter()
+        .map(|record| record.file.id)
+        .chain(tables)
+        .collect())
+}
+
+/// Hard-links files of the state in `from` into a snapshot's directory, which the caller syncs.
+pub fn link_files(files: &[FileId], from: &Path, to: &Path) -> io::Result<()> {
+    for file in files {
+        let name = file.name();
         let path = from.join(&name);
-        fs::hard_link(&path, checkpoint.directory().join(&name)).map_err(|error| {
+        fs::hard_link(&path, to.join(&name)).map_err(|error| {
             // A file that the state names must exist, unless the whole state was removed.
             let kind = match error.kind() {
                 io::ErrorKind::NotFound if from.exists() && !path.exists() => io::ErrorKind::InvalidData,

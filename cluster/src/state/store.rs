@@ -6,7 +6,7 @@
 //! Flushes and snapshots do not take the writer's lock, so apply does not wait for them either.
 
 use super::{
-    audit_files::{AuditFiles, link_named_files},
+    audit_files::{AuditFiles, link_files, named_files},
     caches::ApplyCaches,
     database::Database,
     digest::Digest,
@@ -30,6 +30,7 @@ use crate::{
     node::Change,
 };
 use bytes::Bytes;
+use conclave_audit_files::FileId;
 use conclave_raft::{
     identity::ClusterId,
     state_machine::{AppliedState, Checkpoint, CommittedEntry, LogPosition, StateMachine},
@@ -493,8 +494,20 @@ impl StateMachine for Store {
 
     fn checkpoint(&self, directory: PathBuf) -> io::Result<Checkpoint> {
         self.flush()?;
+        self.checkpoint_flushed(directory)
+    }
+
+    fn has_concurrent_checkpoints(&self) -> bool {
+        true
+    }
+
+    fn checkpoint_flushed(&self, directory: PathBuf) -> io::Result<Checkpoint> {
         let (database, files) = self.database_and_files();
         checkpoint_flushed(&database, &files, directory)
+    }
+
+    fn obsolete_bytes(&self) -> u64 {
+        self.read().files.retired.size_bytes()
     }
 
     fn verify(&self, checkpoint: &Checkpoint, go_on: &dyn Fn() -> bool) -> io::Result<()> {
@@ -618,25 +631,36 @@ fn verify(checkpoint: &Checkpoint, go_on: &dyn Fn() -> bool) -> io::Result<()> {
 fn checkpoint_flushed(database: &Database, files: &AuditFiles, directory: PathBuf) -> io::Result<Checkpoint> {
     let pause = files.retired.pause_deletion();
     database.checkpoint_flushed(&directory)?;
-    let copy = Database::open_tables_read_only(&directory, &[Table::Meta, Table::AuditSegment])?;
-    let position = stored_meta(&copy)?.applied.ok_or_else(|| {
+    let (applied, named) = retry_on_corruption(|| read_checkpoint(&directory))?;
+    let position = applied.position.ok_or_else(|| {
         io::Error::new(
             io::ErrorKind::InvalidInput,
             "cannot take a snapshot of an empty state",
         )
     })?;
-    let membership = copy.get(Table::Meta, MEMBERSHIP_KEY)?;
-    let membership = membership.map(|row| copy.decode(Table::Meta, &row)).transpose()?;
-    link_named_files(database.directory(), &copy)?;
-    drop((copy, pause));
+    link_files(&named, database.directory(), &directory)?;
+    drop(pause);
     files.retired.release_flushed(position.index);
     files.retired.record_snapshot(position.index);
     Ok(Checkpoint {
         size_bytes: size_of_files(&directory)?,
         directory,
         position,
-        membership,
+        membership: applied.membership,
     })
+}
+
+/// What a RocksDB checkpoint has applied, and the audit files that it names.
+fn read_checkpoint(directory: &Path) -> io::Result<(AppliedState, Vec<FileId>)> {
+    let database = Database::open_tables_read_only(directory, &[Table::Meta, Table::AuditSegment])?;
+    let membership = database.get(Table::Meta, MEMBERSHIP_KEY)?;
+    let applied = AppliedState {
+        position: stored_meta(&database)?.applied,
+        membership: membership
+            .map(|row| database.decode(Table::Meta, &row))
+            .transpose()?,
+    };
+    Ok((applied, named_files(&database)?))
 }
 
 fn size_of_files(directory: &Path) -> io::Result<u64> {

@@ -23,6 +23,9 @@ use tokio::{
 /// too.
 const REPLACE_INTERVAL: Duration = Duration::from_secs(30);
 
+/// The minimum interval between snapshots that are taken only to free a small amount of obsolete files.
+const OBSOLETE_FILES_INTERVAL: Duration = Duration::from_secs(60);
+
 /// How long a requested snapshot is assumed to be in progress before it is requested again.
 const REQUEST_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -83,7 +86,7 @@ pub async fn run(
     let mut replaced: Option<Instant> = None;
     loop {
         ticks.tick().await;
-        let observed = observer.observe();
+        let observed = observer.observe(machine.obsolete_bytes());
         let is_being_built = asked.is_some_and(|(before, when)| {
             before == observed.snapshot && when.elapsed() < REQUEST_RETRY_INTERVAL
         });
@@ -93,9 +96,14 @@ pub async fn run(
             let now = Instant::now();
             asked = Some((observed.snapshot, now));
             replaced = if is_damaged { Some(now) } else { replaced };
-            // A checkpoint blocks apply while it writes unflushed data, but a flush does not. The first flush
-            // can take seconds, and the second leaves only a fraction of a second's writes.
-            for _ in 0..2 {
+            // A serial checkpoint blocks apply while it writes unflushed data, but a flush does not. The first
+            // flush can take seconds, and the second leaves only a fraction of a second's writes.
+            let flushes = if machine.has_concurrent_checkpoints() {
+                0
+            } else {
+                2
+            };
+            for _ in 0..flushes {
                 if let Err(error) = machine.flush().await {
                     return not_durable(&error);
                 }
@@ -196,7 +204,7 @@ impl<'n> Observer<'n> {
         }
     }
 
-    fn observe(&mut self) -> PolicyInputs {
+    fn observe(&mut self, obsolete_bytes: u64) -> PolicyInputs {
         let (log, options) = (self.log, self.options);
         let metrics = self.raft.metrics().borrow_watched().clone();
         let snapshot = metrics.snapshot.map(|log_id| log_id.index);
@@ -233,6 +241,7 @@ impl<'n> Observer<'n> {
             snapshot,
             purged: metrics.purged.map(|log_id| log_id.index),
             grown_bytes: log.bytes_after(snapshot),
+            obsolete_bytes,
             since_snapshot: self.last_change.elapsed(),
             kept_bytes,
             purgeable: log.purgeable_keeping(kept_bytes),
@@ -251,6 +260,8 @@ struct PolicyInputs {
     snapshot: Option<u64>,
     purged: Option<u64>,
     grown_bytes: u64,
+    /// The disk space that a new snapshot would free.
+    obsolete_bytes: u64,
     since_snapshot: Duration,
     /// The minimum bytes of log to retain.
     kept_bytes: u64,
@@ -267,9 +278,12 @@ struct PolicyInputs {
 
 impl PolicyInputs {
     fn wants_snapshot(&self, options: &SnapshotPolicyOptions) -> bool {
+        let is_due = |bytes: u64, interval: Duration| {
+            bytes >= options.after_log_bytes || (bytes > 0 && self.since_snapshot >= interval)
+        };
         self.applied > self.snapshot
-            && (self.grown_bytes >= options.after_log_bytes
-                || (self.since_snapshot >= options.after && self.grown_bytes > 0))
+            && (is_due(self.grown_bytes, options.after)
+                || is_due(self.obsolete_bytes, OBSOLETE_FILES_INTERVAL))
     }
 
     fn purge_up_to(&self) -> Option<u64> {
@@ -300,6 +314,29 @@ mod tests {
         log_limit_bytes: 1000,
         check_every: Duration::from_secs(1),
     };
+
+    #[test]
+    fn obsolete_files_cause_a_snapshot() {
+        let options = SnapshotPolicyOptions {
+            after: Duration::MAX,
+            ..OPTIONS
+        };
+        let wants_snapshot = |obsolete_bytes, since_snapshot| {
+            let observed = PolicyInputs {
+                applied: Some(9),
+                snapshot: Some(5),
+                grown_bytes: 1,
+                obsolete_bytes,
+                since_snapshot,
+                ..PolicyInputs::default()
+            };
+            observed.wants_snapshot(&options)
+        };
+        assert!(!wants_snapshot(99, Duration::ZERO));
+        assert!(wants_snapshot(100, Duration::ZERO));
+        assert!(!wants_snapshot(0, OBSOLETE_FILES_INTERVAL));
+        assert!(wants_snapshot(1, OBSOLETE_FILES_INTERVAL));
+    }
 
     #[test]
     fn snapshots_follow_bytes_and_time() {

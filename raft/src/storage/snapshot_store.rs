@@ -268,7 +268,9 @@ impl SnapshotData {
     /// This snapshot's record of the file to which `path` is a hard link, if there is one.
     fn same_file(&self, path: &Path) -> Option<&SnapshotFile> {
         let name = path.file_name()?.to_str()?;
-        let recorded = self.files.iter().find(|file| file.name == name)?;
+        // `sync_files` sorted them, and there can be thousands.
+        let position = self.files.binary_search_by(|file| file.name.as_str().cmp(name));
+        let recorded = &self.files[position.ok()?];
         let identity = |path: &Path| {
             let metadata = fs::metadata(path).ok()?;
             Some((metadata.dev(), metadata.ino(), metadata.len()))

@@ -1,7 +1,7 @@
 //! Implements openraft's `RaftStateMachine` on top of [`StateMachine`].
 //!
 //! The state machine runs on a dedicated thread, because its calls block. That also serializes them, so a
-//! checkpoint always falls between two applies.
+//! checkpoint falls between two applies, unless the state machine can write it concurrently.
 //!
 //! Invariants: a response is sent only after its entry was applied; a snapshot names exactly the position
 //! that it contains; a crash during an installation leaves the old state or the new one.
@@ -37,7 +37,7 @@ use std::{
     },
     time::Instant,
 };
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{OwnedMutexGuard, mpsc, oneshot, watch};
 
 /// A snapshot as openraft hands it around.
 pub type StoredSnapshot =
@@ -58,11 +58,16 @@ impl StateMachineAdapter {
         Self { thread, snapshots }
     }
 
-    async fn checkpoint(&self) -> io::Result<Checkpoint> {
+    async fn begin_checkpoint(&self) -> CheckpointSource {
+        if self.thread.has_concurrent_checkpoints() {
+            return CheckpointSource::Concurrent {
+                thread: self.thread.clone(),
+                _in_progress: Arc::clone(&self.thread.checkpointing).lock_owned().await,
+            };
+        }
         let path = self.snapshots.checkpoint_path();
-        self.thread
-            .run_on_state(move |machine| machine.checkpoint(path))
-            .await
+        let taken = self.thread.run_on_state(move |machine| machine.checkpoint(path));
+        CheckpointSource::Taken(taken.await)
     }
 }
 
@@ -120,11 +125,11 @@ impl RaftStateMachine<LogTypes> for StateMachineAdapter {
         Some(self.get_snapshot_builder().await)
     }
 
-    /// Takes the checkpoint here, between two applies; the builder only makes it durable.
+    /// Apply waits for this call, so it takes the checkpoint only if the builder cannot.
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         SnapshotBuilder {
             began: Instant::now(),
-            taken: Some(self.checkpoint().await),
+            source: Some(self.begin_checkpoint().await),
             snapshots: self.snapshots.clone(),
         }
     }
@@ -156,25 +161,46 @@ impl RaftStateMachine<LogTypes> for StateMachineAdapter {
     }
 }
 
-/// Syncs a checkpoint and makes it the current snapshot.
+/// Writes a checkpoint if necessary, syncs it and makes it the current snapshot.
 pub struct SnapshotBuilder {
     began: Instant,
-    taken: Option<io::Result<Checkpoint>>,
+    source: Option<CheckpointSource>,
     snapshots: SnapshotStore,
+}
+
+enum CheckpointSource {
+    /// It was taken between two applies.
+    Taken(io::Result<Checkpoint>),
+    /// The builder writes it while apply continues.
+    Concurrent {
+        thread: StateMachineThread,
+        // Dropped after `thread`, so that a node that has stopped no longer has its state open.
+        _in_progress: OwnedMutexGuard<()>,
+    },
 }
 
 impl RaftSnapshotBuilder<LogTypes> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> io::Result<StoredSnapshot> {
-        let checkpoint = self
-            .taken
-            .take()
-            .ok_or_else(|| io::Error::other("a snapshot builder can be used only once"))??;
+        let source = self.source.take();
+        let source = source.ok_or_else(|| io::Error::other("a snapshot builder can be used only once"))?;
+        let checkpoint = source.into_checkpoint(&self.snapshots).await?;
         let snapshots = self.snapshots.clone();
         let (meta, snapshot) = blocking(move || snapshots.record(&checkpoint)).await?;
         metric::snapshot_taken(self.began.elapsed());
         Ok(Snapshot { meta, snapshot })
+    }
+}
+
+impl CheckpointSource {
+    async fn into_checkpoint(self, snapshots: &SnapshotStore) -> io::Result<Checkpoint> {
+        match self {
+            Self::Taken(taken) => taken,
+            Self::Concurrent { ref thread, .. } => {
+                thread.flush_and_checkpoint(snapshots.checkpoint_path()).await
+            }
+        }
     }
 }
 
@@ -253,6 +279,8 @@ pub struct StateMachineThread {
     durable: Arc<AtomicU64>,
     /// Serializes flushes.
     flushing: Arc<tokio::sync::Mutex<()>>,
+    /// Held while a checkpoint is written concurrently with apply.
+    checkpointing: Arc<tokio::sync::Mutex<()>>,
     /// Serializes verifications.
     verifying: Arc<tokio::sync::Mutex<()>>,
 }
@@ -294,6 +322,7 @@ impl StateMachineThread {
             applied: watch::Sender::new(applied),
             durable: Arc::default(),
             flushing: Arc::default(),
+            checkpointing: Arc::default(),
             verifying: Arc::default(),
         })
     }
@@ -371,13 +400,33 @@ impl StateMachineThread {
         Ok(flushed)
     }
 
+    /// See [`StateMachine::has_concurrent_checkpoints`].
+    pub(super) fn has_concurrent_checkpoints(&self) -> bool {
+        self.machine.has_concurrent_checkpoints()
+    }
+
+    /// See [`StateMachine::obsolete_bytes`].
+    pub(super) fn obsolete_bytes(&self) -> u64 {
+        self.machine.obsolete_bytes()
+    }
+
+    /// Writes a checkpoint of at least everything applied so far, while apply continues.
+    async fn flush_and_checkpoint(&self, directory: PathBuf) -> io::Result<Checkpoint> {
+        self.flush().await?;
+        let machine = Arc::clone(&self.machine);
+        let checkpoint = blocking(move || machine.checkpoint_flushed(directory)).await;
+        checkpoint.inspect_err(|error| self.record_corruption(error))
+    }
+
     fn record_durable(&self, position: Option<LogPosition>) {
         let entries = position.map_or(0, |position| position.index + 1);
         self.durable.fetch_max(entries, Ordering::AcqRel);
     }
 
-    /// Flushes the state at shutdown, so that the next start replays less. A failure is only logged.
+    /// Flushes the state at shutdown, so that the next start replays less. A failure is only logged. It first
+    /// waits for a checkpoint in progress, which has the state open.
     pub async fn write_out_before_the_end(&self) {
+        drop(self.checkpointing.lock().await);
         let machine = Arc::clone(&self.machine);
         if let Err(error) = blocking(move || machine.flush()).await {
             tracing::warn!(%error, "failed to flush the state at shutdown; the next start will take longer");
@@ -408,12 +457,16 @@ impl StateMachineThread {
         &self,
         call: impl FnOnce(&dyn StateMachine) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        self.run(call).await.inspect_err(|error| {
-            if error.kind() == io::ErrorKind::InvalidData {
-                // Only the first error is recorded.
-                let _ = self.damage.set(error.to_string());
-            }
-        })
+        self.run(call)
+            .await
+            .inspect_err(|error| self.record_corruption(error))
+    }
+
+    fn record_corruption(&self, error: &io::Error) {
+        if error.kind() == io::ErrorKind::InvalidData {
+            // Only the first error is recorded.
+            let _ = self.damage.set(error.to_string());
+        }
     }
 
     async fn run<T: Send + 'static>(

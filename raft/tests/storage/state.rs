@@ -10,7 +10,7 @@ use conclave_raft::{
     },
     types::{Entry, LogId},
 };
-use futures::stream;
+use futures::{FutureExt, stream};
 use openraft::{RaftSnapshotBuilder, storage::RaftStateMachine};
 use std::{
     fs,
@@ -111,6 +111,23 @@ async fn a_snapshot_matches_its_position_despite_concurrent_writes() {
     drop((follower, snapshots));
     let snapshots = SnapshotStore::open(to.path()).unwrap();
     assert_eq!(snapshots.current().unwrap().0, snapshot.meta);
+}
+
+#[tokio::test]
+async fn a_concurrent_checkpoint_is_left_to_the_builder() {
+    let folder = tempfile::tempdir().unwrap();
+    let (journal, _, thread, mut adapter) = adapter(folder.path());
+    journal.is_concurrent.store(true, Ordering::SeqCst);
+    apply(&mut adapter, vec![proposal(1, 0, "a")]).await;
+    let builder = adapter.get_snapshot_builder().now_or_never();
+    let mut builder = builder.expect("apply does not wait for the checkpoint");
+    apply(&mut adapter, vec![proposal(1, 1, "b")]).await;
+    let snapshot = builder.build_snapshot().await.unwrap();
+    assert_eq!(snapshot.meta.last_log_id, Some(LogId::new_term_index(1, 1)));
+    assert_eq!(journal.flushes.load(Ordering::SeqCst), 1);
+    thread.flush_to(1).await.unwrap();
+    assert_eq!(journal.flushes.load(Ordering::SeqCst), 1, "it was flushed so far");
+    thread.write_out_before_the_end().await;
 }
 
 #[tokio::test]

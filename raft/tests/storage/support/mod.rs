@@ -20,7 +20,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU32, Ordering},
+        atomic::{AtomicBool, AtomicU32, Ordering},
     },
 };
 use tokio::sync::oneshot;
@@ -33,6 +33,8 @@ pub struct Journal {
     pub failing_flushes: AtomicU32,
     /// How often it was flushed.
     pub flushes: AtomicU32,
+    /// Whether it offers concurrent checkpoints.
+    pub is_concurrent: AtomicBool,
 }
 
 #[derive(Default, Clone)]
@@ -102,6 +104,14 @@ impl StateMachine for Journal {
             membership: state.membership,
             size_bytes: bytes.len() as u64,
         })
+    }
+
+    fn has_concurrent_checkpoints(&self) -> bool {
+        self.is_concurrent.load(Ordering::SeqCst)
+    }
+
+    fn checkpoint_flushed(&self, directory: PathBuf) -> io::Result<Checkpoint> {
+        self.checkpoint(directory)
     }
 
     fn verify(&self, checkpoint: &Checkpoint, _go_on: &dyn Fn() -> bool) -> io::Result<()> {
