@@ -229,6 +229,11 @@ fn frees_audit_space(machine: &Machine<'_, '_>, operation: &Operation, action: A
     })
 }
 
+/// Whether a command is within the limits on its size and on the work that it causes.
+pub(super) fn is_within_limits(command: &Command) -> bool {
+    exceeded_limit(command).is_none()
+}
+
 fn exceeded_limit(command: &Command) -> Option<&'static str> {
     let all: Vec<&Step> = command.guards.iter().chain(&command.steps).collect();
     if all.len() > STEPS_MAX {

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     command::{FetchResult, FetchedValue, SecretRef, StepRejection, StepResult, VersionRef},
-    model::{OutcomeKind, VersionState},
+    model::{OutcomeKind, SecretId, SecretRecord, Version, VersionRecord, VersionState},
 };
 
 /// Succeeds for a version in any state. If no value is returned, the audit entry has the same outcome as a
@@ -25,6 +25,30 @@ pub(super) fn fetch(
     let (id, secret) = resolve::undeleted_secret(machine, at)?;
     let (number, version) = resolve::requested_version(machine, (id, &secret), which)?;
     subject.version = Some(number);
+    let is_available = version.is_available(now_ms);
+    if is_available && audit_log::rejects_secret_reads(machine)? {
+        return Err(StepRejection::AuditFull.into());
+    }
+    let result = build_result(machine, (id, &secret), (number, &version), value_is_needed)?;
+    if is_available {
+        secret_read::count_read(machine, (id, secret), (number, version))?;
+    } else {
+        subject.outcome = match version.state_at(now_ms) {
+            VersionState::Destroyed => OutcomeKind::NotFound,
+            _ => OutcomeKind::Refused,
+        };
+    }
+    Ok(result)
+}
+
+/// The result of fetching a version.
+pub(super) fn build_result(
+    machine: &Machine<'_, '_>,
+    (id, secret): (SecretId, &SecretRecord),
+    (number, version): (Version, &VersionRecord),
+    value_is_needed: bool,
+) -> Result<StepResult, StepError> {
+    let now_ms = machine.now_ms();
     let mut fetched = FetchResult {
         secret: id,
         name: secret.name.clone(),
@@ -40,22 +64,13 @@ pub(super) fn fetch(
         value: None,
     };
     if version.is_available(now_ms) {
-        if audit_log::rejects_secret_reads(machine)? {
-            return Err(StepRejection::AuditFull.into());
-        }
-        let (value, digest) = secret_read::load_value(machine, (id, number), &version, value_is_needed)?;
-        fetched.version.disclosures_left = secret_read::reads_left_after(&version);
+        let (value, digest) = secret_read::load_value(machine, (id, number), version, value_is_needed)?;
+        fetched.version.disclosures_left = secret_read::reads_left_after(version);
         fetched.value = Some(FetchedValue {
             sealed: value.sealed,
             digest,
             sealed_revision: value.sealed_revision,
         });
-        secret_read::count_read(machine, (id, secret), (number, version))?;
-    } else {
-        subject.outcome = match fetched.version.state {
-            VersionState::Destroyed => OutcomeKind::NotFound,
-            _ => OutcomeKind::Refused,
-        };
     }
     Ok(StepResult::Fetched(Box::new(fetched)))
 }

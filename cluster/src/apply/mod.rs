@@ -8,6 +8,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `retry_window` | the retry window, which applies each proposal once |
+//! | `small_outcome` | the retry window's short form of a read's outcome |
 //! | `deferred_delete` | deferred deletion of values that a retry may still need |
 //! | `response_limits` | size limits on responses |
 //! | `command` | executes a command's guards and steps, and audits them |
@@ -69,6 +70,7 @@ mod restore_leases;
 mod retry_window;
 mod secret_read;
 mod secrets;
+mod small_outcome;
 mod state_machine_versions;
 mod tree;
 mod unaudited;

@@ -9,6 +9,8 @@
 //! returned as it is at the time of the retry. A metadata read's version list is not stored either, because
 //! it can be long. Its duplicate sees the current secret, or that it is gone, as a delayed first attempt
 //! would; it never sees a mix of old and new.
+//!
+//! Most reads are stored as a [`SmallOutcome`]. Their duplicates are rejected if the secret has changed.
 
 use super::{
     cluster, command, deferred_delete, leases,
@@ -16,6 +18,7 @@ use super::{
     metadata_read,
     rejection::malformed,
     response_limits::StepResults,
+    small_outcome::SmallOutcome,
     state_machine_versions::IDENTITY_INDEX,
 };
 use crate::{
@@ -47,7 +50,7 @@ pub(super) fn apply_once(
     position: u32,
     proposal: &Proposal,
 ) -> io::Result<Outcome> {
-    if let Some(outcome) = replay_outcome(machine, proposal.id)? {
+    if let Some(outcome) = replay_outcome(machine, proposal)? {
         #[cfg(feature = "planted-faults")]
         if conclave_raft::planted::is_planted("applied-twice")
             && let Ok(command) = codec::decode::<Command>(&proposal.command)
@@ -77,9 +80,24 @@ pub(super) fn apply_once(
         Ok(command) if is_tick(&command) => {
             return Ok(Outcome::Done(vec![StepResult::Done; command.steps.len()]));
         }
-        Ok(command) => command::execute(machine, position, proposal.node, &command)?,
+        Ok(command) => return execute_and_store(machine, position, proposal, &command),
     };
-    store_outcome(machine, position, proposal.id, &outcome);
+    store_outcome(machine, position, proposal.id, encode_outcome(&outcome));
+    Ok(outcome)
+}
+
+fn execute_and_store(
+    machine: &mut Machine<'_, '_>,
+    position: u32,
+    proposal: &Proposal,
+    command: &Command,
+) -> io::Result<Outcome> {
+    let outcome = command::execute(machine, position, proposal.node, command)?;
+    let encoded = match SmallOutcome::of(machine, command, &outcome) {
+        Some(small) => small.encode(),
+        None => encode_outcome(&outcome),
+    };
+    store_outcome(machine, position, proposal.id, encoded);
     Ok(outcome)
 }
 
@@ -89,10 +107,13 @@ pub(super) fn expire(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     deferred_delete::remove_due(machine)
 }
 
-fn replay_outcome(machine: &Machine<'_, '_>, id: ProposalId) -> io::Result<Option<Outcome>> {
-    let Some(encoded) = stored_outcome(machine, id)? else {
+fn replay_outcome(machine: &Machine<'_, '_>, proposal: &Proposal) -> io::Result<Option<Outcome>> {
+    let Some(encoded) = stored_outcome(machine, proposal.id)? else {
         return Ok(None);
     };
+    if let Some(small) = SmallOutcome::decode(&encoded) {
+        return small.replay(machine, &proposal.command).map(Some);
+    }
     let remembered = match machine.rows.decode(Table::Window, &encoded)? {
         Outcome::Done(remembered) => remembered,
         refused => return Ok(Some(refused)),
@@ -157,6 +178,10 @@ fn removed_secret_view(seen: SecretView) -> SecretView {
         active: None,
         ..seen
     }
+}
+
+fn encode_outcome(outcome: &Outcome) -> Bytes {
+    codec::encode(&strip_reloadable(outcome)).into()
 }
 
 /// Strips what can be reloaded from the state, so that stored outcomes stay small.
@@ -225,8 +250,7 @@ fn stored_outcome(machine: &Machine<'_, '_>, id: ProposalId) -> io::Result<Optio
     found.map(Some).ok_or_else(missing)
 }
 
-fn store_outcome(machine: &mut Machine<'_, '_>, position: u32, id: ProposalId, outcome: &Outcome) {
-    let outcome = Bytes::from(codec::encode(&strip_reloadable(outcome)));
+fn store_outcome(machine: &mut Machine<'_, '_>, position: u32, id: ProposalId, outcome: Bytes) {
     if machine.outcomes.bytes + outcome.len() > ROW_BYTES {
         write_outcomes(machine);
     }

@@ -36,22 +36,32 @@ pub(super) fn read_secret(
     }
     let (number, version) = resolve::available_version(machine, (id, &secret), which)?;
     subject.version = Some(number);
-    let (value, digest) = load_value(machine, (id, number), &version, value_is_needed)?;
-    let disclosed = SecretRead {
+    let result = build_result(machine, (id, &secret), (number, &version), value_is_needed)?;
+    count_read(machine, (id, secret), (number, version))?;
+    Ok(result)
+}
+
+/// The result of reading an available version.
+pub(super) fn build_result(
+    machine: &Machine<'_, '_>,
+    (id, secret): (SecretId, &SecretRecord),
+    (number, version): (Version, &VersionRecord),
+    value_is_needed: bool,
+) -> Result<StepResult, StepError> {
+    let (value, digest) = load_value(machine, (id, number), version, value_is_needed)?;
+    Ok(StepResult::Disclosed(Box::new(SecretRead {
         secret: id,
         name: secret.name.clone(),
         version: number,
         active: secret.active == Some(number),
         made_ms: version.made_ms,
         expires_ms: version.expires_ms,
-        disclosures_left: reads_left_after(&version),
+        disclosures_left: reads_left_after(version),
         value: value.sealed,
         digest,
         metadata: version.metadata.clone(),
         sealed_revision: value.sealed_revision,
-    };
-    count_read(machine, (id, secret), (number, version))?;
-    Ok(StepResult::Disclosed(Box::new(disclosed)))
+    })))
 }
 
 /// Loads a version's value and digest.

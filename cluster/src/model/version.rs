@@ -62,6 +62,11 @@ impl VersionRecord {
         self.state == VersionState::Enabled && !self.has_ended(now_ms)
     }
 
+    /// Whether the value can be read any number of times, until a command changes the version.
+    pub(crate) fn is_available_without_limits(&self) -> bool {
+        self.state == VersionState::Enabled && self.expires_ms.is_none() && self.disclosures_left.is_none()
+    }
+
     /// Whether it still has a value.
     pub fn has_value(&self) -> bool {
         self.state != VersionState::Destroyed

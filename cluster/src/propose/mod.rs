@@ -6,6 +6,9 @@
 //! This module keeps the other half of the guarantee: a caller is told "nothing was done" only if no attempt
 //! can have been appended.
 //!
+//! The duplicate of a read can be rejected with [`StepRejection::ReadSuperseded`]. That goes to the caller,
+//! because only the API layer can encrypt the audit stub of a new command.
+//!
 //! | module | purpose |
 //! |---|---|
 //! | `ticket` | one attempt: either sent or abandoned by its caller, never both |

@@ -2,10 +2,19 @@
 
 use super::fixtures::*;
 use crate::{
-    apply::{FETCH, WINDOW_MS},
-    command::{CiphertextPart, Operation, Outcome, StepRejection, StepResult, VersionChange, VersionRef},
+    apply::{AUDIT_SEGMENTS, FETCH, WINDOW_MS},
+    command::{
+        Activation, CiphertextPart, Operation, Outcome, Precondition, Put, SecretRef, StepRejection,
+        StepResult, VersionChange, VersionRef,
+    },
     model::{EndAction, ProposalId},
-    state::Table,
+    state::{Table, WindowRow},
+};
+use conclave_raft::codec;
+
+const SUPERSEDED: Outcome = Outcome::Refused {
+    step: 0,
+    refusal: StepRejection::ReadSuperseded,
 };
 
 const TOO_LATE: Outcome = Outcome::Refused {
@@ -131,6 +140,130 @@ fn a_read_can_be_retried_after_destruction_or_reencryption() {
 }
 
 #[test]
+fn an_unlimited_read_is_stored_in_21_bytes_and_answered_again() {
+    for read in both_reads(at(1)) {
+        let mut bench = TestStateMachine::with_newest_version();
+        bench.put(put(1, 10));
+        let proposal = bench.proposal(&steps(vec![read]));
+        let first = bench.apply(vec![proposal.clone(), proposal.clone()]);
+        assert!(matches!(first[0], Outcome::Done(_)));
+        assert_eq!(first[0], first[1]);
+        assert_eq!(last_outcome_bytes(&bench), 21);
+        let audited = bench.store.view().meta().audit.records;
+        assert_eq!(bench.apply(vec![proposal]), first[..1]);
+        assert_eq!(bench.store.view().meta().audit.records, audited);
+    }
+}
+
+#[test]
+fn the_duplicate_of_an_unlimited_read_never_gets_another_version() {
+    let change_first = |change| Operation::ChangeKnownVersions {
+        at: at(1),
+        versions: vec![version(1)],
+        change,
+    };
+    let limit_first = |lifetime_ms, disclosures_left| Operation::ConfigureVersion {
+        at: at(1),
+        version: version(1),
+        metadata: None,
+        lifetime_ms: Some(lifetime_ms),
+        disclosures_left: Some(disclosures_left),
+        on_end: None,
+    };
+    let delete = |recoverable_ms| Operation::Delete {
+        at: at(1),
+        recoverable_ms,
+    };
+    let replace = |secret| {
+        Operation::Put(Put {
+            place: name_key(1),
+            activation: Activation::Always,
+            ..put(secret, 11)
+        })
+    };
+    let changes = [
+        vec![replace(1)],
+        vec![change_first(VersionChange::Disable)],
+        vec![change_first(VersionChange::Destroy)],
+        vec![limit_first(Some(70_000), None)],
+        vec![limit_first(None, Some(1))],
+        vec![delete(Some(70_000))],
+        vec![delete(None), replace(2)],
+        vec![move_first_secret()],
+    ];
+    for change in changes {
+        let mut bench = TestStateMachine::with_newest_version();
+        bench.put(put(1, 10));
+        let reads = both_reads(at(1)).map(|read| bench.proposal(&steps(vec![read])));
+        bench.apply(reads.to_vec());
+        let changed = bench.command(&steps(change.clone()));
+        assert!(matches!(changed, Outcome::Done(_)), "{change:?}");
+        let audited = bench.store.view().meta().audit.records;
+        assert_eq!(
+            bench.apply(reads.to_vec()),
+            [SUPERSEDED, SUPERSEDED],
+            "{change:?}"
+        );
+        assert_eq!(bench.store.view().meta().audit.records, audited);
+    }
+}
+
+#[test]
+fn the_duplicate_of_a_read_by_id_checks_its_preconditions_again() {
+    let mut bench = TestStateMachine::with_newest_version();
+    bench.put(put(1, 10));
+    let mut command = steps(vec![read_secret(SecretRef::Id(id(1)), VersionRef::Active)]);
+    command.steps[0].preconditions = vec![Precondition::StillThere {
+        place: name_key(1),
+        secret: Some(id(1)),
+    }];
+    let proposal = bench.proposal(&command);
+    let first = bench.apply(vec![proposal.clone()]);
+    assert_eq!(bench.apply(vec![proposal.clone()]), first);
+    bench.run(move_first_secret());
+    assert_eq!(bench.apply(vec![proposal]), [SUPERSEDED]);
+}
+
+#[test]
+fn a_reused_proposal_id_reads_nothing_else() {
+    let mut bench = TestStateMachine::with_newest_version();
+    bench.put(put(1, 10));
+    bench.put(put(2, 20));
+    let read = |byte| steps(vec![read_secret(at(byte), VersionRef::Active)]);
+    let mut proposal = bench.proposal(&read(1));
+    bench.apply(vec![proposal.clone()]);
+    for command in [codec::encode(&read(2)), codec::encode(&tick()), Vec::new()] {
+        proposal.command = command.into();
+        assert_eq!(bench.apply(vec![proposal.clone()]), [SUPERSEDED]);
+    }
+}
+
+#[test]
+fn limited_reads_and_older_versions_keep_their_whole_outcome() {
+    for (rules, lifetime_ms, disclosures) in [
+        (AUDIT_SEGMENTS - 1, None, None),
+        (AUDIT_SEGMENTS, Some(70_000), None),
+        (AUDIT_SEGMENTS, None, Some(5)),
+    ] {
+        let mut bench = TestStateMachine::new();
+        bench.raise_version_to(rules);
+        bench.put(Put {
+            lifetime_ms,
+            disclosures,
+            ..put(1, 10)
+        });
+        let reads = both_reads(at(1)).map(|read| bench.proposal(&steps(vec![read])));
+        let first = bench.apply(reads.to_vec());
+        bench.raise_to_newest_version();
+        bench.run(Operation::Delete {
+            at: at(1),
+            recoverable_ms: None,
+        });
+        assert_eq!(bench.apply(reads.to_vec()), first);
+    }
+}
+
+#[test]
 fn the_window_keeps_no_values() {
     let mut bench = TestStateMachine::new();
     let ciphertext = b"the marked ciphertext";
@@ -231,4 +364,23 @@ fn outcomes_expire_in_bounded_batches() {
 
 fn stored_values(bench: &TestStateMachine) -> usize {
     pairs_of(&bench.store, &[Table::Value]).len()
+}
+
+fn both_reads(at: SecretRef) -> [Operation; 2] {
+    let which = VersionRef::Active;
+    [read_secret(at, which), Operation::Fetch { at, which }]
+}
+
+fn move_first_secret() -> Operation {
+    Operation::Move {
+        at: at(1),
+        to: name_key(2),
+        name: ciphertext(5),
+    }
+}
+
+fn last_outcome_bytes(bench: &TestStateMachine) -> usize {
+    let (_, _, row) = pairs_of(&bench.store, &[Table::Window]).pop().unwrap();
+    let row: WindowRow = codec::decode(&row).unwrap();
+    row.outcomes.last().unwrap().outcome.len()
 }

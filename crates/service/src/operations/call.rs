@@ -213,8 +213,23 @@ impl<'a> Call<'a> {
     }
 
     /// Proposes one audited operation. Fails if the caller is over its daily limit of audit entries.
+    ///
+    /// If the response to a read was lost and the secret has changed since, the read is proposed again, with an
+    /// audit entry of its own (rule 5). The deadline ends the repetitions.
     pub async fn propose(&self, operation: Operation) -> Result<CommandResponse, OperationError> {
-        self.propose_steps(vec![self.step(operation)]).await
+        loop {
+            let answer = self.propose_steps(vec![self.step(operation.clone())]).await?;
+            let is_superseded = matches!(
+                answer.outcome,
+                Outcome::Refused {
+                    refusal: StepRejection::ReadSuperseded,
+                    ..
+                }
+            );
+            if !is_superseded {
+                return Ok(answer);
+            }
+        }
     }
 
     /// Like [`Self::propose`], for several steps that apply atomically.

@@ -156,7 +156,7 @@ impl From<StepRejection> for OperationError {
             StepRejection::CheckAndSet { .. } => Self::CheckAndSet,
             StepRejection::CheckAndSetRequired => Self::CheckAndSetRequired,
             StepRejection::AuditFull => Self::AuditFull,
-            StepRejection::TooLate => Self::OutcomeUnknown,
+            StepRejection::TooLate | StepRejection::ReadSuperseded => Self::OutcomeUnknown,
             StepRejection::TooManyVersions { .. } | StepRejection::AnswerTooLarge => {
                 Self::Invalid(refusal.to_string())
             }

@@ -1,6 +1,6 @@
 //! Tests of setec's rules for put, activate and delete, and of polls and listings.
 
-use super::fixture::{OneNode, caller, deadline, full_name, root, version};
+use super::fixture::{OneNode, audit, caller, deadline, full_name, root, version};
 use conclave_audit::AuditQuery;
 use conclave_cluster::{
     command::{Command, Operation, Outcome, SecretRef, Step, VersionChange, VersionRef},
@@ -8,6 +8,7 @@ use conclave_cluster::{
 };
 use conclave_service::operations::{Caller, OperationError, PollResult};
 use conclave_types::{name::StorePath, plaintext::Plaintext};
+use futures::future::{join, join_all};
 use serde_json::json;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -103,6 +104,41 @@ async fn a_chosen_version_is_created_and_activated_once() {
         "also after a deletion"
     );
     assert_eq!(edge.put(&root, "app", "next").await.unwrap().version.get(), 11);
+}
+
+/// On one thread, the reads and the activation share a Raft entry. Its response has no space for all values, so
+/// the last reads are sent again, and find another active version.
+#[tokio::test]
+async fn a_read_whose_response_was_lost_gets_the_new_version_with_its_own_audit_entry() {
+    const READS: usize = 24;
+    let node = OneNode::start().await;
+    let (edge, root, app) = (node.unsealed().await, root(), full_name("app"));
+    let large = "x".repeat(900 * 1024);
+    edge.put(&root, "app", &large).await.unwrap();
+    edge.put(&root, "app", "two").await.unwrap();
+
+    let reads = (0..READS).map(|_| edge.get(&root, "app", VersionRef::Active));
+    let activation = edge.operations.activate(&root, &app, version(2), deadline());
+    let (reads, activated) = join(join_all(reads), activation).await;
+    activated.unwrap();
+    let reads: Vec<(u32, String)> = reads.into_iter().map(Result::unwrap).collect();
+    let count = |number: u32, value: &str| {
+        let is_it = |read: &&(u32, String)| read.0 == number && read.1 == value;
+        reads.iter().filter(is_it).count()
+    };
+    let repeated = count(2, "two");
+    assert!(repeated > 0);
+    assert_eq!(count(1, &large) + repeated, READS);
+
+    let query = AuditQuery {
+        actions: vec![Action::Get],
+        ..AuditQuery::default()
+    };
+    let entries = audit(&edge, query).await;
+    let versions: Vec<_> = entries.iter().map(|entry| entry.version).collect();
+    let expected = [vec![Some(version(1)); READS], vec![Some(version(2)); repeated]];
+    assert_eq!(versions, expected.concat());
+    assert!(entries.iter().all(|entry| entry.doubt.is_none()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
