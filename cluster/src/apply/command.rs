@@ -91,12 +91,40 @@ pub(super) fn execute(
     }
 }
 
-fn execute_step(
+/// Like [`execute`], for a command whose only step reads an available version without limits, which `subject`
+/// names. Such a read writes nothing but its audit entry. If it would be rejected, does nothing and returns false.
+pub(super) fn execute_resolved_read(
     machine: &mut Machine<'_, '_>,
+    position: u32,
+    node: RaftId,
     command: &Command,
     step: &Step,
-    subject: &mut AuditTarget,
-) -> Result<StepResult, StepError> {
+    subject: &AuditTarget,
+) -> io::Result<bool> {
+    if !is_within_limits(command) || audit_log::rejects_secret_reads(machine)? {
+        return Ok(false);
+    }
+    match check_step(machine, command, step, subject) {
+        Ok(()) => {}
+        Err(StepError::Refused(_)) => return Ok(false),
+        Err(StepError::Damage(error)) => return Err(error),
+    }
+    let mut recorder = AuditWriter {
+        position,
+        node,
+        command,
+    };
+    recorder.record(machine, 0, subject, subject.outcome)?;
+    Ok(true)
+}
+
+/// The checks that precede every operation.
+fn check_step(
+    machine: &Machine<'_, '_>,
+    command: &Command,
+    step: &Step,
+    subject: &AuditTarget,
+) -> Result<(), StepError> {
     unaudited::check(machine, command, step)?;
     if audit_log::is_exhausted(machine)?
         && let Some(stub) = unaudited::effective_stub(step, subject, machine.meta.rules_version)
@@ -104,7 +132,16 @@ fn execute_step(
     {
         return Err(StepRejection::AuditFull.into());
     }
-    precondition::check(machine, &step.preconditions)?;
+    precondition::check(machine, &step.preconditions)
+}
+
+fn execute_step(
+    machine: &mut Machine<'_, '_>,
+    command: &Command,
+    step: &Step,
+    subject: &mut AuditTarget,
+) -> Result<StepResult, StepError> {
+    check_step(machine, command, step, subject)?;
     // With several steps, the value counts towards the response size limit, so every node must read it.
     let is_alone = command.guards.len() + command.steps.len() == 1;
     let value_is_needed = machine.is_answered || !is_alone;

@@ -3,7 +3,8 @@
 //!
 //! Invariants: inline copies of versions equal the versions' own rows, and a secret with inline fields has no
 //! separate version count row. When a secret leaves its name key, the inline fields move back to its own
-//! rows.
+//! rows. Every change of an existing secret or version passes through here, and invalidates what is cached
+//! about it.
 
 use super::{machine::Machine, state_machine_versions::INLINE_SECRETS};
 use crate::{
@@ -30,9 +31,22 @@ struct CachedSecret {
     resident: Option<InlineSecret>,
 }
 
+impl CachedSecret {
+    fn active(&self) -> Option<Version> {
+        self.resident
+            .as_ref()
+            .map_or(self.stored.active, |inline| inline.active)
+    }
+}
+
 impl Machine<'_, '_> {
     pub(super) fn name_key_record(&self, at: NameKey) -> io::Result<NameKeyRecord> {
         Ok(self.name_key_row(at)?.record.clone())
+    }
+
+    /// The secret that has a name key.
+    pub(super) fn secret_at(&self, at: NameKey) -> io::Result<Option<SecretId>> {
+        Ok(self.name_key_row(at)?.record.secret)
     }
 
     /// A name key's row. Drop the `Ref` before reading another name key.
@@ -58,6 +72,9 @@ impl Machine<'_, '_> {
     pub(super) fn put_name_key_record(&mut self, at: NameKey, record: NameKeyRecord) -> io::Result<()> {
         let mut row = self.take_name_key_row(at)?;
         if row.record.secret != record.secret {
+            if let Some(former) = row.record.secret {
+                self.invalidate_secret(former, Some(at));
+            }
             self.remove_inline(&mut row)?;
         }
         row.record = record;
@@ -83,6 +100,23 @@ impl Machine<'_, '_> {
         }))
     }
 
+    /// The number of a secret's active version.
+    pub(super) fn active_number(&self, id: SecretId) -> io::Result<Option<Version>> {
+        Ok(self.inspect_secret(id, CachedSecret::active)?.flatten())
+    }
+
+    /// Reads a field of a secret without copying the rest. Returns `None` if there is no such secret.
+    fn inspect_secret<T>(
+        &self,
+        id: SecretId,
+        read: impl FnOnce(&CachedSecret) -> T,
+    ) -> io::Result<Option<T>> {
+        if !self.load_secret(id)? {
+            return Ok(None);
+        }
+        Ok(self.last_read.secret.borrow().as_ref().map(read))
+    }
+
     /// Increments the revision, sets the change time and writes the record.
     pub(super) fn put_changed_secret(&mut self, id: SecretId, record: &mut SecretRecord) -> io::Result<()> {
         record.revision += 1;
@@ -91,6 +125,7 @@ impl Machine<'_, '_> {
     }
 
     pub(super) fn put_secret(&mut self, id: SecretId, record: &SecretRecord) -> io::Result<()> {
+        self.invalidate_secret(id, record.place);
         self.load_secret(id)?;
         let before = self.last_read.secret.take().filter(|known| known.id == id);
         let (stored, before) = before.map_or((None, None), |known| (Some(known.stored), known.resident));
@@ -110,7 +145,9 @@ impl Machine<'_, '_> {
         Ok(())
     }
 
+    /// Deletes a secret that no name key points to any more.
     pub(super) fn delete_secret(&mut self, id: SecretId) {
+        self.invalidate_secret(id, None);
         self.last_read.secret.take();
         self.rows.delete(Table::Secret, &id.0);
     }
@@ -132,6 +169,7 @@ impl Machine<'_, '_> {
         number: Version,
         record: &VersionRecord,
     ) -> io::Result<()> {
+        self.invalidate_version(id, number)?;
         self.rows
             .put(Table::Version, &keys::version_key(id, number), record);
         self.update_inline_secret(id, |resident| {
@@ -143,6 +181,7 @@ impl Machine<'_, '_> {
     }
 
     pub(super) fn delete_version(&mut self, id: SecretId, number: Version) -> io::Result<()> {
+        self.invalidate_version(id, number)?;
         self.rows.delete(Table::Version, &keys::version_key(id, number));
         self.update_inline_secret(id, |resident| {
             let copies = resident.versions.len();
@@ -173,6 +212,22 @@ impl Machine<'_, '_> {
                 Some(count) => self.rows.put(Table::VersionCount, &id.0, &count),
                 None => self.rows.delete(Table::VersionCount, &id.0),
             }
+        }
+        Ok(())
+    }
+
+    /// Drops what is cached about a secret that changes. `place` is its name key, if it has one.
+    fn invalidate_secret(&self, id: SecretId, place: Option<NameKey>) {
+        self.rows.active_versions().invalidate(id, place, self.position);
+    }
+
+    /// Drops what is cached about a version that changes. Only the active one can be cached.
+    fn invalidate_version(&self, id: SecretId, number: Version) -> io::Result<()> {
+        let stored = self.inspect_secret(id, |known| (known.stored.place, known.active()))?;
+        if let Some((place, active)) = stored
+            && active == Some(number)
+        {
+            self.invalidate_secret(id, place);
         }
         Ok(())
     }

@@ -18,6 +18,7 @@
 //! | `put` | adds a version |
 //! | `secret_read` | reads a value and counts the read |
 //! | `fetch` | reads a value with its metadata |
+//! | `unanswered_read` | applies a get from memory, on a node that sends no response |
 //! | `metadata_read` | reads metadata |
 //! | `versions` | activates, disables, deletes and destroys versions |
 //! | `version_limit` | enforces a secret's version limit |
@@ -73,6 +74,7 @@ mod secrets;
 mod small_outcome;
 mod state_machine_versions;
 mod tree;
+mod unanswered_read;
 mod unaudited;
 mod version_count;
 mod version_limit;

@@ -20,6 +20,7 @@ use super::{
     response_limits::StepResults,
     small_outcome::SmallOutcome,
     state_machine_versions::IDENTITY_INDEX,
+    unanswered_read,
 };
 use crate::{
     command::{Command, Operation, Outcome, Proposal, SecretView, StepRejection, StepResult},
@@ -92,7 +93,15 @@ fn execute_and_store(
     proposal: &Proposal,
     command: &Command,
 ) -> io::Result<Outcome> {
+    if let Some(small) = unanswered_read::execute(machine, position, proposal.node, command)? {
+        store_outcome(machine, position, proposal.id, small.encode());
+        // No proposer waits for the result.
+        return Ok(Outcome::Done(Vec::new()));
+    }
     let outcome = command::execute(machine, position, proposal.node, command)?;
+    if matches!(outcome, Outcome::Done(_)) {
+        unanswered_read::cache_targets(machine, command)?;
+    }
     let encoded = match SmallOutcome::of(machine, command, &outcome) {
         Some(small) => small.encode(),
         None => encode_outcome(&outcome),

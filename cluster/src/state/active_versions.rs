@@ -1,186 +1,344 @@
-//! Cache of the active version of each name key, for polls. Nearly all polls repeat an earlier one. An
-//! uncached poll reads three rows, and one cold row costs as much as the rest of the poll.
+//! Cache of the secret and the active version under each name key, at 32 bytes per name key. With it, neither a
+//! poll nor a get on a node that sends no response reads a row. It holds only versions that are enabled and have
+//! no expiry and no read limit.
 //!
-//! Invariant: a hit at a given moment equals what the rows say at that moment. A cached version is valid from
-//! when it was read until its secret is written. Versions with an expiry are not cached.
+//! Invariant: an item equals what the rows say in apply's latest state, including writes that are not yet
+//! visible to readers. **A wrong item makes this replica diverge.** So:
+//! - apply calls [`ActiveVersions::invalidate`] whenever it changes a secret, and inserts only outside attempts;
+//! - a reader, whose state may be older, uses or inserts an item only if the secret was not written since.
 
 use super::{moment::Moment, table::Table};
-use crate::model::{NameKey, SecretId, Version};
+use crate::model::{NameKey, SecretId, Version, VersionRecord};
+use conclave_raft::state_machine::LogPosition;
 use std::{
-    collections::HashMap,
+    array,
+    hash::{BuildHasher, RandomState},
     sync::{
         Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
 };
 
-/// Number of shards, each with its own lock.
-const SHARDS: usize = 16;
-/// Capacity of a shard, at 33 bytes per name key: 1.8 million and 69 MB in total. It is the most that a hash
-/// table of 2^17 slots holds without growing.
-const NAME_KEYS_PER_SHARD: usize = (1 << 17) / 8 * 7;
-/// Number of last-write marks, which secrets share by hash. With a million secrets, a write invalidates about
-/// three others.
+/// Number of buckets, each a short list with its own lock. Unlike a hash table, the lists grow in small steps,
+/// so little memory is unused and apply never waits for a rehash.
+const BUCKETS: usize = 1 << 15;
+/// Capacity of a bucket: 2 million name keys and 64 MiB in total.
+const BUCKET_ITEMS_MAX: usize = 64;
+/// A bucket grows by this many items.
+const BUCKET_GROWTH_ITEMS: usize = 4;
+/// Number of last-write marks, which secrets share by hash.
 const MARKS: usize = 1 << 18;
 
 /// The cache of active versions.
 pub struct ActiveVersions {
-    parts: [Mutex<HashMap<NameKeyHash, CachedVersion>>; SHARDS],
+    /// Random, so that a peer cannot choose name keys whose hashes collide.
+    hash_key: [u8; blake3::KEY_LEN],
+    buckets: Box<[Mutex<Vec<Item>>]>,
     /// For each mark, the moment of the last write to any secret that hashes to it.
     written: Box<[AtomicU64]>,
+    preload: Mutex<PreloadCursor>,
 }
 
-/// A name key's hash, a third of its size.
-type NameKeyHash = [u8; 16];
+/// How far apply has come in loading the cache from the rows of name keys.
+#[derive(Default)]
+pub struct PreloadCursor {
+    /// The key of the next row.
+    pub next_key: Vec<u8>,
+    /// Whether all rows were loaded.
+    pub is_done: bool,
+    /// The log index of the last Raft entry that loaded some.
+    pub last_index: Option<u64>,
+}
+
+/// With the bucket's number, 111 bits of a name key's hash.
+type Tag = [u8; 12];
 
 #[derive(Clone, Copy)]
-struct CachedVersion {
+struct Item {
+    tag: Tag,
     version: Version,
-    mark: u32,
-    since: Moment,
+    secret: SecretId,
 }
 
 impl Default for ActiveVersions {
     fn default() -> Self {
+        let random = RandomState::new();
         Self {
-            parts: Default::default(),
+            hash_key: array::from_fn(|position| random.hash_one(position) as u8),
+            buckets: (0..BUCKETS).map(|_| Mutex::default()).collect(),
             written: (0..MARKS).map(|_| AtomicU64::new(0)).collect(),
+            preload: Mutex::default(),
         }
     }
 }
 
 impl ActiveVersions {
-    /// The cached active version of a name key, if it is valid at the moment `at`.
+    /// For readers: the active version under a name key at the moment `at`, if it is cached.
     pub fn get(&self, place: &NameKey, at: Moment) -> Option<Version> {
-        let hash = hash(place);
-        let active = self.shard(&hash).get(&hash).copied()?;
-        // A writer sets its mark before its write becomes visible to readers.
-        let written = self.written[active.mark as usize].load(Ordering::Acquire);
-        (active.since <= at && written <= active.since.entries()).then_some(active.version)
+        let (secret, version) = self.latest(place)?;
+        // Apply marks a secret before it inserts an item that reflects the write.
+        self.is_unwritten_since(&secret, at.entries()).then_some(version)
     }
 
-    /// Caches a version that was active and available at the moment `since`. It must have no expiry.
-    pub fn insert(&self, place: &NameKey, secret: &SecretId, version: Version, since: Moment) {
-        let hash = hash(place);
-        let mark = mark(&secret.0);
-        let mut part = self.shard(&hash);
-        if part.len() >= NAME_KEYS_PER_SHARD {
-            // Evict everything: LRU order would take more memory than the entries.
-            part.clear();
+    /// For readers: caches the version that was active at the moment `at`, unless it has limits or its secret
+    /// was written since.
+    pub fn insert_read(
+        &self,
+        place: &NameKey,
+        secret: SecretId,
+        active: (Version, &VersionRecord),
+        at: Moment,
+    ) {
+        let (version, record) = active;
+        if !record.is_available_without_limits() {
+            return;
         }
-        part.insert(hash, CachedVersion { version, mark, since });
+        let (mut bucket, tag) = self.bucket(place);
+        // Apply marks a secret before it takes this lock. If the mark is not visible here, apply comes later and
+        // removes the item.
+        if self.is_unwritten_since(&secret, at.entries()) {
+            insert(&mut bucket, Item { tag, version, secret });
+        }
     }
 
-    /// Invalidates the secret of a row that is written as of the moment `from`. Call it before that moment is
-    /// visible to readers.
-    pub fn invalidate(&self, table: Table, key: &[u8], from: Moment) {
-        // When a name key changes its secret, the former secret's row is written too, so name key rows need
-        // no mark.
+    /// For apply: the secret and the active version under a name key, if they are cached.
+    pub fn latest(&self, place: &NameKey) -> Option<(SecretId, Version)> {
+        let (bucket, tag) = self.bucket(place);
+        let item = bucket.iter().find(|item| item.tag == tag)?;
+        Some((item.secret, item.version))
+    }
+
+    /// For apply: caches the active version, unless it has limits. No attempt may be open, because a rollback
+    /// would not remove the item.
+    pub fn insert_latest(
+        &self,
+        place: &NameKey,
+        secret: SecretId,
+        (version, record): (Version, &VersionRecord),
+    ) {
+        if record.is_available_without_limits() {
+            let (mut bucket, tag) = self.bucket(place);
+            insert(&mut bucket, Item { tag, version, secret });
+        }
+    }
+
+    /// For apply: notes that the Raft entry at `position` changes a secret or one of its versions, or gives the
+    /// secret's name key to another.
+    pub fn invalidate(&self, secret: SecretId, place: Option<NameKey>, position: LogPosition) {
+        self.mark_secret(&secret.0, Moment::after(Some(position)));
+        if let Some(place) = place {
+            let (mut bucket, tag) = self.bucket(&place);
+            if let Some(found) = bucket.iter().position(|item| item.tag == tag) {
+                bucket.swap_remove(found);
+            }
+        }
+    }
+
+    /// Marks the secret of a row that is written as of the moment `from`. Call it before that moment is visible
+    /// to readers.
+    pub fn mark_row(&self, table: Table, key: &[u8], from: Moment) {
         if let (Table::Secret | Table::Version, Some(secret)) = (table, key.first_chunk()) {
-            self.written[mark(secret) as usize].store(from.entries(), Ordering::Release);
+            self.mark_secret(secret, from);
         }
     }
 
     /// Whether neither a secret nor its versions were written since a moment. May return false for an
     /// unchanged secret.
     pub fn is_unwritten_since(&self, secret: &SecretId, since: u64) -> bool {
-        self.written[mark(&secret.0) as usize].load(Ordering::Acquire) <= since
+        self.written[mark(&secret.0)].load(Ordering::Acquire) <= since
+    }
+
+    /// For apply: its progress in loading the cache.
+    pub fn preload_cursor(&self) -> MutexGuard<'_, PreloadCursor> {
+        lock(&self.preload)
     }
 
     /// Clears the cache.
     pub fn clear(&self) {
-        for part in &self.parts {
-            part.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        for bucket in &self.buckets {
+            lock(bucket).clear();
         }
+        *self.preload_cursor() = PreloadCursor::default();
     }
 
-    fn shard(&self, hash: &NameKeyHash) -> MutexGuard<'_, HashMap<NameKeyHash, CachedVersion>> {
-        let part = &self.parts[usize::from(hash[0]) % SHARDS];
-        part.lock().unwrap_or_else(PoisonError::into_inner)
+    fn mark_secret(&self, secret: &[u8; 16], from: Moment) {
+        self.written[mark(secret)].store(from.entries(), Ordering::Release);
+    }
+
+    fn bucket(&self, place: &NameKey) -> (MutexGuard<'_, Vec<Item>>, Tag) {
+        let hash = blake3::keyed_hash(&self.hash_key, &place.to_key());
+        let [low, high, rest @ ..] = hash.as_bytes();
+        let number = usize::from(u16::from_le_bytes([*low, *high])) % BUCKETS;
+        let tag = *rest.first_chunk().expect("the hash is longer than a tag");
+        (lock(&self.buckets[number]), tag)
     }
 }
 
-fn hash(place: &NameKey) -> NameKeyHash {
-    let hash = blake3::hash(&place.to_key());
-    *hash.as_bytes().first_chunk().expect("it has 32 bytes")
+#[cfg(test)]
+impl super::StateView {
+    pub(crate) fn active_versions(&self) -> &ActiveVersions {
+        &self.row_cache().active_versions
+    }
+}
+
+fn insert(bucket: &mut Vec<Item>, item: Item) {
+    if let Some(before) = bucket.iter_mut().find(|before| before.tag == item.tag) {
+        *before = item;
+    } else if bucket.len() >= BUCKET_ITEMS_MAX {
+        // Evict at random: LRU order would take a quarter more memory.
+        bucket[usize::from(item.tag[0]) % BUCKET_ITEMS_MAX] = item;
+    } else {
+        if bucket.len() == bucket.capacity() {
+            bucket.reserve_exact(BUCKET_GROWTH_ITEMS);
+        }
+        bucket.push(item);
+    }
 }
 
 /// IDs are random, so any of their bits make a good hash.
-fn mark(secret: &[u8; 16]) -> u32 {
+fn mark(secret: &[u8; 16]) -> usize {
     let [a, b, c, d, ..] = *secret;
-    u32::from_le_bytes([a, b, c, d]) % MARKS as u32
+    u32::from_le_bytes([a, b, c, d]) as usize % MARKS
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::NameHmac;
-    use conclave_raft::state_machine::LogPosition;
+    use crate::{
+        apply::tests::fixtures::{id, name_key, version},
+        model::{EndAction, VersionState},
+    };
+    use std::thread;
 
-    const SECRET: SecretId = SecretId([7; 16]);
+    const UNLIMITED: VersionRecord = VersionRecord {
+        state: VersionState::Enabled,
+        made_ms: 0,
+        changed_ms: 0,
+        expires_ms: None,
+        disclosures_left: None,
+        on_end: EndAction::Disable,
+        metadata: None,
+        sealed_revision: 0,
+        digest: None,
+    };
 
-    fn name_key(number: u32) -> NameKey {
-        let mut name = [0; 16];
-        name[..4].copy_from_slice(&number.to_le_bytes());
-        NameKey {
-            namespace: NameHmac([1; 16]),
-            store: NameHmac([2; 16]),
-            name: NameHmac(name),
-        }
-    }
-
-    fn version(number: u32) -> Version {
-        Version::new(number).unwrap()
+    fn position(index: u64) -> LogPosition {
+        LogPosition { term: 1, index }
     }
 
     fn moment(index: u64) -> Moment {
-        Moment::after(Some(LogPosition { term: 1, index }))
+        Moment::after(Some(position(index)))
+    }
+
+    /// Activates a version of the first secret, as the Raft entry at `index` does.
+    fn activate(cache: &ActiveVersions, number: u32, index: u64) {
+        cache.invalidate(id(1), Some(name_key(1)), position(index));
+        cache.insert_latest(&name_key(1), id(1), (version(number), &UNLIMITED));
+    }
+
+    fn read(cache: &ActiveVersions, number: u32, index: u64) {
+        cache.insert_read(&name_key(1), id(1), (version(number), &UNLIMITED), moment(index));
     }
 
     #[test]
-    fn a_write_to_a_secret_or_version_invalidates_the_cache() {
-        let version_key = [&SECRET.0[..], &1_u32.to_be_bytes()].concat();
-        for (table, key) in [(Table::Secret, &SECRET.0[..]), (Table::Version, &version_key)] {
-            let active = ActiveVersions::default();
-            active.insert(&name_key(1), &SECRET, version(3), moment(5));
-            assert_eq!(
-                active.get(&name_key(1), moment(4)),
-                None,
-                "nothing was cached for that moment"
-            );
-            active.invalidate(Table::Place, &name_key(1).to_key(), moment(6));
-            active.invalidate(Table::Secret, &[8; 16], moment(6));
-            assert_eq!(active.get(&name_key(1), moment(9)), Some(version(3)));
-            assert_eq!(active.get(&name_key(2), moment(9)), None);
-            active.invalidate(table, key, moment(7));
-            assert_eq!(active.get(&name_key(1), moment(9)), None, "{table:?}");
-            active.insert(&name_key(1), &SECRET, version(4), moment(7));
-            assert_eq!(active.get(&name_key(1), moment(9)), Some(version(4)));
-        }
+    fn a_write_removes_only_its_own_item() {
+        let cache = ActiveVersions::default();
+        read(&cache, 3, 5);
+        cache.invalidate(id(2), Some(name_key(2)), position(6));
+        assert_eq!(cache.get(&name_key(1), moment(9)), Some(version(3)));
+        assert_eq!(cache.latest(&name_key(1)), Some((id(1), version(3))));
+        assert_eq!(cache.latest(&name_key(2)), None);
+        cache.invalidate(id(1), Some(name_key(1)), position(10));
+        assert_eq!(cache.latest(&name_key(1)), None);
+    }
+
+    #[test]
+    fn a_reader_does_not_see_a_later_write() {
+        let cache = ActiveVersions::default();
+        activate(&cache, 4, 6);
+        assert_eq!(cache.get(&name_key(1), moment(5)), None);
+        assert_eq!(cache.get(&name_key(1), moment(6)), Some(version(4)));
     }
 
     #[test]
     fn a_stale_read_does_not_hide_a_later_write() {
-        let active = ActiveVersions::default();
-        active.invalidate(Table::Secret, &SECRET.0, moment(6));
-        active.insert(&name_key(1), &SECRET, version(3), moment(5));
-        assert_eq!(active.get(&name_key(1), moment(6)), None);
+        let cache = ActiveVersions::default();
+        cache.invalidate(id(1), Some(name_key(1)), position(6));
+        read(&cache, 3, 5);
+        assert_eq!(cache.latest(&name_key(1)), None);
     }
 
     #[test]
-    fn the_cache_size_is_bounded() {
-        let active = ActiveVersions::default();
-        for number in 0..2 * u32::try_from(SHARDS * NAME_KEYS_PER_SHARD).unwrap() {
-            active.insert(&name_key(number), &SECRET, version(1), moment(1));
+    fn only_available_versions_without_limits_are_cached() {
+        let cache = ActiveVersions::default();
+        for (state, expires_ms, disclosures_left) in [
+            (VersionState::Disabled, None, None),
+            (VersionState::Enabled, Some(u64::MAX), None),
+            (VersionState::Enabled, None, Some(u32::MAX)),
+        ] {
+            let record = VersionRecord {
+                state,
+                expires_ms,
+                disclosures_left,
+                ..UNLIMITED
+            };
+            cache.insert_read(&name_key(1), id(1), (version(1), &record), moment(1));
+            cache.insert_latest(&name_key(1), id(1), (version(1), &record));
+            assert_eq!(cache.latest(&name_key(1)), None);
         }
-        let capacity = |part: &Mutex<HashMap<_, _>>| part.lock().unwrap().capacity();
-        assert!(
-            active
-                .parts
-                .iter()
-                .all(|part| capacity(part) == NAME_KEYS_PER_SHARD)
-        );
-        active.clear();
-        assert_eq!(active.get(&name_key(0), moment(1)), None);
+    }
+
+    #[test]
+    fn concurrent_readers_never_give_apply_a_stale_item() {
+        // The Raft entry at each index activates the version with that number.
+        const LAST: u32 = 20_000;
+        let (cache, published) = (ActiveVersions::default(), AtomicU64::new(1));
+        let stale = thread::scope(|scope| {
+            for _ in 0..2 {
+                scope.spawn(|| {
+                    let mut at = 0;
+                    while at < u64::from(LAST) {
+                        at = published.load(Ordering::Acquire);
+                        let number = u32::try_from(at).unwrap();
+                        let cached = cache.get(&name_key(1), moment(at));
+                        assert!(cached.is_none_or(|cached| cached == version(number)));
+                        read(&cache, number, at);
+                    }
+                });
+            }
+            let mut stale = 0;
+            for number in 2..=LAST {
+                cache.invalidate(id(1), Some(name_key(1)), position(number.into()));
+                stale += usize::from(cache.latest(&name_key(1)).is_some());
+                if number.is_multiple_of(2) {
+                    activate(&cache, number, number.into());
+                }
+                published.store(number.into(), Ordering::Release);
+            }
+            stale
+        });
+        assert_eq!(stale, 0);
+    }
+
+    #[test]
+    fn a_bucket_is_bounded_and_wastes_little() {
+        assert_eq!(size_of::<Item>(), 32);
+        let mut bucket = Vec::new();
+        for byte in 0..=u8::MAX {
+            let item = Item {
+                tag: [byte; 12],
+                version: version(1),
+                secret: id(byte),
+            };
+            insert(&mut bucket, item);
+            insert(&mut bucket, item);
+            assert_eq!(bucket.iter().filter(|held| held.tag == item.tag).count(), 1);
+            assert!(bucket.capacity() < bucket.len() + BUCKET_GROWTH_ITEMS);
+        }
+        assert_eq!(bucket.len(), BUCKET_ITEMS_MAX);
     }
 }

@@ -13,7 +13,7 @@
 //! | `digest` | the multiset hash by which replicas are compared |
 //! | `inline_secret` | the fields of a secret that are stored inline in its name key's row |
 //! | `caches` | the caches of apply: rows, the retry window, deferred deletions and chain heads |
-//! | `active_versions` | the cache for polls |
+//! | `active_versions` | the cache for polls, and for gets on nodes that send no response |
 //! | `moment` | the version of the state that a cached row is valid from |
 //! | `version_summaries` | bulk reads of version summaries, for listings |
 //! | `leases` | lease lookups and validity |

@@ -44,7 +44,7 @@ const CACHED_TABLES: [Table; 11] = [
 
 /// The row cache. It also caches the absence of a key.
 pub struct RowCache {
-    /// The cache for polls, which this one invalidates.
+    /// The cache of active versions, which is shared and cleared together with this one.
     pub active_versions: ActiveVersions,
     /// The moment of the database when it was opened.
     opened: Moment,
@@ -123,7 +123,7 @@ impl RowCache {
         value: Option<(&Row, Option<DigestTerm>)>,
         from: Moment,
     ) {
-        self.active_versions.invalidate(table, key, from);
+        self.active_versions.mark_row(table, key, from);
         let Some(position) = cached_table_index(table) else {
             return;
         };

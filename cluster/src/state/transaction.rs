@@ -221,6 +221,11 @@ impl<'d> Transaction<'d> {
         &mut self.recent.lingering
     }
 
+    /// The cache of active versions. Code that changes a secret must invalidate it.
+    pub fn active_versions(&self) -> &super::active_versions::ActiveVersions {
+        &self.recent.rows.active_versions
+    }
+
     /// The index of the entry that applied a proposal, if it is in the retry window.
     pub fn entry_of(&self, proposal: ProposalId) -> Option<u64> {
         self.recent.window.entry_of(proposal)

@@ -185,9 +185,7 @@ impl StateView {
         let Some(version) = version.filter(|version| version.is_available(now_ms)) else {
             return Ok(None);
         };
-        if version.expires_ms.is_none() {
-            active_versions.insert(place, &id, number, now);
-        }
+        active_versions.insert_read(place, id, (number, &version), now);
         Ok(Some(number))
     }
 

@@ -12,6 +12,7 @@
 //! | `fetch` | reading a value with its metadata |
 //! | `leases` | lease validity, revocation and cleanup |
 //! | `bounds` | size limits on responses and stored outcomes |
+//! | `unanswered_reads` | a node that resolves gets from its cache has the leader's state |
 //! | `unaudited` | which steps need no audit entry |
 //! | `idempotency` | each proposal applies once, and retries get the same response |
 //! | `maintenance_limits` | one entry does little maintenance, and maintenance keeps up |
@@ -47,4 +48,5 @@ mod retention;
 mod secrets;
 mod storage;
 mod tree;
+mod unanswered_reads;
 mod unaudited;
