@@ -142,6 +142,9 @@ fn execute_step(
     subject: &mut AuditTarget,
 ) -> Result<StepResult, StepError> {
     check_step(machine, command, step, subject)?;
+    if step.operation.lease().is_some() {
+        machine.last_read.passed.forget_leases();
+    }
     // With several steps, the value counts towards the response size limit, so every node must read it.
     let is_alone = command.guards.len() + command.steps.len() == 1;
     let value_is_needed = machine.is_answered || !is_alone;

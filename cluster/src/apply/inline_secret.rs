@@ -6,7 +6,7 @@
 //! rows. Every change of an existing secret or version passes through here, and invalidates what is cached
 //! about it.
 
-use super::{machine::Machine, state_machine_versions::INLINE_SECRETS};
+use super::{machine::Machine, precondition::PassedPreconditions, state_machine_versions::INLINE_SECRETS};
 use crate::{
     model::{NameKey, NameKeyRecord, SecretId, SecretRecord, Version, VersionRecord},
     state::{InlineSecret, NameKeyRow, Rows, Table, VersionCount, inline_location, keys},
@@ -16,11 +16,13 @@ use std::{
     io,
 };
 
-/// Cache of the name key and the secret last read or written. A command reads the same ones repeatedly.
+/// Cache of the name key and the secret last read or written. A command reads the same ones repeatedly. It lasts
+/// until the Raft entry ends or an attempt is rolled back.
 #[derive(Default)]
 pub(super) struct LastReadCache {
     place: RefCell<Option<(NameKey, NameKeyRow)>>,
     secret: RefCell<Option<CachedSecret>>,
+    pub(super) passed: PassedPreconditions,
 }
 
 /// A cached secret.
@@ -72,6 +74,7 @@ impl Machine<'_, '_> {
     pub(super) fn put_name_key_record(&mut self, at: NameKey, record: NameKeyRecord) -> io::Result<()> {
         let mut row = self.take_name_key_row(at)?;
         if row.record.secret != record.secret {
+            self.last_read.passed.forget_name_key(at);
             if let Some(former) = row.record.secret {
                 self.invalidate_secret(former, Some(at));
             }
@@ -218,6 +221,7 @@ impl Machine<'_, '_> {
 
     /// Drops what is cached about a secret that changes. `place` is its name key, if it has one.
     fn invalidate_secret(&self, id: SecretId, place: Option<NameKey>) {
+        self.last_read.passed.forget_secret(id);
         self.rows.active_versions().invalidate(id, place, self.position);
     }
 

@@ -3,14 +3,62 @@
 use super::machine::{Machine, StepError};
 use crate::{
     command::{Precondition, StepRejection},
-    model::NameKey,
+    model::{NameKey, SecretId},
     state::valid_lease,
 };
-use std::io;
+use std::{cell::RefCell, io};
+
+/// Capacity of [`PassedPreconditions`]. Those that most commands share come early, so later ones are not added.
+const PASSED_MAX: usize = 32;
+
+/// The authorization preconditions that passed in the current Raft entry, whose commands mostly share them. The
+/// state time is fixed within an entry, so each holds until a row that it depends on is written or rolled back.
+#[derive(Default)]
+pub(super) struct PassedPreconditions(RefCell<Vec<Precondition>>);
+
+impl PassedPreconditions {
+    /// Call it when a secret changes.
+    pub(super) fn forget_secret(&self, id: SecretId) {
+        self.forget(|passed| matches!(passed, Precondition::Unchanged { secret, .. } if *secret == id));
+    }
+
+    /// Call it when a name key gets or loses its secret.
+    pub(super) fn forget_name_key(&self, at: NameKey) {
+        self.forget(|passed| matches!(passed, Precondition::StillThere { place, .. } if *place == at));
+    }
+
+    /// Call it when any lease changes, because it may be an ancestor of others.
+    pub(super) fn forget_leases(&self) {
+        self.forget(|passed| matches!(passed, Precondition::Living { .. }));
+    }
+
+    fn forget(&self, is_affected: impl Fn(&Precondition) -> bool) {
+        self.0.borrow_mut().retain(|passed| !is_affected(passed));
+    }
+
+    fn contains(&self, precondition: &Precondition) -> bool {
+        self.0.borrow().contains(precondition)
+    }
+
+    fn insert(&self, precondition: Precondition) {
+        let is_tracked = matches!(
+            precondition,
+            Precondition::Living { .. } | Precondition::Unchanged { .. } | Precondition::StillThere { .. }
+        );
+        let mut passed = self.0.borrow_mut();
+        if is_tracked && passed.len() < PASSED_MAX {
+            passed.push(precondition);
+        }
+    }
+}
 
 /// Rejects the step with the first precondition that fails.
 pub(super) fn check(machine: &Machine<'_, '_>, preconditions: &[Precondition]) -> Result<(), StepError> {
+    let passed = &machine.last_read.passed;
     for (number, precondition) in (0..).zip(preconditions) {
+        if passed.contains(precondition) {
+            continue;
+        }
         if !is_satisfied(machine, *precondition)? {
             let refusal = match *precondition {
                 Precondition::Living { lease } => StepRejection::LeaseEnded { lease },
@@ -19,6 +67,7 @@ pub(super) fn check(machine: &Machine<'_, '_>, preconditions: &[Precondition]) -
             };
             return Err(refusal.into());
         }
+        passed.insert(*precondition);
     }
     Ok(())
 }
@@ -64,4 +113,107 @@ fn is_satisfied(machine: &Machine<'_, '_>, precondition: Precondition) -> io::Re
             record.flatten().and_then(|record| record.active) == version
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        apply::tests::fixtures::{TestStateMachine, at, grant, id, lease, name_key, put, read_secret, steps},
+        command::{Command, Grant, MetadataRead, Operation, Outcome, VersionRef},
+    };
+
+    /// A secret at revision 1, and a lease with a parent that has one use.
+    fn populated_state() -> TestStateMachine {
+        let mut bench = TestStateMachine::with_newest_version();
+        bench.put(put(1, 10));
+        bench.run(Operation::Grant(Grant {
+            uses: Some(1),
+            ..grant(1)
+        }));
+        bench.run(Operation::Grant(Grant {
+            parent: Some(lease(1)),
+            ..grant(2)
+        }));
+        bench
+    }
+
+    fn requiring(precondition: Precondition) -> Command {
+        let mut command = steps(vec![Operation::Look(MetadataRead::Other)]);
+        command.steps[0].preconditions = vec![precondition];
+        command
+    }
+
+    /// Applies the commands in one Raft entry, and returns which succeeded.
+    fn succeeded(bench: &mut TestStateMachine, commands: &[Command]) -> Vec<bool> {
+        let proposals = commands.iter().map(|command| bench.proposal(command)).collect();
+        let outcomes = bench.apply(proposals).into_iter();
+        outcomes
+            .map(|outcome| matches!(outcome, Outcome::Done(_)))
+            .collect()
+    }
+
+    fn at_revision(revision: u64) -> Precondition {
+        let secret = id(1);
+        Precondition::Unchanged { secret, revision }
+    }
+
+    #[test]
+    fn a_precondition_that_passed_fails_after_a_write_in_the_same_entry() {
+        let living = |byte| Precondition::Living { lease: lease(byte) };
+        let still_there = |byte, secret| Precondition::StillThere {
+            place: name_key(byte),
+            secret,
+        };
+        let delete = |recoverable_ms| Operation::Delete {
+            at: at(1),
+            recoverable_ms,
+        };
+        let revoke = |byte| Operation::Revoke {
+            lease: lease(byte),
+            release: false,
+        };
+        let use_up_parent = Operation::Redeem {
+            lease: lease(1),
+            disclose: false,
+        };
+        let release = Operation::Revoke {
+            lease: lease(2),
+            release: true,
+        };
+        for (precondition, write) in [
+            (at_revision(1), Operation::Put(put(1, 11))),
+            (at_revision(1), delete(None)),
+            (at_revision(1), delete(Some(70_000))),
+            (still_there(1, Some(id(1))), delete(None)),
+            (still_there(2, None), Operation::Put(put(2, 20))),
+            (living(2), revoke(2)),
+            (living(2), revoke(1)),
+            (living(2), use_up_parent),
+            (living(2), release),
+        ] {
+            let check = requiring(precondition);
+            let commands = [check.clone(), check.clone(), steps(vec![write.clone()]), check];
+            let succeeded = succeeded(&mut populated_state(), &commands);
+            assert_eq!(
+                succeeded,
+                [true, true, true, false],
+                "{precondition:?} after {write:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_precondition_that_passed_only_before_a_rollback_fails() {
+        let check = requiring(at_revision(2));
+        let mut rolled_back = steps(vec![
+            Operation::Put(put(1, 11)),
+            read_secret(at(9), VersionRef::Active),
+        ]);
+        rolled_back.steps[1].preconditions = vec![at_revision(2)];
+        assert_eq!(
+            succeeded(&mut populated_state(), &[rolled_back, check]),
+            [false, false]
+        );
+    }
 }
