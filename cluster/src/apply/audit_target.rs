@@ -56,7 +56,7 @@ pub(super) fn locate_secret(
     at: SecretRef,
 ) -> io::Result<(Option<NameKey>, Option<SecretId>)> {
     match at {
-        SecretRef::At(place) => Ok((Some(place), machine.name_key_record(place)?.secret)),
+        SecretRef::At(place) => Ok((Some(place), machine.secret_at(place)?)),
         SecretRef::Id(secret) => Ok(match machine.secret(secret)? {
             Some(record) => (
                 record.place.or(record.deleted.map(|deletion| deletion.place)),

@@ -275,28 +275,26 @@ pub(super) fn is_within_limits(command: &Command) -> bool {
 }
 
 fn exceeded_limit(command: &Command) -> Option<&'static str> {
-    let all: Vec<&Step> = command.guards.iter().chain(&command.steps).collect();
-    if all.len() > STEPS_MAX {
+    let all = || command.guards.iter().chain(&command.steps);
+    let count = command.guards.len() + command.steps.len();
+    if count > STEPS_MAX {
         return Some("too many steps");
     }
-    if all.is_empty() {
+    if count == 0 {
         return Some("no steps");
     }
-    if all
-        .iter()
-        .any(|step| step.preconditions.len() > PRECONDITIONS_MAX)
-    {
+    if all().any(|step| step.preconditions.len() > PRECONDITIONS_MAX) {
         return Some("too many preconditions");
     }
     // Each such precondition reads all of the lease's ancestors, so only the first step may have them.
     let names_lease = |precondition: &Precondition| matches!(precondition, Precondition::Living { .. });
-    if all[1..]
-        .iter()
+    if all()
+        .skip(1)
         .any(|step| step.preconditions.iter().any(names_lease))
     {
         return Some("only the first step says which leases have to live");
     }
-    if all.iter().any(|step| {
+    if all().any(|step| {
         let versions = match &step.operation {
             Operation::ChangeVersions { versions, .. } | Operation::ChangeKnownVersions { versions, .. } => {
                 versions
@@ -307,19 +305,19 @@ fn exceeded_limit(command: &Command) -> Option<&'static str> {
     }) {
         return Some("too many versions");
     }
-    if all.iter().any(|step| {
+    if all().any(|step| {
         let stub = step.audit.as_ref();
         stub.is_some_and(|stub| stub.sealed.ciphertext.len() > AUDIT_STUB_BYTES_MAX)
     }) {
         return Some("an audit record is too large");
     }
-    if all.iter().any(|step| {
+    if all().any(|step| {
         let identities = step.audit.as_ref().and_then(|stub| stub.identities.as_ref());
         identities.is_some_and(|identities| identities.len() > IDENTITIES_MAX)
     }) {
         return Some("an audit entry has too many identities");
     }
-    if all.iter().any(|step| {
+    if all().any(|step| {
         let mut descriptions = descriptions(&step.operation).into_iter().flatten();
         descriptions.any(|sealed| sealed.ciphertext.len() > DESCRIPTION_BYTES_MAX)
     }) {

@@ -39,6 +39,12 @@ impl CachedSecret {
             .as_ref()
             .map_or(self.stored.active, |inline| inline.active)
     }
+
+    fn revision(&self) -> u64 {
+        self.resident
+            .as_ref()
+            .map_or(self.stored.revision, |inline| inline.revision)
+    }
 }
 
 impl Machine<'_, '_> {
@@ -106,6 +112,11 @@ impl Machine<'_, '_> {
     /// The number of a secret's active version.
     pub(super) fn active_number(&self, id: SecretId) -> io::Result<Option<Version>> {
         Ok(self.inspect_secret(id, CachedSecret::active)?.flatten())
+    }
+
+    /// A secret's revision.
+    pub(super) fn revision(&self, id: SecretId) -> io::Result<Option<u64>> {
+        self.inspect_secret(id, CachedSecret::revision)
     }
 
     /// Reads a field of a secret without copying the rest. Returns `None` if there is no such secret.
@@ -285,7 +296,7 @@ impl Machine<'_, '_> {
             };
             versions.extend(version.map(|version| (number, version)));
         }
-        let resident = InlineSecret {
+        let mut resident = InlineSecret {
             changed_ms: record.changed_ms,
             active: record.active,
             used: record.used.clone(),
@@ -297,7 +308,9 @@ impl Machine<'_, '_> {
         if before.is_none() && count.is_some() {
             self.rows.delete(Table::VersionCount, &id.0);
         }
-        self.write_inline_secret(id, at, resident)
+        Ok(self
+            .write_inline_secret(id, at, &mut resident)?
+            .then_some(resident))
     }
 
     /// Changes a secret's inline fields. `change` returns whether it changed anything; this returns the same,
@@ -320,35 +333,30 @@ impl Machine<'_, '_> {
             }
         };
         let is_changed = change(&mut resident);
-        if is_changed {
-            let whole = resident.merge_into(known.stored.clone());
-            known.resident = self.write_inline_secret(id, at, resident)?;
-            if known.resident.is_none() {
-                self.rows.put(Table::Secret, &id.0, &whole);
-                known.stored = whole;
-            }
-        } else {
+        if !is_changed || self.write_inline_secret(id, at, &mut resident)? {
             known.resident = Some(resident);
+        } else {
+            known.stored = resident.merge_into(known.stored);
+            self.rows.put(Table::Secret, &id.0, &known.stored);
         }
         self.last_read.secret.replace(Some(known));
         Ok(is_changed)
     }
 
-    /// Returns `None` if the inline fields are too large. The caller must then write the secret's own row in
-    /// full.
+    /// Returns whether the inline fields fit. If not, the caller must write the secret's own row in full.
     fn write_inline_secret(
         &mut self,
         id: SecretId,
         at: NameKey,
-        mut resident: InlineSecret,
-    ) -> io::Result<Option<InlineSecret>> {
+        resident: &mut InlineSecret,
+    ) -> io::Result<bool> {
         let mut row = self.take_name_key_row(at)?;
-        let fits = row.set_inline_secret(&mut resident);
+        let fits = row.set_inline_secret(resident);
         if let (false, Some(count)) = (fits, resident.count) {
             self.rows.put(Table::VersionCount, &id.0, &count);
         }
         self.put_name_key_row(at, row);
-        Ok(fits.then_some(resident))
+        Ok(fits)
     }
 
     /// Clears the inline fields of a secret that leaves its name key, and moves its version count back to its

@@ -80,17 +80,15 @@ pub(super) fn is_check_and_set(preconditions: &[Precondition], at: NameKey) -> b
 
 fn is_satisfied(machine: &Machine<'_, '_>, precondition: Precondition) -> io::Result<bool> {
     Ok(match precondition {
-        Precondition::Absent { place } => machine.name_key_record(place)?.secret.is_none(),
-        Precondition::Present { place, secret } => match machine.name_key_record(place)?.secret {
+        Precondition::Absent { place } => machine.secret_at(place)?.is_none(),
+        Precondition::Present { place, secret } => match machine.secret_at(place)? {
             Some(present) => secret.is_none_or(|secret| secret == present),
             None => false,
         },
         Precondition::Living { lease } => valid_lease(&*machine.rows, lease, machine.now_ms())?.is_some(),
-        Precondition::StillThere { place, secret } => machine.name_key_record(place)?.secret == secret,
+        Precondition::StillThere { place, secret } => machine.secret_at(place)? == secret,
         Precondition::AtRevision { secret, revision } | Precondition::Unchanged { secret, revision } => {
-            machine
-                .secret(secret)?
-                .is_some_and(|record| record.revision == revision)
+            machine.revision(secret)? == Some(revision)
         }
         Precondition::AtSealedRevision {
             secret,
@@ -108,9 +106,9 @@ fn is_satisfied(machine: &Machine<'_, '_>, precondition: Precondition) -> io::Re
                     .is_some_and(|version| version.is_available(machine.now_ms()))
         }
         Precondition::ActiveIs { place, version } => {
-            let secret = machine.name_key_record(place)?.secret;
-            let record = secret.map(|secret| machine.secret(secret)).transpose()?;
-            record.flatten().and_then(|record| record.active) == version
+            let secret = machine.secret_at(place)?;
+            let active = secret.map(|secret| machine.active_number(secret)).transpose()?;
+            active.flatten() == version
         }
     })
 }

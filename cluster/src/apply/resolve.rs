@@ -17,7 +17,7 @@ pub(super) fn secret(
     at: SecretRef,
 ) -> Result<(SecretId, SecretRecord), StepError> {
     let (id, record) = match at {
-        SecretRef::At(place) => match machine.name_key_record(place)?.secret {
+        SecretRef::At(place) => match machine.secret_at(place)? {
             Some(secret) => {
                 let record = machine.secret(secret)?;
                 let missing = "a name key points to a missing secret";

@@ -29,7 +29,7 @@ use crate::{
 };
 use bytes::Bytes;
 use conclave_raft::codec;
-use std::{io, ops::ControlFlow};
+use std::{borrow::Cow, io, ops::ControlFlow};
 
 /// How long an outcome stays in the window, in state time.
 pub const WINDOW_MS: u64 = 60_000;
@@ -190,11 +190,20 @@ fn removed_secret_view(seen: SecretView) -> SecretView {
 }
 
 fn encode_outcome(outcome: &Outcome) -> Bytes {
-    codec::encode(&strip_reloadable(outcome)).into()
+    codec::encode(&*strip_reloadable(outcome)).into()
 }
 
 /// Strips what can be reloaded from the state, so that stored outcomes stay small.
-fn strip_reloadable(outcome: &Outcome) -> Outcome {
+fn strip_reloadable(outcome: &Outcome) -> Cow<'_, Outcome> {
+    let is_reloadable = |result: &StepResult| {
+        matches!(
+            result,
+            StepResult::Disclosed(_) | StepResult::Fetched(_) | StepResult::Lease(_) | StepResult::Secret(_)
+        )
+    };
+    if !matches!(outcome, Outcome::Done(results) if results.iter().any(is_reloadable)) {
+        return Cow::Borrowed(outcome);
+    }
     let mut outcome = outcome.clone();
     if let Outcome::Done(answers) = &mut outcome {
         for answer in answers {
@@ -222,7 +231,7 @@ fn strip_reloadable(outcome: &Outcome) -> Outcome {
             }
         }
     }
-    outcome
+    Cow::Owned(outcome)
 }
 
 /// The encoded outcome of a proposal, if the window has it.

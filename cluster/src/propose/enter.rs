@@ -2,9 +2,9 @@
 //! time; commands that arrive during that time share the next entry, append and sync (group commit).
 
 use super::{
-    BATCH_COMMANDS, COMMAND_OVERHEAD_BYTES,
+    BATCH_COMMANDS,
     batch_queue::{AdmissionPermit, BatchPermit, BatchQueue},
-    low_disk_exemptions,
+    buffer_for, low_disk_exemptions,
     ticket::{AttemptHandle, AttemptResult, Reply},
 };
 use crate::{
@@ -116,13 +116,8 @@ impl AppendQueue {
     }
 }
 
-/// Encodes into a buffer that is large enough not to be reallocated.
 fn encode(entry: &Entry) -> Bytes {
-    let commands = entry.proposals.iter();
-    let commands_bytes: usize = commands
-        .map(|proposal| proposal.command.len() + COMMAND_OVERHEAD_BYTES)
-        .sum();
-    let mut payload = Vec::with_capacity(COMMAND_OVERHEAD_BYTES + commands_bytes);
+    let mut payload = buffer_for(&entry.proposals);
     codec::encode_into(entry, &mut payload);
     payload.into()
 }

@@ -4,6 +4,7 @@
 use super::{
     BATCH_COMMANDS,
     batch_queue::{AdmissionPermit, BatchPermit, BatchQueue},
+    buffer_for,
     ticket::{AttemptHandle, AttemptResult, Reply},
 };
 use crate::{
@@ -89,6 +90,7 @@ async fn forward(
     replies: Vec<Reply>,
     turn: BatchPermit,
 ) {
+    let mut request = buffer_for(&proposals);
     let proposals = proposals
         .into_iter()
         .map(|proposal| ForwardedProposal {
@@ -97,7 +99,8 @@ async fn forward(
             command: proposal.command,
         })
         .collect();
-    let request = Bytes::from(codec::encode(&PeerRequest::Propose(proposals)));
+    codec::encode_into(&PeerRequest::Propose(proposals), &mut request);
+    let request = Bytes::from(request);
     let answered = tokio::select! {
         biased;
         answered = raft.call(leader, request, Instant::now() + MESSAGE_TIMEOUT) => answered,

@@ -228,6 +228,12 @@ impl Proposer {
     }
 }
 
+/// A buffer that holds an encoded entry or message with these proposals without being reallocated.
+fn buffer_for(proposals: &[Proposal]) -> Vec<u8> {
+    let size_bytes = |proposal: &Proposal| proposal.command.len() + COMMAND_OVERHEAD_BYTES;
+    Vec::with_capacity(COMMAND_OVERHEAD_BYTES + proposals.iter().map(size_bytes).sum::<usize>())
+}
+
 fn abandon_attempt(claim: AttemptHandle) -> AttemptResult {
     if claim.abandon() {
         AttemptResult::NotEntered
