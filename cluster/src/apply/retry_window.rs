@@ -326,9 +326,9 @@ fn evict_outcomes(machine: &mut Machine<'_, '_>) {
             }
         }
         window.floor_index = oldest.index;
-        window.outcomes -= oldest.proposals.len() as u64;
+        window.outcomes -= oldest.outcomes as u64;
         window.bytes -= oldest.size_bytes;
-        forgotten += oldest.proposals.len();
+        forgotten += oldest.outcomes;
         machine.rows.evict_oldest_outcomes();
     }
 }
