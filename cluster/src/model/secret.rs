@@ -1,7 +1,8 @@
 //! The stored record of a secret: its encrypted name and metadata, its settings and its active version.
 
 use super::{Ciphertext, EndAction, NameKey, NumberRanges, Version};
-use serde::{Deserialize, Serialize};
+use conclave_raft::codec::{self, CodecError};
+use serde::{Deserialize, Deserializer, Serialize, de::IgnoredAny};
 
 /// A secret's settings for its versions.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -61,6 +62,27 @@ pub struct SecretRecord {
     pub deleted: Option<Deletion>,
 }
 
+impl SecretRecord {
+    /// The name key in an encoded record, and the length of the fields that the API layer caches. Copies no
+    /// ciphertext, because apply calls it for most puts.
+    pub(crate) fn cached_prefix(row: &[u8]) -> Result<(Option<NameKey>, usize), CodecError> {
+        /// The fields of a [`Ciphertext`].
+        type Skipped = (u32, SkippedBytes, SkippedBytes, SkippedBytes);
+        let ((place, ..), length) =
+            codec::decode_prefix::<(Option<NameKey>, Skipped, Option<Skipped>, SecretSettings)>(row)?;
+        Ok((place, length))
+    }
+}
+
+/// Decodes a byte string without keeping it.
+struct SkippedBytes;
+
+impl<'de> Deserialize<'de> for SkippedBytes {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_bytes(IgnoredAny).map(|_| Self)
+    }
+}
+
 /// The fields of a secret that are always current in its own row, so that reading them needs no second
 /// lookup.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -85,6 +107,26 @@ impl From<SecretRecord> for SecretDescription {
             made_ms: record.made_ms,
             active: record.active,
             deleted: record.deleted,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::apply::tests::fixtures::{ciphertext, name_key, secret_using};
+
+    #[test]
+    fn the_cached_prefix_ends_after_the_settings() {
+        for (place, metadata) in [(None, None), (Some(name_key(1)), Some(ciphertext(2)))] {
+            let record = SecretRecord {
+                place,
+                metadata,
+                ..secret_using(&[1])
+            };
+            let prefix = codec::encode(&(place, &record.name, &record.metadata, &record.settings));
+            let found = SecretRecord::cached_prefix(&codec::encode(&record)).unwrap();
+            assert_eq!(found, (place, prefix.len()));
         }
     }
 }

@@ -8,6 +8,7 @@
 mod segments;
 
 use super::{
+    active_versions::ActiveVersions,
     audit_files::AuditFiles,
     caches::ApplyCaches,
     database::Database,
@@ -21,7 +22,7 @@ use super::{
 };
 use crate::{
     audit::segments::SegmentSet,
-    model::{Ciphertext, NameHmac, NameKey, ProposalId, SecretId, SecretSettings},
+    model::{NameHmac, NameKey, ProposalId, SecretId, SecretRecord},
 };
 use conclave_raft::codec;
 use rocksdb::{ReadOptions, WriteBatch};
@@ -222,7 +223,7 @@ impl<'d> Transaction<'d> {
     }
 
     /// The cache of active versions. Code that changes a secret must invalidate it.
-    pub fn active_versions(&self) -> &super::active_versions::ActiveVersions {
+    pub fn active_versions(&self) -> &ActiveVersions {
         &self.recent.rows.active_versions
     }
 
@@ -429,10 +430,8 @@ impl<'d> Transaction<'d> {
             return Ok(true);
         };
         // The cached fields come first: name key, name, metadata and settings. A put changes none of them.
-        let beginning =
-            codec::decode_prefix::<(Option<NameKey>, Ciphertext, Option<Ciphertext>, SecretSettings)>(after);
-        let ((place, ..), length) =
-            beginning.map_err(|error| self.database.corruption_error(Table::Secret, &error.to_string()))?;
+        let (place, length) = SecretRecord::cached_prefix(after)
+            .map_err(|error| self.database.corruption_error(Table::Secret, &error.to_string()))?;
         let is_the_clusters = |place: NameKey| place.namespace == NameHmac::SYSTEM_NAMESPACE;
         Ok(place.is_some_and(is_the_clusters) || before.get(..length) != after.get(..length))
     }
