@@ -92,7 +92,8 @@ pub(super) fn execute(
 }
 
 /// Like [`execute`], for a command whose only step reads an available version without limits, which `subject`
-/// names. Such a read writes nothing but its audit entry. If it would be rejected, does nothing and returns false.
+/// names. Such a read writes nothing but its audit entry. If it would be rejected, does nothing and returns
+/// false.
 pub(super) fn execute_resolved_read(
     machine: &mut Machine<'_, '_>,
     position: u32,

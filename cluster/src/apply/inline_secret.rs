@@ -16,8 +16,8 @@ use std::{
     io,
 };
 
-/// Cache of the name key and the secret last read or written. A command reads the same ones repeatedly. It lasts
-/// until the Raft entry ends or an attempt is rolled back.
+/// Cache of the name key and the secret last read or written. A command reads the same ones repeatedly. It
+/// lasts until the Raft entry ends or an attempt is rolled back.
 #[derive(Default)]
 pub(super) struct LastReadCache {
     place: RefCell<Option<(NameKey, NameKeyRow)>>,

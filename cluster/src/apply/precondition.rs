@@ -8,11 +8,13 @@ use crate::{
 };
 use std::{cell::RefCell, io};
 
-/// Capacity of [`PassedPreconditions`]. Those that most commands share come early, so later ones are not added.
+/// Capacity of [`PassedPreconditions`]. Those that most commands share come early, so later ones are not
+/// added.
 const PASSED_MAX: usize = 32;
 
-/// The authorization preconditions that passed in the current Raft entry, whose commands mostly share them. The
-/// state time is fixed within an entry, so each holds until a row that it depends on is written or rolled back.
+/// The authorization preconditions that passed in the current Raft entry, whose commands mostly share them.
+/// The state time is fixed within an entry, so each holds until a row that it depends on is written or rolled
+/// back.
 #[derive(Default)]
 pub(super) struct PassedPreconditions(RefCell<Vec<Precondition>>);
 

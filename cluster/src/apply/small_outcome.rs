@@ -1,15 +1,15 @@
-//! The retry window's short form of the most common outcome: a single read of a version without an expiry or a
-//! read limit. From state machine version 12, the window stores only the secret's ID and the version number, so
-//! a node that sends no response needs nothing else.
+//! The retry window's short form of the most common outcome: a single read of a version without an expiry or
+//! a read limit. From state machine version 12, the window stores only the secret's ID and the version
+//! number, so a node that sends no response needs nothing else.
 //!
 //! ```text
 //! 0xfe ‖ secret ID (16) ‖ version number (4, big-endian)
 //! ```
 //!
 //! A duplicate is resolved again, without an audit entry. It gets a response only if that finds the version
-//! that the first attempt audited, and the whole response then describes the current state. The old value with
-//! the current revision would make a check-and-set lose an update. Such a read spends nothing, so the API layer
-//! can otherwise send a new one.
+//! that the first attempt audited, and the whole response then describes the current state. The old value
+//! with the current revision would make a check-and-set lose an update. Such a read spends nothing, so the
+//! API layer can otherwise send a new one.
 
 use super::{
     fetch,

@@ -2,8 +2,8 @@
 //! [`SmallOutcome`] need only the secret and the version, which the cache of active versions has. This module
 //! also fills that cache.
 //!
-//! Invariant: the state is the same as if the command had been executed in full. Whatever is not cached or would
-//! be rejected takes that path.
+//! Invariant: the state is the same as if the command had been executed in full. Whatever is not cached or
+//! would be rejected takes that path.
 
 use super::{
     audit_target::AuditTarget,
@@ -20,12 +20,12 @@ use crate::{
 use conclave_raft::identity::RaftId;
 use std::{io, mem, ops::ControlFlow};
 
-/// Rows of name keys that a Raft entry with a cache miss loads, until all were loaded once. A scan costs far less
-/// per row than the lookups of a miss.
+/// Rows of name keys that a Raft entry with a cache miss loads, until all were loaded once. A scan costs far
+/// less per row than the lookups of a miss.
 const PRELOADED_ROWS_PER_ENTRY: usize = if cfg!(test) { 2 } else { 256 };
 
-/// Executes a command if it is a get that the cache can resolve and no proposer waits for. Otherwise changes no
-/// state and returns `None`.
+/// Executes a command if it is a get that the cache can resolve and no proposer waits for. Otherwise changes
+/// no state and returns `None`.
 pub(super) fn execute(
     machine: &mut Machine<'_, '_>,
     position: u32,
@@ -45,7 +45,10 @@ pub(super) fn execute(
         return Ok(None);
     };
     let is_other_version = matches!(which, VersionRef::Number(number) if number != version);
-    let is_unchanged_poll = matches!(step.operation, Operation::Disclose { unless_active_is, .. } if unless_active_is == Some(version));
+    let is_unchanged_poll = match step.operation {
+        Operation::Disclose { unless_active_is, .. } => unless_active_is == Some(version),
+        _ => false,
+    };
     if is_other_version || is_unchanged_poll {
         return Ok(None);
     }
@@ -87,8 +90,8 @@ pub(super) fn cache_targets(machine: &Machine<'_, '_>, command: &Command) -> io:
     Ok(())
 }
 
-/// Loads the next rows of name keys into the cache, at most once per Raft entry. It skips secrets whose active
-/// version is not inline; their first read caches them.
+/// Loads the next rows of name keys into the cache, at most once per Raft entry. It skips secrets whose
+/// active version is not inline; their first read caches them.
 fn preload(machine: &Machine<'_, '_>) -> io::Result<()> {
     let rows = &*machine.rows;
     let cache = rows.active_versions();

@@ -330,8 +330,8 @@ pub enum StepRejection {
     #[error("the data that this request depends on has changed")]
     Changed,
     /// The proposal is a duplicate of a read that succeeded, but the same read would no longer return that
-    /// version. Not audited. The read spent nothing, so the API layer sends it again, with a new audit stub: a
-    /// repeated one would be flagged as forged. Since version 12.
+    /// version. Not audited. The read spent nothing, so the API layer sends it again, with a new audit stub:
+    /// a repeated one would be flagged as forged. Since version 12.
     #[error("the secret changed before the response to a read was sent again")]
     ReadSuperseded,
 }

@@ -1,10 +1,10 @@
-//! Cache of the secret and the active version under each name key, at 32 bytes per name key. With it, neither a
-//! poll nor a get on a node that sends no response reads a row. It holds only versions that are enabled and have
-//! no expiry and no read limit.
+//! Cache of the secret and the active version under each name key, at 32 bytes per name key. With it, neither
+//! a poll nor a get on a node that sends no response reads a row. It holds only versions that are enabled and
+//! have no expiry and no read limit.
 //!
 //! Invariant: an item equals what the rows say in apply's latest state, including writes that are not yet
 //! visible to readers. **A wrong item makes this replica diverge.** So:
-//! - apply calls [`ActiveVersions::invalidate`] whenever it changes a secret, and inserts only outside attempts;
+//! - apply calls [`ActiveVersions::invalidate`] for each change, and inserts only outside attempts;
 //! - a reader, whose state may be older, uses or inserts an item only if the secret was not written since.
 
 use super::{moment::Moment, table::Table};
@@ -19,8 +19,8 @@ use std::{
     },
 };
 
-/// Number of buckets, each a short list with its own lock. Unlike a hash table, the lists grow in small steps,
-/// so little memory is unused and apply never waits for a rehash.
+/// Number of buckets, each a short list with its own lock. Unlike a hash table, the lists grow in small
+/// steps, so little memory is unused and apply never waits for a rehash.
 const BUCKETS: usize = 1 << 15;
 /// Capacity of a bucket: 2 million name keys and 64 MiB in total.
 const BUCKET_ITEMS_MAX: usize = 64;
@@ -94,8 +94,8 @@ impl ActiveVersions {
             return;
         }
         let (mut bucket, tag) = self.bucket(place);
-        // Apply marks a secret before it takes this lock. If the mark is not visible here, apply comes later and
-        // removes the item.
+        // Apply marks a secret before it takes this lock. If the mark is not visible here, apply comes later
+        // and removes the item.
         if self.is_unwritten_since(&secret, at.entries()) {
             insert(&mut bucket, Item { tag, version, secret });
         }
@@ -122,8 +122,8 @@ impl ActiveVersions {
         }
     }
 
-    /// For apply: notes that the Raft entry at `position` changes a secret or one of its versions, or gives the
-    /// secret's name key to another.
+    /// For apply: notes that the Raft entry at `position` changes a secret or one of its versions, or gives
+    /// the secret's name key to another.
     pub fn invalidate(&self, secret: SecretId, place: Option<NameKey>, position: LogPosition) {
         self.mark_secret(&secret.0, Moment::after(Some(position)));
         if let Some(place) = place {
@@ -134,8 +134,8 @@ impl ActiveVersions {
         }
     }
 
-    /// Marks the secret of a row that is written as of the moment `from`. Call it before that moment is visible
-    /// to readers.
+    /// Marks the secret of a row that is written as of the moment `from`. Call it before that moment is
+    /// visible to readers.
     pub fn mark_row(&self, table: Table, key: &[u8], from: Moment) {
         if let (Table::Secret | Table::Version, Some(secret)) = (table, key.first_chunk()) {
             self.mark_secret(secret, from);

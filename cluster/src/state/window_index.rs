@@ -2,9 +2,9 @@
 //! Every entry needs both, and nearly every proposal is new, so this saves RocksDB searches.
 //!
 //! The window can hold a million proposals, which leave in the order in which they came. So they are numbered
-//! and stored in a queue, at 20 bytes each, and each links to the previous one with the same hash. Removing one
-//! changes no link: a search stops at the first number that has left. A hash table would take up to four times
-//! the memory, and would stall apply whenever it rehashes.
+//! and stored in a queue, at 20 bytes each, and each links to the previous one with the same hash. Removing
+//! one changes no link: a search stops at the first number that has left. A hash table would take up to four
+//! times the memory, and would stall apply whenever it rehashes.
 
 use super::{
     database::Database,

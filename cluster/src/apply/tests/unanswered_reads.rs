@@ -52,7 +52,9 @@ fn commands_with_gets() -> impl Strategy<Value = Command> {
     let which = || prop_oneof![3 => Just(VersionRef::Active), 1 => number().prop_map(VersionRef::Number)];
     let operations = prop_oneof![
         3 => (NAME_KEYS, which(), prop::option::weighted(0.2, number()))
-            .prop_map(|(byte, which, unless_active_is)| Operation::Disclose { at: at(byte), which, unless_active_is }),
+            .prop_map(|(byte, which, unless_active_is)| {
+                Operation::Disclose { at: at(byte), which, unless_active_is }
+            }),
         2 => (NAME_KEYS, which()).prop_map(|(byte, which)| Operation::Fetch { at: at(byte), which }),
         1 => NAME_KEYS.prop_map(|byte| activating_put(byte, 1)),
     ];
@@ -67,7 +69,10 @@ proptest! {
 
     #[test]
     fn the_cache_never_changes_the_state(
-        entries in prop::collection::vec((0_u64..40, prop::collection::vec(commands_with_gets(), 1..12), any::<bool>()), 1..40),
+        entries in prop::collection::vec(
+            (0_u64..40, prop::collection::vec(commands_with_gets(), 1..12), any::<bool>()),
+            1..40,
+        ),
     ) {
         let mut leader = TestStateMachine::with_newest_version();
         let (mut full, mut empty) = (TestStateMachine::new(), TestStateMachine::new());

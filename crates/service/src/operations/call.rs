@@ -214,8 +214,8 @@ impl<'a> Call<'a> {
 
     /// Proposes one audited operation. Fails if the caller is over its daily limit of audit entries.
     ///
-    /// If the response to a read was lost and the secret has changed since, the read is proposed again, with an
-    /// audit entry of its own (rule 5). The deadline ends the repetitions.
+    /// If the response to a read was lost and the secret has changed since, the read is proposed again, with
+    /// an audit entry of its own (rule 5). The deadline ends the repetitions.
     pub async fn propose(&self, operation: Operation) -> Result<CommandResponse, OperationError> {
         loop {
             let answer = self.propose_steps(vec![self.step(operation.clone())]).await?;

@@ -106,8 +106,8 @@ async fn a_chosen_version_is_created_and_activated_once() {
     assert_eq!(edge.put(&root, "app", "next").await.unwrap().version.get(), 11);
 }
 
-/// On one thread, the reads and the activation share a Raft entry. Its response has no space for all values, so
-/// the last reads are sent again, and find another active version.
+/// On one thread, the reads and the activation share a Raft entry. Its response has no space for all values,
+/// so the last reads are sent again, and find another active version.
 #[tokio::test]
 async fn a_read_whose_response_was_lost_gets_the_new_version_with_its_own_audit_entry() {
     const READS: usize = 24;
