@@ -4,8 +4,9 @@
 //! `cargo run --release -p conclave-cluster --example apply -- KIND [SECRETS] [COMMANDS] [RULES]`
 //!
 //! `KIND` is `put` or `get` (caller with a certificate), `kept-put` (the same for secrets that retain ten
-//! versions), or `kv-put` or `kv-get` (caller with a Vault token, from state machine version 7). `RULES` is
-//! the state machine version. Use `valgrind --tool=callgrind` to count instructions.
+//! versions), or `kv-put` or `kv-get` (caller with a Vault token, from state machine version 7). With the
+//! prefix `follower-`, the node builds no responses. `RULES` is the state machine version. Use
+//! `valgrind --tool=callgrind` to count instructions.
 
 use conclave_cluster::{
     apply::NEWEST_STATE_MACHINE_VERSION,
@@ -67,7 +68,9 @@ impl Kind {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = env::args().skip(1).collect();
-    let kind = match arguments.first().map(String::as_str) {
+    let kind = arguments.first().map(String::as_str);
+    let follower_kind = kind.and_then(|kind| kind.strip_prefix("follower-"));
+    let kind = match follower_kind.or(kind) {
         Some("put") => Kind::Put,
         Some("get") => Kind::Get,
         Some("kept-put") => Kind::KeptPut,
@@ -86,6 +89,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         secrets,
         u32::try_from(number(3, NEWEST_STATE_MACHINE_VERSION.into())?)?,
     )?;
+    node.is_answered = follower_kind.is_none();
     // Warm up until every secret is at its version limit and the retry window is full.
     let warm_up = if kind.retains_ten_versions() {
         12 * secrets
@@ -118,6 +122,8 @@ struct Node {
     random: SmallRng,
     index: u64,
     time_ms: u64,
+    /// Whether the node builds responses, as a leader does.
+    is_answered: bool,
 }
 
 impl Node {
@@ -127,6 +133,7 @@ impl Node {
             random: SmallRng::seed_from_u64(1),
             index: 1,
             time_ms: 1_000,
+            is_answered: true,
         }
     }
 
@@ -194,14 +201,14 @@ impl Node {
             CommittedEntry {
                 position,
                 payload: CommittedPayload::Proposal(codec::encode(&Entry { stamp, proposals }).into()),
-                answered: true,
+                answered: self.is_answered,
             }
         });
         let entries = entries.collect();
         let before_us = cpu_time_us()?;
         let responses = self.store.apply(entries)?;
         let applying_us = cpu_time_us()? - before_us;
-        for response in responses {
+        for response in responses.into_iter().filter(|response| !response.is_empty()) {
             let response: EntryResponse = codec::decode(&response)?;
             let refused = |outcome: &&Outcome| matches!(outcome, Outcome::Refused { .. });
             if let Some(refused) = response.outcomes.iter().flatten().find(refused) {
