@@ -67,7 +67,9 @@ impl FileCache {
     }
 }
 
-/// A shared LRU cache with a limit on the total weight of its values.
+/// A shared LRU cache with a limit on the total weight of its values. When it is full, a new value is
+/// the next to be evicted unless it is used again. A query probes every segment in order, and with plain LRU a
+/// cycle over more values than fit would never hit.
 struct WeightedLru<T> {
     weight_max: usize,
     weigh: fn(&T) -> usize,
@@ -98,20 +100,24 @@ impl<T> WeightedLru<T> {
             return Ok(value);
         }
         let value = Arc::new(load()?);
+        let weight = (self.weigh)(&value);
         // Declared before the guard, so that these are dropped after the lock is released.
         let mut evicted = Vec::new();
         let mut contents = self.lock();
-        contents.weight += (self.weigh)(&value);
         // Another thread may have loaded the same value.
-        if let Some(replaced) = contents.values.put(key, Arc::clone(&value)) {
-            contents.weight -= (self.weigh)(&replaced);
-            evicted.push(replaced);
+        if weight > self.weight_max || contents.values.contains(&key) {
+            return Ok(value);
         }
-        while contents.weight > self.weight_max
+        while contents.weight + weight > self.weight_max
             && let Some((_, oldest)) = contents.values.pop_lru()
         {
             contents.weight -= (self.weigh)(&oldest);
             evicted.push(oldest);
+        }
+        contents.weight += weight;
+        contents.values.put(key, Arc::clone(&value));
+        if !evicted.is_empty() {
+            contents.values.demote(&key);
         }
         Ok(value)
     }
@@ -139,13 +145,26 @@ mod tests {
         let load = |key, weight| *cache.get_or_load(key, || Ok(weight)).unwrap();
         let keys = || -> Vec<u64> { cache.lock().values.iter().map(|(key, _)| *key).collect() };
         assert_eq!([load(1, 4), load(2, 4), load(1, 99), load(3, 4)], [4; 4]);
+        assert_eq!(keys(), [1, 3]);
+        load(3, 4);
         assert_eq!(keys(), [3, 1]);
         cache.remove(1);
         load(4, 6);
         assert_eq!(keys(), [4, 3]);
         // A value above the limit is returned, but not kept.
         assert_eq!(load(5, 11), 11);
-        assert!(keys().is_empty());
-        assert_eq!(cache.lock().weight, 0);
+        assert_eq!((keys(), cache.lock().weight), (vec![4, 3], 10));
+    }
+
+    #[test]
+    fn a_cycle_over_more_values_than_fit_mostly_hits() {
+        let cache = WeightedLru::<u32>::new(10, |_| 1);
+        // Each value is the cycle that loaded it.
+        let loads = |cycle: u32| {
+            let values = (0..12).map(|key| *cache.get_or_load(key, || Ok(cycle)).unwrap());
+            values.filter(|loaded_in| *loaded_in == cycle).count()
+        };
+        assert_eq!(loads(0), 12);
+        assert!((1..10).all(|cycle| loads(cycle) <= 3));
     }
 }
