@@ -1,8 +1,11 @@
 //! The backup file format: a title line, then length-prefixed parts. Both the length and the part have the
 //! version and checksum of [`record`].
+//!
+//! The parts are the header, the pairs, the audit files that the pairs name, and the end.
 
 use crate::state::Table;
 use bytes::Bytes;
+use conclave_audit_files::FileId;
 use conclave_raft::{identity::ClusterId, state_machine::LogPosition, storage::record};
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +14,9 @@ pub const TITLE: &[u8] = b"conclave backup 1\n";
 
 /// Size of a length prefix, including its version and checksum.
 pub const LENGTH_BYTES: usize = 9;
+
+/// Target size of a part. A part of pairs exceeds it by at most one pair.
+pub const PART_BYTES: usize = 1024 * 1024;
 
 /// Describes the cluster and the state in a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -29,7 +35,7 @@ pub struct Header {
     pub time_ms: u64,
     /// The digest of the state.
     pub digest: [u8; 32],
-    /// Approximate size of the key-value pairs.
+    /// Approximate size of the key-value pairs and audit files.
     pub approximate_bytes: u64,
 }
 
@@ -42,6 +48,17 @@ pub enum Part {
     Pairs(Vec<Pair>),
     /// The last part, with the writing node's statement about all preceding bytes.
     End { statement: String },
+    /// From state machine version 12. The files follow the pairs in the order of their IDs.
+    File(FilePart),
+}
+
+/// Consecutive bytes of an audit file.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FilePart {
+    /// The file's name is derived from this, so a backup cannot name any other path.
+    pub file: FileId,
+    pub offset: u64,
+    pub bytes: Bytes,
 }
 
 /// A stored pair.
@@ -67,6 +84,7 @@ impl Part {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use conclave_audit_files::FileKind;
 
     /// Changing these bytes would make existing backups unreadable.
     #[test]
@@ -89,6 +107,14 @@ mod tests {
         let end = Part::End {
             statement: "s".into(),
         };
+        let file = Part::File(FilePart {
+            file: FileId {
+                kind: FileKind::Pruned,
+                end_leaf: 8,
+            },
+            offset: 9,
+            bytes: Bytes::from_static(b"xy"),
+        });
         let mut header_bytes = vec![1, 0];
         header_bytes.extend([7; 16]);
         header_bytes.extend([1, b'c', 0, 3, 2, 9, 5]);
@@ -98,6 +124,7 @@ mod tests {
             (header, header_bytes),
             (pairs, vec![1, 1, 1, 4, 1, b'k', 2, b'v', b'w']),
             (end, vec![1, 2, 1, b's']),
+            (file, vec![1, 3, 2, 8, 9, 2, b'x', b'y']),
         ] {
             let bytes = part.to_bytes();
             let length = u8::try_from(golden.len() + 4).unwrap();

@@ -3,14 +3,19 @@
 
 use super::{
     SecretRows,
+    file_parts::FileValidator,
     format::{Header, LENGTH_BYTES, Pair, Part, TITLE},
 };
 use crate::{
     apply::NEWEST_STATE_MACHINE_VERSION,
-    audit::SavedRoots,
+    audit::{
+        SavedRoots,
+        segments::{SEGMENTS_KEY, SegmentRecord, SegmentsMeta},
+    },
     model::{Ciphertext, NameKey},
     state::{Digest as StateDigest, META_KEY, Meta, Table},
 };
+use conclave_audit_files::FileRecord;
 use conclave_raft::{
     codec::{self, RECORD_LIMIT_BYTES},
     storage::record,
@@ -73,13 +78,18 @@ pub fn extract(
     tell: impl FnMut(&Header, u64),
 ) -> Result<Contents, BackupError> {
     let mut observe = |pair: &Pair| rows.observe(place, pair).map_err(io::Error::other);
-    read(source, |pairs| pairs.iter().try_for_each(&mut observe), tell)
+    let take = |part: &Part| match part {
+        Part::Pairs(pairs) => pairs.iter().try_for_each(&mut observe),
+        _ => Ok(()),
+    };
+    read(source, take, tell)
 }
 
-/// Like [`verify`], but passes the pairs to `take`. The caller must discard them if this returns an error.
+/// Like [`verify`], but passes the parts with pairs and files to `take`. The caller must discard them if this
+/// returns an error.
 pub(crate) fn read(
     source: impl Read,
-    mut take: impl FnMut(&[Pair]) -> io::Result<()>,
+    mut take: impl FnMut(&Part) -> io::Result<()>,
     mut tell: impl FnMut(&Header, u64),
 ) -> Result<Contents, BackupError> {
     let (mut parts, header) = PartReader::begin(source)?;
@@ -91,17 +101,28 @@ pub(crate) fn read(
         )));
     }
     let mut seen = PairValidator::default();
+    // `None` until the pairs have ended.
+    let mut files: Option<FileValidator> = None;
     loop {
         tell(&header, parts.bytes);
         let sha256 = parts.read.clone().finalize().into();
-        match parts.next()? {
-            Part::Pairs(pairs) => {
-                pairs.iter().try_for_each(|pair| seen.observe(&header, pair))?;
-                take(&pairs)?;
+        let part = parts.next()?;
+        match part {
+            Part::Pairs(_) if files.is_some() => {
+                return Err(corruption_error("it has data after its audit files"));
+            }
+            Part::Pairs(ref pairs) => pairs.iter().try_for_each(|pair| seen.observe(&header, pair))?,
+            Part::File(ref file) => {
+                let files = match &mut files {
+                    Some(files) => files,
+                    none => none.insert(seen.finish(&header)?),
+                };
+                files.observe(file).map_err(corruption_error)?;
             }
             Part::End { statement } => {
                 parts.expect_end()?;
-                seen.check(&header)?;
+                let files = files.map_or_else(|| seen.finish(&header), Ok)?;
+                files.check_complete().map_err(corruption_error)?;
                 return Ok(Contents {
                     header,
                     pairs: seen.pairs,
@@ -115,6 +136,7 @@ pub(crate) fn read(
             }
             Part::Header(_) => return Err(corruption_error("it has a second header")),
         }
+        take(&part)?;
     }
 }
 
@@ -127,6 +149,9 @@ struct PairValidator {
     meta: Option<Meta>,
     roots: Option<SavedRoots>,
     keyring: SecretRows,
+    segment_files: Vec<FileRecord>,
+    /// The heads file and the pruned file.
+    table_files: Vec<FileRecord>,
 }
 
 impl PairValidator {
@@ -142,6 +167,12 @@ impl PairValidator {
         self.digest.add(pair.table, &pair.key, &pair.value);
         if pair.table == Table::Meta && pair.key == META_KEY {
             self.meta = Some(decode(pair)?);
+        } else if pair.table == Table::Meta && pair.key == SEGMENTS_KEY {
+            let meta: SegmentsMeta = decode(pair)?;
+            let tables = meta.heads.into_iter().chain(meta.pruned);
+            self.table_files = tables.map(|table| table.file).collect();
+        } else if pair.table == Table::AuditSegment {
+            self.segment_files.push(decode::<SegmentRecord>(pair)?.file);
         } else if pair.table == Table::AuditRoots && pair.key[..] == header.position.index.to_be_bytes() {
             self.roots = Some(decode(pair)?);
         }
@@ -152,7 +183,8 @@ impl PairValidator {
         Ok(())
     }
 
-    fn check(&self, header: &Header) -> Result<(), BackupError> {
+    /// Checks that the pairs are a complete state, and returns a validator for the files that they name.
+    fn finish(&self, header: &Header) -> Result<FileValidator, BackupError> {
         let is_described = self.meta.is_some_and(|meta| {
             meta.applied == Some(header.position)
                 && meta.time_ms == header.time_ms
@@ -166,7 +198,8 @@ impl PairValidator {
                 "its data does not match the state digest in its header",
             ));
         }
-        Ok(())
+        let files = self.segment_files.iter().chain(&self.table_files);
+        FileValidator::new(files.copied().collect()).map_err(corruption_error)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Picks one version of one secret out of the pairs of a backup.
 
-use super::Pair;
+use super::format::Pair;
 use crate::{
     model::{Ciphertext, NameKey, SecretId, SecretRecord, Version, VersionRecord},
     state::{NameKeyRow, StoredValue, Table, keys},

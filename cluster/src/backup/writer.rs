@@ -1,15 +1,20 @@
 //! Streams a state as a backup. The consumer pulls one part at a time, which gives backpressure.
 
-use super::format::{Header, Pair, Part, TITLE};
-use crate::state::{KeyRange, StateView, Table};
+use super::{
+    file_parts::FileSplitter,
+    format::{Header, PART_BYTES, Pair, Part, TITLE},
+};
+use crate::state::{KeyRange, Rows, StateView, Table};
 use bytes::Bytes;
 use conclave_raft::identity::ClusterId;
 use sha2::{Digest, Sha256};
 use std::{collections::VecDeque, io, sync::Arc};
 
-/// An iterator over the parts of a backup. Each part reads the disk. It holds a RocksDB snapshot, so writes
-/// continue.
+/// An iterator over the parts of a backup. Each part reads the disk. It holds a view, so writes and pruning
+/// continue, but free no space until it is dropped.
 pub struct Backup {
+    /// The audit files that remain to be written. The view keeps their directory from being deleted.
+    files: FileSplitter,
     view: Arc<StateView>,
     header: Option<Header>,
     /// The tables that remain to be written; `from` is the next key in the first of them.
@@ -22,8 +27,6 @@ pub struct Backup {
 /// Creates the final statement from the SHA-256 of all preceding bytes.
 type StatementBuilder = Box<dyn FnOnce([u8; 32]) -> String + Send>;
 
-/// Target size of a part.
-const PART_BYTES: usize = 1024 * 1024;
 /// Overhead of a pair in addition to its key and value.
 const PAIR_BYTES: usize = 16;
 
@@ -54,12 +57,22 @@ impl Backup {
         };
         Ok(Self {
             tables: view.digested_tables().collect(),
+            files: FileSplitter::new(view.audit_segments().files()),
             view,
             header: Some(header),
             from: Vec::new(),
             written: Sha256::new(),
             statement: Some(Box::new(statement)),
         })
+    }
+
+    /// The next part between the header and the end.
+    fn next_contents(&mut self) -> io::Result<Option<Part>> {
+        let pairs = self.next_pairs()?;
+        if pairs.is_empty() {
+            return Ok(self.files.next_part()?.map(Part::File));
+        }
+        Ok(Some(Part::Pairs(pairs)))
     }
 
     fn next_pairs(&mut self) -> io::Result<Vec<Pair>> {
@@ -91,15 +104,16 @@ impl Iterator for Backup {
     fn next(&mut self) -> Option<io::Result<Bytes>> {
         let bytes = match self.header.take() {
             Some(header) => [TITLE, &Part::Header(header).to_bytes()].concat(),
-            None => match self.next_pairs() {
-                Ok(pairs) if pairs.is_empty() => {
+            None => match self.next_contents() {
+                Ok(None) => {
                     let statement = self.statement.take()?(self.written.clone().finalize().into());
                     Part::End { statement }.to_bytes()
                 }
-                Ok(pairs) => Part::Pairs(pairs).to_bytes(),
+                Ok(Some(part)) => part.to_bytes(),
                 Err(error) => {
                     // Stop here, or a later call would write a valid final part.
                     (self.tables, self.statement) = (VecDeque::new(), None);
+                    self.files = FileSplitter::default();
                     return Some(Err(error));
                 }
             },

@@ -2,7 +2,7 @@
 
 use super::{LeaseSelection, RecoveryNode, RestoreReport};
 use crate::{
-    backup::{self, BackupError, Contents, Header},
+    backup::{self, BackupError, Contents, Header, Part},
     state::{self, StateBuilder, StateView, Store},
 };
 use conclave_raft::{
@@ -55,10 +55,14 @@ impl RecoveryNode {
         self.check_directory_is_unused()?;
         let founding = StagedCluster::begin(&directory)?;
         let state = founding.folder().join(state::DIRECTORY);
-        let filling = StateBuilder::begin(&state)?;
-        let add = |pairs: &[backup::Pair]| {
-            let pairs = pairs.iter();
-            filling.add(pairs.map(|pair| (pair.table, &pair.key[..], &pair.value[..])))
+        let mut filling = StateBuilder::begin(&state)?;
+        let add = |part: &Part| match part {
+            Part::Pairs(pairs) => {
+                let pairs = pairs.iter();
+                filling.add(pairs.map(|pair| (pair.table, &pair.key[..], &pair.value[..])))
+            }
+            Part::File(part) => filling.append_to_file(part.file, &part.bytes),
+            Part::Header(_) | Part::End { .. } => Ok(()),
         };
         let contents = backup::read(source, add, tell)?;
         accept(&contents).map_err(BackupError::Unsound)?;
@@ -70,7 +74,8 @@ impl RecoveryNode {
             ..
         } = &contents.header;
         let note = format!("restore of cluster {cluster_id} up to entry {}", position.index);
-        let store = Store::open(&state)?;
+        // Audit files that are pending in the backup are written when the node starts.
+        let store = Store::open_with_inline_jobs(&state)?;
         let reviewed = review(&store.view());
         match reviewed {
             Ok(leases) => Ok(Ok(self.bootstrap(founding, store, &leases, *dev, &note)?)),

@@ -2,9 +2,14 @@
 
 use super::{LeaseSelection, RecoveryNode, RestoreReport, note::read_note};
 use crate::{
-    apply::tests::fixtures::{TestStateMachine, at, grant, lease, pairs_of, put, tick},
-    backup::{Backup, BackupError},
+    apply::tests::fixtures::{AUDIT_ROWS, TestStateMachine, at, grant, lease, name_key, pairs_of, put, tick},
+    audit::AuditFilter,
+    backup::{
+        Backup, BackupError,
+        tests::{audited_read, state_with_audit_files},
+    },
     command::{Grant, Operation, VersionRef},
+    model::{AuditKey, AuditRecord},
     state::{self, StateView, Store, Table},
 };
 use conclave_raft::{
@@ -126,6 +131,95 @@ fn a_restored_state_equals_the_backup_and_accepts_writes() {
         assert_eq!(u64::from(latest.get()), time_s + u64::from(later));
     }
     bench.scanned_digest();
+}
+
+/// The audit entries that are not pruned.
+fn audit_log(store: &Store) -> Vec<(AuditKey, AuditRecord)> {
+    let (view, mut entries, mut from) = (store.view(), Vec::new(), None);
+    loop {
+        let page = view.audit(&AuditFilter::default(), from, 1_000, false).unwrap();
+        entries.extend(page.records);
+        from = page.next;
+        if from.is_none() {
+            return entries;
+        }
+    }
+}
+
+/// Replaces a state machine's store with a restored backup of it, which must have the same audit log.
+fn restore_in_place(bench: &mut TestStateMachine, directory: &TempDir) {
+    let last = bench.store.applied().unwrap().position.unwrap();
+    let founded = restore(directory, &backup_of(bench)).unwrap();
+    let store = check_bootstrapped(directory.path(), &founded, last);
+    assert!(audit_log(&store) == audit_log(&bench.store));
+    assert_eq!(store.view().audit_files(), bench.store.view().audit_files());
+    bench.store = store;
+    bench.index = last.index + 2;
+}
+
+/// Writes an audit entry about a name key, and returns its count.
+fn next_count(bench: &mut TestStateMachine, name: u8) -> u64 {
+    bench.command(&audited_read(name));
+    audit_log(&bench.store).pop().unwrap().1.place_count
+}
+
+#[test]
+fn a_restore_keeps_the_audit_files_and_finishes_their_jobs() {
+    let (mut bench, directory) = (state_with_audit_files(), tempfile::tempdir().unwrap());
+    let pruned = bench.store.view().last_pruned(&name_key(50)).unwrap();
+    assert!(pruned.is_some());
+    restore_in_place(&mut bench, &directory);
+    assert_eq!(bench.store.view().last_pruned(&name_key(50)).unwrap(), pruned);
+    let files = bench.store.view().audit_files().len();
+    bench.settle();
+    assert!(bench.store.view().audit_files().len() > files);
+    // The chains continue from the heads file, an adopted segment and the open segment.
+    assert_eq!([50, 0, 39].map(|name| next_count(&mut bench, name)), [2, 9, 3]);
+    bench.scanned_digest();
+}
+
+#[test]
+fn a_backup_from_before_or_during_the_move_to_audit_segments_is_restored() {
+    for is_raised in [false, true] {
+        let (mut bench, directory) = (
+            TestStateMachine::at_version(AUDIT_ROWS),
+            tempfile::tempdir().unwrap(),
+        );
+        assert_eq!(next_count(&mut bench, 1), 1);
+        if is_raised {
+            bench.raise_to_newest_version();
+        }
+        assert_eq!(next_count(&mut bench, 1), 2);
+        assert!(bench.store.view().audit_files().is_empty());
+        restore_in_place(&mut bench, &directory);
+        bench.raise_to_newest_version();
+        bench.settle();
+        assert!(!bench.store.view().audit_files().is_empty());
+        assert_eq!(next_count(&mut bench, 1), 3);
+        bench.scanned_digest();
+    }
+}
+
+/// A recovery works on such a copy, and must leave the survivor's data intact.
+#[test]
+fn a_copy_of_a_state_has_its_audit_files() {
+    let (mut bench, directory) = (state_with_audit_files(), tempfile::tempdir().unwrap());
+    let expected = audit_log(&bench.store);
+    bench.store.flush().unwrap();
+    let other = TestStateMachine::new();
+    bench.store = other.store;
+    let (original, copy) = (
+        bench.directory.path().join("state"),
+        directory.path().join("state"),
+    );
+    state::copy(&original, &copy).unwrap();
+    for root in [copy, original] {
+        let store = Store::open(&root).unwrap();
+        store.view().check_digest().unwrap();
+        assert!(audit_log(&store) == expected);
+        drop(store);
+        fs::remove_dir_all(root).unwrap();
+    }
 }
 
 /// Other leases may have been revoked or used up since the backup.
