@@ -3,6 +3,7 @@
 
 mod change_records;
 mod dependencies;
+mod disk_headroom;
 #[cfg(test)]
 mod fuzz;
 mod gauges;

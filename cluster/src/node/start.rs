@@ -2,8 +2,8 @@
 
 use super::{
     ClusterDependencies, ClusterOptions, ClusterStatus, Inner, Leadership, StartError,
-    change_records::ChangeAuthorizations, joins::Joins, leadership, options::raft_options,
-    peer_service::PeerRpcHandler, status_publisher, tasks::Tasks, upkeep,
+    change_records::ChangeAuthorizations, disk_headroom::HeadroomProbe, joins::Joins, leadership,
+    options::raft_options, peer_service::PeerRpcHandler, status_publisher, tasks::Tasks, upkeep,
 };
 use crate::{
     agreement::{DigestExchange, Fault, SCRUB_PAUSE, Scrubber},
@@ -44,13 +44,14 @@ async fn open_and_spawn(
     parts: ClusterDependencies,
 ) -> Result<Arc<Inner>, StartError> {
     let ClusterDependencies {
-        raft: raft_parts,
+        raft: mut raft_parts,
         clocks,
         on_fatal,
     } = parts;
     let (store, directory) = open_store(&options.data_dir, raft_parts.disk.clone()).await?;
     let service = Arc::new(PeerRpcHandler::default());
     let space = raft_parts.space.clone();
+    raft_parts.space = Arc::new(HeadroomProbe::new(space.clone(), &store));
     let raft = RaftNode::start(
         raft_options(&options, on_fatal),
         raft_parts,
@@ -218,7 +219,7 @@ pub(super) async fn rescan(data_dir: PathBuf) -> Result<(), StartError> {
         if !directory.exists() {
             return Ok(());
         }
-        Store::open(&directory)?.view().check_digest()?;
+        Store::open_with_inline_jobs(&directory)?.view().check_digest()?;
         if clear_corruption_marker(&SegmentDisk::within(&data_dir))? {
             tracing::warn!("the state is intact; this node can rejoin the cluster");
         }
@@ -237,6 +238,11 @@ async fn open_store(
     disk: Arc<dyn LogDisk>,
 ) -> Result<(Arc<Store>, DirectoryLock), StartError> {
     let data_dir = data_dir.to_owned();
+    let open = if Runtime::is_seeded() {
+        Store::open_with_inline_jobs
+    } else {
+        Store::open
+    };
     let opened = Runtime::spawn_blocking(move || {
         fs::create_dir_all(&data_dir)?;
         let lock = DirectoryLock::take(&data_dir)?;
@@ -245,7 +251,7 @@ async fn open_store(
         set_aside_if_reverted(&data_dir, &*disk)?;
         let directory = data_dir.join(state::DIRECTORY);
         fs::create_dir_all(&directory)?;
-        Ok::<_, io::Error>((Arc::new(Store::open(&directory)?), lock))
+        Ok::<_, io::Error>((Arc::new(open(&directory)?), lock))
     });
     match opened.await {
         Ok(Ok(opened)) => Ok(opened),

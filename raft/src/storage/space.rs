@@ -16,6 +16,11 @@
 //! data that was already in memory: one connection's window (32 MiB) and the state's unflushed writes (about
 //! 90 MiB).
 //!
+//! The state machine can also write files of its own, whose size depends on the state and not on the entries.
+//! It cannot postpone them, so the first reserve is raised by their size ([`SpaceProbe::headroom_bytes`]). The
+//! second is not: a file that is being written counts twice, and must not block the entries that replace
+//! its predecessor.
+//!
 //! Invariant: nothing that openraft has accepted is rejected here, so the log never has a gap.
 
 use crate::{metric_definitions as metric, types::Payload};
@@ -39,6 +44,11 @@ pub trait SpaceProbe: Send + Sync + 'static {
     /// # Errors
     /// The free space cannot be determined at the moment.
     fn free_bytes(&self) -> io::Result<u64>;
+
+    /// The bytes that the state machine may write even if no further ordinary entry is accepted.
+    fn headroom_bytes(&self) -> u64 {
+        0
+    }
 }
 
 /// Queries the file system that contains a path.
@@ -93,6 +103,13 @@ impl Reserves {
     /// The free space down to which a draining leader's ordinary entries are accepted.
     pub fn draining_bytes(self) -> u64 {
         self.ordinary_bytes - self.ordinary_bytes.saturating_sub(self.relieving_bytes) / 3
+    }
+
+    fn raised_by(self, headroom_bytes: u64) -> Self {
+        Self {
+            ordinary_bytes: self.ordinary_bytes.saturating_add(headroom_bytes),
+            ..self
+        }
     }
 }
 
@@ -156,7 +173,8 @@ impl SpaceGate {
                 "the second reserve is larger than the first",
             ));
         }
-        let level = level(probe.free_bytes()?, reserves, SpaceLevel::Enough);
+        let raised = reserves.raised_by(probe.headroom_bytes());
+        let level = level(probe.free_bytes()?, raised, SpaceLevel::Enough);
         Ok(Self {
             probe,
             reserves,
@@ -200,14 +218,23 @@ impl SpaceGate {
     }
 
     fn has_space_to_drain(&self) -> bool {
+        let needed_bytes = self
+            .probe
+            .headroom_bytes()
+            .saturating_add(self.reserves.draining_bytes());
         let free_bytes = self.probe.free_bytes();
-        free_bytes.is_ok_and(|free_bytes| free_bytes >= self.reserves.draining_bytes())
+        free_bytes.is_ok_and(|free_bytes| free_bytes >= needed_bytes)
+    }
+
+    /// The configured reserves, with the state machine's headroom.
+    fn current_reserves(&self) -> Reserves {
+        self.reserves.raised_by(self.probe.headroom_bytes())
     }
 
     /// The free bytes above the first reserve, or 0 if that cannot be determined.
     pub fn spare_bytes(&self) -> u64 {
         let free_bytes = self.probe.free_bytes().unwrap_or(0);
-        free_bytes.saturating_sub(self.reserves.ordinary_bytes)
+        free_bytes.saturating_sub(self.current_reserves().ordinary_bytes)
     }
 
     /// The level at the last measurement.
@@ -229,8 +256,9 @@ impl SpaceGate {
                 return self.level();
             }
         };
-        let now = level(free_bytes, self.reserves, self.level());
-        metric::space(free_bytes, self.reserves.ordinary_bytes, now < SpaceLevel::Enough);
+        let reserves = self.current_reserves();
+        let now = level(free_bytes, reserves, self.level());
+        metric::space(free_bytes, reserves.ordinary_bytes, now < SpaceLevel::Enough);
         self.level.send_if_modified(|level| {
             let changed = *level != now;
             if changed {
@@ -338,6 +366,34 @@ mod tests {
         assert_eq!(measure(159), SpaceLevel::Exhausted);
         assert!(!admits(&[Relieving], true));
         assert!(admits(&[], false));
+    }
+
+    #[test]
+    fn headroom_raises_only_the_first_reserve() {
+        struct ProbeWithHeadroom(u64);
+        impl SpaceProbe for ProbeWithHeadroom {
+            fn free_bytes(&self) -> io::Result<u64> {
+                Ok(self.0)
+            }
+
+            fn headroom_bytes(&self) -> u64 {
+                1000
+            }
+        }
+        for (free_bytes, level, drains, spare_bytes) in [
+            (2700, SpaceLevel::Enough, true, 100),
+            (2599, SpaceLevel::BelowReserve, true, 0),
+            (2120, SpaceLevel::BelowReserve, true, 0),
+            (2119, SpaceLevel::BelowReserve, false, 0),
+            (160, SpaceLevel::BelowReserve, false, 0),
+            (159, SpaceLevel::Exhausted, false, 0),
+        ] {
+            let gate = SpaceGate::new(Arc::new(ProbeWithHeadroom(free_bytes)), RESERVES).unwrap();
+            assert_eq!((gate.level(), gate.measure()), (level, level), "{free_bytes}");
+            let ordinary = [EntryClass::Ordinary].into_iter();
+            assert_eq!(gate.admits_append(ordinary, true), drains, "{free_bytes}");
+            assert_eq!(gate.spare_bytes(), spare_bytes);
+        }
     }
 
     #[test]

@@ -1,0 +1,70 @@
+//! The disk space that is kept free for the audit log's files, in addition to `cluster.reserve_bytes`.
+//!
+//! Every node must write these files to apply the log, and pruning, which is meant to free space, causes the
+//! largest ones. Without headroom, disks that fill up together would stop all nodes at the same entry.
+
+use crate::{
+    audit::segments::SegmentSet,
+    state::{Rows, Store},
+};
+use conclave_raft::storage::space::SpaceProbe;
+use std::{
+    io,
+    sync::{Arc, Weak},
+};
+
+/// A name key's rows in the heads file (72 bytes) and in the pruned file (226), with their share of the
+/// checksums and indexes.
+const NAME_KEY_BYTES: u64 = 320;
+
+/// Each of the two files can exist three times: the current one, its successor, and an earlier one that a
+/// snapshot retains. Only the first is certain to be on disk already.
+const FURTHER_COPIES: u64 = 2;
+
+/// Adds the audit files' headroom to a probe of the free space.
+pub(super) struct HeadroomProbe {
+    disk: Arc<dyn SpaceProbe>,
+    /// Weak, so that a connection that outlives the node does not keep the database open.
+    store: Weak<Store>,
+}
+
+impl HeadroomProbe {
+    pub(super) fn new(disk: Arc<dyn SpaceProbe>, store: &Arc<Store>) -> Self {
+        Self {
+            disk,
+            store: Arc::downgrade(store),
+        }
+    }
+}
+
+impl SpaceProbe for HeadroomProbe {
+    fn free_bytes(&self) -> io::Result<u64> {
+        self.disk.free_bytes()
+    }
+
+    fn headroom_bytes(&self) -> u64 {
+        let Some(view) = self.store.upgrade().map(|store| store.view()) else {
+            return 0;
+        };
+        unwritten_bytes(view.audit_segments()).saturating_add(self.disk.headroom_bytes())
+    }
+}
+
+/// An upper bound of what the jobs write for the current state.
+fn unwritten_bytes(segments: &SegmentSet) -> u64 {
+    let Some(meta) = segments.meta() else {
+        return 0;
+    };
+    let unadopted = meta.closed.map(|(extent, _)| extent).into_iter().chain(meta.open);
+    // A segment's indexes are smaller than its entries.
+    let segment_bytes: u64 = unadopted.map(|extent| 2 * extent.entry_bytes).sum();
+    let (rows, heads_end_leaf) = match meta.heads {
+        Some(heads) => (heads.rows, heads.file.id.end_leaf),
+        None => (0, meta.first_leaf),
+    };
+    let newest = segments.len().checked_sub(1);
+    let end_leaf = newest.map_or(heads_end_leaf, |newest| segments.get(newest).extent().end_leaf);
+    // Each entry after the heads file may be about a new name key.
+    let name_keys = rows + end_leaf.saturating_sub(heads_end_leaf);
+    segment_bytes + name_keys * NAME_KEY_BYTES * FURTHER_COPIES
+}
