@@ -155,7 +155,8 @@ pub enum ClientResponse {
     },
     /// Any other command succeeded.
     Done { index: u64 },
-    /// The state machine rejected the command.
+    /// The state machine rejected the command. The duplicate of a read can be rejected although the read was
+    /// applied, if its secret has changed since.
     Refused { index: u64 },
     /// The outcome is unknown, or nothing was done.
     Failed,

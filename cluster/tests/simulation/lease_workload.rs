@@ -236,10 +236,7 @@ impl LeaseClient {
     /// The precondition of a request that was authorized `changes` revisions ago.
     fn authz_precondition(&self, changes: u64) -> Option<Precondition> {
         let view = self.node.view();
-        let there = view
-            .name_key_record(&name_key_of(1))
-            .expect("the state can be read");
-        let secret = there.and_then(|record| record.secret)?;
+        let secret = view.secret_at(&name_key_of(1)).expect("the state can be read")?;
         let record = view.secret(&secret).expect("the state can be read")?;
         let revision = record.revision.saturating_sub(changes);
         Some(Precondition::Unchanged { secret, revision })

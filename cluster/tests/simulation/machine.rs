@@ -14,6 +14,7 @@ use super::{
     seeds::PlantedBug,
     workload::{self, Workload},
 };
+use conclave_audit_files::FileId;
 use conclave_cluster::{
     command::{AuditLimitAction, AuditRetention},
     node::{Cluster, ClusterDependencies, ClusterOptions, ClusterStatus, RejoinPolicy},
@@ -110,6 +111,7 @@ pub struct Settings {
     pub distance: Topology,
     pub snapshot_log_bytes: u64,
     pub snapshot_keep_log_bytes: u64,
+    pub audit_limit_bytes: u64,
     pub plant: PlantedBug,
 }
 
@@ -295,6 +297,13 @@ impl Machine {
         }
     }
 
+    /// Deletes an audit file of the state in use, if it has that file.
+    pub fn unlink_audit_file(&self, file: FileId) {
+        let state = self.data_dir().join(STATE);
+        let generation = fs::read_to_string(state.join(CURRENT)).expect("a running node has a state");
+        let _ = fs::remove_file(state.join(generation.trim()).join(file.name()));
+    }
+
     /// Copies the whole disk, for a later rollback.
     pub fn copy_disk(&self) -> Option<OldDisk> {
         self.running()?;
@@ -418,10 +427,10 @@ impl Machine {
             last_reserve_bytes: RESERVES.relieving_bytes,
             sync: settings.plant != PlantedBug::LogNotSynced,
             audit_retention: AuditRetention {
-                limit_bytes: 1 << 30,
+                limit_bytes: settings.audit_limit_bytes,
                 at_limit: AuditLimitAction::PruneOldest,
             },
-            checkpoint_every: Duration::from_secs(60),
+            checkpoint_every: Duration::from_secs(5),
             audit_keep_ms: None,
             scrub_bytes_per_s: 1 << 30,
         }
@@ -441,7 +450,7 @@ const RETAINED_COPIES: usize = 4;
 
 /// The applied index of a copy.
 fn applied_index_of(state: &Path) -> Option<u64> {
-    let store = Store::open(state).expect("a copy can be opened");
+    let store = Store::open_with_inline_jobs(state).expect("a copy can be opened");
     store.view().applied_index()
 }
 

@@ -12,6 +12,7 @@
 //! | `lease_workload` | clients of leases |
 //! | `history` | the recorded events |
 //! | `invariants` | the checked properties, one per file |
+//! | `audit_model` | a model of the audit log, with which each node's files are compared |
 //! | `trace` | the hash of a history |
 //! | `rng` | the seeded random number generator |
 //! | `seeds` | runs each seed in its own process, with seeded system randomness |
@@ -20,6 +21,7 @@
 //! FoundationDB's simulation (Zhou et al., "FoundationDB: A Distributed Unbundled Transactional Key Value
 //! Store", 2021, section 4) with the network of turmoil.
 
+mod audit_model;
 mod disk;
 mod faults;
 mod history;
@@ -53,6 +55,15 @@ fn dozens_of_seeds_hold() {
     assert!(summary.failures.is_empty(), "{summary}");
     let lagged = |report: &Report| report.narrow_lag > 20;
     assert!(summary.reports.iter().any(lagged), "no follower was left behind");
+    // Odd seeds take snapshots.
+    for parity in [0, 1] {
+        let covers_files = |report: &&Report| report.seed % 2 == parity && report.files.is_complete();
+        let seeds = summary.reports.iter().filter(covers_files).count();
+        assert!(
+            seeds >= 3,
+            "too few seeds adopted, merged and dropped audit files"
+        );
+    }
 }
 
 /// Nodes adapt their timeouts to the simulated latency.
@@ -70,6 +81,7 @@ fn the_same_seed_gives_the_same_trace() {
     // Without snapshots: `simulation` says why.
     let first = run_one(1000, PlantedBug::Nothing).expect("the seed holds");
     assert_eq!(first, run_one(1000, PlantedBug::Nothing).expect("the seed holds"));
+    assert!(first.files.is_complete(), "{first}");
     let other = run_one(1002, PlantedBug::Nothing).expect("the seed holds");
     assert_ne!(first.trace, other.trace);
 }
@@ -97,6 +109,11 @@ fn a_node_that_does_not_see_its_disk_fill_is_caught() {
 #[test]
 fn a_failed_write_that_is_acknowledged_is_caught() {
     assert_caught(PlantedBug::FailedWriteAcknowledged, "");
+}
+
+#[test]
+fn an_audit_file_unlinked_before_the_flush_is_caught() {
+    assert_caught(PlantedBug::UnlinkedBeforeFlush, "/audit-");
 }
 
 #[test]

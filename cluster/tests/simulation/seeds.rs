@@ -34,6 +34,8 @@ pub enum PlantedBug {
     SpaceUnwatched,
     /// A write that failed on a full disk is treated as successful.
     FailedWriteAcknowledged,
+    /// An audit file is unlinked as soon as the state no longer names it, before that change is flushed.
+    UnlinkedBeforeFlush,
     /// The API layer accepts a lease without the precondition that it is valid.
     LifeNotAsked,
     /// The API layer spends a use before it checks the lease and the permissions.
@@ -45,13 +47,14 @@ pub enum PlantedBug {
 }
 
 /// All planted bugs, by name.
-const PLANTED_BUGS: [(&str, PlantedBug); 10] = [
+const PLANTED_BUGS: [(&str, PlantedBug); 11] = [
     ("", PlantedBug::Nothing),
     ("LogNotSynced", PlantedBug::LogNotSynced),
     ("DamageUnseen", PlantedBug::DamageUnseen),
     ("RevertUnseen", PlantedBug::RevertUnseen),
     ("SpaceUnwatched", PlantedBug::SpaceUnwatched),
     ("FailedWriteAcknowledged", PlantedBug::FailedWriteAcknowledged),
+    ("UnlinkedBeforeFlush", PlantedBug::UnlinkedBeforeFlush),
     ("LifeNotAsked", PlantedBug::LifeNotAsked),
     ("UseSpentFirst", PlantedBug::UseSpentFirst),
     ("GrantSealedAnew", PlantedBug::GrantSealedAnew),
@@ -101,7 +104,8 @@ impl fmt::Display for Summary {
             f,
             "{} seeds held, {} did not, in {} s: {} steps, {} events, {} commands done, {} failed, {} polls, {} reads, \
              {} leaders, {} faults; damage met {} times, disks that were put back found out {} times, processes ended by \
-             full disks {} times, {} entries lacking at most behind a narrow link; the slowest healed in {} ms of simulated time",
+             full disks {} times, {} entries lacking at most behind a narrow link; {} audit segments adopted and {} \
+             dropped, {} heads files and {} pruned files merged; the slowest healed in {} ms of simulated time",
             self.reports.len(),
             self.failures.len(),
             self.took.as_secs(),
@@ -121,6 +125,10 @@ impl fmt::Display for Summary {
                 .map(|report| report.narrow_lag)
                 .max()
                 .unwrap_or(0),
+            sum(|report| report.files.segments_adopted),
+            sum(|report| report.files.segments_dropped),
+            sum(|report| report.files.heads_merged),
+            sum(|report| report.files.pruned_merged),
             self.reports
                 .iter()
                 .map(|report| report.healed_ms)
@@ -274,6 +282,10 @@ fn parse_report(line: &str) -> Option<Report> {
             "ended_full" => report.ended_full = number()?,
             "election_timeout_ms" => report.election_timeout_ms = number()?,
             "narrow_lag" => report.narrow_lag = number()?,
+            "segments_adopted" => report.files.segments_adopted = number()?,
+            "heads_merged" => report.files.heads_merged = number()?,
+            "pruned_merged" => report.files.pruned_merged = number()?,
+            "segments_dropped" => report.files.segments_dropped = number()?,
             "healed_ms" => report.healed_ms = number()?,
             "trace" => report.trace = value.to_owned(),
             _ => return None,

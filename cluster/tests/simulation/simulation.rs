@@ -2,6 +2,7 @@
 //! and serve.
 
 use super::{
+    audit_model::{AuditModel, FileCoverage, read_entries},
     faults::{Faults, LATENCY_MS, reset_latency},
     history::{Event, History, Operation, SimTimeUs},
     invariants::Invariants,
@@ -13,14 +14,11 @@ use super::{
     trace::Trace,
     workload::{Workload, number_of, operation_of},
 };
-use conclave_cluster::{
-    apply::WINDOW_MS,
-    audit::AuditFilter,
-    model::{AuditKey, OutcomeKind},
-};
+use conclave_audit_files::FileId;
+use conclave_cluster::{apply::WINDOW_MS, audit::AuditFilter, model::OutcomeKind, state::StateView};
 use std::{
     collections::BTreeSet,
-    fmt,
+    fmt, io,
     path::Path,
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, UNIX_EPOCH},
@@ -65,6 +63,7 @@ pub struct Report {
     pub election_timeout_ms: u64,
     /// The largest replication lag, in entries, under limited bandwidth.
     pub narrow_lag: u64,
+    pub files: FileCoverage,
     /// How long the cluster took to serve again, in milliseconds.
     pub healed_ms: u64,
     pub trace: String,
@@ -75,7 +74,8 @@ impl fmt::Display for Report {
         write!(
             f,
             "seed={} nodes={} steps={} events={} done={} failed={} polls={} reads={} leaders={} faults={} \
-             met_damage={} found_reverted={} ended_full={} election_timeout_ms={} narrow_lag={} healed_ms={} trace={}",
+             met_damage={} found_reverted={} ended_full={} election_timeout_ms={} narrow_lag={} \
+             segments_adopted={} heads_merged={} pruned_merged={} segments_dropped={} healed_ms={} trace={}",
             self.seed,
             self.nodes,
             self.steps,
@@ -91,6 +91,10 @@ impl fmt::Display for Report {
             self.ended_full,
             self.election_timeout_ms,
             self.narrow_lag,
+            self.files.segments_adopted,
+            self.files.heads_merged,
+            self.files.pruned_merged,
+            self.files.segments_dropped,
             self.healed_ms,
             self.trace
         )
@@ -136,7 +140,16 @@ pub fn simulate(seed: u64, plant: PlantedBug, root: &Path) -> Result<Report, Str
     if has_idle_phase(seed) {
         simulation.run_idle_phase()?;
     }
+    simulation.scan_states()?;
     Ok(simulation.report(seed, healed))
+}
+
+/// Most seeds have a limit of a few hundred audit entries, so that segments are small and are soon pruned.
+fn audit_limit_bytes(seed: u64) -> u64 {
+    if seed.is_multiple_of(7) {
+        return 1 << 30;
+    }
+    SeededRng::new(seed.rotate_left(32)).between(32, 80) * 1024
 }
 
 /// Whether a seed includes the long idle phase that checks lease cleanup. No seed with snapshots does.
@@ -162,6 +175,9 @@ struct Simulation<'s> {
     trace: Trace,
     /// The log index up to which audit entries were collected.
     recorded: Option<u64>,
+    audit_log: AuditModel,
+    /// The audit files that each node named at its last inspection.
+    audit_files: Vec<Vec<FileId>>,
     served: ServedRequests,
     counts: Report,
 }
@@ -198,6 +214,7 @@ impl Simulation<'_> {
                     dice.between(32, 512) * 1024
                 },
                 snapshot_keep_log_bytes: dice.between(1, 64) * 1024,
+                audit_limit_bytes: audit_limit_bytes(seed),
                 plant,
             },
         };
@@ -231,6 +248,8 @@ impl Simulation<'_> {
             invariants: Invariants::new(STALENESS_BOUND),
             trace: Trace::new(),
             recorded: None,
+            audit_log: AuditModel::default(),
+            audit_files: vec![Vec::new(); nodes],
             served: ServedRequests::default(),
             counts: Report::default(),
         }
@@ -346,41 +365,70 @@ impl Simulation<'_> {
                 in_term,
             });
         }
-        let damaged = |error: std::io::Error| format!("node {node}'s state is damaged: {error}");
-        let digest = view.running_digest().map_err(damaged)?;
+        let wrong = |error: io::Error| format!("node {node}'s state is wrong: {error}");
+        let digest = view.running_digest().map_err(wrong)?;
         note(Event::Digest {
             node,
             index: applied.index,
             digest: u64::from_le_bytes(*digest.first_chunk().expect("it has 32 bytes")),
         });
-        if self.recorded.is_none_or(|recorded| recorded < applied.index) {
-            let mut from = Some(AuditKey {
-                index: self.recorded.map_or(0, |recorded| recorded + 1),
-                position: 0,
-                step: 0,
-            });
-            while let Some(key) = from {
-                let page = view.audit(&AuditFilter::default(), Some(key), 1000, false);
-                let page = page.map_err(damaged)?;
-                for (key, record) in page.records {
-                    let operation = operation_of(&record.commitment);
-                    if operation == NO_OPERATION {
-                        continue;
-                    }
-                    note(Event::Recorded {
-                        key,
-                        operation,
-                        action: record.action,
-                        place: record.place.as_ref().map(number_of),
-                        version: record.version.map(|version| version.get()),
-                        done: record.outcome == OutcomeKind::Done,
-                    });
-                }
-                from = page.next;
-            }
-            self.recorded = Some(applied.index);
+        let files: Vec<FileId> = view.audit_files().iter().map(|file| file.id).collect();
+        if self.recorded < Some(applied.index) {
+            self.collect_audit_entries(&view).map_err(wrong)?;
+            self.audit_log.count_files(&files);
         }
+        let has_roots = view.kept_roots(applied.index).map_err(wrong)?.is_some();
+        if running.seen.is_none() || has_roots || files != self.audit_files[node] {
+            self.audit_log.compare(&view).map_err(wrong)?;
+        }
+        if self.world.settings.plant == PlantedBug::UnlinkedBeforeFlush && running.seen.is_some() {
+            for file in self.audit_files[node].iter().filter(|file| !files.contains(file)) {
+                machine.unlink_audit_file(*file);
+            }
+        }
+        self.audit_files[node] = files;
         machine.record_inspected_index(Some(applied.index));
+        Ok(())
+    }
+
+    /// Records the audit entries of a view that no earlier one had.
+    fn collect_audit_entries(&mut self, view: &StateView) -> io::Result<()> {
+        let first_index = self.recorded.map_or(0, |recorded| recorded + 1);
+        let pruned_through = view.meta().audit.pruned_through;
+        assert!(
+            pruned_through.is_none_or(|key| key.index < first_index),
+            "audit entries were pruned before the simulation saw them; its audit limit is too low"
+        );
+        for (key, record) in read_entries(view, &AuditFilter::default(), first_index)? {
+            let operation = operation_of(&record.commitment);
+            if operation != NO_OPERATION {
+                let event = Event::Recorded {
+                    key,
+                    operation,
+                    action: record.action,
+                    place: record.place.as_ref().map(number_of),
+                    version: record.version.map(|version| version.get()),
+                    done: record.outcome == OutcomeKind::Done,
+                };
+                self.world.history.record_at(self.now(), event);
+            }
+            self.audit_log.append(key, record).map_err(io::Error::other)?;
+        }
+        self.recorded = view.applied_index();
+        Ok(())
+    }
+
+    /// Checks each node's rows and audit files against its digest.
+    fn scan_states(&self) -> Result<(), String> {
+        for machine in &self.machines {
+            let Some(running) = machine.running() else {
+                continue;
+            };
+            match running.node.view().scan_digest(None, || true) {
+                Ok(Some(digest)) if digest.scanned == digest.running => {}
+                other => return Err(format!("node {}'s state is corrupt: {other:?}", machine.number)),
+            }
+        }
         Ok(())
     }
 
@@ -477,6 +525,7 @@ impl Simulation<'_> {
             nodes: self.machines.len() as u64,
             events: self.trace.events(),
             faults: self.faults.counts.values().sum(),
+            files: self.audit_log.coverage,
             healed_ms: u64::try_from(healed.as_millis()).expect("minutes"),
             trace: self.trace.hash(),
             ..self.counts.clone()

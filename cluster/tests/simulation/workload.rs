@@ -175,10 +175,9 @@ impl Client {
     /// A put as the API layer would build it from the local state.
     fn put(&mut self, number: u32) -> (Ask, Action) {
         let view = self.node.view();
-        let lies_there = view
-            .name_key_record(&name_key_of(number))
+        let secret = view
+            .secret_at(&name_key_of(number))
             .expect("the state can be read");
-        let secret = lies_there.and_then(|record| record.secret);
         let mut fresh = [0; 16];
         fresh[..8].copy_from_slice(&self.dice.number().to_be_bytes());
         fresh[8..].copy_from_slice(&self.dice.number().to_be_bytes());
