@@ -4,7 +4,11 @@ use crate::{
     commands::{name_key_of, put},
     test_cluster::{TestCluster, test_deadline},
 };
+use conclave_audit_files::{
+    AuditFile, FileCache, FileId, FileKind, FileRecord, SortedTable, SortedTableWriter, write_file,
+};
 use conclave_cluster::{
+    audit::NameKeyPath,
     command::{Entry, Proposal, Stamp},
     model::ProposalId,
     state::Store,
@@ -85,6 +89,121 @@ async fn a_flipped_bit_in_a_cold_row_is_detected_and_halts_the_node() {
         .status(damaged, |status| status.raft.leader.is_some())
         .await;
     assert_eq!(status.raft.raft_id, Some(damaged_id));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flipped_bit_in_an_audit_segment_is_detected_and_halts_the_node() {
+    // Segments have 16 KiB, and nothing is pruned.
+    let cluster = TestCluster::start_with(3, |options| options.audit_retention.limit_bytes = 256 << 10).await;
+    let (sound, damaged) = (cluster.leader().await, cluster.follower().await);
+    let segment = put_until_adopted(&cluster, damaged, |file| file.kind == FileKind::Segment).await;
+    flip_a_bit(&state_directory(&cluster, damaged).join(segment.name()), 5_000);
+    let damaged_id = cluster.node(damaged).raft_id().unwrap();
+    for node in cluster.node(sound).verify(test_deadline()).await.unwrap().nodes {
+        match node.result {
+            Ok(scan) => assert!(node.raft_id != damaged_id && scan.scanned == scan.running),
+            Err(error) => assert!(
+                node.raft_id == damaged_id && error.contains(&segment.name()),
+                "{error}"
+            ),
+        }
+    }
+    cluster
+        .status(damaged, |status| status.raft.halted.is_some())
+        .await;
+}
+
+/// The file's own checksums are valid, as if a job had a bug. No scan runs, so only the digests can show it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_a_wrong_chain_head_in_its_heads_file_halts() {
+    let mut cluster =
+        TestCluster::start_with(3, |options| options.audit_retention.limit_bytes = 16 << 10).await;
+    let (sound, odd) = (cluster.leader().await, cluster.follower().await);
+    let idle = name_key_of(999);
+    let put_idle = || put(idle, b"value");
+    cluster
+        .node(sound)
+        .propose(put_idle(), test_deadline())
+        .await
+        .unwrap();
+    put_until_adopted(&cluster, odd, |file| {
+        file.kind == FileKind::Heads && file.end_leaf > 0
+    })
+    .await;
+    cluster.stop(odd).await;
+    miscount_chain(&state_directory(&cluster, odd), NameKeyPath::of(idle));
+    cluster.run(odd).await;
+    cluster
+        .node(sound)
+        .propose(put_idle(), test_deadline())
+        .await
+        .unwrap();
+    let deadline = test_deadline();
+    let reason = loop {
+        if let Some(reason) = cluster.node(odd).status().borrow().raft.halted.clone() {
+            break reason;
+        }
+        let more = cluster
+            .node(sound)
+            .propose(put(name_key_of(1), b"more"), deadline);
+        more.await.expect("the node with the wrong file halts in time");
+    };
+    assert!(reason.contains("differs"), "{reason}");
+    assert!(cluster.node(sound).status().borrow().raft.halted.is_none());
+}
+
+/// Writes until a node's state names such an audit file.
+async fn put_until_adopted(cluster: &TestCluster, number: usize, is_wanted: fn(FileId) -> bool) -> FileId {
+    let (node, deadline) = (cluster.node(number), test_deadline());
+    let mut puts = 0;
+    loop {
+        let files = node.view().audit_files();
+        if let Some(file) = files.iter().find(|file| is_wanted(file.id)) {
+            return file.id;
+        }
+        puts += 1;
+        let answer = node
+            .propose(put(name_key_of(puts % 50), b"value"), deadline)
+            .await;
+        answer.expect("the file is adopted in time");
+    }
+}
+
+fn state_directory(cluster: &TestCluster, number: usize) -> PathBuf {
+    let state = cluster.options[number].data_dir.join("state");
+    state.join(fs::read_to_string(state.join("current")).unwrap().trim())
+}
+
+/// Rewrites each heads file in a directory with another entry count for one name key.
+fn miscount_chain(directory: &Path, path: NameKeyPath) {
+    /// A path, a count and a leaf hash.
+    const ROW_BYTES: usize = 32 + 8 + 32;
+    let files: Vec<_> = fs::read_dir(directory).unwrap().map(Result::unwrap).collect();
+    for file in files {
+        let id = FileId::parse(file.file_name().to_str().unwrap());
+        let Some(id) = id.filter(|id| id.kind == FileKind::Heads) else {
+            continue;
+        };
+        let record = FileRecord {
+            id,
+            size_bytes: file.metadata().unwrap().len(),
+            blake3: [0; 32],
+        };
+        let table =
+            SortedTable::<ROW_BYTES>::open(AuditFile::new(&FileCache::new(directory), record)).unwrap();
+        write_file(directory, id, |out| {
+            let mut writer = SortedTableWriter::<ROW_BYTES>::new(out)?;
+            for row in table.iter() {
+                let mut row = row?;
+                if row[..32] == path.0 {
+                    row[39] += 1;
+                }
+                writer.add(&row)?;
+            }
+            writer.finish().map(drop)
+        })
+        .unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -22,11 +22,7 @@ async fn a_read_sees_every_acknowledged_write() {
         assert!(freshness.index >= answer.index);
         assert!(freshness.time_ms >= answer.time_ms);
         let view = reader.view();
-        let secret = view
-            .name_key_record(&name_key_of(1))
-            .unwrap()
-            .and_then(|record| record.secret)
-            .unwrap();
+        let secret = view.secret_at(&name_key_of(1)).unwrap().unwrap();
         let active = view
             .secret(&secret)
             .unwrap()
