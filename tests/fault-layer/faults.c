@@ -3,6 +3,7 @@
 //  * Power cuts. It logs how much of each file was synced and which entries a directory had when it was synced,
 //    and it saves unlinked files and overwritten bytes. A test can then kill the node and reduce every directory
 //    and file to what a disk is guaranteed to retain.
+//  * Full disks. It fails the writes to certain files.
 //  * Clock skew. It shifts the wall clock, and no other clock, by an offset that a test can change at any time.
 //
 // CONCLAVE_TEST_SYNC_LOG      file to which each successful sync or truncation appends a line:
@@ -15,7 +16,12 @@
 //                             its last sync. Each record is offset and length (8 bytes each), then the old bytes.
 // CONCLAVE_TEST_NO_DIRECTORY_SYNC  if set, directory syncs are not logged, as if they never happened
 // CONCLAVE_TEST_KILL_AT_SYNC  N: the process is killed instead of performing its Nth sync, counted from 1
+// CONCLAVE_TEST_COUNT_SYNCS_FROM  TEXT: those syncs are counted from the first one of a file whose path contains it
+// CONCLAVE_TEST_UNSYNCED_FILES  TEXT: syncs of files whose path contains it are not logged
+// CONCLAVE_TEST_FULL_FILES    TEXT: write fails with ENOSPC for files whose path contains it
 // CONCLAVE_TEST_CLOCK_OFFSET  file that contains the wall clock's offset in milliseconds, as text
+//
+// An empty TEXT selects no file.
 //
 // Build: cc -shared -fPIC -O1 -o faults.so faults.c
 #define _GNU_SOURCE
@@ -23,6 +29,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -115,10 +122,33 @@ static char *names_in(int descriptor) {
   return text;
 }
 
-static void die_if_due(void) {
+// Whether the path of an open file contains the text of an environment variable.
+static int is_selected(int descriptor, const char *variable) {
+  const char *text = getenv(variable);
+  if (!text || !*text) return 0;
+  char link[32], path[PATH_MAX];
+  snprintf(link, sizeof link, "/proc/self/fd/%d", descriptor);
+  ssize_t length = readlink(link, path, sizeof path - 1);
+  if (length < 0) return 0;
+  path[length] = 0;
+  return strstr(path, text) != NULL;
+}
+
+static void die_if_due(int descriptor) {
   static atomic_long syncs;
   const char *due = getenv("CONCLAVE_TEST_KILL_AT_SYNC");
-  if (due && ++syncs == atol(due)) raise(SIGKILL);
+  if (!due) return;
+  const char *from = "CONCLAVE_TEST_COUNT_SYNCS_FROM";
+  if (syncs == 0 && getenv(from) && !is_selected(descriptor, from)) return;
+  if (++syncs == atol(due)) raise(SIGKILL);
+}
+
+ssize_t write(int descriptor, const void *bytes, size_t length) {
+  if (is_selected(descriptor, "CONCLAVE_TEST_FULL_FILES")) {
+    errno = ENOSPC;
+    return -1;
+  }
+  return syscall(SYS_write, descriptor, bytes, length);
 }
 
 // Syncs a file or directory and logs it. The size and entries are read first, because the sync is only guaranteed to
@@ -127,10 +157,10 @@ static int noted_sync(int descriptor, long call) {
   struct statx before;
   struct identity identity;
   char *line = NULL;
-  die_if_due();
+  die_if_due(descriptor);
   if (sync_log() >= 0 && look(descriptor, "", &before, &identity) == 0) {
     int length = 0;
-    if (S_ISREG(before.stx_mode)) {
+    if (S_ISREG(before.stx_mode) && !is_selected(descriptor, "CONCLAVE_TEST_UNSYNCED_FILES")) {
       length = asprintf(&line, "\nF %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64 ";", identity.device,
                         identity.inode, identity.birth_ns, (uint64_t)before.stx_size);
     } else if (S_ISDIR(before.stx_mode) && !getenv("CONCLAVE_TEST_NO_DIRECTORY_SYNC")) {

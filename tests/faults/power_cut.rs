@@ -4,10 +4,17 @@
 
 use conclave_fault_layer::{FaultLayer, LostChange};
 use conclave_testkit::{
-    TestCluster, eventually,
+    TIMEOUT, TestCluster, eventually,
     load::{Ledger, Load},
 };
-use std::{process::Command, time::Duration};
+use std::{
+    collections::HashMap,
+    fs,
+    os::unix::fs::MetadataExt,
+    path::Path,
+    process::Command,
+    time::{Duration, SystemTime},
+};
 
 #[tokio::test]
 async fn nothing_acknowledged_is_lost_when_the_power_is_cut() {
@@ -49,6 +56,55 @@ async fn nothing_acknowledged_is_lost_when_the_power_is_cut() {
     assert!(cluster.client().verify().await.expect("verified").agreed);
 }
 
+/// A busy log overwrites purged segments, so old frames follow the newest one.
+#[tokio::test]
+async fn nothing_acknowledged_is_lost_from_a_reused_log_segment() {
+    let mut cluster = TestCluster::builder()
+        .nodes(1)
+        .with_faults()
+        .setting("cluster.snapshot_log_bytes", "4194304")
+        .setting("cluster.snapshot_keep_log_bytes", "65536")
+        .start()
+        .await;
+    let (client, log) = (cluster.client(), cluster.node(0).data_dir.join("log"));
+    let load = Load::start(&cluster, 2);
+    let mut first_names = HashMap::new();
+    let mut puts = 0_u32;
+    eventually("the log is written to a reused segment", TIMEOUT, async || {
+        puts += 1;
+        let value = puts.to_le_bytes().repeat(128 << 10);
+        client.put("large", &value).await.expect("a put");
+        let is_reused = is_newest_segment_reused(&log, &mut first_names);
+        is_reused.then_some(()).ok_or_else(|| format!("{puts} puts"))
+    })
+    .await;
+    load.wait_for_more(20).await;
+    cluster.cut_power(&[0]).await;
+    cluster.restart(0).await;
+    load.wait_for_more(20).await;
+    load.stop().await.assert_nothing_lost(&client).await;
+    assert!(client.verify().await.expect("verified").agreed);
+}
+
+/// Whether the segment that is being written had another name before. `first_names` has the name under which
+/// each segment file was first seen, by inode and creation time.
+fn is_newest_segment_reused(log: &Path, first_names: &mut HashMap<(u64, SystemTime), String>) -> bool {
+    let mut is_reused = false;
+    for entry in fs::read_dir(log).expect("the log").flatten() {
+        let path = entry.path();
+        // The file may have been renamed or deleted since it was listed.
+        if let Ok(metadata) = entry.metadata()
+            && path.extension() == Some("segment".as_ref())
+        {
+            let name = path.display().to_string();
+            let identity = (metadata.ino(), metadata.created().expect("a creation time"));
+            let first_name = first_names.entry(identity).or_insert_with(|| name.clone());
+            is_reused |= *first_name != name && path.with_extension("started").exists();
+        }
+    }
+    is_reused
+}
+
 #[tokio::test]
 async fn without_syncing_a_power_cut_loses_what_was_acknowledged() {
     let mut cluster = TestCluster::builder()
@@ -80,7 +136,7 @@ fn the_fault_layer_reverts_unsynced_directory_entries() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let layer = FaultLayer::new(folder.path());
     let data = folder.path().join("data");
-    std::fs::create_dir(&data).expect("a directory");
+    fs::create_dir(&data).expect("a directory");
     let script = "
         mkdir kept; echo 12 > kept/file; echo 12 > replaced; echo 12 > moved; echo 12 > removed
         sync kept/file replaced moved removed kept .
@@ -107,7 +163,7 @@ fn the_fault_layer_reverts_unsynced_directory_entries() {
         removal("replaced"),
     ];
     assert_eq!(lost, expected);
-    let read = |path: &str| std::fs::read_to_string(data.join(path)).expect("a file");
+    let read = |path: &str| fs::read_to_string(data.join(path)).expect("a file");
     assert_eq!(
         (read("replaced"), read("kept/other")),
         ("12\n".into(), "8\n".into())
@@ -122,7 +178,7 @@ fn the_fault_layer_reverts_unsynced_overwrites() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let layer = FaultLayer::new(folder.path());
     let data = folder.path().join("data");
-    std::fs::create_dir(&data).expect("a directory");
+    fs::create_dir(&data).expect("a directory");
     let script = "
 import os
 file = os.open('file', os.O_RDWR | os.O_CREAT)
@@ -152,7 +208,7 @@ os.pwrite(file, b'2nd-third', 6)";
         },
     ];
     assert_eq!(layer.discard_unsynced(&data), expected);
-    let left = std::fs::read(data.join("file")).expect("a file");
+    let left = fs::read(data.join("file")).expect("a file");
     assert_eq!(String::from_utf8_lossy(&left), "FIRST-second");
     assert_eq!(layer.discard_unsynced(&data), []);
 }

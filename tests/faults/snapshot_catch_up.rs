@@ -1,8 +1,10 @@
 //! Snapshot catch-up of a running, unsealed follower. After it installs a snapshot, it must rebuild its
-//! in-memory indexes.
+//! in-memory indexes, and continue the audit log from the snapshot's files.
 
+use crate::audit_files::{FILE_KINDS, audit_files_below};
 use conclave_client::Client;
 use conclave_testkit::{TIMEOUT, TestCluster, eventually};
+use std::fs;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_lists_new_secrets_after_installing_a_snapshot() {
@@ -11,6 +13,7 @@ async fn a_follower_lists_new_secrets_after_installing_a_snapshot() {
         .with_network()
         .setting("cluster.snapshot_log_bytes", "262144")
         .setting("cluster.snapshot_keep_log_bytes", "65536")
+        .setting("audit.limit_bytes", "32768")
         .start()
         .await;
     let leader = cluster.leader().await;
@@ -19,6 +22,17 @@ async fn a_follower_lists_new_secrets_after_installing_a_snapshot() {
     client.put("before", b"value").await.expect("put");
     // Make the follower build its name index now. Its keys do not change afterwards.
     assert_eq!(list_names(&cluster.client_of(behind)).await, ["before"]);
+
+    // The follower has jobs of its own when the snapshot arrives, and the snapshot has every kind of file.
+    let snapshots = cluster.node(leader).data_dir.join("snapshots");
+    eventually("a snapshot has a pruned file", TIMEOUT, async || {
+        for _ in 0..20 {
+            client.get("before", None).await.expect("get");
+        }
+        let has_one = !audit_files_below(&snapshots, "pruned").is_empty();
+        has_one.then_some(()).ok_or_else(|| "none has".to_owned())
+    })
+    .await;
 
     cluster.network().partition(&[behind]);
     client.put("first", b"missed").await.expect("put");
@@ -60,6 +74,16 @@ async fn a_follower_lists_new_secrets_after_installing_a_snapshot() {
     )
     .await;
     assert_eq!(list_names(&cluster.client_of(behind)).await, expected);
+    let state = cluster.node(behind).data_dir.join("state");
+    let generation = fs::read_to_string(state.join("current")).expect("the pointer");
+    for kind in FILE_KINDS {
+        let installed = audit_files_below(&state.join(generation.trim()), kind);
+        assert!(!installed.is_empty(), "the installed state has no {kind} file");
+    }
+    // This entry needs a chain head from before the snapshot. A wrong one would change the follower's digest.
+    client.get("before", None).await.expect("get");
+    cluster.assert_digests_agree().await;
+    assert!(client.verify().await.expect("a verification").agreed);
 }
 
 /// Waits until listing succeeds, and returns the names.
