@@ -2,8 +2,8 @@
 //!
 //! A workload uses recognizable marker strings for all of these. No marker may then occur in any data
 //! directory as plaintext, base64, hex or UTF-16, nor an address in binary form. The search covers the raw
-//! files, which include the Raft log's records, and the database rows as RocksDB reads them, because a block
-//! boundary could split a marker.
+//! files, which include the Raft log's records and the audit log's segments, and the database rows as RocksDB
+//! reads them, because a block boundary could split a marker.
 //!
 //! Three controls show that the search would find a leak:
 //! - Every marker is planted in every encoding, in a file and in database rows.
@@ -17,7 +17,10 @@ mod secret_manager;
 use crate::lone_node;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_cluster::{
-    command::{Activation, Command, Create, NumberChoice, Operation, Outcome, Put, SameValue, Step},
+    command::{
+        Activation, AuditLimitAction, AuditRetention, Command, Create, NumberChoice, Operation, Outcome, Put,
+        SameValue, Step,
+    },
     model::{
         Action, AuditStub, Ciphertext, NameHmac, NameKey, SecretId, SecretSettings, ValueDigest, ValueId,
     },
@@ -33,7 +36,7 @@ use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::Duration,
 };
 use tokio::time::Instant;
@@ -131,6 +134,7 @@ async fn no_marker_is_stored_in_plaintext() {
             found.files,
             found.bytes
         );
+        assert!(has_audit_segment(copied), "node {node} has no audit segment file");
         // A control: the search finds the node's own address, which is stored in plaintext.
         let own = format!("127.0.0.1:{}", cluster.node(node).ports.cluster);
         let control = MarkerSearch::for_markers(&[&own]).search_directory(copied);
@@ -236,13 +240,37 @@ async fn the_search_finds_data_that_was_not_encrypted() {
         steps: vec![Step {
             preconditions: Vec::new(),
             operation: Operation::Put(put),
-            audit: Some(audit),
+            audit: Some(audit.clone()),
         }],
     };
     let deadline = Instant::now() + TIMEOUT;
-    let answer = cluster.propose(command, deadline).await.expect("a response");
-    assert!(matches!(answer.outcome, Outcome::Done(_)), "{:?}", answer.outcome);
-    assert!(cluster.wait_applied(answer.index, deadline).await);
+    let small_segments = Command {
+        guards: Vec::new(),
+        steps: vec![Step {
+            preconditions: Vec::new(),
+            operation: Operation::SetAuditRetention(AuditRetention {
+                limit_bytes: 256 << 10,
+                at_limit: AuditLimitAction::PruneOldest,
+            }),
+            audit: Some(AuditStub {
+                action: Action::Operate,
+                sealed: leaked("nothing"),
+                ..audit
+            }),
+        }],
+    };
+    let propose = async |command: &Command| {
+        let answer = cluster
+            .propose(command.clone(), deadline)
+            .await
+            .expect("a response");
+        assert!(matches!(answer.outcome, Outcome::Done(_)), "{:?}", answer.outcome);
+        assert!(cluster.wait_applied(answer.index, deadline).await);
+    };
+    propose(&small_segments).await;
+    while !has_audit_segment(&folder.path().join("data")) {
+        propose(&command).await;
+    }
     cluster.shutdown(Duration::from_secs(5)).await;
     drop(cluster);
 
@@ -252,12 +280,20 @@ async fn the_search_finds_data_that_was_not_encrypted() {
     let found = MarkerSearch::for_markers(&MARKERS)
         .search_directory(&copied)
         .marks;
-    for database in [LOG, STATE] {
-        let marks: BTreeSet<&str> = found
+    let marks_in = |location| -> BTreeSet<&str> {
+        let matching = found
             .iter()
-            .filter(|(place, _)| location_matches(place, database))
+            .filter(|(place, _)| location_matches(place, location));
+        matching
             .flat_map(|(_, marks)| marks.iter().map(String::as_str))
-            .collect();
+            .collect()
+    };
+    assert!(
+        marks_in(AUDIT_SEGMENT).contains("qzx-marked-actor://app in clear"),
+        "{found:#?}"
+    );
+    for database in [LOG, STATE] {
+        let marks = marks_in(database);
         for expected in [
             format!("{NAME} in clear"),
             format!("{ADDRESS} in clear"),
@@ -276,9 +312,18 @@ async fn the_search_finds_data_that_was_not_encrypted() {
     }
 }
 
-/// The prefix and a substring of the locations that the search reports for the Raft log and for the database.
+/// The prefix and a substring of the locations that the search reports for the Raft log, the database and
+/// the audit log's segment files.
 const LOG: [&str; 2] = ["file log/", ".segment"];
 const STATE: [&str; 2] = ["record of", "state"];
+const AUDIT_SEGMENT: [&str; 2] = ["file state/", ".segment"];
+
+fn has_audit_segment(data_dir: &Path) -> bool {
+    let state = data_dir.join("state");
+    let generation = fs::read_to_string(state.join("current")).expect("the pointer");
+    let mut files = fs::read_dir(state.join(generation.trim())).expect("the state");
+    files.any(|file| file.expect("an entry").path().extension() == Some("segment".as_ref()))
+}
 
 fn location_matches(place: &str, [begins, names]: [&str; 2]) -> bool {
     place.starts_with(begins) && place.contains(names)
@@ -296,6 +341,8 @@ async fn run_workload_on_cluster(leaking: Option<PathBuf>) -> (TestCluster, Vec<
         // So that snapshots are taken and the log is purged.
         .setting("cluster.snapshot_log_bytes", "262144")
         .setting("cluster.snapshot_keep_log_bytes", "262144")
+        // So that audit segments are written after 16 KiB. The workload does not reach this limit.
+        .setting("audit.limit_bytes", "262144")
         .setting("scaleway.default_project", secret_manager::PROJECT)
         .grant(
             ACTOR,

@@ -12,5 +12,6 @@ mod documents;
 mod lone_node;
 mod released;
 mod released_format_2;
+mod released_raise;
 mod revocation;
 mod seal;

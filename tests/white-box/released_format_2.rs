@@ -2,14 +2,14 @@
 //! `tests/released/make-format-2` created the fixtures.
 
 use crate::released::{fixture_directory, path, run, text, unpack};
-use conclave_testkit::{TestCluster, setec::send, vault::Vault};
+use conclave_testkit::{Builder, TestCluster, setec::send, vault::Vault};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::fs;
 
-const FORMAT_2: &str = "format-2";
+pub const FORMAT_2: &str = "format-2";
 
-fn file(name: &str) -> String {
+pub fn file(name: &str) -> String {
     path(&fixture_directory(FORMAT_2).join(name))
 }
 
@@ -22,13 +22,8 @@ fn string(value: &Value) -> &str {
 }
 
 /// Nodes that are not running, with new certificates and ports and the fixture's shares.
-async fn empty_nodes(nodes: usize) -> TestCluster {
-    let cluster = TestCluster::builder()
-        .nodes(nodes)
-        .with_shamir_seal()
-        .start_only(&[])
-        .start()
-        .await;
+pub async fn unstarted_nodes(builder: Builder) -> TestCluster {
+    let cluster = builder.with_shamir_seal().start_only(&[]).start().await;
     fs::write(
         cluster.layout().unseal_keys(),
         credentials()["shares"].to_string(),
@@ -45,7 +40,7 @@ async fn empty_nodes(nodes: usize) -> TestCluster {
 
 #[tokio::test]
 async fn data_directories_open_with_all_data_and_credentials() {
-    let mut cluster = empty_nodes(3).await;
+    let mut cluster = unstarted_nodes(TestCluster::builder()).await;
     for node in 0..3 {
         unpack(&cluster, FORMAT_2, node);
         cluster.spawn(node);
@@ -96,7 +91,7 @@ async fn data_directories_open_with_all_data_and_credentials() {
 
 #[tokio::test]
 async fn the_backup_is_restored_and_the_export_verifies() {
-    let mut cluster = empty_nodes(1).await;
+    let mut cluster = unstarted_nodes(TestCluster::builder().nodes(1)).await;
     let keys = fs::read_to_string(file("keys")).expect("keys");
     let verified = run(
         &cluster,
