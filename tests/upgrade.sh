@@ -1,13 +1,18 @@
 #!/usr/bin/env bash
 # Tests a rolling upgrade under load from a released build to this one: no write is lost and no node halts. Before that,
 # one node is upgraded and rolled back. A release with the segment log (96c3294) continues on the same data; one with
-# the RocksDB log (93c5e20) must reject it, and rejoins with an empty data directory.
+# the RocksDB log (93c5e20) must reject it, and rejoins with an empty data directory. Afterwards the released CLI
+# and the released verify_audit.py must still export and verify one secret's audit entries.
 #   tests/upgrade.sh RELEASED [PROGRAM]     by default the program that `make dev` builds
+# RELEASED_COMMIT is the commit of RELEASED, by default 96c3294. Needs curl, jq and Python's `cryptography`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 released=$(realpath "$1")
 program=$(realpath "${2:-${CARGO_TARGET_DIR:-target}/release/conclave}")
+released_commit=${RELEASED_COMMIT:-96c3294}
+# The state machine version from which the audit log is stored in segment files.
+audit_segments_version=12
 folder=$(mktemp -d)
 patience_s=60
 source tests/support/steps.sh
@@ -22,6 +27,10 @@ main() {
   # For a release without Vault's API, which creates no root token.
   export CONCLAVE_ROOT_TOKEN_FILE="$folder/root-token"
   (umask 077 && echo root >"$CONCLAVE_ROOT_TOKEN_FILE")
+  printf 'audited' | "$released" put audited
+  expect audited "$("$released" get audited)"
+  "$released" audit key >"$folder/keys"
+  "$released" audit checkpoint >"$folder/checkpoint"
   put_without_end &
   load=$!
 
@@ -52,6 +61,18 @@ main() {
     "https://{$nodes}/v1/secret/data/vault/[1-50]"
   expect kept "$("$program" get vault/50)"
 
+  step "continue the audit log in segment files"
+  eventually all_use_audit_segments
+  # A segment is closed at 1/16 of the limit. These entries fill several, and nothing is pruned.
+  "$program" audit limit --bytes 8388608 --yes
+  vault --output /dev/null "https://${nodes%%,*}/v1/secret/data/audited#[1-4000]"
+  for node in node-1 node-2 node-3; do
+    compgen -G "$folder/cluster/$node/data/state/*/audit-*.segment" >/dev/null || fail "$node has no segment file"
+  done
+
+  step "export and verify one secret with the released tools"
+  export_and_verify
+
   step "nothing is lost"
   kill "$load"
   wait "$load" || true
@@ -66,6 +87,30 @@ main() {
   "$program" cluster verify
   "$program" status
   step "passed: $puts puts"
+}
+
+all_use_audit_segments() {
+  "$program" status --json | jq --exit-status --slurp --argjson version "$audit_segments_version" \
+    'length == 3 and all(.status.rules_version >= $version)'
+}
+
+# The secret has entries from before the upgrade, in segment files and in the open segment.
+export_and_verify() {
+  local bundle=$folder/bundle keys
+  expect audited "$("$released" get audited)"
+  # A node that rejoined with an empty data directory has a new key.
+  keys=$(cat "$folder/keys" <("$released" audit key) | sort -u)
+  "$released" audit export --output "$bundle" --secret audited --previous "$folder/checkpoint"
+  expect 4003 "$(jq --slurp 'map(select(.action == "put" or .action == "get")) | length' "$bundle")"
+  "$released" audit verify "$bundle" --key "$keys" --previous "$folder/checkpoint"
+  git show "$released_commit:docs/verify_audit.py" >"$folder/verify_audit.py"
+  python3 "$folder/verify_audit.py" "$bundle" "$keys" --previous "$folder/checkpoint"
+
+  # A control: both notice that an entry is missing.
+  sed 1000d "$bundle" >"$bundle.short"
+  if "$released" audit verify "$bundle.short" --key "$keys" || python3 "$folder/verify_audit.py" "$bundle.short" "$keys"; then
+    fail "a bundle without one entry was accepted"
+  fi
 }
 
 # Puts secrets forever, alternating between the CLIs of the two builds, because old clients must keep working.
@@ -90,7 +135,7 @@ run_with() {
 }
 stop_node() {
   local pid
-  pid=$(pgrep --full -- "server --config $folder/cluster/$1/node.toml")
+  pid=$(jq .pid "$folder/cluster/$1/data/runtime.json")
   kill "$pid"
   eventually gone "$pid"
 }
@@ -105,8 +150,8 @@ all_serve() { [ "$("$program" health 2>/dev/null | grep -c 'leader$\|follower$')
 stop() {
   local result=$?
   if [ "$result" -ne 0 ]; then tail -n 5 "$folder"/cluster/node-*/node.log "$folder/dev.log"; fi
-  kill "${load:-}" 2>/dev/null || true
-  pkill --full -- "server --config $folder/cluster/" || true
+  # The load and the nodes that this script started. `dev` stops the others.
+  jobs -pr | grep -vx "$dev" | xargs --no-run-if-empty kill 2>/dev/null || true
   kill -INT "$dev" 2>/dev/null || true
   wait || true
   rm -rf "$folder"
