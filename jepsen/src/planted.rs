@@ -25,7 +25,7 @@ pub const VARIABLE: &str = "CONCLAVE_PLANTED_FAULT";
 pub const STARTUP_WARNING: &str = "THIS BUILD HAS PLANTED FAULTS";
 
 /// All planted faults.
-pub const PLANTED_FAULTS: [PlantedFault; 16] = [
+pub const PLANTED_FAULTS: [PlantedFault; 17] = [
     PlantedFault {
         name: "early-acknowledgement",
         what: "an activation is acknowledged without a quorum",
@@ -87,6 +87,14 @@ pub const PLANTED_FAULTS: [PlantedFault; 16] = [
         what: "each node applies the commands of an entry in a different order",
         faults: &["transfers"],
         workloads: &[Workload::Registers, Workload::Wide, Workload::Polling],
+        seconds: 30,
+        caught_by: &["digests", "nodes"],
+    },
+    PlantedFault {
+        name: "lost-chain-heads",
+        what: "a restarted node forgets the audit chain heads of the segments that have no file yet",
+        faults: &["kill-one"],
+        workloads: &[Workload::Registers, Workload::Wide, Workload::Ledger],
         seconds: 30,
         caught_by: &["digests", "nodes"],
     },

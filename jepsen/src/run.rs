@@ -14,6 +14,7 @@ use crate::{
     workload::{Pool, SharedState, Workload},
 };
 use conclave_client::{Client, Settings};
+use conclave_fault_layer::files_below;
 use conclave_proto::messages::{AuditCheckpointRequest, AuditEntry, AuditListRequest};
 use std::{
     collections::BTreeMap,
@@ -417,7 +418,8 @@ async fn read_once(caller: &mut Caller, turn: usize, name: &str, call: Call) -> 
     None
 }
 
-/// Checks that all nodes have the same state digest at the same index, and that a full scan confirms it.
+/// Checks that all nodes have the same state digest at the same index, and that a full scan of their rows and
+/// audit files confirms it.
 async fn compare_digests(cluster: &mut Cluster) -> Check {
     let mut findings = Vec::new();
     let mut seen: BTreeMap<u64, Vec<(usize, String)>> = BTreeMap::new();
@@ -463,7 +465,21 @@ async fn compare_digests(cluster: &mut Cluster) -> Check {
         Ok(verification) => findings.push(finding(format!("verification disagrees: {verification:?}"))),
         Err(error) => findings.push(finding(format!("verification failed: {error}"))),
     }
-    Check::of("digests", findings, vec![("indices-compared", compared.into())])
+    let figures = vec![
+        ("indices-compared", compared.into()),
+        ("audit-files", count_audit_files(cluster.data_dir(0)).into()),
+    ];
+    Check::of("digests", findings, figures)
+}
+
+/// The number of audit files in a node's state, which shows whether a run was long enough to write any.
+fn count_audit_files(data_dir: &Path) -> usize {
+    let is_audit_file = |path: &&PathBuf| {
+        let name = path.file_name().unwrap_or_default();
+        name.to_string_lossy().starts_with("audit-")
+    };
+    let files = files_below(&data_dir.join("state")).unwrap_or_default();
+    files.iter().filter(is_audit_file).count()
 }
 
 /// Reads the whole audit log.

@@ -2,8 +2,8 @@
 //! of docs/architecture.md).
 //!
 //! A returned value needs an entry with the same caller, secret and version. Writes, metadata reads and
-//! denials need a matching entry, and a 304 must have none. No request has two successful entries. A caller
-//! without permission on a secret learns nothing about it.
+//! denials need a matching entry, and a 304 must have none. No request has two successful entries, except a read
+//! that was repeated because its secret changed. A caller without permission on a secret learns nothing about it.
 
 use super::{Check, Finding, metadata_reads::MetadataReads};
 use crate::history::{Call, KeyCall, NodeResponse, Operation};
@@ -12,10 +12,10 @@ use std::collections::HashMap;
 
 /// Checks every response. `denied_principals` have no permission for what they requested.
 pub fn check(history: &[Operation], audit: &[AuditEntry], denied_principals: &[String]) -> Check {
-    let mut records: HashMap<&str, Vec<&AuditEntry>> = HashMap::new();
-    for record in audit {
+    let mut positions: HashMap<&str, Vec<usize>> = HashMap::new();
+    for (position, record) in audit.iter().enumerate() {
         if let Some(request_id) = &record.request_id {
-            records.entry(request_id).or_default().push(record);
+            positions.entry(request_id).or_default().push(position);
         }
     }
     let looks = MetadataReads::of(history);
@@ -35,8 +35,8 @@ pub fn check(history: &[Operation], audit: &[AuditEntry], denied_principals: &[S
         if *answer == NodeResponse::NotModified {
             unchanged += 1;
         }
-        let own = operation.request_id.as_deref().and_then(|id| records.get(id));
-        let own = own.map_or(&[][..], Vec::as_slice);
+        let own = operation.request_id.as_deref().and_then(|id| positions.get(id));
+        let own = without_superseded_reads(operation, own.map_or(&[][..], Vec::as_slice), audit);
         let is_denied = denied_principals.contains(&operation.principal);
         let shares = operation.call.is_metadata_read() && looks.may_be_aggregated(operation);
         let wrong = match answer {
@@ -47,7 +47,7 @@ pub fn check(history: &[Operation], audit: &[AuditEntry], denied_principals: &[S
             _ if is_denied && *answer != NodeResponse::Denied => {
                 Some("a caller without permission was not denied".to_owned())
             }
-            _ => find_violation(operation, answer, own, shares),
+            _ => find_violation(operation, answer, &own, shares),
         };
         if let Some(text) = wrong {
             findings.push(Finding {
@@ -66,6 +66,37 @@ pub fn check(history: &[Operation], audit: &[AuditEntry], denied_principals: &[S
         ("answers-304", unchanged.into()),
     ];
     Check::of("audit", findings, figures)
+}
+
+/// Returns the entries at these positions, which are those of one request, except superseded reads.
+///
+/// If the outcome of a read of the active version is lost and the secret changes before the node asks again, the
+/// node sends a new read (rule 5). Only that one decides the response, and it has no entry if that is a 304.
+fn without_superseded_reads<'a>(
+    operation: &Operation,
+    positions: &[usize],
+    audit: &'a [AuditEntry],
+) -> Vec<&'a AuditEntry> {
+    let reads_active = matches!(operation.call, Call::Get | Call::Poll { .. });
+    let is_unchanged = operation.response() == Some(&NodeResponse::NotModified);
+    let is_change = |record: &AuditEntry| {
+        let is_read = matches!(record.action.as_str(), "get" | "info" | "list");
+        record.secret == operation.secret && record.outcome == "done" && !is_read
+    };
+    let is_superseded = |number: usize| {
+        let (position, next) = (positions[number], positions.get(number + 1).copied());
+        let record = &audit[position];
+        let end = next.or(is_unchanged.then_some(audit.len()));
+        reads_active
+            && record.action == "get"
+            && record.outcome == "done"
+            && record.secret == operation.secret
+            // A poll's entry for the version that the caller has is never legitimate.
+            && !matches!(operation.call, Call::Poll { version } if record.version == Some(version))
+            && end.is_some_and(|end| audit[position..end].iter().any(is_change))
+    };
+    let kept = (0..positions.len()).filter(|number| !is_superseded(*number));
+    kept.map(|number| &audit[positions[number]]).collect()
 }
 
 /// Checks the denials of one caller. Most are aggregated, and a node that crashes loses its pending counts.
@@ -303,6 +334,39 @@ mod tests {
         assert_eq!(changed(|record| record.outcome = "not-found".to_owned()), 1);
         assert_eq!(changed(|record| record.node = Some("node-2".to_owned())), 1);
         assert_eq!(changed(|record| record.request_id = Some("other".to_owned())), 1);
+    }
+
+    #[test]
+    fn a_read_is_audited_twice_only_if_its_secret_changed_in_between() {
+        let write = completed_operation(9, put(8), 2, 3, version(2));
+        let change = entry_for(&write, "put", "done", Some(2));
+        let is_valid = |call: Call, answer: NodeResponse, entries: &[Option<(&str, Option<u32>)>]| {
+            let history = [completed_operation(0, call, 2, 3, answer)];
+            // `None` is the other client's change.
+            let entry = |entry: &Option<(&str, Option<u32>)>| match *entry {
+                Some((outcome, version)) => entry_for(&history[0], "get", outcome, version),
+                None => change.clone(),
+            };
+            let audit: Vec<AuditEntry> = entries.iter().map(entry).collect();
+            check(&history, &audit, &[]).verdict == Verdict::Valid
+        };
+        let (first, second) = (Some(("done", Some(1))), Some(("done", Some(2))));
+        assert!(is_valid(Call::Get, value(2, 8), &[first, None, second]));
+        assert!(!is_valid(Call::Get, value(2, 8), &[None, second, second]));
+        assert!(!is_valid(Call::Get, value(2, 8), &[first, None]));
+        assert!(!is_valid(Call::Get, value(1, 7), &[first, None, second]));
+        let missing = Some(("not-found", None));
+        assert!(is_valid(
+            Call::Get,
+            NodeResponse::NotFound,
+            &[first, None, missing]
+        ));
+        let by_number = Call::GetVersion { version: 1 };
+        assert!(!is_valid(by_number, value(1, 7), &[first, None, first]));
+        let poll = || Call::Poll { version: 2 };
+        assert!(is_valid(poll(), NodeResponse::NotModified, &[first, None]));
+        assert!(!is_valid(poll(), NodeResponse::NotModified, &[None, first]));
+        assert!(!is_valid(poll(), NodeResponse::NotModified, &[second, None]));
     }
 
     #[test]

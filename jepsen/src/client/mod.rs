@@ -477,6 +477,14 @@ mod tests {
         ));
     }
 
+    /// A KV put is proposed without a read barrier, so one that finds no quorum may still be applied.
+    #[test]
+    fn a_vault_write_without_a_quorum_has_an_unknown_outcome() {
+        let body = r#"{"errors":["no majority of nodes answered in time; the outcome is unknown"]}"#;
+        let outcome = classify_rejection(StatusCode::SERVICE_UNAVAILABLE, body);
+        assert!(matches!(outcome, Outcome::Info { .. }));
+    }
+
     #[test]
     fn a_value_that_no_client_put_is_foreign() {
         let body = |text: &str| json!({ "Value": STANDARD.encode(text), "Version": 2 }).to_string();

@@ -35,6 +35,7 @@ pub(super) fn flip_a_byte(
     let mut random = StdRng::seed_from_u64(draw);
     let files =
         files_below(data_dir).map_err(|error| HarnessError::with_context(data_dir.display(), error))?;
+    let started = files.iter().filter_map(|file| number_of(file, "started")).max();
     // Choose the kind of file first, because the most numerous kind would otherwise almost always win.
     let mut kinds: BTreeMap<&str, Vec<(&Path, u64)>> = BTreeMap::new();
     for path in &files {
@@ -44,6 +45,7 @@ pub(super) fn flip_a_byte(
             .len();
         let file = path.strip_prefix(data_dir).unwrap_or(path);
         if length > 0
+            && !is_spare(file, started)
             && let Some(kind) = kind(file, length, region)
         {
             kinds.entry(kind).or_default().push((file, length));
@@ -82,6 +84,19 @@ pub(super) fn flip_a_byte(
     }))
 }
 
+/// Whether a file is probably a log segment that waits to be reused. A busy node has many of them, and flipping
+/// a bit there would test little. `started` is the number of the newest segment in use.
+fn is_spare(file: &Path, started: Option<u32>) -> bool {
+    let numbers = number_of(file, "segment").zip(started);
+    numbers.is_some_and(|(number, started)| number + 1 < started || number > started)
+}
+
+/// The number of a log file with this extension.
+fn number_of(file: &Path, extension: &str) -> Option<u32> {
+    let name = file.file_name()?.to_str()?;
+    name.strip_suffix(extension)?.strip_suffix('.')?.parse().ok()
+}
+
 /// Returns the kind of a file, if it belongs to the region.
 fn kind(file: &Path, length: u64, region: DiskRegion) -> Option<&'static str> {
     let name = file.file_name()?.to_str()?;
@@ -90,22 +105,18 @@ fn kind(file: &Path, length: u64, region: DiskRegion) -> Option<&'static str> {
     if name == "LOCK" || name.starts_with("LOG") {
         return None;
     }
-    let folder = match region {
-        DiskRegion::Log => "log",
-        DiskRegion::State => "state",
+    let (folder, endings): (_, &[&'static str]) = match region {
+        DiskRegion::Log => ("log", &[".segment"]),
+        DiskRegion::State if name.starts_with("MANIFEST") => return (first == "state").then_some("manifest"),
+        DiskRegion::State => ("state", &[".sst"]),
+        DiskRegion::Audit => ("state", &[".segment", ".heads", ".pruned"]),
         DiskRegion::Marks => {
             let is_mark = length < MARKER_MAX_BYTES && !name.contains('.') && !name.starts_with("MANIFEST");
             return (is_mark && !first.starts_with("reverted")).then_some("mark");
         }
     };
-    let endings = [("table", ".sst"), ("segment", ".segment")];
-    let ending = endings.iter().find(|(_, ending)| name.ends_with(ending));
-    let kind = match ending {
-        Some((kind, _)) => *kind,
-        None if name.starts_with("MANIFEST") => "manifest",
-        None => return None,
-    };
-    (first == folder).then_some(kind)
+    let ending = endings.iter().find(|ending| name.ends_with(**ending))?;
+    (first == folder).then_some(*ending)
 }
 
 #[cfg(test)]
@@ -120,11 +131,18 @@ mod tests {
             ("log/CURRENT", DiskRegion::Marks),
             ("state/current", DiskRegion::Marks),
             ("state/generation-1/000009.sst", DiskRegion::State),
+            ("state/generation-1/MANIFEST-000005", DiskRegion::State),
+            ("state/generation-1/audit-9.segment", DiskRegion::Audit),
+            ("state/generation-1/audit-9.heads", DiskRegion::Audit),
         ];
         let never = [
+            "log/0000000002.segment",
+            "log/0000000004.started",
+            "log/0000000005.segment",
             "log/LOG",
             "log/LOCK",
             "runtime.json",
+            "state/generation-1/audit-12.segment.tmp",
             "reverted-2/state/000001.sst",
         ];
         let content = vec![7; 100];
@@ -133,7 +151,12 @@ mod tests {
             fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
             fs::write(&path, &content).expect("a file");
         }
-        for region in [DiskRegion::Log, DiskRegion::State, DiskRegion::Marks] {
+        for region in [
+            DiskRegion::Log,
+            DiskRegion::State,
+            DiskRegion::Audit,
+            DiskRegion::Marks,
+        ] {
             for draw in 0..20 {
                 let flipped = flip_a_byte(folder.path(), region, draw).expect("it is flipped");
                 let flipped = flipped.expect("a file");

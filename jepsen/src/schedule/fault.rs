@@ -108,6 +108,8 @@ pub enum DiskRegion {
     Log,
     /// Tables, write-ahead logs and manifests of the state.
     State,
+    /// The audit log's segment files, heads file and pruned file.
+    Audit,
     /// Small marker files, such as `CURRENT`.
     Marks,
 }
@@ -264,6 +266,9 @@ impl Fault {
             },
             Self::FlippedByte {
                 region: DiskRegion::State,
+            },
+            Self::FlippedByte {
+                region: DiskRegion::Audit,
             },
             Self::FlippedByte {
                 region: DiskRegion::Marks,
@@ -435,6 +440,7 @@ impl DiskRegion {
         match self {
             Self::Log => "log",
             Self::State => "state",
+            Self::Audit => "audit",
             Self::Marks => "marks",
         }
     }
