@@ -31,6 +31,9 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 /// A learner counts as caught up if it is at most this many entries behind.
 const CAUGHT_UP_ENTRIES: u64 = 256;
 
+/// A snapshot is too old for a new learner once this many bytes of entries were applied after it.
+const OLD_SNAPSHOT_LOG_BYTES: u64 = 8 * 1024 * 1024;
+
 type Changes = ChangeMembers<u64, crate::identity::NodeRecord>;
 
 /// Applies one change and waits until it is committed. The caller must hold `core.changing`.
@@ -49,7 +52,12 @@ pub(super) async fn change(core: &Arc<Core>, change: MembershipChange) -> Result
             view.decide(change.clone()).map(Some)
         };
         match tried {
-            Ok(Some(Some(changes))) => return propose(core, &raft, &metrics, changes).await,
+            Ok(Some(Some(changes))) => {
+                if matches!(change, MembershipChange::AddLearner { .. }) {
+                    renew_old_snapshot(core, &metrics);
+                }
+                return propose(core, &raft, &metrics, changes).await;
+            }
             Ok(Some(None)) => return Ok(()),
             // An earlier change was just finished; the published metrics may lag slightly.
             Ok(None) => {
@@ -71,6 +79,20 @@ pub(super) async fn change(core: &Arc<Core>, change: MembershipChange) -> Result
             }
             Err(error) => return Err(error),
         }
+    }
+}
+
+/// Requests a new snapshot for a learner, if it would have to apply many entries after the current one. Applying
+/// them takes several times longer than receiving their effect in a snapshot.
+fn renew_old_snapshot(core: &Core, metrics: &Metrics) {
+    let Ok(opened) = core.resources() else { return };
+    let Some((meta, snapshot)) = opened.snapshots.current() else {
+        return;
+    };
+    let [taken, applied] = [meta.last_log_id, metrics.last_applied].map(|log_id| Some(log_id?.index));
+    // Only applied entries count, so a more recent snapshot can be taken even without a quorum.
+    if applied > taken && opened.log.bytes_between(taken, applied) >= OLD_SNAPSHOT_LOG_BYTES {
+        snapshot.mark_outdated();
     }
 }
 

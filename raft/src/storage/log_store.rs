@@ -183,6 +183,12 @@ impl LogStore {
             .sum()
     }
 
+    /// The total size of the entries after `after`, up to and including `until`.
+    pub fn bytes_between(&self, after: Option<u64>, until: Option<u64>) -> u64 {
+        // In this order, a concurrent append cannot make the result too large.
+        self.bytes_after(after).saturating_sub(self.bytes_after(until))
+    }
+
     /// The highest index that can be purged while retaining the newest `bytes`; `None` if the whole log fits
     /// in that.
     pub fn purgeable_keeping(&self, bytes: u64) -> Option<u64> {

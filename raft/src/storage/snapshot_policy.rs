@@ -211,6 +211,7 @@ impl<'n> Observer<'n> {
         if self.last_snapshot != snapshot {
             (self.last_snapshot, self.last_change) = (snapshot, Instant::now());
         }
+        let applied = metrics.last_applied.map(|log_id| log_id.index);
         let heard = metrics.heartbeat.unwrap_or_default();
         let answers = |id: &u64| {
             let heard = heard.get(id).copied().flatten();
@@ -237,10 +238,11 @@ impl<'n> Observer<'n> {
         let far_limit_bytes =
             options.far_limit_bytes(snapshot_bytes, log.log_bytes(), || self.space.spare_bytes());
         PolicyInputs {
-            applied: metrics.last_applied.map(|log_id| log_id.index),
+            applied,
             snapshot,
             purged: metrics.purged.map(|log_id| log_id.index),
-            grown_bytes: log.bytes_after(snapshot),
+            grown_bytes: log.bytes_between(snapshot, applied),
+            is_outdated: self.snapshots.is_current_outdated(),
             obsolete_bytes,
             since_snapshot: self.last_change.elapsed(),
             kept_bytes,
@@ -259,7 +261,11 @@ struct PolicyInputs {
     applied: Option<u64>,
     snapshot: Option<u64>,
     purged: Option<u64>,
+    /// The bytes of entries that were applied after the snapshot. Unapplied ones do not count, or a node that is
+    /// catching up would take one snapshot after another.
     grown_bytes: u64,
+    /// Whether a more recent snapshot was requested.
+    is_outdated: bool,
     /// The disk space that a new snapshot would free.
     obsolete_bytes: u64,
     since_snapshot: Duration,
@@ -282,7 +288,8 @@ impl PolicyInputs {
             bytes >= options.after_log_bytes || (bytes > 0 && self.since_snapshot >= interval)
         };
         self.applied > self.snapshot
-            && (is_due(self.grown_bytes, options.after)
+            && (self.is_outdated
+                || is_due(self.grown_bytes, options.after)
                 || is_due(self.obsolete_bytes, OBSOLETE_FILES_INTERVAL))
     }
 
@@ -350,6 +357,13 @@ mod tests {
         assert!(
             PolicyInputs {
                 grown_bytes: 100,
+                ..observed.clone()
+            }
+            .wants_snapshot(&OPTIONS)
+        );
+        assert!(
+            PolicyInputs {
+                is_outdated: true,
                 ..observed.clone()
             }
             .wants_snapshot(&OPTIONS)

@@ -83,6 +83,7 @@ struct SnapshotDirectory {
     /// Shared with the previous snapshot, because the two may have hard-linked files in common.
     damaged: Arc<AtomicBool>,
     verified: AtomicBool,
+    outdated: AtomicBool,
 }
 
 impl SnapshotStore {
@@ -160,6 +161,11 @@ impl SnapshotStore {
         self.current().is_some_and(|(_, data)| data.is_damaged())
     }
 
+    /// Whether a more recent snapshot was requested.
+    pub(super) fn is_current_outdated(&self) -> bool {
+        self.current().is_some_and(|(_, data)| data.is_outdated())
+    }
+
     /// How large the current snapshot is, in bytes.
     pub(super) fn current_bytes(&self) -> u64 {
         self.current().map_or(0, |(_, data)| data.size_bytes())
@@ -198,6 +204,15 @@ impl SnapshotStore {
     /// installed in the meantime. Does blocking I/O.
     pub(super) fn record(&self, checkpoint: &Checkpoint) -> io::Result<(SnapshotMeta, SnapshotData)> {
         let former = self.current().map(|(_, data)| data);
+        self.record_linked(checkpoint, former)
+    }
+
+    /// Like [`Self::record`]. Files that are hard links to those of `former` are neither read nor synced again.
+    pub(super) fn record_linked(
+        &self,
+        checkpoint: &Checkpoint,
+        former: Option<SnapshotData>,
+    ) -> io::Result<(SnapshotMeta, SnapshotData)> {
         let former = former.filter(|former| !former.is_damaged());
         let record = CurrentRecord {
             directory_name: name_of(&checkpoint.directory)?,
@@ -207,7 +222,7 @@ impl SnapshotStore {
         };
         let sealed = record::encode_checksummed(&record);
         let mut directory = SnapshotDirectory::new(checkpoint.directory.clone(), false);
-        if let Some(former) = former {
+        if let Some(former) = &former {
             directory.damaged = Arc::clone(&former.directory.damaged);
         }
         let (meta, data) = record.into_snapshot(directory)?;
@@ -228,6 +243,8 @@ impl SnapshotStore {
                 let directory = Arc::downgrade(&former_data.directory);
                 kept.superseded
                     .extend(position.map(|position| (position, directory)));
+                // Deleting thousands of files takes time, and async tasks wait for the lock.
+                drop(kept);
             }
         }
         Ok((meta, data))
@@ -258,6 +275,14 @@ impl SnapshotData {
     /// received.
     pub fn files(&self) -> &[SnapshotFile] {
         &self.files
+    }
+
+    /// Completes a received snapshot with its files, which must be synced and sorted by name.
+    pub(crate) fn with_files(self, files: Vec<SnapshotFile>) -> Self {
+        Self {
+            files: Arc::new(files),
+            ..self
+        }
     }
 
     /// Sum of the files' sizes in bytes.
@@ -298,6 +323,15 @@ impl SnapshotData {
         self.directory.damaged.load(Ordering::Relaxed)
     }
 
+    /// Requests a more recent snapshot. Transfers of this one continue, but no further one begins.
+    pub(crate) fn mark_outdated(&self) {
+        self.directory.outdated.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.directory.outdated.load(Ordering::Relaxed)
+    }
+
     /// Whether the snapshot has passed verification.
     pub(crate) fn is_verified(&self) -> bool {
         self.directory.verified.load(Ordering::Acquire)
@@ -315,6 +349,7 @@ impl SnapshotDirectory {
             keep: AtomicBool::new(keep),
             damaged: Arc::default(),
             verified: AtomicBool::new(false),
+            outdated: AtomicBool::new(false),
         }
     }
 }
@@ -601,6 +636,30 @@ mod tests {
         bytes[3] ^= 1;
         fs::write(&current, bytes).unwrap();
         assert_eq!(current_index(&SnapshotStore::open(folder.path()).unwrap()), None);
+    }
+
+    #[test]
+    fn a_received_snapshot_is_not_read_again() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = SnapshotStore::open(folder.path()).unwrap();
+        let received = store.incoming().unwrap();
+        fs::write(received.directory().join("state"), "theirs").unwrap();
+        // Reading the file would give another checksum.
+        let files = vec![SnapshotFile {
+            name: "state".into(),
+            size_bytes: 6,
+            crc32c: 7,
+        }];
+        let received = received.with_files(files.clone());
+        let checkpoint = Checkpoint {
+            directory: store.copy_received(&received).unwrap(),
+            position: LogPosition { term: 1, index: 5 },
+            membership: None,
+            size_bytes: 6,
+        };
+        let (_, recorded) = store.record_linked(&checkpoint, Some(received)).unwrap();
+        assert_eq!(recorded.files(), files);
+        assert_eq!(directories(folder.path()), 1);
     }
 
     #[test]

@@ -142,13 +142,14 @@ impl RaftStateMachine<LogTypes> for StateMachineAdapter {
         }
         let began = Instant::now();
         let (snapshots, meta) = (self.snapshots.clone(), meta.clone());
-        let checkpoint = blocking(move || checkpoint_of(&meta, snapshots.copy_received(&data)?)).await?;
+        let received = data.clone();
+        let checkpoint = blocking(move || checkpoint_of(&meta, snapshots.copy_received(&received)?)).await?;
         let installed = checkpoint.clone();
         self.thread.run(move |machine| machine.install(installed)).await?;
         self.thread.record_applied(checkpoint.position);
         self.thread.record_durable(Some(checkpoint.position));
         let snapshots = self.snapshots.clone();
-        blocking(move || snapshots.record(&checkpoint)).await?;
+        blocking(move || snapshots.record_linked(&checkpoint, Some(data))).await?;
         metric::snapshot_installed(began.elapsed());
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Adapts the size of appends and snapshot chunks to a link's bandwidth.
+//! Adapts the size of appends, and of a snapshot transfer's window, to a link's bandwidth.
 //!
 //! Deadlines apply to one portion each, and a portion is what the link carries in about a second. So a slow
 //! link does not time out, and a stuck peer is still detected quickly.

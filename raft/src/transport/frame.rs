@@ -27,8 +27,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for writing one frame, in case the peer does not read.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 const BUFFER_BYTES: usize = 64 * 1024;
-/// The most memory that is allocated before the bytes have arrived.
-const INITIAL_ALLOCATION_BYTES: usize = 1024 * 1024;
+/// The most memory that is allocated before the bytes have arrived. It fits a snapshot's chunk with its head.
+const INITIAL_ALLOCATION_BYTES: usize = 1025 * 1024;
 
 /// Reads frames.
 pub struct FrameReader<R> {

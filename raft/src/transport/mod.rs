@@ -34,6 +34,7 @@ pub(crate) mod receiving_snapshot;
 pub mod revocation_lists;
 pub(crate) mod sending_snapshot;
 pub(crate) mod server;
+mod snapshot_chunks;
 pub(crate) mod snapshot_transfers;
 pub mod tls;
 pub mod tls_network;

@@ -13,15 +13,21 @@ use super::{
 };
 use crate::{
     metric_definitions as metric,
-    storage::snapshot_store::SnapshotData,
+    runtime::Runtime,
+    storage::snapshot_store::{SnapshotData, SnapshotFile},
     types::{self, LogId, SnapshotMeta, Vote},
 };
 use bytes::Bytes;
+use futures::{
+    FutureExt,
+    future::{self, BoxFuture},
+};
+use openraft::AsyncRuntime;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     fs::File,
     io::{self, Write},
-    path::{Component, Path},
+    path::{Component, Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
@@ -31,6 +37,9 @@ use tokio::time::{interval, timeout};
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often the sender is told that the installation is still running.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+/// How many files may be syncing while the next is received. With thousands of small files, waiting for each
+/// sync would take longer than the transfer.
+const SYNCING_FILES_MAX: usize = 4;
 
 /// Receives one snapshot. Returns why the connection ends.
 pub(crate) async fn receive(transport: &Arc<Transport>, mut connection: Connection) -> io::Result<()> {
@@ -62,6 +71,24 @@ struct ReceivedSnapshot {
     data: SnapshotData,
 }
 
+/// A file, as far as it was received.
+struct ReceivedFile {
+    file: File,
+    crc32c: u32,
+    /// The snapshot's digest up to here.
+    digest: SnapshotDigest,
+}
+
+impl ReceivedFile {
+    /// Does blocking I/O.
+    fn append(mut self, chunk: &[u8]) -> io::Result<Self> {
+        self.file.write_all(chunk)?;
+        self.crc32c = crc32c::crc32c_append(self.crc32c, chunk);
+        self.digest.update(chunk);
+        Ok(self)
+    }
+}
+
 impl From<io::Error> for RequestRejection {
     fn from(error: io::Error) -> Self {
         Self::Snapshot(error.to_string())
@@ -72,7 +99,6 @@ async fn receive_files(
     transport: &Arc<Transport>,
     connection: &mut Connection,
 ) -> Result<ReceivedSnapshot, RequestRejection> {
-    let malformed = |what: &str| RequestRejection::Snapshot(what.to_owned());
     let SnapshotFrame::Begin {
         vote,
         last_log,
@@ -105,35 +131,32 @@ async fn receive_files(
     let host = Arc::clone(&transport.host);
     let data = run_blocking(move || host.incoming()).await?;
     proceed(connection).await?;
-    let mut digest = SnapshotDigest::default();
-    for (name, &size) in &files {
+    let (mut digest, mut recorded) = (SnapshotDigest::default(), Vec::with_capacity(files.len()));
+    let mut syncing = VecDeque::new();
+    for (name, size_bytes) in files {
         // Check again for each file, because other writes use space too.
         if !transport.host.has_room_for(left_bytes) {
             return Err(RequestRejection::NoSpace);
         }
-        left_bytes -= size;
-        digest.begin_file(name, size);
-        let path = data.directory().join(name);
-        let mut file = run_blocking(move || File::create_new(path)).await?;
-        let mut left = size;
-        while left > 0 {
-            let (frame, chunk) = next(connection).await?;
-            let SnapshotFrame::Chunk { checksum } = frame else {
-                return Err(malformed("a chunk is missing"));
-            };
-            if chunk.is_empty() || chunk.len() > CHUNK_BYTES || chunk.len() as u64 > left {
-                return Err(malformed("a chunk has an invalid size"));
-            }
-            if crc32c::crc32c(&chunk) != checksum {
-                return Err(malformed("a chunk does not match its checksum"));
-            }
-            left -= chunk.len() as u64;
-            metric::snapshot_received_bytes(chunk.len());
-            digest.update(&chunk);
-            file = run_blocking(move || file.write_all(&chunk).map(|()| file)).await?;
-            proceed(connection).await?;
+        left_bytes -= size_bytes;
+        digest.begin_file(&name, size_bytes);
+        let received = receive_file(connection, data.directory().join(&name), size_bytes, digest).await?;
+        digest = received.digest;
+        recorded.push(SnapshotFile {
+            name,
+            size_bytes,
+            crc32c: received.crc32c,
+        });
+        // A task of its own reports a failure even if the transfer has ended by then.
+        let (host, file) = (Arc::clone(&transport.host), received.file);
+        syncing.push_back(Runtime::spawn(async move {
+            sync(file, |reason| host.disk_failed(reason)).await
+        }));
+        if syncing.len() > SYNCING_FILES_MAX
+            && let Some(oldest) = syncing.pop_front()
+        {
+            oldest.await.map_err(io::Error::other)??;
         }
-        sync(file, |reason| transport.host.disk_failed(reason)).await?;
     }
     let SnapshotFrame::End { digest: expected } = next(connection).await?.0 else {
         return Err(malformed("the transfer did not end with a digest"));
@@ -141,14 +164,56 @@ async fn receive_files(
     if digest.finish() != expected {
         return Err(malformed("the snapshot does not match its digest"));
     }
+    for file in syncing {
+        file.await.map_err(io::Error::other)??;
+    }
     let directory = data.directory().to_owned();
     let directory = run_blocking(move || File::open(directory)).await?;
     sync(directory, |reason| transport.host.disk_failed(reason)).await?;
     Ok(ReceivedSnapshot {
         vote: vote.into(),
         meta,
-        data,
+        data: data.with_files(recorded),
     })
+}
+
+/// Receives one file, each chunk while the previous one is written. `digest` covers the files before it.
+async fn receive_file(
+    connection: &mut Connection,
+    path: PathBuf,
+    size_bytes: u64,
+    digest: SnapshotDigest,
+) -> Result<ReceivedFile, RequestRejection> {
+    let received = ReceivedFile {
+        file: run_blocking(move || File::create_new(path)).await?,
+        crc32c: 0,
+        digest,
+    };
+    let mut writing: BoxFuture<'_, io::Result<io::Result<ReceivedFile>>> =
+        future::ready(Ok(Ok(received))).boxed();
+    let mut left_bytes = size_bytes;
+    while left_bytes > 0 {
+        let (frame, chunk) = next(connection).await?;
+        let SnapshotFrame::Chunk { checksum } = frame else {
+            return Err(malformed("a chunk is missing"));
+        };
+        if chunk.is_empty() || chunk.len() > CHUNK_BYTES || chunk.len() as u64 > left_bytes {
+            return Err(malformed("a chunk has an invalid size"));
+        }
+        if crc32c::crc32c(&chunk) != checksum {
+            return Err(malformed("a chunk does not match its checksum"));
+        }
+        left_bytes -= chunk.len() as u64;
+        metric::snapshot_received_bytes(chunk.len());
+        let received = writing.await??;
+        writing = Runtime::spawn_blocking(move || received.append(&chunk)).boxed();
+        proceed(connection).await?;
+    }
+    Ok(writing.await??)
+}
+
+fn malformed(what: &str) -> RequestRejection {
+    RequestRejection::Snapshot(what.to_owned())
 }
 
 /// Verifies and installs the snapshot, and sends keep-alive responses while that runs.
@@ -251,6 +316,7 @@ mod tests {
         let named = |name: &str| check_names(&BTreeMap::from([(name.to_owned(), 1)]));
         assert!(named("CURRENT").is_ok());
         assert!(named("000007.sst").is_ok());
+        assert!(named("audit-00000000000000008192.segment").is_ok());
         for name in ["", "/etc/x", "../x", "a/../../x", "./x", "a/b", "x/"] {
             assert!(named(name).is_err(), "{name:?}");
         }

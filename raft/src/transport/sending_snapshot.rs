@@ -1,15 +1,18 @@
 //! Sends a snapshot to a follower: its files in checksummed chunks, then a digest over everything.
 //!
-//! Each chunk has its own deadline, and is sized so that the link carries it well within that. The whole
+//! The follower acknowledges each chunk. The unacknowledged bytes are limited to what the link carries in about a
+//! second, so a fast link has several chunks in flight, and a slow one meets each chunk's deadline. The whole
 //! transfer has no deadline.
 
 use super::{
     Target, Transport,
+    certificate_validity::CertificateValidity,
     chunk_sizer::ChunkSizer,
-    connection::{Connection, dial},
+    connection::{Connection, Reader, Writer, dial},
     greeting::Lane,
     messages::{RequestRejection, SnapshotFrame, SnapshotFrameResponse, unreachable},
     peer_problems::Subject,
+    snapshot_chunks::SnapshotChunks,
     snapshot_transfers::TransferGuard,
 };
 use crate::{
@@ -20,20 +23,22 @@ use crate::{
 };
 use bytes::Bytes;
 use openraft::{AsyncRuntime, errors::RPCError, type_config::alias::SnapshotOf};
-use std::{
-    fs::File,
-    io::{self, Read},
-    path::Path,
-    sync::Arc,
-    time::Duration,
+use std::{io, pin::pin, time::Duration};
+use tokio::{
+    sync::{mpsc, watch},
+    time::{Instant, timeout},
 };
-use tokio::time::{Instant, timeout};
 
-/// The maximum chunk size. Each chunk is acknowledged before the next, so a follower receives one per round
-/// trip.
+/// The maximum chunk size.
 pub(crate) const CHUNK_BYTES: usize = 1024 * 1024;
-/// The maximum number of files in a snapshot.
-pub(crate) const FILES_LIMIT: usize = 50_000;
+/// The maximum bytes of unacknowledged chunks.
+const WINDOW_BYTES: usize = 16 * CHUNK_BYTES;
+/// The maximum number of chunks that wait behind the oldest unacknowledged one. A small file is one chunk.
+const WINDOW_CHUNKS: usize = 64;
+/// The maximum number of files in a snapshot. A frame's head has room for this many names of audit files.
+pub(crate) const FILES_LIMIT: usize = 100_000;
+/// How long the sender waits for a rejection after a failed write.
+const REJECTION_WAIT: Duration = Duration::from_secs(1);
 /// The pause after a follower rejected a partly or fully transferred snapshot, because it may be unable to
 /// accept any.
 const REJECTION_BACKOFF: Duration = Duration::from_secs(5);
@@ -51,6 +56,9 @@ pub(crate) async fn send(
             "the snapshot is damaged, and a new one is being taken",
         ));
     }
+    if snapshot.snapshot.is_outdated() {
+        return Err(unreachable("a more recent snapshot is being taken"));
+    }
     let connection = dial(transport, target, Lane::Snapshot)
         .await
         .map_err(unreachable)?;
@@ -58,7 +66,6 @@ pub(crate) async fn send(
     let mut conversation = SnapshotSender {
         connection,
         step_deadline,
-        portion: ChunkSizer::minimum(CHUNK_BYTES),
         sending: transport.snapshots_sent.begin(target.raft_id, total_bytes),
     };
     let (meta, data) = (snapshot.meta.clone(), snapshot.snapshot.clone());
@@ -79,7 +86,7 @@ pub(crate) async fn send(
         tracing::warn!(peer = %target.name, %reason, "failed to send a snapshot; retrying");
     }
     drop(conversation);
-    let refusal = error.get_ref().and_then(|source| source.downcast_ref());
+    let refusal = rejection_in(&error);
     if let Some(RequestRejection::SnapshotDisproved(_)) = refusal {
         transport.host.snapshot_disproved();
         diagnose_rejected_snapshot(transport, meta, data).await;
@@ -112,8 +119,22 @@ async fn diagnose_rejected_snapshot(transport: &Transport, meta: SnapshotMeta, d
 struct SnapshotSender {
     connection: Connection,
     step_deadline: Duration,
-    portion: ChunkSizer,
     sending: TransferGuard,
+}
+
+/// How many bytes may be unacknowledged, and how many are.
+#[derive(Clone, Copy)]
+struct Window {
+    limit: ChunkSizer,
+    used_bytes: usize,
+}
+
+/// A chunk that awaits its response.
+struct InFlightChunk {
+    bytes: usize,
+    sent_at: Instant,
+    /// The unacknowledged bytes at that time, including its own.
+    window_bytes: usize,
 }
 
 impl SnapshotSender {
@@ -130,25 +151,9 @@ impl SnapshotSender {
                 .map(|(position, bytes)| (position, bytes.to_vec())),
             files: files.collect(),
         };
-        self.step(&begin, Bytes::new()).await?;
-        let mut digest = SnapshotDigest::default();
-        for file in data.files() {
-            digest.begin_file(&file.name, file.size_bytes);
-            let found = self
-                .send_file(&data.directory().join(&file.name), file.size_bytes, &mut digest)
-                .await?;
-            if found != file.crc32c {
-                data.report_damage(&file.name);
-                return Err(io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    format!("the snapshot's file {} is damaged", file.name),
-                ));
-            }
-        }
-        let end = SnapshotFrame::End {
-            digest: digest.finish(),
-        };
-        match self.step(&end, Bytes::new()).await? {
+        self.step(&begin).await?;
+        let digest = self.send_files(data.clone()).await?;
+        match self.step(&SnapshotFrame::End { digest }).await? {
             SnapshotFrameResponse::Done(vote) => Ok(vote.into()),
             _ => Err(io::Error::other(
                 "the follower did not confirm the snapshot's installation",
@@ -156,57 +161,125 @@ impl SnapshotSender {
         }
     }
 
-    /// Sends one file; returns the checksum of what was read.
-    async fn send_file(&mut self, path: &Path, size: u64, digest: &mut SnapshotDigest) -> io::Result<u32> {
-        let path = path.to_owned();
-        let file = Arc::new(run_blocking(move || File::open(path)).await?);
-        let mut read = 0;
-        let mut whole = 0;
-        while read < size {
-            let length = (size - read).min(self.portion.bytes() as u64) as usize;
-            let reading = Arc::clone(&file);
-            let chunk = run_blocking(move || {
-                let mut chunk = vec![0; length];
-                (&*reading).read_exact(&mut chunk)?;
-                Ok(Bytes::from(chunk))
-            })
-            .await?;
-            read += length as u64;
-            digest.update(&chunk);
-            whole = crc32c::crc32c_append(whole, &chunk);
-            let checksum = crc32c::crc32c(&chunk);
-            let began = Instant::now();
-            self.step(&SnapshotFrame::Chunk { checksum }, chunk).await?;
-            self.portion.on_response(length, began.elapsed());
-            self.sending.add_sent_bytes(length as u64);
-            metric::snapshot_sent_bytes(length);
+    /// Sends all files while it reads the responses, and returns the files' digest once all are acknowledged.
+    async fn send_files(&mut self, data: SnapshotData) -> io::Result<[u8; 32]> {
+        let Connection {
+            reader,
+            writer,
+            in_force,
+            ..
+        } = &mut self.connection;
+        let (deadline, progress) = (self.step_deadline, &self.sending);
+        let window = watch::Sender::new(Window {
+            limit: ChunkSizer::minimum(WINDOW_BYTES),
+            used_bytes: 0,
+        });
+        let (in_flight, mut unanswered) = mpsc::channel::<InFlightChunk>(WINDOW_CHUNKS);
+        let mut acknowledging = pin!(async {
+            while let Some(chunk) = unanswered.recv().await {
+                read_response(reader, in_force, deadline).await?;
+                window.send_modify(|window| {
+                    window.used_bytes -= chunk.bytes;
+                    window
+                        .limit
+                        .on_response(chunk.window_bytes, chunk.sent_at.elapsed());
+                });
+                progress.add_sent_bytes(chunk.bytes as u64);
+                metric::snapshot_sent_bytes(chunk.bytes);
+            }
+            io::Result::Ok(())
+        });
+        // Only the end of `write_chunks` closes the channel, so until then the first branch can only fail.
+        let written = tokio::select! {
+            biased;
+            Err(error) = &mut acknowledging => return Err(error),
+            written = write_chunks(writer, data, &window, in_flight, deadline) => written,
+        };
+        match written {
+            Ok(digest) => acknowledging.await.map(|()| digest),
+            // A follower that rejects a chunk closes the connection, so a write can fail before its reason is read.
+            Err(error) => match timeout(REJECTION_WAIT, acknowledging).await {
+                Ok(Err(response)) if rejection_in(&response).is_some() => Err(response),
+                _ => Err(error),
+            },
         }
-        Ok(whole)
     }
 
-    /// Sends one frame and waits for its response. Each `Working` response resets the timeout.
-    async fn step(&mut self, frame: &SnapshotFrame, body: Bytes) -> io::Result<SnapshotFrameResponse> {
-        timeout(self.step_deadline, async {
-            self.connection.writer.write(frame, &[body]).await?;
-            self.connection.writer.flush().await
-        })
-        .await??;
-        loop {
-            match timeout(
-                self.step_deadline,
-                self.connection
-                    .reader
-                    .read_while_valid::<SnapshotFrameResponse>(&self.connection.in_force),
-            )
-            .await??
-            .0
-            {
-                SnapshotFrameResponse::Working => {}
-                SnapshotFrameResponse::Refused(refusal) => return Err(io::Error::other(refusal)),
-                answer => return Ok(answer),
-            }
+    /// Sends a frame without a body and waits for its response.
+    async fn step(&mut self, frame: &SnapshotFrame) -> io::Result<SnapshotFrameResponse> {
+        let connection = &mut self.connection;
+        write_frame(&mut connection.writer, frame, Bytes::new(), self.step_deadline).await?;
+        read_response(&mut connection.reader, &connection.in_force, self.step_deadline).await
+    }
+}
+
+/// Writes the snapshot's chunks as the window allows, each while the next is read, and returns their digest.
+async fn write_chunks(
+    writer: &mut Writer,
+    data: SnapshotData,
+    window: &watch::Sender<Window>,
+    in_flight: mpsc::Sender<InFlightChunk>,
+    deadline: Duration,
+) -> io::Result<[u8; 32]> {
+    let read_ahead = |mut chunks: SnapshotChunks| {
+        let bytes_max = window.borrow().limit.bytes().min(CHUNK_BYTES);
+        Runtime::spawn_blocking(move || (chunks.next_chunk(bytes_max), chunks))
+    };
+    let mut changes = window.subscribe();
+    let mut reading = read_ahead(SnapshotChunks::new(data));
+    loop {
+        let (chunk, chunks) = reading.await?;
+        let Some((chunk, checksum)) = chunk? else {
+            return Ok(chunks.finish());
+        };
+        reading = read_ahead(chunks);
+        let bytes = chunk.len();
+        let fits =
+            |window: &Window| window.used_bytes == 0 || window.used_bytes + bytes <= window.limit.bytes();
+        changes.wait_for(fits).await.map(drop).map_err(io::Error::other)?;
+        let slot = in_flight.reserve().await.map_err(io::Error::other)?;
+        window.send_modify(|window| window.used_bytes += bytes);
+        let window_bytes = window.borrow().used_bytes;
+        slot.send(InFlightChunk {
+            bytes,
+            sent_at: Instant::now(),
+            window_bytes,
+        });
+        write_frame(writer, &SnapshotFrame::Chunk { checksum }, chunk, deadline).await?;
+    }
+}
+
+async fn write_frame(
+    writer: &mut Writer,
+    frame: &SnapshotFrame,
+    body: Bytes,
+    deadline: Duration,
+) -> io::Result<()> {
+    timeout(deadline, async {
+        writer.write(frame, &[body]).await?;
+        writer.flush().await
+    })
+    .await?
+}
+
+/// Reads the response to one frame. Each `Working` response resets the timeout.
+async fn read_response(
+    reader: &mut Reader,
+    in_force: &CertificateValidity,
+    deadline: Duration,
+) -> io::Result<SnapshotFrameResponse> {
+    loop {
+        let response = reader.read_while_valid::<SnapshotFrameResponse>(in_force);
+        match timeout(deadline, response).await??.0 {
+            SnapshotFrameResponse::Working => {}
+            SnapshotFrameResponse::Refused(refusal) => return Err(io::Error::other(refusal)),
+            answer => return Ok(answer),
         }
     }
+}
+
+fn rejection_in(error: &io::Error) -> Option<&RequestRejection> {
+    error.get_ref()?.downcast_ref()
 }
 
 /// The digest over a snapshot's files: name, size and bytes of each, in order of their names.
@@ -243,16 +316,53 @@ mod tests {
     use super::*;
     use crate::{
         members::Peer,
+        storage::snapshot_store::{SnapshotFile, SnapshotStore},
         transport::{
-            certificate_validity::CertificateValidity,
             frame::{FrameReader, FrameWriter},
             network::ByteStream,
             snapshot_transfers::SnapshotTransfers,
         },
     };
-    use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, duplex, split};
+    use std::path::Path;
+    use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, duplex, split};
 
     const PIECE_BYTES: usize = 1024;
+
+    /// A snapshot with files of these sizes, and its digest.
+    fn snapshot_of(directory: &Path, sizes: &[usize]) -> (SnapshotData, [u8; 32]) {
+        let data = SnapshotStore::open(directory).unwrap().incoming().unwrap();
+        let (mut files, mut digest) = (Vec::new(), SnapshotDigest::default());
+        for (number, size_bytes) in sizes.iter().enumerate() {
+            let (name, bytes) = (format!("{number:04}"), vec![number as u8; *size_bytes]);
+            std::fs::write(data.directory().join(&name), &bytes).unwrap();
+            digest.begin_file(&name, bytes.len() as u64);
+            digest.update(&bytes);
+            files.push(SnapshotFile {
+                name,
+                size_bytes: bytes.len() as u64,
+                crc32c: crc32c::crc32c(&bytes),
+            });
+        }
+        (data.with_files(files), digest.finish())
+    }
+
+    fn sender_over(stream: DuplexStream) -> SnapshotSender {
+        let (read, write) = split(Box::new(stream) as Box<dyn ByteStream>);
+        SnapshotSender {
+            connection: Connection {
+                peer: Peer {
+                    name: "n2".into(),
+                    raft_id: None,
+                    address: String::new(),
+                },
+                reader: FrameReader::new(read),
+                writer: FrameWriter::new(write),
+                in_force: CertificateValidity::always(),
+            },
+            step_deadline: Duration::from_secs(45),
+            sending: SnapshotTransfers::default().begin(None, 0),
+        }
+    }
 
     /// Copies at the given rate until either end closes.
     async fn copy_at_rate(
@@ -273,29 +383,13 @@ mod tests {
     /// received.
     async fn send_over(bytes_per_s: u32) -> io::Result<usize> {
         let folder = tempfile::tempdir()?;
-        let path = folder.path().join("state");
-        std::fs::write(&path, vec![7; 3 * CHUNK_BYTES])?;
+        let (data, _) = snapshot_of(folder.path(), &[3 * CHUNK_BYTES]);
         let (near, link) = duplex(PIECE_BYTES);
         let (far, link_end) = duplex(PIECE_BYTES);
-        let ((read, write), (link_read, link_write)) =
-            (split(Box::new(near) as Box<dyn ByteStream>), split(link));
+        let (link_read, link_write) = split(link);
         let (far_read, far_write) = split(far);
         let (end_read, end_write) = split(link_end);
-        let mut conversation = SnapshotSender {
-            connection: Connection {
-                peer: Peer {
-                    name: "n2".into(),
-                    raft_id: None,
-                    address: String::new(),
-                },
-                reader: FrameReader::new(read),
-                writer: FrameWriter::new(write),
-                in_force: CertificateValidity::always(),
-            },
-            step_deadline: Duration::from_secs(45),
-            portion: ChunkSizer::minimum(CHUNK_BYTES),
-            sending: SnapshotTransfers::default().begin(None, 0),
-        };
+        let mut sender = sender_over(near);
         let mut taken = 0;
         let take = async {
             let (mut reader, mut writer) = (FrameReader::new(far_read), FrameWriter::new(far_write));
@@ -305,14 +399,91 @@ mod tests {
                 writer.flush().await?;
             }
         };
-        let mut digest = SnapshotDigest::default();
         let sent: io::Result<()> = tokio::select! {
-            sent = conversation.send_file(&path, 3 * CHUNK_BYTES as u64, &mut digest) => sent.map(drop),
+            sent = sender.send_files(data) => sent.map(drop),
             broken = take => broken,
             () = copy_at_rate(link_read, end_write, bytes_per_s) => Err(io::ErrorKind::BrokenPipe.into()),
             () = copy_at_rate(end_read, link_write, u32::MAX) => Err(io::ErrorKind::BrokenPipe.into()),
         };
         sent.map(|()| taken)
+    }
+
+    /// Sends a snapshot to a follower that acknowledges each chunk one round trip after it was sent.
+    async fn send_with_latency(data: SnapshotData, round_trip: Duration) -> io::Result<[u8; 32]> {
+        let (near, far) = duplex(CHUNK_BYTES);
+        let (far_read, far_write) = split(far);
+        let (arrivals, mut arrived) = mpsc::unbounded_channel();
+        let take = async {
+            let mut reader = FrameReader::new(far_read);
+            while let Ok((SnapshotFrame::Chunk { checksum }, chunk)) = reader.read().await {
+                assert_eq!(crc32c::crc32c(&chunk), checksum);
+                arrivals.send(Instant::now()).unwrap();
+            }
+        };
+        let acknowledge = async {
+            let mut writer = FrameWriter::new(far_write);
+            while let Some(at) = arrived.recv().await {
+                tokio::time::sleep_until(at + round_trip).await;
+                writer.write(&SnapshotFrameResponse::Continue, &[]).await.unwrap();
+                writer.flush().await.unwrap();
+            }
+        };
+        let mut sender = sender_over(near);
+        tokio::select! {
+            sent = sender.send_files(data) => sent,
+            () = take => panic!("the follower received something other than a chunk"),
+            () = acknowledge => unreachable!("the channel stays open"),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn chunks_and_files_share_round_trips() {
+        const ROUND_TRIP: Duration = Duration::from_millis(100);
+        let folder = tempfile::tempdir().unwrap();
+        let sizes = [vec![0, 32 * CHUNK_BYTES + 1, 0], vec![1000; 300]].concat();
+        let (data, digest) = snapshot_of(folder.path(), &sizes);
+        let began = Instant::now();
+        assert_eq!(send_with_latency(data, ROUND_TRIP).await.unwrap(), digest);
+        assert!(began.elapsed() < 25 * ROUND_TRIP, "{:?}", began.elapsed());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_corrupt_file_ends_the_transfer_and_marks_the_snapshot() {
+        let folder = tempfile::tempdir().unwrap();
+        let (data, _) = snapshot_of(folder.path(), &[10, 3, 10]);
+        std::fs::write(data.directory().join("0001"), "bad").unwrap();
+        let error = send_with_latency(data.clone(), Duration::ZERO).await.unwrap_err();
+        assert!(error.to_string().contains("0001"), "{error}");
+        assert!(data.is_damaged());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_rejection_is_reported_although_a_write_fails_first() {
+        let folder = tempfile::tempdir().unwrap();
+        let (data, _) = snapshot_of(folder.path(), &[CHUNK_BYTES]);
+        let (near, far) = duplex(PIECE_BYTES);
+        let mut follower = FrameWriter::new(far);
+        let rejection = SnapshotFrameResponse::Refused(RequestRejection::NoSpace);
+        follower.write(&rejection, &[]).await.unwrap();
+        follower.flush().await.unwrap();
+        drop(follower);
+        let error = sender_over(near).send_files(data).await.unwrap_err();
+        assert!(
+            matches!(rejection_in(&error), Some(RequestRejection::NoSpace)),
+            "{error}"
+        );
+    }
+
+    #[test]
+    fn the_most_audit_files_fit_in_a_header() {
+        let files = (0..FILES_LIMIT).map(|leaf| (format!("audit-{leaf:020}.segment"), 64 << 20));
+        let begin = SnapshotFrame::Begin {
+            vote: Vote::new(1, 1).into(),
+            last_log: None,
+            membership: Some((Default::default(), vec![0; 64 * 1024])),
+            files: files.collect(),
+        };
+        assert!(crate::codec::encode(&begin).len() <= crate::transport::frame::HEAD_LIMIT_BYTES);
     }
 
     #[tokio::test(start_paused = true)]

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use conclave_raft::{
     identity::{NodeRecord, RaftId},
     node::{MemberDisk, MembershipChange, MembershipError, ProposeError, RaftStatus, Role},
+    storage::snapshot_policy::SnapshotPolicyOptions,
 };
 use std::{sync::atomic::Ordering, time::Duration};
 use tokio::time::timeout;
@@ -195,6 +196,37 @@ async fn a_node_far_behind_gets_a_snapshot() {
     assert_eq!(cluster.node(&behind).journal.proposals().len(), 100);
     let after = cluster.propose("after").await;
     cluster.wait_applied(&behind, after.position.index).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_learner_gets_a_new_snapshot_instead_of_an_old_one() {
+    const PROPOSAL_BYTES: usize = 256 * 1024;
+    let mut cluster = TestCluster::configure(1);
+    cluster.snapshots = SnapshotPolicyOptions {
+        after_log_bytes: 48 * PROPOSAL_BYTES as u64,
+        ..short_log_policy()
+    };
+    cluster.start("n1").await;
+    let payload = "x".repeat(PROPOSAL_BYTES);
+    for _ in 0..48 {
+        cluster.propose(&payload).await;
+    }
+    let is_purged = |status: &RaftStatus| status.purged_index.is_some();
+    let old = cluster.wait("n1", "a purged log", is_purged).await.snapshot_index;
+    // Too few for a regular snapshot.
+    let mut last = 0;
+    for _ in 0..36 {
+        last = cluster.propose(&payload).await.position.index;
+    }
+    assert_eq!(cluster.status("n1").snapshot_index, old);
+
+    cluster.configure_another("n2");
+    cluster.start("n2").await;
+    cluster.allow_joins();
+    let has_one = |status: &RaftStatus| status.snapshot_index.is_some();
+    let received = cluster.wait("n2", "its snapshot", has_one).await.snapshot_index;
+    assert!(received >= Some(last), "{received:?} is before {last}");
     cluster.stop().await;
 }
 

@@ -299,6 +299,8 @@ async fn sizes_determine_what_can_be_purged() {
     let each = store.log_bytes() / 10;
     assert_eq!(store.bytes_after(Some(6)), 3 * each);
     assert_eq!(store.bytes_after(None), 10 * each);
+    assert_eq!(store.bytes_between(Some(2), Some(6)), 4 * each);
+    assert_eq!(store.bytes_between(Some(6), Some(2)), 0);
     assert_eq!(store.purgeable_keeping(3 * each), Some(6));
     assert_eq!(store.purgeable_keeping(10 * each), None);
     store.purge(LogId::new_term_index(1, 6)).await.unwrap();

@@ -1,0 +1,78 @@
+//! Reads a snapshot's files as the chunks that are sent, and checks them against their recorded checksums.
+
+use super::sending_snapshot::SnapshotDigest;
+use crate::storage::snapshot_store::SnapshotData;
+use bytes::Bytes;
+use std::{
+    fs::File,
+    io::{self, Read},
+};
+
+/// A cursor over a snapshot's files. It does blocking I/O and hashes, so it belongs on a blocking thread.
+pub(super) struct SnapshotChunks {
+    data: SnapshotData,
+    /// The position in [`SnapshotData::files`] of the file that is being read, or is next.
+    position: usize,
+    open: Option<OpenFile>,
+    digest: SnapshotDigest,
+}
+
+struct OpenFile {
+    file: File,
+    left_bytes: u64,
+    /// The checksum of what was read so far.
+    crc32c: u32,
+}
+
+impl SnapshotChunks {
+    pub(super) fn new(data: SnapshotData) -> Self {
+        Self {
+            data,
+            position: 0,
+            open: None,
+            digest: SnapshotDigest::default(),
+        }
+    }
+
+    /// Returns up to `bytes_max` of the current file with their checksum, or `None` after the last file. A file
+    /// that does not match its checksum marks the snapshot as corrupt.
+    pub(super) fn next_chunk(&mut self, bytes_max: usize) -> io::Result<Option<(Bytes, u32)>> {
+        while let Some(recorded) = self.data.files().get(self.position) {
+            let mut open = match self.open.take() {
+                Some(open) => open,
+                None => {
+                    self.digest.begin_file(&recorded.name, recorded.size_bytes);
+                    OpenFile {
+                        file: File::open(self.data.directory().join(&recorded.name))?,
+                        left_bytes: recorded.size_bytes,
+                        crc32c: 0,
+                    }
+                }
+            };
+            if open.left_bytes > 0 {
+                let mut chunk = vec![0; open.left_bytes.min(bytes_max as u64) as usize];
+                open.file.read_exact(&mut chunk)?;
+                open.left_bytes -= chunk.len() as u64;
+                open.crc32c = crc32c::crc32c_append(open.crc32c, &chunk);
+                self.open = Some(open);
+                self.digest.update(&chunk);
+                let checksum = crc32c::crc32c(&chunk);
+                return Ok(Some((chunk.into(), checksum)));
+            }
+            if open.crc32c != recorded.crc32c {
+                self.data.report_damage(&recorded.name);
+                return Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    format!("the snapshot's file {} is damaged", recorded.name),
+                ));
+            }
+            self.position += 1;
+        }
+        Ok(None)
+    }
+
+    /// The digest of everything that was read.
+    pub(super) fn finish(self) -> [u8; 32] {
+        self.digest.finish()
+    }
+}
