@@ -207,7 +207,8 @@ impl Simulation<'_> {
                 election_timeout: (!follows_distance).then_some(election_timeout),
                 distance,
                 // Every other seed runs without snapshots, which are nondeterministic: RocksDB's background
-                // threads decide their files, and so how they are sent.
+                // threads decide their files, and so how they are sent. Dropped audit files still cause one
+                // after a minute, which is rarely sent.
                 snapshot_log_bytes: if seed.is_multiple_of(2) {
                     1 << 40
                 } else {

@@ -125,7 +125,8 @@ pub struct ClusterSection {
     /// for a large snapshot. Default 256 MiB.
     pub snapshot_keep_log_bytes: u64,
     /// If fewer bytes are free on the data directory's file system, the node accepts only operations that
-    /// free space, revocations and membership changes. Default 512 MiB.
+    /// free space, revocations and membership changes. The node adds the space that the audit log's next files
+    /// may need. Default 512 MiB.
     pub reserve_bytes: u64,
     /// If fewer bytes are free, the node accepts only votes. Must be less than `reserve_bytes`. Default 128
     /// MiB.
