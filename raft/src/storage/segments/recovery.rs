@@ -39,6 +39,9 @@ pub(super) fn recover(directory: &Path, log: u32) -> io::Result<RecoveredLog> {
     while first > 1 && numbers.binary_search(&(first - 1)).is_ok() {
         first -= 1;
     }
+    // Spares are not read either, so corruption in one does not matter.
+    let summary = newest_content(directory, log, &numbers)?;
+    first = first.max(summary.map_or(0, |content| content.oldest).min(last));
 
     let mut content = SegmentIndex::default();
     let mut before: Option<LoadedSegment> = None;
@@ -108,12 +111,18 @@ pub(super) fn peek(directory: &Path, key: &[u8]) -> io::Result<Option<Bytes>> {
         Layout::RocksDb => return takeover::peek(directory, key),
         Layout::Segments { log } => log,
     };
-    for number in numbers_in(directory)?.into_iter().rev() {
+    let content = newest_content(directory, log, &numbers_in(directory)?)?;
+    Ok(content.and_then(|content| content.small_value(key).cloned()))
+}
+
+/// Indexes only the newest of these segments that has frames and is not corrupt.
+fn newest_content(directory: &Path, log: u32, numbers: &[u32]) -> io::Result<Option<SegmentIndex>> {
+    for &number in numbers.iter().rev() {
         let mut content = SegmentIndex::default();
         // Corruption is reported when the log is opened.
         let frames = Frames::read(log, number, &read(directory, number)?, &mut content);
         if frames.is_ok_and(|frames| frames.end > 0) {
-            return Ok(content.small_value(key).cloned());
+            return Ok(Some(content));
         }
     }
     Ok(None)

@@ -523,6 +523,28 @@ fn purged_entries_leave_spares_and_reused_segments() {
 }
 
 #[test]
+fn corruption_in_an_obsolete_segment_is_ignored() {
+    let (mut machine, before, _) = log_of(20);
+    machine.open();
+    machine.step(&Step::Purge {
+        share: 0.5,
+        synced: true,
+    });
+    machine.step(&Step::Reclaim);
+    machine.engine = None;
+    let mut files = image(machine.directory.path());
+    let mut obsolete = before;
+    obsolete.retain(|name, _| number_of(name).is_some() && !files.contains_key(name));
+    assert!(!obsolete.is_empty());
+    obsolete.values_mut().for_each(|bytes| bytes[0] ^= 1);
+    files.extend(obsolete.clone());
+    write_image(machine.directory.path(), &files);
+    machine.open();
+    assert_eq!(machine.actual_pairs(), machine.pairs());
+    assert!(obsolete.keys().all(|name| !machine.durable.contains_key(name)));
+}
+
+#[test]
 fn a_segment_is_not_reused_while_a_scan_may_read_it() {
     let mut machine = TestLog::new(1);
     machine.write_into_a_reused_segment();
