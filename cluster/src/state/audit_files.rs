@@ -1,6 +1,9 @@
 //! The audit files in a state's directory: loads them at startup, links them into snapshots and reports their
 //! sizes. [`crate::audit::segments`] has the invariants.
 
+#[cfg(test)]
+mod tests;
+
 use super::{database::Database, digest::DigestTerm, key_range::KeyRange, table::Table};
 use crate::{
     audit::segments::{
@@ -160,11 +163,12 @@ fn delete_unnamed_files(directory: &Path, set: &SegmentSet) -> io::Result<()> {
         if let Some(name) = entry.file_name().to_str()
             && is_audit_file_name(name)
             && !named.contains(name)
+            // A reader of the state that was open before may be deleting it too.
+            && let Err(error) = fs::remove_file(entry.path())
+            && error.kind() != io::ErrorKind::NotFound
         {
-            let path = entry.path();
-            fs::remove_file(&path).map_err(|error| {
-                io::Error::new(error.kind(), format!("cannot delete {}: {error}", path.display()))
-            })?;
+            let what = format!("cannot delete {}: {error}", entry.path().display());
+            return Err(io::Error::new(error.kind(), what));
         }
     }
     Ok(())

@@ -326,16 +326,17 @@ impl Store {
         }
         let now = self.view();
         let index = now.applied_index().unwrap_or_default();
-        let is_recent = |view: &Arc<StateView>| {
-            let since = view.applied_index().unwrap_or_default();
-            index - since <= PROOF_VIEW_AGE_ENTRIES_MAX
-        };
-        views.retain(is_recent);
         if is_wanted {
             views.push_back(now);
-            if views.len() > PROOF_VIEWS_MAX {
-                views.pop_front();
-            }
+        }
+        let is_old = |view: &Arc<StateView>| {
+            let since = view.applied_index().unwrap_or_default();
+            index - since > PROOF_VIEW_AGE_ENTRIES_MAX
+        };
+        while (views.len() > PROOF_VIEWS_MAX || views.front().is_some_and(is_old))
+            && let Some(oldest) = views.pop_front()
+        {
+            drop_view(oldest, self.scheduling);
         }
     }
 
@@ -588,6 +589,20 @@ impl CurrentState {
     }
 }
 
+/// Drops a view that was retained. It may be the last reader of many retired audit files, and apply must not
+/// wait for their deletion.
+fn drop_view(view: Arc<StateView>, scheduling: Scheduling) {
+    let mut files = view.audit_segments().files();
+    drop(view);
+    files.retain(|file| Arc::strong_count(file) == 1);
+    if scheduling == Scheduling::Threads && !files.is_empty() {
+        // Without a thread they are deleted here.
+        let _ = thread::Builder::new()
+            .name("retired-files".to_owned())
+            .spawn(move || drop(files));
+    }
+}
+
 /// Closes a replaced state and deletes its files once it has no readers. That is slow, so it gets its own
 /// thread.
 fn close_when_unused(database: Arc<Database>) {
@@ -665,4 +680,18 @@ fn read_checkpoint(directory: &Path) -> io::Result<(AppliedState, Vec<FileId>)> 
 
 fn size_of_files(directory: &Path) -> io::Result<u64> {
     fs::read_dir(directory)?.try_fold(0, |sum, entry| Ok(sum + entry?.metadata()?.len()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::apply::tests::fixtures::TestStateMachine;
+
+    #[test]
+    fn a_snapshot_does_not_need_the_writers_lock() {
+        let bench = TestStateMachine::with_newest_version();
+        let _writing = bench.store.begin_writing();
+        let checkpoint = bench.store.checkpoint(bench.directory.path().join("snapshot"));
+        assert_eq!(checkpoint.unwrap().position.index, bench.index - 1);
+    }
 }

@@ -97,3 +97,35 @@ impl Drop for DeletionPause<'_> {
         self.0.change_and_release(|waiting| waiting.pauses -= 1);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use conclave_audit_files::{FileCache, FileId, FileKind, write_file};
+
+    #[test]
+    fn a_file_stays_until_its_entry_is_flushed_and_no_snapshot_is_in_progress() {
+        let directory = tempfile::tempdir().unwrap();
+        let id = FileId {
+            kind: FileKind::Segment,
+            end_leaf: 1,
+        };
+        let record = write_file(directory.path(), id, |out| out.write_all(b"blocks")).unwrap();
+        let exists = || directory.path().join(id.name()).exists();
+        let retired = RetiredFiles::default();
+        retired.add(
+            10,
+            vec![AuditFile::new(&FileCache::new(directory.path()), record)],
+        );
+        retired.release_flushed(9);
+        retired.record_snapshot(9);
+        assert!(exists());
+        let pause = retired.pause_deletion();
+        retired.release_flushed(10);
+        assert!(exists());
+        drop(pause);
+        assert_eq!((exists(), retired.size_bytes()), (false, record.size_bytes));
+        retired.record_snapshot(10);
+        assert_eq!(retired.size_bytes(), 0);
+    }
+}

@@ -179,15 +179,13 @@ impl SegmentSet {
         self.meta_mut().open = self.open.as_ref().map(|open| *open.extent());
     }
 
-    /// Closes the open segment. Does nothing if there is none, or if the previous one is not adopted yet.
+    /// Closes the open segment.
     pub(crate) fn close_open(&mut self, due_ms: u64) {
-        if self.closed.is_none()
-            && let Some(open) = self.open.take()
-        {
-            let meta = self.meta_mut();
-            (meta.open, meta.closed) = (None, Some((*open.extent(), due_ms)));
-            self.closed = Some(open);
-        }
+        assert!(self.closed.is_none(), "the previous segment is adopted first");
+        let open = self.open.take().expect("a segment is open");
+        let meta = self.meta_mut();
+        (meta.open, meta.closed) = (None, Some((*open.extent(), due_ms)));
+        self.closed = Some(open);
     }
 
     /// Replaces the closed segment with its file.
@@ -222,8 +220,10 @@ impl SegmentSet {
     }
 
     /// Removes the oldest adopted segment and returns its file.
-    pub(crate) fn drop_oldest(&mut self) -> Option<Arc<AuditFile>> {
-        Arc::make_mut(&mut self.adopted).pop_front()?.file().cloned()
+    pub(crate) fn drop_oldest(&mut self) -> Arc<AuditFile> {
+        let oldest = Arc::make_mut(&mut self.adopted).pop_front();
+        let file = oldest.as_ref().and_then(Segment::file);
+        file.expect("a segment is adopted").clone()
     }
 }
 

@@ -61,19 +61,17 @@ impl Transaction<'_> {
 
     /// Closes the open segment and starts writing its file. The previous segment must have been adopted.
     pub fn close_segment(&mut self, due_ms: u64) {
-        debug_assert!(self.segments.set.closed().is_none());
         self.segments.set.close_open(due_ms);
         self.record_file_change();
     }
 
     /// Waits for the closed segment's file, and replaces the segment's block rows with the file's record.
     pub fn adopt_segment(&mut self) -> io::Result<()> {
-        let Some(closed) = self.segments.set.closed().cloned() else {
-            return Ok(());
-        };
+        let file = self.files.jobs.wait(&self.segments.set, FileKind::Segment)?.file;
+        let closed = self.segments.set.closed().expect("its job was pending").clone();
         let record = SegmentRecord {
             extent: *closed.extent(),
-            file: self.files.jobs.wait(&self.segments.set, FileKind::Segment)?.file,
+            file,
         };
         for (index, term) in closed.block_rows() {
             self.delete_known(Table::AuditBlock, index.to_be_bytes().to_vec(), term);
@@ -127,11 +125,10 @@ impl Transaction<'_> {
 
     /// Drops the oldest adopted segment, which the heads file and the pruned file must cover.
     pub fn drop_oldest_segment(&mut self) {
-        if let Some(file) = self.segments.set.drop_oldest() {
-            self.delete(Table::AuditSegment, &file.record().id.end_leaf.to_be_bytes());
-            self.segments.retired.push(file);
-            self.record_file_change();
-        }
+        let file = self.segments.set.drop_oldest();
+        self.delete(Table::AuditSegment, &file.record().id.end_leaf.to_be_bytes());
+        self.segments.retired.push(file);
+        self.record_file_change();
     }
 
     /// Changes fields of the description that describe no segment, file or job.
