@@ -40,6 +40,11 @@ impl Digest {
         }
     }
 
+    /// Adds all pairs of another digest.
+    pub(super) fn add_all(&mut self, other: Self) {
+        self.add_term(DigestTerm(other.0));
+    }
+
     /// Subtracts a pair's term.
     pub fn remove_term(&mut self, term: DigestTerm) {
         let mut borrow = false;

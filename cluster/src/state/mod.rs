@@ -11,6 +11,7 @@
 //! | `key_range` | key ranges and scan directions |
 //! | `meta` | the applied position, counters and settings |
 //! | `digest` | the multiset hash by which replicas are compared |
+//! | `parallel_scan` | computes the digest of a received snapshot |
 //! | `inline_secret` | the fields of a secret that are stored inline in its name key's row |
 //! | `caches` | the caches of apply: rows, the retry window, deferred deletions and chain heads |
 //! | `active_versions` | the cache for polls, and for gets on nodes that send no response |
@@ -39,6 +40,7 @@ mod meta;
 mod moment;
 mod name_keys;
 mod next_expiry;
+mod parallel_scan;
 mod row_cache;
 mod rows;
 mod store;

@@ -16,6 +16,7 @@ use super::{
         RENAMED_LOGS_KEY, RESTORE_POINTS_KEY, RestorePoint,
     },
     moment::Moment,
+    parallel_scan,
     row_cache::RowCache,
     rows::Rows,
     table::Table,
@@ -634,8 +635,8 @@ fn verify(checkpoint: &Checkpoint, go_on: &dyn Fn() -> bool) -> io::Result<()> {
     if view.membership()? != checkpoint.membership {
         return refuse("its membership differs from the snapshot's metadata");
     }
-    match view.scan_digest(None, go_on)? {
-        Some(digest) if digest.scanned == digest.running => Ok(()),
+    match parallel_scan::scan_digest(&view, &checkpoint.directory, go_on)? {
+        Some(digest) if digest.to_bytes() == view.running_digest()? => Ok(()),
         Some(_) => refuse("its data does not match its digest"),
         None => Err(io::Error::other("the scan of the snapshot was cancelled")),
     }
