@@ -10,7 +10,7 @@ use std::{
     collections::BTreeSet,
     io,
     ops::RangeInclusive,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -45,12 +45,10 @@ impl Segment {
 
     /// An adopted segment. Does no I/O.
     pub(crate) fn adopted(directory: &Arc<AuditDirectory>, record: &SegmentRecord) -> Self {
-        let file = directory.file(record.file);
         Self {
             extent: record.extent,
             source: Source::File(Arc::new(FileBlocks {
-                reader: SegmentReader::new(file.clone()),
-                file,
+                reader: SegmentReader::new(directory.file(record.file)),
                 directory: directory.clone(),
             })),
         }
@@ -88,7 +86,7 @@ impl Segment {
     pub(crate) fn file(&self) -> Option<&Arc<AuditFile>> {
         match &self.source {
             Source::Memory(_) => None,
-            Source::File(blocks) => Some(&blocks.file),
+            Source::File(blocks) => Some(blocks.reader.file()),
         }
     }
 
@@ -176,7 +174,6 @@ impl Segment {
 
 /// The directory that holds a state's audit files, with the caches that its readers share.
 pub(crate) struct AuditDirectory {
-    path: PathBuf,
     files: Arc<FileCache>,
     blocks: Mutex<BlockCache>,
 }
@@ -185,7 +182,6 @@ impl AuditDirectory {
     /// Does no I/O.
     pub(crate) fn new(path: &Path) -> Arc<Self> {
         Arc::new(Self {
-            path: path.to_owned(),
             files: FileCache::new(path),
             blocks: Mutex::new(BlockCache {
                 blocks: LruCache::unbounded(),
@@ -195,7 +191,7 @@ impl AuditDirectory {
     }
 
     pub(crate) fn path(&self) -> &Path {
-        &self.path
+        self.files.directory()
     }
 
     /// A handle to a file. A writable state must create only one per file, because that handle decides when
@@ -247,7 +243,6 @@ impl MemoryBlocks {
 }
 
 struct FileBlocks {
-    file: Arc<AuditFile>,
     reader: SegmentReader,
     directory: Arc<AuditDirectory>,
 }
@@ -255,13 +250,13 @@ struct FileBlocks {
 impl FileBlocks {
     fn read(&self, number: u32) -> io::Result<Block> {
         Block::parse(self.reader.block(number)?.into()).map_err(|error| {
-            let what = format!("{}: block {number}: {error}", self.file.path().display());
+            let what = format!("{}: block {number}: {error}", self.reader.file().path().display());
             io::Error::new(error.kind(), what)
         })
     }
 
     fn read_cached(&self, number: u32) -> io::Result<Arc<Block>> {
-        let key = (self.file.record().id.end_leaf, number);
+        let key = (self.reader.file().record().id.end_leaf, number);
         if let Some(block) = lock(&self.directory.blocks).blocks.get(&key) {
             return Ok(block.clone());
         }

@@ -20,8 +20,8 @@ pub struct SegmentSet {
     adopted: Arc<VecDeque<Segment>>,
     closed: Option<Segment>,
     open: Option<Segment>,
-    heads: Option<(Arc<AuditFile>, Arc<HeadsFile>)>,
-    pruned: Option<(Arc<AuditFile>, Arc<PrunedFile>)>,
+    heads: Option<Arc<HeadsFile>>,
+    pruned: Option<Arc<PrunedFile>>,
 }
 
 impl SegmentSet {
@@ -98,19 +98,19 @@ impl SegmentSet {
 
     /// The heads file; `None` until the first one is adopted.
     pub(crate) fn heads_file(&self) -> Option<&Arc<HeadsFile>> {
-        self.heads.as_ref().map(|(_, table)| table)
+        self.heads.as_ref()
     }
 
     /// The pruned file; `None` until the first one is adopted.
     pub(crate) fn pruned_file(&self) -> Option<&Arc<PrunedFile>> {
-        self.pruned.as_ref().map(|(_, table)| table)
+        self.pruned.as_ref()
     }
 
     /// The files that the state names: the segments in order, then the heads file, then the pruned file.
     pub(crate) fn files(&self) -> Vec<Arc<AuditFile>> {
         let segments = self.adopted.iter().filter_map(Segment::file);
-        let heads = self.heads.iter().map(|(file, _)| file);
-        let pruned = self.pruned.iter().map(|(file, _)| file);
+        let heads = self.heads.iter().map(|table| table.file());
+        let pruned = self.pruned.iter().map(|table| table.file());
         segments.chain(heads).chain(pruned).cloned().collect()
     }
 
@@ -204,7 +204,7 @@ impl SegmentSet {
         let replaced = self.heads.replace(open_table(directory, table)?);
         let meta = self.meta_mut();
         (meta.heads, meta.heads_job) = (Some(table), None);
-        Ok(replaced.map(|(file, _)| file))
+        Ok(replaced.map(|table| table.file().clone()))
     }
 
     /// Like [`Self::adopt_heads`], for the pruned file.
@@ -216,7 +216,7 @@ impl SegmentSet {
         let replaced = self.pruned.replace(open_table(directory, table)?);
         let meta = self.meta_mut();
         (meta.pruned, meta.pruned_job) = (Some(table), None);
-        Ok(replaced.map(|(file, _)| file))
+        Ok(replaced.map(|table| table.file().clone()))
     }
 
     /// Removes the oldest adopted segment and returns its file.
@@ -230,9 +230,6 @@ impl SegmentSet {
 fn open_table<const ROW: usize>(
     directory: &AuditDirectory,
     table: TableRecord,
-) -> io::Result<(Arc<AuditFile>, Arc<SortedTable<ROW>>)> {
-    let file = directory.file(table.file);
-    file.check_size()?;
-    let table = SortedTable::open(file.clone())?;
-    Ok((file, Arc::new(table)))
+) -> io::Result<Arc<SortedTable<ROW>>> {
+    SortedTable::open(directory.file(table.file)).map(Arc::new)
 }

@@ -89,7 +89,7 @@ impl Transaction<'_> {
     /// Starts writing the next heads file, up to the end of an adopted segment. No such job may be pending.
     pub fn start_heads_job(&mut self, job: PendingJob) {
         let replaced = self.segments.set.meta_mut().heads_job.replace(job);
-        debug_assert!(replaced.is_none());
+        assert!(replaced.is_none(), "the previous job is adopted first");
         self.record_file_change();
     }
 
@@ -110,7 +110,7 @@ impl Transaction<'_> {
     /// Like [`Self::start_heads_job`], for the pruned file.
     pub fn start_pruned_job(&mut self, job: PendingJob) {
         let replaced = self.segments.set.meta_mut().pruned_job.replace(job);
-        debug_assert!(replaced.is_none());
+        assert!(replaced.is_none(), "the previous job is adopted first");
         self.record_file_change();
     }
 
@@ -158,7 +158,7 @@ impl Transaction<'_> {
     }
 
     fn write_segments_meta(&mut self) {
-        debug_assert!(self.attempts.is_empty(), "the segments cannot be rolled back");
+        assert!(self.attempts.is_empty(), "the segments cannot be rolled back");
         let meta = *self.segments.set.meta_mut();
         self.put(Table::Meta, SEGMENTS_KEY, &meta);
     }
