@@ -127,7 +127,7 @@ async fn a_node_with_a_wrong_chain_head_in_its_heads_file_halts() {
         .await
         .unwrap();
     put_until_adopted(&cluster, odd, |file| {
-        file.kind == FileKind::Heads && file.end_leaf > 0
+        file.kind == FileKind::Heads && file.end_leaf > 50
     })
     .await;
     cluster.stop(odd).await;
