@@ -37,13 +37,16 @@ mod retired_files;
 mod segment;
 mod set;
 
-pub(crate) use block::*;
+pub(crate) use block::{
+    Block, BlockBuilder, identity_index_key, kind_index_key, lease_index_key, name_key_index_key,
+    principal_index_key,
+};
 pub(crate) use heads::{ChainHead, ChainHeads, HeadsFile};
 pub(crate) use jobs::{Jobs, NameKeyRows, Scheduling};
 pub(crate) use lookup::{chain_head, has_audit_entries, last_pruned, prove};
 pub(crate) use map_hashes::MapHashes;
 pub(crate) use merge::{PrunedFile, import_heads, merge_heads, merge_pruned};
-pub(crate) use records::*;
+pub(crate) use records::{Extent, PendingJob, SEGMENTS_KEY, SegmentRecord, SegmentsMeta, TableRecord};
 pub(crate) use retired_files::RetiredFiles;
 pub(crate) use segment::{AuditDirectory, Segment};
 pub(crate) use set::SegmentSet;
