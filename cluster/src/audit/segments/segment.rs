@@ -78,6 +78,7 @@ impl Segment {
     }
 
     /// Whether the state names the segment's file.
+    #[cfg(any(test, feature = "planted-faults"))]
     pub(crate) fn is_adopted(&self) -> bool {
         self.file().is_some()
     }
