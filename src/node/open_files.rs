@@ -11,7 +11,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The most descriptors that a node uses apart from client connections: 512 table files for each of three
 /// databases (the current state, one that a reader still holds, and a snapshot being scanned), 256
-/// connections to other nodes, and 768 for everything else.
+/// connections to other nodes, and 768 for everything else, including 130 audit files per database.
 const NODE_DESCRIPTORS: u64 = 3 * 512 + 256 + 768;
 
 /// Raises the limit, and fails if it is too low for the configuration.

@@ -14,6 +14,10 @@ use std::{collections::BTreeMap, io};
 /// An audit entry with its key.
 pub type KeyedEntry = (AuditKey, AuditRecord);
 
+/// The state machine version that starts the Merkle tree. It rewrites the chains of earlier entries, so the
+/// model ignores earlier states.
+const AUDIT_TREE_VERSION: u32 = 3;
+
 /// Every audit entry that any node has applied.
 #[derive(Default)]
 pub struct AuditModel {
@@ -45,11 +49,22 @@ impl FileCoverage {
 }
 
 impl AuditModel {
-    /// Adds the next entry.
+    /// Adds the entries of a view that follow the model's.
     ///
     /// # Errors
-    /// It does not continue its name key's chain.
-    pub fn append(&mut self, key: AuditKey, record: AuditRecord) -> Result<(), String> {
+    /// One does not continue its name key's chain, or the view cannot be read.
+    pub fn extend_to(&mut self, view: &StateView) -> io::Result<()> {
+        if view.meta().rules_version < AUDIT_TREE_VERSION {
+            return Ok(());
+        }
+        let first_index = self.entries.last().map_or(0, |(key, _)| key.index + 1);
+        for (key, record) in read_entries(view, &AuditFilter::default(), first_index)? {
+            self.append(key, record).map_err(io::Error::other)?;
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, key: AuditKey, record: AuditRecord) -> Result<(), String> {
         if let Some(place) = record.place {
             let chain = self.chains.entry(place).or_default();
             let count = chain.len() as u64 + 1;
@@ -87,6 +102,9 @@ impl AuditModel {
     /// # Errors
     /// They differ, or the view cannot be read.
     pub fn compare(&self, view: &StateView) -> io::Result<()> {
+        if view.meta().rules_version < AUDIT_TREE_VERSION {
+            return Ok(());
+        }
         let applied = view.applied_index().unwrap_or(0);
         let differs = |what: String| Err(io::Error::other(format!("at index {applied}, {what}")));
         let pruned_through = view.meta().audit.pruned_through;

@@ -376,6 +376,7 @@ impl Simulation<'_> {
         let files: Vec<FileId> = view.audit_files().iter().map(|file| file.id).collect();
         if self.recorded < Some(applied.index) {
             self.collect_audit_entries(&view).map_err(wrong)?;
+            self.audit_log.extend_to(&view).map_err(wrong)?;
             self.audit_log.count_files(&files);
         }
         let has_roots = view.kept_roots(applied.index).map_err(wrong)?.is_some();
@@ -413,7 +414,6 @@ impl Simulation<'_> {
                 };
                 self.world.history.record_at(self.now(), event);
             }
-            self.audit_log.append(key, record).map_err(io::Error::other)?;
         }
         self.recorded = view.applied_index();
         Ok(())

@@ -210,7 +210,9 @@ async fn a_retry_gets_the_same_certificate_for_an_hour() {
     let (folder, ahead_ms) = (tempfile::tempdir().unwrap(), Arc::new(AtomicU64::new(0)));
     let clocks = SkewedClocks(ahead_ms.clone());
     let cluster = lone_node::start_with(folder.path(), |parts| parts.clocks = Arc::new(clocks)).await;
-    let joins = DeviceFixture::of(&OneNode { cluster, folder }, DeviceSettings::default()).await;
+    // Dropping the node deletes its data directory.
+    let node = OneNode { cluster, folder };
+    let joins = DeviceFixture::of(&node, DeviceSettings::default()).await;
     let ((key, _), machine) = (joins.create_key(single_use_key()).await, key_pair());
     let first = joins.enroll(&key, &machine, "a").await;
     let pass = async |minutes: u64| {
