@@ -51,10 +51,12 @@ use tokio::sync::{broadcast, watch};
 
 /// How many change notifications a slow receiver may lag before it must rebuild its cache.
 const CHANGE_CHANNEL_CAPACITY: usize = 64 * 1024;
-/// How many snapshots of the state are retained for audit proofs, and for how many entries. Each makes
-/// RocksDB keep the rows overwritten since.
+/// How many snapshots of the state are retained for audit proofs, and for how many entries and how much state
+/// time. Each keeps its audit files and the rows overwritten since on disk. The time is at most what a job has
+/// before pruned files are dropped, so a quiet cluster frees them too.
 const PROOF_VIEWS_MAX: usize = 4;
 const PROOF_VIEW_AGE_ENTRIES_MAX: u64 = 10_000;
+const PROOF_VIEW_AGE_MS_MAX: u64 = 5_000;
 /// How often a replaced state is checked for remaining readers.
 const READERS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -326,13 +328,13 @@ impl Store {
             return;
         }
         let now = self.view();
-        let index = now.applied_index().unwrap_or_default();
+        let (index, now_ms) = (now.applied_index().unwrap_or_default(), now.time_ms());
         if is_wanted {
             views.push_back(now);
         }
         let is_old = |view: &Arc<StateView>| {
             let since = view.applied_index().unwrap_or_default();
-            index - since > PROOF_VIEW_AGE_ENTRIES_MAX
+            index - since > PROOF_VIEW_AGE_ENTRIES_MAX || now_ms - view.time_ms() >= PROOF_VIEW_AGE_MS_MAX
         };
         while (views.len() > PROOF_VIEWS_MAX || views.front().is_some_and(is_old))
             && let Some(oldest) = views.pop_front()

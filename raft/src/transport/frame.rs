@@ -111,13 +111,20 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 /// Writes frames.
 pub struct FrameWriter<W> {
     stream: BufWriter<W>,
+    timeout: Duration,
 }
 
 impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     pub fn new(stream: W) -> Self {
         Self {
             stream: BufWriter::with_capacity(BUFFER_BYTES, stream),
+            timeout: WRITE_TIMEOUT,
         }
+    }
+
+    /// Lets the peer stop reading for at least `pause` before a write times out.
+    pub fn allow_pause(&mut self, pause: Duration) {
+        self.timeout = pause.max(WRITE_TIMEOUT);
     }
 
     /// Writes one frame, which may stay buffered until [`Self::flush`]. Not cancel-safe.
@@ -136,7 +143,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
                 ),
             ));
         }
-        timeout(WRITE_TIMEOUT, async {
+        timeout(self.timeout, async {
             // Both fit: the limits are far below 4 GiB.
             self.stream.write_u32(head.len() as u32).await?;
             self.stream.write_u32(body_bytes as u32).await?;
@@ -154,13 +161,24 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     /// # Errors
     /// `TimedOut`, or an I/O error.
     pub async fn flush(&mut self) -> io::Result<()> {
-        timeout(WRITE_TIMEOUT, self.stream.flush()).await?
+        timeout(self.timeout, self.stream.flush()).await?
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_write_waits_for_an_allowed_pause() {
+        let (near, _far) = tokio::io::duplex(64);
+        let (mut writer, started) = (FrameWriter::new(near), tokio::time::Instant::now());
+        writer.allow_pause(3 * WRITE_TIMEOUT);
+        let body = [Bytes::from(vec![7; 2 * BUFFER_BYTES])];
+        let error = writer.write(&(), &body).await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+        assert!(started.elapsed() >= 3 * WRITE_TIMEOUT);
+    }
 
     #[tokio::test]
     async fn frames_arrive_as_they_were_written() {

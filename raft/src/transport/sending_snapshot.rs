@@ -255,6 +255,8 @@ async fn write_frame(
     body: Bytes,
     deadline: Duration,
 ) -> io::Result<()> {
+    // The chunks in flight exceed the socket's buffers, so a write blocks while the receiver syncs a file.
+    writer.allow_pause(deadline);
     timeout(deadline, async {
         writer.write(frame, &[body]).await?;
         writer.flush().await

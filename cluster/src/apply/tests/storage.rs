@@ -271,6 +271,21 @@ fn a_crash_leaves_the_last_flushed_state() {
     assert_eq!(bench.pairs(), newest);
 }
 
+/// Such a view keeps pruned audit files on disk, and a quiet cluster applies few entries.
+#[test]
+fn a_view_for_proofs_expires_with_time() {
+    let mut bench = TestStateMachine::with_newest_version();
+    let mut command = steps(vec![Operation::KeepRoots]);
+    command.steps[0].audit = Some(stub(crate::model::Action::AuditRead));
+    bench.command(&command);
+    let index = bench.store.view().applied_index().unwrap();
+    bench.command(&tick());
+    assert!(bench.store.view_of_roots(index).is_some());
+    bench.time_ms += 5_000;
+    bench.command(&tick());
+    assert!(bench.store.view_of_roots(index).is_none());
+}
+
 #[test]
 fn an_entry_out_of_order_is_not_applied() {
     let bench = populated_state();
