@@ -1,10 +1,13 @@
 //! A batching queue ("lane") of proposals. Whatever arrives while earlier batches are in flight shares the
 //! next batch, so batches grow with the load.
 //!
-//! A batch costs every node far more than a command in it (wakeups, messages and a sync: 1.4 ms), so two
-//! equal batches are cheaper than a large one followed by tiny ones. A batch therefore starts immediately if
-//! none is in flight. Otherwise it waits until it is a third larger than the one in flight, or that one takes
-//! long. If equal size were enough, each small batch would release the next small one.
+//! A batch costs every node far more than a command in it (wakeups, messages and a sync), so two equal
+//! batches are cheaper than a large one followed by tiny ones. A batch therefore waits until it is larger
+//! than the previous one, until no other is in flight, or until that one takes long. If equal size were
+//! enough, each small batch would release the next small one.
+//!
+//! Under load, the callers of a finished batch are still preparing their next commands. So after a large
+//! batch, the next one lingers briefly even if no other is in flight.
 
 use super::{
     COMMAND_OVERHEAD_BYTES,
@@ -26,6 +29,10 @@ use tokio::{
 const BATCHES_IN_FLIGHT: usize = 2;
 /// How long a batch waits for more proposals while another is in flight.
 const BATCH_DELAY: Duration = Duration::from_millis(10);
+/// A batch with this many commands shows that the node is under load. Below it, latency matters more than CPU.
+const BUSY_COMMANDS: usize = 8;
+/// How long a batch lingers under load. The timer rounds it up by as much as another millisecond.
+const LINGER: Duration = Duration::from_millis(1);
 
 /// A permit for a proposal's bytes, which count against the queue's limit until it is dropped.
 pub(crate) struct AdmissionPermit {
@@ -101,16 +108,24 @@ impl BatchQueue {
     pub(super) async fn acquire_batch_permit(&self, before: usize) -> BatchPermit {
         const NEVER_CLOSED: &str = "this semaphore is never closed";
         let turn = self.under_way.clone().acquire_owned().await.expect(NEVER_CLOSED);
-        let enough = if self.queue().was_full {
-            before
-        } else {
-            before + before / 3
+        let is_busy = before >= BUSY_COMMANDS;
+        let growth = match (self.queue().was_full, is_busy) {
+            (true, _) => 0,
+            (false, false) => before / 3,
+            // Faster growth would gather all callers in one batch, and leave the CPU idle during its sync.
+            (false, true) => before / 12,
+        };
+        let others_ended = async {
+            let others = self.under_way.acquire_many(BATCHES_IN_FLIGHT as u32 - 1);
+            drop(others.await.expect(NEVER_CLOSED));
+            if is_busy {
+                sleep(LINGER).await;
+            }
         };
         tokio::select! {
             biased;
-            () = self.wait_for_queued(enough) => {}
-            // No other batch is in flight.
-            others = self.under_way.acquire_many(BATCHES_IN_FLIGHT as u32 - 1) => drop(others.expect(NEVER_CLOSED)),
+            () = self.wait_for_queued(before + growth) => {}
+            () = others_ended => {}
             () = sleep(BATCH_DELAY) => {}
         }
         turn
@@ -244,6 +259,22 @@ pub(super) mod tests {
         assert!(sets_out(3).await.is_some(), "a batch takes no more");
         // A batch does not wait indefinitely for a slow one.
         drop(lane.acquire_batch_permit(9).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_lingers_only_after_a_large_one_and_until_it_is_as_large() {
+        let lane = BatchQueue::default();
+        let submit = || lane.submit(proposal_of(1), AdmissionPermit::unlimited());
+        let waited = async |before| {
+            let started = tokio::time::Instant::now();
+            drop(lane.acquire_batch_permit(before).await);
+            started.elapsed()
+        };
+        let _first = submit();
+        assert_eq!(waited(BUSY_COMMANDS - 1).await, Duration::ZERO);
+        assert!((LINGER..BATCH_DELAY).contains(&waited(BUSY_COMMANDS).await));
+        let _others: Vec<_> = (1..BUSY_COMMANDS).map(|_| submit()).collect();
+        assert_eq!(waited(BUSY_COMMANDS).await, Duration::ZERO);
     }
 
     #[test]
