@@ -19,10 +19,11 @@ const ENTRIES: usize = 40;
 
 /// Random entries under every version up to the given one, each with the resulting state digest, as written
 /// by the last build whose newest version that was.
-const LOGS: [(u32, &[u8]); 3] = [
+const LOGS: [(u32, &[u8]); 4] = [
     (6, include_bytes!("earlier_rules.log")),
     (7, include_bytes!("earlier_rules_7.log")),
     (9, include_bytes!("earlier_rules_9.log")),
+    (11, include_bytes!("earlier_rules_11.log")),
 ];
 
 #[test]
@@ -65,6 +66,23 @@ fn write_log_fixture_on_request() {
         }
     }
     fs::write(path, codec::encode(&log)).unwrap();
+}
+
+/// The digests were printed by the last build whose newest version was 11.
+#[test]
+fn audit_maintenance_of_older_versions_gives_the_same_state() {
+    for (version, digest) in [
+        (
+            8,
+            "cc51e335d8caa3a072eb8c61e37b4d05c746d99c72f793f63a098cb99f4e7789",
+        ),
+        (
+            11,
+            "de6ece3a7a7b2422b2f15584937f0e5050f8302e84e67c8d3068a965abdcb23e",
+        ),
+    ] {
+        assert_eq!(audit_maintenance_digest(version), digest, "version {version}");
+    }
 }
 
 /// Prints the digests that [`audit_maintenance_digest`] gives. Run it before adding a version.

@@ -50,7 +50,6 @@ impl PathView<'_> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::index::{
         entry::{Entry, ListingMetadata},
         paths::PathIndexes,
