@@ -85,7 +85,8 @@ export function useDebounced<T>(value: T, delayMs: number): T {
 export function useShortcut(key: string, handler: (() => void) | undefined): void {
   const latest = useRef(handler);
   latest.current = handler;
-  useEffect(() => {
+  // `useEffect` runs after the paint, and would miss a key that is pressed as soon as the control appears.
+  useLayoutEffect(() => {
     function onKeyDown(event: KeyboardEvent) {
       if (event.key !== key || !latest.current || !isShortcut(event)) return;
       event.preventDefault();
