@@ -252,7 +252,8 @@ pub fn numbered_command(history: &History, (mut ask, action): (Ask, Action)) -> 
         identities: None,
         principal: NameHmac([3; 16]),
         commitment,
-        sealed: ciphertext_of(Bytes::from_static(b"who")),
+        // About the size of real details, so that most seeds fill several audit segments.
+        sealed: ciphertext_of(Bytes::from_static(&[7; 100])),
     };
     let command = Command {
         guards: vec![],
