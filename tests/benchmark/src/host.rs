@@ -46,7 +46,7 @@ pub fn version(program: &Path) -> Result<String, BenchmarkError> {
 }
 
 fn version_number(line: &str) -> Option<&str> {
-    let mut words = line.split_whitespace().map(|word| word.trim_start_matches('v'));
+    let mut words = line.split_whitespace().map(|word| word.trim_matches(['v', ',']));
     words.find(|word| word.starts_with(|first: char| first.is_ascii_digit()))
 }
 
@@ -147,6 +147,7 @@ mod tests {
     fn the_version_is_the_first_number() {
         assert_eq!(version_number("etcd Version: 3.4.23"), Some("3.4.23"));
         assert_eq!(version_number("Vault v2.0.1 (1a2b), built 2026"), Some("2.0.1"));
+        assert_eq!(version_number("Vault v2.0.1, built 2026"), Some("2.0.1"));
         assert_eq!(version_number("vault"), None);
     }
 }
