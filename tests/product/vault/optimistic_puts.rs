@@ -1,7 +1,7 @@
-//! A KV put needs no read barrier, and still obeys every setting that was acknowledged before it began.
+//! A put needs no read barrier, and still obeys every setting that was acknowledged before it began.
 
 use super::lagging_node::LaggingCluster;
-use conclave_testkit::{TestCluster, requests::metric, vault::Vault};
+use conclave_testkit::{TestCluster, requests::metric, setec::Setec, vault::Vault};
 use futures::future::join_all;
 use serde_json::json;
 
@@ -28,6 +28,50 @@ async fn a_put_takes_no_read_barrier() {
     // Background tasks take a few.
     let rounds = metric(&cluster, 0, READ_ROUNDS).await - before;
     assert!(rounds < f64::from(PUTS / 2), "{rounds} read barriers");
+}
+
+#[tokio::test]
+async fn a_setec_put_to_a_secret_with_a_version_limit_takes_no_read_barrier() {
+    const PUTS: u32 = 100;
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let setec = Setec::administrator(&cluster);
+    Vault::root(&cluster).put("app", json!({"a": "b"})).await;
+
+    let before = metric(&cluster, 0, READ_ROUNDS).await;
+    for number in 0..PUTS {
+        assert_eq!(
+            setec.put("app", &number.to_be_bytes()).await,
+            u64::from(number) + 2
+        );
+    }
+    let rounds = metric(&cluster, 0, READ_ROUNDS).await - before;
+    assert!(rounds < f64::from(PUTS / 2), "{rounds} read barriers");
+}
+
+#[tokio::test]
+async fn a_setec_put_at_a_lagging_node_obeys_a_raised_version_limit() {
+    let lagging = LaggingCluster::start().await;
+    let root = &lagging.root;
+    let setec = Setec::administrator(&lagging.cluster).at(lagging.follower);
+    root.post(CONFIG, json!({"max_versions": 2})).await.expect(200);
+    // The follower waits until it has applied its own puts. The second is active, so the first can be destroyed.
+    for value in ["one", "two"] {
+        lagging.at_follower(root).put("app", json!({"a": value})).await;
+    }
+
+    for (path, limit, value) in [(CONFIG, 3, "Mw=="), ("secret/metadata/app", 4, "NA==")] {
+        let put = setec.json("put", json!({"Name": "app", "Value": value}));
+        let raised = json!({"max_versions": limit});
+        let written = lagging.after_post(path, raised, put).await.expect(200);
+        assert_eq!(written.json(), limit);
+        root.get("secret/data/app?version=1").await.expect(200);
+        // This read makes the follower current before the next partition.
+        lagging
+            .at_follower(root)
+            .get("secret/metadata/app")
+            .await
+            .expect(200);
+    }
 }
 
 #[tokio::test]

@@ -1,8 +1,8 @@
 //! Builds and proposes the command that stores one value. The ciphertext is bound to the secret's ID, so it
 //! is encrypted again if the name turns out to belong to another secret.
 //!
-//! A put that obeys its store's settings can be *optimistic*, which saves the read barrier. It then reads the
-//! settings of the store and of the secret from local state, and has preconditions on both. If either was
+//! A put that depends on its store's settings can be *optimistic*, which saves the read barrier. It then reads
+//! the settings of the store and of the secret from local state, and has preconditions on both. If either was
 //! stale, the command is rejected without an audit entry. Once this node has applied that rejection, its
 //! state is as current as after a read barrier, so the next attempt needs neither precondition.
 
@@ -52,6 +52,15 @@ struct SecretSnapshot {
     metadata: Option<Ciphertext>,
 }
 
+/// How recent the state must be from which settings are read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Freshness {
+    /// Possibly stale. The put must be optimistic.
+    Local,
+    /// After a read barrier.
+    Current,
+}
+
 /// The result of a put.
 pub(super) struct PutResult {
     secret: SecretId,
@@ -75,7 +84,7 @@ impl Operations {
         let lies_there = || -> Result<_, OperationError> { Ok(self.cluster.view().secret_at(&place)?) };
         let mut present = lies_there()?;
         let mut is_optimistic = rules.obeys_store && terms.store.is_none();
-        for _ in 0..MAX_ATTEMPTS {
+        for attempt in 0..MAX_ATTEMPTS {
             if present.is_none()
                 && let Err(error) = name.check_new()
             {
@@ -110,12 +119,23 @@ impl Operations {
             }
             let obeyed = match (present, &store) {
                 (None, _) => EffectiveSettings::default(),
-                (Some(secret), None) => self.current_version_limit(call, name, secret).await?,
+                (Some(secret), None) if attempt == 0 && store_unchanged.is_some() => {
+                    let obeyed = self.version_limit(call, place, secret, Freshness::Local).await?;
+                    is_optimistic = obeyed.secret_revision.is_some();
+                    obeyed
+                }
+                (Some(secret), None) => {
+                    self.version_limit(call, place, secret, Freshness::Current)
+                        .await?
+                }
                 (Some(secret), Some(store)) => {
                     let mut obeyed = self.effective_settings(call, secret, rules, store).await?;
                     if !rules.obeys_store && store.keep_versions.is_none() {
                         // setec has no default retention, and must not lift that of the API that created the secret.
-                        obeyed.settings = self.current_version_limit(call, name, secret).await?.settings;
+                        let limit = self
+                            .version_limit(call, place, secret, Freshness::Current)
+                            .await?;
+                        obeyed.settings = limit.settings;
                     }
                     obeyed
                 }
@@ -334,11 +354,12 @@ impl Operations {
 
     /// The version limit for a write that does not apply the store's settings. The secret's stored limit may
     /// predate a raised or removed one, and would then destroy versions that should be retained.
-    async fn current_version_limit(
+    async fn version_limit(
         &self,
         call: &Call<'_>,
-        name: &FullName,
+        place: NameKey,
         secret: SecretId,
+        freshness: Freshness,
     ) -> Result<EffectiveSettings, OperationError> {
         let keeps_by_number = || -> Result<_, OperationError> {
             let secret = self.cluster.view().secret_description(&secret)?;
@@ -353,8 +374,10 @@ impl Operations {
         if is_limited != Some(true) {
             return Ok(EffectiveSettings::default());
         }
-        let store = self.current_store_settings(call, &name.store_path()).await?;
-        // Read the secret again, after the barrier.
+        if freshness == Freshness::Current {
+            self.cluster.read_barrier(call.deadline).await?;
+        }
+        let (store, _) = self.local_store_settings(place)?;
         let view = self.cluster.view();
         let Some(record) = view.secret(&secret)? else {
             return Ok(EffectiveSettings::default());
