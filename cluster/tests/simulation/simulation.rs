@@ -335,8 +335,9 @@ impl Simulation<'_> {
                 Some(reason) if !machine.may_halt(reason) => {
                     return Err(format!("node {node} halted: {reason}"));
                 }
-                Some(_) => return Ok(()),
-                None => {}
+                // A node can acknowledge an entry and halt in one step, before any other has applied the entry.
+                Some(_) if running.node.view().applied_index() <= self.recorded => return Ok(()),
+                Some(_) | None => {}
             }
             if let Some(raft_id) = status.raft.raft_id
                 && machine.disk.set_raft_id(raft_id.0)
