@@ -5,11 +5,12 @@
 
 use super::{
     SEED_TIMEOUT,
-    simulation::{Report, install_panic_hook, simulate},
+    simulation::{Report, first_panic, install_panic_hook, simulate},
 };
 use std::{
     env, fmt, fs,
     io::Read,
+    panic,
     path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::{
@@ -248,11 +249,10 @@ pub fn child_main() {
     let seed = variable("SIMULATE_SEED").parse().expect("a number");
     let plant = PlantedBug::named(&variable("SIMULATE_PLANT"));
     install_panic_hook();
-    match simulate(
-        seed,
-        plant,
-        &Path::new(&variable("SIMULATE_FOLDER")).join("machines"),
-    ) {
+    let folder = Path::new(&variable("SIMULATE_FOLDER")).join("machines");
+    // The end of stderr would not do as the cause of a panic, because a backtrace can follow the message.
+    let outcome = panic::catch_unwind(|| simulate(seed, plant, &folder));
+    match outcome.unwrap_or_else(|_| Err(first_panic().unwrap_or_default())) {
         Ok(report) => println!("{REPORT}{report}"),
         Err(failure) => {
             println!("{FAILURE}{failure}");

@@ -547,6 +547,7 @@ pub fn install_panic_hook() {
     }));
 }
 
-fn first_panic() -> Option<String> {
+/// The message and location of the first panic in this process.
+pub fn first_panic() -> Option<String> {
     FIRST_PANIC.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
