@@ -110,7 +110,10 @@ async fn run_driver<D: Driver>(
         if start >= until {
             return measured;
         }
-        tokio::time::sleep_until(start).await;
+        // The timer rounds up to a millisecond, which a closed loop would count as latency.
+        if plan.pace != Pace::Closed {
+            tokio::time::sleep_until(start).await;
+        }
         let outcome = driver.perform(number).await;
         let ended = Instant::now();
         progress.0.fetch_add(1, Ordering::Relaxed);
@@ -163,6 +166,15 @@ mod tests {
         // more.
         let slow = measured.count_slower_than(Duration::from_millis(5));
         assert!(slow >= 45, "{slow}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_closed_loop_adds_no_delay() {
+        // Between two ticks of the timer.
+        tokio::time::advance(Duration::from_micros(100)).await;
+        let started = Instant::now();
+        let measured = run(Plan::of_operations(5), single_driver(9), Progress::default()).await;
+        assert_eq!((measured.operations(), started.elapsed()), (5, Duration::ZERO));
     }
 
     #[tokio::test]
