@@ -6,7 +6,7 @@ use super::{
     FEW_SECRETS,
     rates::{HEADINGS, load, row},
     secrets,
-    steady::{fill_audit_log, start_with_audit_limit},
+    steady::{fill_audit_log, lead_in, start_with_audit_limit},
     workload::{Load, Scenario, row_label},
 };
 use crate::{
@@ -123,8 +123,14 @@ async fn rates(
     ] {
         let (mut of_few, mut of_many) = (Rounds::default(), Rounds::default());
         for _ in 0..options.rounds {
-            of_few.push(work.round(small.0, small.1, load).await?);
-            of_many.push(work.round(large.0, large.1, load).await?);
+            for ((cluster, secrets), rounds) in [(small, &mut of_few), (large, &mut of_many)] {
+                // Either also lets the other cluster finish its background work.
+                match lead_in(load) {
+                    Some(lead_in) => drop(work.round(cluster, secrets, lead_in).await?),
+                    None => sleep(SETTLE_TIME).await,
+                }
+                rounds.push(work.round(cluster, secrets, load).await?);
+            }
         }
         for ((cluster, secrets), rounds) in [(small, &of_few), (large, &of_many)] {
             let what = row_label(work.name(), load.clients, work.at, secrets);

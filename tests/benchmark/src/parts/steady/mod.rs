@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `audit_log` | starts a cluster with an audit log limit, and fills the log |
 //! | `contender` | a cluster of any compared program, loaded with data |
-//! | `schedule` | keeps the work that Conclave defers inside its own rounds |
+//! | `schedule` | the unmeasured load before Conclave's rounds, and the pause after them |
 //! | `comparison` | interleaved rounds of several contenders, and their tables |
 //! | `full_load` | the "put" and "get" sections |
 //! | `half_load` | latency at half of the maximum throughput |
@@ -20,6 +20,7 @@ mod schedule;
 mod two_builds;
 
 pub(super) use audit_log::{fill_audit_log, start_with_audit_limit};
+pub(super) use schedule::lead_in;
 pub(super) use two_builds::compare_builds;
 
 use super::default_secrets;

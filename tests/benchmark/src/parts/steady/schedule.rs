@@ -1,8 +1,8 @@
-//! Keeps the work that Conclave defers inside its own rounds.
+//! Brings Conclave into the steady state of a load before a round, and keeps the work that it defers inside its own
+//! rounds.
 //!
-//! Conclave deletes a destroyed value only when its outcome leaves the retry window (rule 5). Without
-//! preparation, a round of puts would not include those deletions, and they would slow the next contender's
-//! round instead. So a long round of Conclave's puts follows an unmeasured window of the same load, and other
+//! After a pause, Conclave has no outcomes to expire, no destroyed values to delete (rule 5) and no log segments to
+//! reuse. So a long round follows an unmeasured retry window of the same load. After a round of puts, other programs'
 //! rounds wait until its deletions are done. Short rounds do neither, so that they stay quick.
 
 use super::contender::{Case, Contender};
@@ -34,21 +34,24 @@ impl Schedule {
         case: Case,
         load: Load,
     ) -> Result<(), BenchmarkError> {
-        let defers_deletions = contender.conclave().is_some() && case.scenario().kind == Workload::Put;
-        if defers_deletions && load.seconds >= RETRY_WINDOW_S {
+        if let Some(lead_in) = lead_in(load).filter(|_| contender.conclave().is_some()) {
             // The previous round's deletions finish during this time.
             log_progress(format!("{}: filling the retry window", contender.label()));
-            let window = Load {
-                seconds: RETRY_WINDOW_S,
-                ..load
-            };
-            contender.round(case, window).await?;
-            let busy_s = load.seconds + MARGIN_S + RETRY_WINDOW_S;
-            self.busy_until = Some(Instant::now() + Duration::from_secs(busy_s.into()));
+            contender.round(case, lead_in).await?;
+            let busy = Duration::from_secs((load.seconds + MARGIN_S + RETRY_WINDOW_S).into());
+            self.busy_until = (case.scenario().kind == Workload::Put).then(|| Instant::now() + busy);
         } else if let Some(busy_until) = self.busy_until.take() {
             log_progress("waiting for Conclave's deferred deletions");
             sleep_until(busy_until).await;
         }
         Ok(())
     }
+}
+
+/// The unmeasured load that precedes a round of Conclave, if the round is long.
+pub fn lead_in(load: Load) -> Option<Load> {
+    (load.seconds >= RETRY_WINDOW_S).then_some(Load {
+        seconds: RETRY_WINDOW_S,
+        ..load
+    })
 }
