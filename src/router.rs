@@ -43,7 +43,7 @@ pub(crate) fn router_with(app: Arc<AppState>, backends: Backends) -> Router {
     let vault = NestedRouter {
         entering: middleware_settings(ApiKind::Vault.as_str(), None, conclave_vault::error_response),
         is_by_any_name: conclave_vault_sys::is_health_check,
-        router: conclave_vault_sys::router(app.clone(), backends),
+        respond: conclave_vault_sys::responder(app.clone(), backends),
     };
     let at_root = GuardedHandler {
         entering: MiddlewareSettings {

@@ -4,17 +4,22 @@
 //! to the equivalent `GET` with `list=true`, `scan=true` or `help=1`.
 
 use super::middleware::{GuardedFuture, MiddlewareSettings};
-use axum::{Router, extract::Request, response::Response, routing::future::RouteFuture};
+use axum::{extract::Request, response::Response};
 use futures::{
-    FutureExt, TryFutureExt,
-    future::{NeverError, UnwrapOrElse},
+    FutureExt,
+    future::{BoxFuture, NeverError},
 };
 use hyper::{Method, Uri, http::uri::PathAndQuery};
 use std::{
     convert::Infallible,
+    sync::Arc,
     task::{Context, Poll},
 };
 use tower::Service;
+
+/// A function that responds to any request. Around a router it costs one allocation, whereas each of axum's layers
+/// and nested routers clones and boxes the services below it for every request.
+pub type Responder = Arc<dyn Fn(Request) -> BoxFuture<'static, Response> + Send + Sync>;
 
 /// The router, to be passed to `nest_service`.
 #[derive(Clone)]
@@ -22,14 +27,13 @@ pub struct NestedRouter {
     pub entering: MiddlewareSettings,
     /// Whether a request is a health check, for which any `Host` is accepted.
     pub is_by_any_name: fn(&Uri) -> bool,
-    pub router: Router,
+    pub respond: Responder,
 }
 
 impl Service<Request> for NestedRouter {
     type Response = Response;
     type Error = Infallible;
-    type Future =
-        NeverError<GuardedFuture<UnwrapOrElse<RouteFuture<Infallible>, fn(Infallible) -> Response>>>;
+    type Future = NeverError<GuardedFuture<BoxFuture<'static, Response>>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
@@ -46,14 +50,11 @@ impl Service<Request> for NestedRouter {
             *request.method_mut() = Method::GET;
             *request.uri_mut() = uri;
         }
-        let never: fn(Infallible) -> Response = |never| match never {};
         let entering = MiddlewareSettings {
             by_any_name: (self.is_by_any_name)(request.uri()),
             ..self.entering
         };
-        entering
-            .run_guarded(request, |request| self.router.call(request).unwrap_or_else(never))
-            .never_error()
+        entering.run_guarded(request, &*self.respond).never_error()
     }
 }
 

@@ -6,7 +6,6 @@
 
 use axum::{
     extract::Request,
-    middleware::Next,
     response::{IntoResponse, Response},
 };
 use conclave_api::ApiResponse;
@@ -18,6 +17,7 @@ use conclave_vault::{
     errors::{VaultError, invalid},
     routes::{Kind, RouteOptions, RouteSpec, field},
 };
+use futures::future::BoxFuture;
 use hyper::{
     Method, StatusCode,
     header::{
@@ -119,7 +119,10 @@ async fn reject_ui_header_write() -> VaultError {
 }
 
 /// The CORS middleware. It responds to preflight requests and allows the origin to read responses.
-pub(crate) async fn cors_middleware(request: Request, next: Next) -> Response {
+pub(crate) async fn with_cors<'r>(
+    request: Request,
+    respond: impl FnOnce(Request) -> BoxFuture<'r, Response>,
+) -> Response {
     let is_from_console = RequestContext::of(request.extensions()).is_from_console();
     let Some(origin) = request
         .headers()
@@ -127,7 +130,7 @@ pub(crate) async fn cors_middleware(request: Request, next: Next) -> Response {
         .filter(|_| !is_from_console)
         .cloned()
     else {
-        return next.run(request).await;
+        return respond(request).await;
     };
     let asks_first =
         *request.method() == Method::OPTIONS && request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD);
@@ -138,7 +141,7 @@ pub(crate) async fn cors_middleware(request: Request, next: Next) -> Response {
             .with_header(ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static(MAX_AGE_S))
             .into_response()
     } else {
-        next.run(request).await
+        respond(request).await
     };
     let headers = response.headers_mut();
     headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);

@@ -49,8 +49,13 @@ mod ui;
 
 pub use status::is_health_check;
 
-use axum::{Router, extract::Request, http::StatusCode, middleware::from_fn, response::IntoResponse};
-use conclave_api::AppState;
+use axum::{
+    Router,
+    extract::Request,
+    http::StatusCode,
+    response::{IntoResponse, Response},
+};
+use conclave_api::{AppState, nested::Responder};
 use conclave_cluster::model::Action;
 use conclave_proto::session::NODE_HEADER;
 use conclave_service::mounts::Engine;
@@ -69,32 +74,37 @@ use tower::ServiceExt;
 /// The `system` backend, at `sys/`.
 pub static BACKEND: Backend = Backend::new(Engine::System, "sys", routes);
 
-/// The router of everything below `/v1/`. Status endpoints are served even by a sealed or partitioned node.
+/// Responds to everything below `/v1/`. Status endpoints are served even by a sealed or partitioned node.
 /// All other requests go to one of `backends`, within their quota.
-pub fn router(app: Arc<AppState>, backends: Backends) -> Router {
+pub fn responder(app: Arc<AppState>, backends: Backends) -> Responder {
     let status = status::router().with_state(app.clone());
     let table = quotas::with_rate_limits(build_router(backends, app.clone()), app.clone());
-    let dispatcher = Arc::new(Dispatcher { app, backends, table });
-    let answer = async move |request: Request| {
-        if status::is_status_request(request.uri()) {
-            // A load balancer must not scatter unseal keys over the nodes.
-            let node_name = dispatcher.app.node_name.as_str();
-            if request
-                .headers()
-                .get(NODE_HEADER)
-                .is_some_and(|wanted| wanted != node_name)
-            {
-                let message = "the request reached another node than the one that X-Conclave-Node names";
-                return error_response(StatusCode::MISDIRECTED_REQUEST, message).into_response();
-            }
-            let answer = status.oneshot(request).await;
-            return answer.unwrap_or_else(|never| match never {});
-        }
-        dispatcher.respond(request).await
-    };
-    Router::new()
-        .fallback(answer)
-        .layer(from_fn(cors::cors_middleware))
+    let parts = Arc::new((status, Dispatcher { app, backends, table }));
+    Arc::new(move |request| {
+        let parts = parts.clone();
+        Box::pin(async move {
+            let (status, dispatcher) = &*parts;
+            cors::with_cors(request, |request| {
+                if status::is_status_request(request.uri()) {
+                    Box::pin(respond_with_status(&dispatcher.app, status, request))
+                } else {
+                    dispatcher.respond(request)
+                }
+            })
+            .await
+        })
+    })
+}
+
+async fn respond_with_status(app: &AppState, status: &Router, request: Request) -> Response {
+    // A load balancer must not scatter unseal keys over the nodes.
+    let wanted_node = request.headers().get(NODE_HEADER);
+    if wanted_node.is_some_and(|wanted| wanted != app.node_name.as_str()) {
+        let message = "the request reached another node than the one that X-Conclave-Node names";
+        return error_response(StatusCode::MISDIRECTED_REQUEST, message).into_response();
+    }
+    let answer = status.clone().oneshot(request).await;
+    answer.unwrap_or_else(|never| match never {})
 }
 
 fn routes() -> Vec<(&'static str, RouteSpec)> {

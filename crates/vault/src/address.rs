@@ -10,12 +10,12 @@ use super::{
     paths,
 };
 use axum::{
-    Extension, Router,
+    Extension,
     body::Body,
     extract::Request,
     response::{IntoResponse, Response},
 };
-use conclave_api::AppState;
+use conclave_api::{AppState, nested::Responder};
 use conclave_cluster::{apply::FETCH, command::Precondition, model::LeaseId};
 use conclave_identity::PreconditionGranularity;
 use conclave_proto::audit_entry::AuditedVaultRequest;
@@ -35,7 +35,6 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 use tokio::time::Instant;
-use tower::Service;
 
 /// The namespace, mount and path of a request, as its handler sees them.
 #[derive(Clone)]
@@ -268,8 +267,8 @@ pub(super) async fn no_route(Extension(target): Extension<Arc<RequestTarget>>) -
 pub struct Dispatcher {
     pub app: Arc<AppState>,
     pub backends: Backends,
-    /// The result of [`table`](crate::routes::table), with any middleware that needs the resolved path.
-    pub table: Router,
+    /// The result of [`build_router`](crate::routes::build_router), with any middleware that needs the resolved path.
+    pub table: Responder,
 }
 
 impl Dispatcher {
@@ -281,7 +280,7 @@ impl Dispatcher {
 
 /// Routes a request. If its mount changes before its command applies, nothing is done: a request without a
 /// body is then routed once more, and the others get a 503.
-async fn dispatch(app: &AppState, backends: Backends, table: &Router, request: Request) -> Response {
+async fn dispatch(app: &AppState, backends: Backends, table: &Responder, request: Request) -> Response {
     if let Some(elsewhere) = paths::redirect_to_clean(request.uri()) {
         return elsewhere.into_response();
     }
@@ -289,12 +288,10 @@ async fn dispatch(app: &AppState, backends: Backends, table: &Router, request: R
     let (parts, body) = request.into_parts();
     let again = has_no_body.then(|| parts.clone());
     let request = Request::from_parts(parts, body);
-    match (dispatch_once(app, backends, table.clone(), request).await, again) {
+    match (dispatch_once(app, backends, table, request).await, again) {
         (RoutedResponse::Elsewhere(_), Some(parts)) => {
             let request = Request::from_parts(parts, Body::empty());
-            dispatch_once(app, backends, table.clone(), request)
-                .await
-                .into_response()
+            dispatch_once(app, backends, table, request).await.into_response()
         }
         (answered, _) => answered.into_response(),
     }
@@ -317,7 +314,7 @@ impl IntoResponse for RoutedResponse {
 async fn dispatch_once(
     app: &AppState,
     backends: Backends,
-    mut table: Router,
+    table: &Responder,
     mut request: Request,
 ) -> RoutedResponse {
     let addressed = async {
@@ -334,7 +331,7 @@ async fn dispatch_once(
         Ok(addressed) => addressed,
         Err(refusal) => return RoutedResponse::There(refusal.into_response()),
     };
-    let response = table.call(request).await.unwrap_or_else(|never| match never {});
+    let response = table(request).await;
     let is_refused = response.status() == StatusCode::SERVICE_UNAVAILABLE;
     if is_refused && target.is_stale.load(Ordering::Acquire) {
         RoutedResponse::Elsewhere(response)

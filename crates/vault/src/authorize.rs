@@ -169,16 +169,16 @@ pub(super) async fn authorize_request(
         .decide(path_preconditions, PreconditionGranularity::Namespaces, deadline)
         .await?;
     if decision.permission.is_none() || asked.options.is_unaudited {
-        decision = judge
-            .decide_after_barrier(PreconditionGranularity::Namespaces, deadline)
-            .await?;
+        // Boxed, like the denial and the spent use below, to keep the future of other requests small.
+        decision =
+            Box::pin(judge.decide_after_barrier(PreconditionGranularity::Namespaces, deadline)).await?;
     }
     let Some(permission) = decision.permission else {
         let denied = app
             .operations
             .deny(caller, asked.action, question.subject(), deadline);
         let is_session = judge.held.as_ref().is_some_and(|held| held.session.is_some());
-        return Err(match denied.await {
+        return Err(match Box::pin(denied).await {
             OperationError::Denied if decision.is_token_invalid && is_session => VaultError::SessionEnded,
             OperationError::Denied if decision.is_token_invalid => VaultError::InvalidToken,
             error => error.into(),
@@ -198,7 +198,7 @@ pub(super) async fn authorize_request(
         caller.basis = std::mem::take(&mut caller.basis).spending(token.id);
         if asked.options.is_unaudited {
             let subject = question.subject();
-            token.uses_left = app.operations.spend_use(caller, subject, deadline).await?;
+            token.uses_left = Box::pin(app.operations.spend_use(caller, subject, deadline)).await?;
         }
     }
     let bearer = Bearer {

@@ -398,15 +398,16 @@ impl Route {
         };
         let format = self.body_format(&parts, operation, is_public);
         parts.extensions.insert(format);
+        // The rare cases are boxed, because every request allocates and moves this whole future.
         match at.options.callers {
             _ if is_public => {
-                authenticate::admit_anonymous(&app, &mut parts, asked).await?;
+                Box::pin(authenticate::admit_anonymous(&app, &mut parts, asked)).await?;
                 if let Some(check) = parts.extensions.remove::<Arc<dyn LoginCheck>>() {
                     check.check(&mut parts).await?;
                 }
             }
             AllowedCallers::ShareHolders(theirs) if theirs.contains(&operation) => {
-                authenticate::admit_share_holder(&app, &mut parts, asked).await?;
+                Box::pin(authenticate::admit_share_holder(&app, &mut parts, asked)).await?;
             }
             AllowedCallers::ShareHolders(_) => {
                 let admitted = authenticate::admit_with_credential(&app, &mut parts, asked).await;
@@ -428,11 +429,11 @@ impl Route {
         }
         let wrap = wrapping::WrapRequest::for_request(&parts, asked.action)?;
         if let Some(wrap) = &wrap {
-            wrap.check_quota(&app).await?;
+            Box::pin(wrap.check_quota(&app)).await?;
         }
         let response = (route_handler.handler)(Request::from_parts(parts, body), app.clone()).await;
         Ok(match wrap {
-            Some(wrap) => wrap.wrap_response(&app, response).await,
+            Some(wrap) => Box::pin(wrap.wrap_response(&app, response)).await,
             None => response,
         })
     }

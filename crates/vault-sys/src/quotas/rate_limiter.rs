@@ -9,11 +9,10 @@ use super::{
 };
 use axum::{
     Router,
-    extract::{Request, State},
-    middleware::{self, Next},
+    extract::Request,
     response::{IntoResponse, Response},
 };
-use conclave_api::{AppState, admission};
+use conclave_api::{AppState, admission, nested::Responder};
 use conclave_audit::Subject;
 use conclave_cluster::model::Action;
 use conclave_server::RequestContext;
@@ -32,19 +31,22 @@ use hyper::{
     http::{Extensions, request::Parts},
 };
 use std::sync::{Arc, OnceLock};
+use tower::Service;
 
 /// Wraps the route table in the middleware.
-pub(crate) fn with_rate_limits(router: Router, app: Arc<AppState>) -> Router {
+pub(crate) fn with_rate_limits(router: Router, app: Arc<AppState>) -> Responder {
     let limits = Arc::new(RateLimiter {
         app,
         counts: RequestCounters::default(),
+        router,
     });
-    router.layer(middleware::from_fn_with_state(limits, enforce_quotas))
+    Arc::new(move |request| Box::pin(enforce_quotas(limits.clone(), request)))
 }
 
 struct RateLimiter {
     app: Arc<AppState>,
     counts: RequestCounters,
+    router: Router,
 }
 
 /// The deferred quota check for a login, stored in the request's extensions.
@@ -54,11 +56,7 @@ struct LoginQuotaCheck {
     taken: Arc<OnceLock<QuotaDecision>>,
 }
 
-async fn enforce_quotas(
-    State(limits): State<Arc<RateLimiter>>,
-    mut request: Request,
-    next: Next,
-) -> Response {
+async fn enforce_quotas(limits: Arc<RateLimiter>, mut request: Request) -> Response {
     let (registry, deadline) = (limits.app.operations.registry(), limits.app.deadline());
     let records = registry.records(&NamespacePath::root(), deadline).await;
     let records = records.map_err(OperationError::from);
@@ -67,7 +65,7 @@ async fn enforce_quotas(
         Ok(table)
             if table.is_empty() || table.exempts(RequestTarget::from_extensions(request.extensions())) =>
         {
-            return next.run(request).await;
+            return limits.route(request).await;
         }
         Ok(table) => table,
         // Fail closed: without its quotas, a node cannot tell who exceeds them.
@@ -78,7 +76,7 @@ async fn enforce_quotas(
     let is_write = matches!(*request.method(), Method::POST | Method::PUT);
     if is_write && table.needs_role(&target) {
         let check: Arc<dyn LoginCheck> = Arc::new(LoginQuotaCheck {
-            limits,
+            limits: limits.clone(),
             table: table.clone(),
             taken: taken.clone(),
         });
@@ -86,13 +84,14 @@ async fn enforce_quotas(
     } else if let Err(refusal) = limits.check_quota(&table, &target, None, request.extensions(), &taken) {
         let (parts, _) = request.into_parts();
         let refusal = if table.settings.records_refusals {
-            limits.audit_rejection(&parts, refusal).await
+            // Boxed to keep the future of other requests small.
+            Box::pin(limits.audit_rejection(&parts, refusal)).await
         } else {
             refusal
         };
         return with_limit_headers(refusal.into_response(), &table, &taken);
     }
-    with_limit_headers(next.run(request).await, &table, &taken)
+    with_limit_headers(limits.route(request).await, &table, &taken)
 }
 
 impl LoginCheck for LoginQuotaCheck {
@@ -141,6 +140,11 @@ fn with_limit_headers(
 }
 
 impl RateLimiter {
+    async fn route(&self, request: Request) -> Response {
+        let routed = self.router.clone().call(request);
+        routed.await.unwrap_or_else(|never| match never {})
+    }
+
     fn check_quota(
         &self,
         table: &QuotaTable,
