@@ -35,7 +35,10 @@ pub struct SnapshotStore {
 
 struct Shared {
     directory: PathBuf,
+    /// Async tasks take this lock, so it is never held during I/O.
     kept: Mutex<RetainedSnapshots>,
+    /// Held while the current snapshot is replaced, so that the file and the memory agree.
+    replacing: Mutex<()>,
     /// A counter that makes directory names unique within this process.
     named: AtomicU64,
 }
@@ -132,6 +135,7 @@ impl SnapshotStore {
             shared: Arc::new(Shared {
                 directory: directory.to_owned(),
                 kept,
+                replacing: Mutex::default(),
                 named: AtomicU64::new(0),
             }),
         })
@@ -227,16 +231,19 @@ impl SnapshotStore {
         }
         let (meta, data) = record.into_snapshot(directory)?;
 
-        // The lock is held over the replacement, so that the file and the memory agree.
-        let mut kept = self.lock();
-        let is_late = kept
-            .current
-            .as_ref()
+        let _replacing = self
+            .shared
+            .replacing
+            .lock()
+            .expect("no holder of the lock panics");
+        let is_late = self
+            .current()
             .is_some_and(|(current, _)| current.last_log_id > meta.last_log_id);
         if !is_late {
             // Keep it even if the replacement fails halfway. The next start deletes whichever is not current.
             data.directory.keep.store(true, Ordering::Relaxed);
             replace_file(&self.shared.directory, Self::CURRENT, &sealed)?;
+            let mut kept = self.lock();
             if let Some((former, former_data)) = kept.current.replace((meta.clone(), data.clone())) {
                 former_data.directory.keep.store(false, Ordering::Relaxed);
                 let position = former.last_log_id.map(LogPosition::from);
