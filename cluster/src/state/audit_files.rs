@@ -33,7 +33,7 @@ impl AuditFiles {
         let set = load_segments(database, &directory)?;
         delete_unnamed_files(directory.path(), &set)?;
         let jobs = Jobs::new(directory.path(), database.clone(), scheduling);
-        jobs.update(&set);
+        jobs.update(&set, None);
         let files = Self {
             directory,
             jobs,

@@ -207,7 +207,7 @@ impl Store {
         if segments.affects_files {
             let index = meta.applied.map_or(0, |applied| applied.index);
             current.files.retired.add(index, segments.retired);
-            current.files.jobs.update(&segments.set);
+            current.files.jobs.update(&segments.set, Some(meta.time_ms));
         }
         let outdated_buckets = recent.chain_heads.outdated_buckets();
         self.outdated_map_buckets
@@ -395,8 +395,14 @@ impl Store {
     /// Simulates corruption: changes a stored pair without updating the digest.
     #[cfg(test)]
     pub(crate) fn overwrite_for_test(&self, table: super::Table, key: &[u8], value: &[u8]) {
-        let mut writing = self.begin_writing();
-        *writing = None;
+        *self.begin_writing() = None;
+        self.overwrite_behind_apply_for_test(table, key, value);
+    }
+
+    /// Like [`Self::overwrite_for_test`], but apply keeps what it has cached, except for rows.
+    #[cfg(test)]
+    pub(crate) fn overwrite_behind_apply_for_test(&self, table: super::Table, key: &[u8], value: &[u8]) {
+        let _writing = self.begin_writing();
         let database = self.database();
         let mut batch = rocksdb::WriteBatch::default();
         batch.put_cf(database.family(table), key, value);

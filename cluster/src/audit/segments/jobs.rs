@@ -4,7 +4,8 @@
 //! only has to start them again. Apply cannot observe a job's progress. It can only wait for the result.
 
 use super::{
-    HeadsFile, PrunedFile, Segment, SegmentSet, TableRecord, import_heads, merge_heads, merge_pruned,
+    HeadsFile, PrunedFile, Segment, SegmentSet, TableRecord, import_heads, merge::check_running, merge_heads,
+    merge_pruned, pacer::Pacer,
 };
 use crate::{
     metric_definitions::AUDIT_FILE_WAITS,
@@ -21,7 +22,14 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     thread::{self, JoinHandle},
+    time::{Duration, Instant},
 };
+
+/// How long a segment's job is paced. Under load, it has only until the next segment is full.
+const SEGMENT_PACED_FOR: Duration = Duration::from_millis(300);
+/// How long no job is paced after apply had to wait for one. That happens on a node that is catching up, where state
+/// time runs faster than the clock.
+const UNPACED_AFTER_WAIT: Duration = Duration::from_secs(10);
 
 /// Where jobs run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,6 +59,15 @@ struct Context {
     directory: PathBuf,
     name_keys: Arc<dyn NameKeyRows>,
     is_stopped: AtomicBool,
+    wait: Mutex<Wait>,
+}
+
+/// Whether apply has waited for a job.
+#[derive(Clone, Copy)]
+enum Wait {
+    Never,
+    InProgress,
+    Ended(Instant),
 }
 
 enum Progress {
@@ -68,14 +85,16 @@ impl Jobs {
                 directory: directory.to_owned(),
                 name_keys,
                 is_stopped: AtomicBool::new(false),
+                wait: Mutex::new(Wait::Never),
             }),
             started: Mutex::default(),
         }
     }
 
     /// Starts the jobs that became pending in `set`, and forgets those that were adopted. The set's rows must
-    /// have been written. A job that cannot start is left to [`Self::wait`].
-    pub(crate) fn update(&self, set: &SegmentSet) {
+    /// have been written. A job that cannot start is left to [`Self::wait`]. Jobs are paced if the state time is
+    /// given.
+    pub(crate) fn update(&self, set: &SegmentSet, now_ms: Option<u64>) {
         let pending = [FileKind::Segment, FileKind::Heads, FileKind::Pruned];
         let pending = pending.map(|kind| pending_file(set, kind));
         let mut started = self.lock();
@@ -87,7 +106,8 @@ impl Jobs {
             if started.contains_key(&id) {
                 continue;
             }
-            match Job::of(set, id).and_then(|job| job.spawn(self.context.clone())) {
+            let paced_for = now_ms.map_or(Duration::ZERO, |now_ms| paced_time(set, id.kind, now_ms));
+            match Job::of(set, id).and_then(|job| job.spawn(self.context.clone(), paced_for)) {
                 Ok(thread) => drop(started.insert(id, Progress::Running(thread))),
                 Err(error) => tracing::warn!(
                     file = %id.name(),
@@ -110,13 +130,10 @@ impl Jobs {
         let written = match started.remove(&id) {
             Some(Progress::Done(written)) => written,
             Some(Progress::Running(thread)) => {
-                if !thread.is_finished() {
-                    metrics::counter!(AUDIT_FILE_WAITS).increment(1);
-                }
                 let panicked = |_| io::Error::other(format!("the job that writes {} panicked", id.name()));
-                thread.join().map_err(panicked)??
+                self.join(thread).map_err(panicked)??
             }
-            None => Job::of(set, id)?.run(&self.context)?,
+            None => Job::of(set, id)?.run(&self.context, Duration::ZERO)?,
         };
         started.insert(id, Progress::Done(written));
         Ok(written)
@@ -129,9 +146,23 @@ impl Jobs {
         for progress in started.into_values() {
             if let Progress::Running(thread) = progress {
                 // The next start deletes whatever the job left.
+                thread.thread().unpark();
                 let _ = thread.join();
             }
         }
+    }
+
+    /// Waits for a job's thread, which then runs at full speed.
+    fn join<T>(&self, thread: JoinHandle<T>) -> thread::Result<T> {
+        if thread.is_finished() {
+            return thread.join();
+        }
+        metrics::counter!(AUDIT_FILE_WAITS).increment(1);
+        *self.context.lock_wait() = Wait::InProgress;
+        thread.thread().unpark();
+        let result = thread.join();
+        *self.context.lock_wait() = Wait::Ended(Instant::now());
+        result
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<FileId, Progress>> {
@@ -156,6 +187,17 @@ fn pending_file(set: &SegmentSet, kind: FileKind) -> Option<FileId> {
     Some(FileId { kind, end_leaf })
 }
 
+/// How long the pending job of this kind is paced. A table's job keeps half of its time to run at full speed.
+fn paced_time(set: &SegmentSet, kind: FileKind, now_ms: u64) -> Duration {
+    let job = match kind {
+        FileKind::Segment => return SEGMENT_PACED_FOR,
+        // A checkpoint may need the import at any time.
+        FileKind::Heads => set.meta().and_then(|meta| meta.heads.and(meta.heads_job)),
+        FileKind::Pruned => set.meta().and_then(|meta| meta.pruned_job),
+    };
+    Duration::from_millis(job.map_or(0, |job| job.due_ms.saturating_sub(now_ms) / 2))
+}
+
 /// A file to write, and its inputs.
 struct Job {
     id: FileId,
@@ -178,10 +220,14 @@ impl Job {
         Ok(Self { id, input })
     }
 
-    fn spawn(self, context: Arc<Context>) -> io::Result<JoinHandle<io::Result<TableRecord>>> {
+    fn spawn(
+        self,
+        context: Arc<Context>,
+        paced_for: Duration,
+    ) -> io::Result<JoinHandle<io::Result<TableRecord>>> {
         let thread = thread::Builder::new().name("audit-files".to_owned());
         thread.spawn(move || {
-            self.run(&context).inspect_err(|error| {
+            self.run(&context, paced_for).inspect_err(|error| {
                 if context.may_continue() {
                     tracing::error!(file = %self.id.name(), %error, "cannot write an audit file");
                 }
@@ -189,12 +235,18 @@ impl Job {
         })
     }
 
-    fn run(&self, context: &Context) -> io::Result<TableRecord> {
-        let go_on = || context.may_continue();
+    fn run(&self, context: &Context, paced_for: Duration) -> io::Result<TableRecord> {
+        let pacer = Pacer::new(paced_for);
+        let go_on = || {
+            if !context.is_apply_ahead() {
+                pacer.pause_if_due();
+            }
+            context.may_continue()
+        };
         let mut rows = 0;
         let file = write_file(&context.directory, self.id, |out| {
             rows = match &self.input {
-                Input::Segment(segment) => write_segment(segment, out, context)?,
+                Input::Segment(segment) => write_segment(segment, out, &go_on)?,
                 Input::ImportedHeads => import_heads(&|visit| context.visit_name_keys(visit), out, &go_on)?,
                 Input::MergedHeads(old, segments) => merge_heads(old, segments, out, &go_on)?,
                 Input::MergedPruned(old, segments) => merge_pruned(old.as_deref(), segments, out, &go_on)?,
@@ -228,27 +280,32 @@ impl Context {
         !self.is_stopped.load(Ordering::Relaxed)
     }
 
-    fn check_not_stopped(&self) -> io::Result<()> {
-        if self.may_continue() {
-            Ok(())
-        } else {
-            Err(io::ErrorKind::Interrupted.into())
+    /// Whether apply waits for a job, or recently did.
+    fn is_apply_ahead(&self) -> bool {
+        match *self.lock_wait() {
+            Wait::Never => false,
+            Wait::InProgress => true,
+            Wait::Ended(ended) => ended.elapsed() < UNPACED_AFTER_WAIT,
         }
+    }
+
+    fn lock_wait(&self) -> MutexGuard<'_, Wait> {
+        self.wait.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn visit_name_keys(&self, visit: &mut dyn FnMut(NameKey, &NameKeyRecord)) -> io::Result<()> {
         self.name_keys.visit(&mut |place, record| {
             visit(place, record);
-            self.check_not_stopped()
+            check_running(&|| self.may_continue())
         })
     }
 }
 
 /// Writes a segment's file and returns the number of blocks.
-fn write_segment(segment: &Segment, out: &mut dyn Write, context: &Context) -> io::Result<u64> {
+fn write_segment(segment: &Segment, out: &mut dyn Write, go_on: &dyn Fn() -> bool) -> io::Result<u64> {
     let mut writer = SegmentWriter::new(out)?;
     segment.visit_blocks(&mut |block| {
-        context.check_not_stopped()?;
+        check_running(go_on)?;
         writer.add(block.summary(), block.bytes(), block.index_keys()?)
     })?;
     writer.finish()?;

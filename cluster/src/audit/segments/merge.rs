@@ -11,7 +11,7 @@ use crate::{
 };
 use conclave_audit_files::{SortedTable, SortedTableWriter};
 use std::{
-    collections::BTreeMap,
+    cmp::Reverse,
     io::{self, Write},
     iter,
 };
@@ -22,10 +22,10 @@ const PRUNED_ROW_BYTES: usize = HASH_BYTES + PREIMAGE_BYTES;
 /// The preimage of each name key's last pruned entry as of a leaf, sorted by path.
 pub(crate) type PrunedFile = SortedTable<PRUNED_ROW_BYTES>;
 
-/// The most bytes of new rows that a job holds in memory. Their B-tree takes about half as much again.
+/// The most bytes of new rows that a job holds in memory.
 const PASS_BYTES_MAX: usize = if cfg!(test) { 64 * 1024 } else { 32 * 1024 * 1024 };
-/// A job checks whether it must stop after writing this many rows.
-const STOP_CHECK_ROWS: u64 = 4096;
+/// A job checks whether it must stop or pause after writing this many rows.
+const STOP_CHECK_ROWS: u64 = 1024;
 
 /// Calls its argument for each `place` row. Every call must visit the same rows with legacy entries.
 type PlaceScan<'a> = dyn Fn(&mut dyn FnMut(NameKey, &NameKeyRecord)) -> io::Result<()> + 'a;
@@ -110,14 +110,10 @@ fn merge<V, const ROW: usize>(
     let mut next_start = Some(NameKeyPath([0; HASH_BYTES]));
     while let Some(start) = next_start {
         check_running(go_on)?;
-        let mut pass = Pass {
-            start,
-            end: None,
-            rows: BTreeMap::new(),
-            rows_max: PASS_BYTES_MAX / ROW,
-        };
+        let mut pass = Pass::starting_at(start);
         collect(&mut pass)?;
-        for (path, value) in &pass.rows {
+        pass.keep_newest_rows();
+        for NewRow { path, value, .. } in &pass.rows {
             while let Some(row) = next_old.take_if(|row| row[..HASH_BYTES] <= path.0[..]) {
                 if row[..HASH_BYTES] != path.0[..] {
                     write(&row)?;
@@ -134,35 +130,77 @@ fn merge<V, const ROW: usize>(
     writer.finish()
 }
 
-fn check_running(go_on: &dyn Fn() -> bool) -> io::Result<()> {
+pub(super) fn check_running(go_on: &dyn Fn() -> bool) -> io::Result<()> {
     if go_on() {
         Ok(())
     } else {
         Err(io::Error::new(
             io::ErrorKind::Interrupted,
-            "the merge of audit files was stopped",
+            "the job that writes an audit file was stopped",
         ))
     }
 }
 
-/// The new rows in one range of paths. The range shrinks as needed to keep them within `rows_max`.
+/// The new rows in one range of paths. The range shrinks as needed to keep them within [`PASS_BYTES_MAX`].
 struct Pass<V> {
     start: NameKeyPath,
     /// The first path that is left to the next pass.
     end: Option<NameKeyPath>,
-    rows: BTreeMap<NameKeyPath, V>,
-    rows_max: usize,
+    /// One large allocation, which the allocator returns to the system. It would keep the nodes of a tree, because it
+    /// cannot return parts of locked memory.
+    rows: Vec<NewRow<V>>,
+    inserted: u64,
+}
+
+struct NewRow<V> {
+    path: NameKeyPath,
+    /// Higher for a newer row.
+    sequence: u64,
+    value: V,
 }
 
 impl<V> Pass<V> {
+    const ROWS_MAX: usize = PASS_BYTES_MAX / size_of::<NewRow<V>>();
+    /// A full pass is cut to this many rows, so that it is not sorted again soon.
+    const ROWS_AFTER_CUT: usize = Self::ROWS_MAX / 4 * 3;
+
+    fn starting_at(start: NameKeyPath) -> Self {
+        Self {
+            start,
+            end: None,
+            rows: Vec::new(),
+            inserted: 0,
+        }
+    }
+
+    /// Sorts the rows by path, and drops all but the newest of each.
+    fn keep_newest_rows(&mut self) {
+        self.rows
+            .sort_unstable_by_key(|row| (row.path, Reverse(row.sequence)));
+        self.rows.dedup_by_key(|row| row.path);
+    }
+
     /// Adds or replaces a row, if its path is in the range.
     fn insert(&mut self, path: NameKeyPath, value: impl FnOnce() -> V) {
         if path < self.start || self.end.is_some_and(|end| path >= end) {
             return;
         }
-        self.rows.insert(path, value());
-        if self.rows.len() > self.rows_max {
-            self.end = self.rows.pop_last().map(|(path, _)| path);
+        if self.rows.len() == self.rows.capacity() {
+            let room = Self::ROWS_MAX - self.rows.len();
+            self.rows.reserve_exact(self.rows.len().clamp(1, room));
+        }
+        self.inserted += 1;
+        self.rows.push(NewRow {
+            path,
+            sequence: self.inserted,
+            value: value(),
+        });
+        if self.rows.len() == Self::ROWS_MAX {
+            self.keep_newest_rows();
+            if let Some(first_cut) = self.rows.get(Self::ROWS_AFTER_CUT) {
+                self.end = Some(first_cut.path);
+                self.rows.truncate(Self::ROWS_AFTER_CUT);
+            }
         }
     }
 
@@ -193,7 +231,7 @@ impl<V> Pass<V> {
 mod tests {
     use super::*;
     use crate::audit::leaf_hash;
-    use std::cell::Cell;
+    use std::{cell::Cell, collections::BTreeMap};
 
     fn path(number: u64) -> NameKeyPath {
         NameKeyPath(leaf_hash(&number.to_be_bytes()))
@@ -215,7 +253,7 @@ mod tests {
             passes.set(passes.get() + 1);
             for (path, head) in new.clone() {
                 pass.insert(path, || head);
-                assert!(pass.rows.len() * HEAD_ROW_BYTES <= PASS_BYTES_MAX);
+                assert!(pass.rows.capacity() * size_of::<NewRow<ChainHead>>() <= PASS_BYTES_MAX);
             }
             Ok(())
         };
@@ -224,7 +262,7 @@ mod tests {
             merge(old_rows, collect, head_row, &mut merged, &|| true).unwrap(),
             5_000
         );
-        assert_eq!(passes.get(), 4);
+        assert!((4..=6).contains(&passes.get()), "{} passes", passes.get());
 
         let (mut all, mut expected) = (old, Vec::new());
         all.extend(new);

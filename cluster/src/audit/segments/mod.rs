@@ -18,6 +18,7 @@
 //! | `segment` | reads one segment, from its file or from memory |
 //! | `set` | all segments and files of one state |
 //! | `jobs` | writes files off the apply thread |
+//! | `pacer` | spreads a job's CPU time |
 //! | `retired_files` | delays the deletion of a file until a flush |
 //! | `heads` | each name key's entry count and last leaf, for apply |
 //! | `map_hashes` | the subtree hashes of the Merkle map |
@@ -31,6 +32,7 @@ mod jobs;
 mod lookup;
 mod map_hashes;
 mod merge;
+mod pacer;
 pub(crate) mod query;
 mod records;
 mod retired_files;

@@ -1,0 +1,65 @@
+//! Spreads a job's CPU time over the time that it has, so that requests do not queue behind it. All nodes start the
+//! same jobs at the same Raft entry, so a burst would slow the whole quorum.
+//!
+//! A job starts with a small share of a core, which grows until it runs without pauses. A lower thread priority
+//! would give no such guarantee on a busy host, and apply waits for a job that is late.
+
+use std::{
+    cell::Cell,
+    thread,
+    time::{Duration, Instant},
+};
+
+/// How long a job works between two pauses.
+const SLICE: Duration = Duration::from_millis(1);
+/// The first pause. Later ones shrink linearly, so a job works for 18% of its paced time.
+const PAUSE_MAX: Duration = Duration::from_millis(15);
+
+/// Paces the thread of one job.
+pub(super) struct Pacer {
+    started: Instant,
+    paced_for: Duration,
+    slice_started: Cell<Instant>,
+}
+
+impl Pacer {
+    /// A pacer that stops pausing after `paced_for`.
+    pub(super) fn new(paced_for: Duration) -> Self {
+        let started = Instant::now();
+        Self {
+            started,
+            paced_for,
+            slice_started: Cell::new(started),
+        }
+    }
+
+    /// Pauses if the job has used its slice. Unparking the thread ends the pause.
+    pub(super) fn pause_if_due(&self) {
+        let now = Instant::now();
+        let pause = pause_after(now - self.started, self.paced_for);
+        if !pause.is_zero() && now - self.slice_started.get() >= SLICE {
+            thread::park_timeout(pause);
+            self.slice_started.set(Instant::now());
+        }
+    }
+}
+
+fn pause_after(elapsed: Duration, paced_for: Duration) -> Duration {
+    match paced_for.saturating_sub(elapsed) {
+        Duration::ZERO => Duration::ZERO,
+        left => PAUSE_MAX.mul_f64(left.div_duration_f64(paced_for)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_shrink_to_nothing() {
+        let pauses =
+            [0, 2, 4, 5].map(|elapsed_s| pause_after(Duration::from_secs(elapsed_s), Duration::from_secs(4)));
+        assert_eq!(pauses, [PAUSE_MAX, PAUSE_MAX / 2, Duration::ZERO, Duration::ZERO]);
+        assert_eq!(pause_after(Duration::ZERO, Duration::ZERO), Duration::ZERO);
+    }
+}
