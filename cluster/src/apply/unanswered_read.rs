@@ -65,17 +65,18 @@ pub(super) fn execute(
 }
 
 /// Caches the active versions of the secrets that a successful command wrote or read, while their rows are in
-/// memory. The leader skips reads, because it does not use the cache for them.
+/// memory. The leader skips this, because it does not use the cache for gets.
 pub(super) fn cache_targets(machine: &Machine<'_, '_>, command: &Command) -> io::Result<()> {
     debug_assert_eq!(machine.open_attempts, 0);
-    if machine.meta.rules_version < AUDIT_SEGMENTS {
+    if machine.is_answered || machine.meta.rules_version < AUDIT_SEGMENTS {
         return Ok(());
     }
     for step in &command.steps {
         let at = match &step.operation {
             Operation::Put(put) => SecretRef::At(put.place),
-            Operation::Activate { at, .. } => *at,
-            Operation::Disclose { at, .. } | Operation::Fetch { at, .. } if !machine.is_answered => *at,
+            Operation::Activate { at, .. } | Operation::Disclose { at, .. } | Operation::Fetch { at, .. } => {
+                *at
+            }
             _ => continue,
         };
         if let SecretRef::At(place) = at

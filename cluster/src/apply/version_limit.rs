@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     model::{SecretId, SecretRecord, Version},
-    state::Table,
+    state::{Table, keys},
 };
 use std::io;
 
@@ -31,6 +31,10 @@ pub(super) fn trim(
     new: Version,
     formerly_active: Option<Version>,
 ) -> io::Result<()> {
+    // Most secrets never get a second version, so first versions would only fill the cache.
+    if secret.used.nth_highest(2).is_some() {
+        machine.rows.cache_terms_of(keys::version_key(id, new));
+    }
     let Some(highest_gone) = secret.used.nth_highest(keep + 1) else {
         return version_count::delete_count(machine, id, secret);
     };
@@ -42,9 +46,9 @@ pub(super) fn trim(
             formerly_active.filter(|&former| former != highest_gone),
         ] {
             if let Some(number) = number.filter(|&number| !stays(number) && number != new)
-                && let Some(version) = machine.version(id, number)?
+                && let Some(has_value) = has_value(machine, id, number)?
             {
-                gone.push((number, version.has_value()));
+                gone.push((number, has_value));
             }
         }
         gone
@@ -87,6 +91,17 @@ pub(super) fn clear_trimmed_mark(machine: &mut Machine<'_, '_>, id: SecretId) ->
         machine.rows.delete(Table::Trimmed, &id.0);
     }
     Ok(())
+}
+
+/// Whether a version has a value; `None` if it has no row.
+fn has_value(machine: &Machine<'_, '_>, id: SecretId, number: Version) -> io::Result<Option<bool>> {
+    if machine
+        .rows
+        .is_known_to_have_value(&keys::version_key(id, number))
+    {
+        return Ok(Some(true));
+    }
+    Ok(machine.version(id, number)?.map(|version| version.has_value()))
 }
 
 fn is_trimmed(machine: &Machine<'_, '_>, id: SecretId) -> io::Result<bool> {

@@ -73,11 +73,12 @@ impl Default for ActiveVersions {
 }
 
 impl ActiveVersions {
-    /// For readers: the active version under a name key at the moment `at`, if it is cached.
-    pub fn get(&self, place: &NameKey, at: Moment) -> Option<Version> {
+    /// For readers: the secret and the active version under a name key at the moment `at`, if they are cached.
+    pub fn get(&self, place: &NameKey, at: Moment) -> Option<(SecretId, Version)> {
         let (secret, version) = self.latest(place)?;
         // Apply marks a secret before it inserts an item that reflects the write.
-        self.is_unwritten_since(&secret, at.entries()).then_some(version)
+        self.is_unwritten_since(&secret, at.entries())
+            .then_some((secret, version))
     }
 
     /// For readers: caches the version that was active at the moment `at`, unless it has limits or its secret
@@ -249,7 +250,7 @@ mod tests {
         let cache = ActiveVersions::default();
         read(&cache, 3, 5);
         cache.invalidate(id(2), Some(name_key(2)), position(6));
-        assert_eq!(cache.get(&name_key(1), moment(9)), Some(version(3)));
+        assert_eq!(cache.get(&name_key(1), moment(9)), Some((id(1), version(3))));
         assert_eq!(cache.latest(&name_key(1)), Some((id(1), version(3))));
         assert_eq!(cache.latest(&name_key(2)), None);
         cache.invalidate(id(1), Some(name_key(1)), position(10));
@@ -261,7 +262,7 @@ mod tests {
         let cache = ActiveVersions::default();
         activate(&cache, 4, 6);
         assert_eq!(cache.get(&name_key(1), moment(5)), None);
-        assert_eq!(cache.get(&name_key(1), moment(6)), Some(version(4)));
+        assert_eq!(cache.get(&name_key(1), moment(6)), Some((id(1), version(4))));
     }
 
     #[test]
@@ -304,7 +305,7 @@ mod tests {
                     while at < u64::from(LAST) {
                         at = published.load(Ordering::Acquire);
                         let number = u32::try_from(at).unwrap();
-                        let cached = cache.get(&name_key(1), moment(at));
+                        let cached = cache.get(&name_key(1), moment(at)).map(|(_, version)| version);
                         assert!(cached.is_none_or(|cached| cached == version(number)));
                         read(&cache, number, at);
                     }

@@ -3,7 +3,7 @@
 
 use super::{
     database::Database, deferred_delete_index::DeferredDeleteIndex, row_cache::RowCache,
-    window_index::WindowIndex,
+    version_terms::VersionTerms, window_index::WindowIndex,
 };
 use crate::audit::segments::{ChainHeads, SegmentSet};
 use std::{io, sync::Arc};
@@ -13,6 +13,7 @@ pub struct ApplyCaches {
     pub rows: Arc<RowCache>,
     pub window: WindowIndex,
     pub lingering: DeferredDeleteIndex,
+    pub version_terms: VersionTerms,
     pub chain_heads: ChainHeads,
 }
 
@@ -23,6 +24,7 @@ impl ApplyCaches {
             rows,
             window: WindowIndex::load(database)?,
             lingering: DeferredDeleteIndex::load(database)?,
+            version_terms: VersionTerms::default(),
             chain_heads: ChainHeads::load(segments)?,
         })
     }

@@ -45,7 +45,7 @@ pub(super) fn count_row_read() {
 
 /// Size of the block cache. It is small, because hot rows have their own cache, which wastes no memory on
 /// their neighbors.
-const BLOCK_CACHE_BYTES: usize = 32 * 1024 * 1024;
+const BLOCK_CACHE_BYTES: usize = 8 * 1024 * 1024;
 /// Total size of the memtables that triggers a flush. This much is replayed after a crash, or three times as
 /// much if the disk stalled.
 const WRITE_BUFFERS_BYTES: usize = 48 * 1024 * 1024;

@@ -13,8 +13,9 @@
 //! | `digest` | the multiset hash by which replicas are compared |
 //! | `parallel_scan` | computes the digest of a received snapshot |
 //! | `inline_secret` | the fields of a secret that are stored inline in its name key's row |
-//! | `caches` | the caches of apply: rows, the retry window, deferred deletions and chain heads |
+//! | `caches` | the caches of apply: rows, the retry window, deferred deletions, digest terms and chain heads |
 //! | `active_versions` | the cache for polls, and for gets on nodes that send no response |
+//! | `version_terms` | the cache with which a put destroys an old version without reading it |
 //! | `moment` | the version of the state that a cached row is valid from |
 //! | `version_summaries` | bulk reads of version summaries, for listings |
 //! | `leases` | lease lookups and validity |
@@ -47,6 +48,7 @@ mod store;
 mod table;
 mod transaction;
 mod version_summaries;
+mod version_terms;
 mod view;
 mod window_index;
 

@@ -17,8 +17,9 @@ use std::{
     },
 };
 
-/// Cache size per table, enough for 20,000 name keys.
+/// Cache size per table, enough for 20,000 secrets. A name key's row is the largest, with up to two versions inline.
 const TABLE_BYTES: usize = 12 * 1024 * 1024;
+const NAME_KEY_TABLE_BYTES: usize = 16 * 1024 * 1024;
 /// Number of shards, each with its own lock.
 const SHARDS: usize = 16;
 /// Larger rows are not cached, because a few would evict many.
@@ -101,7 +102,7 @@ impl RowCache {
         // A writer updates `written` before it takes this lock. If that is not visible here, the writer comes
         // later and overwrites this row.
         if self.written.load(Ordering::Acquire) <= at.0 {
-            part[position].insert(key, value.map(|row| (row.clone(), None)), at);
+            part[position].insert(table, key, value.map(|row| (row.clone(), None)), at);
         }
     }
 
@@ -132,7 +133,7 @@ impl RowCache {
         // values are never read.
         if !matches!(table, Table::Version | Table::Value) || part.rows.contains(key) {
             let value = value.map(|(row, term)| (row.clone(), term));
-            part.insert(key, value, from);
+            part.insert(table, key, value, from);
         }
     }
 
@@ -185,7 +186,7 @@ impl Default for Shard {
 }
 
 impl Shard {
-    fn insert(&mut self, key: &[u8], value: Option<(Row, Option<DigestTerm>)>, since: Moment) {
+    fn insert(&mut self, table: Table, key: &[u8], value: Option<(Row, Option<DigestTerm>)>, since: Moment) {
         let row = CachedRow { since, value };
         let size_bytes = row.size_bytes(key);
         let own_key = Key::try_from(key).ok().filter(|_| size_bytes <= ROW_BYTES_MAX);
@@ -202,7 +203,11 @@ impl Shard {
         } else {
             self.rows.put(own_key, row);
         }
-        while self.bytes > TABLE_BYTES / SHARDS
+        let table_bytes = match table {
+            Table::Place => NAME_KEY_TABLE_BYTES,
+            _ => TABLE_BYTES,
+        };
+        while self.bytes > table_bytes / SHARDS
             && let Some((key, row)) = self.rows.pop_lru()
         {
             self.bytes -= row.size_bytes(&key);
@@ -310,7 +315,12 @@ mod tests {
         let value: Row = [0; 1024].into();
         let rows = u32::try_from(TABLE_BYTES / SHARDS / 1024 * 2).unwrap();
         for number in 0..rows {
-            part.insert(&number.to_be_bytes(), Some((value.clone(), None)), Moment(0));
+            part.insert(
+                Table::Value,
+                &number.to_be_bytes(),
+                Some((value.clone(), None)),
+                Moment(0),
+            );
             assert!(part.bytes <= TABLE_BYTES / SHARDS);
         }
         assert!(part.rows.peek(&0_u32.to_be_bytes()[..]).is_none());

@@ -6,6 +6,7 @@
 //! into runs.
 
 mod segments;
+mod version_terms;
 
 use super::{
     active_versions::ActiveVersions,
@@ -63,6 +64,8 @@ pub struct Transaction<'d> {
     encoded: Vec<u8>,
     digest: Digest,
     changed: BTreeSet<(u64, SecretId)>,
+    /// See [`Self::cache_terms_of`].
+    versions_to_cache: Vec<Vec<u8>>,
     is_view_wanted: bool,
 }
 
@@ -119,6 +122,7 @@ impl<'d> Transaction<'d> {
             encoded: Vec::new(),
             digest,
             changed: BTreeSet::new(),
+            versions_to_cache: Vec::new(),
             is_view_wanted: false,
         }
     }
@@ -192,6 +196,11 @@ impl<'d> Transaction<'d> {
         if let Some(write) = self.entry.0[table.position()].get(key) {
             let row = write.value.as_ref();
             return Ok(row.map(|row| DigestTerm::of(table, key, row)));
+        }
+        if table == Table::Value
+            && let Some(terms) = self.cached_terms(key)
+        {
+            return Ok(Some(terms.value));
         }
         let stored = match self.recent_before_entry(table, key) {
             Some(stored) => stored,
@@ -267,6 +276,13 @@ impl<'d> Transaction<'d> {
         let entry = std::mem::take(&mut self.entry);
         for (table, writes) in Table::ALL.into_iter().zip(entry.0) {
             for (key, write) in writes {
+                if table == Table::Version
+                    && write.value.is_none()
+                    && let Some(terms) = self.cached_terms(&key)
+                {
+                    self.delete_known(table, key, terms.version);
+                    continue;
+                }
                 let before = if write.is_new {
                     debug_assert!(self.read(table, &key)?.is_none(), "{table:?}: the key is not new");
                     None
@@ -328,6 +344,7 @@ impl<'d> Transaction<'d> {
             RUNNING_DIGEST_KEY.to_vec(),
             Write::of(Some(codec::encode(&self.digest))),
         );
+        self.update_version_terms();
         let mut batch = WriteBatch::with_capacity_bytes(self.run.batch_bytes());
         self.recent.rows.begin_writing(after);
         for (table, writes) in Table::ALL.into_iter().zip(self.run.0) {

@@ -162,7 +162,7 @@ impl StateView {
     pub fn active_version(&self, place: &NameKey, now_ms: u64) -> io::Result<Option<Version>> {
         let now = Moment::after(self.meta.applied);
         let active_versions = &self.recent_rows.active_versions;
-        if let Some(version) = active_versions.get(place, now) {
+        if let Some((_, version)) = active_versions.get(place, now) {
             return Ok(Some(version));
         }
         let row = NameKeyRow::load(self, *place)?;
@@ -187,6 +187,18 @@ impl StateView {
         };
         active_versions.insert_read(place, id, (number, &version), now);
         Ok(Some(number))
+    }
+
+    /// Like [`Self::secret_at`], but usually reads no row after a call of [`Self::active_version`].
+    pub fn polled_secret(&self, place: &NameKey) -> io::Result<Option<SecretId>> {
+        match self
+            .recent_rows
+            .active_versions
+            .get(place, Moment::after(self.meta.applied))
+        {
+            Some((secret, _)) => Ok(Some(secret)),
+            None => self.secret_at(place),
+        }
     }
 
     /// The view of a secret and its versions at the state time.

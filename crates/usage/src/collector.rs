@@ -149,6 +149,9 @@ impl Collector {
                 shard.first_unstored
             };
             shard.entries.retain(|_, entry| entry.generation >= oldest);
+            if is_crowded {
+                shard.entries.shrink_to_fit();
+            }
             shard.first_unstored = shard.generation;
         }
     }

@@ -134,7 +134,8 @@ impl Usage {
             is_poll: true,
             time_ms,
         };
-        self.collector.record(&access, &|| view.secret_at(name_key).ok()?);
+        self.collector
+            .record(&access, &|| view.polled_secret(name_key).ok()?);
     }
 
     /// The table after a read barrier, together with what this node has not stored yet. It writes nothing.

@@ -74,7 +74,7 @@ impl Default for LogStoreOptions {
     fn default() -> Self {
         Self {
             sync: true,
-            memory_limit_bytes: 32 * 1024 * 1024,
+            memory_limit_bytes: 8 * 1024 * 1024,
             queue_limit_bytes: 64 * 1024 * 1024,
             read_limit_bytes: 2 * 1024 * 1024,
             on_fatal: OnFatal::exit(),

@@ -176,6 +176,7 @@ impl TestStateMachine {
             });
             for _ in 0..2 {
                 assert_eq!(view.active_version(&place, self.time_ms).unwrap(), active);
+                assert_eq!(view.polled_secret(&place).unwrap(), secret);
             }
         }
     }

@@ -13,6 +13,7 @@
 //! | `leases` | lease validity, revocation and cleanup |
 //! | `bounds` | size limits on responses and stored outcomes |
 //! | `unanswered_reads` | a node that resolves gets from its cache has the leader's state |
+//! | `version_terms` | a put that destroys a cached version reads none of its rows, and gives the same state |
 //! | `unaudited` | which steps need no audit entry |
 //! | `idempotency` | each proposal applies once, and retries get the same response |
 //! | `maintenance_limits` | one entry does little maintenance, and maintenance keeps up |
@@ -50,3 +51,4 @@ mod storage;
 mod tree;
 mod unanswered_reads;
 mod unaudited;
+mod version_terms;
