@@ -73,7 +73,8 @@ impl Default for ActiveVersions {
 }
 
 impl ActiveVersions {
-    /// For readers: the secret and the active version under a name key at the moment `at`, if they are cached.
+    /// For readers: the secret and the active version under a name key at the moment `at`, if they are
+    /// cached.
     pub fn get(&self, place: &NameKey, at: Moment) -> Option<(SecretId, Version)> {
         let (secret, version) = self.latest(place)?;
         // Apply marks a secret before it inserts an item that reflects the write.

@@ -17,7 +17,8 @@ use std::{
     },
 };
 
-/// Cache size per table, enough for 20,000 secrets. A name key's row is the largest, with up to two versions inline.
+/// Cache size per table, enough for 20,000 secrets. A name key's row is the largest, with up to two versions
+/// inline.
 const TABLE_BYTES: usize = 12 * 1024 * 1024;
 const NAME_KEY_TABLE_BYTES: usize = 16 * 1024 * 1024;
 /// Number of shards, each with its own lock.

@@ -395,8 +395,14 @@ impl Store {
     /// Simulates corruption: changes a stored pair without updating the digest.
     #[cfg(test)]
     pub(crate) fn overwrite_for_test(&self, table: super::Table, key: &[u8], value: &[u8]) {
-        *self.begin_writing() = None;
+        self.clear_caches_for_test();
         self.overwrite_behind_apply_for_test(table, key, value);
+    }
+
+    /// Makes the next entry load apply's caches again.
+    #[cfg(test)]
+    pub(crate) fn clear_caches_for_test(&self) {
+        *self.begin_writing() = None;
     }
 
     /// Like [`Self::overwrite_for_test`], but apply keeps what it has cached, except for rows.

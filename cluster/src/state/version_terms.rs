@@ -1,8 +1,9 @@
-//! Cache of the digest terms of recently created versions. Deleting a row subtracts its term from the state digest,
-//! so without this cache a put at a version limit reads two rows that nothing else has used since they were written.
+//! Cache of the digest terms of recently created versions. Deleting a row subtracts its term from the state
+//! digest, so without this cache a put at a version limit reads two rows that nothing else has used since
+//! they were written.
 //!
-//! Invariant: an item exists only for a version that has a value, and holds the terms of its stored rows. **A wrong
-//! item makes this replica diverge**, so items are derived only from the writes that a run commits.
+//! Invariant: an item exists only for a version that has a value, and holds the terms of its stored rows. **A
+//! wrong item makes this replica diverge**, so items are derived only from the writes that a run commits.
 
 use super::digest::DigestTerm;
 use lru::LruCache;

@@ -17,8 +17,8 @@ use std::{
 };
 use tower::Service;
 
-/// A function that responds to any request. Around a router it costs one allocation, whereas each of axum's layers
-/// and nested routers clones and boxes the services below it for every request.
+/// A function that responds to any request. Around a router it costs one allocation, whereas each of axum's
+/// layers and nested routers clones and boxes the services below it for every request.
 pub type Responder = Arc<dyn Fn(Request) -> BoxFuture<'static, Response> + Send + Sync>;
 
 /// The router, to be passed to `nest_service`.

@@ -267,7 +267,8 @@ pub(super) async fn no_route(Extension(target): Extension<Arc<RequestTarget>>) -
 pub struct Dispatcher {
     pub app: Arc<AppState>,
     pub backends: Backends,
-    /// The result of [`build_router`](crate::routes::build_router), with any middleware that needs the resolved path.
+    /// The result of [`build_router`](crate::routes::build_router), with any middleware that needs the
+    /// resolved path.
     pub table: Responder,
 }
 

@@ -22,8 +22,8 @@ fn limited_put(secret: u8, value: u8, activation: Activation) -> Operation {
     })
 }
 
-/// The stored rows are made unreadable behind the state machine's back, so any lookup would fail or change the
-/// digest.
+/// The stored rows are made unreadable behind the state machine's back, so any lookup would fail or change
+/// the digest.
 #[test]
 fn a_put_reads_no_row_of_a_cached_version() {
     let mut nodes = [(); 2].map(|()| TestStateMachine::with_newest_version());
@@ -52,17 +52,19 @@ enum Change {
     Version(u32, VersionChange),
     Reencrypt(u32),
     Activate(u32),
+    DestroySecret,
 }
 
 fn changes() -> impl Strategy<Value = Change> {
     let age = || 0..=KEEP_VERSIONS;
     let version_change = prop_oneof![Just(VersionChange::Destroy), Just(VersionChange::Disable)];
     prop_oneof![
-        4 => Just(Change::Put(Activation::Always)),
-        2 => Just(Change::Put(Activation::Never)),
-        2 => (age(), version_change).prop_map(|(age, change)| Change::Version(age, change)),
-        1 => age().prop_map(Change::Reencrypt),
-        1 => age().prop_map(Change::Activate),
+        24 => Just(Change::Put(Activation::Always)),
+        12 => Just(Change::Put(Activation::Never)),
+        12 => (age(), version_change).prop_map(|(age, change)| Change::Version(age, change)),
+        6 => age().prop_map(Change::Reencrypt),
+        6 => age().prop_map(Change::Activate),
+        1 => Just(Change::DestroySecret),
     ]
 }
 
@@ -84,6 +86,10 @@ fn operation(secret: u8, change: &Change, puts: &mut u8) -> Operation {
             part: CiphertextPart::Value(aged(age)),
             replacement: ciphertext(200),
         },
+        Change::DestroySecret => Operation::Delete {
+            at: at(secret),
+            recoverable_ms: None,
+        },
         Change::Activate(age) => Operation::Activate {
             at: at(secret),
             version: aged(age),
@@ -94,8 +100,7 @@ fn operation(secret: u8, change: &Change, puts: &mut u8) -> Operation {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 60, ..ProptestConfig::default() })]
 
-    /// One node applies each entry alone, another in runs of several, and a third in one run, which never finds an
-    /// item in the cache.
+    /// One node applies each entry alone, another in runs of several, and a third with an empty cache.
     #[test]
     fn the_cache_never_changes_the_state(
         entries in prop::collection::vec(
@@ -125,7 +130,12 @@ proptest! {
                 prop_assert_eq!(grouped.scanned_digest(), single.scanned_digest());
             }
         }
-        uncached.store.apply(single.log.clone()).unwrap();
+        // A wrong term of a value shows in the digest only once the value is deleted.
+        single.settle();
+        for entry in &single.log {
+            uncached.store.clear_caches_for_test();
+            uncached.store.apply(vec![entry.clone()]).unwrap();
+        }
         prop_assert_eq!(uncached.scanned_digest(), single.scanned_digest());
     }
 }

@@ -27,8 +27,8 @@ use std::{
 
 /// How long a segment's job is paced. Under load, it has only until the next segment is full.
 const SEGMENT_PACED_FOR: Duration = Duration::from_millis(300);
-/// How long no job is paced after apply had to wait for one. That happens on a node that is catching up, where state
-/// time runs faster than the clock.
+/// How long no job is paced after apply had to wait for one. That happens on a node that is catching up,
+/// where state time runs faster than the clock.
 const UNPACED_AFTER_WAIT: Duration = Duration::from_secs(10);
 
 /// Where jobs run.
@@ -92,8 +92,8 @@ impl Jobs {
     }
 
     /// Starts the jobs that became pending in `set`, and forgets those that were adopted. The set's rows must
-    /// have been written. A job that cannot start is left to [`Self::wait`]. Jobs are paced if the state time is
-    /// given.
+    /// have been written. A job that cannot start is left to [`Self::wait`]. Jobs are paced if the state time
+    /// is given.
     pub(crate) fn update(&self, set: &SegmentSet, now_ms: Option<u64>) {
         let pending = [FileKind::Segment, FileKind::Heads, FileKind::Pruned];
         let pending = pending.map(|kind| pending_file(set, kind));

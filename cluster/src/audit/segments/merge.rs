@@ -146,8 +146,8 @@ struct Pass<V> {
     start: NameKeyPath,
     /// The first path that is left to the next pass.
     end: Option<NameKeyPath>,
-    /// One large allocation, which the allocator returns to the system. It would keep the nodes of a tree, because it
-    /// cannot return parts of locked memory.
+    /// One large allocation, which the allocator returns to the system. It would keep the nodes of a tree,
+    /// because it cannot return parts of locked memory.
     rows: Vec<NewRow<V>>,
     inserted: u64,
 }

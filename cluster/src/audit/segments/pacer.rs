@@ -1,8 +1,8 @@
-//! Spreads a job's CPU time over the time that it has, so that requests do not queue behind it. All nodes start the
-//! same jobs at the same Raft entry, so a burst would slow the whole quorum.
+//! Spreads a job's CPU time over the time that it has, so that requests do not queue behind it. All nodes
+//! start the same jobs at the same Raft entry, so a burst would slow the whole quorum.
 //!
-//! A job starts with a small share of a core, which grows until it runs without pauses. A lower thread priority
-//! would give no such guarantee on a busy host, and apply waits for a job that is late.
+//! A job starts with a small share of a core, which grows until it runs without pauses. A lower thread
+//! priority would give no such guarantee on a busy host, and apply waits for a job that is late.
 
 use std::{
     cell::Cell,

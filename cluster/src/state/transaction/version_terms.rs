@@ -8,8 +8,8 @@ use crate::{
 use conclave_raft::codec;
 
 impl Transaction<'_> {
-    /// Asks for a new version's terms to be cached, because a later put will delete it. This is only a hint, so it
-    /// needs no rollback.
+    /// Asks for a new version's terms to be cached, because a later put will delete it. This is only a hint,
+    /// so it needs no rollback.
     pub fn cache_terms_of(&mut self, version_key: Vec<u8>) {
         self.versions_to_cache.push(version_key);
     }

@@ -1,9 +1,10 @@
-//! Brings Conclave into the steady state of a load before a round, and keeps the work that it defers inside its own
-//! rounds.
+//! Brings Conclave into the steady state of a load before a round, and keeps the work that it defers inside
+//! its own rounds.
 //!
-//! After a pause, Conclave has no outcomes to expire, no destroyed values to delete (rule 5) and no log segments to
-//! reuse. So a long round follows an unmeasured retry window of the same load. After a round of puts, other programs'
-//! rounds wait until its deletions are done. Short rounds do neither, so that they stay quick.
+//! After a pause, Conclave has no outcomes to expire, no destroyed values to delete (rule 5) and no log
+//! segments to reuse. So a long round follows an unmeasured retry window of the same load. After a round of
+//! puts, other programs' rounds wait until its deletions are done. Short rounds do neither, so that they stay
+//! quick.
 
 use super::contender::{Case, Contender};
 use crate::{BenchmarkError, parts::workload::Load, progress::log_progress};
