@@ -262,7 +262,7 @@ mod tests {
             merge(old_rows, collect, head_row, &mut merged, &|| true).unwrap(),
             5_000
         );
-        assert!((4..=6).contains(&passes.get()), "{} passes", passes.get());
+        assert_eq!(passes.get(), 5);
 
         let (mut all, mut expected) = (old, Vec::new());
         all.extend(new);
