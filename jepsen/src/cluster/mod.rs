@@ -543,12 +543,17 @@ impl Cluster {
         }
     }
 
-    async fn check_healthy(&self) -> Result<(), String> {
+    async fn statuses(&self) -> Result<Vec<Status>, String> {
         let mut seen = Vec::new();
         for node in 0..self.len() {
             let status = self.status(node).await;
             seen.push(status.ok_or_else(|| format!("node {} does not respond", node + 1))?);
         }
+        Ok(seen)
+    }
+
+    async fn check_healthy(&self) -> Result<(), String> {
+        let seen = self.statuses().await?;
         if let Some(sealed) = seen.iter().find(|status| status.sealed) {
             return Err(format!(
                 "{} is sealed: {:?}",
@@ -561,7 +566,9 @@ impl Cluster {
             return Err("the nodes do not agree on a leader".to_owned());
         }
         let committed = seen.iter().filter_map(|status| status.committed_index).max();
-        if seen.iter().any(|status| status.applied_index < committed) {
+        // Each status request adds an audit entry, so the first node of one pass may always seem behind.
+        let later = self.statuses().await?;
+        if later.iter().any(|status| status.applied_index < committed) {
             return Err("a node has not applied everything".to_owned());
         }
         let members = self.operator.with_timeout(QUERY_TIMEOUT).members().await;

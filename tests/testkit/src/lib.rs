@@ -578,7 +578,7 @@ impl TestCluster {
 
     async fn current_leader(&self) -> Result<usize, String> {
         let mut said = Vec::new();
-        for node in (0..self.len()).filter(|node| self.nodes[*node].process.is_some()) {
+        for node in self.running_nodes() {
             if let Some(status) = self.status(node).await {
                 let leads = status.leader_id.is_some() && status.leader_id == status.node_id;
                 said.push((status.term, status.leader_id, leads, node));
@@ -610,22 +610,42 @@ impl TestCluster {
         shares
     }
 
-    /// Waits until all running nodes have the same applied index and state digest.
-    pub async fn wait_until_converged(&self) {
-        eventually("all nodes have the same state", TIMEOUT, async || {
-            let mut seen = Vec::new();
-            for node in (0..self.len()).filter(|node| self.nodes[*node].process.is_some()) {
+    fn running_nodes(&self) -> impl Iterator<Item = usize> {
+        (0..self.len()).filter(|node| self.nodes[*node].process.is_some())
+    }
+
+    /// The highest committed index that a running node reports.
+    async fn committed_index(&self) -> u64 {
+        eventually("all running nodes respond", TIMEOUT, async || {
+            let mut committed = 0;
+            for node in self.running_nodes() {
                 let status = self.status(node).await.ok_or("a node does not respond")?;
-                seen.push((
-                    status.applied_index,
-                    status.state_digest_index,
-                    status.state_digest,
-                ));
+                committed = committed.max(status.committed_index.unwrap_or(0));
             }
-            if seen.windows(2).all(|pair| pair[0] == pair[1]) {
+            Ok(committed)
+        })
+        .await
+    }
+
+    /// Waits until all running nodes have applied everything committed so far, and have equal digests.
+    pub async fn wait_until_converged(&self) {
+        // Each status request adds an audit entry, so the applied indexes of successive requests may never
+        // be equal.
+        let committed = self.committed_index().await;
+        eventually("all nodes have the same state", TIMEOUT, async || {
+            let mut digests = Vec::new();
+            for node in self.running_nodes() {
+                let status = self.status(node).await.ok_or("a node does not respond")?;
+                let applied = status.applied_index.unwrap_or(0);
+                if applied < committed {
+                    return Err(format!("node {node} has applied {applied} of {committed}"));
+                }
+                digests.push((status.state_digest_index, status.state_digest));
+            }
+            if digests.windows(2).all(|pair| pair[0] == pair[1]) {
                 Ok(())
             } else {
-                Err(format!("{seen:?}"))
+                Err(format!("{digests:?}"))
             }
         })
         .await;
@@ -635,23 +655,12 @@ impl TestCluster {
     /// committed so far. Asserts that the digests are equal.
     pub async fn assert_digests_agree(&self) {
         let client = self.client();
-        let running: Vec<usize> = (0..self.len())
-            .filter(|node| self.nodes[*node].process.is_some())
-            .collect();
-        let from = eventually("all running nodes respond", TIMEOUT, async || {
-            let mut from = 0;
-            for node in &running {
-                let status = self.status(*node).await.ok_or("a node does not respond")?;
-                from = from.max(status.committed_index.unwrap_or(0));
-            }
-            Ok(from)
-        })
-        .await;
+        let from = self.committed_index().await;
         let mut puts = 0;
         eventually("all nodes have a digest at the same index", TIMEOUT, async || {
             let mut seen = Vec::new();
-            for node in &running {
-                let status = self.status(*node).await.ok_or("a node does not respond")?;
+            for node in self.running_nodes() {
+                let status = self.status(node).await.ok_or("a node does not respond")?;
                 seen.push((status.state_digest_index, status.state_digest));
             }
             if seen
