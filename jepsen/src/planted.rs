@@ -38,7 +38,7 @@ pub const PLANTED_FAULTS: [PlantedFault; 17] = [
         name: "local-looks",
         what: "metadata is served from local state, which is stale on a deposed leader",
         faults: &["partition-leader-alone", "pause-leader"],
-        workloads: &[Workload::Registers, Workload::Polling],
+        workloads: &[Workload::Registers, Workload::Metadata, Workload::Polling],
         seconds: 45,
         caught_by: &["linearizability"],
     },

@@ -43,6 +43,8 @@ pub enum Workload {
     List,
     /// Conditional gets on followers, with a few writes.
     Polling,
+    /// Metadata reads on every node, with writes at the leader.
+    Metadata,
     /// A caller without permission reads existing secrets.
     Denied,
     /// Clients with a short timeout that stay on one node until it fails. They measure how long writes and
@@ -84,6 +86,9 @@ enum NodeChoice {
     /// in polls that reach a follower long after it was partitioned. A poll that finds a change fails there,
     /// as a write does.
     OneFollower,
+    /// Metadata reads go to any node, and writes to the leader. With writes to any node, all clients would
+    /// soon be blocked on a partitioned one, and nothing would change for it to miss.
+    AnyForMetadata,
     /// One node, until it fails.
     Same,
 }
@@ -131,12 +136,13 @@ impl SharedState {
 
 impl Workload {
     /// All workloads.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Registers,
         Self::Wide,
         Self::Ledger,
         Self::List,
         Self::Polling,
+        Self::Metadata,
         Self::Denied,
         Self::Probe,
         Self::Stream,
@@ -156,6 +162,7 @@ impl Workload {
             Self::Ledger => "ledger",
             Self::List => "list",
             Self::Polling => "polling",
+            Self::Metadata => "metadata",
             Self::Denied => "denied",
             Self::Probe => "probe",
             Self::Stream => "stream",
@@ -196,7 +203,7 @@ impl Workload {
     pub fn call_timeout(self) -> Duration {
         match self {
             Self::Probe => PROBE_TIMEOUT,
-            Self::Polling => POLLER_TIMEOUT,
+            Self::Polling | Self::Metadata => READER_TIMEOUT,
             _ => CALL_TIMEOUT,
         }
     }
@@ -345,6 +352,22 @@ impl Workload {
                 nodes: NodeChoice::OneFollower,
                 think_ms: 15,
             },
+            Self::Metadata => WorkloadParams {
+                clients: 2,
+                limits: PoolLimits {
+                    secrets: 2,
+                    calls: 160,
+                    unknown: 4,
+                },
+                weights: some(&[
+                    (CallKind::Put, 15),
+                    (CallKind::Activate, 15),
+                    (CallKind::Info, 70),
+                ]),
+                repeated_of_ten: 0,
+                nodes: NodeChoice::AnyForMetadata,
+                think_ms: 20,
+            },
             Self::Probe => WorkloadParams {
                 clients: 3,
                 limits: PoolLimits {
@@ -406,9 +429,9 @@ impl WorkloadParams {
 
 /// The probe's timeout, and therefore the most by which it overstates a stall.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
-/// A poll that finds a change blocks on a partitioned node. The client must move on to other secrets before
-/// the partition heals.
-const POLLER_TIMEOUT: Duration = Duration::from_millis(300);
+/// A metadata read, or a poll that finds a change, blocks on a partitioned node. The client must send its next
+/// call before the partition heals.
+const READER_TIMEOUT: Duration = Duration::from_millis(300);
 const FAILURE_BACKOFF: Duration = Duration::from_millis(40);
 
 fn choose_node(
@@ -426,6 +449,7 @@ fn choose_node(
             _ => same,
         },
         (NodeChoice::OneFollower, Some(leader)) => leader,
+        (NodeChoice::AnyForMetadata, Some(leader)) if kind != CallKind::Info => leader,
         _ => random.random_range(0..nodes),
     }
 }
