@@ -333,7 +333,9 @@ async fn measure_wiped_rejoin(
     ));
     table.row(phase("until it answers a get", voter, serves));
     table.row(phase("after that", serves, end));
-    let slower = 100.0 * (1.0 - moments.per_second(back, voter) / moments.per_second(before, away));
+    // The first phase follows a restart of all nodes, so cold caches can make it the slowest one.
+    let healthy_per_second = f64::max(moments.per_second(before, away), moments.per_second(serves, end));
+    let slower = 100.0 * (1.0 - moments.per_second(back, voter) / healthy_per_second);
     table.verdict(
         "the other nodes at most 20 % slower during the recovery",
         format!("{slower:.0} % at {} secrets", options.secrets),
