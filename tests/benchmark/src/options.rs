@@ -5,7 +5,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use std::path::PathBuf;
 
 /// The conditions under which the targets apply.
-const TARGET_CLIENTS: u32 = 64;
+pub const TARGET_CLIENTS: u32 = 64;
 const TARGET_SECRETS: u32 = 20_000;
 const TARGET_SECONDS: u32 = 60;
 pub const TARGET_MANY_SECRETS: u32 = 1_000_000;
@@ -26,6 +26,8 @@ pub enum Task {
     Hour(Hour),
     /// Compare two `conclave` binaries in about two minutes. Writes no report.
     Compare(Compare),
+    /// Run puts, gets and polls on an instrumented binary, to collect BOLT's profile. Writes no report.
+    Train(Training),
     /// Run the bare HTTP handler that polls are compared with.
     #[command(hide = true)]
     BareHandler(BareHandler),
@@ -149,6 +151,15 @@ pub struct Compare {
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     pub audit_mib: u32,
     /// The parent of all data directories, on one disk. Data from earlier runs is deleted.
+    #[arg(long, default_value = "target/benchmark")]
+    pub folder: PathBuf,
+}
+
+#[derive(Args, Clone, Debug)]
+pub struct Training {
+    /// The instrumented `conclave` binary.
+    pub program: PathBuf,
+    /// The parent of the cluster's directory. Data from earlier runs is deleted.
     #[arg(long, default_value = "target/benchmark")]
     pub folder: PathBuf,
 }

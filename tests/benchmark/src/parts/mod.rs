@@ -86,6 +86,7 @@ pub async fn run(command: Command) -> Result<(), BenchmarkError> {
     match command.task {
         Task::BareHandler(handler) => handler.serve().await,
         Task::Compare(options) => steady::compare_builds(&options).await,
+        Task::Train(options) => steady::train(&options).await,
         Task::Hour(options) => {
             let report = Report::begin(&options.setup)?;
             report.write(&hour::run(&options).await?)

@@ -94,6 +94,8 @@ impl Conclave {
         let (certificate, key) = settings.identity.ok_or("a client has a certificate")?;
         let output = Command::new(&self.program)
             .args(arguments)
+            // A token or context in the developer's environment would override the certificate.
+            .env_clear()
             .env("CONCLAVE_ADDRESSES", settings.addresses.join(","))
             .env("CONCLAVE_CA", settings.authority)
             .env("CONCLAVE_CLIENT_CERT", certificate)

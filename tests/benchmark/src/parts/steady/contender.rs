@@ -157,6 +157,19 @@ impl Contender {
         }
     }
 
+    /// Stops Conclave's nodes gracefully, or kills those of another program.
+    ///
+    /// # Errors
+    /// Fails if a Conclave node does not exit cleanly.
+    pub async fn stop(self) -> Result<(), BenchmarkError> {
+        if let Servers::Conclave(mut cluster, _) = self.servers {
+            for node in 0..cluster.len() {
+                cluster.stop(node).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Kills the nodes and deletes their data.
     ///
     /// # Errors

@@ -10,6 +10,7 @@
 //! | `full_load` | the "put" and "get" sections |
 //! | `half_load` | latency at half of the maximum throughput |
 //! | `two_builds` | the quick comparison of two `conclave` binaries |
+//! | `training` | the load for BOLT's profile |
 
 mod audit_log;
 mod comparison;
@@ -17,10 +18,12 @@ mod contender;
 mod full_load;
 mod half_load;
 mod schedule;
+mod training;
 mod two_builds;
 
 pub(super) use audit_log::{fill_audit_log, start_with_audit_limit};
 pub(super) use schedule::lead_in;
+pub(super) use training::train;
 pub(super) use two_builds::compare_builds;
 
 use super::default_secrets;

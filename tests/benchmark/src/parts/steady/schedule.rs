@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 /// The length of Conclave's retry window.
-const RETRY_WINDOW_S: u32 = 60;
+pub const RETRY_WINDOW_S: u32 = 60;
 /// An allowance for the start and warm-up of a round.
 const MARGIN_S: u32 = 5;
 

@@ -1,0 +1,59 @@
+//! The load from which BOLT learns which code is hot (`scripts/lay-out-program`).
+//!
+//! BOLT leaves code that the load never reaches scattered over the binary. So the load uses both
+//! certificates and tokens, runs in the steady state, and outlasts the retry window, after which outcomes
+//! expire and destroyed values are deleted.
+
+use super::{
+    VERSIONS,
+    contender::{Case, Contender, DataSet, Role},
+    schedule::RETRY_WINDOW_S,
+};
+use crate::{
+    BenchmarkError,
+    options::{TARGET_CLIENTS, Training},
+    parts::{
+        FEW_SECRETS, secrets,
+        workload::{Load, Scenario},
+    },
+};
+use conclave_load::Workload;
+
+/// Small, because an instrumented binary fills the log slowly.
+const AUDIT_MIB: u32 = 8;
+
+/// Runs each workload on a cluster of the binary, and stops the nodes gracefully, because an instrumented
+/// process writes its profile when it exits.
+///
+/// # Errors
+/// Fails if the cluster does not start or stop, or a round fails.
+pub async fn train(options: &Training) -> Result<(), BenchmarkError> {
+    let data = DataSet {
+        secrets: secrets(FEW_SECRETS),
+        versions: VERSIONS,
+        audit_mib: AUDIT_MIB,
+    };
+    let cluster = Contender::start(Role::Current, &options.program, &options.folder, &data).await?;
+    // Puts come first, so that their deferred deletions fall into the last rounds.
+    let cases = [
+        Case::at_all(Workload::Put),
+        Case::Token(Workload::Put),
+        Case::Certificate(Scenario::at_follower(Workload::Poll)),
+        Case::at_all(Workload::Mixed),
+        Case::at_all(Workload::Get),
+        Case::Token(Workload::Get),
+    ];
+    let load = Load {
+        clients: TARGET_CLIENTS,
+        per_second: None,
+        seconds: RETRY_WINDOW_S / 5,
+    };
+    for case in cases {
+        let measured = cluster.round(case, load).await?.measured;
+        // A few polls fail, because the puts by token changed their secrets.
+        if measured.errors() > measured.operations() / 10 {
+            return Err(format!("{case}: {} operations failed", measured.errors()).into());
+        }
+    }
+    cluster.stop().await
+}
