@@ -17,7 +17,7 @@
 //! | `active_versions` | the cache for polls, and for gets on nodes that send no response |
 //! | `version_terms` | the cache with which a put destroys an old version without reading it |
 //! | `moment` | the version of the state that a cached row is valid from |
-//! | `version_summaries` | bulk reads of version summaries, for listings |
+//! | `version_summaries` | bulk reads of versions, for listings and background scans |
 //! | `leases` | lease lookups and validity |
 //! | `next_expiry` | when the next time-driven maintenance is due |
 //! | `name_keys` | reads of name keys: their secrets, audit chains and proofs |
@@ -59,7 +59,7 @@ pub use meta::{
 };
 pub use name_keys::NameKeySecrets;
 pub use store::Store;
-pub use version_summaries::VersionSummary;
+pub use version_summaries::{VersionCursor, VersionSummary};
 pub use view::StateView;
 
 pub(crate) use builder::StateBuilder;

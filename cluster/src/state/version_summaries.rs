@@ -1,4 +1,4 @@
-//! Bulk reads of secrets' version summaries ("outlines"), for listings. Rows are read in key order, with one
+//! Bulk reads of secrets' versions and version summaries ("outlines"). Rows are read in key order, with one
 //! cursor per table. An outline stays valid until its secret is written or its `until_ms` passes.
 
 use super::{
@@ -9,7 +9,10 @@ use super::{
     table::Table,
     view::StateView,
 };
-use crate::model::{NumberRanges, SecretId, SecretRecord, Version, VersionRecord, VersionState};
+use crate::{
+    command::VersionView,
+    model::{NumberRanges, SecretId, SecretRecord, Version, VersionRecord, VersionState},
+};
 use std::io;
 
 /// The summary of a secret's versions that a listing shows.
@@ -25,6 +28,12 @@ pub struct VersionSummary {
     pub is_deleted: bool,
     /// The state time at which a version's expiry makes this outline stale.
     pub until_ms: Option<u64>,
+}
+
+/// Reads the versions of many secrets. The IDs of successive calls must ascend.
+pub struct VersionCursor<'v> {
+    view: &'v StateView,
+    rows: ForwardCursor<'v>,
 }
 
 /// How many rows a cursor steps over before it seeks instead.
@@ -53,7 +62,7 @@ impl StateView {
         };
         let range = KeyRange::from(first.0.to_vec());
         let mut records = ForwardCursor::new(self.cursor(Table::Secret, &range, Direction::Ascending));
-        let mut versions = ForwardCursor::new(self.cursor(Table::Version, &range, Direction::Ascending));
+        let mut versions = self.version_cursor();
         let mut outlines = Vec::with_capacity(secrets.len());
         for secret in secrets {
             let record = match records.at_or_after(&secret.0)? {
@@ -71,23 +80,48 @@ impl StateView {
                 is_deleted: record.place.is_none(),
                 until_ms: None,
             };
-            let mut found = versions.at_or_after(&secret.0)?;
-            while let Some((key, row)) = found.filter(|(key, _)| key.starts_with(&secret.0)) {
-                let number = rows::version_of_key(key)
-                    .ok_or_else(|| self.corruption_error(Table::Version, "a key is malformed"))?;
-                outline.add(number, &self.decode(Table::Version, row)?, now_ms);
-                found = versions.next()?;
-            }
+            versions.visit(secret, |number, version| outline.add(number, &version, now_ms))?;
             outline.active = record.active.filter(|&active| outline.held.contains(active));
             outlines.push(Some(outline));
         }
         Ok(outlines)
     }
 
+    /// A cursor for a scan of secrets. [`Self::versions_at`] searches every table file for each secret.
+    pub fn version_cursor(&self) -> VersionCursor<'_> {
+        let rows = self.cursor(Table::Version, &KeyRange::default(), Direction::Ascending);
+        VersionCursor {
+            view: self,
+            rows: ForwardCursor::new(rows),
+        }
+    }
+
     #[doc(hidden)]
     #[deprecated(note = "renamed to `version_summaries`")]
     pub fn outlines(&self, secrets: &[SecretId], now_ms: u64) -> io::Result<Vec<Option<VersionSummary>>> {
         self.version_summaries(secrets, now_ms)
+    }
+}
+
+impl VersionCursor<'_> {
+    /// Like [`StateView::versions_at`].
+    pub fn versions_at(&mut self, secret: &SecretId, now_ms: u64) -> io::Result<Vec<VersionView>> {
+        let mut versions = Vec::new();
+        self.visit(secret, |number, version| {
+            versions.push(version.view(number, now_ms))
+        })?;
+        Ok(versions)
+    }
+
+    fn visit(&mut self, secret: &SecretId, mut visit: impl FnMut(Version, VersionRecord)) -> io::Result<()> {
+        let mut found = self.rows.at_or_after(&secret.0)?;
+        while let Some((key, row)) = found.filter(|(key, _)| key.starts_with(&secret.0)) {
+            let number = rows::version_of_key(key)
+                .ok_or_else(|| self.view.corruption_error(Table::Version, "a key is malformed"))?;
+            visit(number, self.view.decode(Table::Version, row)?);
+            found = self.rows.next()?;
+        }
+        Ok(())
     }
 }
 
@@ -232,6 +266,11 @@ mod tests {
                 bench.command(&steps(vec![operation(kind, secret, number)]));
                 let view = bench.store.view();
                 let outlines = view.version_summaries(&ids, bench.time_ms).unwrap();
+                let mut cursor = view.version_cursor();
+                for id in ids.iter().step_by(number as usize) {
+                    let versions = cursor.versions_at(id, bench.time_ms).unwrap();
+                    prop_assert_eq!(versions, view.versions_at(id, bench.time_ms).unwrap());
+                }
                 for ((id, outline), remembered) in ids.iter().zip(outlines).zip(&mut remembered) {
                     let seen = view.secret_view_at(id, bench.time_ms).unwrap();
                     let shown = outline.as_ref().map(|outline| {

@@ -2,7 +2,10 @@
 
 use crate::{DAY_MS, SecretUsage, UsageError, UsageSnapshot, end_of_day_ms};
 use conclave_catalog::metadata::SecretMetadata;
-use conclave_cluster::model::{NameHmac, NameKey, SecretDescription, SecretId, VersionState};
+use conclave_cluster::{
+    model::{NameHmac, NameKey, SecretDescription, SecretId, VersionState},
+    state::VersionCursor,
+};
 use conclave_seal::DecryptError;
 use conclave_types::name::{FullName, StorePath};
 use jiff::{Span, SpanRelativeTo};
@@ -93,6 +96,7 @@ impl UsageSnapshot {
         let stored = self.storage.view.secrets(after, PAGE_SECRETS)?;
         let is_selected = |key: &NameKey| stores.0.contains(&(key.namespace, key.store));
         let (mut secrets, mut examined) = (Vec::new(), 0);
+        let mut cursor = self.storage.view.version_cursor();
         for (id, secret) in &stored {
             if !secret.place.as_ref().is_some_and(is_selected) {
                 continue;
@@ -101,7 +105,7 @@ impl UsageSnapshot {
             let name = name.map_err(decrypt_error)?;
             if is_wanted(&name) {
                 examined += 1;
-                secrets.extend(self.examine(criteria, *id, secret, name)?);
+                secrets.extend(self.examine(criteria, *id, secret, name, &mut cursor)?);
             }
         }
         Ok(StalePage {
@@ -126,13 +130,14 @@ impl UsageSnapshot {
         id: SecretId,
         secret: &SecretDescription,
         name: FullName,
+        cursor: &mut VersionCursor<'_>,
     ) -> Result<Option<StaleSecret>, UsageError> {
         let (now_ms, keyring) = (self.now_ms(), &self.storage.keyring);
         let usage = self.summary(id)?;
         let since_ms = self.unused_since_ms(criteria.older_than_ms);
         let mut findings = Vec::from_iter(usage_finding(&usage, secret.made_ms, since_ms));
 
-        let mut versions = self.storage.view.versions_at(&id, now_ms)?;
+        let mut versions = cursor.versions_at(&id, now_ms)?;
         versions.retain(|version| version.state == VersionState::Enabled);
         if let Some(encrypted) = &secret.metadata {
             let json = SecretMetadata::open(keyring, id, encrypted).map_err(decrypt_error)?;

@@ -168,14 +168,14 @@ fn scan_overdue(
 ) -> io::Result<(Vec<OverdueSecret>, Option<SecretId>)> {
     let secrets = view.secrets(after, SCAN_PAGE_SIZE)?;
     let last = secrets.last().map(|(secret, _)| *secret);
-    let mut all = Vec::new();
+    let (mut all, mut cursor) = (Vec::new(), view.version_cursor());
     for (secret, record) in secrets {
         let at = record.place.map_or(SecretRef::Id(secret), SecretRef::At);
         let versions = match record.deleted {
             Some(deletion) if deletion.until_ms <= due_ms => None,
             Some(_) => continue,
             None => {
-                let versions = view.versions_at(&secret, due_ms)?.into_iter();
+                let versions = cursor.versions_at(&secret, due_ms)?.into_iter();
                 let due = versions.filter(|version| is_overdue(version.state, due_ms));
                 let due: Vec<Version> = due.map(|version| version.version).collect();
                 if due.is_empty() {
