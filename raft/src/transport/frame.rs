@@ -7,9 +7,9 @@
 //! An oversized frame closes the connection before anything is allocated for it. Otherwise memory is
 //! allocated as bytes arrive. Once a frame has begun, reading or writing it must finish within a deadline.
 
-use super::certificate_validity::CertificateValidity;
+use super::{buffer_pool::BufferPool, certificate_validity::CertificateValidity};
 use crate::codec;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{io, time::Duration};
 use tokio::{
@@ -34,6 +34,7 @@ const INITIAL_ALLOCATION_BYTES: usize = 1025 * 1024;
 pub struct FrameReader<R> {
     stream: BufReader<R>,
     deadline: Duration,
+    buffers: BufferPool,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
@@ -41,7 +42,14 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Self {
             stream: BufReader::with_capacity(BUFFER_BYTES, stream),
             deadline: READ_TIMEOUT,
+            buffers: BufferPool::default(),
         }
+    }
+
+    /// Reuses the memory of earlier frames from now on. Use it only on a connection that closes after one
+    /// transfer, because the buffers stay allocated.
+    pub fn reuse_buffers(&mut self) {
+        self.buffers = BufferPool::for_chunks();
     }
 
     /// Reads the next frame, waiting indefinitely for it to begin. Not cancel-safe.
@@ -90,11 +98,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let mut bytes = self.read_bytes(head_bytes + body_bytes).await?;
         let head = bytes.split_to(head_bytes);
         let head = codec::decode(&head).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-        Ok((head, bytes.freeze()))
+        Ok((head, bytes))
     }
 
-    async fn read_bytes(&mut self, length: usize) -> io::Result<BytesMut> {
-        let mut bytes = BytesMut::with_capacity(length.min(INITIAL_ALLOCATION_BYTES));
+    async fn read_bytes(&mut self, length: usize) -> io::Result<Bytes> {
+        let mut bytes = self.buffers.take(length.min(INITIAL_ALLOCATION_BYTES));
         let mut rest = (&mut self.stream).take(length as u64);
         while bytes.len() < length {
             if bytes.len() == bytes.capacity() {
@@ -104,7 +112,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }
-        Ok(bytes)
+        Ok(self.buffers.share(bytes))
     }
 }
 

@@ -16,6 +16,7 @@
 pub(crate) mod acknowledged;
 mod append_pacing;
 pub(crate) mod appending;
+mod buffer_pool;
 pub mod certificate_validity;
 pub mod certificates;
 pub(crate) mod chunk_sizer;

@@ -130,6 +130,7 @@ async fn receive_files(
     }
     let host = Arc::clone(&transport.host);
     let data = run_blocking(move || host.incoming()).await?;
+    connection.reader.reuse_buffers();
     proceed(connection).await?;
     let (mut digest, mut recorded) = (SnapshotDigest::default(), Vec::with_capacity(files.len()));
     let mut syncing = VecDeque::new();

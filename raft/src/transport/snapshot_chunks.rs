@@ -1,6 +1,6 @@
 //! Reads a snapshot's files as the chunks that are sent, and checks them against their recorded checksums.
 
-use super::sending_snapshot::SnapshotDigest;
+use super::{buffer_pool::BufferPool, sending_snapshot::SnapshotDigest};
 use crate::storage::snapshot_store::SnapshotData;
 use bytes::Bytes;
 use std::{
@@ -15,6 +15,7 @@ pub(super) struct SnapshotChunks {
     position: usize,
     open: Option<OpenFile>,
     digest: SnapshotDigest,
+    buffers: BufferPool,
 }
 
 struct OpenFile {
@@ -31,6 +32,7 @@ impl SnapshotChunks {
             position: 0,
             open: None,
             digest: SnapshotDigest::default(),
+            buffers: BufferPool::for_chunks(),
         }
     }
 
@@ -50,14 +52,15 @@ impl SnapshotChunks {
                 }
             };
             if open.left_bytes > 0 {
-                let mut chunk = vec![0; open.left_bytes.min(bytes_max as u64) as usize];
+                let mut chunk = self.buffers.take(bytes_max);
+                chunk.resize(open.left_bytes.min(bytes_max as u64) as usize, 0);
                 open.file.read_exact(&mut chunk)?;
                 open.left_bytes -= chunk.len() as u64;
                 open.crc32c = crc32c::crc32c_append(open.crc32c, &chunk);
                 self.open = Some(open);
                 self.digest.update(&chunk);
                 let checksum = crc32c::crc32c(&chunk);
-                return Ok(Some((chunk.into(), checksum)));
+                return Ok(Some((self.buffers.share(chunk), checksum)));
             }
             if open.crc32c != recorded.crc32c {
                 self.data.report_damage(&recorded.name);
