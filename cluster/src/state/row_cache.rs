@@ -30,7 +30,7 @@ const ROW_BYTES_MAX: usize = 4 * 1024;
 const ROW_OVERHEAD_BYTES: usize = 168;
 /// The cached tables. Successive writes touch the same rows, most reads are of the same few values, and a
 /// lease is read on every request that presents it.
-const CACHED_TABLES: [Table; 11] = [
+const CACHED_TABLES: [Table; 10] = [
     Table::Meta,
     Table::Place,
     Table::Secret,
@@ -41,7 +41,6 @@ const CACHED_TABLES: [Table; 11] = [
     Table::Lease,
     Table::LeaseContent,
     Table::Trimmed,
-    Table::VersionCount,
 ];
 
 /// The row cache. It also caches the absence of a key.
