@@ -125,7 +125,7 @@ pub(super) fn apply_pending(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     } else if growth.map_places > 0 {
         let buckets = requested_map_updates(machine, growth.map_places);
         machine.rows.chain_heads().rehash(buckets as usize)?;
-    } else {
+    } else if !machine.rows.is_catching_up {
         machine.rows.chain_heads().rehash_after_load()?;
     }
     if tree != before {

@@ -97,7 +97,7 @@ fn preload(machine: &Machine<'_, '_>) -> io::Result<()> {
     let rows = &*machine.rows;
     let cache = rows.active_versions();
     let mut cursor = cache.preload_cursor();
-    if cursor.is_done || cursor.last_index == Some(machine.position.index) {
+    if cursor.is_done || rows.is_catching_up || cursor.last_index == Some(machine.position.index) {
         return Ok(());
     }
     let range = KeyRange::from(mem::take(&mut cursor.next_key));

@@ -57,6 +57,8 @@ const CHANGE_CHANNEL_CAPACITY: usize = 64 * 1024;
 const PROOF_VIEWS_MAX: usize = 4;
 const PROOF_VIEW_AGE_ENTRIES_MAX: u64 = 10_000;
 const PROOF_VIEW_AGE_MS_MAX: u64 = 5_000;
+/// A node is catching up if more entries than this are left in the batch that it applies.
+const CATCH_UP_ENTRIES: usize = 8;
 /// How often a replaced state is checked for remaining readers.
 const READERS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -192,7 +194,8 @@ impl Store {
         let mut transaction = current.begin(&mut recent);
         let mut answers = apply::RunBudget::new();
         let mut responses = Vec::with_capacity(entries.len());
-        for entry in entries {
+        for (position, entry) in entries.iter().enumerate() {
+            transaction.is_catching_up = entries.len() - position > CATCH_UP_ENTRIES;
             let response = apply::apply_entry(&mut transaction, &mut meta, &mut answers, entry, order)?;
             responses.push(response);
             if transaction.has_saved_roots() || transaction.affects_files() {

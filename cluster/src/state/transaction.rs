@@ -67,6 +67,9 @@ pub struct Transaction<'d> {
     /// See [`Self::cache_terms_of`].
     versions_to_cache: Vec<Vec<u8>>,
     is_view_wanted: bool,
+    /// Whether many entries follow the current one in its batch. Apply then preloads no cache, because that
+    /// would delay them. It differs between nodes, so the state must never depend on it.
+    pub is_catching_up: bool,
 }
 
 /// Buffered writes, by table.
@@ -124,6 +127,7 @@ impl<'d> Transaction<'d> {
             changed: BTreeSet::new(),
             versions_to_cache: Vec::new(),
             is_view_wanted: false,
+            is_catching_up: false,
         }
     }
 

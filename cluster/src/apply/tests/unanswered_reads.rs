@@ -190,3 +190,22 @@ fn misses_load_the_cache_in_portions() {
     }
     assert!(follower.store.view().active_versions().preload_cursor().is_done);
 }
+
+#[test]
+fn only_the_last_entries_of_a_long_batch_load_the_cache() {
+    let (mut leader, mut follower) = (TestStateMachine::with_newest_version(), TestStateMachine::new());
+    for byte in 1..=5 {
+        leader.put(put(byte, byte));
+    }
+    catch_up(&mut follower, &leader);
+    follower.store.view().active_versions().clear();
+    for (later_entries, is_loaded) in [(8, false), (7, true)] {
+        leader.command(&get(9));
+        for _ in 0..later_entries {
+            leader.command(&tick());
+        }
+        catch_up(&mut follower, &leader);
+        assert_eq!(cached(&follower, 1).is_some(), is_loaded);
+    }
+    assert_eq!(running_digest(&follower), running_digest(&leader));
+}

@@ -123,7 +123,7 @@ impl ChainHeads {
         result
     }
 
-    /// Rehashes a few buckets, until as many are done as were outdated by loading. Called for each Raft entry.
+    /// Rehashes a few buckets per call, until as many are done as were outdated by loading.
     pub(crate) fn rehash_after_load(&mut self) -> io::Result<()> {
         if self.unhashed_since_load == 0 {
             return Ok(());

@@ -9,7 +9,7 @@ use super::{
 use crate::metadata::{SecretMetadata, SoftDelete};
 use conclave_cluster::{
     model::{SecretDescription, SecretId, SecretSettings},
-    node::{Change, Cluster},
+    node::{Change, Cluster, ProposeError},
     state::StateView,
 };
 use conclave_seal::{DecryptError, Keyring, SYSTEM_NAMESPACE, Sealer};
@@ -18,13 +18,20 @@ use std::{
     collections::BTreeSet,
     io,
     sync::{Arc, Weak},
+    time::Duration,
 };
-use tokio::sync::broadcast::{
-    self,
-    error::{RecvError, TryRecvError},
+use tokio::{
+    sync::broadcast::{
+        self,
+        error::{RecvError, TryRecvError},
+    },
+    time::{Instant, sleep_until},
 };
 
 const LOG_TARGET: &str = "conclave::index::state";
+
+/// The timeout of one read barrier. The index cannot be dropped while one is pending.
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The indexed names, and the queue of changes that are not yet reflected in them.
 pub struct State {
@@ -156,6 +163,11 @@ impl State {
 pub async fn follow(index: Weak<NameIndex>, mut changes: broadcast::Receiver<Change>) {
     loop {
         match changes.recv().await {
+            Ok(Change::Replaced) => {
+                if !wait_until_caught_up(&index).await {
+                    return;
+                }
+            }
             Ok(_) | Err(RecvError::Lagged(_)) => {}
             Err(RecvError::Closed) => return,
         }
@@ -172,6 +184,22 @@ pub async fn follow(index: Weak<NameIndex>, mut changes: broadcast::Receiver<Cha
             Err(_) => return,
         }
     }
+}
+
+/// Waits until the node has applied the log that follows a snapshot, which a rebuild of the index would slow
+/// down. An earlier query still triggers the rebuild. Returns false if the node stops first.
+async fn wait_until_caught_up(index: &Weak<NameIndex>) -> bool {
+    while let Some(index) = index.upgrade() {
+        let deadline = Instant::now() + BARRIER_TIMEOUT;
+        match index.cluster.read_barrier(deadline).await {
+            Ok(_) => return true,
+            Err(ProposeError::Stopping) => return false,
+            Err(_) => drop(index),
+        }
+        // The barrier fails early on a node that has halted.
+        sleep_until(deadline).await;
+    }
+    false
 }
 
 /// The result of decrypting one secret for the index.
