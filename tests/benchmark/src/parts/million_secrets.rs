@@ -237,9 +237,7 @@ async fn restart(
                 started.elapsed().as_secs_f64()
             ));
         }
-        for node in 0..cluster.len() {
-            cluster.stop(node).await?;
-        }
+        cluster.stop_all().await?;
         let started = Instant::now();
         for node in 0..cluster.len() {
             cluster.start_node(node)?;

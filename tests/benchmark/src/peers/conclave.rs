@@ -166,6 +166,17 @@ impl Conclave {
         }
     }
 
+    /// Stops the nodes one after the other.
+    ///
+    /// # Errors
+    /// Fails if a node does not exit cleanly.
+    pub async fn stop_all(&mut self) -> Result<(), BenchmarkError> {
+        for node in 0..NODES {
+            self.stop(node).await?;
+        }
+        Ok(())
+    }
+
     /// Waits until a node is unsealed, knows the leader and returns the secret `name`.
     ///
     /// # Errors

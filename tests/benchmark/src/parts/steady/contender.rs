@@ -163,9 +163,7 @@ impl Contender {
     /// Fails if a Conclave node does not exit cleanly.
     pub async fn stop(self) -> Result<(), BenchmarkError> {
         if let Servers::Conclave(mut cluster, _) = self.servers {
-            for node in 0..cluster.len() {
-                cluster.stop(node).await?;
-            }
+            cluster.stop_all().await?;
         }
         Ok(())
     }
