@@ -248,6 +248,13 @@ impl Block {
         })
     }
 
+    /// The name key of an entry, without decoding the rest of it.
+    pub(crate) fn name_key_at(&self, number: usize) -> io::Result<Option<NameKey>> {
+        let decode = codec::decode_prefix::<(u32, u16, Action, OutcomeKind, Option<NameKey>)>;
+        let ((.., name_key), _) = self.decode_entry(number, decode)?;
+        Ok(name_key)
+    }
+
     /// The keys by which queries find this block, sorted and distinct. The first call decodes every entry, so
     /// apply leaves it to jobs and queries. The keys are part of the segment's file.
     pub(crate) fn index_keys(&self) -> io::Result<&[IndexKey]> {
@@ -525,6 +532,7 @@ mod tests {
             prop_assert_eq!(&block.entries().map(Result::unwrap).collect::<Vec<_>>(), &entries);
             for (number, entry) in entries.iter().enumerate() {
                 prop_assert_eq!(block.key_at(number).unwrap(), block.key(entry));
+                prop_assert_eq!(block.name_key_at(number).unwrap(), entry.record.place);
             }
             prop_assert!(block.entry(entries.len()).is_err());
         }

@@ -24,6 +24,8 @@ pub(crate) type PrunedFile = SortedTable<PRUNED_ROW_BYTES>;
 
 /// The most bytes of new rows that a job holds in memory.
 const PASS_BYTES_MAX: usize = if cfg!(test) { 64 * 1024 } else { 32 * 1024 * 1024 };
+/// The length of [`Pass::position_hints`].
+const POSITION_HINTS: usize = if cfg!(test) { 1 << 8 } else { 1 << 17 };
 /// A job checks whether it must stop or pause after writing this many rows.
 const STOP_CHECK_ROWS: u64 = 1024;
 
@@ -39,7 +41,7 @@ pub(crate) fn import_heads(
     let collect = |pass: &mut Pass<ChainHead>| {
         places(&mut |place, record| {
             if let Some(head) = ChainHead::of_legacy_record(record) {
-                pass.insert(NameKeyPath::of(place), || head);
+                pass.insert(NameKeyPath::of(place), 0, head);
             }
         })
     };
@@ -107,10 +109,9 @@ fn merge<V, const ROW: usize>(
         writer.add(row)
     };
     let mut next_old = old.next().transpose()?;
-    let mut next_start = Some(NameKeyPath([0; HASH_BYTES]));
-    while let Some(start) = next_start {
+    let mut pass = Pass::new();
+    loop {
         check_running(go_on)?;
-        let mut pass = Pass::starting_at(start);
         collect(&mut pass)?;
         pass.keep_newest_rows();
         for NewRow { path, value, .. } in &pass.rows {
@@ -122,7 +123,9 @@ fn merge<V, const ROW: usize>(
             }
             write(&to_row(*path, value))?;
         }
-        next_start = pass.end;
+        if !pass.advance() {
+            break;
+        }
     }
     for row in next_old.map(Ok).into_iter().chain(old) {
         write(&row?)?;
@@ -146,10 +149,12 @@ struct Pass<V> {
     start: NameKeyPath,
     /// The first path that is left to the next pass.
     end: Option<NameKeyPath>,
-    /// One large allocation, which the allocator returns to the system. It would keep the nodes of a tree,
-    /// because it cannot return parts of locked memory.
+    /// Allocated once at its full size, because growing it would need two copies. Unused pages are not resident,
+    /// and the allocator returns so large an allocation to the system even if memory is locked.
     rows: Vec<NewRow<V>>,
-    inserted: u64,
+    /// The likely position of a path in `rows`, by its last bits. Most entries repeat a name key, and so need no
+    /// new row. A stale hint only causes a duplicate row, which sorting removes.
+    position_hints: Box<[u32]>,
 }
 
 struct NewRow<V> {
@@ -164,13 +169,23 @@ impl<V> Pass<V> {
     /// A full pass is cut to this many rows, so that it is not sorted again soon.
     const ROWS_AFTER_CUT: usize = Self::ROWS_MAX / 4 * 3;
 
-    fn starting_at(start: NameKeyPath) -> Self {
+    fn new() -> Self {
         Self {
-            start,
+            start: NameKeyPath([0; HASH_BYTES]),
             end: None,
-            rows: Vec::new(),
-            inserted: 0,
+            rows: Vec::with_capacity(Self::ROWS_MAX),
+            position_hints: vec![0; POSITION_HINTS].into(),
         }
+    }
+
+    /// Moves on to the remaining paths. Returns false if there are none.
+    fn advance(&mut self) -> bool {
+        let Some(end) = self.end.take() else {
+            return false;
+        };
+        self.start = end;
+        self.rows.clear();
+        true
     }
 
     /// Sorts the rows by path, and drops all but the newest of each.
@@ -180,21 +195,36 @@ impl<V> Pass<V> {
         self.rows.dedup_by_key(|row| row.path);
     }
 
-    /// Adds or replaces a row, if its path is in the range.
-    fn insert(&mut self, path: NameKeyPath, value: impl FnOnce() -> V) {
-        if path < self.start || self.end.is_some_and(|end| path >= end) {
+    /// Whether a row is in the range and not known to be superseded.
+    fn needs(&self, path: NameKeyPath, sequence: u64) -> bool {
+        path >= self.start
+            && self.end.is_none_or(|end| path < end)
+            && self
+                .hinted_position(path)
+                .is_none_or(|position| self.rows[position].sequence < sequence)
+    }
+
+    fn hinted_position(&self, path: NameKeyPath) -> Option<usize> {
+        let position = self.position_hints[hint_number(path)] as usize;
+        (self.rows.get(position)?.path == path).then_some(position)
+    }
+
+    /// Adds or replaces a row, if it is needed. Rows with the same path and sequence must be equal.
+    fn insert(&mut self, path: NameKeyPath, sequence: u64, value: V) {
+        if !self.needs(path, sequence) {
             return;
         }
-        if self.rows.len() == self.rows.capacity() {
-            let room = Self::ROWS_MAX - self.rows.len();
-            self.rows.reserve_exact(self.rows.len().clamp(1, room));
-        }
-        self.inserted += 1;
-        self.rows.push(NewRow {
+        let row = NewRow {
             path,
-            sequence: self.inserted,
-            value: value(),
-        });
+            sequence,
+            value,
+        };
+        if let Some(position) = self.hinted_position(path) {
+            self.rows[position] = row;
+            return;
+        }
+        self.position_hints[hint_number(path)] = self.rows.len() as u32;
+        self.rows.push(row);
         if self.rows.len() == Self::ROWS_MAX {
             self.keep_newest_rows();
             if let Some(first_cut) = self.rows.get(Self::ROWS_AFTER_CUT) {
@@ -211,13 +241,17 @@ impl<V> Pass<V> {
         value: fn(AuditKey, &AuditRecord) -> V,
         go_on: &dyn Fn() -> bool,
     ) -> io::Result<()> {
-        for segment in segments {
+        // Newest first, so that few superseded entries are decoded. Each file is read forwards, for readahead.
+        for segment in segments.iter().rev() {
             segment.visit_blocks(&mut |block| {
                 check_running(go_on)?;
-                for entry in block.entries() {
-                    let entry = entry?;
-                    if let Some(place) = entry.record.place {
-                        self.insert(NameKeyPath::of(place), || value(block.key(&entry), &entry.record));
+                let summary = block.summary();
+                for (leaf, number) in (summary.first_leaf..).zip(0..summary.entries as usize) {
+                    if let Some(path) = block.name_key_at(number)?.map(NameKeyPath::of)
+                        && self.needs(path, leaf)
+                    {
+                        let entry = block.entry(number)?;
+                        self.insert(path, leaf, value(block.key(&entry), &entry.record));
                     }
                 }
                 Ok(())
@@ -227,10 +261,17 @@ impl<V> Pass<V> {
     }
 }
 
+/// Uses the path's last bytes, because the first ones are similar within a pass.
+fn hint_number(path: NameKeyPath) -> usize {
+    let [.., high, middle, low] = path.0;
+    u32::from_be_bytes([0, high, middle, low]) as usize % POSITION_HINTS
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::audit::leaf_hash;
+    use proptest::{collection::vec, prelude::*};
     use std::{cell::Cell, collections::BTreeMap};
 
     fn path(number: u64) -> NameKeyPath {
@@ -252,7 +293,7 @@ mod tests {
         let collect = |pass: &mut Pass<ChainHead>| {
             passes.set(passes.get() + 1);
             for (path, head) in new.clone() {
-                pass.insert(path, || head);
+                pass.insert(path, head.count, head);
                 assert!(pass.rows.capacity() * size_of::<NewRow<ChainHead>>() <= PASS_BYTES_MAX);
             }
             Ok(())
@@ -272,6 +313,43 @@ mod tests {
         }
         writer.finish().unwrap();
         assert!(merged == expected);
+    }
+
+    #[test]
+    fn repeats_of_a_path_share_one_row_and_older_ones_are_not_needed() {
+        let mut pass = Pass::new();
+        for sequence in [5, 9, 7] {
+            pass.insert(path(0), sequence, sequence);
+        }
+        assert_eq!(pass.rows.iter().map(|row| row.value).collect::<Vec<_>>(), [9]);
+        assert!(!pass.needs(path(0), 8));
+        assert!(pass.needs(path(0), 10));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(16))]
+
+        /// There are more paths than hints, and than rows of a pass.
+        #[test]
+        fn the_newest_row_wins_in_any_order(rows in vec((0..1_500_u64, 0..50_u64), 0..5_000)) {
+            let mut expected = BTreeMap::new();
+            for &(number, count) in &rows {
+                let newest = expected.entry(path(number)).or_default();
+                *newest = count.max(*newest);
+            }
+            let (mut pass, mut found) = (Pass::new(), Vec::new());
+            loop {
+                for &(number, count) in &rows {
+                    pass.insert(path(number), count, head(count));
+                }
+                pass.keep_newest_rows();
+                found.extend(pass.rows.iter().map(|row| (row.path, row.value.count)));
+                if !pass.advance() {
+                    break;
+                }
+            }
+            prop_assert_eq!(found, Vec::from_iter(expected));
+        }
     }
 
     #[test]
