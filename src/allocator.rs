@@ -1,50 +1,81 @@
-//! Gives a node mimalloc's limit on objects in arenas, however the binary was built.
+//! Detects a build without mimalloc's settings for locked memory (`docs/dev/decisions/dependencies.md`).
 //!
-//! `.cargo/config.toml` compiles the limit in, and says why it is needed. `cargo install --git` does not read that file,
-//! and a builder's own `CFLAGS` replace its value. mimalloc also reads the limit from the environment, but only before
-//! `main`, so such a binary executes itself once more with the variable set.
+//! `.cargo/config.toml` compiles them in, but `cargo install --git` does not read that file. They cannot be applied at
+//! run time: only the arena limit has an environment variable, and that limit alone leaks memory.
 
-use crate::reexec::reexec;
-use conclave_cli::CliError;
-use std::env;
+const COMPILER_FLAGS: &str = "-DMI_DEFAULT_ARENA_MAX_OBJECT_SIZE=256 -DMI_NO_ALIGNED_HINT";
 
-const COMPILER_FLAG: &str = "-DMI_DEFAULT_ARENA_MAX_OBJECT_SIZE=";
-const VARIABLE: &str = "MIMALLOC_ARENA_MAX_OBJECT_SIZE";
-const LIMIT_KIB: u32 = 256;
-
-/// Replaces this process with one that has the limit, unless the build or the environment has set one. Call it before
-/// any thread is started or any input is read.
-pub fn ensure_arena_limit() -> Result<(), CliError> {
-    if has_limit(option_env!("CFLAGS"), env::var_os(VARIABLE).is_some()) {
-        return Ok(());
-    }
-    let limit = format!("{LIMIT_KIB}KiB");
-    let error = reexec(&[(VARIABLE, limit.as_str())]);
-    Err(CliError::Other(format!(
-        "cannot restart with the allocator's settings: {error}; set {VARIABLE}={limit} and start again"
-    )))
+/// The warning to log at startup if this binary lacks the settings.
+pub fn build_warning() -> Option<String> {
+    // Whether this was a cross build is unknown here, so both cases are checked.
+    [option_env!("HOST_CFLAGS"), option_env!("TARGET_CFLAGS")]
+        .into_iter()
+        .find_map(|flags| warning_for(&[option_env!("CFLAGS"), flags]))
 }
 
-fn has_limit(compiler_flags: Option<&str>, variable_is_set: bool) -> bool {
-    variable_is_set || compiler_flags.is_some_and(|flags| flags.contains(COMPILER_FLAG))
+fn warning_for(variables: &[Option<&str>]) -> Option<String> {
+    let is_set = |flag: &str| variables.iter().flatten().any(|flags| flags.contains(flag));
+    let has_settings = COMPILER_FLAGS.split(' ').all(is_set);
+    (!has_settings).then(|| {
+        format!(
+            "this binary was built without the allocator's settings, so it may not release freed memory; \
+             rebuild it with CFLAGS='{COMPILER_FLAGS}'"
+        )
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use mimalloc::MiMalloc;
+    use std::{collections::BTreeSet, fs, hint::black_box};
 
-    #[test]
-    fn the_build_configuration_sets_the_same_limit() {
-        let configuration = include_str!("../.cargo/config.toml");
-        assert!(configuration.contains(&format!("CFLAGS = \"{COMPILER_FLAG}{LIMIT_KIB}\"")));
+    #[global_allocator]
+    static ALLOCATOR: MiMalloc = MiMalloc;
+
+    const MIB: usize = 1024 * 1024;
+    /// For each range of addresses of this size that it ever used, mimalloc keeps 64 KiB of its page map.
+    const PAGE_MAP_RANGE_BYTES: usize = 512 * MIB;
+
+    fn allocate(size_bytes: usize) -> Vec<u8> {
+        black_box(Vec::with_capacity(size_bytes))
+    }
+
+    fn is_mapped(address: usize) -> bool {
+        let maps = fs::read_to_string("/proc/self/maps").unwrap();
+        maps.lines().any(|line| {
+            let mut bounds = line.split(['-', ' ']);
+            let mut bound = || usize::from_str_radix(bounds.next().unwrap(), 16).unwrap();
+            (bound()..bound()).contains(&address)
+        })
     }
 
     #[test]
-    fn only_a_process_without_a_limit_restarts() {
-        assert!(!has_limit(None, false));
-        assert!(!has_limit(Some("-O2"), false));
-        assert!(has_limit(Some(&format!("-O2 {COMPILER_FLAG}512")), false));
-        // The restarted process has the variable, so it does not restart again.
-        assert!(has_limit(None, true));
+    fn the_addresses_of_large_allocations_are_reused() {
+        let ranges: BTreeSet<usize> = (0..5_000)
+            .map(|_| allocate(MIB))
+            .map(|buffer| buffer.as_ptr().addr() / PAGE_MAP_RANGE_BYTES)
+            .collect();
+        assert!(ranges.len() < 8, "the page map grew by {} ranges", ranges.len());
+    }
+
+    /// Unmapping is the only way in which mimalloc can return locked memory.
+    #[test]
+    fn a_large_allocation_is_unmapped_when_it_is_freed() {
+        let buffer = allocate(128 * MIB);
+        // The middle, because new mappings may take either end.
+        let middle = buffer.as_ptr().addr() + 64 * MIB;
+        assert!(is_mapped(middle));
+        drop(buffer);
+        assert!(!is_mapped(middle));
+    }
+
+    #[test]
+    fn only_a_build_without_the_settings_warns() {
+        assert_eq!(build_warning(), None);
+        assert_eq!(warning_for(&[Some(&format!("-O2 {COMPILER_FLAGS}")), None]), None);
+        for flags in [None, Some("-O2"), Some("-DMI_DEFAULT_ARENA_MAX_OBJECT_SIZE=256")] {
+            assert!(warning_for(&[flags]).unwrap().contains(COMPILER_FLAGS));
+        }
     }
 }

@@ -2,9 +2,8 @@
 
 use std::{env, io, os::unix::process::CommandExt, process::Command};
 
-/// Executes this binary again with the same arguments and these additional environment variables. Returns only if
-/// that fails.
-pub fn reexec(variables: &[(&str, &str)]) -> io::Error {
+/// Executes this binary again with the same arguments. Returns only if that fails.
+pub fn reexec() -> io::Error {
     let mut command = match env::current_exe() {
         Ok(program) => Command::new(program),
         Err(error) => return io::Error::new(error.kind(), format!("the binary was not found: {error}")),
@@ -13,5 +12,5 @@ pub fn reexec(variables: &[(&str, &str)]) -> io::Error {
     if let Some(name) = arguments.next() {
         command.arg0(name);
     }
-    command.args(arguments).envs(variables.iter().copied()).exec()
+    command.args(arguments).exec()
 }

@@ -1,7 +1,6 @@
 //! `conclave server`: sets up the runtimes and runs one node.
 
 use crate::{
-    allocator,
     node::{self, ConfigSource, RunError},
     reexec::reexec,
 };
@@ -35,7 +34,6 @@ pub struct Server {
 
 impl Server {
     pub fn run(self) -> Result<(), CliError> {
-        allocator::ensure_arena_limit()?;
         if let Some(parent) = self.exit_with_parent {
             exit_with_parent(parent)?;
         }
@@ -76,7 +74,7 @@ fn runtime(builder: &mut Builder, thread_name: &'static str) -> Result<Runtime, 
 fn restart(reason: &str) -> CliError {
     tracing::warn!(target: LOG_TARGET, reason, "restarting as a new incarnation");
     telemetry::flush_before_exit();
-    let error = reexec(&[]);
+    let error = reexec();
     CliError::Other(format!("{reason}; restarting failed: {error}"))
 }
 

@@ -26,7 +26,7 @@ mod stale_gauges;
 pub use config_source::ConfigSource;
 pub use runtime_file::RuntimeFile;
 
-use crate::{backends::BACKENDS, router::router_with};
+use crate::{allocator, backends::BACKENDS, router::router_with};
 use conclave_api::{AppState, FailedAuthLimiter, MetricsRenderer, ReloadErrors};
 use conclave_audit_search::AuditSearch;
 use conclave_backup::ScheduledBackups;
@@ -133,7 +133,7 @@ pub async fn run_with_raft_on(raft: Handle, source: ConfigSource, rescan: bool) 
         fault = std::env::var(conclave_raft::planted::VARIABLE).unwrap_or_default(),
         "THIS BUILD HAS PLANTED FAULTS and must never hold a secret"
     );
-    for warning in hardening::harden() {
+    for warning in hardening::harden().into_iter().chain(allocator::build_warning()) {
         tracing::warn!(target: LOG_TARGET, "{warning}");
     }
     open_files::ensure_limit(&config).map_err(RunError::Start)?;
