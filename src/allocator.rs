@@ -71,6 +71,14 @@ mod tests {
     }
 
     #[test]
+    fn the_build_configuration_has_the_same_settings() {
+        let configuration = include_str!("../.cargo/config.toml");
+        for variable in ["HOST_CFLAGS", "TARGET_CFLAGS"] {
+            assert!(configuration.contains(&format!("{variable} = \"{COMPILER_FLAGS}\"")));
+        }
+    }
+
+    #[test]
     fn only_a_build_without_the_settings_warns() {
         assert_eq!(build_warning(), None);
         assert_eq!(warning_for(&[Some(&format!("-O2 {COMPILER_FLAGS}")), None]), None);
