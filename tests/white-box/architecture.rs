@@ -65,7 +65,7 @@ const LOWEST_SERVER_CRATE: &str = "conclave-raft";
 /// The size at which a crate must be split, with its unit tests: about 25,000 lines.
 const CRATE_LIMIT_LINES: usize = 26_000;
 /// `conclave-cluster` is larger than that, and must not grow much.
-const CLUSTER_LIMIT_LINES: usize = 39_500;
+const CLUSTER_LIMIT_LINES: usize = 39_600;
 /// The macros of `tracing` that write a log line or open a span.
 const LOG_MACROS: [&str; 12] = [
     "trace",

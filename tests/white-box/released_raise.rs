@@ -9,18 +9,23 @@ use bytes::Bytes;
 use conclave_cluster::{apply::NEWEST_STATE_MACHINE_VERSION, state::Store};
 use conclave_raft::{
     state_machine::{AppliedState, Checkpoint, CommittedEntry, LogPosition, StateMachine},
-    storage::{engine::LogDisk, offline_log::OfflineLog, segments::SegmentDisk},
+    storage::{
+        engine::LogDisk, offline_log::OfflineLog, segments::SegmentDisk, space::FREE_BYTES_FILE_VARIABLE,
+    },
 };
-use conclave_testkit::{TIMEOUT, TestCluster, eventually, node_files};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, node_files, requests::metric};
 use futures::future::join_all;
 use std::{
     fs, io,
+    net::{Ipv4Addr, TcpStream},
     path::{Path, PathBuf},
     sync::Mutex,
 };
 
 /// The state machine version of the fixture.
 const RELEASED_VERSION: u32 = 8;
+/// `cluster.reserve_bytes` of a test cluster. The released build needed no more free space than this.
+const RESERVE_BYTES: u64 = 64 << 20;
 /// A secret with audit entries in the fixture.
 const SECRET: &str = "app/password";
 
@@ -58,10 +63,53 @@ async fn the_raise_to_audit_segments_may_lose_power_at_any_step() {
     cut_power_during_replay(&mut cluster, &unflushed, expected).await;
 }
 
-/// Fills a few segments and then prunes all released entries. Before and after that, one secret's chain must
-/// verify across the raise.
-async fn continue_and_prune_the_audit_log(cluster: &TestCluster) {
-    let client = cluster.client();
+#[tokio::test]
+async fn a_lack_of_space_for_the_raise_is_reported_and_postpones_it() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let free_bytes_file = directory.path().join("free");
+    let set_free_bytes = |bytes: u64| fs::write(&free_bytes_file, bytes.to_string()).expect("it is written");
+    set_free_bytes(RESERVE_BYTES);
+    let builder = TestCluster::builder().environment(FREE_BYTES_FILE_VARIABLE, &free_bytes_file);
+    let mut cluster = unstarted_nodes(builder).await;
+    (0..3).for_each(|node| unpack(&cluster, FORMAT_2, node));
+
+    // One node has no quorum, so it reports this before any raise.
+    cluster.spawn(0);
+    wait_for_metric(&cluster, &[0], "conclave_raft_space_below_reserve").await;
+
+    (1..3).for_each(|node| cluster.spawn(node));
+    wait_for_metric(&cluster, &[0, 1, 2], "conclave_raft_space_refusals_total").await;
+    for node in 0..3 {
+        cluster.stop(node).await;
+        let store = Store::open(&cluster.node(node).data_dir.join("state")).expect("the state opens");
+        assert!(store.view().meta().rules_version <= RELEASED_VERSION);
+    }
+
+    set_free_bytes(10 << 30);
+    (0..3).for_each(|node| cluster.spawn(node));
+    cluster.unseal().await;
+    wait_for_the_raise(&cluster).await;
+    assert_eq!(
+        cluster.client().get(SECRET, None).await.expect("a get").version,
+        2
+    );
+}
+
+/// Waits until the metric is positive on one of `nodes`.
+async fn wait_for_metric(cluster: &TestCluster, nodes: &[usize], name: &str) {
+    eventually(name, TIMEOUT, async || {
+        for &node in nodes {
+            let address = (Ipv4Addr::LOCALHOST, cluster.node(node).ports.metrics);
+            if TcpStream::connect(address).is_ok() && metric(cluster, node, name).await > 0.0 {
+                return Ok(());
+            }
+        }
+        Err("it is 0".to_owned())
+    })
+    .await;
+}
+
+async fn wait_for_the_raise(cluster: &TestCluster) {
     eventually("the version is raised", TIMEOUT, async || {
         match cluster.status(0).await.map(|status| status.rules_version) {
             Some(NEWEST_STATE_MACHINE_VERSION) => Ok(()),
@@ -69,6 +117,13 @@ async fn continue_and_prune_the_audit_log(cluster: &TestCluster) {
         }
     })
     .await;
+}
+
+/// Fills a few segments and then prunes all released entries. Before and after that, one secret's chain must
+/// verify across the raise.
+async fn continue_and_prune_the_audit_log(cluster: &TestCluster) {
+    let client = cluster.client();
+    wait_for_the_raise(cluster).await;
     let set_limit = async |bytes: &str| {
         run(cluster, &["audit", "limit", "--bytes", bytes, "--yes"]).await;
     };

@@ -13,9 +13,10 @@ use std::{
     sync::{Arc, Weak},
 };
 
-/// A name key's rows in the heads file (72 bytes) and in the pruned file (226), with their share of the
+/// A name key's rows in the heads file and in the pruned file (226 bytes), with their share of the
 /// checksums and indexes.
 const NAME_KEY_BYTES: u64 = 320;
+const HEADS_ROW_BYTES: u64 = 72;
 
 /// Each of the two files can exist three times: the current one, its successor, and an earlier one that a
 /// snapshot retains. Only the first is certain to be on disk already.
@@ -46,7 +47,14 @@ impl SpaceProbe for HeadroomProbe {
         let Some(view) = self.store.upgrade().map(|store| store.view()) else {
             return 0;
         };
-        unwritten_bytes(view.audit_segments()).saturating_add(self.disk.headroom_bytes())
+        let segments = view.audit_segments();
+        // Until the first heads file exists, its name keys are estimated. This also holds before the version
+        // is raised, so that the first upgraded node reports a lack of space while a rollback is possible.
+        let unimported_bytes = match segments.meta().and_then(|meta| meta.heads) {
+            Some(_) => 0,
+            None => view.approximate_name_keys() * (HEADS_ROW_BYTES + NAME_KEY_BYTES * FURTHER_COPIES),
+        };
+        (unwritten_bytes(segments) + unimported_bytes).saturating_add(self.disk.headroom_bytes())
     }
 }
 

@@ -184,9 +184,10 @@ fn keep_space_freeing(proposals: Vec<Proposal>, replies: Vec<Reply>) -> (Vec<Pro
         .into_iter()
         .zip(replies)
         .partition(|(proposal, _)| low_disk_exemptions::is_exempt_command(&proposal.command));
-    ordinary
-        .into_iter()
-        .for_each(|(_, reply)| reply.send(AttemptResult::NoSpace));
+    for (_, reply) in ordinary {
+        conclave_raft::storage::space::count_rejection();
+        reply.send(AttemptResult::NoSpace);
+    }
     relieving.into_iter().unzip()
 }
 

@@ -57,8 +57,8 @@ fn is_exempt_step(step: &Step) -> bool {
         | Operation::SetAuditRetention(_)
         | Operation::SetAuditAge { .. }
         | Operation::Tick
-        | Operation::AllocateRaftId
-        | Operation::RaiseRules { .. } => true,
+        | Operation::AllocateRaftId => true,
+        // This includes raising the state machine version, which can start a migration that needs space.
         _ => false,
     }
 }
@@ -145,6 +145,8 @@ mod tests {
             EntryClass::Relieving
         );
         assert_eq!(classify(&entry(vec![destroy, keep])), EntryClass::Ordinary);
+        let raise = Operation::RaiseRules { version: 2 };
+        assert_eq!(classify(&entry(vec![raise])), EntryClass::Ordinary);
         assert_eq!(classify(&Bytes::from_static(b"garbage")), EntryClass::Ordinary);
     }
 

@@ -224,12 +224,14 @@ impl Database {
         }));
     }
 
+    /// One of RocksDB's numeric properties of a table.
+    pub fn int_property(&self, table: Table, name: &rocksdb::properties::PropName) -> Option<u64> {
+        self.rocks.property_int_value_cf(self.family(table), name).ok()?
+    }
+
     /// Approximate size of a table's rows, in files and in memory.
     pub fn approximate_bytes(&self, table: Table) -> u64 {
-        let figure = |name| {
-            let found = self.rocks.property_int_value_cf(self.family(table), name);
-            found.ok().flatten().unwrap_or(0)
-        };
+        let figure = |name| self.int_property(table, name).unwrap_or(0);
         let filter_bytes = if FILTERED_TABLES.contains(&table) {
             MEMTABLE_FILTER_BYTES
         } else {

@@ -449,15 +449,8 @@ impl Store {
     #[cfg(test)]
     pub(crate) fn rows_in_memory_for_test(&self) -> u64 {
         let database = self.database();
-        let in_memory = |table: Table| {
-            let entries = rocksdb::properties::NUM_ENTRIES_ACTIVE_MEM_TABLE;
-            let figure = database
-                .rocks()
-                .property_int_value_cf(database.family(table), entries);
-            figure
-                .expect("a property can be read")
-                .expect("there is such a property")
-        };
+        let entries = rocksdb::properties::NUM_ENTRIES_ACTIVE_MEM_TABLE;
+        let in_memory = |table| database.int_property(table, entries).expect("the property");
         Table::ALL.into_iter().map(in_memory).sum()
     }
 

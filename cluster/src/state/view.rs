@@ -409,6 +409,12 @@ impl StateView {
         tables.chain(files.map(|file| file.size_bytes)).sum()
     }
 
+    /// An estimate of the number of name keys. A rewritten row counts again until it is compacted.
+    pub(crate) fn approximate_name_keys(&self) -> u64 {
+        let keys = rocksdb::properties::ESTIMATE_NUM_KEYS;
+        self.database().int_property(Table::Place, keys).unwrap_or(0)
+    }
+
     pub(crate) fn cursor(&self, table: Table, range: &KeyRange, direction: Direction) -> Cursor<'_> {
         self.database()
             .cursor(table, range, direction, self.read_options())
