@@ -14,8 +14,15 @@ pub fn build_warning() -> Option<String> {
 }
 
 fn warning_for(variables: &[Option<&str>]) -> Option<String> {
-    let is_set = |flag: &str| variables.iter().flatten().any(|flags| flags.contains(flag));
-    let has_settings = COMPILER_FLAGS.split(' ').all(is_set);
+    let flags = || {
+        variables
+            .iter()
+            .flatten()
+            .flat_map(|flags| flags.split_whitespace())
+    };
+    let has_settings = COMPILER_FLAGS
+        .split(' ')
+        .all(|needed| flags().any(|flag| flag == needed));
     (!has_settings).then(|| {
         format!(
             "this binary was built without the allocator's settings, so it may not release freed memory; \
@@ -82,7 +89,13 @@ mod tests {
     fn only_a_build_without_the_settings_warns() {
         assert_eq!(build_warning(), None);
         assert_eq!(warning_for(&[Some(&format!("-O2 {COMPILER_FLAGS}")), None]), None);
-        for flags in [None, Some("-O2"), Some("-DMI_DEFAULT_ARENA_MAX_OBJECT_SIZE=256")] {
+        let other_limit = COMPILER_FLAGS.replace("=256", "=2560");
+        for flags in [
+            None,
+            Some("-O2"),
+            Some("-DMI_DEFAULT_ARENA_MAX_OBJECT_SIZE=256"),
+            Some(&other_limit),
+        ] {
             assert!(warning_for(&[flags]).unwrap().contains(COMPILER_FLAGS));
         }
     }
