@@ -18,6 +18,36 @@ const ENTRIES_MAX: u32 = 1024;
 /// With up to this many audit entries from before version 12, a checkpoint's own entry can import and hash the chain heads.
 const QUICK_IMPORT_ENTRIES_MAX: u64 = 65_536;
 const IMPORT_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// An automatic checkpoint is postponed while more name keys or buckets than this are outdated.
+const CHECKPOINT_OUTDATED_MAX: u64 = 2 * MAPPED_PER_ENTRY_MAX;
+/// It is postponed at most this often in a row, so that no load can prevent checkpoints.
+const POSTPONEMENTS_MAX: u32 = 30;
+
+/// Decides whether the map is current enough for an automatic checkpoint.
+#[derive(Default)]
+pub(super) struct CheckpointGate {
+    postponements: u32,
+}
+
+impl CheckpointGate {
+    /// Updates the map for a while. If this returns false, the next call continues.
+    pub(super) async fn prepare(&mut self, node: &Inner, deadline: Instant) -> bool {
+        node.update_name_key_map(deadline).await;
+        self.admits(node.outdated_items().map_or(0, |(outdated, _)| outdated))
+    }
+
+    fn admits(&mut self, outdated: u64) -> bool {
+        let is_ready = outdated <= CHECKPOINT_OUTDATED_MAX || self.postponements == POSTPONEMENTS_MAX;
+        if is_ready && outdated > CHECKPOINT_OUTDATED_MAX {
+            tracing::warn!(
+                outdated,
+                "an audit checkpoint is overdue; requests may wait for it"
+            );
+        }
+        self.postponements = if is_ready { 0 } else { self.postponements + 1 };
+        is_ready
+    }
+}
 
 impl Inner {
     /// Uses at most half of the time until `deadline`. Errors are ignored: the checkpoint is correct in any case.
@@ -89,6 +119,17 @@ fn items_per_entry(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_checkpoint_waits_for_the_map_but_not_forever() {
+        let mut gate = CheckpointGate::default();
+        assert!(!gate.admits(CHECKPOINT_OUTDATED_MAX + 1));
+        assert!(gate.admits(CHECKPOINT_OUTDATED_MAX));
+        for _ in 0..2 {
+            assert!((0..POSTPONEMENTS_MAX).all(|_| !gate.admits(u64::MAX)));
+            assert!(gate.admits(u64::MAX));
+        }
+    }
 
     #[test]
     fn entries_grow_only_to_finish_in_time() {

@@ -5,7 +5,7 @@
 //! - saves the audit log's roots for checkpoints;
 //! - replaces a voter with its successor once that learner has caught up.
 
-use super::{Inner, Leadership, RejoinPolicy, joins};
+use super::{Inner, Leadership, RejoinPolicy, joins, name_key_map::CheckpointGate};
 use crate::{
     agreement::{Fault, retry_on_corruption},
     apply::{
@@ -48,6 +48,7 @@ pub(super) async fn run(node: Arc<Inner>) {
     let mut leadership = node.leadership.subscribe();
     let mut clock_report = node.clock_report.subscribe();
     let mut founds = None;
+    let mut checkpoints = CheckpointGate::default();
     loop {
         let rules_known = clock_report.borrow().min_supported_version;
         let seen = leadership.borrow_and_update().clone();
@@ -56,7 +57,7 @@ pub(super) async fn run(node: Arc<Inner>) {
         if seen.is_leader() {
             tokio::select! {
                 biased;
-                () = node.run_due_work(&seen, &status, founds > Some(Instant::now())) => {}
+                () = node.run_due_work(&seen, &status, founds > Some(Instant::now()), &mut checkpoints) => {}
                 _ = leadership.changed() => {
                     leadership.mark_changed();
                     continue;
@@ -120,7 +121,13 @@ impl Inner {
         Ok(operations.into_iter().flatten().collect())
     }
 
-    async fn run_due_work(&self, seen: &Leadership, status: &RaftStatus, founds: bool) {
+    async fn run_due_work(
+        &self,
+        seen: &Leadership,
+        status: &RaftStatus,
+        founds: bool,
+        checkpoints: &mut CheckpointGate,
+    ) {
         let due = match retry_on_corruption(|| self.due_operations(seen, founds)) {
             Ok(due) => due,
             Err(error) => {
@@ -129,10 +136,18 @@ impl Inner {
                     .await;
             }
         };
+        if !due.contains(&Operation::KeepRoots) {
+            *checkpoints = CheckpointGate::default();
+        }
+        let mut has_failed = false;
         for operation in due {
+            // On full disks every further step would also wait for space, and delay pruning.
+            if has_failed && matches!(operation, Operation::RaiseRules { .. }) {
+                continue;
+            }
             let deadline = Instant::now() + WORK_TIMEOUT;
-            if operation == Operation::KeepRoots {
-                self.update_name_key_map(deadline).await;
+            if operation == Operation::KeepRoots && !checkpoints.prepare(self, deadline).await {
+                continue;
             }
             if let Err(error) = self
                 .proposer
@@ -140,6 +155,7 @@ impl Inner {
                 .await
             {
                 tracing::debug!(%error, "a maintenance command was not applied; retrying");
+                has_failed = true;
             }
         }
         if self.options.rejoin == RejoinPolicy::Automatic {
