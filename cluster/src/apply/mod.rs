@@ -97,7 +97,8 @@ pub(crate) use restore_leases::{remove_unselected, survives};
 pub use retry_window::{WINDOW_BYTES, WINDOW_MS, WINDOW_OUTCOMES};
 pub(crate) use state_machine_versions::LAST_PRUNED;
 pub use state_machine_versions::{
-    AUDIT_SEGMENTS, CHECKED_RETENTION, FETCH, IDENTITY_INDEX, NEWEST_STATE_MACHINE_VERSION, SEAL_SLOTS,
+    AUDIT_SEGMENTS, CHECKED_RETENTION, FETCH, IDENTITY_INDEX, NEWEST_STATE_MACHINE_VERSION, RECORDED_GAPS,
+    SEAL_SLOTS,
 };
 pub(crate) use tree::has_leaves_to_delete;
 pub use version_count::VERSIONS_MAX;

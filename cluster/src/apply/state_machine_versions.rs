@@ -3,7 +3,7 @@
 
 /// The newest state machine version that this build supports. A leader must not propose a higher one, which
 /// it could not apply.
-pub const NEWEST_STATE_MACHINE_VERSION: u32 = AUDIT_SEGMENTS;
+pub const NEWEST_STATE_MACHINE_VERSION: u32 = RECORDED_GAPS;
 
 /// From this version, a request for a destroyed version is audited as not found instead of rejected.
 pub(super) const DESTROYED_IS_NOT_FOUND: u32 = 2;
@@ -45,3 +45,7 @@ pub const SEAL_SLOTS: u32 = 11;
 /// From this version, audit entries are stored in blocks and segment files, and the heads of the per-name hash
 /// chains in sorted files, so that a secret read writes no row of its own. Leaves and proofs are unchanged.
 pub const AUDIT_SEGMENTS: u32 = 12;
+
+/// From this version, a range of audit entries can be recorded as lost, and the API layer may store the fields and
+/// records that builds of version 12 would drop or misread.
+pub const RECORDED_GAPS: u32 = 13;
