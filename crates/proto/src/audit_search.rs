@@ -2,6 +2,7 @@
 
 use crate::{
     audit_entry::AuditEntry,
+    audit_gap::{AuditGap, GapKind},
     events::{QueryError, StreamRequest},
     identity::AuditIdentity,
 };
@@ -126,6 +127,9 @@ pub struct AuditCoverage {
     pub identities_since_ms: Option<u64>,
     /// Sentences to show to the user, for example that a mount was moved. They do not repeat the fields above.
     pub notices: Vec<String>,
+    /// Everything that the result cannot know. Add to it with [`Self::add_gap`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub gaps: Vec<AuditGap>,
 }
 
 /// A period from which entries are missing.
@@ -265,6 +269,26 @@ impl AuditCoverage {
         for notice in other.notices {
             self.add_notice(notice);
         }
+        for gap in other.gaps {
+            gap.add_to(&mut self.gaps);
+        }
+    }
+
+    /// Adds a gap. For clients that do not know `gaps`, it is also added to `pruned` or to `notices`.
+    pub fn add_gap(&mut self, gap: AuditGap) {
+        match (gap.kind, gap.until_ms) {
+            (GapKind::Pruned, Some(until_ms)) => self.add_pruned(PrunedPeriod {
+                since_ms: gap.since_ms,
+                until_ms,
+            }),
+            _ => self.add_notice(gap.text.clone()),
+        }
+        gap.add_to(&mut self.gaps);
+    }
+
+    /// Whether the result may lack facts, so that an empty one does not mean that nothing happened.
+    pub fn has_gaps(&self) -> bool {
+        !self.gaps.is_empty() || !self.pruned.is_empty() || self.identities_since_ms.is_some()
     }
 
     /// Adds a pruned period. One with the same start is extended.

@@ -5,6 +5,7 @@
 mod approval;
 pub mod audit_entry;
 pub mod audit_export;
+pub mod audit_gap;
 pub mod audit_histogram;
 pub mod audit_search;
 pub mod backups;
