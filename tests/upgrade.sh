@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
 # Tests a rolling upgrade under load from a released build to this one: no write is lost and no node halts. Before that,
-# one node is upgraded and rolled back. A release with the segment log (96c3294) continues on the same data; one with
+# one node is upgraded and rolled back. A release with the segment log (96c3294 and later) continues on the same data; one with
 # the RocksDB log (93c5e20) must reject it, and rejoins with an empty data directory. Afterwards the released CLI
 # and the released verify_audit.py must still export and verify one secret's audit entries.
 #   tests/upgrade.sh RELEASED [PROGRAM]     by default the program that `make dev` builds
-# RELEASED_COMMIT is the commit of RELEASED, by default 96c3294. Needs curl, jq and Python's `cryptography`.
+# RELEASED_COMMIT is the commit of RELEASED, by default 21be7b9a. Needs curl, jq and Python's `cryptography`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 released=$(realpath "$1")
 program=$(realpath "${2:-${CARGO_TARGET_DIR:-target}/release/conclave}")
-released_commit=${RELEASED_COMMIT:-96c3294}
+released_commit=${RELEASED_COMMIT:-21be7b9a}
 # The state machine version from which the audit log is stored in segment files.
 audit_segments_version=12
 folder=$(mktemp -d)

@@ -12,6 +12,7 @@ mod documents;
 mod lone_node;
 mod released;
 mod released_format_2;
+mod released_format_3;
 mod released_raise;
 mod revocation;
 mod seal;

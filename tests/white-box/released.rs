@@ -225,12 +225,16 @@ pub fn fixture_directory(format: &str) -> PathBuf {
 pub fn unpack(cluster: &TestCluster, format: &str, node: usize) {
     let archive = &fixture_directory(format).join(format!("node-{}.tar.xz", node + 1));
     let folder = cluster.node(node).config.parent().expect("the node's directory");
+    extract(archive, folder);
+}
+
+pub fn extract(archive: &Path, directory: &Path) {
     let unpacked = Command::new("tar")
         .arg("--extract")
         .arg("--file")
         .arg(archive)
         .arg("--directory")
-        .arg(folder)
+        .arg(directory)
         .status();
     assert!(
         unpacked.expect("tar and xz are installed").success(),
