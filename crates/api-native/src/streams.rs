@@ -4,12 +4,19 @@
 use super::{audit::invalid_field, call::Call, errors::NativeError};
 use conclave_api::ApiResponse;
 use conclave_audit_search::Selector;
-use conclave_proto::{audit_search::AuditSelection, events::StreamRequest, messages::ErrorCode};
+use conclave_proto::{
+    audit_search::AuditSelection,
+    events::{SOURCE_HEADER, StreamRequest},
+    messages::ErrorCode,
+};
 use conclave_service::{
     operations::StreamKind,
     stream::{Filter, StreamLimitError, StreamSession, StreamStart},
 };
-use hyper::{HeaderMap, StatusCode, Uri, header::HeaderValue};
+use hyper::{
+    HeaderMap, StatusCode, Uri,
+    header::{HeaderName, HeaderValue},
+};
 
 /// The header in which a reconnecting `EventSource` sends the last ID that it received.
 const LAST_EVENT_ID: &str = "last-event-id";
@@ -49,10 +56,10 @@ async fn open_stream(
         .await;
     filter.selector = selector.inspect_err(|_| app.operations.record_stream_end(caller, streamed))?;
     let connection = call.arrival.connection.clone();
-    let telling = StreamSession::new(&app.streams, connection, caller.clone(), filter, position, open)?;
-    Ok(ApiResponse::events(
-        telling.with_mounts(app.mounts.clone()).parts(),
-    ))
+    let session = StreamSession::new(&app.streams, connection, caller.clone(), filter, position, open)?;
+    let source = HeaderValue::from_str(session.source()).expect("a source is ASCII");
+    let response = ApiResponse::events(session.with_mounts(app.mounts.clone()).parts());
+    Ok(response.with_header(HeaderName::from_static(SOURCE_HEADER), source))
 }
 
 /// Whether the stream that a client resumes has ended permanently. An `EventSource` reconnects until it gets

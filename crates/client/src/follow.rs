@@ -14,7 +14,7 @@ use conclave_backoff::Backoff;
 use conclave_outbound as outbound;
 use conclave_proto::{
     audit_search::AuditSelection,
-    events::{ClosingEvent, ClosingReason, CloudEvent, StreamRequest},
+    events::{ClosingEvent, ClosingReason, CloudEvent, SOURCE_HEADER, StreamRequest},
 };
 use futures::stream::{self, BoxStream, StreamExt};
 use reqwest::{Response, StatusCode, Url, header::CONTENT_TYPE};
@@ -38,6 +38,8 @@ pub struct Follower {
     open: Option<Lines>,
     /// After the first successful connection, reconnecting has no time limit.
     was_connected: bool,
+    /// The audit log that the position belongs to, once it is known.
+    log_name: Option<String>,
 }
 
 /// An event or a heartbeat, with the position that the stream has reached.
@@ -147,7 +149,22 @@ impl Follower {
             other_filters: String::new(),
             open: None,
             was_connected: false,
+            log_name: None,
         }
+    }
+
+    /// Resumes only on the audit log that has this [name](Self::log_name). A position means nothing in another log.
+    pub fn expecting_log(self, log_name: String) -> Self {
+        Self {
+            log_name: Some(log_name),
+            ..self
+        }
+    }
+
+    /// The name of the audit log that the position belongs to. A restore or recovery keeps it. It is known once the
+    /// stream is open, or from the first event if the node is an older release.
+    pub fn log_name(&self) -> Option<&str> {
+        self.log_name.as_deref()
     }
 
     /// Waits for the next event or heartbeat. Returns `None` once the stream has reached
@@ -156,7 +173,8 @@ impl Follower {
     /// The client's timeout applies only to the first connection. After that it reconnects without a limit.
     ///
     /// # Errors
-    /// The cluster rejects the request, or the first connection fails.
+    /// The cluster rejects the request, the first connection fails, or the cluster has another audit log than the one
+    /// that the position belongs to.
     pub async fn next(&mut self) -> Result<Option<Followed>, ClientError> {
         loop {
             let lines = match &mut self.open {
@@ -167,6 +185,9 @@ impl Follower {
                         target = format!("{target}&{}", self.other_filters);
                     }
                     let response = connect(&self.client, &target, self.was_connected).await?;
+                    if let Some(source) = response.headers().get(SOURCE_HEADER) {
+                        check_log(&mut self.log_name, &String::from_utf8_lossy(source.as_bytes()))?;
+                    }
                     self.was_connected = true;
                     none.insert(lines(response))
                 }
@@ -179,6 +200,9 @@ impl Follower {
                 "" => None,
                 json => Some(parse_event(json)?),
             };
+            if let Some(received) = &event {
+                check_log(&mut self.log_name, &received.event.source)?;
+            }
             let Some(after) = block.id else {
                 if event.as_ref().and_then(closing_reason) == Some(ClosingReason::Finished) {
                     return Ok(None);
@@ -203,6 +227,19 @@ impl Follower {
         self.open = None;
         self.client.preferred.fetch_add(1, Ordering::Relaxed);
     }
+}
+
+/// Remembers the audit log of a `source`, which has the form `LOG/STREAM`, and rejects any other log from then on.
+fn check_log(expected: &mut Option<String>, source: &str) -> Result<(), ClientError> {
+    let log_name = source.rsplit_once('/').map_or(source, |(log_name, _)| log_name);
+    let expected = expected.get_or_insert_with(|| log_name.to_owned());
+    if expected == log_name {
+        return Ok(());
+    }
+    Err(ClientError::Invalid(format!(
+        "the stream position belongs to the audit log {expected}, but this cluster has {log_name}; \
+         to follow this cluster, delete the stored position"
+    )))
 }
 
 /// Opens a stream on the first node that accepts it. `target` is the path below [`ROOT`], with the query.

@@ -13,6 +13,9 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
+/// The header of a stream's response that has the [`CloudEvent::source`] of its events.
+pub const SOURCE_HEADER: &str = "x-conclave-source";
+
 /// One event in a CloudEvents envelope.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CloudEvent<Data> {

@@ -4,6 +4,8 @@ mod browser;
 mod collectors;
 pub mod server;
 mod siem;
+mod siem_receivers;
+mod state_file;
 mod syslog;
 mod webhook;
 

@@ -11,14 +11,18 @@ use std::{
     fs,
     os::unix::fs::PermissionsExt,
     path::PathBuf,
-    process::Stdio,
+    process::{Output, Stdio},
     sync::{
         Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
 };
-use tokio::{process::Child, task::JoinSet};
+use tokio::{
+    process::{Child, Command},
+    task::JoinSet,
+    time::timeout,
+};
 
 /// The arguments and files of an `audit follow --webhook` command.
 pub struct Forwarder<'c> {
@@ -65,6 +69,16 @@ impl<'c> Forwarder<'c> {
         let until = format!("--until={}", Timestamp::now() + Duration::from_millis(500));
         let process = self.start(&[&["--after=0", until.as_str()], options].concat());
         assert_eq!(exit_code(process).await, Some(0));
+    }
+
+    /// Delivers everything that was logged so far, and returns the command's output.
+    pub async fn output_to_now(&self) -> Output {
+        let mut command = self.cluster.command();
+        command.args(["audit", "follow", "--after=0", "--until=now"]);
+        command.args(&self.arguments);
+        let output = Command::from(command).kill_on_drop(true).output();
+        let output = timeout(TIMEOUT, output).await.expect("it finishes");
+        output.expect("the command starts")
     }
 
     /// The stored position.
@@ -157,7 +171,7 @@ impl<State: Default + Send + 'static> Receiver<State> {
     }
 }
 
-fn response(status: u16, body: &Value) -> Response<Full<Bytes>> {
+pub fn response(status: u16, body: &Value) -> Response<Full<Bytes>> {
     let response = Response::builder().status(status);
     response.body(body.to_string().into()).expect("a response")
 }

@@ -3,11 +3,15 @@
 //! Invariant: after any crash or power failure, the file holds one complete number, or nothing if none was
 //! stored yet. It is therefore overwritten in place, always with the same length. After a power failure the
 //! number may be an older one.
+//!
+//! `FILE.source` names the audit log that the number belongs to. It is a separate file because scripts and older
+//! releases read the `--state` file as one number.
 
-use crate::CliError;
+use crate::{CliError, new_file::NewFile, output::print_stderr};
+use conclave_files::text;
 use std::{
     fs::{self, File},
-    io::{self, Read},
+    io::{self, Read, Write},
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
 };
@@ -19,10 +23,12 @@ pub struct CursorFile {
     after: Option<u64>,
     /// Whether the file has its full length, durably.
     has_length: bool,
+    log_name: Option<String>,
 }
 
 /// The length of the largest `u64` and a newline.
 const LENGTH_BYTES: usize = 21;
+const SOURCE_FILE_BYTES_MAX: u64 = 1024;
 
 impl CursorFile {
     /// Opens the file, or creates an empty one.
@@ -58,6 +64,11 @@ impl CursorFile {
             file,
             after,
             has_length: text.len() >= LENGTH_BYTES,
+            log_name: match after {
+                // The start of a log is a position in every log.
+                None | Some(0) => None,
+                Some(_) => read_log_name(&source_path(path))?,
+            },
         })
     }
 
@@ -66,8 +77,16 @@ impl CursorFile {
         self.after
     }
 
-    /// Stores the ID of a delivered event.
-    pub fn store(&mut self, after: u64) -> Result<(), CliError> {
+    /// The audit log that the stored ID belongs to, if that is known.
+    pub fn log_name(&self) -> Option<&str> {
+        self.log_name.as_deref()
+    }
+
+    /// Stores the ID of a delivered event, and the name of its log if that is known.
+    pub fn store(&mut self, after: u64, log_name: Option<&str>) -> Result<(), CliError> {
+        if let (None, Some(log_name)) = (&self.log_name, log_name) {
+            self.adopt_log(log_name);
+        }
         let text = format!("{after:<width$}\n", width = LENGTH_BYTES - 1);
         let mut written = self.file.write_all_at(text.as_bytes(), 0);
         if !self.has_length {
@@ -77,6 +96,37 @@ impl CursorFile {
         (self.after, self.has_length) = (Some(after), true);
         Ok(())
     }
+
+    /// A failure is only a warning, so that delivery still works where only the `--state` file is writable.
+    fn adopt_log(&mut self, log_name: &str) {
+        if let Err(error) = write_log_name(&source_path(&self.path), log_name) {
+            print_stderr(&format!(
+                "Cannot store the name of the audit log, so a replaced cluster would not be noticed: {error}"
+            ));
+        }
+        self.log_name = Some(log_name.to_owned());
+    }
+}
+
+fn source_path(path: &Path) -> PathBuf {
+    let mut source_path = path.as_os_str().to_owned();
+    source_path.push(".source");
+    source_path.into()
+}
+
+fn read_log_name(path: &Path) -> Result<Option<String>, CliError> {
+    if !path.is_file() {
+        return Ok(None);
+    }
+    let text =
+        text::read(path, SOURCE_FILE_BYTES_MAX).map_err(|fault| CliError::Invalid(fault.to_string()))?;
+    Ok(Some(text.trim().to_owned()).filter(|log_name| !log_name.is_empty()))
+}
+
+fn write_log_name(path: &Path, log_name: &str) -> io::Result<()> {
+    let mut file = NewFile::begin(path, 0o644)?;
+    writeln!(file, "{log_name}")?;
+    file.finish()
 }
 
 fn file_error(path: &Path, error: &io::Error) -> CliError {
@@ -95,14 +145,14 @@ mod tests {
         assert_eq!(kept().unwrap(), None);
         let mut place = CursorFile::open(&path).unwrap();
         for number in [u64::MAX, 7] {
-            place.store(number).unwrap();
+            place.store(number, None).unwrap();
             assert_eq!(kept().unwrap(), Some(number));
         }
         // A manually written file has no padding.
         fs::write(&path, "41\n").unwrap();
         let mut place = CursorFile::open(&path).unwrap();
         assert_eq!(place.last_event_id(), Some(41));
-        place.store(42).unwrap();
+        place.store(42, None).unwrap();
         assert_eq!(kept().unwrap(), Some(42));
         fs::write(&path, "x").unwrap();
         assert!(matches!(kept(), Err(CliError::Invalid(_))));

@@ -69,7 +69,8 @@ impl FollowOptions {
         row: impl Fn(&Received) -> Result<[String; COLUMNS], CliError>,
     ) -> Result<(), CliError> {
         if let Some(webhook) = self.webhook.open(self.connection.timeout())? {
-            return webhook.deliver_all(follower, self.cursor()?).await;
+            let (follower, cursor) = self.resume(follower)?;
+            return webhook.deliver_all(follower, cursor).await;
         }
         let mut columns = Columns::default();
         if format == Format::Text && !format.write_line(&columns.line(headings))? {
@@ -84,10 +85,10 @@ impl FollowOptions {
     /// Passes each event to `take`, until the stream ends or `take` returns false.
     pub async fn for_each_event(
         &self,
-        mut follower: Follower,
+        follower: Follower,
         mut take: impl AsyncFnMut(&Received) -> Result<bool, CliError>,
     ) -> Result<(), CliError> {
-        let mut cursor = self.cursor()?;
+        let (mut follower, mut cursor) = self.resume(follower)?;
         while let Some(followed) = follower.next().await? {
             if let Some(received) = &followed.event
                 && !take(received).await?
@@ -95,10 +96,20 @@ impl FollowOptions {
                 return Ok(());
             }
             if let Some(cursor) = &mut cursor {
-                cursor.store(followed.after)?;
+                cursor.store(followed.after, follower.log_name())?;
             }
         }
         Ok(())
+    }
+
+    /// Opens the `--state` file, and binds the follower to the audit log that its position belongs to.
+    fn resume(&self, follower: Follower) -> Result<(Follower, Option<CursorFile>), CliError> {
+        let cursor = self.cursor()?;
+        let follower = match cursor.as_ref().and_then(CursorFile::log_name) {
+            Some(log_name) => follower.expecting_log(log_name.to_owned()),
+            None => follower,
+        };
+        Ok((follower, cursor))
     }
 
     fn cursor(&self) -> Result<Option<CursorFile>, CliError> {

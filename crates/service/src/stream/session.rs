@@ -105,6 +105,11 @@ impl StreamSession {
         self
     }
 
+    /// The `source` attribute of its events.
+    pub fn source(&self) -> &str {
+        &self.source
+    }
+
     /// The chunks of the response body.
     pub fn parts(self) -> BoxStream<'static, Bytes> {
         let parts = stream::unfold(self, |mut telling| async move {

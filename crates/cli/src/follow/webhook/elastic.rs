@@ -3,6 +3,7 @@
 //! Each event is created under its unique ID, so that the index rejects a redelivery as a conflict.
 
 use super::{Rejection, excerpt, queue::Event};
+use crate::output::print_stderr;
 use serde::Deserialize;
 use serde_json::Value;
 use std::fmt::Write as _;
@@ -28,6 +29,8 @@ struct BulkItem {
 struct ItemResult {
     status: u16,
     error: Option<Value>,
+    /// `used` if the document went to the data stream's failure store, although its status is 201.
+    failure_store: Option<String>,
 }
 
 /// Encodes a batch. It uses `create` and adds `@timestamp`, because data streams require both.
@@ -45,8 +48,8 @@ pub fn encode(events: &[&Event]) -> String {
     body
 }
 
-/// Checks the body of a 2xx response to a batch of this many events.
-pub fn check_response(body: &[u8], events: usize) -> Result<(), Rejection> {
+/// Checks the body of a 2xx response to a batch, and warns about documents that are not searchable.
+pub fn check_response(body: &[u8], events: &[&Event]) -> Result<(), Rejection> {
     let unexpected = || {
         Rejection::from(format!(
             "the response is not a result of the bulk API: {}",
@@ -55,9 +58,10 @@ pub fn check_response(body: &[u8], events: usize) -> Result<(), Rejection> {
     };
     let response: BulkResponse = serde_json::from_slice(body).map_err(|_| unexpected())?;
     // Some compatible receivers omit the items if all succeeded.
-    if response.items.len() != events && (response.errors || !response.items.is_empty()) {
+    if response.items.len() != events.len() && (response.errors || !response.items.is_empty()) {
         return Err(unexpected());
     }
+    warn_about_failure_store(&response.items, events);
     for (index, BulkItem { create: result }) in response.items.into_iter().enumerate() {
         if !matches!(result.status, 200..300 | CONFLICT) {
             let error = result.error.unwrap_or_default().to_string();
@@ -72,6 +76,21 @@ pub fn check_response(body: &[u8], events: usize) -> Result<(), Rejection> {
         }
     }
     Ok(())
+}
+
+/// Such a document counts as delivered, because sending it again would only store it there again.
+fn warn_about_failure_store(items: &[BulkItem], events: &[&Event]) {
+    let ids: Vec<&str> = (items.iter().zip(events))
+        .filter(|(item, _)| item.create.failure_store.as_deref() == Some("used"))
+        .map(|(_, event)| event.id.as_str())
+        .collect();
+    if !ids.is_empty() {
+        print_stderr(&format!(
+            "Elasticsearch put these events into the failure store instead of the data stream: {}. \
+             Check its mappings and ingest pipeline.",
+            ids.join(", ")
+        ));
+    }
 }
 
 #[cfg(test)]
@@ -92,13 +111,14 @@ mod tests {
 
     #[test]
     fn only_the_events_before_the_first_failure_are_accepted() {
+        let events = [&event(1), &event(2), &event(3)];
         let check = |errors: bool, statuses: &[u16]| {
             let items: Vec<Value> = statuses
                 .iter()
                 .map(|status| json!({"create": {"status": status}}))
                 .collect();
             let body = json!({"errors": errors, "items": items}).to_string();
-            check_response(body.as_bytes(), 3).map_err(|rejection| rejection.accepted)
+            check_response(body.as_bytes(), &events).map_err(|rejection| rejection.accepted)
         };
         assert_eq!(check(false, &[201, 201, 201]), Ok(()));
         assert_eq!(check(false, &[]), Ok(()));
@@ -108,7 +128,7 @@ mod tests {
         assert_eq!(check(true, &[]), Err(0));
         assert_eq!(check(false, &[201, 201]), Err(0));
         for body in ["", "{}", "<html>Log in</html>"] {
-            assert!(check_response(body.as_bytes(), 3).is_err(), "{body}");
+            assert!(check_response(body.as_bytes(), &events).is_err(), "{body}");
         }
     }
 }

@@ -102,7 +102,7 @@ impl Webhook {
                 self.deliver(&batch).await?
             };
             if let (Some(after), Some(cursor)) = (queue.remove(accepted), &mut cursor) {
-                cursor.store(after)?;
+                cursor.store(after, queue.log_name())?;
             }
         }
         queue.finish().await
@@ -162,7 +162,7 @@ impl Webhook {
                 Some(ack_id) => self.wait_for_ack(ack_id).await,
                 None => Ok(()),
             },
-            BodyFormat::ElasticBulk => elastic::check_response(&response?, batch.len()),
+            BodyFormat::ElasticBulk => elastic::check_response(&response?, batch),
         }
     }
 

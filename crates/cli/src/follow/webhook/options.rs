@@ -110,6 +110,8 @@ impl WebhookOptions {
         }
         outbound::server_client_builder_with_tls(address, tls)
             .no_proxy()
+            // Only the indexer that got a batch can acknowledge it, and a load balancer finds that one by a cookie.
+            .cookie_store(self.webhook_format == Some(WebhookFormat::SplunkHec))
             .timeout(timeout)
             .build()
             .map_err(|error| CliError::Other(format!("webhook: {}", chain(&error))))

@@ -4,6 +4,7 @@
 
 use crate::CliError;
 use conclave_client::{ClientError, Followed, Follower};
+use std::sync::{Arc, OnceLock};
 use tokio::{sync::mpsc, task::JoinHandle};
 
 /// A CloudEvent, with the fields that the formats need.
@@ -23,6 +24,7 @@ pub struct EventQueue {
     batch_events_max: usize,
     incoming: mpsc::Receiver<Item>,
     reader: JoinHandle<Result<(), ClientError>>,
+    log_name: Arc<OnceLock<String>>,
 }
 
 /// An event or a heartbeat, and the stream's position after it.
@@ -42,8 +44,13 @@ impl EventQueue {
     /// Starts reading. [`Follower::next`] is not cancel-safe, so it runs in a task of its own.
     pub fn start(mut follower: Follower, batch_events_max: usize) -> Self {
         let (sender, incoming) = mpsc::channel(batch_events_max);
+        let log_name = Arc::new(OnceLock::new());
+        let shared_log_name = log_name.clone();
         let reader = tokio::spawn(async move {
             while let Some(followed) = follower.next().await? {
+                if let Some(log_name) = follower.log_name() {
+                    shared_log_name.get_or_init(|| log_name.to_owned());
+                }
                 if sender.send(Item::from(followed)).await.is_err() {
                     break;
                 }
@@ -55,7 +62,13 @@ impl EventQueue {
             batch_events_max,
             incoming,
             reader,
+            log_name,
         }
+    }
+
+    /// The audit log that the events come from, once it is known.
+    pub fn log_name(&self) -> Option<&str> {
+        self.log_name.get().map(String::as_str)
     }
 
     /// Waits until something is pending. Returns false once the stream has ended and everything was removed.
@@ -147,6 +160,7 @@ pub mod tests {
             batch_events_max: 100,
             incoming: mpsc::channel(1).1,
             reader: tokio::spawn(async { Ok(()) }),
+            log_name: Arc::default(),
         }
     }
 
