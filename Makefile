@@ -5,7 +5,7 @@
 BUILT = $(or $(CARGO_TARGET_DIR),target)/release
 PROFILING = $(or $(CARGO_TARGET_DIR),target)/profiling
 DISTRIBUTION = $(or $(CARGO_TARGET_DIR),target)/distribution
-.PHONY: help dev test test-all clients references openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions helm-rollout distribution package install needs
+.PHONY: help dev test test-all stress clients references openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions helm-rollout distribution package install needs
 
 # Options for `conclave dev`, as in: make dev DEV="--fresh --nodes 5"
 DEV ?=
@@ -53,6 +53,7 @@ help:
 	@echo '  make openbao OPENBAO=PATH   test an import from OpenBao; PATH is its bao binary'
 	@echo '  make helm-rollout           test rolling updates of the Helm chart against a real Kubernetes API server'
 	@echo 'Search for bugs:'
+	@echo '  make stress                 run the stress tests for a minute each, three times as long as make test-all does'
 	@echo '  make jepsen                 inject faults into real nodes for a few minutes and check the history (needs root)'
 	@echo '  make soak HOURS=n           the same for hours, with every fault and combinations of them (needs root)'
 	@echo '  make regions                rehearse the loss of a region across network namespaces (needs root)'
@@ -86,6 +87,9 @@ test: needs
 # Stress tests run for at least two windows of the audit log's aggregation.
 test-all: needs
 	@CONCLAVE_HAMMER_SECONDS=$${CONCLAVE_HAMMER_SECONDS:-20} scripts/test --all-tiers $(TEST)
+
+stress: needs
+	@CONCLAVE_HAMMER_SECONDS=$${CONCLAVE_HAMMER_SECONDS:-60} scripts/test --test product --test faults stress::
 
 # Tests with large third-party programs that call the APIs or that nodes call. Building them takes minutes.
 clients: needs
